@@ -248,6 +248,9 @@ fn a_topic_stays_cold_if_that_is_the_default_and_its_config_is_deleted() {
     fill(&mut r, "t", 0..300);
     releases(&mut r, "t", 300);
     gives(&mut r, "t", 0..300);
+    set(&mut r, "t", "remote.log.delete.on.disable", "true").unwrap();
+    configure(&mut rig.client(1), (2, "t"), "remote.storage.enable", None);
+    eventually("the log starts on disk", || offset(&mut r, "t", EARLIEST), |start| *start > 0);
 }
 
 #[test]

@@ -14,7 +14,8 @@ use crate::request::Head;
 use crate::security::{self, Access, Op};
 use crate::topic_admin::{self, Failed};
 use crate::topics::is_internal;
-use metadata::{Command, Resource};
+use metadata::lake::cold;
+use metadata::{COLD_CONFIG, Command, Resource};
 use protocol::ids::TopicId;
 use protocol::message::k44_incremental_alter_configs::request::AlterConfigsResource;
 use protocol::message::k44_incremental_alter_configs::response::AlterConfigsResourceResponse;
@@ -73,7 +74,7 @@ async fn alter(
     if is_internal(&r.resource_name) || topic == image.registry.topic {
         return Err((ErrorCode::INVALID_REQUEST, "configs of internal topics cannot be altered".into()));
     }
-    let (is_cold, mut changes) = (topic.is_some_and(|topic| image.cold.contains_key(&topic)), Vec::new());
+    let mut changes = Vec::new();
     for c in &r.configs {
         let bad = |why: &str| (ErrorCode::INVALID_CONFIG, format!("{}: {why}", log_text::logged(&c.name)));
         if changes.iter().any(|(k, _): &(String, Option<String>)| k.as_str() == c.name.as_str()) {
@@ -82,10 +83,6 @@ async fn alter(
         let change = match c.config_operation {
             // Ignore the deletion of an unknown config, because tools that copy the configs of an older Kafka send those.
             DELETE if topic::definition(&c.name).is_none() => continue,
-            // MirrorMaker deletes each config that its source has not set. That asks for the default, which the topic has.
-            DELETE if c.name == metadata::COLD_CONFIG && is_cold && crate::lake::cold::is_default(broker) => {
-                continue;
-            }
             DELETE => None,
             SET | APPEND | SUBTRACT => {
                 let why = || (ErrorCode::INVALID_REQUEST, bad("a value is needed").1);
@@ -127,9 +124,15 @@ fn complete(
 ) -> Result<(), Failed> {
     keep_history(own, changes, broker.clock.now().wall_ms);
     let (before, mut own) = (own, own.cloned().unwrap_or_default());
-    for (name, value) in changes {
+    for (name, value) in &*changes {
         own.remove(name);
         own.extend(value.clone().map(|value| (name.clone(), value)));
+    }
+    // MirrorMaker and AlterConfigs delete each config that they do not set. That asks for the default, which the topic has.
+    let is_switched_off = !cold::is_cold(&own) && cold::refusal(before, &own).is_some();
+    if is_switched_off && !own.contains_key(COLD_CONFIG) && crate::lake::cold::is_default(broker) {
+        changes.retain(|(name, _)| name != COLD_CONFIG);
+        own.insert(COLD_CONFIG.into(), "true".into());
     }
     crate::lake::conflict_in(broker, before, &own).map_or(Ok(()), |why| Err((ErrorCode::INVALID_CONFIG, why)))
 }
