@@ -3,7 +3,7 @@
 //! A network thread often holds the last reference to a window. Freeing its megabytes there would delay that thread's other
 //! clients by milliseconds, and the kernel would have to clear new pages for the next window.
 //!
-//! Invariant: spare buffers add nothing to the most memory that windows take, because a new buffer replaces spare ones of its size.
+//! A new buffer replaces spare ones of about its size, so these add little to the most memory that windows take.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -12,8 +12,8 @@ use std::sync::Arc;
 #[derive(Default)]
 struct Spare {
     all: Vec<Vec<u8>>,
-    /// A buffer was taken since the last call of `unused`.
-    is_in_use: bool,
+    /// So many at the beginning of `all` were not needed since the last call of `unused`.
+    unneeded: usize,
 }
 
 #[derive(Clone, Default)]
@@ -36,7 +36,7 @@ impl Drop for Lent {
 impl Buffers {
     fn pop(&self) -> Option<Vec<u8>> {
         let mut spare = self.0.lock();
-        spare.is_in_use = true;
+        spare.unneeded = spare.unneeded.min(spare.all.len().saturating_sub(1));
         spare.all.pop()
     }
 
@@ -58,10 +58,13 @@ impl Buffers {
         Bytes::from_owner(Lent(buffer, self.clone()))
     }
 
-    /// Gives up the spare buffers, unless one was asked for since the last call.
+    /// Gives up the spare buffers that were not needed since the last call.
     pub fn unused(&self) -> Vec<Vec<u8>> {
         let mut spare = self.0.lock();
-        if std::mem::take(&mut spare.is_in_use) { Vec::new() } else { std::mem::take(&mut spare.all) }
+        let Spare { all, unneeded } = &mut *spare;
+        let unused = all.drain(..*unneeded).collect();
+        *unneeded = all.len();
+        unused
     }
 }
 
@@ -80,6 +83,15 @@ mod tests {
         drop(buffers.lend(again));
         assert!(buffers.unused().is_empty());
         assert_eq!(buffers.unused().len(), 1);
+    }
+
+    #[test]
+    fn one_slow_reader_keeps_one_buffer() {
+        let buffers = Buffers::default();
+        (0..10).for_each(|_| drop(buffers.lend(vec![0; 10])));
+        assert!(buffers.unused().is_empty());
+        drop(buffers.lend(buffers.take(10)));
+        assert_eq!(buffers.unused().len(), 9);
     }
 
     #[test]

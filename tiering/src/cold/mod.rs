@@ -33,6 +33,10 @@ use file::{Cursor, Wanted};
 use futures::future::{BoxFuture, LocalBoxFuture};
 use std::ops::Range;
 
+/// A reader yields after it has decoded or added so many bytes. Its low priority counts only within its session or cgroup, so a
+/// producer in another one would wait out a whole time slice. More yields would starve it on a busy machine.
+const YIELD_BYTES: usize = 256 << 10;
+
 type Boxed<'a, T> = BoxFuture<'a, Result<T, LakeError>>;
 
 /// Adds the records of a piece from `out.end()` on, until `out` has about `bytes` or the piece ends. Fails with `Damaged` unless
@@ -48,14 +52,18 @@ pub fn read<'a>(
     Box::pin(async move {
         let file = files.whole(store, &piece.entry).await?;
         let mut cursor = Cursor::at(store, file, &piece.span, out.end()).await?;
-        let before = out.end();
+        let (before, mut yielded_at) = (out.end(), out.len());
         while !cursor.is_done() && (out.end() == before || out.len() < bytes / 2) {
             for rows in cursor.next(store, Wanted::Records, bytes.saturating_sub(out.len())).await? {
-                // Decoding and adding take a millisecond each. The thread's low priority counts only within its session or
-                // cgroup, so a producer in another one would wait out a whole time slice.
-                std::thread::yield_now();
-                out.add(&rows?, &piece.span).map_err(|why| piece.entry.damaged(why))?;
-                std::thread::yield_now();
+                let rows = rows?;
+                if rows.get_array_memory_size() >= YIELD_BYTES {
+                    std::thread::yield_now();
+                }
+                out.add(&rows, &piece.span).map_err(|why| piece.entry.damaged(why))?;
+                if out.len() - yielded_at >= YIELD_BYTES {
+                    yielded_at = out.len();
+                    std::thread::yield_now();
+                }
             }
         }
         out.cover(if cursor.is_done() { piece.span.end } else { 0 });
