@@ -95,7 +95,8 @@ def replays(pool: ProcessPoolExecutor, address: str, topics: list[str], end: int
 
 def p99(address: str, seconds: float) -> float:
     """Of 1,000 produce requests a second, in milliseconds."""
-    p, seen, until = Producer({"bootstrap.servers": address, "linger.ms": 0, "socket.nagle.disable": True}), [], time.monotonic() + seconds
+    p = Producer({"bootstrap.servers": address, "linger.ms": 0, "socket.nagle.disable": True})
+    seen, until = [], time.monotonic() + seconds
     while time.monotonic() < until:
         p.produce("hot", b"x" * 100, on_delivery=lambda _, m: seen.append(m.latency()))
         time.sleep(0.001)
@@ -237,13 +238,14 @@ def many_topics(context: Context) -> None:
         context.note(f"{median(seconds):.1f} s until the first cold record")
 
 
-def wait_for_shares(admin: AdminClient, wanted: dict[int, int]) -> None:
-    """Returns when clients are told that each broker has so many replicas, all of them in sync."""
+def move(cluster: Cluster, admin: AdminClient, words: list[str], wanted: dict[int, int]) -> None:
+    """Runs a command, and returns when clients are told that each broker has so many replicas, all of them in sync."""
 
     def shares() -> Counter[int]:
         partitions = admin.list_topics("t", 30).topics["t"].partitions.values()
         return Counter(broker for p in partitions if len(p.replicas) == 3 for broker in p.isrs)
 
+    cluster.command(*words)
     wait_for(lambda: f"{wanted}: {shares()}", lambda: shares() == wanted)
 
 
@@ -263,8 +265,8 @@ def moves(context: Context, values: list[bytes], gigabytes: float) -> str:
             load = pool.submit(produce_until, c.bootstrap, values[:30_000], stop)
             try:
                 time.sleep(10)
-                add = timed(lambda: (c.add(), c.command("rebalance"), wait_for_shares(admin, {1: 36, 2: 36, 3: 36, 4: 36})))
-                drain = timed(lambda: (c.command("drain", "2"), wait_for_shares(admin, {1: 48, 3: 48, 4: 48})))
+                add = timed(c.add) + timed(partial(move, c, admin, ["rebalance"], {1: 36, 2: 36, 3: 36, 4: 36}))
+                drain = timed(partial(move, c, admin, ["drain", "2"], {1: 48, 3: 48, 4: 48}))
             finally:
                 stop.touch()
             ends = admin.list_offsets({TopicPartition("t", p): OffsetSpec.latest() for p in range(48)})
