@@ -105,10 +105,12 @@ def p99(address: str, seconds: float) -> float:
     return 1_000 * statistics.quantiles(seen[200:], n=100)[-1]
 
 
-def replay_for(address: str, topic: str, end: int, seconds: float) -> None:
-    until = time.monotonic() + seconds
-    while time.monotonic() < until:
-        fetch(address, topic, 0, end)
+def replay_for(address: str, topic: str, end: int, seconds: float) -> float:
+    """Returns MB/s."""
+    began, total = time.monotonic(), 0
+    while time.monotonic() < began + seconds:
+        total += fetch(address, topic, 0, end)
+    return total / 1e6 / (time.monotonic() - began)
 
 
 def size_of(folder: Path, pattern: str) -> int:
@@ -133,8 +135,8 @@ def tiered(folder: Path) -> dict[str, Any]:
 @case("cold: figures: replays and bytes beside Kafka", needs=["java", "released"], full=True, alone=True, limit=600)
 def beside_kafka(context: Context) -> None:
     values, port, remote, topics = flights(), free_port(), context.work / "remote", ["a", "b", "c", "d"]
-    # Kafka gets its usual compiler and collector.
-    context.values["java_command"] = [word for word in context.values["java_command"] if not word.startswith("-XX:")]
+    # Kafka gets its usual compiler and collector, and a session as Lipno has, because Linux shares the cores among sessions.
+    context.values["java_command"] = ["setsid", *(word for word in context.values["java_command"] if not word.startswith("-XX:"))]
     # The last two segments may stay on disk.
     end, found = len(values) * 7 // 10, {}
     # With more room, a replay would get the windows that the one before it has read.
@@ -149,7 +151,8 @@ def beside_kafka(context: Context) -> None:
             send(address, "zstd", values, **{"compression.type": "zstd"})
             for topic in topics:
                 create(address, topic, **SEGMENTS)
-                send(address, topic, values, **BATCHES)
+                # Java's default. With large batches, Kafka would read much of the batch before each one that is asked for.
+                send(address, topic, values, **{"batch.size": 16_384})
         for topic in topics:
             wait_released(ours, topic, end)
             logs = context.work / "kafka-1" / "log" / f"{topic}-0"
@@ -167,8 +170,7 @@ def beside_kafka(context: Context) -> None:
                 for count in (1, 4):
                     running = [pool.submit(replay_for, address, topic, end, 3) for topic in topics[:count]]
                     row[f"p99 beside {count} over alone"] = p99(address, 3) / alone
-                    for replay in running:
-                        replay.result()
+                    row[f"MB/s of these {count}"] = sum(replay.result() for replay in running)
                 # The first pass warms both up.
                 for what, value in row.items() if n else ():
                     found.setdefault((what, side), []).append(value)
@@ -178,7 +180,8 @@ def beside_kafka(context: Context) -> None:
         )
         peer.kill()
     context.note("; ".join(f"{what} {side} {median(passes):.3g}" for (what, side), passes in sorted(found.items())))
-    context.note(f"table {table / 1e6:.1f} MB, Kafka's segments {segments / 1e6:.1f} MB: {table / (table + segments):.2f}x")
+    context.note(f"table {table / 1e6:.1f} MB, Kafka's segments {segments / 1e6:.1f} MB")
+    context.note(f"the table over both: {table / (table + segments):.2f}")
 
 
 def cpu(broker: Broker) -> float:
