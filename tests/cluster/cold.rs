@@ -244,12 +244,12 @@ fn a_topic_stays_cold_if_that_is_the_default_and_its_config_is_deleted() {
     let rig = started(planned(1, &[&QUICK[..], &["lake.cold.default=true"]].concat()));
     let mut r = rig.router();
     create(&mut r, "t", &[], &[("local.retention.ms", "1")]);
-    configure(&mut rig.client(1), (2, "t"), "remote.storage.enable", None);
+    configure(&mut rig.client_of(1), (2, "t"), "remote.storage.enable", None);
     fill(&mut r, "t", 0..300);
     releases(&mut r, "t", 300);
     gives(&mut r, "t", 0..300);
     set(&mut r, "t", "remote.log.delete.on.disable", "true").unwrap();
-    configure(&mut rig.client(1), (2, "t"), "remote.storage.enable", None);
+    configure(&mut rig.client_of(1), (2, "t"), "remote.storage.enable", None);
     eventually("the log starts on disk", || offset(&mut r, "t", EARLIEST), |start| *start > 0);
 }
 

@@ -24,7 +24,7 @@ use std::time::Duration;
 const NO_LAKE: &[(&str, &str)] = &[("lake.mode", "off")];
 
 impl Rig {
-    fn client_of(&self, id: i32) -> Client {
+    pub fn client_of(&self, id: i32) -> Client {
         Client::open(self[id].ports.kafka, Duration::from_secs(30)).unwrap()
     }
 
