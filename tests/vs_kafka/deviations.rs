@@ -2,6 +2,7 @@
 
 use crate::both::Exchange;
 
+#[derive(Clone)]
 pub struct Deviation {
     pub api: &'static str,
     /// What the exchange's label starts with.
@@ -53,6 +54,14 @@ pub const OPEN: &[Deviation] = &[
     ),
     of("Metadata", "of an unknown topic", "errorcode", "auto-created topics in Metadata"),
     of("Fetch", AT_A_FOLLOWER, "", "a fetch at a follower (KIP-392)"),
+];
+
+/// What is added to these where Lipno serves every read from a table.
+pub const COLD: &[Deviation] = &[
+    of("Fetch", "committed ", "abortedtransactions", "aborted records and transaction markers"),
+    of("Fetch", "committed after it", "attributes 0", "batches | are as they were stored"),
+    of("ListOffsets", "newest tiered", "", "ListOffsets for the latest tiered offset"),
+    of("ListOffsets", "earliest to be tiered", "", "ListOffsets for the latest tiered offset"),
 ];
 
 /// Of brokers with users and ACLs.

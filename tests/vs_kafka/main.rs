@@ -4,6 +4,7 @@
 //! texts are masked: whether there is one is compared, not which. A difference must be listed in `deviations` with the words
 //! of docs/reference/deviations.md that give the reason; a listed one that does not show fails the run, as does an unlisted one.
 //! With three addresses on each side, separated by commas, it compares what only a cluster shows.
+//! `beside KAFKA LIPNO cold` is for a Lipno that serves every read from a table.
 //! `beside KAFKA LIPNO secured CA` compares users and ACLs. Each side then has two addresses: a plain listener for a super
 //! user, and SASL_SSL with a certificate of the CA in that PEM file. Started by the client suite (tests/conform).
 
@@ -11,6 +12,7 @@ mod accounts;
 mod admin;
 mod both;
 mod cluster;
+mod consumed;
 mod deviations;
 mod groups;
 mod modern;
@@ -30,10 +32,13 @@ const REFUSED_PER_API: usize = 3;
 fn main() -> ExitCode {
     let mut args = std::env::args().skip(1);
     let (Some(kafka), Some(lipno)) = (args.next(), args.next()) else {
-        eprintln!("usage: vs_kafka KAFKA LIPNO [AREA | secured CA]   (addresses of two fresh brokers)");
+        eprintln!(
+            "usage: vs_kafka KAFKA LIPNO [AREA | cold | secured CA]   (addresses of two fresh brokers)"
+        );
         return ExitCode::from(2);
     };
-    let only = args.next();
+    let mut only = args.next();
+    let more = if only.take_if(|word| word == "cold").is_some() { deviations::COLD } else { &[] };
     let mut b = Both::connect(&kafka, &lipno);
     if let (Some("secured"), Some(ca)) = (only.as_deref(), args.next()) {
         let tls = lipno_tests::secure::tls(&std::fs::read_to_string(ca).expect("the CA's file"), None);
@@ -59,7 +64,7 @@ fn main() -> ExitCode {
             run(&mut b);
         }
     }
-    report(&b, deviations::OPEN, only.is_none())
+    report(&b, &[deviations::OPEN, more].concat(), only.is_none())
 }
 
 fn report(b: &Both, listed: &[deviations::Deviation], whole: bool) -> ExitCode {

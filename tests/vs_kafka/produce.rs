@@ -247,6 +247,7 @@ pub fn fetch(b: &mut Both) {
     for _ in 0..3 {
         b.ask::<_, P>(0, &[9], "for fetch", |s, v| request(s, v, "fetch", 0, Batch::plain(4).bytes()));
     }
+    crate::consumed::compare(b, "fetch", "all");
     b.ask::<_, F>(1, &[4, 7, 11, 12, 13, 18], "all", |s, v| fetch_one(s, v, "fetch", at(0)));
     b.ask::<_, F>(1, &[4, 13], "from the middle of a batch", |s, v| fetch_one(s, v, "fetch", at(5)));
     b.ask::<_, F>(1, &[4, 13], "the end", |s, v| fetch_one(s, v, "fetch", at(12)));

@@ -96,6 +96,7 @@ fn send(s: &Side, v: i16, id: &str, partition: i32, epoch: i64, sequence: i32) -
 fn read(b: &mut Both, label: &str, isolation_level: i8) {
     // A marker may be on its way on either side.
     rest(200);
+    crate::consumed::compare(b, T, label);
     b.ask::<_, FetchResponse>(1, &[4, 18], label, |s, v| FetchRequest {
         isolation_level,
         ..fetch_one(s, v, T, at(0))

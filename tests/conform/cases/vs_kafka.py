@@ -5,10 +5,11 @@ without its difference.
 """
 
 import contextlib
+import os
 import subprocess
 from pathlib import Path
 
-from .broker import Broker, wait_for
+from .broker import COLD, Broker, wait_for
 from .case import Context, case
 from .certificates import Authority
 from .cluster import Cluster
@@ -81,6 +82,7 @@ def one_broker(context):
     with Broker(context.binary, context.work / "broker") as broker, kafka(context, port) as peer:
         wait_for("Kafka to answer", lambda: answers(port), 90)
         command = [str(Path(context.binary).parent / "vs_kafka"), f"127.0.0.1:{port}", broker.bootstrap]
+        command += ["cold"] if COLD in os.environ else []
         done = subprocess.run(command, capture_output=True, text=True, timeout=200)
         peer.kill()
         judge(context, done.returncode, done.stdout.splitlines())
