@@ -18,7 +18,7 @@ TOPIC, GROUP = "orders", "backup"
 
 def run(heading, **variables):
     """Runs the first commands below a heading."""
-    section = PAGE.read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    section = PAGE.read_text().split(f"\n### {heading}\n")[1].split("\n##")[0]
     commands = re.search(r"```sh\n(.*?)```", section, re.DOTALL)[1]
     env = {"PATH": os.environ["PATH"], **{k: str(v) for k, v in variables.items()}}
     done = subprocess.run(["bash", "-euc", commands], env=env, capture_output=True, text=True, timeout=100)

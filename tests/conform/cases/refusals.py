@@ -31,7 +31,7 @@ def config_values(context):
 
     for value in (
         {"cleanup_policy": "squash"},
-        {"remote_storage_enable": "true"},
+        {"remote_storage_enable": "true", "cleanup_policy": "compact"},
         {"min_cleanable_dirty_ratio": "2"},
         {"lake_mode": "single"},
         {"no_such_config": "1"},
