@@ -1,7 +1,7 @@
 """The lake of three brokers: each dies at every named step, under load; no row is lost or twice.
 
 `LAKE_KILLS` sets how many deaths at a step each campaign has. Without it, each step has one; with --full there are 500.
-`LAKE_MINIO` names a MinIO program for the campaign on S3, which is slow with moto.
+The campaign on S3 uses MinIO if it is installed, because it is slow with moto.
 """
 
 import contextlib
@@ -123,7 +123,7 @@ def check_columns(broker, sent):
 
 def one_round(context, on, replicas, kills, r):
     """So many deaths in a new cluster; the rows of its table."""
-    with world(context, on, os.environ.get("LAKE_MINIO")) as (cluster, _):
+    with world(context, on, context.values["minio"]) as (cluster, _):
         admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "logger": logger("librdkafka")})
         admin.create_topics([NewTopic(TOPIC, PARTITIONS, replicas)])[TOPIC].result(30)
         load = Load(cluster.bootstrap, 400, value_of)

@@ -17,6 +17,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Iterator
+from pathlib import Path
 
 from confluent_kafka import Producer
 
@@ -343,11 +344,15 @@ def steps_of(binary):
 
 
 @contextlib.contextmanager
-def world(binary, on) -> Iterator[Broker]:
-    """A broker whose lake is a folder or S3."""
+def world(binary, on, minio=None) -> Iterator[Broker]:
+    """A broker whose lake is a folder or S3. That is moto, unless `minio` names the program."""
     settings = ["lake.commit.interval.ms=100", "lake.upkeep.interval.ms=500"]
     with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder, contextlib.ExitStack() as stack:
-        if on == "S3":
+        if on == "S3" and minio:
+            store = s3.Minio(minio, Path(folder) / "store")
+            stack.callback(store.stop)
+            settings += [*s3.settings(store.port, "random"), *store.settings]
+        elif on == "S3":
             moto = s3.Moto()
             stack.callback(moto.stop)
             settings += s3.settings(moto.port, "random")
@@ -388,7 +393,7 @@ def seeds(context, on, kill=False):
         context.allow_lost_connections()
     rows = reads = died = 0
     for seed in range(1, 11 if context.full else 2):
-        with world(context.binary, on) as broker:
+        with world(context.binary, on, context.values["minio"]) as broker:
             run = Run(broker, seed, kill=kill)
             try:
                 found = run.faults()
