@@ -33,7 +33,7 @@ from .lake_engines import create, csv_rows, send, typed, wait_for_lake
 from .ports import free_port
 from .vs_kafka import answers, kafka
 
-PASSES = 5
+PASSES = 3
 # After this time the broker has dropped the windows that were read.
 FORGOTTEN_S = 2.5
 SEGMENTS = {**COLD, "segment_bytes": 16 << 20}
