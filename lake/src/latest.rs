@@ -238,7 +238,7 @@ pub(crate) async fn keep(broker: Arc<Broker>, lake: Arc<Lake>) -> Option<()> {
                 }
                 Err(why) => {
                     let why = format!("the state table of {}: {why}", crate::name_of(&image, topic));
-                    broker.metrics.lake.failed(&why);
+                    lake.report(&broker, topic, &why);
                     lake.latest.change(topic, |lack| lack.error = Some(why));
                 }
             }

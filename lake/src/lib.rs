@@ -196,18 +196,28 @@ impl Lake {
         claimed.map(|()| store).map_err(|e| LakeError::at("lake.url", e))
     }
 
+    /// Counts and logs that work on a table failed, unless nothing is wrong: the table was dropped, or the broker stops.
+    pub(crate) fn report(&self, broker: &Broker, topic: TopicId, why: &str) {
+        let image = broker.metadata.image();
+        let is_dropped = image.lake.get(&topic).map_or(!image.topics.contains_key(&topic), |t| t.dropped);
+        match is_dropped || self.pool.stop_flag().is_set() {
+            true => tracing::info!("lake: work that is no longer wanted has ended: {why}"),
+            false => broker.metrics.lake.failed(why),
+        }
+    }
+
     /// Counts and logs a table's failure that will be retried, and keeps it for the table's status.
     pub(crate) fn failed(&self, broker: &Broker, topic: TopicId, why: &str) {
         let image = broker.metadata.image();
         self.failures.keep(&image, topic, why);
-        broker.metrics.lake.failed(&format!("table of {}: {why}", name_of(&image, topic)));
+        self.report(broker, topic, &format!("table of {}: {why}", name_of(&image, topic)));
     }
 
     /// Like `failed`, for a `LakeError::Suspended`.
     pub(crate) fn suspended(&self, broker: &Broker, topic: TopicId, why: &str) {
         let image = broker.metadata.image();
         self.failures.keep_suspended(&image, topic, why);
-        broker.metrics.lake.failed(&format!("table of {}: {why}", name_of(&image, topic)));
+        self.report(broker, topic, &format!("table of {}: {why}", name_of(&image, topic)));
     }
 
     /// The store failure or full disk that affects all tables, if any.

@@ -118,7 +118,7 @@ fn note(broker: &Broker, lake: &Lake, topic: &TopicEntry, what: &str, why: Optio
     let text = why.filter(|why| !matches!(why, Stopped | Conflict(_))).map(|why| format!("{what}: {why}"));
     let before = lake.cold.trouble(topic.id, |t| std::mem::replace(&mut t.work, text.clone()));
     if let Some(text) = text.filter(|text| before.as_ref() != Some(text)) {
-        broker.metrics.lake.failed(&format!("table of topic {}: {text}", topic.name));
+        lake.report(broker, topic.id, &format!("table of topic {}: {text}", topic.name));
     }
 }
 
@@ -185,10 +185,8 @@ async fn expire(broker: &Broker, lake: &Lake) {
         sleep(Duration::from_millis(broker.config.log_retention_check_ms)).await;
         for topic in owned(broker).await.iter().filter(|topic| topic.config.load().retention_ms >= 0) {
             if let Err(why) = raise_first(broker, lake, topic).await {
-                broker
-                    .metrics
-                    .lake
-                    .failed(&format!("table of topic {}: applying retention.ms: {why}", topic.name));
+                let why = format!("table of topic {}: applying retention.ms: {why}", topic.name);
+                lake.report(broker, topic.id, &why);
             }
         }
     }

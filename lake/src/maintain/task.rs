@@ -110,7 +110,7 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
                 Err(Stopped) => return,
                 Err(why) => {
                     lake.lost.suspect(*id);
-                    failed(&broker, *id, term, &format!("maintenance of table {}: {why}", table.table))
+                    failed(&broker, &lake, *id, term, &format!("maintenance of table {}: {why}", table.table))
                 }
             }
         }
@@ -131,9 +131,9 @@ fn forget_gone(lake: &Lake, image: &metadata::Image) {
 }
 
 /// Counts and logs a failure, unless the table has got another owner since the work began in `term`.
-fn failed(broker: &Broker, topic: TopicId, term: u64, why: &str) {
+fn failed(broker: &Broker, lake: &Lake, topic: TopicId, term: u64, why: &str) {
     match role::is_in_charge(broker, topic, term) {
-        true => broker.metrics.lake.failed(why),
+        true => lake.report(broker, topic, why),
         false => tracing::info!("lake: the table's next owner goes on: {why}"),
     }
 }
@@ -183,7 +183,7 @@ async fn look_closely(broker: &Arc<Broker>, lake: &Arc<Lake>) -> bool {
         }
         Err(_) if stop.is_set() => return false,
         Err(why) => {
-            broker.metrics.lake.failed(&format!("comparing rows of topic {name} with its log: {why}"));
+            lake.report(broker, id, &format!("comparing rows of topic {name} with its log: {why}"));
         }
     }
     true
@@ -220,7 +220,11 @@ async fn complete(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId) {
 async fn remove(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId, table: Arc<LakeTable>) {
     let term = role::term(&broker);
     if let Err(e) = orphans::dropped(&broker, &lake, topic, &table).await {
-        failed(&broker, topic, term, &format!("deleting table {}, which is tried again: {e}", table.table));
+        let why = format!("deleting table {}, which is tried again: {e}", table.table);
+        match role::is_in_charge(&broker, topic, term) && !lake.pool.stop_flag().is_set() {
+            true => broker.metrics.lake.failed(&why),
+            false => tracing::info!("lake: the next owner or start goes on: {why}"),
+        }
     }
 }
 
@@ -253,7 +257,13 @@ async fn sweep_and_merge(
         Err(Stopped) => return Err(Stopped),
         Err(why) => {
             lake.lost.suspect(topic);
-            failed(broker, topic, term, &format!("deleting unused files of the table at {location}: {why}"));
+            failed(
+                broker,
+                lake,
+                topic,
+                term,
+                &format!("deleting unused files of the table at {location}: {why}"),
+            );
             None
         }
     };
@@ -262,7 +272,13 @@ async fn sweep_and_merge(
     let is_done = swept.is_some() && is_copied && !files.is_unfinished;
     let live_ms = live::expire::old_objects(&store, location, broker.clock.now().wall_ms).await;
     let live_ms = live_ms.unwrap_or_else(|why| {
-        failed(broker, topic, term, &format!("deleting old live files of the table at {location}: {why}"));
+        failed(
+            broker,
+            lake,
+            topic,
+            term,
+            &format!("deleting old live files of the table at {location}: {why}"),
+        );
         Some(0)
     });
     let has_latest = broker.metadata.image().lake.get(&topic).is_some_and(|t| t.latest.is_some());

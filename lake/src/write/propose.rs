@@ -65,7 +65,10 @@ pub async fn propose(
             Answer::Conflict
         }
         Ok(Outcome::Refused(
-            e @ (Refusal::NotLakeWriter(_) | Refusal::NotLakeOwner(_) | Refusal::Unproven(_)),
+            e @ (Refusal::NotLakeWriter(_)
+            | Refusal::NotLakeOwner(_)
+            | Refusal::Unproven(_)
+            | Refusal::UnknownTopic),
         )) => {
             tracing::info!("lake: table of {}: a commit is given up, because {e}", name());
             Answer::Refused

@@ -9,13 +9,14 @@ import tempfile
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import Producer
 
 from . import engines, s3
 from .broker import Broker, wait_for
-from .case import case, logger
-from .lake_engines import create, delete, send, wait_for_lake
+from .case import Context, case, logger
+from .lake_engines import create, delete, own_broker, send, wait_for_lake
 
 STEPS = [
     "cut",
@@ -319,3 +320,28 @@ def told(context):
         proxy.signed_by = None
         assert wait_for("its table", lambda: status("late")["version"] > 0 and status("late"))["error"] is None
         assert broker.lake_command("status")["store_error"] is None
+
+
+@case("lake faults: topics that are dropped while their tables are written cause no warning")
+def dropped_meanwhile(context: Context) -> None:
+    kinds = 3 * [
+        {},
+        {"lake_bad_records": "dlq", "lake_value_format": "json"},
+        {"remote_storage_enable": "true"},
+        {"lake_latest": "true"},
+    ]
+    often = [f"{key}.interval.ms=100" for key in ("lake.commit", "lake.upkeep", "log.retention.check")]
+    with own_broker(context, *often) as broker, ThreadPoolExecutor(len(kinds)) as pool:
+
+        def come_and_go(kind: int) -> None:
+            for n in range(15):
+                name, p = f"t{kind}-{n}", Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 0})
+                create(broker.bootstrap, name, lake_on_topic_delete="drop", **kinds[kind])
+                # Each topic goes at another moment of a commit.
+                until, count = time.monotonic() + 0.1 + n / 100, itertools.count()
+                while time.monotonic() < until:
+                    p.produce(name, value_of(next(count)), key="k")
+                    assert p.flush(30) == 0
+                delete(broker.bootstrap, name)
+
+        list(pool.map(come_and_go, range(len(kinds))))
