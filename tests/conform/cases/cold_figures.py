@@ -94,15 +94,15 @@ def replays(pool: ProcessPoolExecutor, address: str, topics: list[str], end: int
 
 
 def p99(address: str, seconds: float) -> float:
-    """Of 1,000 produce requests a second, in milliseconds."""
+    """Of some 1,000 produce requests a second, one at a time, in milliseconds."""
     p = Producer({"bootstrap.servers": address, "linger.ms": 0, "socket.nagle.disable": True})
     seen, until = [], time.monotonic() + seconds
     while time.monotonic() < until:
         p.produce("hot", b"x" * 100, on_delivery=lambda _, m: seen.append(m.latency()))
-        time.sleep(0.001)
-        p.poll(0)
-    p.flush(30)
-    return 1_000 * statistics.quantiles(seen[200:], n=100)[-1]
+        # Before the pause, because a latency lasts until it is asked for.
+        assert p.flush(30) == 0
+        time.sleep(0.0007)
+    return 1_000 * statistics.quantiles(seen[10:], n=100)[-1]
 
 
 def replay_for(address: str, topic: str, end: int, seconds: float) -> float:
@@ -147,6 +147,8 @@ def beside_kafka(context: Context) -> None:
         sides = {"Lipno": ours.bootstrap, "Kafka": f"127.0.0.1:{port}"}
         for address in sides.values():
             create(address, "hot")
+            create(address, "disk")
+            send(address, "disk", values, **{"batch.size": 16_384})
             create(address, "zstd", **{**SEGMENTS, "local_retention_ms": -2, "segment_bytes": 1 << 30})
             send(address, "zstd", values, **{"compression.type": "zstd"})
             for topic in topics:
@@ -167,10 +169,10 @@ def beside_kafka(context: Context) -> None:
                     "four MB/s": replays(pool, address, topics, end),
                 }
                 row["p99 ms alone"] = alone = p99(address, 3)
-                for count in (1, 4):
-                    running = [pool.submit(replay_for, address, topic, end, 3) for topic in topics[:count]]
-                    row[f"p99 beside {count} over alone"] = p99(address, 3) / alone
-                    row[f"MB/s of these {count}"] = sum(replay.result() for replay in running)
+                for what, read in {"1": topics[:1], "4": topics, "1 from disk": ["disk"]}.items():
+                    running = [pool.submit(replay_for, address, topic, end, 3) for topic in read]
+                    row[f"p99 beside {what} over alone"] = p99(address, 3) / alone
+                    row[f"MB/s of these {what}"] = sum(replay.result() for replay in running)
                 # The first pass warms both up.
                 for what, value in row.items() if n else ():
                     found.setdefault((what, side), []).append(value)
