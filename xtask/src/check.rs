@@ -213,6 +213,9 @@ fn long_parts(gate: &Gate, tools: Tools, seed: u64) {
                 .env("LIPNO_SEED", &first),
         )
     });
+    gate.step("the writers of a table: 3,000 more schedules", &[], |_| {
+        cargo(&["test", "--workspace", "--locked", "--lib", "more_schedules", "--", "--ignored"])
+    });
     gate.step("crashes: 200 kills, 50 power cuts", &[], |step| {
         crashes(&["--kills", "200", "--power-cuts", "50"], seeded(step, "crashes"))
     });

@@ -19,7 +19,7 @@ def compare(context, j, broker, may_repeat):
 
     log = check.read_log(broker.bootstrap, j.topic)
     j.say("read the log")
-    check.check_log(log)
+    check.check_log(log, j.sample)
     repeated = check.check_group(j.runs(), log, may_repeat)
     j.say("compared the log and the group")
     airlines = check.add_airlines(broker.bootstrap, j.topic)
@@ -27,7 +27,7 @@ def compare(context, j, broker, may_repeat):
     check.wait_for_lake(d, j.topic, len(log))
     check.wait_for_lake(d, check.airlines_of(j.topic), airlines)
     j.say("the lake is complete")
-    rows = check.check_lake(d, j.topic, log, context.work)
+    rows = check.check_lake(d, j.topic, log, context.work, j.sample)
     j.say("compared the lake")
     for topic in (j.topic, check.airlines_of(j.topic)):
         verdict = broker.lake_command("verify", topic)
@@ -61,7 +61,7 @@ def run_job(context, plan_of, may_repeat, settings=(), **options):
         assert not bad, bad[:10]
 
 
-@case("flights: three libraries produce 336,776 flights, a group comes and goes, DuckDB agrees", alone=True, limit=420)
+@case("flights: three libraries produce 336,776 flights, a group comes and goes, DuckDB agrees", alone=True, full=True, limit=420)
 def flights(context):
     from flights.job import ordinary_plan
 
@@ -104,8 +104,10 @@ def with_kills(context, settings=()):
         ]
         return sorted(steps + kills, key=lambda s: s[0])
 
-    # Held to a rate, so that all three libraries are in the middle when the broker dies.
-    run_job(context, plan, may_repeat=True, settings=settings, idempotent=True, rate=6000)
+    # Held to a rate, so that all three libraries are in the middle when the broker dies. The clients in pure Python need
+    # minutes for all flights.
+    size = {"rate": 6000} if context.full else {"rate": 500, "sample": 8}
+    run_job(context, plan, may_repeat=True, settings=settings, idempotent=True, **size)
 
 
 @case("flights: the same on three brokers, of which each is killed in turn", alone=True, full=True, limit=240)

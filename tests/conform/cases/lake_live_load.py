@@ -231,6 +231,6 @@ def register(count: int, on: str, is_short: bool) -> None:
 
 register(1, "folder", is_short=True)
 register(1, "S3", is_short=False)
-register(3, "private folder", is_short=True)
+register(3, "private folder", is_short=False)
 register(3, "shared folder", is_short=False)
 register(3, "S3", is_short=True)

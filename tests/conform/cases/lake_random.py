@@ -412,7 +412,7 @@ def on_folder(context):
     seeds(context, "folder")
 
 
-@case("lake random: each column has what was sent, S3", limit=240, full_limit=3_600)
+@case("lake random: each column has what was sent, S3", limit=240, full=True, full_limit=3_600)
 def on_s3(context):
     seeds(context, "S3")
 

@@ -270,7 +270,7 @@ def from_43(context):
     moves(context, "java_command")
 
 
-@case("programs: MirrorMaker 2 moves Kafka 3.9 to Lipno and back", needs=["java"], limit=300)
+@case("programs: MirrorMaker 2 moves Kafka 3.9 to Lipno and back", needs=["java"], limit=300, full=True)
 def from_39(context):
     moves(context, "old_java_command")
 

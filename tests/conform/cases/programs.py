@@ -303,5 +303,5 @@ def connect(context: Context, bootstrap: str, replicas: int, restarts: Restarts)
 
 
 for _what, _job, _limit in (("Kafka Streams counts exactly once", streams, 240), ("Kafka Connect copies files", connect, 300)):
-    case(f"programs: {_what} through kills", needs=["java"], limit=_limit)(partial(on_one, job=_job))
+    case(f"programs: {_what} through kills", needs=["java"], limit=_limit, full=True)(partial(on_one, job=_job))
     case(f"programs: {_what} on three brokers through restarts", needs=["java"], limit=_limit)(partial(on_three, job=_job))

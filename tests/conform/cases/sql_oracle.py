@@ -109,7 +109,7 @@ def statements(context: Context) -> None:
 @case("sql: random statements have PostgreSQL's answers", needs=["postgres"], limit=300, full_limit=3600)
 def random_ones(context: Context) -> None:
     first = int(os.environ.get("LIPNO_SEED", "0"))
-    count, wrong, refusals, failing = 5_000 if context.full else 250, [], [], 0
+    count, wrong, refusals, failing = 5_000 if context.full else 120, [], [], 0
     context.allow_warning("was not answered", "the report below has the statement")
     with both(context) as (ours, theirs):
         for seed in range(first, first + count):

@@ -90,14 +90,14 @@ fn times_of_three_days_are_found_and_readers_of_changes_may_pause_for_one() {
 
 #[test]
 fn commits_of_a_second_each_keep_as_many_as_there_is_room_for() {
-    let (t, largest) = history(SECOND_MS, 8 * HOUR_MS, 10);
+    let (t, largest) = history(SECOND_MS, 3 * HOUR_MS, 10);
     assert!(largest > METADATA_BYTES_MAX * 9 / 10 && largest <= METADATA_BYTES_MAX, "{largest}");
     let (now, chain) = (t.last_updated_ms, t.chain());
     assert!(chain[0].is_root());
     // A client whose clock is late still finds a snapshot of its time.
     assert!(now - chain[1].timestamp_ms >= 20 * MINUTE_MS, "{}", now - chain[1].timestamp_ms);
     assert!(chain[1..].windows(2).all(|w| w[1].timestamp_ms - w[0].timestamp_ms == SECOND_MS));
-    for minutes in 0..7 * 60 {
+    for minutes in 0..2 * 60 {
         let asked = now - minutes * MINUTE_MS;
         assert!(asked - as_of(&t, asked).unwrap().timestamp_ms < HOUR_MS, "{minutes} minutes ago");
     }

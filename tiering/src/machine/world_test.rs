@@ -724,7 +724,15 @@ fn run(seed: u64, wrong: Option<Wrong>) -> Result<(), String> {
 
 #[test]
 fn every_schedule_ends_with_each_row_once() {
-    for seed in 0..4_000 {
+    for seed in 0..1_000 {
+        assert_eq!(run(seed, None), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+#[ignore = "takes minutes; `cargo xtask check --full` runs it"]
+fn more_schedules_end_with_each_row_once() {
+    for seed in 1_000..4_000 {
         assert_eq!(run(seed, None), Ok(()), "seed {seed}");
     }
 }
