@@ -5,7 +5,7 @@
 //! - `ready` has a timeout, and shows the end of the log when that expires.
 
 use super::wait;
-use rustix::process::Signal;
+use rustix::process::{Signal, WaitId, WaitIdOptions, waitid};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -157,9 +157,16 @@ impl Process {
         rustix::process::Pid::from_child(&self.child)
     }
 
+    /// For SIGSTOP it waits until all threads have stopped, because on a busy machine some go on for milliseconds.
     pub fn signal(&self, signal: Signal) -> Result<(), String> {
-        let pid = rustix::process::Pid::from_child(&self.child);
-        rustix::process::kill_process(pid, signal).map_err(|e| format!("kill: {e}"))
+        rustix::process::kill_process(self.pid(), signal).map_err(|e| format!("kill: {e}"))?;
+        if signal != Signal::STOP {
+            return Ok(());
+        }
+        let look =
+            WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        let stopped = || waitid(WaitId::Pid(self.pid()), look).map_err(|e| format!("waitid: {e}"));
+        wait::until("the broker stops at SIGSTOP", EXIT_BOUND, stopped).map(drop)
     }
 
     /// SIGSTOP for a while: nothing of it runs, everything it holds stays.
@@ -261,4 +268,22 @@ pub struct Broker {
     pub process: Process,
     pub address: SocketAddr,
     pub started_in: Duration,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_process_has_stopped_when_the_signal_returns() {
+        let child = Command::new("sleep").arg("100").spawn().unwrap();
+        let (stat, process) =
+            (format!("/proc/{}/stat", child.id()), Process { child, log: PathBuf::new(), said: 0 });
+        for _ in 0..100 {
+            process.signal(Signal::STOP).unwrap();
+            let stat = std::fs::read_to_string(&stat).unwrap();
+            assert!(stat.contains(") T "), "{stat}");
+            process.signal(Signal::CONT).unwrap();
+        }
+    }
 }
