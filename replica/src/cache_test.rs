@@ -26,9 +26,9 @@ pub fn large() -> Bytes {
 }
 
 impl Cluster {
-    /// Whether the page cache has all of a batch.
+    /// Whether a batch was left in the page cache.
     pub fn is_cached(&self, n: i32, offset: i64) -> bool {
-        self.at(n).reader().slice(offset, offset + 1, 1, true).unwrap().is_resident()
+        self.at(n).reader().slice(offset, offset + 1, 1, true).unwrap().was_left_in_cache()
     }
 
     /// True on a tmpfs, which has nothing but its cache.

@@ -9,6 +9,7 @@
 
 mod addresses;
 pub mod direct;
+mod evicted;
 mod once;
 mod reclaim;
 mod steps;

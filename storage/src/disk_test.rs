@@ -9,7 +9,7 @@ fn one_call_drops_a_bounded_part_of_a_file_from_the_cache() {
     let f = RealDisk.create(&dir.path().join("f")).unwrap();
     write_all_at(&f, &[&vec![1; 37 << 20]], 0).and_then(|()| f.sync_data()).unwrap();
     f.uncache(37 << 20).unwrap();
-    let cached = || [3, 4, 35, 36].map(|mib| f.slice(mib << 20, 1, 1 << 30).unwrap().is_resident());
+    let cached = || [3, 4, 35, 36].map(|mib| f.slice(mib << 20, 1, 1 << 30).unwrap().was_left_in_cache());
     let after_one = cached();
     f.forget_clean_pages().unwrap();
     assert_eq!(after_one, [true, cached()[1], cached()[2], true]);
@@ -25,11 +25,11 @@ fn pages_that_left_memory_are_brought_back() {
     write_all_at(&f, &[&content], 0).unwrap();
     f.sync_data().unwrap();
     let s = f.slice(5_000, 2_990_000, 1 << 30).unwrap();
-    assert!(s.is_resident());
+    assert!(s.was_left_in_cache());
     sys::fadvise(&f.file, 0, None, sys::Advice::DontNeed).unwrap();
     if !s.is_resident() {
         s.populate().unwrap();
-        assert!(s.is_resident());
+        assert!(s.was_left_in_cache());
     }
     assert!(*s.read_once(Steps::of_reads(1)).unwrap().for_writev(0) == content[5_000..2_995_000]);
     let past_the_end = f.slice(4_000_000, 10, 1 << 30).unwrap();
