@@ -300,5 +300,8 @@ fn a_snapshot_of_each_level_is_read_back() {
         let image = Image { level, ..Image::default() };
         let sealed = seal(&Stored { last_applied: None, membership: Default::default(), image }).unwrap();
         assert_eq!(unseal::<Image>(&sealed).unwrap().image.level, level);
+        // With the notice of a lower level, the release of that level would open it and drop the fields that it does not know.
+        let has_own_notice = String::from_utf8_lossy(&sealed).contains(&format!("(metadata level {level})"));
+        assert!(has_own_notice || level <= SECURITY_LEVEL, "level {level}");
     }
 }
