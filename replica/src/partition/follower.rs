@@ -47,6 +47,8 @@ pub(super) struct Copying {
     /// The dir's thread has been asked for the repair, or to save the log start.
     pub is_submitted: bool,
     pub retry_ms: Option<i64>,
+    /// When this replica, as a leader, began a reset to the table's end that failed. The next reset clears it.
+    pub yield_failed_ms: Option<i64>,
     /// The log start in the checkpoint; -1 after a reset.
     pub saved_start: i64,
     /// The leader has records and the log has no file for them.

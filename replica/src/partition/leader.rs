@@ -372,6 +372,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             if may_leave {
                 self.stir(&s);
             }
+            drop(s);
+            self.retry_yield(now);
             return may_leave.then_some(Wish::Leave(partition_epoch));
         }
         let change = |by, isr, successor| {

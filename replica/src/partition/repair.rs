@@ -123,7 +123,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if std::mem::take(&mut s.copy.is_damaged) || !s.machine.is_offline() {
             s.machine.on_reset(to, producers);
         }
-        s.copy.saved_start = -1;
+        (s.copy.saved_start, s.copy.yield_failed_ms) = (-1, None);
         Ok(())
     }
 
