@@ -180,7 +180,8 @@ impl Process {
         let (leader_epoch, e) = (owners::converts(&image, self.id, id), replica.ends());
         let (start, to) = (offset(&image, id).max(e.log_start), e.last_stable.min(e.durable_end));
         let Some(term) = owners::term(&image, self.id) else { return };
-        if leader_epoch.is_none() || to <= start || replica.why_offline().is_some() {
+        // As in the broker: the replica applies an image a moment later, and may be resetting its log until then.
+        if leader_epoch.is_none_or(|e| replica.confirmed_epoch() != Some(e.0)) || to <= start {
             return;
         }
         w.aim_at_conversion(self, id);
@@ -215,6 +216,7 @@ impl Process {
             passed_to: None,
             settled: Vec::new(),
             checked,
+            arranged: None,
         };
         loop {
             let outcome = self.propose(owners::signed(self.id, epoch, term, command.clone())).await;
