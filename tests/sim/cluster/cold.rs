@@ -58,6 +58,11 @@ impl Ledger {
         self.topic.is_cold && self.has_lost
     }
 
+    /// A cut replays past damage below the log start, because nothing heals it, and so forgets the producers of those batches.
+    pub fn has_released_flip(&self) -> bool {
+        self.topic.is_cold && self.flips.keys().any(|(m, at)| *at < self.copies[*m].ends.log_start)
+    }
+
     /// Whether other replicas may have released this offset.
     pub fn may_be_released(&self, offset: i64) -> bool {
         self.topic.is_cold && offset < self.in_lake.max(self.cold.first)

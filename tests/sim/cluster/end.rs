@@ -118,6 +118,7 @@ impl World {
                 producers.retain(|p| {
                     !l.topic.has_retention
                         && !l.is_cold_and_lost()
+                        && !l.has_released_flip()
                         && (!l.topic.is_compacted || p.coordinator_epoch < 0)
                 });
                 let has: Vec<_> = producers

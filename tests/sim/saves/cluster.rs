@@ -135,6 +135,7 @@ impl Cluster {
             passed_to: None,
             settled: Vec::new(),
             checked: Some(Default::default()),
+            arranged: None,
         };
         self.commit = Some((command, name));
     }
