@@ -54,6 +54,7 @@ pub fn of_refusal(r: &Refusal) -> ErrorCode {
         | Refusal::LakeVersion { .. }
         | Refusal::LakeColumns { .. }
         | Refusal::LakePassed
+        | Refusal::LakePartitionColumn
         | Refusal::LakeTableInUse
         | Refusal::NoSchemaId
         | Refusal::LakeRebuildGone => ErrorCode::UNKNOWN_SERVER_ERROR,

@@ -51,6 +51,7 @@ pub fn too_early(image: &Image, config: &str, value: &str) -> Option<String> {
         (metadata::PUBLISH_CONFIG, _) => metadata::PUBLISH_LEVEL,
         ("lake.value.format", "registry" | "connect") => metadata::SCHEMAS_LEVEL,
         (metadata::COLD_CONFIG, on) if on.eq_ignore_ascii_case("true") => metadata::COLD_LEVEL,
+        ("lake.partition.by" | "lake.sort.by", by) if !by.is_empty() => metadata::ARRANGE_LEVEL,
         _ if is_of_schemas => metadata::SCHEMAS_LEVEL,
         _ => return None,
     };

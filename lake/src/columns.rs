@@ -22,7 +22,6 @@ use tiering::columns::{
     Reading, Role, Shaper, Sorts, Tally, Unit, widened,
 };
 use tiering::iceberg::manifest::DataFile;
-use tiering::read;
 use tiering::store::Store;
 
 /// Whole numbers up to here are exact as doubles.
@@ -97,6 +96,7 @@ pub fn of_table(t: &LakeTable) -> Columns {
             nesting: Nesting::from_name(&d.nesting),
             is_declared: d.declared,
             had_rows: d.had_rows,
+            keeps_type: t.keeps_type(c.id),
             ..Column::default()
         });
     }
@@ -168,13 +168,7 @@ pub(crate) async fn raise(broker: &Broker, level: u32) -> Result<(), LakeError> 
 
 /// The files that a table has now.
 pub async fn files(broker: &Broker, store: &Store, topic: TopicId) -> Result<Vec<DataFile>, LakeError> {
-    let image = broker.metadata.image();
-    let Some(table) = image.lake.get(&topic).filter(|t| !t.metadata.is_empty()) else {
-        return Ok(Vec::new());
-    };
-    let metadata = record::metadata(store, table).await?;
-    let Some(current) = metadata.current() else { return Ok(Vec::new()) };
-    read::live_files(store, current).await
+    record::files(store, &broker.metadata.image().lake.get(&topic).cloned().unwrap_or_default()).await
 }
 
 /// Whether a double represents every integer in this column exactly.
@@ -222,7 +216,9 @@ async fn add(
     let add = Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed: true, sorts };
     match broker.metadata.propose(add).await {
         // Another writer was faster; the caller reads that writer's columns.
-        Ok(Outcome::Refused(Refusal::LakeColumns { .. } | Refusal::LakePassed)) => Ok(()),
+        Ok(Outcome::Refused(
+            Refusal::LakeColumns { .. } | Refusal::LakePassed | Refusal::LakePartitionColumn,
+        )) => Ok(()),
         Ok(Outcome::Refused(e)) => Err(Refused(e.to_string())),
         Ok(_) => {
             if !names.is_empty() {

@@ -257,16 +257,17 @@ enum Ran {
     Done(Option<BTreeSet<String>>),
 }
 
-/// The files of a topic's table, and the first offsets that it still has.
+/// The ordered files of a topic's table, and the first offsets that it still has. `None` while some rows are only in arranged
+/// files; `crate::arrange` is restoring their order then.
 async fn files_of(
     store: &Store,
     table: &LakeTable,
-) -> Result<(Vec<DataFile>, BTreeMap<i32, i64>), LakeError> {
-    let metadata = record::metadata(store, table).await?;
-    let files = match metadata.current() {
-        Some(s) => read::live_files(store, s).await?,
-        None => Vec::new(),
-    };
+) -> Result<Option<(Vec<DataFile>, BTreeMap<i32, i64>)>, LakeError> {
+    let (metadata, files) =
+        (record::metadata(store, table).await?, crate::arrange::files(store, table).await?);
+    if !files.unlogged_days().is_empty() {
+        return Ok(None);
+    }
     let mut starts = metadata.starts();
     // A table that has begun again lacks what the log had lost by then.
     for (p, applied) in table.latest.iter().filter(|_| table.generation > 0).flat_map(|l| &l.offsets) {
@@ -276,7 +277,7 @@ async fn files_of(
             starts.insert(*p, start);
         }
     }
-    Ok((files, starts))
+    Ok(Some(([files.ordered, files.log].concat(), starts)))
 }
 
 fn source<'a>(
@@ -339,9 +340,8 @@ async fn advance(
     let location = layout::latest(&table.location, &topic.to_string());
     let latest = table.latest.clone().unwrap_or(LakeLatest { location, ..LakeLatest::default() });
     let mut base = load(broker, &store, topic, &latest, is_lost).await?;
-    let ((files, starts), had, none) =
-        (files_of(&store, table).await?, Saved::of(&base.table)?, BTreeSet::new());
-    let shared = shared(&files);
+    let Some((files, starts)) = files_of(&store, table).await? else { return Ok(Ran::Waits) };
+    let (shared, had, none) = (shared(&files), Saved::of(&base.table)?, BTreeSet::new());
     let is_outdated = is_outdated(&latest, &kept.config, table);
     // Once old rows have gone, only the state table has their changes.
     let (saved, offsets, done) = match is_lost || (is_outdated && starts.is_empty()) {
@@ -440,8 +440,8 @@ pub(crate) async fn prove(
         latest.basis == basis(config, table)
     };
     let Some(((table, latest), config)) = both.zip(config).filter(is_current) else { return Ok(None) };
-    let ((files, starts), metadata) =
-        (files_of(&store, table).await?, record::metadata(&store, &as_table(latest)).await?);
+    let Some((files, starts)) = files_of(&store, table).await? else { return Ok(None) };
+    let metadata = record::metadata(&store, &as_table(latest)).await?;
     let listed = match metadata.current() {
         Some(s) => read::live_files(&store, s).await?,
         None => Vec::new(),

@@ -4,6 +4,7 @@
 //! - `live` adds the newest records to a table for an engine that asks for them.
 //! - `keys` gives an engine a key that reads one table.
 //! - `maintain` merges, widens and removes files, and `rebuild` writes a table again.
+//! - `arrange` partitions and sorts a table by its user's columns.
 //! - `schemas` gets the schemas that records name, and `latest` keeps state tables.
 //! - `cold` serves consumers from tables, and `saves` keeps the cluster's metadata in the lake.
 //! - `cluster` says which broker does what.
@@ -14,6 +15,7 @@
 //! - In a folder that is not shared, nothing is written into a table while it has files at or past its committed offsets.
 //! - This crate need not be optimised, because it starts all work on rows through `tiering::jobs`.
 
+pub mod arrange;
 pub mod cluster;
 pub mod cold;
 pub mod columns;
@@ -128,6 +130,8 @@ pub struct Lake {
     /// Computes state tables, one at a time.
     pub(crate) latests: Pool,
     pub(crate) latest: latest::Behind,
+    /// Of the arranged tables that this broker owns.
+    pub(crate) arranged: parking_lot::Mutex<BTreeMap<TopicId, arrange::status::Status>>,
     /// Prove the older files of cold tables, and scan their files, one table at a time.
     pub(crate) proofs: Pool,
     pub(crate) scans: Pool,
@@ -270,6 +274,12 @@ pub(crate) fn gaps(table: &LakeTable, partition: i32, log_start: i64) -> Vec<(i6
     gaps
 }
 
+/// A number for the name of a new file.
+pub(crate) fn random(broker: &Broker) -> u64 {
+    let id = u128::from_be_bytes(broker.fresh_uuid().0);
+    (id >> 64) as u64 ^ id as u64
+}
+
 /// The name for messages: that of the topic, or of its table if the topic was deleted.
 fn name_of(image: &Image, topic: TopicId) -> String {
     let table = || image.lake.get(&topic).map(|t| format!("deleted topic {}", t.table));
@@ -340,6 +350,7 @@ pub async fn prepare(broker: &Arc<Broker>, secret: &Secret) -> Result<Arc<Lake>,
         widens: pool.beside(),
         latests: pool.beside(),
         latest: Default::default(),
+        arranged: Default::default(),
         proofs: pool.beside(),
         scans: pool.beside(),
         cold: Default::default(),

@@ -3,11 +3,13 @@
 use metadata::{DeadLetters, LakeTable, Outcome, Refusal};
 use raft::MetadataError;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
+use tiering::iceberg::ledger::{self, Ledger};
+use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::metadata::TableMetadata;
-use tiering::read::fetch;
+use tiering::read::{fetch, live_files};
 use tiering::store::Store;
 
-/// Dead letters as a table of their own.
+/// Dead letters, or `<table>_log`, as a table of their own.
 pub fn as_table(d: &DeadLetters) -> LakeTable {
     LakeTable { location: d.location.clone(), metadata: d.metadata.clone(), ..LakeTable::default() }
 }
@@ -24,6 +26,27 @@ pub async fn metadata(store: &Store, t: &LakeTable) -> Result<TableMetadata, Lak
         )));
     }
     Ok(table)
+}
+
+/// The data files of the version that the record names.
+pub async fn files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, LakeError> {
+    if table.metadata.is_empty() {
+        return Ok(Vec::new());
+    }
+    match metadata(store, table).await?.current() {
+        Some(snapshot) => live_files(store, snapshot).await,
+        None => Ok(Vec::new()),
+    }
+}
+
+/// The same of its `<table>_log`.
+pub async fn log_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, LakeError> {
+    files(store, &table.log().map(as_table).unwrap_or_default()).await
+}
+
+/// A table's partition specs and sort orders, if it ever had its own.
+pub fn ledger(table: &TableMetadata) -> Result<Option<Ledger>, LakeError> {
+    table.ledger().map_err(|e| Damaged(format!("{}: the property {}: {e}", table.location, ledger::PROPERTY)))
 }
 
 /// The result of a proposal to the cluster's metadata. A proposal whose outcome is unknown gives `Retry`.

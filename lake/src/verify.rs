@@ -25,7 +25,7 @@ use tiering::jobs::verify;
 use tiering::layout::FileName;
 use tiering::read;
 use tiering::store::Store;
-use tiering::verify::{Partition, Report, SharedFiles, Source};
+use tiering::verify::{ArrangedFiles, Partition, Report, SharedFiles, Source};
 
 /// The verdict on a table.
 #[derive(Clone, Debug, Serialize)]
@@ -58,6 +58,7 @@ struct View {
     format: Arc<Format>,
     files: ByPartition,
     shared: SharedFiles,
+    arranged: ArrangedFiles,
     dead: ByPartition,
     /// First offsets of partitions that lost older rows to `lake.retention.ms`.
     starts: BTreeMap<i32, i64>,
@@ -67,10 +68,10 @@ async fn view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<View
     let image = broker.metadata.image();
     let table =
         image.lake.get(&topic.id).ok_or_else(|| Refused(format!("topic {} has no table", topic.name)))?;
-    let (mut starts, mut files) = (BTreeMap::new(), Vec::new());
+    let (mut starts, mut files, mut ledger) = (BTreeMap::new(), Vec::new(), None);
     if !table.metadata.is_empty() {
         let metadata = record::metadata(store, table).await?;
-        starts = metadata.starts();
+        (starts, ledger) = (metadata.starts(), record::ledger(&metadata)?);
         if let Some(s) = metadata.current() {
             files = read::live_files(store, s).await?;
         }
@@ -82,6 +83,7 @@ async fn view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<View
     let is_shared = |f: &DataFile| {
         store.path_of(&f.path).and_then(|path| FileName::parse(&path)).is_some_and(|n| n.is_shared())
     };
+    let arranged = files.extract_if(.., |file| file.is_arranged()).collect();
     let (shared, own) = files.into_iter().partition(is_shared);
     let (shared, files) = (SharedFiles::new(shared), by_partition(store, own)?);
     Ok(View {
@@ -90,6 +92,7 @@ async fn view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<View
         format: columns::format_of(broker, topic.id),
         files,
         shared,
+        arranged: ArrangedFiles::new(arranged, ledger.unwrap_or_default(), broker.config.data_dir.clone()),
         dead,
         starts,
     })
@@ -330,6 +333,8 @@ async fn prove_partition(
         gaps,
         files,
         shared,
+        // A sample is of one ordered file.
+        arranged: (!is_part).then_some(&seen.arranged),
         dead,
         is_part,
         columns,

@@ -5,7 +5,7 @@
 //! - Commands are stored in the Raft log as JSON: a field may be added with a default, but never renamed.
 
 use crate::LakeSharing;
-use crate::image::{Broker, DeadLetters, Duty, LakeLatest, LakeRole, Resource};
+use crate::image::{Broker, DeadLetters, Duty, LakeArranged, LakeLatest, LakeRole, Resource};
 use crate::lake::cold::{Checked, ColdChange, LakeRows};
 use crate::lake::saves::SaveChange;
 use crate::security::SecurityChange;
@@ -134,6 +134,9 @@ pub enum Command {
         /// Needed for a cold topic: the files that replace others were read back.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         checked: Option<Checked>,
+        /// Set if the metadata has a layout. Without a `log`, the table keeps the one that it has.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        arranged: Option<LakeArranged>,
     },
     /// Starts a rebuild of a table, unless one of this format is running. A rebuild of another format is abandoned.
     StartLakeRebuild { topic: TopicId, location: String, format: String },
@@ -333,6 +336,8 @@ pub enum Refusal {
     LakePassed,
     #[error("the lake's table has {have} typed columns, not {expected}")]
     LakeColumns { have: usize, expected: usize },
+    #[error("a column that partitions the table cannot get another type")]
+    LakePartitionColumn,
     #[error("the lake's table is in use")]
     LakeTableInUse,
     #[error("this rebuild of the lake's table is not under way any more")]

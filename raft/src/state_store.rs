@@ -9,7 +9,8 @@ use crate::folder::Folder;
 use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembership, TypeConfig, end_of};
 use metadata::command::Outcome;
 use metadata::image::{
-    CLOSING_LEVEL, COLD_LEVEL, Image, MOVES_LEVEL, PUBLISH_LEVEL, SCHEMAS_LEVEL, SECURITY_LEVEL, TYPES_LEVEL,
+    ARRANGE_LEVEL, CLOSING_LEVEL, COLD_LEVEL, Image, MOVES_LEVEL, PUBLISH_LEVEL, SCHEMAS_LEVEL,
+    SECURITY_LEVEL, TYPES_LEVEL,
 };
 use metadata::machine;
 use metadata::security::NOTICE;
@@ -33,6 +34,7 @@ const TYPES_NOTICE: &str =
 const SCHEMAS_NOTICE: &str = "this folder has schemas (metadata level 7): use a newer release of Lipno";
 const COLD_NOTICE: &str =
     "this folder has cold topics or saves (metadata level 8): use a newer release of Lipno";
+const ARRANGE_NOTICE: &str = "in this folder tables are partitioned or sorted by columns (metadata level 9): use a newer release of Lipno";
 const PUBLISH_NOTICE: &str = "in this folder tables keep lake.publish of their deleted topics (metadata level 6): use a newer release of Lipno";
 
 #[derive(Serialize, Deserialize)]
@@ -56,7 +58,8 @@ fn seal(stored: &Stored) -> io::Result<Vec<u8>> {
     let mut json = Vec::new();
     if stored.image.level >= SECURITY_LEVEL {
         let notice = match stored.image.level {
-            COLD_LEVEL.. => COLD_NOTICE,
+            ARRANGE_LEVEL.. => ARRANGE_NOTICE,
+            COLD_LEVEL => COLD_NOTICE,
             SCHEMAS_LEVEL => SCHEMAS_NOTICE,
             PUBLISH_LEVEL => PUBLISH_NOTICE,
             TYPES_LEVEL => TYPES_NOTICE,
@@ -78,10 +81,18 @@ fn unseal<I: DeserializeOwned>(bytes: &[u8]) -> io::Result<Stored<I>> {
         return Err(io::Error::other("the snapshot fails its CRC"));
     }
     let after = |notice: &str| json.strip_prefix(b"\"")?.strip_prefix(notice.as_bytes())?.strip_prefix(b"\"");
-    let object =
-        [NOTICE, MOVES_NOTICE, CLOSING_NOTICE, TYPES_NOTICE, PUBLISH_NOTICE, SCHEMAS_NOTICE, COLD_NOTICE]
-            .into_iter()
-            .find_map(after);
+    let object = [
+        NOTICE,
+        MOVES_NOTICE,
+        CLOSING_NOTICE,
+        TYPES_NOTICE,
+        PUBLISH_NOTICE,
+        SCHEMAS_NOTICE,
+        COLD_NOTICE,
+        ARRANGE_NOTICE,
+    ]
+    .into_iter()
+    .find_map(after);
     Ok(serde_json::from_slice(object.unwrap_or(json))?)
 }
 

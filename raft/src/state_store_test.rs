@@ -35,8 +35,8 @@ fn cold() -> metadata::ColdTopic {
 
 fn saves(topic: TopicId) -> Saves {
     let (metadata, dead_letters, latest) = ("m".into(), "d".into(), "l".into());
-    let table =
-        SavedTable { generation: 1, version: 2, metadata, dead_letters, latest, offsets: [(1, 5)].into() };
+    let (log, offsets) = (String::new(), [(1, 5)].into());
+    let table = SavedTable { generation: 1, version: 2, metadata, dead_letters, latest, log, offsets };
     let tables: metadata::map::Map<_, _> = [(topic, Arc::new(table))].into_iter().collect();
     Saves {
         is_on: true,
@@ -72,6 +72,7 @@ fn column(id: i32, role: LakeRole) -> LakeColumn {
 fn table() -> LakeTable {
     LakeTable {
         latest: None,
+        arranged: None,
         rows_end: [(1, 5)].into(),
         table: "t".into(),
         topic: "T".into(),

@@ -138,6 +138,7 @@ type TableStatus = {
   last_commit_ms: number | null;
   dead_letters: number; latest?: { rows: number };
   cold?: { state: string; cold_offsets: number; disk_offsets: number; disk_bytes: number; unsaved_offsets: number };
+  arranged?: { waiting_files: number; waiting_bytes: number; waits_because: string | null; log_bytes: number; warnings: string[] };
   gaps: number;
   error: string | null;
   live_error: string | null;
@@ -154,8 +155,9 @@ type LakeTable = {
   live_namespace: string | null;
   is_in_s3: boolean;
   may_read: boolean;
-  contents: { columns: Field[]; snapshots: Snapshot[]; error_rows: number | null } | null;
+  contents: { columns: Field[]; snapshots: Snapshot[]; error_rows: number | null; partitions: Partitions | null } | null;
 };
+type Partitions = { total: number; largest: { fields: { name: string; value: string | null }[]; files: number; rows: number; bytes: number }[] };
 type Compared = { partition: number; rows: number; before_log: number; proven: number; missing: number; duplicated: number; different: number; lost_files: number; examples: string[] };
 /** A line of a verification: progress, the verdict, or why there is none. */
 type Proof = { progress?: { partition: number; partitions: number; rows: number }; ok?: boolean; partitions?: Compared[]; lag_offsets?: number; error?: string };

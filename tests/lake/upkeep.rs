@@ -230,6 +230,7 @@ async fn overtake(broker: Arc<Broker>, stop: Arc<AtomicBool>) -> usize {
             passed_to: None,
             settled: Vec::new(),
             checked: None,
+            arranged: None,
         };
         versions += usize::from(matches!(broker.metadata.propose(next).await, Ok(Outcome::Done)));
     }

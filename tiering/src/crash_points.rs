@@ -32,6 +32,8 @@ pub const COPY: &str = "copy";
 pub const RELEASE: &str = "local-release";
 /// The files of a cold topic are read back and compared with the log.
 pub const PROVEN: &str = "proven";
+/// Some of the files that arrange a day's rows, or put them back in order, are stored.
+pub const ARRANGED: &str = "arranged";
 /// A save is about to be stored, and is stored but does not count yet.
 pub const SAVE: &str = "save";
 pub const SAVED: &str = "save-reply";
@@ -39,9 +41,9 @@ pub const SAVED: &str = "save-reply";
 pub const TAKEOVER: &str = "takeover";
 pub const SEEDED: &str = "seeded";
 
-pub const STEPS: [&str; 16] = [
+pub const STEPS: [&str; 17] = [
     CUT, ENCODE, PUT, PUT_REPLY, MANIFEST, LIST, METADATA, PROPOSED, APPLIED, COPY, RELEASE, PROVEN, SAVE,
-    SAVED, TAKEOVER, SEEDED,
+    SAVED, TAKEOVER, SEEDED, ARRANGED,
 ];
 
 /// The environment variable with the order: `step` or `step:n`.

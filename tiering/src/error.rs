@@ -214,6 +214,7 @@ impl From<VerifyError> for LakeError {
         let kind: Kind = match &e {
             VerifyError::Store(e) => of_store(e),
             VerifyError::Log(e) => of_log(e),
+            VerifyError::Arranged(e) => return e.clone(),
             VerifyError::LogEnds { .. } | VerifyError::Stopped => Retry,
         };
         kind(e.to_string())

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! <lake.url>/<namespace>/<table>/data/dt=2026-03-09/kp=00003/<base>-<end>-<leader epoch>-<8 hex>.parquet
+//! <lake.url>/<namespace>/<table>/data/dt=2026-03-09/by=<spec id>/<16 hex>.parquet
 //! ```
 //!
 //! Invariants:
@@ -97,6 +98,49 @@ impl FileName {
         };
         (name.below() == format!("{dt}/{kp}/{file}")).then_some(name)
     }
+}
+
+/// What the name of an arranged file says. It has no partition values, because those would need escaping and may be personal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ArrangedName {
+    pub day: Day,
+    /// The spec by which its lot was arranged, also for a rest file.
+    pub spec_id: i32,
+    pub random: u64,
+}
+
+impl ArrangedName {
+    fn below(&self) -> String {
+        format!("dt={}/by={}/{:016x}{SUFFIX}", self.day, self.spec_id, self.random)
+    }
+
+    pub fn path(&self, location: &str) -> String {
+        format!("{}/{}", data_prefix(location), self.below())
+    }
+
+    /// Reads the last three parts of a path back.
+    pub fn parse(path: &str) -> Option<ArrangedName> {
+        let mut parts = path.rsplitn(4, '/');
+        let (file, by, dt) = (parts.next()?, parts.next()?, parts.next()?);
+        let name = ArrangedName {
+            spec_id: by.strip_prefix("by=")?.parse().ok()?,
+            day: Day::parse(dt.strip_prefix("dt=")?)?,
+            random: u64::from_str_radix(file.strip_suffix(SUFFIX)?, 16).ok()?,
+        };
+        path.ends_with(&name.below()).then_some(name)
+    }
+}
+
+/// The location of the table whose ordered or arranged file has this path.
+pub fn location_of(path: &str) -> &str {
+    path.rsplitn(5, '/').nth(4).unwrap_or_default()
+}
+
+/// The path of a file that replaces the ordered or arranged one at `path` with the same rows.
+pub fn successor(path: &str, random: u64) -> Option<String> {
+    let ordered =
+        FileName::parse(path).map(|name| FileName { random: random as u32, ..name }.path(location_of(path)));
+    ordered.or_else(|| Some(ArrangedName { random, ..ArrangedName::parse(path)? }.path(location_of(path))))
 }
 
 /// Folder of a table's data files.
@@ -223,6 +267,11 @@ pub fn location_apart(location: &str, topic: &str) -> String {
 pub fn dead_letters(location: &str, topic: &str) -> String {
     let short: String = topic.chars().filter(char::is_ascii_hexdigit).take(8).collect();
     format!("{location}__dlq_{short}")
+}
+
+/// The same for the ordered copies of its arranged rows.
+pub fn log_table(location: &str, topic: &str) -> String {
+    location_apart(&format!("{location}__log"), topic)
 }
 
 /// The same for its state table.

@@ -2,12 +2,14 @@
 //!
 //! - `write` turns ranges of a log into Parquet files, with the typed columns of `columns` beside the fixed ones of `schema`.
 //! - `rewrite` merges files and changes their columns, and `orphans` removes those that no snapshot needs.
+//! - `arrange` rewrites files by the user's partitions and sort order.
 //! - `read` loads manifests, and `verify` compares a table with its log.
 //! - `cold` reads data files back as record batches, and proves that they can be the only copy.
 //! - `iceberg` is the table format, `layout` has the names of objects, and `store` is the object store.
 //! - `machine` decides when a range is cut and when a file is committed.
 //! - `pool` has the threads that do the work, and `jobs` is how other crates start it.
 
+pub mod arrange;
 pub mod claim;
 pub mod cold;
 pub mod columns;

@@ -242,6 +242,18 @@ pub enum Rule {
     RecoveryTakesTablesBack,
     /// A restore takes the newest group offsets, whatever the tables have.
     NewestGroupOffsets,
+    /// A partition transform rounds a time before 1970 towards zero.
+    TransformRoundsToZero,
+    /// A manifest list does not say that a partition field has nulls.
+    SummaryWithoutNulls,
+    /// Arranged files of several append days are merged.
+    MergeAcrossDays,
+    /// A cold topic's files are arranged without a copy in `<table>_log`.
+    ArrangedWithoutLog,
+    /// A column that partitions its table gets a wider type.
+    PartitionColumnWidens,
+    /// A rest file has the user's partition spec.
+    RestFileHasSpec,
 }
 
 impl Rule {

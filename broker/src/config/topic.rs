@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::LogConfig;
 use storage::machine::clean::CleanConfig;
+use tiering::arrange::wish::{self, Wish};
 use tiering::columns::{self, BadRecords, CsvFormat, Format, KeyFormat, Plain, Side, ValueFormat};
 use tiering::iceberg::expire::Retention;
 
@@ -55,6 +56,7 @@ pub struct TopicConfig {
     pub lake_commit_interval_ms: i64,
     pub lake_commit_bytes: i64,
     pub lake_format: Arc<Format>,
+    pub lake_layout: Wish,
     pub lake_retention_ms: i64,
     pub lake_drop_on_delete: bool,
     pub lake_snapshots: Retention,
@@ -172,6 +174,7 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         lake_commit_bytes: long("lake.commit.bytes"),
         lake_format: Arc::new(lake_format(text, compacts)),
         lake_latest: flag("lake.latest").then(|| text("lake.latest.placeholder").into()),
+        lake_layout: layout(text),
         lake_retention_ms: long("lake.retention.ms"),
         lake_drop_on_delete: text("lake.on.topic.delete") == "drop",
         lake_snapshots: snapshots(long),
@@ -186,6 +189,15 @@ fn clean<'a>(text: impl Fn(&str) -> &'a str) -> CleanConfig {
         min_lag_ms: long("min.compaction.lag.ms"),
         max_lag_ms: long("max.compaction.lag.ms"),
         delete_retention_ms: long("delete.retention.ms"),
+    }
+}
+
+fn layout<'a>(text: impl Fn(&str) -> &'a str) -> Wish {
+    Wish {
+        partition_by: wish::partition_by(text("lake.partition.by")).unwrap_or_default(),
+        sort_by: wish::sort_by(text("lake.sort.by")).unwrap_or_default(),
+        partitions_max: text("lake.partition.max").parse().unwrap_or_default(),
+        interval_ms: text("lake.arrange.interval.ms").parse().unwrap_or_default(),
     }
 }
 

@@ -32,6 +32,11 @@ pub fn must_let_go(log_dir: &Path, hold_percent: u64) -> bool {
     free_percent(log_dir).is_some_and(|free| free < hold_percent)
 }
 
+/// Whether a folder's disk has so many free bytes, as far as that is known.
+pub fn has_room(folder: &Path, bytes: u64) -> bool {
+    storage::Disk::space(&storage::RealDisk, folder).map_or(true, |(free, _)| free >= bytes)
+}
+
 /// Whether the lake must write nothing more to its folder.
 pub fn must_pause(folder: &Path, pause_percent: u64) -> bool {
     free_percent(folder).is_some_and(|free| free < pause_percent)

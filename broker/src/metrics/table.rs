@@ -164,6 +164,10 @@ table! {
         "Bytes that this broker's replicas of cold topics have on disk";
     COLD_UNSAVED_BYTES: Gauge "lipno_cold_unsaved_bytes" []
         "Of those, the bytes that no save has yet: they cannot be released, and a restore would lose them";
+    UNARRANGED_BYTES: Gauge "lipno_lake_unarranged_bytes" []
+        "Bytes of data files that wait to be partitioned and sorted, in the tables that this broker owns";
+    ARRANGING_WAITS: Gauge "lipno_lake_arranging_stalled_tables" []
+        "Tables of this broker whose rows cannot be partitioned and sorted now; lipno lake status says why";
     SAVE_AGE: Gauge "lipno_save_age_seconds" []
         "Time since the cluster's metadata was last saved in the lake; 0 without saves";
     SQL_UP: Gauge "lipno_sql_up" []

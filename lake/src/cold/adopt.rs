@@ -52,6 +52,10 @@ pub(super) async fn round(job: &MergeJob<'_>, topic: &TopicEntry) -> Result<bool
     if known.table.metadata.is_empty() && !known.table.offsets.is_empty() {
         return Err(Retry("its table has no version yet".into()));
     }
+    let starts = Vec::from_iter(logs.iter().map(|log| (log.partition(), log.reach().log_start)));
+    if job.order_for_proof(&known.table, cold, &starts).await? {
+        return Ok(true);
+    }
     let floors = floors(job, &known, cold).await?;
     let mut round = Round { job, known, files: Files::default(), floors, chosen: BTreeMap::new(), bytes: 0 };
     let (mut steps, mut is_done, mut refusal) = (Vec::new(), true, None);
@@ -222,7 +226,7 @@ impl Round<'_> {
             change.add.push(
                 cold::reseal(
                     store,
-                    &self.known.table.location,
+                    tiering::layout::location_of(&entry.path),
                     entry,
                     spans,
                     random,

@@ -12,6 +12,7 @@ use std::ops::Range;
 use tiering::LakeError::{self, Conflict, Damaged, Stopped};
 use tiering::cold::{self, Compared, Files, Index, Piece, ReadLog};
 use tiering::iceberg::manifest::DataFile;
+use tiering::layout::ArrangedName;
 use tiering::pool::StopFlag;
 use tiering::store::Store;
 use tiering::verify::Report;
@@ -50,7 +51,7 @@ impl<'a> Fresh<'a> {
     }
 }
 
-/// Checks the files that are to replace those with the URIs `removed`.
+/// Checks the files that are to replace those with the URIs `removed`. Arranged ones do not count, because no consumer reads them.
 pub(crate) async fn replacement(
     store: &Store,
     table: &LakeTable,
@@ -60,10 +61,11 @@ pub(crate) async fn replacement(
 ) -> Result<(), LakeError> {
     let mut before = data_files(store, table).await?;
     before.retain(|file| removed.contains(&file.path));
-    if before.len() < removed.len() {
+    if before.len() < removed.iter().filter(|uri| ArrangedName::parse(uri).is_none()).count() {
         return Err(Conflict("the files to replace are no longer in the table".into()));
     }
-    cold::check_replacement(store, &before, added, stop).await
+    let added = Vec::from_iter(added.iter().filter(|file| !file.is_arranged()).cloned());
+    cold::check_replacement(store, &before, &added, stop).await
 }
 
 /// Checks the files of `after` that differ from those of `before`, position by position.
@@ -72,8 +74,12 @@ pub(crate) async fn successors(
     before: &[DataFile],
     after: &[DataFile],
 ) -> Result<(), LakeError> {
-    let (before, after): (Vec<_>, Vec<_>) =
-        before.iter().cloned().zip(after.iter().cloned()).filter(|(a, b)| a.path != b.path).unzip();
+    let (before, after): (Vec<_>, Vec<_>) = before
+        .iter()
+        .cloned()
+        .zip(after.iter().cloned())
+        .filter(|(a, b)| a.path != b.path && !a.is_arranged())
+        .unzip();
     cold::check_replacement(store, &before, &after, &StopFlag::default()).await
 }
 

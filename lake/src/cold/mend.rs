@@ -135,6 +135,15 @@ async fn rewrite(
             topic.name
         )));
     }
+    let (location, columns) = (
+        job.log_location(&table),
+        job.broker.metadata.image().lake.get(&job.topic).map(|t| columns::of_table(t)),
+    );
+    if tiering::layout::location_of(&entry.path) == location {
+        change.add =
+            tiering::arrange::copy_bare(job.work(&location, &columns.unwrap_or_default()), &change.add)
+                .await?;
+    }
     Fresh::new(&job.store, &change.add).prove(name.partition, name.base..name.end, &read, job.stop).await?;
     change.remove.insert(file.path.clone());
     let is_in = job.commit_checked(change, Some(Checked::default())).await?;

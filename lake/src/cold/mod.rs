@@ -14,7 +14,7 @@ pub mod reads;
 pub mod status;
 pub(crate) mod task;
 
-use crate::{columns, record};
+use crate::columns;
 use metadata::{ColdTopic, Image, LakeTable};
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
@@ -67,15 +67,10 @@ impl Drop for Cold {
     }
 }
 
-/// The data files of the version that the record names.
+/// The ordered files of the version that the record names, with those of its `<table>_log`.
 pub async fn data_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, LakeError> {
-    if table.metadata.is_empty() {
-        return Ok(Vec::new());
-    }
-    match record::metadata(store, table).await?.current() {
-        Some(snapshot) => tiering::read::live_files(store, snapshot).await,
-        None => Ok(Vec::new()),
-    }
+    let files = crate::arrange::files(store, table).await?;
+    Ok([files.ordered, files.log].concat())
 }
 
 pub fn index_of(store: &Store, table: &LakeTable, files: &[DataFile], before: Option<&Index>) -> Index {

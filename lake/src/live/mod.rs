@@ -37,8 +37,15 @@ pub enum Rows {
     Records,
     /// These get no live files, so a load commits what is new.
     DeadLetters,
-    /// It has no live table.
+    /// These two have no live table.
     Latest,
+    Log,
+}
+
+impl Rows {
+    pub fn is_live(self) -> bool {
+        matches!(self, Rows::Records | Rows::DeadLetters)
+    }
 }
 
 struct Entry {

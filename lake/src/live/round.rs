@@ -376,7 +376,7 @@ impl Round {
         let (base, now) = (self.base(table, record).await?, self.broker.clock.now());
         let offsets = match self.rows {
             Rows::Records => plan.offsets.clone(),
-            Rows::DeadLetters | Rows::Latest => base.table.offsets().unwrap_or_default(),
+            Rows::DeadLetters | Rows::Latest | Rows::Log => base.table.offsets().unwrap_or_default(),
         };
         let of = (base.at.iter().chain(plan.files().map(|f| &f.path)).cloned().collect(), offsets.clone());
         if let Some(given) = table.given.as_ref().filter(|g| g.of == of && now.mono_ms - g.made_ms < REUSE_MS)

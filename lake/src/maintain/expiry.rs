@@ -69,6 +69,16 @@ pub(super) fn too_old(files: &Files, before_us: i64, spans: &BTreeMap<String, Ve
     change
 }
 
+/// The files and the dead letters of a table's oldest append day, if all of them are past the retention.
+pub(super) fn oldest_day(files: &Files, before_us: i64) -> Option<(Vec<DataFile>, Vec<DataFile>)> {
+    let own = || files.table.iter().map(|(_, f)| f).chain(&files.arranged);
+    let dead = || files.dead.iter().map(|(_, f)| f);
+    let day = own().chain(dead()).map(|f| f.day).min()?;
+    let is_in = |f: &&DataFile| f.day == day;
+    let is_old = own().chain(dead()).filter(is_in).all(|f| is_older(f, before_us));
+    is_old.then(|| (own().filter(is_in).cloned().collect(), dead().filter(is_in).cloned().collect()))
+}
+
 /// Lowers the retention cutoff to the first row of each file that consumers of a cold topic may still read.
 pub(super) fn unread_before(
     files: &Files,

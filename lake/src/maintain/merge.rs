@@ -7,7 +7,7 @@
 //!
 //! Called by the maintenance task, on a thread of the pool.
 
-use super::expiry::{is_older, too_old, unread_before};
+use super::expiry::{is_older, oldest_day, too_old, unread_before};
 use crate::cluster::{pauses, role};
 use crate::cold::checks;
 use crate::publish::version_hint;
@@ -24,10 +24,9 @@ use tiering::LakeError::{self, Refused, Retry, Stopped};
 use tiering::columns::Columns;
 use tiering::iceberg::manifest::DataFile;
 use tiering::jobs::{merge, merge_shared};
-use tiering::layout::{Day, FileName};
+use tiering::layout::{Day, FileName, location_of};
 use tiering::machine::commit::Answer;
 use tiering::pool::StopFlag;
-use tiering::read;
 use tiering::rewrite::compact::{CompactError, Named, plan, plan_dead};
 use tiering::store::Store;
 use tiering::write::convert::Attempts;
@@ -63,6 +62,10 @@ pub(crate) struct Change {
 }
 
 impl Change {
+    pub(crate) fn of(add: Vec<DataFile>, remove: BTreeSet<String>) -> Change {
+        Change { add, remove, ..Change::default() }
+    }
+
     fn is_empty(&self) -> bool {
         *self == Change::default()
     }
@@ -86,9 +89,12 @@ impl Change {
 }
 
 /// All files of a version of the table, and of its dead letters.
+#[derive(Default)]
 pub(super) struct Files {
+    /// The ordered ones, with those of `<table>_log`.
     pub table: Vec<Named>,
     pub dead: Vec<Named>,
+    pub arranged: Vec<DataFile>,
 }
 
 impl Files {
@@ -158,12 +164,9 @@ pub(crate) async fn begin_history(broker: &Arc<Broker>, lake: &Arc<Lake>, topic:
     }
 }
 
-/// A table's data files with their parsed names. A file whose name does not parse is left out, and so is never touched.
+/// A table's ordered files with their parsed names. A file whose name does not parse is left out, and so is never touched.
 pub(crate) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<Named>, LakeError> {
-    let metadata = record::metadata(store, table).await?;
-    let Some(current) = metadata.current() else { return Ok(Vec::new()) };
-    let files = read::live_files(store, current).await?;
-    Ok(files.into_iter().filter_map(|f| named_one(store, f)).collect())
+    Ok(record::files(store, table).await?.into_iter().filter_map(|f| named_one(store, f)).collect())
 }
 
 fn named_one(store: &Store, f: DataFile) -> Option<Named> {
@@ -240,6 +243,9 @@ impl MergeJob<'_> {
 
     /// The change that removes the files past the retention.
     async fn expired(&self, files: &Files, before_us: i64) -> Result<Change, LakeError> {
+        if !files.arranged.is_empty() {
+            return self.expired_day(files, before_us).await;
+        }
         let mut spans = BTreeMap::new();
         for (_, f) in files.table.iter().filter(|(n, f)| n.is_shared() && is_older(f, before_us)) {
             let path = self.store.path_of(&f.path).unwrap_or_default();
@@ -252,6 +258,28 @@ impl MergeJob<'_> {
             cold.map_or(before_us, |cold| unread_before(files, before_us, &spans, &cold)),
             &spans,
         ))
+    }
+
+    /// The same for an arranged table, which loses whole days, because its files share their offsets.
+    async fn expired_day(&self, files: &Files, before_us: i64) -> Result<Change, LakeError> {
+        let Some((own, dead)) = oldest_day(files, before_us) else { return Ok(Change::default()) };
+        let ranges = tiering::arrange::ranges(&self.store, &[&own[..], &dead].concat()).await?;
+        let cold = self.broker.metadata.image().cold.get(&self.topic).cloned();
+        let is_read = |s: &shared::Span| {
+            cold.as_ref()
+                .is_some_and(|c| c.partition(s.partition).is_none_or(|p| !p.is_open || s.end > p.first))
+        };
+        if ranges.iter().any(is_read) {
+            return Ok(Change::default());
+        }
+        let [remove, dead_remove] =
+            [own, dead].map(|files| files.into_iter().map(|file| file.path).collect());
+        Ok(Change {
+            remove,
+            dead_remove,
+            starts: ranges.iter().map(|s| (s.partition, s.end)).collect(),
+            ..Change::default()
+        })
     }
 
     /// Returns false if appends won, or if the inputs were rebuilt or given columns meanwhile. The next pass then merges again.
@@ -285,8 +313,13 @@ impl MergeJob<'_> {
         if self.lake.must_pause() {
             return None;
         }
-        let shared = || shared::plan(&files.table, today, apart, may_share(self.broker, self.topic));
-        if let Some(inputs) = shared().or_else(|| plan(&files.table, today, apart)) {
+        let is_own = |(_, f): &Named| location_of(&f.path) == self.store.uri(&table.location);
+        let (own, copies): (Vec<_>, Vec<_>) = files.table.iter().cloned().partition(is_own);
+        let of = |files: &[Named]| {
+            shared::plan(files, today, apart, may_share(self.broker, self.topic))
+                .or_else(|| plan(files, today, apart))
+        };
+        if let Some(inputs) = of(&own).or_else(|| of(&copies).filter(|_| table.rebuild.is_none())) {
             return Some((inputs, false));
         }
         // Dead letters are not merged during a rebuild, because it relies on where their files end.
@@ -299,7 +332,10 @@ impl MergeJob<'_> {
             Some(d) => named(&self.store, &record::as_table(d)).await?,
             None => Vec::new(),
         };
-        Ok(Files { table: named(&self.store, table).await?, dead })
+        let all = crate::arrange::files(&self.store, table).await?;
+        let table =
+            all.ordered.into_iter().chain(all.log).filter_map(|f| named_one(&self.store, f)).collect();
+        Ok(Files { table, dead, arranged: all.arranged })
     }
 
     /// Merges the inputs into one stored file.
@@ -310,11 +346,10 @@ impl MergeJob<'_> {
         is_dead: bool,
     ) -> Result<Change, CompactError> {
         let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
-        let (columns, location) = match table.dead_letters.as_ref().filter(|_| is_dead) {
-            Some(d) => (Columns::default(), d.location.as_str()),
-            None => (columns::of_table(table), table.location.as_str()),
-        };
-        let store = &self.store;
+        let (columns, store) =
+            (if is_dead { Columns::default() } else { columns::of_table(table) }, &self.store);
+        let path = inputs.first().and_then(|(_, f)| store.path_of(&f.path)).unwrap_or_default();
+        let location = location_of(&path);
         let (topic, attempts, stop) = (self.topic, &self.attempts, self.stop);
         let first = inputs.first().map(|(n, _)| n.partition);
         let is_one = inputs.iter().all(|(n, _)| Some(n.partition) == first && !n.is_shared());
@@ -446,7 +481,7 @@ mod tests {
         };
         let table =
             vec![file(0, 0, 100), file(0, 10, 200), file(0, 20, 150), file(1, 0, 300), file(2, 5, 10)];
-        let files = Files { table, dead: Vec::new() };
+        let files = Files { table, dead: Vec::new(), ..Files::default() };
         let change = too_old(&files, 180, &BTreeMap::new());
         assert_eq!(change.starts, [(0, 10), (2, 15)].into(), "not behind one that stays");
         assert_eq!(change.remove.len(), 2);
@@ -462,8 +497,11 @@ mod tests {
             (name, DataFile { path: format!("{base}-{end}"), upper, ..DataFile::default() })
         };
         let gone = |table: &[Named], dead: &[Named]| {
-            let change =
-                too_old(&Files { table: table.to_vec(), dead: dead.to_vec() }, 100, &BTreeMap::new());
+            let change = too_old(
+                &Files { table: table.to_vec(), dead: dead.to_vec(), ..Files::default() },
+                100,
+                &BTreeMap::new(),
+            );
             let start = change.starts.get(&0).copied();
             (change.remove.len(), change.dead_remove.len(), start)
         };
@@ -509,7 +547,7 @@ mod tests {
         // Offsets 10 to 20 of partition 0 are in a file with rows of another partition, which came later.
         let shared = file(tiering::layout::SHARED, 1_000, 100, 300);
         let table = vec![file(0, 0, 10, 90), shared, file(0, 20, 150, 160), file(0, 30, 170, 400)];
-        let change = too_old(&Files { table, dead: Vec::new() }, 200, &BTreeMap::new());
+        let change = too_old(&Files { table, dead: Vec::new(), ..Files::default() }, 200, &BTreeMap::new());
         assert_eq!(change.starts, [(0, 10)].into());
         assert_eq!(change.remove.len(), 1);
     }

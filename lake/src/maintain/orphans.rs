@@ -252,16 +252,19 @@ pub async fn dropped(
     table: &LakeTable,
 ) -> Result<(), LakeError> {
     let (store, term) = (lake.store()?, role::term(broker));
-    // A state table may have files before its first commit.
-    let latest = tiering::layout::latest(&table.location, &topic.to_string());
-    let others = table.beside().map(|(_, location, _)| location).filter(|location| **location != latest);
-    for location in others.chain([&latest, &table.location]) {
+    // A state table may have files before its first commit, and so may `<table>_log`.
+    let mut early = vec![tiering::layout::latest(&table.location, &topic.to_string())];
+    early.extend(
+        table.arranged.as_ref().map(|_| tiering::layout::log_table(&table.location, &topic.to_string())),
+    );
+    let others = table.beside().map(|(_, location, _)| location).filter(|location| !early.contains(location));
+    for location in others.chain(&early).chain([&table.location]) {
         let removed = match role::alone(broker, lake).await.filter(|_| !broker.metadata.image().saves.is_on) {
             Some(_alone) => Some(store.remove_all(location).await?),
             None => empty_shared(broker, lake, topic, location).await?,
         };
         let Some(removed) = removed else { return Ok(()) };
-        if removed > 0 || *location != latest {
+        if removed > 0 || !early.contains(location) {
             tracing::info!("lake: deleted {removed} files of the dropped table at {location}");
         }
     }

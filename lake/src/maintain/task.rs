@@ -8,6 +8,7 @@
 //!
 //! Spawned by `crate::start`.
 
+use crate::arrange::task::Arranger;
 use crate::cluster::role;
 use crate::maintain::merge::{Merged, merge_and_expire};
 use crate::maintain::{orphans, widen};
@@ -60,10 +61,11 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
     let mut fillings: BTreeMap<TopicId, JoinHandle<()>> = BTreeMap::new();
     // Files that cannot be merged, and since when. They are remembered because they would use up the attempts of every pass.
     let mut apart: BTreeMap<TopicId, (i64, BTreeSet<String>)> = BTreeMap::new();
-    let mut is_unfinished = false;
+    let (mut is_unfinished, mut arranger) = (false, Arranger::default());
     loop {
-        if !std::mem::take(&mut is_unfinished) {
-            tokio::time::sleep(every).await;
+        let pause = if std::mem::take(&mut is_unfinished) { Duration::ZERO } else { every };
+        if arranger.run_for(&broker, &lake, pause).await.is_err() {
+            return;
         }
         let image = broker.metadata.image();
         let (term, owns) = (role::term(&broker), |id: &TopicId| role::owns(&broker, *id));
@@ -190,7 +192,7 @@ async fn look_closely(broker: &Arc<Broker>, lake: &Arc<Lake>) -> bool {
 }
 
 /// Runs a job in the pool's slot for maintenance.
-async fn on_the_pool<T: Send + 'static>(
+pub(crate) async fn on_the_pool<T: Send + 'static>(
     lake: &Lake,
     job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
 ) -> Result<T, LakeError> {

@@ -10,7 +10,7 @@
 //!
 //! Called before rows are committed, and by the maintenance task.
 
-use super::merge::{Change, MergeJob, named};
+use super::merge::{Change, MergeJob};
 use crate::cluster::questions::Question;
 use crate::cluster::role;
 use crate::columns::format_of;
@@ -30,9 +30,8 @@ use tiering::columns::learn::Registry;
 use tiering::columns::{Column, ColumnSource, Columns, Format, Observed, overdue};
 use tiering::iceberg::manifest::DataFile;
 use tiering::jobs::fill;
-use tiering::layout::FileName;
+use tiering::layout;
 use tiering::pool::{Pool, StopFlag};
-use tiering::rewrite::compact::Named;
 use tiering::rewrite::fill::{FillError, Wanted};
 use tiering::store::Store;
 use tiering::write::convert::Attempts;
@@ -208,15 +207,15 @@ async fn run(t: &MergeJob<'_>) -> Result<usize, LakeError> {
         t.check_charge()?;
         let format = format_of(t.broker, t.topic);
         let all = format.marked(&columns::of_table(table));
-        let files = named(&t.store, table).await?;
+        let files = record::files(&t.store, table).await?.into_iter().filter(is_ours);
         let is_lacking = |f: &DataFile| !apart.contains(&f.path) && !to_fill(&format, &all, f).is_empty();
-        let some = for_one_commit(files.into_iter().filter(|(_, f)| is_lacking(f)));
+        let some = for_one_commit(files.filter(is_lacking));
         columns::upgrade_for(t.broker, &format).await?;
         let (mut change, mut unfit) = (Change::default(), Observed::default());
         let registry = crate::schemas::of_table(t.broker, t.lake, t.topic);
         let filler =
             Filler { broker: t.broker, registry, store: &t.store, attempts: &t.attempts, stop: t.stop };
-        let mut filled = filler.fill(&table.location, &some, &all, &format);
+        let mut filled = filler.fill(&some, &all, &format);
         while let Some((file, done)) = filled.next().await {
             match done {
                 Ok((new, more)) => {
@@ -260,10 +259,15 @@ async fn run(t: &MergeJob<'_>) -> Result<usize, LakeError> {
     }
 }
 
+/// A file with another name is never touched.
+fn is_ours(file: &DataFile) -> bool {
+    layout::successor(&file.path, 0).is_some()
+}
+
 /// The first of these files, as many as one commit replaces.
-fn for_one_commit(files: impl Iterator<Item = Named>) -> Vec<Named> {
+fn for_one_commit(files: impl Iterator<Item = DataFile>) -> Vec<DataFile> {
     let mut bytes = 0;
-    let some = files.take_while(|(_, f)| {
+    let some = files.take_while(|f| {
         let is_first = bytes == 0;
         bytes += f.bytes;
         is_first || bytes <= COMMIT_BYTES
@@ -272,10 +276,10 @@ fn for_one_commit(files: impl Iterator<Item = Named>) -> Vec<Named> {
 }
 
 /// Splits files into the groups that are filled at once, keeping their order.
-fn groups(mut files: &[Named]) -> impl Iterator<Item = &[Named]> {
+fn groups(mut files: &[DataFile]) -> impl Iterator<Item = &[DataFile]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
-        let small = files.iter().take(AT_ONCE.0).take_while(|(_, f)| {
+        let small = files.iter().take(AT_ONCE.0).take_while(|f| {
             bytes += f.bytes;
             bytes <= AT_ONCE.1
         });
@@ -296,14 +300,16 @@ impl Filler<'_> {
     /// Stores each file again with the columns that it lacks. Yields it with its successor and the values that do not fit.
     fn fill<'a>(
         &'a self,
-        location: &'a str,
-        files: &'a [Named],
+        files: &'a [DataFile],
         all: &'a Columns,
         format: &'a Format,
     ) -> BoxStream<'a, (&'a DataFile, Result<(DataFile, Observed), FillError>)> {
-        let one = move |(name, file): &'a Named| async move {
-            let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
-            let path = FileName { random, ..*name }.path(location);
+        let one = move |file: &'a DataFile| async move {
+            let path = self
+                .store
+                .path_of(&file.path)
+                .and_then(|path| layout::successor(&path, crate::random(self.broker)));
+            let path = path.unwrap_or_default();
             let wanted = Wanted {
                 table: all,
                 lacking: to_fill(format, all, file),
@@ -332,8 +338,7 @@ pub async fn complete(
     let format = format_of(broker, topic);
     let all = format.marked(&columns::of_table(table));
     let is_lacking = |f: &&DataFile| !to_fill(&format, &all, f).is_empty();
-    let with_name = |f: &DataFile| Some((FileName::parse(&store.path_of(&f.path)?)?, f.clone()));
-    let due: Vec<Named> = files.iter().filter(is_lacking).filter_map(with_name).collect();
+    let due: Vec<DataFile> = files.iter().filter(is_lacking).filter(|f| is_ours(f)).cloned().collect();
     if !due.is_empty() {
         columns::upgrade_for(broker, &format).await?;
     }
@@ -345,7 +350,7 @@ pub async fn complete(
         attempts,
         stop: &StopFlag::default(),
     };
-    let mut filled = filler.fill(&table.location, &due, &all, &format);
+    let mut filled = filler.fill(&due, &all, &format);
     while let Some((file, done)) = filled.next().await {
         let (new, more) = done.map_err(|e| Retry(e.to_string()))?;
         unfit.add(more);

@@ -53,7 +53,7 @@ fn is_published(broker: &Broker, image: &Image, id: TopicId, table: &LakeTable) 
     own.unwrap_or_else(|| !is_audit_log && by_default(broker))
 }
 
-/// A topic's table and then those beside it, as far as they are published.
+/// A topic's table and then those beside it, as far as they are published. `<table>_log` never is.
 pub fn of_topic(broker: &Broker, image: &Image, topic: TopicId) -> Vec<Wanted> {
     let is_wanted = |t: &std::sync::Arc<LakeTable>| is_published(broker, image, topic, t);
     let table = image.published_table(topic).filter(|t| !t.dropped && !t.metadata.is_empty());
@@ -64,7 +64,8 @@ pub fn of_topic(broker: &Broker, image: &Image, topic: TopicId) -> Vec<Wanted> {
         location: location.into(),
         metadata: metadata.into(),
     };
-    let beside = t.beside().map(|(name, location, metadata)| wanted(name, location, metadata));
+    let beside = t.beside().filter(|(_, location, _)| t.log().is_none_or(|log| log.location != **location));
+    let beside = beside.map(|(name, location, metadata)| wanted(name, location, metadata));
     [wanted(&t.table, &t.location, &t.metadata)].into_iter().chain(beside).collect()
 }
 

@@ -9,6 +9,7 @@
 //!
 //! Called by the HTTP API, on a low-priority thread.
 
+mod arranged;
 mod next;
 mod place;
 mod proof;
@@ -73,6 +74,8 @@ enum Stop {
     Failed(LakeError),
     /// A merge has replaced a file that was to be read.
     Merged,
+    /// A day that was to be read has just got ordered files in place of its arranged ones.
+    Ordered,
     /// Something has changed since the rebuild began, so it must start over.
     Anew(&'static str),
 }
@@ -106,6 +109,7 @@ struct Job<'a, P> {
     shadow: LakeRebuild,
     base: Option<Arc<Base>>,
     held: Held,
+    arranged: arranged::Arranged,
     /// The append time that each partition's rebuilt rows have reached.
     floors: BTreeMap<i32, i64>,
     /// For a cold table: where each partition's last new file ends.
@@ -140,7 +144,7 @@ async fn rewrite(
                 break Ok(done);
             }
             Err(Stop::Failed(why)) => break Err(why),
-            Err(Stop::Merged) => {
+            Err(Stop::Merged | Stop::Ordered) => {
                 lake.lost.suspect(topic.id);
                 let table = broker.metadata.image().lake.get(&topic.id).cloned().unwrap_or_default();
                 break Err(match crate::status::lost::of(&*lake.store()?, &table).await? {
@@ -217,6 +221,7 @@ async fn begin<'a, P: FnMut(Progress)>(
         shadow,
         base,
         held,
+        arranged: Default::default(),
         floors,
         ends: image.cold.get(&topic.id).map(|_| BTreeMap::new()),
         rows: 0,
@@ -234,8 +239,10 @@ struct View {
     last_append_ms: BTreeMap<i32, i64>,
     /// The append time of each file's newest row, by its URI.
     youngest_ms: BTreeMap<String, i64>,
-    /// All data files, if the table is cold.
+    /// All ordered files, if the table is cold.
     cold_files: Vec<DataFile>,
+    /// The URIs of the arranged files and of their copies.
+    arranged: BTreeSet<String>,
 }
 
 /// Files by their partition, in the order of their offsets.
@@ -267,7 +274,8 @@ impl<P: FnMut(Progress)> Job<'_, P> {
 
     /// Rebuilds all rows of the table.
     async fn all(&mut self, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
-        let mut seen = self.view().await?;
+        let mut seen = self.view(true).await?;
+        self.arranged.passed.clone_from(&seen.arranged);
         // Check before hours of work, because rows may have expired while the rebuild was stopped.
         let ours = self.files().await?;
         self.outlived(&seen, &ours).await?;
@@ -284,8 +292,9 @@ impl<P: FnMut(Progress)> Job<'_, P> {
                     Ok(false) => break,
                     Err(Stop::Merged) if tries < TRIES => {
                         tries += 1;
-                        seen = self.view().await?;
+                        seen = self.view(true).await?;
                     }
+                    Err(Stop::Ordered) => seen = self.view(true).await?,
                     Err(e) => return Err(e),
                 }
             }
@@ -325,20 +334,27 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             .clone())
     }
 
-    async fn view(&self) -> Result<View, Stop> {
+    /// With `has_stand_ins`, arranged days count among the partitions' files.
+    async fn view(&mut self, has_stand_ins: bool) -> Result<View, Stop> {
         let image = self.broker.metadata.image();
         let table = self.record_in(&image)?;
         let last =
             |log: &Log| Some((log.partition(), metadata::lake::owners::last_append_ms(&image, log.id)?));
         let last_append_ms = self.logs.iter().filter_map(last).collect();
-        let files = named(&self.store, &table).await?;
+        let all = crate::arrange::files(&self.store, &table).await?;
+        let mut files =
+            Vec::from_iter(all.ordered.iter().filter_map(|f| Some((FileName::parse(&f.path)?, f.clone()))));
+        if has_stand_ins {
+            files.extend(self.stand_ins(&table, &all).await?);
+        }
         let starts = record::metadata(&self.store, &table).await?.starts();
         let dead = match &table.dead_letters {
             Some(d) => named(&self.store, &record::as_table(d)).await?,
             None => Vec::new(),
         };
         let youngest_ms = times::of_files(&files);
-        let cold_files = files.iter().filter(|_| self.ends.is_some()).map(|(_, file)| file.clone()).collect();
+        let cold_files =
+            all.ordered.iter().chain(&all.log).filter(|_| self.ends.is_some()).cloned().collect();
         let (files, shared) = self.parted(files).await?;
         let (mut files, mut dead) = (by_partition(files), by_partition(dead));
         let mut partitions = BTreeMap::new();
@@ -352,7 +368,15 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             };
             partitions.insert(p, known);
         }
-        Ok(View { table, partitions, shared, last_append_ms, youngest_ms, cold_files })
+        Ok(View {
+            table,
+            partitions,
+            shared,
+            last_append_ms,
+            youngest_ms,
+            cold_files,
+            arranged: arranged::uris(&all),
+        })
     }
 
     /// Lists a shared file once for each of its ranges. Also returns how many ranges each shared file has.
@@ -400,6 +424,9 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             }
             Next::File { index, start, to } => {
                 let Some((name, file)) = known.files.get(index) else { return Ok(false) };
+                if file.is_arranged() {
+                    return self.restore_order(name.day).await.and(Err(Stop::Ordered));
+                }
                 let files = match self.read_file(&seen.table, log, file, (start, to)).await? {
                     Some(done) => {
                         self.rows += done.rows;

@@ -42,12 +42,13 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         // Make appends wait, because otherwise the swap would never win on a table with constant commits.
         let turn = self.lake.turn(self.topic.id);
         let _held = (turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic.id).await);
-        let seen = self.view().await?;
+        let seen = self.view(false).await?;
         let ours = self.files().await?;
         let paths: BTreeSet<String> = ours.iter().map(|(_, f)| f.path.clone()).collect();
-        let Some(Exchange { removed, dead_removed, kept }) = self.exchange(&seen, &paths)? else {
-            return Ok(None);
-        };
+        let exchange =
+            self.exchange(&seen, &paths)?.filter(|_| seen.arranged.is_subset(&self.arranged.passed));
+        let Some(Exchange { mut removed, dead_removed, kept }) = exchange else { return Ok(None) };
+        removed.extend(seen.arranged.iter().cloned());
         let there: BTreeSet<&str> =
             seen.partitions.values().flat_map(|k| &k.files).map(|(_, f)| f.path.as_str()).collect();
         let dead_at = tiering::layout::dead_letters(&seen.table.location, &self.topic.id.to_string());

@@ -168,15 +168,12 @@ impl Lookup {
     /// Puts the schemas of the table's files into the cache.
     async fn recall(&self) -> Result<(), LakeError> {
         let (store, cache) = (self.lake.store()?, &self.lake.schemas);
-        let files = columns::files(&self.broker, &store, self.topic).await?;
-        let mut named = Vec::from_iter(
-            files
-                .iter()
-                .filter_map(|f| Some((tiering::layout::FileName::parse(&store.path_of(&f.path)?)?, f))),
-        );
-        named.sort_by_key(|(name, _)| std::cmp::Reverse((name.day, name.end)));
-        let (newest, older) = named.split_at(named.len().min(NEWEST_FILES));
-        for (_, file) in newest.iter().chain(older.iter().rev().step_by(older.len() / OLDER_FILES + 1)) {
+        let mut files = columns::files(&self.broker, &store, self.topic).await?;
+        files.sort_by_key(|file| {
+            std::cmp::Reverse(crate::arrange::bound(&file.upper, tiering::schema::APPEND_TIME))
+        });
+        let (newest, older) = files.split_at(files.len().min(NEWEST_FILES));
+        for file in newest.iter().chain(older.iter().rev().step_by(older.len() / OLDER_FILES + 1)) {
             let framing = tiering::footer::framing_of(&store, file).await?;
             for side in Side::BOTH {
                 for (name, schema) in &framing.side(side).known {

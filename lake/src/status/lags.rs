@@ -54,6 +54,8 @@ pub struct Lag {
     pub cold: Share,
     #[serde(default)]
     pub cold_error: Option<String>,
+    #[serde(default)]
+    pub arranged: Option<crate::arrange::status::Status>,
 }
 
 impl Lag {
@@ -65,6 +67,7 @@ impl Lag {
         self.keys_without_column = self.keys_without_column.max(other.keys_without_column);
         self.why = self.why.take().or(other.why);
         self.latest_error = self.latest_error.take().or(other.latest_error);
+        self.arranged = self.arranged.take().or(other.arranged);
         self.published.extend(other.published);
         (self.cold, self.cold_error) =
             (self.cold.and(other.cold), self.cold_error.take().or(other.cold_error));
@@ -121,6 +124,7 @@ pub async fn here(broker: &Arc<Broker>, lake: &Arc<Lake>, asked: Vec<Asked>) -> 
             .iter()
             .map(|a| Lag {
                 published: published(a),
+                arranged: lake.arranged.lock().get(&a.topic).cloned(),
                 latest_error: lake.latest.error(a.topic),
                 cold_error: crate::cold::status::error(&broker, &lake, a.topic),
                 ..of_topic(&broker, &lake, &image, a)

@@ -37,9 +37,9 @@ pub struct Loss {
     pub intact_rows: Option<i64>,
 }
 
-/// What a table or its dead letters lack. An error says that the store did not answer.
+/// What a table, its dead letters or its `<table>_log` lack. An error says that the store did not answer.
 pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, LakeError> {
-    let dead = table.dead_letters.as_ref().map(record::as_table);
+    let dead = Vec::from_iter(table.dead_letters.iter().chain(table.log()).map(record::as_table));
     let (mut first, mut intact_rows) = (None, 0);
     for t in [table].into_iter().chain(&dead).filter(|t| !t.metadata.is_empty()) {
         let files = async {

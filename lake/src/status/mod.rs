@@ -72,6 +72,9 @@ pub struct Status {
     /// Only for a cold topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cold: Option<crate::cold::status::Status>,
+    /// Only for a table that is or was to be partitioned or sorted, and once its owner has looked at it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub arranged: Option<crate::arrange::status::Status>,
     /// Ranges of offsets that the log had lost before they were converted.
     pub gaps: usize,
     /// What keeps new records out of the table, and why its metadata could not be read.
@@ -141,7 +144,7 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
         s.gaps = t.gaps.values().map(Vec::len).sum();
     }
     s.owner = metadata::lake::owners::owner(image, id).map(|id| id.0);
-    (s.error, s.published) = (lag.why, lag.published);
+    (s.error, s.published, s.arranged) = (lag.why, lag.published, lag.arranged);
     lag.latest_error.into_iter().chain(lag.cold_error).for_each(|why| s.add_error(why));
     s.cold = crate::cold::status::of(image, id, lag.cold);
     // Use the same image as for the rows, because the topic may be gone in a newer one.

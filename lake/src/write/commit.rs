@@ -9,13 +9,14 @@
 
 pub use super::propose::{Ended, propose};
 
+use super::others::Others;
 use crate::cluster::pauses::{self, Pause};
 use crate::cluster::role;
 use crate::cold::checks;
 use crate::maintain::{begin_again, widen};
 use crate::{Lake, columns, record};
 use lipno_broker::broker::Broker;
-use metadata::{Checked, DeadLetters, Image, LakeMove, LakeRows, LakeTable};
+use metadata::{Checked, DeadLetters, Image, LakeArranged, LakeMove, LakeRows, LakeTable};
 use protocol::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +30,7 @@ use tiering::import::committed_files;
 use tiering::machine::commit::{Answer, CommitMachine, Piece, Record};
 use tiering::store::Store;
 use tiering::write::convert::Attempts;
-use tiering::{crash_points, layout, read};
+use tiering::{crash_points, read};
 use tokio::sync::{RwLock, Semaphore};
 
 /// Commits that a broker loses in a row before it asks the others to wait.
@@ -55,6 +56,7 @@ pub struct Beside {
     /// Columns that no file lacks any more.
     pub settled: Vec<i32>,
     pub checked: Option<Checked>,
+    pub arranged: Option<LakeArranged>,
 }
 
 /// What the Raft record says of a table, for its machine.
@@ -245,6 +247,7 @@ pub struct Write {
     /// The state after the last commit, if it is cached.
     pub known: Option<Known>,
     pub pieces: Vec<Piece>,
+    /// Those in the folder of `<table>_log` go into that table. The same holds for `removed`.
     pub files: Vec<DataFile>,
     /// Files for the table of dead letters.
     pub dead: Vec<DataFile>,
@@ -275,12 +278,18 @@ pub struct Stored {
     /// Other brokers wait for this version.
     pub pause: Option<Pause>,
     checked: Option<Checked>,
+    arranged: Option<LakeArranged>,
 }
 
 impl Stored {
     pub fn beside(&self) -> Beside {
         let dead_letters = self.dead_letters.as_ref().map(|(d, _)| d.clone());
-        Beside { dead_letters, settled: self.settled.clone(), checked: self.checked.clone() }
+        Beside {
+            dead_letters,
+            settled: self.settled.clone(),
+            checked: self.checked.clone(),
+            arranged: self.arranged.clone(),
+        }
     }
 }
 
@@ -325,7 +334,9 @@ pub async fn write(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
         }
         _ => Arc::new(load(&w.store, &w.broker, w.topic, &w.name, table).await?),
     };
-    let mut files = w.files;
+    let tables = Others { broker: &w.broker, store: &w.store, attempts: &w.attempts, topic: w.topic, table };
+    let (mut files, mut removed) = (w.files, w.removed);
+    let copies = tables.take_copies(&mut files, &mut removed);
     if table.metadata.is_empty() && !table.offsets.is_empty() {
         let before = committed_files(&w.store, &table.location, &table.offsets).await;
         files.extend(before.map_err(|e| LakeError::at("reading the table's older files", e))?);
@@ -335,9 +346,9 @@ pub async fn write(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
     let files = widen::complete((&w.broker, lake), &w.store, w.topic, table, files, &w.attempts).await?;
     checks::successors(&w.store, &unfilled, &files).await?;
     let mut merged = read::entries(&w.store, to_merge(&base.manifests)).await?;
-    find_removed(&w.store, &base, &w.removed, &mut merged).await?;
+    find_removed(&w.store, &base, &removed, &mut merged).await?;
     let all = columns::of_table(table);
-    let mut full = settled(&w.store, &base, &all, &w.removed, &files).await?;
+    let mut full = settled(&w.store, &base, &all, &removed, &files).await?;
     // These columns stay open, because future rows will lack them.
     let left_out = columns::format_of(&w.broker, w.topic).leaves_out(&all);
     full.retain(|id| !left_out.contains(id));
@@ -353,7 +364,7 @@ pub async fn write(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
         snapshot_id: snapshot_id(&w.broker),
         now_ms: w.broker.clock.now().wall_ms,
         files,
-        removed: w.removed,
+        removed,
         starts: w.starts,
         offsets,
         columns: shown(&all.settled(&settled), &base.table, w.shows_open),
@@ -361,18 +372,25 @@ pub async fn write(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
         merged,
         is_overwrite: w.is_overwrite,
         completes: !base.manifests.is_empty() && (w.is_overwrite || !settled.is_empty()),
+        layout: crate::arrange::layout(&w.broker, w.topic, &all.settled(&settled)).and_then(Result::ok),
         root: None,
     };
-    let dead_letters = match w.dead.is_empty() && w.dead_removed.is_empty() {
-        true => None,
-        false => {
-            let change = (w.dead, w.dead_removed);
-            Some(write_dead(&w.broker, &w.store, &w.attempts, w.topic, table, change, &addition).await?)
-        }
-    };
+    let dead_letters = tables.dead_letters((w.dead, w.dead_removed), &addition).await?;
+    let log = tables.log(copies, &addition).await?;
     let (metadata, next) = store_all(&w.store, &w.attempts, base, addition).await?;
+    let arranged = tables.arranged(&next.table, log).await?;
     let (base, bytes) = (table.version, metadata.bytes);
-    Ok(Stored { base, metadata: metadata.path, next, bytes, dead_letters, settled, pause: None, checked })
+    Ok(Stored {
+        base,
+        metadata: metadata.path,
+        next,
+        bytes,
+        dead_letters,
+        settled,
+        pause: None,
+        checked,
+        arranged,
+    })
 }
 
 /// The columns in the table's schema. A column that some files lack is included only if it was before, or with `shows_open`.
@@ -442,45 +460,8 @@ pub(crate) async fn store_all(
     Ok((metadata, next))
 }
 
-/// The next version of the table of dead letters, beside the table's own `addition`.
-async fn write_dead(
-    broker: &Broker,
-    store: &Arc<Store>,
-    attempts: &Attempts,
-    topic: TopicId,
-    table: &LakeTable,
-    (files, removed): (Vec<DataFile>, BTreeSet<String>),
-    addition: &Addition,
-) -> Result<(DeadLetters, bytes::Bytes), LakeError> {
-    let new = || DeadLetters {
-        table: format!("{}_dlq", table.table),
-        location: layout::dead_letters(&table.location, &topic.to_string()),
-        metadata: String::new(),
-    };
-    let mut dead = table.dead_letters.clone().unwrap_or_else(new);
-    let base = load(store, broker, topic, &dead.table, &record::as_table(&dead)).await?;
-    let mut merged = read::entries(store, to_merge(&base.manifests)).await?;
-    find_removed(store, &base, &removed, &mut merged).await?;
-    let addition = Addition {
-        location: dead.location.clone(),
-        location_uri: store.uri(&dead.location),
-        uuid: uuid_text(broker),
-        snapshot_id: snapshot_id(broker),
-        files,
-        removed,
-        starts: BTreeMap::new(),
-        columns: Columns::default(),
-        merged,
-        completes: addition.is_overwrite && !base.manifests.is_empty(),
-        ..addition.clone()
-    };
-    let (metadata, _) = store_all(store, attempts, Arc::new(base), addition).await?;
-    dead.metadata = metadata.path;
-    Ok((dead, metadata.bytes))
-}
-
 /// Adds to `merged` the manifests that name the files to remove. Fails if one of the files is no longer in the table.
-async fn find_removed(
+pub(super) async fn find_removed(
     store: &Store,
     base: &Base,
     removed: &BTreeSet<String>,

@@ -27,7 +27,7 @@ pub async fn propose(
     base: u64,
     metadata: String,
     moves: Vec<LakeMove>,
-    Beside { dead_letters, settled, checked }: Beside,
+    Beside { dead_letters, settled, checked, arranged }: Beside,
     rebuild: Option<Ended>,
 ) -> Answer {
     crash_points::reached(crash_points::PROPOSED);
@@ -44,6 +44,7 @@ pub async fn propose(
         passed_to,
         settled,
         checked,
+        arranged,
     };
     let answer = role::propose(broker, lake, term, commit).await;
     crash_points::reached(crash_points::APPLIED);
@@ -56,7 +57,9 @@ pub async fn propose(
         }
     }
     match answer.map(|a| a.outcome) {
-        Ok(Outcome::Refused(e @ (Refusal::LakeVersion { .. } | Refusal::LakeConflict { .. }))) => {
+        Ok(Outcome::Refused(
+            e @ (Refusal::LakeVersion { .. } | Refusal::LakeConflict { .. } | Refusal::LakePartitionColumn),
+        )) => {
             match broker.metadata.image().shared_lake {
                 // The brokers of a shared lake race all the time.
                 Some(_) => tracing::debug!("lake: table of {}: a commit is repeated, because {e}", name()),

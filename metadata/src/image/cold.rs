@@ -62,11 +62,13 @@ pub struct SavedTable {
     pub generation: u32,
     pub version: u64,
     pub metadata: String,
-    /// The metadata files of its dead letters and of its state table; empty without these.
+    /// The metadata files of its dead letters, of its state table and of its `<table>_log`; empty without these.
     #[serde(default, skip_serializing_if = "is_default")]
     pub dead_letters: String,
     #[serde(default, skip_serializing_if = "is_default")]
     pub latest: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub log: String,
     /// The committed offsets of the open partitions of a cold topic.
     #[serde(default, skip_serializing_if = "is_default")]
     pub offsets: BTreeMap<i32, i64>,
@@ -160,6 +162,12 @@ impl Image {
             l.metadata.clone_from(&saved.latest);
             l.metadata.is_empty()
         });
+        if let Some(arranged) = &mut shown.arranged {
+            arranged.log.take_if(|log| {
+                log.metadata.clone_from(&saved.log);
+                log.metadata.is_empty()
+            });
+        }
         Some(Arc::new(shown))
     }
 }

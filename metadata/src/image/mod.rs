@@ -12,7 +12,9 @@ mod cold;
 mod table;
 
 pub use cold::{COLD_CONFIG, ColdPartition, ColdTopic, PendingSave, SavedTable, Saves};
-pub use table::{DeadLetters, LakeColumn, LakeDetails, LakeLatest, LakeRebuild, LakeRole, LakeTable};
+pub use table::{
+    DeadLetters, LakeArranged, LakeColumn, LakeDetails, LakeLatest, LakeRebuild, LakeRole, LakeTable,
+};
 
 use crate::SharedLake;
 use crate::machine::closing::Closed;
@@ -26,7 +28,7 @@ use std::sync::Arc;
 
 /// The highest metadata level (version of the rules in `machine::apply`) that this release supports. Single-broker releases have
 /// 0.
-pub const LEVEL: u32 = COLD_LEVEL;
+pub const LEVEL: u32 = ARRANGE_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
@@ -45,6 +47,8 @@ pub const PUBLISH_LEVEL: u32 = 6;
 pub const SCHEMAS_LEVEL: u32 = 7;
 /// Topics can be cold, and the metadata is saved in the lake. The first use of either raises the level to this one.
 pub const COLD_LEVEL: u32 = 8;
+/// Tables can be partitioned and sorted by their own columns. The first such table raises the level to this one.
+pub const ARRANGE_LEVEL: u32 = 9;
 /// The topic config that says whether a table goes to outer catalogs.
 pub const PUBLISH_CONFIG: &str = "lake.publish";
 /// The default replication factor, if there are enough brokers.

@@ -58,12 +58,35 @@ pub struct LakeTable {
     /// It needs `SCHEMAS_LEVEL`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub latest: Option<LakeLatest>,
+    /// Set from the table's first layout on. It needs `ARRANGE_LEVEL`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub arranged: Option<LakeArranged>,
+}
+
+/// What a table has that is or was partitioned or sorted by its own columns.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LakeArranged {
+    /// The ids of the columns that a partition spec in its metadata names. No other column may take their names.
+    pub partition_columns: Vec<i32>,
+    /// `<table>_log`, which has ordered copies of arranged rows. It is committed atomically with the table.
+    pub log: Option<DeadLetters>,
 }
 
 impl LakeTable {
-    /// The name, location and metadata file of its dead letters and of its state table, as far as it has these.
+    pub fn log(&self) -> Option<&DeadLetters> {
+        self.arranged.as_ref()?.log.as_ref()
+    }
+
+    /// Whether a column keeps its type, because it partitions the table.
+    pub fn keeps_type(&self, id: i32) -> bool {
+        self.arranged.as_ref().is_some_and(|a| a.partition_columns.contains(&id))
+            && !wrong::is(wrong::Rule::PartitionColumnWidens)
+    }
+
+    /// The name, location and metadata file of its dead letters, its `<table>_log` and its state table, as far as it has these.
     pub fn beside(&self) -> impl Iterator<Item = (&String, &String, &String)> {
-        let dead = self.dead_letters.iter().map(|d| (&d.table, &d.location, &d.metadata));
+        let dead = self.dead_letters.iter().chain(self.log()).map(|d| (&d.table, &d.location, &d.metadata));
         dead.chain(self.latest.iter().map(|l| (&l.table, &l.location, &l.metadata)))
     }
 }
@@ -102,7 +125,7 @@ pub struct LakeRebuild {
     pub log_from: BTreeMap<i32, i64>,
 }
 
-/// The table of a topic's records that did not parse, `<table>_dlq`.
+/// The table of a topic's records that did not parse, `<table>_dlq`. `<table>_log` has the same record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadLetters {
     pub table: String,

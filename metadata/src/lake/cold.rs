@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A cold table takes only rows that were read back and compared with the log, and leaves no gap above `first`.
-//! - No row expires at or above `first`.
+//! - No row expires or loses its ordered file at or above `first`.
 //! - `first` goes back only for `lipno lake history`, and never below the proven files.
 //!
 //! Called by `apply`.
@@ -44,6 +44,9 @@ pub struct Checked {
     /// For a rebuild: where the last files end now.
     #[serde(skip_serializing_if = "is_default")]
     pub rows_end: Vec<(i32, i64)>,
+    /// Set if it arranges files or removes some from `<table>_log`: rows below these offsets are then only in arranged files.
+    #[serde(skip_serializing_if = "is_default")]
+    pub unordered: Option<Vec<(i32, i64)>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -263,6 +266,22 @@ impl Commit {
             let p = p.filter(|p| p.is_open && *below <= p.first);
             let p = p.ok_or_else(|| unproven("consumers may still read the rows that were to expire"))?;
             p.expired_to = p.expired_to.max(*below);
+        }
+        if let Some(unordered) = &checked.unordered {
+            // The owner would take offsets without an ordered file for offsets without rows.
+            if cold.wants_history || !cold.is_proven() {
+                return Err(unproven("its older files are being proven"));
+            }
+            for (partition, below) in unordered {
+                let p = Arc::make_mut(&mut cold)
+                    .partitions
+                    .get_mut(*partition as usize)
+                    .filter(|p| *below <= p.first);
+                let p = p.ok_or_else(|| {
+                    unproven("consumers may still read the rows that were to lose their order")
+                })?;
+                p.proven_from = p.proven_from.max(*below);
+            }
         }
         table.rows_end.extend(checked.rows_end.iter().copied());
         Ok(Commit { cold: Some(cold) })

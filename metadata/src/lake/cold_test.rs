@@ -37,7 +37,8 @@ fn commit(image: &mut Image, rows: Option<(i64, i64, Option<LakeRows>)>, checked
     let step =
         |(start, to, rows)| LakeMove { partition: 0, from, start, to, leader_epoch, append_ms: None, rows };
     let (base, moves) = (image.lake[&T].version, Vec::from_iter(rows.map(step)));
-    tables::commit_table(image, T, base, "m", &moves, None, (None, None, &[], checked.as_ref())).is_ok()
+    tables::commit_table(image, T, base, "m", &moves, (None, None), (None, None, &[], checked.as_ref()))
+        .is_ok()
 }
 
 fn add(image: &mut Image, start: i64, to: i64, rows: Option<LakeRows>) -> bool {
@@ -108,4 +109,62 @@ fn two_brokers_cannot_each_set_one_half_of_a_conflict() {
     assert!(!set(&mut i, "retention.bytes", "5") && !set(&mut i, COLD_CONFIG, "false"));
     assert!(set(&mut i, "retention.ms", "100") && !set(&mut i, "lake.retention.ms", "99"));
     assert!(set(&mut i, DELETE_ON_DISABLE, "true") && set(&mut i, COLD_CONFIG, "false") && i.cold.is_empty());
+}
+
+#[test]
+fn no_row_loses_its_order_that_consumers_may_read() {
+    let mut i = cold();
+    assert!(add(&mut i, 0, 10, proven(0, 10)));
+    delete(&mut i, 5);
+    let below = |below| Some(Checked { unordered: Some(vec![(0, below)]), ..Checked::default() });
+    assert!(!commit(&mut i, None, below(6)) && commit(&mut i, None, below(5)));
+    assert_eq!(i.open_cold(ID).unwrap().proven_from, 5, "history must prove those offsets again");
+    change(&mut i, ColdChange::WantHistory);
+    assert!(!commit(&mut i, None, below(0)) && commit(&mut i, None, Some(Checked::default())));
+}
+
+fn partition_by(image: &mut Image, columns: &[i32], log: Option<&str>) -> Result<Outcome, Refusal> {
+    let log = log.map(|metadata| crate::DeadLetters {
+        table: "t_log".into(),
+        location: "l/t__log".into(),
+        metadata: metadata.into(),
+    });
+    let (base, arranged) =
+        (image.lake[&T].version, crate::LakeArranged { partition_columns: columns.into(), log });
+    tables::commit_table(image, T, base, "m", &[], (None, Some(&arranged)), (None, None, &[], None))
+}
+
+fn add_column(image: &mut Image, after: Option<i32>) -> Result<Outcome, Refusal> {
+    let column = crate::NewLakeColumn { after, takes_name: after.is_some(), ..Default::default() };
+    tables::add_columns(image, T, image.lake[&T].columns.len(), &[column], (&[], false), (&[], &[]))
+}
+
+#[test]
+fn a_column_either_partitions_or_widens() {
+    let mut i = with_topic(&[]);
+    assert!(
+        add_column(&mut i, None).is_ok()
+            && add_column(&mut i, None).is_ok()
+            && add_column(&mut i, Some(101)).is_ok()
+    );
+    assert_eq!(
+        (partition_by(&mut i, &[101], None), i.level < crate::ARRANGE_LEVEL),
+        (Err(Refusal::LakePartitionColumn), true)
+    );
+    assert_eq!((partition_by(&mut i, &[100], None), i.level), (Ok(Outcome::Done), crate::ARRANGE_LEVEL));
+    assert_eq!(add_column(&mut i, Some(100)), Err(Refusal::LakePartitionColumn));
+    wrong::set(Some(Rule::PartitionColumnWidens), None);
+    assert!(add_column(&mut i.clone(), Some(100)).is_ok());
+    wrong::set(None, None);
+    assert!(partition_by(&mut i, &[], None).is_ok() && add_column(&mut i, Some(100)).is_ok());
+}
+
+#[test]
+fn the_log_table_stays_through_commits_and_is_renamed_with_its_table() {
+    let mut i = with_topic(&[]);
+    assert!(partition_by(&mut i, &[], Some("m1")).is_ok() && partition_by(&mut i, &[], None).is_ok());
+    assert!(i.lake[&T].log().unwrap().metadata == "m1" && i.sums.has_name("t_log"));
+    apply(&mut i, &Command::DeleteTopic { id: T, drop_table: false });
+    assert_eq!(i.lake[&T].log().unwrap().table, format!("{}_log", i.lake[&T].table));
+    assert!(!i.sums.has_name("t_log"));
 }

@@ -115,6 +115,7 @@ mod tests {
             passed_to: None,
             settled: vec![],
             checked: None,
+            arranged: None,
         }
     }
 

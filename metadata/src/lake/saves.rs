@@ -54,6 +54,7 @@ fn saved(table: &LakeTable, cold: Option<&Arc<ColdTopic>>) -> SavedTable {
         metadata: table.metadata.clone(),
         dead_letters: table.dead_letters.as_ref().map(|d| d.metadata.clone()).unwrap_or_default(),
         latest: table.latest.as_ref().map(|l| l.metadata.clone()).unwrap_or_default(),
+        log: table.log().map(|log| log.metadata.clone()).unwrap_or_default(),
         offsets,
     }
 }

@@ -10,7 +10,7 @@
 
 use super::cold::{self, Checked};
 use crate::command::{LakeMove, NewLakeColumn, Outcome, Refusal};
-use crate::image::{DeadLetters, Image, LakeColumn, LakeLatest, LakeTable};
+use crate::image::{DeadLetters, Image, LakeArranged, LakeColumn, LakeLatest, LakeTable};
 use protocol::ids::TopicId;
 use std::sync::Arc;
 use wrong::Rule;
@@ -82,6 +82,9 @@ pub(crate) fn topic_deleted(image: &mut Image, topic: TopicId, topic_name: &str,
     table.publish = topic_there.and_then(|t| image.publishes(&t.name));
     if let Some(d) = &mut table.dead_letters {
         d.table = format!("{}_dlq", table.table);
+    }
+    if let Some(log) = table.arranged.as_mut().and_then(|arranged| arranged.log.as_mut()) {
+        log.table = format!("{}_log", table.table);
     }
     if let Some(latest) = &mut table.latest {
         latest.table = format!("{}_latest", table.table);
@@ -173,7 +176,7 @@ pub(crate) fn commit_table(
     base: u64,
     metadata: &str,
     moves: &[LakeMove],
-    dead_letters: Option<&DeadLetters>,
+    (dead_letters, arranged): (Option<&DeadLetters>, Option<&LakeArranged>),
     (rebuild, passed_to, settled, checked): (Option<&str>, Option<usize>, &[i32], Option<&Checked>),
 ) -> Result<Outcome, Refusal> {
     let table = image.lake.get(&topic).ok_or(Refusal::UnknownTopic)?;
@@ -218,18 +221,43 @@ pub(crate) fn commit_table(
     table.metadata = metadata.to_string();
     table.passed.truncate(passed_to.unwrap_or(usize::MAX));
     settle(&mut table.columns, settled);
-    if let Some(d) = dead_letters {
-        // The first user of a name keeps it, because a topic may be named like another topic's dead letter table.
-        let name = match &table.dead_letters {
-            Some(old) => old.table.clone(),
-            None => free(&d.table, "_", topic, |name| image.sums.has_name(name)),
-        };
-        table.dead_letters = Some(DeadLetters { table: name, ..d.clone() });
+    if let Some(new) = dead_letters {
+        table.dead_letters = Some(named(image, topic, table.dead_letters.as_ref(), new));
+    }
+    if let Some(arranged) = arranged {
+        arrange(image, topic, &mut table, arranged)?;
     }
     put(image, topic, table);
     cold.cold.into_iter().for_each(|cold| drop(image.cold.insert(topic, cold)));
     crate::machine::closing::release_if_complete(image, topic);
     Ok(Outcome::Done)
+}
+
+/// The next record of a table beside a topic's own. The first user of a name keeps it, because a topic may be named like that.
+fn named(image: &Image, topic: TopicId, old: Option<&DeadLetters>, new: &DeadLetters) -> DeadLetters {
+    let first = || free(&new.table, "_", topic, |name| image.sums.has_name(name));
+    DeadLetters { table: old.map_or_else(first, |old| old.table.clone()), ..new.clone() }
+}
+
+/// Takes over what a commit says of its layout. It is refused if a column that is to partition has got a successor meanwhile.
+fn arrange(
+    image: &mut Image,
+    topic: TopicId,
+    table: &mut LakeTable,
+    new: &LakeArranged,
+) -> Result<(), Refusal> {
+    let is_replaced = |c: &LakeColumn| {
+        let partitions = |id: i32| new.partition_columns.contains(&id);
+        (c.retired && partitions(c.id)) || (c.takes_name && c.after.is_some_and(partitions))
+    };
+    if table.columns.iter().any(is_replaced) {
+        return Err(Refusal::LakePartitionColumn);
+    }
+    crate::machine::brokers::raise_level(image, crate::ARRANGE_LEVEL)?;
+    let log =
+        new.log.as_ref().map(|log| named(image, topic, table.log(), log)).or_else(|| table.log().cloned());
+    table.arranged = Some(LakeArranged { partition_columns: new.partition_columns.clone(), log });
+    Ok(())
 }
 
 /// Commits the next version of a state table, whose name is chosen with its first.
@@ -293,6 +321,9 @@ pub(crate) fn add_columns(
     let table = image.lake.get(&topic).ok_or(Refusal::UnknownTopic)?;
     if table.columns.len() != have {
         return Err(Refusal::LakeColumns { have: table.columns.len(), expected: have });
+    }
+    if columns.iter().any(|c| c.takes_name && c.after.is_some_and(|id| table.keeps_type(id))) {
+        return Err(Refusal::LakePartitionColumn);
     }
     // A proposer that does not know of a skipped path would assume that no older row has a value for its new column.
     let is_unheard = |(i, word): (usize, &u64)| word & !passed.get(i).copied().unwrap_or(0) != 0;

@@ -73,6 +73,7 @@ fn a_deleted_topic_leaves_its_name() {
         passed_to: None,
         settled: vec![],
         checked: None,
+        arranged: None,
     };
     assert!(matches!(apply(&mut i, &late), Outcome::Refused(_)), "nothing is committed to it any more");
     assert_eq!(apply(&mut i, &Command::ForgetLakeTable { topic: id(2) }), Outcome::Done);
@@ -111,6 +112,7 @@ fn a_table_moves_whole_or_not_at_all() {
             passed_to: None,
             settled: vec![],
             checked: None,
+            arranged: None,
         }
     };
     assert_eq!(apply(&mut i, &commit(0, "m1", &[(0, None, 0, 10), (1, None, 5, 7)])), Outcome::Done);
@@ -150,6 +152,7 @@ fn dead_letters_take_nobodys_name() {
             passed_to: None,
             settled: vec![],
             checked: None,
+            arranged: None,
         };
         assert_eq!(apply(&mut i, &commit), Outcome::Done);
         let has = i.lake[&topic].dead_letters.clone().unwrap();
@@ -239,6 +242,7 @@ fn a_name_moves_with_the_commit_that_fills_the_last_file() {
         rebuild: None,
         passed_to: None,
         checked: None,
+        arranged: None,
         settled: settled.into(),
     };
     let columns = |i: &Image| {
@@ -266,6 +270,7 @@ fn a_name_moves_with_the_commit_that_fills_the_last_file() {
         rebuild,
         passed_to: Some(1),
         checked: None,
+        arranged: None,
         settled,
     };
     assert_eq!((apply(&mut i, &all_seen), &i.lake[&topic].passed[..]), (Outcome::Done, &[5][..]));
@@ -315,6 +320,7 @@ fn two_keys_swap_their_names() {
         passed_to: None,
         settled: vec![102, 103],
         checked: None,
+        arranged: None,
     };
     assert_eq!(apply(&mut i, &commit), Outcome::Done);
     let living = i.lake[&topic].columns.iter().filter(|c| !c.retired);
@@ -365,7 +371,7 @@ fn a_table_begins_again_once_and_no_commit_to_the_lost_one_counts() {
     let commit = |i: &mut Image, base, from, start, to| {
         let moves =
             [LakeMove { partition: 0, from, start, to, leader_epoch: None, append_ms: None, rows: None }];
-        commit_table(i, topic, base, "m", &moves, None, (None, None, &[], None))
+        commit_table(i, topic, base, "m", &moves, (None, None), (None, None, &[], None))
     };
     commit(&mut i, 0, None, 0, 10).unwrap();
     let again = Command::BeginLakeTableAgain { topic, generation: 0, location: "l/t".into() };

@@ -101,6 +101,7 @@ impl Cluster {
             passed_to: None,
             settled: vec![],
             checked: None,
+            arranged: None,
         };
         self.signed(id, command)
     }

@@ -169,6 +169,7 @@ mod tests {
             rebuild: None,
             passed_to: None,
             checked: None,
+            arranged: None,
             settled,
         };
         apply(image, &commit)

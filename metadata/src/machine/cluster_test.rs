@@ -121,6 +121,7 @@ impl Cluster {
             passed_to: None,
             settled: vec![],
             checked: None,
+            arranged: None,
         };
         Command::FromSoleWriter { id: BrokerId(id), epoch: self.epoch(id), command: Box::new(command) }
     }

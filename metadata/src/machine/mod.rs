@@ -114,9 +114,18 @@ fn commit(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
             passed_to,
             settled,
             checked,
+            arranged,
         } => {
             let ends = (rebuild.as_deref(), *passed_to, settled.as_slice(), checked.as_ref());
-            lake::tables::commit_table(image, *topic, *base, metadata, moves, dead_letters.as_ref(), ends)
+            lake::tables::commit_table(
+                image,
+                *topic,
+                *base,
+                metadata,
+                moves,
+                (dead_letters.as_ref(), arranged.as_ref()),
+                ends,
+            )
         }
         Command::CommitLakeRebuild { topic, location, base, metadata, partition, to, from_log, more } => {
             let first = RebuildStep { partition: *partition, to: *to, from_log: *from_log };

@@ -7,6 +7,7 @@
 //!
 //! Called by `program`.
 
+mod arranged;
 mod cold;
 
 use crate::cli;
@@ -382,6 +383,7 @@ fn remarks(t: &Value, of_all: Option<&str>) -> Vec<String> {
     let said = ["error", "warning"].iter().filter_map(|key| t.get(key)?.as_str());
     out.extend(said.filter(|why| Some(*why) != of_all).map(|why| format!("{name}: {}\n", one_line(why))));
     out.extend(t.get("cold").map(|c| cold::remark(&name, c)));
+    out.extend(t.get("arranged").into_iter().flat_map(|a| arranged::remarks(&name, a)));
     if let Some(latest) = t.get("latest") {
         let [table, rows, lag, keyless] =
             ["table", "rows", "lag_offsets", "keyless"].map(|key| cell(latest, key));

@@ -96,7 +96,12 @@ impl Logs<'_> {
     async fn filled(&mut self, topic: &Topic) -> Result<(), String> {
         let (store, files) = (&*self.reader.store, Files::taking_unsealed());
         let table = self.plan.image.lake.get(&topic.id).ok_or("it has no table")?;
-        let index = lake::cold::index_of(store, table, &lake::cold::data_files(store, table).await?, None);
+        let all = lake::arrange::files(store, table).await?;
+        self.warnings.extend(all.unlogged_days().last().map(|day| {
+            let day = tiering::layout::Day(*day);
+            format!("{}: records up to {day} are only in arranged files, so they stay in the table and are left out of the topic", topic.name)
+        }));
+        let index = lake::cold::index_of(store, table, &[all.ordered, all.log].concat(), None);
         for partition in (0..).take(topic.partitions.len()) {
             let (pieces, end) = (
                 index.pieces(store, &files, partition, &|_| true).await?,

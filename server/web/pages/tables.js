@@ -10,6 +10,7 @@ import { Snippets } from "./snippets.js";
 /** Each poll reads the metadata of tables from the lake's store. */
 const SLOWLY = { everyMs: 4000 };
 const SNAPSHOTS_SHOWN = 10;
+const PARTITIONS_SHOWN = 10;
 /** @type {Record<string, string | undefined>} */
 const NOT_RELEASING = {
   proving: "its older files are being proven",
@@ -47,13 +48,15 @@ export const tableFacts = ({ status: s, contents }) => [
   s.cold !== undefined && ["Offsets only in the table", count(s.cold.cold_offsets)],
   s.cold !== undefined && ["Offsets on disk", `${count(s.cold.disk_offsets)} · ${bytes(s.cold.disk_bytes)}`],
   s.cold !== undefined && ["A restore would lose", some(s.cold.unsaved_offsets, "offset")],
+  s.arranged !== undefined && ["Waits to be arranged", `${bytes(s.arranged.waiting_bytes)} · ${some(s.arranged.waiting_files, "file")}`],
+  s.arranged !== undefined && s.arranged.log_bytes > 0 && ["Ordered copies", bytes(s.arranged.log_bytes)],
   s.dead_letters > 0 && ["Dead letters", count(s.dead_letters)],
 ];
 
 /** @param {LakeTable} t */
 export const tableNotices = ({ status: s, store_error }) => html`
   ${notice("bad", [s.error, store_error !== s.error && store_error, s.live_error, ...s.published.map((p) => p.error), s.gaps > 0 && `the table lacks ${some(s.gaps, "range")} of offsets that the log had lost`])}
-  ${notice("warn", [s.warning, s.cold && NOT_RELEASING[s.cold.state]])}`;
+  ${notice("warn", [s.warning, s.cold && NOT_RELEASING[s.cold.state], s.arranged?.waits_because && `arranging waits, because ${s.arranged.waits_because}`, ...(s.arranged?.warnings ?? [])])}`;
 
 export function Tables() {
   const { params } = here();
@@ -119,8 +122,22 @@ function Prove({ topic }) {
   return card("Is it exact?", body, html`<button onClick=${p ? () => running.current.abort() : begin}>${p ? "Stop" : "Prove it"}</button>`);
 }
 
+/** @param {{ partitions: Partitions }} props */
+function PartitionList({ partitions: { total, largest } }) {
+  const [showsAll, setShowsAll] = useState(false);
+  const shown = showsAll ? largest : largest.slice(0, PARTITIONS_SHOWN);
+  const list = table("Partitions", shown, [
+    { title: "Partition", kind: "mono prose", cell: (p) => p.fields.map((f, at) => html`${at > 0 && ", "}${name(f.name)}=${f.value === null ? html`<i>null</i>` : visible(f.value)}`) },
+    { title: "Rows", kind: "number", cell: (p) => count(p.rows) },
+    { title: "Files", kind: "number", cell: (p) => count(p.files) },
+    { title: "Size", kind: "number", cell: (p) => bytes(p.bytes) },
+  ]);
+  const more = largest.length > PARTITIONS_SHOWN && html`<button class="small" onClick=${() => setShowsAll(!showsAll)}>Show ${showsAll ? "fewer" : "more"}</button>`;
+  return card("Partitions", html`${list}${total > shown.length && html`<p class="pad faint">The largest ${count(shown.length)} of ${count(total)}.</p>`}`, more);
+}
+
 /** @param {{ table: LakeTable, contents: NonNullable<LakeTable["contents"]> }} props */
-function Contents({ table: t, contents: { columns, snapshots, error_rows } }) {
+function Contents({ table: t, contents: { columns, snapshots, error_rows, partitions } }) {
   const [showsAll, setShowsAll] = useState(false);
   const s = t.status;
   const isOwn = (/** @type {Field} */ c) => Number(!c.name.startsWith("kafka_"));
@@ -139,6 +156,7 @@ function Contents({ table: t, contents: { columns, snapshots, error_rows } }) {
   const errors = `SELECT kafka_partition, kafka_offset, kafka_error\nFROM lake.${t.namespace}."${s.table}" WHERE kafka_error IS NOT NULL;`;
   const more = snapshots.length > SNAPSHOTS_SHOWN && html`<button class="small" onClick=${() => setShowsAll(!showsAll)}>Show ${showsAll ? "fewer" : "more"}</button>`;
   return html`${!!error_rows && card("Rows with errors", html`<p class="pad">${some(error_rows, "row")} could not be converted whole. This query says why:</p><${Code} label="A query for rows with errors" text=${errors} />`)}
+    ${partitions && partitions.total > 0 && html`<${PartitionList} partitions=${partitions} />`}
     ${card("Columns", html`${notice("warn", s.columns_doubtful.map((d) => `column ${d.column}: ${d.why}. ${d.repair}`))}${fields}`)}
     ${card("Snapshots", snapshots.length ? history : empty("No snapshots", "The first one comes with the first rows."), more)}`;
 }

@@ -136,7 +136,11 @@ impl PruningStatistics for Bounds<'_> {
         Some(Arc::new(UInt64Array::from_iter_values(self.files.iter().map(|file| file.rows as u64))))
     }
 
-    fn contained(&self, _: &Column, _: &HashSet<ScalarValue>) -> Option<BooleanArray> {
-        None
+    /// Partition values rule out what bounds cannot: buckets, booleans and long texts.
+    fn contained(&self, column: &Column, values: &HashSet<ScalarValue>) -> Option<BooleanArray> {
+        let (id, values) =
+            (id_of(self.field(column)?), ScalarValue::iter_to_array(values.iter().cloned()).ok()?);
+        let may_have = tiering::arrange::may_have(self.files.iter().map(|file| &**file), id, &values);
+        Some(may_have.into_iter().map(|may| (!may).then_some(false)).collect())
     }
 }

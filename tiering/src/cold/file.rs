@@ -72,7 +72,7 @@ impl Wanted {
 type Decoded = Box<dyn Iterator<Item = Result<RecordBatch, LakeError>> + Send>;
 
 /// The parts of a file that were read, by their positions.
-struct Sparse(Vec<(u64, Bytes)>, u64);
+pub(crate) struct Sparse(pub Vec<(u64, Bytes)>, pub u64);
 
 impl Sparse {
     fn from(&self, start: u64) -> Result<Bytes, ParquetError> {

@@ -19,6 +19,7 @@ pub(crate) mod seal;
 mod cold_test;
 
 pub use batches::Batches;
+pub(crate) use file::Sparse;
 pub use file::{File, Files};
 pub use index::{Entry, Index, Piece};
 pub use proof::{Compared, ReadLog};

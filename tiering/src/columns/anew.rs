@@ -32,7 +32,13 @@ fn free(format: &Format, all: &Columns) -> Vec<Column> {
     let is_key = |c: &Column| c.path.last().is_some_and(|k| k != EVERY_KEY);
     let is_free =
         |c: &&Column| c.role == Role::Plain && !c.is_asked && !c.is_declared && is_key(c) && !has_heir(c);
-    format.marked(all).outer().filter(is_free).filter(|c| !c.kind.is_container()).cloned().collect()
+    format
+        .marked(all)
+        .outer()
+        .filter(is_free)
+        .filter(|c| !c.kind.is_container() && !c.keeps_type)
+        .cloned()
+        .collect()
 }
 
 fn is_unwanted_date(format: &Format, c: &Column) -> bool {

@@ -286,6 +286,13 @@ impl Format {
         new
     }
 
+    /// The columns that keep their type although the user has named another.
+    pub fn overruled<'a>(&self, all: &'a Columns) -> Vec<&'a Column> {
+        let pinned = self.pinned(all);
+        let is_named = |c: &Column| pinned.iter().any(|p| p.name.eq_ignore_ascii_case(&c.name));
+        all.roots().filter(|c| c.keeps_type && is_named(c) && !names(&pinned, all, c)).collect()
+    }
+
     /// The value for `lake.columns` that keeps the named columns and gives the column `id` this type; `None` if that column's
     /// guessed unit is named by now.
     pub fn naming(&self, all: &Columns, id: i32, other: &str) -> Option<String> {
@@ -335,7 +342,10 @@ fn is_heir(c: &Column) -> bool {
 
 /// Whether a column is filled even without inference. The text column beside a named one is, because it promises all values.
 fn is_kept(pinned: &[NewColumn], all: &Columns, c: &Column) -> bool {
-    names(pinned, all, c) || is_heir(c) || (c.role == Role::Text && pinned.iter().any(|p| p.path == c.path))
+    names(pinned, all, c)
+        || is_heir(c)
+        || c.keeps_type
+        || (c.role == Role::Text && pinned.iter().any(|p| p.path == c.path))
 }
 
 fn names(pinned: &[NewColumn], all: &Columns, c: &Column) -> bool {
@@ -359,7 +369,7 @@ fn missing(p: &NewColumn, all: &Columns, names: &mut Names) -> Option<NewColumn>
     let text = all.living().find(|t| converts && t.role == Role::Text && t.path == p.path);
     let has_unit = p.reading.unit.is_none() || p.reading.unit == o.reading.unit;
     let has_type = all.has_type(o, p) && has_unit;
-    if o.path == p.path && has_type && text.is_none_or(|t| o.id > t.id && is_remade(o)) {
+    if o.keeps_type || (o.path == p.path && has_type && text.is_none_or(|t| o.id > t.id && is_remade(o))) {
         return None;
     }
     let heir = NewColumn { after: Some(o.id), takes_name: true, ..p.clone() };

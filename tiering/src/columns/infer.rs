@@ -229,8 +229,9 @@ impl Batch<'_> {
         let text = self.r.paths.get(s.path.as_slice()).and_then(|p| p.text).unwrap_or(plain);
         let is_surveyed = s.counts.sum(&[Sort::Array, Sort::Struct]) > 0;
         let has_list = self.e.have.outer().any(|c| c.path == s.path && c.kind.is_container());
-        let new =
-            (is_surveyed && !has_list && text.kind == Kind::String).then(|| self.container(s)).flatten();
+        let new = (is_surveyed && !has_list && !plain.keeps_type && text.kind == Kind::String)
+            .then(|| self.container(s))
+            .flatten();
         match new {
             Some(new) if plain.parent.is_some() => return self.r.replace_once(plain, &new),
             Some(new) if self.inner.options.nesting == Nesting::Nested => {

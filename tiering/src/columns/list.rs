@@ -74,6 +74,9 @@ pub struct Column {
     pub is_declared: bool,
     /// It is declared, and was late from its start. Unlike `is_late`, this never changes.
     pub had_rows: bool,
+    /// A partition spec names it, so no other column takes its name.
+    #[serde(skip)]
+    pub keeps_type: bool,
 }
 
 impl Column {

@@ -110,7 +110,7 @@ impl Columns {
                 "newer values may be in {name} alone, which takes this name once it is complete"
             )),
             (None, Some(text)) if c.role == Role::Plain && c.kind != Kind::String => {
-                let held = if c.kind.is_container() { format!("{}s", c.kind) } else { "numbers".into() };
+                let held = if c.kind.is_number() { "numbers".into() } else { format!("{}s", c.kind) };
                 Some(format!("{held} only, all values are in {}", text.name))
             }
             _ => None,

@@ -114,7 +114,10 @@ impl<'a> Reviser<'a> {
             unfit.add(Sort::Json, u32::from(unfit.get(Sort::Object) > 0 && !self.has_keys(c)));
         }
         let taken = self.seen.taken.get(&c.id).copied().unwrap_or_default();
-        let r = decide::revise(c, &unfit, &taken, self.options, (self.is_exact)(c.id));
+        let mut r = decide::revise(c, &unfit, &taken, self.options, (self.is_exact)(c.id));
+        if c.keeps_type && r.heir.take().is_some() {
+            r.needs_text |= c.kind != Kind::String && unfit.deciding() > 0;
+        }
         // Also with an heir, which is then refused if another writer has seen further sorts.
         if r.sorts != c.sorts || (r.heir.is_some() && c.is_watched() && !self.options.is_held_back) {
             self.out.sorts.push(SortsChange { id: c.id, from: c.sorts, to: r.sorts });
@@ -140,7 +143,7 @@ impl<'a> Reviser<'a> {
 
     /// Gives a column an heir in place of any other change, unless it is being replaced already.
     pub fn replace_once(&mut self, c: &Column, new: &NewColumn) {
-        if self.is_current(c) && self.done.insert(c.id) {
+        if !c.keeps_type && self.is_current(c) && self.done.insert(c.id) {
             self.replace(c, new);
         }
     }
@@ -215,7 +218,10 @@ pub fn overdue(have: &Columns, is_exact: impl Fn(i32) -> bool) -> Vec<NewColumn>
     let (paths, mut out) = (paths(have), Vec::new());
     for path in paths.values() {
         // Columns of later versions have no such further columns, unless the user named one so.
-        let Some(plain) = path.plain.filter(|c| c.kind.is_old() && c.parent.is_none()) else { continue };
+        let Some(plain) = path.plain.filter(|c| c.kind.is_old() && c.parent.is_none() && !c.keeps_type)
+        else {
+            continue;
+        };
         let is_rest = |c: &&Column| {
             let number = c.name.strip_prefix(&plain.name).and_then(|rest| rest.strip_prefix("__"));
             c.role == Role::Extra && c.path == plain.path && number.is_some_and(|n| n.parse::<u32>().is_ok())

@@ -120,7 +120,7 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn take(&mut self, n: usize) -> Result<&'a [u8], AvroError> {
+    pub fn take(&mut self, n: usize) -> Result<&'a [u8], AvroError> {
         let Some((part, rest)) = self.0.split_at_checked(n) else { return bad("it ends early") };
         self.0 = rest;
         Ok(part)

@@ -9,6 +9,7 @@
 //! Called by the committer of the crate `lake`, which stores the objects and proposes the result.
 
 use super::expire::{Cut, Retention};
+use super::ledger::Layout;
 use super::manifest::{self, DataFile, Entry, ManifestFile, Status};
 use super::metadata::{Append, OFFSETS, Removed, STARTS, TableMetadata, offsets_text};
 use super::root::Root;
@@ -64,6 +65,8 @@ pub struct Addition {
     pub is_overwrite: bool,
     /// From this commit on, older rows have column values that their former files lack.
     pub completes: bool,
+    /// The default partition spec and sort order from now on; `None` keeps them.
+    pub layout: Option<Layout>,
     /// What `Prepared::cut` asked for.
     pub root: Option<Root>,
 }
@@ -147,8 +150,17 @@ impl Building<'_> {
         uri
     }
 
-    /// Adds as many manifests of a snapshot as the entries need, in their order.
-    pub(super) fn manifests(&mut self, mut entries: &[Entry], id: i64, sequence: i64) -> Vec<ManifestFile> {
+    /// Adds as many manifests of a snapshot as the entries need: by their specs, and otherwise in their order.
+    pub(super) fn manifests(&mut self, entries: &[Entry], id: i64, sequence: i64) -> Vec<ManifestFile> {
+        let specs: BTreeSet<i32> = entries.iter().map(|e| e.file.spec_id()).gather();
+        if specs.len() < 2 {
+            return self.of_one_spec(entries, id, sequence);
+        }
+        let own = |spec| Vec::from_iter(entries.iter().filter(|e| e.file.spec_id() == spec).cloned());
+        specs.into_iter().flat_map(|spec| self.of_one_spec(&own(spec), id, sequence)).collect()
+    }
+
+    fn of_one_spec(&mut self, mut entries: &[Entry], id: i64, sequence: i64) -> Vec<ManifestFile> {
         let mut out = Vec::new();
         while !entries.is_empty() {
             let (some, rest) = manifest::split(entries, ENTRIES_BYTES_MAX);
@@ -192,7 +204,11 @@ pub fn append(base: &Base, a: &Addition) -> Result<Prepared, serde_json::Error> 
         .flat_map(|m| a.merged.get(&m.path).into_iter().flatten().filter_map(|e| carried(e.clone(), m, a)))
         .collect();
     manifests.extend(b.manifests(&merged, a.snapshot_id, sequence));
-    manifests.extend(base.manifests.iter().filter(|m| !a.merged.contains_key(&m.path)).cloned());
+    // A manifest without files would keep its spec in the table, and so the types of that spec's columns.
+    let is_void =
+        |m: &ManifestFile| m.spec_id != super::schema::SPEC_ID && m.added_files + m.existing_files == 0;
+    manifests
+        .extend(base.manifests.iter().filter(|m| !a.merged.contains_key(&m.path) && !is_void(m)).cloned());
     let list = layout::manifest_list(&a.location, a.snapshot_id, &a.uuid);
     let (parent, says) = (base.table.current_snapshot_id, says(&base.table, a));
     let bytes = manifest::write_list(&manifests, a.snapshot_id, parent, sequence, b.sync(), &says);
@@ -213,6 +229,7 @@ pub fn append(base: &Base, a: &Addition) -> Result<Prepared, serde_json::Error> 
         cut: a.root.as_ref().map(|root| (root.cut, b.root(root, base))),
     };
     let mut table = evolved.append(&append, base.at.as_deref(), &a.keep);
+    table.lay_out(a.layout.as_ref(), &a.files, &manifests)?;
     let path = layout::metadata_file(&a.location, a.version, &a.uuid);
     let (bytes, cut) = table.to_bytes_within(&a.keep)?;
     let metadata = Object { bytes: bytes.into(), path };

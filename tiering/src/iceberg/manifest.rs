@@ -5,19 +5,27 @@
 //! - An added entry has no sequence number and inherits that of the commit that wins, so a manifest is written once however often
 //!   the commit is tried.
 //! - Existing and deleted entries carry their sequence numbers.
+//! - All files of a manifest have the same partition spec.
 //! - There are only data files, no delete files.
 //!
 //! Called by commits and by table maintenance.
 
 use super::avro::{AvroError, Decoder, Encoder, read_file, write_file};
 use super::schema;
+use super::spec::{Partition, Spec, Summary};
+use super::transform;
+use crate::columns::Kind;
+use crate::layout::ArrangedName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 /// The `day` of a file in a table without partitions.
 pub const NO_DAY: i32 = i32::MIN;
+
+/// Key in the header of a manifest of a user's spec: that `Spec` as JSON, because Iceberg's own keys lack the types.
+const SPEC: &str = "lipno.spec";
 
 /// Status of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +39,7 @@ pub enum Status {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataFile {
     pub path: String,
-    /// Day since 1970-01-01 of all its rows.
+    /// Append day of all its rows, since 1970-01-01.
     pub day: i32,
     pub rows: i64,
     pub bytes: i64,
@@ -42,6 +50,38 @@ pub struct DataFile {
     pub upper: BTreeMap<i32, Vec<u8>>,
     /// Where its row groups start.
     pub splits: Vec<i64>,
+    /// `None`: it is of spec 0. Like `order`, it is not sent to other brokers, which get only ordered files.
+    #[serde(skip)]
+    pub partition: Option<Partition>,
+    /// The id of its sort order; `None` for that of Kafka partition and offset.
+    #[serde(skip)]
+    pub order: Option<i32>,
+}
+
+impl DataFile {
+    /// It was written by `crate::arrange`, so it shares its ranges of offsets with other files.
+    pub fn is_arranged(&self) -> bool {
+        ArrangedName::parse(&self.path).is_some()
+    }
+
+    pub fn spec_id(&self) -> i32 {
+        self.partition.as_ref().map_or(schema::SPEC_ID, |p| p.spec.id)
+    }
+}
+
+/// The spec of a manifest's files, unless that is spec 0.
+fn spec_of(entries: &[Entry]) -> Option<&Spec> {
+    Some(&entries.first()?.file.partition.as_ref()?.spec)
+}
+
+fn summaries(entries: &[Entry]) -> Vec<Summary> {
+    let Some(spec) = spec_of(entries) else {
+        let days = entries.iter().map(|e| e.file.day).filter(|day| *day != NO_DAY);
+        let days = Vec::from_iter(days.map(|day| transform::Value::Number(day.into())));
+        return Vec::from_iter((!days.is_empty()).then(|| Summary::of(Kind::Date, days.iter())));
+    };
+    let values = |at: usize| entries.iter().filter_map(move |e| e.file.partition.as_ref()?.values.get(at));
+    spec.fields.iter().enumerate().map(|(at, field)| Summary::of(field.result(), values(at))).collect()
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,8 +115,9 @@ pub struct ManifestFile {
     pub added_rows: i64,
     pub existing_rows: i64,
     pub deleted_rows: i64,
-    /// First and last day of its files.
-    pub days: Option<(i32, i32)>,
+    pub spec_id: i32,
+    /// One for each field of that spec.
+    pub summaries: Vec<Summary>,
 }
 
 fn field(id: i32, name: &str, of: Value) -> Value {
@@ -101,17 +142,20 @@ fn longs(id: i32, name: &str, element: i32) -> Value {
     optional(id, name, json!({ "type": "array", "items": "long", "element-id": element }))
 }
 
-fn entry_schema(has_day: bool) -> Value {
-    let day = optional(
+fn day_field() -> Value {
+    optional(
         schema::PARTITION_FIELD_ID,
         schema::PARTITION_FIELD,
         json!({ "type": "int", "logicalType": "date" }),
-    );
+    )
+}
+
+fn entry_schema(partition: Vec<Value>) -> Value {
     let file = json!({ "type": "record", "name": "r2", "fields": [
         field(134, "content", json!("int")),
         field(100, "file_path", json!("string")),
         field(101, "file_format", json!("string")),
-        field(102, "partition", json!({ "type": "record", "name": "r102", "fields": Vec::from_iter(has_day.then_some(day)) })),
+        field(102, "partition", json!({ "type": "record", "name": "r102", "fields": partition })),
         field(103, "record_count", json!("long")),
         field(104, "file_size_in_bytes", json!("long")),
         pairs(108, "column_sizes", 117, 118, "long"),
@@ -157,8 +201,8 @@ fn list_schema() -> Value {
 }
 
 /// The same for every file.
-static ENTRY_SCHEMA: LazyLock<String> = LazyLock::new(|| entry_schema(true).to_string());
-static DAYLESS_SCHEMA: LazyLock<String> = LazyLock::new(|| entry_schema(false).to_string());
+static ENTRY_SCHEMA: LazyLock<String> = LazyLock::new(|| entry_schema(vec![day_field()]).to_string());
+static DAYLESS_SCHEMA: LazyLock<String> = LazyLock::new(|| entry_schema(Vec::new()).to_string());
 static LIST_SCHEMA: LazyLock<String> = LazyLock::new(|| list_schema().to_string());
 
 fn put_map<V>(e: &mut Encoder, map: &BTreeMap<i32, V>, put: impl Fn(&mut Encoder, &V)) {
@@ -182,8 +226,10 @@ fn put_file(e: &mut Encoder, f: &DataFile) {
     e.int(0);
     e.string(&f.path);
     e.string("PARQUET");
-    if f.day != NO_DAY {
-        e.optional(Some(f.day), |e, day| e.int(day));
+    match &f.partition {
+        Some(p) => p.spec.fields.iter().zip(&p.values).for_each(|(field, value)| field.put(e, value)),
+        None if f.day != NO_DAY => e.optional(Some(f.day), |e, day| e.int(day)),
+        None => {}
     }
     e.long(f.rows);
     e.long(f.bytes);
@@ -194,16 +240,25 @@ fn put_file(e: &mut Encoder, f: &DataFile) {
         put_map(e, map, |e, v| e.bytes(v));
     }
     e.optional(Some(&f.splits), |e, s| e.array(s.iter(), |e, v| e.long(*v)));
-    e.optional(Some(schema::SORT_ORDER_ID).filter(|_| f.day != NO_DAY), |e, id| e.int(id));
+    e.optional(Some(f.order.unwrap_or(schema::SORT_ORDER_ID)).filter(|_| f.day != NO_DAY), |e, id| e.int(id));
 }
 
-fn take_file(d: &mut Decoder<'_>, has_day: bool) -> Result<DataFile, AvroError> {
+fn take_file(d: &mut Decoder<'_>, has_day: bool, spec: Option<&Arc<Spec>>) -> Result<DataFile, AvroError> {
     if d.int()? != 0 {
         return Err(AvroError("it lists delete files".into()));
     }
     let path = d.string()?.to_string();
     d.string()?;
-    let day = if has_day { d.optional(|d| d.int())?.unwrap_or_default() } else { NO_DAY };
+    let (day, partition) = match spec {
+        Some(spec) => {
+            let values = spec.fields.iter().map(|field| field.take(d)).collect::<Result<_, _>>()?;
+            let name =
+                ArrangedName::parse(&path).ok_or_else(|| AvroError(format!("{path} is no arranged file")))?;
+            (name.day.0, Some(Partition { spec: spec.clone(), values }))
+        }
+        None if has_day => (d.optional(|d| d.int())?.unwrap_or_default(), None),
+        None => (NO_DAY, None),
+    };
     let (rows, bytes) = (d.long()?, d.long()?);
     let column_sizes = take_map(d, |d| d.long())?;
     let value_counts = take_map(d, |d| d.long())?;
@@ -211,8 +266,21 @@ fn take_file(d: &mut Decoder<'_>, has_day: bool) -> Result<DataFile, AvroError> 
     let lower = take_map(d, |d| Ok(d.bytes()?.to_vec()))?;
     let upper = take_map(d, |d| Ok(d.bytes()?.to_vec()))?;
     let splits = d.optional(|d| d.array(|d| d.long()))?.unwrap_or_default();
-    d.optional(|d| d.int())?;
-    Ok(DataFile { path, day, rows, bytes, column_sizes, value_counts, null_counts, lower, upper, splits })
+    let order = d.optional(|d| d.int())?.filter(|id| *id != schema::SORT_ORDER_ID);
+    Ok(DataFile {
+        path,
+        day,
+        rows,
+        bytes,
+        column_sizes,
+        value_counts,
+        null_counts,
+        lower,
+        upper,
+        splits,
+        partition,
+        order,
+    })
 }
 
 fn put_entry(e: &mut Encoder, x: &Entry) {
@@ -237,13 +305,20 @@ pub(super) fn split(entries: &[Entry], bytes_max: usize) -> (&[Entry], &[Entry])
 pub fn write(entries: &[Entry], table_schema: &Value, sync: [u8; 16]) -> Vec<u8> {
     let mut e = Encoder::default();
     entries.iter().for_each(|x| put_entry(&mut e, x));
-    let (avro, spec) = match entries.first().is_some_and(|x| x.file.day == NO_DAY) {
-        true => (&*DAYLESS_SCHEMA, "[]".into()),
-        false => (&*ENTRY_SCHEMA, schema::partition_fields().to_string()),
+    let own = spec_of(entries);
+    let (avro, spec) = match own {
+        Some(spec) => {
+            let fields = spec.fields.iter().map(|field| (field.id, field.avro()));
+            let fields = fields.map(|(id, (name, of))| optional(id, &name, of)).collect();
+            (&entry_schema(fields).to_string(), spec.fields_json().to_string())
+        }
+        None if entries.first().is_some_and(|x| x.file.day == NO_DAY) => (&*DAYLESS_SCHEMA, "[]".into()),
+        None => (&*ENTRY_SCHEMA, schema::partition_fields().to_string()),
     };
-    let (table, id) = (table_schema.to_string(), schema::SPEC_ID.to_string());
+    let (table, id) = (table_schema.to_string(), own.map_or(schema::SPEC_ID, |spec| spec.id).to_string());
+    let own = own.map(|spec| json!(spec).to_string());
     let schema_id = table_schema["schema-id"].to_string();
-    let meta = [
+    let mut meta = vec![
         ("avro.schema", avro.as_str()),
         ("schema", table.as_str()),
         ("schema-id", schema_id.as_str()),
@@ -252,6 +327,7 @@ pub fn write(entries: &[Entry], table_schema: &Value, sync: [u8; 16]) -> Vec<u8>
         ("format-version", "2"),
         ("content", "data"),
     ];
+    meta.extend(own.as_deref().map(|spec| (SPEC, spec)));
     write_file(&meta, sync, entries.len(), &e.0)
 }
 
@@ -259,6 +335,11 @@ pub fn write(entries: &[Entry], table_schema: &Value, sync: [u8; 16]) -> Vec<u8>
 pub fn read(bytes: &[u8]) -> Result<Vec<Entry>, AvroError> {
     let file = read_file(bytes)?;
     let has_day = file.meta.get("partition-spec").is_none_or(|spec| spec != b"[]");
+    let spec = file.meta.get(SPEC).map(|json| serde_json::from_slice::<Arc<Spec>>(json)).transpose();
+    let spec = spec.map_err(|e| AvroError(format!("{SPEC}: {e}")))?;
+    if spec.iter().flat_map(|spec| &spec.fields).any(|f| Kind::from_name(&f.kind.to_string()).is_none()) {
+        return Err(AvroError(format!("{SPEC} has an unknown type")));
+    }
     let mut d = Decoder(&file.records);
     let mut out = Vec::new();
     for _ in 0..file.count {
@@ -271,7 +352,7 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Entry>, AvroError> {
         let snapshot_id = d.optional(|d| d.long())?;
         let sequence_number = d.optional(|d| d.long())?;
         let file_sequence_number = d.optional(|d| d.long())?;
-        let file = take_file(&mut d, has_day)?;
+        let file = take_file(&mut d, has_day, spec.as_ref())?;
         out.push(Entry { status, snapshot_id, sequence_number, file_sequence_number, file });
     }
     Ok(out)
@@ -292,6 +373,8 @@ impl ManifestFile {
             sequence_number,
             min_sequence_number: sequence_number,
             added_snapshot_id: snapshot_id,
+            spec_id: spec_of(entries).map_or(schema::SPEC_ID, |spec| spec.id),
+            summaries: summaries(entries),
             ..ManifestFile::default()
         };
         for e in entries {
@@ -306,9 +389,6 @@ impl ManifestFile {
                 let own = e.sequence_number.unwrap_or(sequence_number);
                 m.min_sequence_number = m.min_sequence_number.min(own);
             }
-            let day = e.file.day;
-            m.days =
-                Some(m.days.map_or((day, day), |(a, b)| (a.min(day), b.max(day)))).filter(|_| day != NO_DAY);
         }
         m
     }
@@ -327,17 +407,17 @@ pub fn write_list(
     for m in manifests {
         e.string(&m.path);
         e.long(m.bytes);
-        e.int(schema::SPEC_ID);
+        e.int(m.spec_id);
         e.int(0);
         [m.sequence_number, m.min_sequence_number, m.added_snapshot_id].into_iter().for_each(|n| e.long(n));
         [m.added_files, m.existing_files, m.deleted_files].into_iter().for_each(|n| e.int(n));
         [m.added_rows, m.existing_rows, m.deleted_rows].into_iter().for_each(|n| e.long(n));
-        e.optional(m.days, |e, (first, last)| {
-            e.array([(first, last)].into_iter(), |e, (first, last)| {
-                e.bool(false);
+        e.optional(Some(&m.summaries).filter(|all| !all.is_empty()), |e, all| {
+            e.array(all.iter(), |e, summary| {
+                e.bool(summary.has_nulls);
                 e.optional(Some(false), |e, v| e.bool(v));
-                e.optional(Some(first), |e, day| e.bytes(&day.to_le_bytes()));
-                e.optional(Some(last), |e, day| e.bytes(&day.to_le_bytes()));
+                e.optional(summary.lower.as_deref(), |e, bound| e.bytes(bound));
+                e.optional(summary.upper.as_deref(), |e, bound| e.bytes(bound));
             });
         });
     }
@@ -366,28 +446,23 @@ pub fn read_list(bytes: &[u8]) -> Result<Vec<ManifestFile>, AvroError> {
     let file = read_file(bytes)?;
     let mut d = Decoder(&file.records);
     let mut out = Vec::new();
-    let day = |b: &[u8]| {
-        b.first_chunk()
-            .map(|d| i32::from_le_bytes(*d))
-            .ok_or_else(|| AvroError("a day has four bytes".into()))
-    };
     for _ in 0..file.count {
         let (path, bytes) = (d.string()?.to_string(), d.long()?);
-        if (d.int()?, d.int()?) != (schema::SPEC_ID, 0) {
-            return Err(AvroError("another partition spec, or delete files".into()));
+        let spec_id = d.int()?;
+        if d.int()? != 0 {
+            return Err(AvroError("it lists delete files".into()));
         }
         let (sequence_number, min_sequence_number, added_snapshot_id) = (d.long()?, d.long()?, d.long()?);
         let (added_files, existing_files, deleted_files) = (d.int()?, d.int()?, d.int()?);
         let (added_rows, existing_rows, deleted_rows) = (d.long()?, d.long()?, d.long()?);
         let summaries = d.optional(|d| {
             d.array(|d| {
-                d.bool()?;
+                let has_nulls = d.bool()?;
                 d.optional(|d| d.bool())?;
-                let first = d.optional(|d| day(d.bytes()?))?;
-                Ok(first.zip(d.optional(|d| day(d.bytes()?))?))
+                let mut bound = || d.optional(|d| Ok(d.bytes()?.to_vec()));
+                Ok(Summary { has_nulls, lower: bound()?, upper: bound()? })
             })
         })?;
-        let days = summaries.unwrap_or_default().into_iter().flatten().next();
         out.push(ManifestFile {
             path,
             bytes,
@@ -400,7 +475,8 @@ pub fn read_list(bytes: &[u8]) -> Result<Vec<ManifestFile>, AvroError> {
             added_rows,
             existing_rows,
             deleted_rows,
-            days,
+            spec_id,
+            summaries: summaries.unwrap_or_default(),
         });
     }
     Ok(out)
@@ -440,6 +516,7 @@ mod tests {
                         lower,
                         upper,
                         splits,
+                        ..DataFile::default()
                     }
                 },
             )
@@ -474,7 +551,7 @@ mod tests {
 
     #[test]
     fn schemas_carry_icebergs_ids() {
-        let s = entry_schema(true);
+        let s = entry_schema(vec![day_field()]);
         let file = &s["fields"][4];
         assert_eq!((&file["name"], &file["field-id"]), (&json!("data_file"), &json!(2)));
         let sizes = &file["type"]["fields"][6];
@@ -500,7 +577,10 @@ mod tests {
             entry(7, Status::Deleted),
         ];
         let m = ManifestFile::of("m".into(), 1, &entries, 1, 8);
-        assert_eq!(m.days, Some((2, 9)));
+        assert_eq!(
+            m.summaries,
+            [Summary { has_nulls: false, lower: Some(vec![2, 0, 0, 0]), upper: Some(vec![9, 0, 0, 0]) }]
+        );
         assert_eq!((m.added_files, m.existing_files, m.deleted_files), (1, 2, 1));
         assert_eq!((m.added_rows, m.existing_rows, m.deleted_rows), (2, 4, 2));
         assert_eq!((m.sequence_number, m.min_sequence_number), (8, 3));

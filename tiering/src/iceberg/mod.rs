@@ -2,16 +2,20 @@
 //!
 //! `schema` has the columns and `metadata` the table's JSON with its snapshots. `manifest` lists data files in the container
 //! format of `avro`, with statistics from `stats`. `commit` builds the next version, and `expire` and `root` deal with old
-//! snapshots. `live` builds the metadata of a live table.
+//! snapshots. `live` builds the metadata of a live table. `spec`, `transform` and `ledger` have the partition specs and sort orders
+//! that users choose.
 //!
 //! The code follows the Iceberg table spec and is pure: no IO, clock or randomness. The caller supplies ids, times and locations.
 
 pub mod avro;
 pub mod commit;
 pub mod expire;
+pub mod ledger;
 pub mod live;
 pub mod manifest;
 pub mod metadata;
 pub mod root;
 pub mod schema;
+pub mod spec;
 pub mod stats;
+pub mod transform;

@@ -2,8 +2,7 @@
 //!
 //! Invariants:
 //! - The schema is derived from the frozen columns of `crate::schema`, so ids, names and nullability match the data files.
-//! - There is one partition field, `day(kafka_append_time)`.
-//! - The sort order is (partition, offset).
+//! - Ordered files have one partition field, `day(kafka_append_time)`, and the sort order (partition, offset).
 
 use crate::columns::Columns;
 use crate::schema;

@@ -110,13 +110,13 @@ impl Bound {
 }
 
 /// A number from its big-endian bytes, of which there are at most 16.
-fn unscaled(bytes: &[u8]) -> Option<i128> {
+pub(super) fn unscaled(bytes: &[u8]) -> Option<i128> {
     let (first, rest) = bytes.split_first().filter(|_| bytes.len() <= 16)?;
     Some(rest.iter().fold(i128::from(first.cast_signed()), |n, b| n << 8 | i128::from(*b)))
 }
 
 /// The fewest big-endian bytes that hold a number with its sign.
-fn shortest(n: i128) -> Vec<u8> {
+pub(super) fn shortest(n: i128) -> Vec<u8> {
     let unused = (n ^ (n >> 127)).leading_zeros().saturating_sub(1) / 8;
     n.to_be_bytes().into_iter().skip(unused as usize).collect()
 }

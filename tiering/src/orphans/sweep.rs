@@ -14,7 +14,7 @@
 //! Called by table maintenance on a thread of the pool.
 
 use crate::iceberg::metadata::TableMetadata;
-use crate::layout::{self, FileName};
+use crate::layout::{self, ArrangedName, FileName};
 use crate::orphans::seen::Seen;
 use crate::pool::StopFlag;
 use crate::store::{Found, Store, StoreError};
@@ -65,7 +65,9 @@ pub fn may_go(found: &Found, now_ms: i64, ages: &Ages, current: u64) -> bool {
         // A version above the current one may be about to be proposed.
         return age_ms >= if version < current { ages.former_ms } else { ages.orphan_ms };
     }
-    let is_data = FileName::parse(&found.path).is_some() || layout::is_latest_file(&found.path);
+    let is_data = FileName::parse(&found.path).is_some()
+        || ArrangedName::parse(&found.path).is_some()
+        || layout::is_latest_file(&found.path);
     age_ms >= ages.orphan_ms && (is_data || layout::is_manifest(&found.path))
 }
 

@@ -33,7 +33,7 @@ const AHEAD_BYTES: i64 = 32 << 20;
 /// What `kafka_error` says of a value that did not parse.
 const UNPARSED: &str = "value is not a ";
 /// Rows that are compared at once.
-const ROWS: usize = 2_048;
+pub const ROWS: usize = 2_048;
 
 type Reader = Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>> + Send>;
 
@@ -183,6 +183,11 @@ impl Facts {
         Ok(Facts { columns, provenance, dropped })
     }
 
+    /// Tells which values the file has dropped.
+    pub fn parser(&self) -> Option<Decoder> {
+        self.provenance.decoder(&self.columns)?.ok()
+    }
+
     /// Rows of the file, to be compared.
     pub fn rows(&self, reader: Reader) -> Result<DataFileRows, LakeError> {
         let Facts { columns, provenance, dropped } = self;
@@ -199,7 +204,7 @@ impl Facts {
 
 /// Some rows, with the frozen columns at hand.
 pub struct Batch {
-    all: RecordBatch,
+    pub all: RecordBatch,
     pub partition: Vec<i32>,
     pub offset: Vec<i64>,
     pub append_us: Vec<i64>,

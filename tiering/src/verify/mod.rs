@@ -9,6 +9,7 @@
 //!
 //! Called by `lipno lake verify` and by the background sampling, on a thread of low priority.
 
+mod arranged;
 mod found;
 mod lacking;
 mod row;
@@ -19,9 +20,11 @@ use crate::columns::{BadRecords, Columns, Decoder, Format, Records};
 use crate::iceberg::manifest::DataFile;
 use crate::layout::{Day, FileName};
 use crate::store::{Store, StoreError};
+pub use arranged::ArrangedFiles;
+use arranged::{Mark, Marks};
 use arrow_array::{ArrayRef, BinaryArray};
-pub(crate) use found::open;
-use found::{Batch, DataFileRows, Unreadable, at_once};
+use found::{Batch, DataFileRows, Unreadable};
+pub(crate) use found::{Input, at_once, open};
 use lacking::Lacking;
 use row::{Note, Verdict, derive, difference, suspects, typed_difference};
 use serde::Serialize;
@@ -35,6 +38,8 @@ use wanted::{AppendTime, Log, Wanted};
 
 /// Limit on the findings that a report describes.
 const EXAMPLES_MAX: usize = 10;
+/// Rows of arranged files that are compared between two reports of progress.
+const MARKS_AT_ONCE: usize = 8_192;
 
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
@@ -44,6 +49,8 @@ pub enum VerifyError {
     LogEnds { at: i64, to: i64 },
     #[error("reading the lake: {0}")]
     Store(#[from] StoreError),
+    #[error("{0}")]
+    Arranged(#[from] crate::LakeError),
     #[error("the comparison was stopped")]
     Stopped,
 }
@@ -59,6 +66,7 @@ pub struct Partition<'a> {
     /// Data files of the partition, and those that it shares with others.
     pub files: &'a [DataFile],
     pub shared: &'a SharedFiles,
+    pub arranged: Option<&'a ArrangedFiles>,
     /// Files of the table of dead letters.
     pub dead: &'a [DataFile],
     /// Only offsets [start, end) are compared, by the files that have them; other dead letters are left alone.
@@ -131,6 +139,8 @@ struct Comparison<'a, S> {
     dead: Vec<(i64, u64, bool)>,
     /// Tells whether a record without a row parses.
     parser: Option<Decoder>,
+    /// The rows of arranged files, which take their turns between those of ordered ones.
+    marks: Option<&'a mut Marks>,
 }
 
 /// Compares one partition. `progress` is told how many rows have been read.
@@ -155,15 +165,23 @@ pub async fn verify(
     }
     files.sort_by_key(|((name, _), _)| (name.base, name.end));
     let dead = dead_letters(store, of, &mut report).await?;
+    let mut marks = match of.arranged {
+        Some(files) => Some(files.marks(store, of.columns, of.format, of.partition, &is_stopped).await?),
+        None => None,
+    };
+    let marks = marks.as_deref_mut().and_then(Option::as_mut);
+    marks.iter().flat_map(|marks| &marks.lost).for_each(|why| report.lose_file(why.clone()));
+    let dropping = marks.as_ref().and_then(|marks| marks.dropping.as_ref());
     let mut c = Comparison {
         of,
         log: Log::new(source, of.start, of.end),
         report,
         last: -1,
         last_append_ms: i64::MIN,
-        drops: false,
+        drops: dropping.is_some(),
         dead,
-        parser: of.format.decoder(of.columns),
+        parser: dropping.and_then(|facts| facts.parser()).or_else(|| of.format.decoder(of.columns)),
+        marks,
     };
     let (parts, lost) = of.shared.parts(store, of.columns, of.partition).await?;
     lost.into_iter().for_each(|why| c.report.lose_file(why));
@@ -184,6 +202,12 @@ pub async fn verify(
     }
     for part in parts {
         c.part(&part, &is_stopped, &mut progress)?;
+    }
+    while c.arranged_rows(i64::MAX, MARKS_AT_ONCE)? {
+        if is_stopped() {
+            return Err(VerifyError::Stopped);
+        }
+        progress(c.report.rows);
     }
     c.finish()
 }
@@ -312,13 +336,10 @@ impl<S: Source> Comparison<'_, S> {
         // What the log has for each row, for the typed columns.
         let mut wanted: Vec<Option<Wanted>> = Vec::with_capacity(b.len());
         for row in 0..b.len() {
-            let before_ms = self.last_append_ms;
-            let want = self.row(b, row, day)?;
-            if let Some(w) = want.as_ref().filter(|w| !self.is_in_time(w, b.append_us.get(row), before_ms)) {
-                self.report.different += 1;
-                self.report.example(|| format!("offset {}: kafka_append_time differs", w.offset));
-            }
-            wanted.push(want);
+            let place = || Some((*b.partition.get(row)?, *b.offset.get(row)?, *b.append_us.get(row)?));
+            let Some(place @ (_, offset, _)) = place() else { continue };
+            self.arranged_rows(offset, usize::MAX)?;
+            wanted.push(self.timely(place, day)?);
         }
         let values: BinaryArray = wanted.iter().map(|w| w.as_ref().and_then(Wanted::record_value)).collect();
         let records = Records { values: &values, ..b.records() };
@@ -354,9 +375,34 @@ impl<S: Source> Comparison<'_, S> {
         Ok(())
     }
 
+    /// Compares at most `most` rows of arranged files, up to the offset `to`. Returns whether there may be more.
+    fn arranged_rows(&mut self, to: i64, most: usize) -> Result<bool, VerifyError> {
+        for _ in 0..most {
+            let mark = self.marks.as_mut().map(|marks| marks.next(self.of.partition, to)).transpose()?;
+            let Some(mark @ Mark { offset, append_us, .. }) = mark.flatten() else { return Ok(false) };
+            let want =
+                self.timely((self.of.partition, offset, append_us), Day::of_ms(append_us.div_euclid(1000)))?;
+            if let Some(why) = mark.difference(want.as_ref()) {
+                self.report.different += 1;
+                self.report.example(|| format!("offset {offset}: {why}"));
+            }
+        }
+        Ok(true)
+    }
+
+    /// Like `row`, and checks the row's append time.
+    fn timely(&mut self, place: (i32, i64, i64), day: Day) -> Result<Option<Wanted>, VerifyError> {
+        let (before_ms, want) = (self.last_append_ms, self.row(place, day)?);
+        if let Some(w) = want.as_ref().filter(|w| !self.is_in_time(w, place.2, before_ms)) {
+            self.report.different += 1;
+            self.report.example(|| format!("offset {}: kafka_append_time differs", w.offset));
+        }
+        Ok(want)
+    }
+
     /// Whether a row has its record's append time, or a later one that it took over from the row before.
-    fn is_in_time(&self, want: &Wanted, append_us: Option<&i64>, before_ms: i64) -> bool {
-        let Some(ms) = append_us.map(|us| us.div_euclid(1000)) else { return false };
+    fn is_in_time(&self, want: &Wanted, append_us: i64, before_ms: i64) -> bool {
+        let ms = append_us.div_euclid(1000);
         let AppendTime { own_ms, latest_ms, is_stamped } = want.appended;
         match want.offset >= self.of.timed_from {
             true if ms == before_ms || Some(ms) == self.of.shared_ms => ms >= own_ms,
@@ -367,12 +413,11 @@ impl<S: Source> Comparison<'_, S> {
     }
 
     /// Finds the log's record for a row; none if there is nothing to compare it with.
-    fn row(&mut self, b: &Batch, row: usize, day: Day) -> Result<Option<Wanted>, VerifyError> {
-        let (Some(offset), Some(append_us), Some(partition)) =
-            (b.offset.get(row).copied(), b.append_us.get(row).copied(), b.partition.get(row).copied())
-        else {
-            return Ok(None);
-        };
+    fn row(
+        &mut self,
+        (partition, offset, append_us): (i32, i64, i64),
+        day: Day,
+    ) -> Result<Option<Wanted>, VerifyError> {
         if self.of.is_part && !(self.of.start..self.of.end).contains(&offset) {
             return Ok(None);
         }

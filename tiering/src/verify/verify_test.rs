@@ -156,6 +156,7 @@ impl World {
             gaps,
             files,
             shared,
+            arranged: None,
             dead,
             is_part,
             columns: &columns,

@@ -1,7 +1,7 @@
 //! One Parquet file of a topic table, built in memory row group by row group.
 //!
 //! Invariants:
-//! - Rows are sorted by (partition, offset).
+//! - Rows are sorted by (partition, offset), unless the file is arranged.
 //! - Values use plain or dictionary encoding, which every reader knows, and zstd at level 1 or faster.
 //! - A page has at most 2,048 rows, and a row group at most 256k rows or about 32 MB.
 //! - Record keys, values and headers come last and have neither dictionary nor statistics.
@@ -64,6 +64,10 @@ pub const WRITER_VERSION: &str = "lipno.writer.version";
 pub const DROPPED: &str = "lipno.rows.dropped";
 
 pub(crate) static PROPERTIES: LazyLock<WriterProperties> = LazyLock::new(properties);
+
+/// The same for an arranged file, which must not claim the order of offsets.
+pub(crate) static ARRANGED: LazyLock<WriterProperties> =
+    LazyLock::new(|| properties().into_builder().set_sorting_columns(None).build());
 
 fn properties() -> WriterProperties {
     let column = |name: &str| ColumnPath::from(name);
@@ -194,6 +198,19 @@ pub(crate) fn options(schema: &Schema) -> Result<ArrowWriterOptions, ParquetErro
     Ok(options.with_properties(PROPERTIES.clone()).with_skip_arrow_metadata(true))
 }
 
+/// A batch of another file with the same columns, in the order and with the names and types of `schema`.
+pub(crate) fn conformed(schema: &Arc<Schema>, batch: &RecordBatch) -> Result<RecordBatch, ParquetError> {
+    // By id: a reader gives the columns in the file's order, and their names may have moved since.
+    let read = batch.schema();
+    let places: BTreeMap<i32, usize> = (0..).zip(read.fields()).map(|(at, f)| (id_of(f), at)).collect();
+    let columns = schema.fields().iter().map(|f| {
+        let found = places.get(&id_of(f)).and_then(|at| batch.columns().get(*at));
+        let found = found.ok_or_else(|| ParquetError::General(format!("no column {}", f.name())))?;
+        Ok(as_type(found, f.data_type())?)
+    });
+    Ok(RecordBatch::try_new(schema.clone(), columns.collect::<Result<_, ParquetError>>()?)?)
+}
+
 impl FileBuilder {
     /// A file for rows from offset `start` on, with these typed columns.
     pub fn new(
@@ -203,7 +220,33 @@ impl FileBuilder {
         columns: &Columns,
     ) -> Result<FileBuilder, ParquetError> {
         let schema = schema::with(columns);
-        let writer = Writer::new(schema.clone(), options(&schema)?)?;
+        FileBuilder::of(topic, partition, start, options(&schema)?, schema)
+    }
+
+    /// An arranged file. The columns with the ids in `sorted` get bounds for each page, so that readers can skip pages.
+    pub(crate) fn arranged(
+        topic: TopicId,
+        columns: &Columns,
+        sorted: &[i32],
+    ) -> Result<FileBuilder, ParquetError> {
+        let (schema, mut properties) = (schema::with(columns), ARRANGED.clone().into_builder());
+        for column in columns.roots().filter(|c| sorted.contains(&c.id)) {
+            properties = properties.set_column_statistics_enabled(
+                ColumnPath::from(column.name.as_str()),
+                EnabledStatistics::Page,
+            );
+        }
+        FileBuilder::of(topic, SHARED, 0, options(&schema)?.with_properties(properties.build()), schema)
+    }
+
+    fn of(
+        topic: TopicId,
+        partition: i32,
+        start: i64,
+        options: ArrowWriterOptions,
+        schema: Arc<Schema>,
+    ) -> Result<FileBuilder, ParquetError> {
+        let writer = Writer::new(schema.clone(), options)?;
         Ok(FileBuilder {
             topic,
             partition,
@@ -266,13 +309,13 @@ impl FileBuilder {
 
     /// Adds rows of another file with the same columns.
     pub fn write_again(&mut self, batch: &RecordBatch) -> Result<(), ParquetError> {
-        let batch = self.arranged(batch)?;
+        let batch = self.taken_over(batch)?;
         self.append(&batch)
     }
 
     /// Adds rows of several files with the same columns, in the order of (partition, offset).
     pub fn write_sorted(&mut self, batches: &[RecordBatch]) -> Result<(), ParquetError> {
-        let all = batches.iter().map(|b| self.arranged(b)).collect::<Result<Vec<_>, _>>()?;
+        let all = batches.iter().map(|b| self.taken_over(b)).collect::<Result<Vec<_>, _>>()?;
         let all = concat_batches(&self.schema, &all)?;
         let column = |name: &str| all.column_by_name(name);
         let partitions = column(schema::PARTITION).and_then(|a| a.as_primitive_opt::<Int32Type>());
@@ -288,7 +331,7 @@ impl FileBuilder {
     }
 
     /// Reorders and casts a batch's columns to this file's schema, and notes its leader epochs.
-    fn arranged(&mut self, batch: &RecordBatch) -> Result<RecordBatch, ParquetError> {
+    fn taken_over(&mut self, batch: &RecordBatch) -> Result<RecordBatch, ParquetError> {
         let column = |name: &str| batch.column_by_name(name);
         let epochs = column(schema::LEADER_EPOCH).and_then(|a| a.as_primitive_opt::<Int32Type>());
         let offsets = column(schema::OFFSET).and_then(|a| a.as_primitive_opt::<Int64Type>());
@@ -297,15 +340,7 @@ impl FileBuilder {
                 self.begin_epoch(*epoch, *at);
             }
         }
-        // By id: a reader gives the columns in the file's order, and their names may have moved since.
-        let read = batch.schema();
-        let places: BTreeMap<i32, usize> = (0..).zip(read.fields()).map(|(at, f)| (id_of(f), at)).collect();
-        let columns = self.schema.fields().iter().map(|f| {
-            let found = places.get(&id_of(f)).and_then(|at| batch.columns().get(*at));
-            let found = found.ok_or_else(|| ParquetError::General(format!("no column {}", f.name())))?;
-            Ok(as_type(found, f.data_type())?)
-        });
-        Ok(RecordBatch::try_new(self.schema.clone(), columns.collect::<Result<_, ParquetError>>()?)?)
+        conformed(&self.schema, batch)
     }
 
     fn begin_epoch(&mut self, epoch: i32, at: i64) {
@@ -314,7 +349,8 @@ impl FileBuilder {
         }
     }
 
-    fn append(&mut self, batch: &RecordBatch) -> Result<(), ParquetError> {
+    /// Adds rows that have the file's schema.
+    pub(crate) fn append(&mut self, batch: &RecordBatch) -> Result<(), ParquetError> {
         self.rows += batch.num_rows();
         self.sums.add(batch, &ALL).ok_or_else(|| ParquetError::General(OTHER_COLUMNS.into()))?;
         self.writer.write(batch)?;

@@ -5,6 +5,7 @@
 //! The readers take their ranges from the definitions, DescribeConfigs its texts, and docs/reference/configs.md is generated from
 //! them. The tables are in `broker`, `catalogs`, `console`, `security`, `sql`, `topic` and `config::group`.
 
+mod arranging;
 pub mod broker;
 mod catalogs;
 mod cold;
@@ -17,6 +18,7 @@ pub(crate) mod topic;
 
 use super::{ConfigError, Kind};
 use crate::limits;
+use tiering::arrange::wish;
 use tiering::columns::{self, Columns, CsvFormat};
 
 /// One config of a table.
@@ -55,6 +57,8 @@ pub enum Allowed {
     CsvHeader,
     CsvDelimiter,
     CsvQuote,
+    PartitionBy,
+    SortBy,
     /// The earlier schemas of plain values.
     Earlier,
     /// A config of Kafka's whose effect no client can observe: any value that Kafka accepts.
@@ -158,6 +162,8 @@ impl Definition {
                 None
             }
             Allowed::Columns => columns::parse_explicit(value).err().map(|e| e.to_string()),
+            Allowed::PartitionBy => wish::partition_by(value).err(),
+            Allowed::SortBy => wish::sort_by(value).err(),
             Allowed::CsvHeader => {
                 let format = CsvFormat { header: value.to_string(), ..CsvFormat::default() };
                 columns::Decoder::csv(&Columns::default(), false, &format).err().map(|e| e.to_string())
@@ -181,6 +187,8 @@ impl Definition {
         match self.allowed {
             Allowed::Text
             | Allowed::Earlier
+            | Allowed::PartitionBy
+            | Allowed::SortBy
             | Allowed::Columns
             | Allowed::CsvHeader
             | Allowed::CsvDelimiter

@@ -49,7 +49,7 @@ const fn hint(
 
 /// Every topic config.
 pub static DEFINITIONS: LazyLock<Vec<Definition>> =
-    LazyLock::new(|| [GENERAL, super::schemas::OF_TOPICS].concat());
+    LazyLock::new(|| [GENERAL, super::arranging::OF_TOPICS, super::schemas::OF_TOPICS].concat());
 
 static GENERAL: &[Definition] = &[
     def(

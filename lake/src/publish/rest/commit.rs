@@ -10,7 +10,8 @@
 
 use crate::publish::catalog::{Target, items, text};
 use serde_json::{Value, json};
-use tiering::iceberg::metadata::OFFSETS;
+use tiering::iceberg::ledger;
+use tiering::iceberg::metadata::{OFFSETS, TableMetadata};
 use tiering::layout;
 
 const PATH: &str = "write.metadata.path";
@@ -100,6 +101,27 @@ fn schema_updates(had: &Value, target: &Target) -> Vec<Value> {
             ]
         }
     }
+}
+
+/// Whether the catalog's table has each of our partition specs and sort orders under its id. If not, it must be registered anew,
+/// because a catalog numbers those that a commit adds by itself, and our manifests name ours.
+pub fn has_layouts(had: &Value, target: &Target) -> bool {
+    let fields = |one: &Value| {
+        let field =
+            |f: &Value| ["source-id", "field-id", "transform", "direction"].map(|key| f.get(key).cloned());
+        Vec::from_iter(items(one, "/fields").iter().map(field))
+    };
+    let has = |list: &str, key: &str, ours: &Value| {
+        items(had, list).iter().any(|one| one.get(key) == ours.get(key) && fields(one) == fields(ours))
+    };
+    let TableMetadata { partition_specs, sort_orders, .. } = &target.table;
+    // One that we have dropped may name a column that is gone.
+    let is_ours = |one: &Value| partition_specs.iter().any(|ours| ours.get("spec-id") == one.get("spec-id"));
+    let has_former = target.table.properties.contains_key(ledger::PROPERTY)
+        && !items(had, "/partition-specs").iter().all(is_ours);
+    !has_former
+        && partition_specs.iter().skip(1).all(|spec| has("/partition-specs", "spec-id", spec))
+        && sort_orders.iter().skip(1).all(|order| has("/sort-orders", "order-id", order))
 }
 
 /// Undoes another writer's partitioning or sort order. Ours have their ids, because the table was registered with them.

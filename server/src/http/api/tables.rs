@@ -79,7 +79,7 @@ impl LakeTables {
     }
 }
 
-/// Every table that there is to show: the topics' own, their dead letters and their state tables.
+/// Every table that there is to show: the topics' own, and those beside them.
 pub(super) fn shown(broker: &Broker, lake: &Lake, image: &Image, space: Space) -> Vec<Listed> {
     let root = lake.uri();
     let listed = |topic: TopicId, rows, name: &str, metadata: &str, version| Listed {
@@ -96,6 +96,7 @@ pub(super) fn shown(broker: &Broker, lake: &Lake, image: &Image, space: Space) -
         out.push(listed(*topic, Rows::Records, &t.table, &t.metadata, t.version));
         let dead = t.dead_letters.iter();
         out.extend(dead.map(|d| listed(*topic, Rows::DeadLetters, &d.table, &d.metadata, t.version)));
+        out.extend(t.log().map(|log| listed(*topic, Rows::Log, &log.table, &log.metadata, t.version)));
         out.extend(t.latest.iter().map(|l| listed(*topic, Rows::Latest, &l.table, &l.metadata, l.version)));
     }
     // A query may come right after a topic's first record. Its load waits for the table.
@@ -121,7 +122,7 @@ impl Tables for LakeTables {
         let image = self.caller.broker.metadata.image();
         let seen = shown(&self.caller.broker, &self.lake, &image, space)
             .into_iter()
-            .filter(|t| (space, t.rows) != (Space::Live, Rows::Latest) && self.caller.sees(&image, t.topic));
+            .filter(|t| (space != Space::Live || t.rows.is_live()) && self.caller.sees(&image, t.topic));
         let mut names: Vec<String> = seen.map(|t| t.name).collect();
         names.sort();
         // A topic may have the same name as another topic's dead letters; `find` then returns the topic's table.

@@ -14,14 +14,17 @@ use lipno_broker::security::Op;
 use metadata::LakeTable;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tiering::LakeError;
+use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::metadata::Snapshot;
 use tiering::iceberg::schema::id_by_name;
+use tiering::iceberg::spec::Partition;
 
 const TABLE: &str = "/console/v1/tables/{topic}";
 /// The newest snapshots that are listed.
+const PARTITIONS_MAX: usize = 100;
 const SNAPSHOTS_MAX: usize = 100;
 /// The rows with errors are counted only in tables with at most this many files, because that reads all manifests.
 const COUNTED_FILES_MAX: i64 = 5_000;
@@ -83,19 +86,37 @@ impl Contents {
     }
 }
 
+/// The largest partitions of the user's specs, and how many there are. A value is null for the rows without one.
+fn partitions(files: &[DataFile]) -> Value {
+    let mut all = BTreeMap::<_, (&Partition, [i64; 3])>::new();
+    for (file, p) in files.iter().filter_map(|file| Some((file, file.partition.as_ref()?))) {
+        let (_, [count, rows, bytes]) = all.entry((p.spec.id, &p.values)).or_insert((p, [0; 3]));
+        (*count, *rows, *bytes) = (*count + 1, *rows + file.rows, *bytes + file.bytes);
+    }
+    let mut all = Vec::from_iter(all.into_values());
+    all.sort_by_key(|(_, [.., bytes])| -bytes);
+    let one = |(p, [files, rows, bytes]): &(&Partition, [i64; 3])| {
+        let fields = p.spec.fields.iter().zip(&p.values);
+        let fields = fields.map(
+            |(f, value)| json!({ "name": f.name.trim_start_matches("kafka_by_"), "value": f.show(value) }),
+        );
+        json!({ "fields": Vec::from_iter(fields), "files": files, "rows": rows, "bytes": bytes })
+    };
+    json!({ "total": all.len(), "largest": Vec::from_iter(all.iter().take(PARTITIONS_MAX).map(one)) })
+}
+
 /// What the table's metadata says. The schema is Iceberg's JSON.
 async fn contents(lake: &Lake, table: &LakeTable, files: i64) -> Result<Value, LakeError> {
     let store = lake.store()?;
     let metadata = record::metadata(&store, table).await?;
-    let error_rows = match metadata.current() {
+    let files = match metadata.current() {
         Some(_) if files > COUNTED_FILES_MAX => None,
-        Some(current) => {
-            let (files, id) =
-                (tiering::read::live_files(&store, current).await?, id_by_name(tiering::schema::ERROR));
-            files.iter().map(|f| Some(f.rows - f.null_counts.get(&id)?)).sum()
-        }
-        None => Some(0),
+        Some(current) => Some(tiering::read::live_files(&store, current).await?),
+        None => Some(Vec::new()),
     };
+    let id = id_by_name(tiering::schema::ERROR);
+    let error_rows: Option<i64> =
+        files.as_ref().and_then(|all| all.iter().map(|f| Some(f.rows - f.null_counts.get(&id)?)).sum());
     // A root repeats the rows of earlier snapshots for readers of changes, and is no commit.
     let commits = metadata.snapshots.iter().rev().filter(|s| !s.is_root());
     let schema =
@@ -104,6 +125,7 @@ async fn contents(lake: &Lake, table: &LakeTable, files: i64) -> Result<Value, L
         "columns": schema.and_then(|s| s.get("fields")),
         "snapshots": Vec::from_iter(commits.take(SNAPSHOTS_MAX).map(snapshot)),
         "error_rows": error_rows,
+        "partitions": files.as_deref().filter(|_| table.arranged.is_some()).map(partitions),
     }))
 }
 

@@ -72,8 +72,9 @@ impl Decoder {
             let slot = self.tree.get(node).and_then(|n| n.slots.get(at)).copied().unwrap_or(NONE);
             let Some(s) = self.slots.get_mut(slot as usize) else { continue };
             let (fit, kind) = (s.set(self.row, value), s.target.kind);
-            // Other columns become text, unless the value has no say in that.
-            let stays = || kind.is_number() || kind.is_container() || value.no_value().is_some();
+            // Other columns become text, unless the value has no say in that, or they partition and so got text beside them.
+            let stays =
+                || kind.is_number() || kind.is_container() || value.no_value().is_some() || text != NONE;
             let is_strict = fit == Fit::No && slot == plain && !s.is_inexact && stays();
             match fit {
                 Fit::Exact | Fit::Near => self.log.push(Event::Set(slot, self.row as u32)),

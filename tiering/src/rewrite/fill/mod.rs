@@ -26,6 +26,7 @@ use crate::columns::{
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{id_by_name, id_of};
+use crate::iceberg::spec::{Partition, UNSORTED};
 use crate::iceberg::stats;
 use crate::pool::StopFlag;
 use crate::rewrite::compact::{BATCH_ROWS, INPUT_BYTES_MAX};
@@ -90,7 +91,7 @@ pub async fn fill(
 ) -> Result<(DataFile, Observed), FillError> {
     let from = store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
     let job = Filling { path: &from, wanted, stop };
-    let (Finished { parts, footer, .. }, unfit) = match store.local_path(&from) {
+    let (Finished { parts, footer, .. }, unfit, written) = match store.local_path(&from) {
         Some(local) => {
             let open = || std::fs::File::open(&local);
             let source = open().map_err(|source| match source.kind() {
@@ -111,7 +112,13 @@ pub async fn fill(
     let bytes: usize = parts.iter().map(Bytes::len).sum();
     attempts.lock().push(path.to_string());
     store.put(path, parts).await.map_err(|e| FillError::Put(path.to_string(), e))?;
-    Ok((stats::data_file(store.uri(path), file.day, bytes as i64, &footer), unfit))
+    let mut new = stats::data_file(store.uri(path), file.day, bytes as i64, &footer);
+    if file.is_arranged() {
+        // New values may belong into other partitions, and a wider column may sort otherwise.
+        let stays = |p: &Partition| p.spec.fields.iter().all(|field| written.by_id(field.source).is_none());
+        (new.partition, new.order) = (file.partition.clone().filter(stays), Some(UNSORTED));
+    }
+    Ok((new, unfit))
 }
 
 struct Filling<'a> {
@@ -137,12 +144,13 @@ impl Filling<'_> {
         columns
     }
 
+    /// Also returns the columns that it has written.
     fn run<T: ChunkReader + 'static>(
         &self,
         source: &T,
         open: &dyn Fn() -> Result<T, ParquetError>,
         framing: Option<Framing>,
-    ) -> Result<(Finished, Observed), FillError> {
+    ) -> Result<(Finished, Observed, Columns), FillError> {
         let broken = |e: ParquetError| FillError::Parquet(self.path.to_string(), e);
         let file = splice::metadata(source).map_err(broken)?;
         let mut provenance = Provenance::of(&file);
@@ -192,7 +200,7 @@ impl Filling<'_> {
         let is_plain = |c: &Column, path: &[String]| c.role == Role::Plain && c.path == path;
         unfit.seen.retain(|s| path::is_inner(&s.path) || columns.living().any(|c| is_plain(c, &s.path)));
         unfit.taken.retain(|id, _| columns.by_id(*id).is_some());
-        Ok((new, unfit))
+        Ok((new, unfit, columns))
     }
 }
 

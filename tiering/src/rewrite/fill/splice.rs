@@ -11,7 +11,7 @@ use crate::cold::seal;
 use crate::columns::Columns;
 use crate::footer::Provenance;
 use crate::schema;
-use crate::write::parquet::{Finished, PROPERTIES, Pieces, options};
+use crate::write::parquet::{ARRANGED, Finished, PROPERTIES, Pieces, options};
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::Schema;
 use bytes::Bytes;
@@ -160,7 +160,9 @@ pub fn join<T: ChunkReader>(
     let new_ids = ids(&new_file);
     let (types, places) = places(file, &new_file, |id| dropped(id) || new_ids.contains(&id));
     let root = Type::group_type_builder(file.file_metadata().schema().name()).with_fields(types).build()?;
-    let mut out = SerializedFileWriter::new(Pieces::default(), Arc::new(root), Arc::new(PROPERTIES.clone()))?;
+    let is_ordered = file.row_groups().iter().all(|group| group.sorting_columns().is_some());
+    let properties = if is_ordered { PROPERTIES.clone() } else { ARRANGED.clone() };
+    let mut out = SerializedFileWriter::new(Pieces::default(), Arc::new(root), Arc::new(properties))?;
     for group in 0..file.num_row_groups() {
         let mut writer = out.next_row_group()?;
         for place in &places {

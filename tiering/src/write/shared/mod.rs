@@ -54,7 +54,7 @@ pub fn text(spans: &[Span]) -> String {
     spans.iter().map(one).collect::<Vec<_>>().join(",")
 }
 
-fn parse(text: &str) -> Option<Vec<Span>> {
+pub(crate) fn parse(text: &str) -> Option<Vec<Span>> {
     let one = |part: &str| {
         let mut fields = part.split([':', '-']);
         let span = Span {

@@ -141,7 +141,7 @@ fn find<T: Tables>(tables: &T, path: &Found) -> Result<Listed, Failure> {
     // Not "no such namespace", because clients that check whether a table exists take only "no such table" as a no.
     let space = known(tables, &path.namespace).map_err(|_| none())?;
     match tables.find(space, &path.name)?.ok_or_else(none)? {
-        table if (space, table.rows) == (Space::Live, lake::live::Rows::Latest) => {
+        table if space == Space::Live && !table.rows.is_live() => {
             Err(Failure::not_live(tables.namespace(), &table.name))
         }
         table => Ok(table),

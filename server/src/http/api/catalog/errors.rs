@@ -65,7 +65,7 @@ impl Failure {
     /// `lipno-sql` knows this answer by its words "state table".
     pub fn not_live(namespace: &str, table: &str) -> Failure {
         let message = format!(
-            "{table} is a state table, which is computed in runs and so is not live: read {namespace}.{table}"
+            "{table} is a state table or has ordered copies, so it is written in runs and is not live: read {namespace}.{table}"
         );
         Failure::new(StatusCode::NOT_FOUND, "NoSuchTableException", message)
     }

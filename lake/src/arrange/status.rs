@@ -1,0 +1,136 @@
+//! What waits to be arranged in a table, and what its owner should know. The table's owner finds it out with each step.
+
+use crate::columns;
+use crate::maintain::merge::MergeJob;
+use lipno_broker::config::topic::TopicConfig;
+use metadata::LakeTable;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use tiering::LakeError::{self, Damaged};
+use tiering::arrange::plan::{self, Files};
+use tiering::columns::{Column, Columns, Role};
+use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::schema::{SPEC_ID, id_by_name};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// The table's version that the numbers are of.
+    pub version: u64,
+    /// The ordered files, if the topic's configs ask for arranging.
+    pub waiting_files: usize,
+    pub waiting_bytes: i64,
+    /// Why they are not arranged, unless they are simply not due yet.
+    pub waits_because: Option<String>,
+    pub arranged_files: usize,
+    pub arranged_bytes: i64,
+    /// Partitions of the current spec that have files.
+    pub partitions: usize,
+    /// Rows that were arranged for the current spec, and whose partitions got no files of their own.
+    pub rest_rows: i64,
+    /// The size of `<table>_log`.
+    pub log_bytes: i64,
+    /// By partition column: the rows in which it is null, because the value does not fit its type.
+    pub unfit_rows: BTreeMap<String, u64>,
+    pub warnings: Vec<String>,
+}
+
+/// The count of unfit rows by column id and by file, because it takes a read of the file.
+pub(super) type Unfit = BTreeMap<(i32, String), u64>;
+
+fn bytes(files: &[DataFile]) -> i64 {
+    files.iter().map(|file| file.bytes).sum()
+}
+
+impl Status {
+    pub(super) fn of(table: &LakeTable, config: &TopicConfig, files: &Files, spec_id: i32) -> Status {
+        let waiting = if config.lake_layout.is_empty() { &[][..] } else { &files.ordered };
+        let own =
+            || files.arranged.iter().filter(|file| spec_id != SPEC_ID && plan::spec_id(file) == spec_id);
+        let rest_rows = own().filter(|file| file.partition.is_none()).map(|file| file.rows).sum();
+        let too_many = (rest_rows > 0).then(|| {
+            format!(
+                "{rest_rows} rows share files with other partitions, because a day had more than lake.partition.max={} of them, or \
+                 a value is longer than 256 bytes or one that DuckDB would not find, such as a time before 1970. Use bucket(16, COLUMN) or a coarser transform in lake.partition.by",
+                config.lake_layout.partitions_max
+            )
+        });
+        Status {
+            version: table.version,
+            waiting_files: waiting.len(),
+            waiting_bytes: bytes(waiting),
+            arranged_files: files.arranged.len(),
+            arranged_bytes: bytes(&files.arranged),
+            partitions: BTreeSet::from_iter(own().filter_map(|file| Some(&file.partition.as_ref()?.values)))
+                .len(),
+            rest_rows,
+            log_bytes: bytes(&files.log),
+            warnings: too_many.into_iter().collect(),
+            ..Status::default()
+        }
+    }
+}
+
+fn cure(column: &Column) -> String {
+    format!(
+        "To change its type, take {} out of lake.partition.by, run lipno lake rebuild, and name the type in lake.columns. It applies \
+         once the snapshots from before the rebuild have expired",
+        column.name
+    )
+}
+
+fn unfit_warning(all: &Columns, column: &Column, count: u64) -> String {
+    let text = all.living().find(|c| c.role == Role::Text && c.path == column.path);
+    format!(
+        "{} is null in {count} rows whose values do not fit its type {}, which it keeps because it partitions the table; the values \
+         are in {}. {}",
+        column.name,
+        column.kind,
+        text.map_or("kafka_value", |text| &text.name),
+        cure(column)
+    )
+}
+
+/// Adds what the columns that keep their types have to say.
+pub(super) async fn add_unfit(
+    status: &mut Status,
+    job: &MergeJob<'_>,
+    (table, config): (&LakeTable, &TopicConfig),
+    files: &Files,
+    known: &mut Unfit,
+) -> Result<(), LakeError> {
+    let (all, errors, mut before) =
+        (columns::of_table(table), id_by_name(tiering::schema::ERROR), std::mem::take(known));
+    for column in all.roots().filter(|c| c.keeps_type) {
+        let may_have = |f: &&DataFile| {
+            f.null_counts.get(&errors) != Some(&f.rows) && f.null_counts.get(&column.id) > Some(&0)
+        };
+        let mut count = 0;
+        for file in files.ordered.iter().chain(&files.arranged).filter(may_have) {
+            let key = (column.id, file.path.clone());
+            let own = match before.remove(&key) {
+                Some(own) => own,
+                None => match tiering::arrange::count_unfit(&job.store, file, column).await {
+                    // Arranging and `verify` report such a file.
+                    Err(Damaged(_)) => continue,
+                    own => own?,
+                },
+            };
+            known.insert(key, own);
+            count += own;
+        }
+        if count > 0 {
+            status.unfit_rows.insert(column.name.clone(), count);
+            status.warnings.push(unfit_warning(&all, column, count));
+        }
+    }
+    for c in config.lake_format.overruled(&all) {
+        status.warnings.push(format!(
+            "lake.columns does not apply to {}, which stays {} because it partitions the table. {}",
+            c.name,
+            c.kind,
+            cure(c)
+        ));
+    }
+    Ok(())
+}

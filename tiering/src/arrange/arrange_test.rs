@@ -1,0 +1,326 @@
+//! Arranging, merging and restoring change no row, whatever the values and however little memory there is.
+
+use super::*;
+use crate::columns::{ColumnSource, Format, OwnColumns, Shaper, parse_explicit};
+use crate::iceberg::ledger::Ledger;
+use crate::iceberg::manifest::{self, Entry};
+use crate::iceberg::spec::{SortOrder, Spec};
+use crate::layout::FileName;
+use crate::verify::{ArrangedFiles, Partition, Report, SharedFiles, Source, verify};
+use crate::write::convert::{Range, convert};
+use arrow_array::{Int64Array, StringArray};
+use proptest::prelude::*;
+use protocol::ids::{PartitionIndex, TopicPartition, Uuid};
+use protocol::records::{BatchBuilder, Codec, NewRecord};
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use storage::LogError;
+use storage::read::Chunk;
+use wrong::Rule;
+
+const TOPIC: TopicId = TopicId(Uuid([7; 16]));
+const BATCH: usize = 50;
+const COLUMNS: &str = "n long, s string, at timestamptz, d decimal(9,2), l list<long>, m struct<x: double>";
+
+/// One partition's batches, of `BATCH` records each.
+struct Log(Vec<bytes::Bytes>);
+
+impl Log {
+    fn chunk(&self, from: i64) -> Result<Option<Chunk>, LogError> {
+        Ok(self.0.get(from as usize / BATCH).map(|batch| Chunk::new(batch.clone(), vec![(0, 1_000)])))
+    }
+
+    fn end(&self) -> i64 {
+        (self.0.len() * BATCH) as i64
+    }
+}
+
+impl Source for &Log {
+    fn start(&self) -> i64 {
+        0
+    }
+
+    fn read(&mut self, from: i64) -> Result<Option<Chunk>, LogError> {
+        self.chunk(from)
+    }
+}
+
+struct World {
+    dir: tempfile::TempDir,
+    store: Arc<Store>,
+    rt: tokio::runtime::Runtime,
+    format: Format,
+    columns: Columns,
+    logs: Vec<Log>,
+    /// One for each batch.
+    ordered: Vec<DataFile>,
+    sizes: Sizes,
+    names: Cell<u64>,
+    attempts: Attempts,
+    stop: StopFlag,
+}
+
+fn value(n: i64) -> String {
+    match n.rem_euclid(23) {
+        0 => "no object".into(),
+        1 => r#"{"n":null}"#.into(),
+        2 => format!(r#"{{"n":{},"s":"{}"}}"#, i64::MIN, "long".repeat(70)),
+        _ => format!(
+            r#"{{"n":{n},"s":"s{}","at":{},"d":{}.25,"l":[{n},null],"m":{{"x":{n}.5}}}}"#,
+            n % 7,
+            n * 40_000_000,
+            n % 1_000
+        ),
+    }
+}
+
+impl World {
+    /// Two partitions with so many batches each.
+    fn new(batches: usize, raw: bool, value: impl Fn(i64) -> String) -> World {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Arc::new(Store::open(&dir.path().join("lake")).unwrap());
+        let rt = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let format = Format { raw, pinned: Some(parse_explicit(COLUMNS).unwrap()), ..Format::default() };
+        let batch = |partition: usize, number: usize| {
+            let mut b = BatchBuilder::new(Codec::None).placed((number * BATCH) as i64, 3);
+            for row in 0..BATCH {
+                let (value, headers) =
+                    (value((2 * (number * BATCH + row) + partition) as i64), [("h", Some(&b"1"[..]))]);
+                b.push(NewRecord {
+                    timestamp: 5,
+                    key: None,
+                    value: Some(value.as_bytes()),
+                    headers: &headers[..row % 2],
+                });
+            }
+            b.finish().unwrap()
+        };
+        let logs = Vec::from_iter((0..2).map(|p| Log((0..batches).map(|n| batch(p, n)).collect())));
+        let (own, attempts, stop, mut ordered) =
+            (OwnColumns::default(), Attempts::default(), StopFlag::default(), Vec::new());
+        for (partition, log) in (0..).zip(&logs) {
+            for start in (0..log.end()).step_by(BATCH) {
+                let id = TopicPartition { topic: TOPIC, partition: PartitionIndex(partition) };
+                let range = Range {
+                    location: "ns/t".into(),
+                    id,
+                    base: start,
+                    start,
+                    to: start + BATCH as i64,
+                    append_floor_ms: 0,
+                    random: 0,
+                };
+                let shaper = Shaper::new(Arc::new(format.clone()), &own);
+                ordered.extend(
+                    rt.block_on(convert(&range, shaper, |at| log.chunk(at), &store, &attempts, &stop))
+                        .unwrap()
+                        .data,
+                );
+            }
+        }
+        let columns = (&own).columns().0;
+        World {
+            dir,
+            store,
+            rt,
+            format,
+            columns,
+            logs,
+            ordered,
+            sizes: Sizes::default(),
+            names: Cell::new(0),
+            attempts,
+            stop,
+        }
+    }
+
+    fn work(&self) -> Work<'_> {
+        self.names.set(self.names.get() + 100_000);
+        let World { dir, store, columns, sizes, names, attempts, stop, .. } = self;
+        Work {
+            store,
+            spill: dir.path(),
+            topic: TOPIC,
+            location: "ns/t",
+            columns,
+            random: names.get(),
+            sizes: *sizes,
+            attempts,
+            stop,
+        }
+    }
+
+    fn target(&self, partition_by: &str, sort_by: &str, room: usize) -> Target {
+        let (partition_by, sort_by) =
+            (wish::partition_by(partition_by).unwrap(), wish::sort_by(sort_by).unwrap());
+        let mut layout =
+            wish::Wish { partition_by, sort_by, ..wish::Wish::default() }.layout(&self.columns).unwrap();
+        layout.fields.iter_mut().zip(1001..).for_each(|(field, id)| field.id = id);
+        let spec = (!layout.fields.is_empty()).then(|| Arc::new(Spec { id: 1, fields: layout.fields }));
+        Target { spec, order: SortOrder { id: 2, keys: layout.keys }, existing: BTreeSet::new(), room }
+    }
+
+    fn arrange(&self, inputs: &[DataFile], target: &Target) -> Result<Vec<DataFile>, Failure> {
+        let done = self.rt.block_on(arrange(self.work(), inputs, target))?;
+        assert_eq!(done.taken, inputs);
+        Ok(done.files)
+    }
+
+    /// The reports of both partitions.
+    fn verify(&self, files: &[DataFile]) -> Vec<Report> {
+        let (arranged, ordered): (Vec<_>, Vec<_>) = files.iter().cloned().partition(DataFile::is_arranged);
+        let arranged = ArrangedFiles::new(arranged, Ledger::default(), self.dir.path().into());
+        let one = |(partition, log): (i32, &Log)| {
+            let own = Vec::from_iter(
+                ordered.iter().filter(|f| FileName::parse(&f.path).unwrap().partition == partition).cloned(),
+            );
+            let of = Partition {
+                partition,
+                start: 0,
+                end: log.end(),
+                gaps: &[],
+                files: &own,
+                shared: &SharedFiles::default(),
+                arranged: Some(&arranged),
+                dead: &[],
+                is_part: false,
+                columns: &self.columns,
+                format: &self.format,
+                timed_from: 0,
+                shared_ms: None,
+            };
+            self.rt.block_on(verify(&self.store, &of, log, || false, |_| {})).unwrap()
+        };
+        (0..).zip(&self.logs).map(one).collect()
+    }
+
+    fn assert_whole(&self, files: &[DataFile]) {
+        for (report, log) in self.verify(files).iter().zip(&self.logs) {
+            assert!(report.is_ok() && report.rows == log.end() as u64, "{report:?}");
+        }
+    }
+
+    fn longs(&self, file: &DataFile, name: &str) -> Vec<Option<i64>> {
+        let (schema, mut all) = (crate::schema::with(&self.columns), Vec::new());
+        let mut each = |_: &DataFile, batch: arrow_array::RecordBatch| {
+            all.extend(batch[name].as_any().downcast_ref::<Int64Array>().unwrap());
+            Ok(())
+        };
+        self.rt
+            .block_on(input::read_all(self.work(), std::slice::from_ref(file), &schema, &mut each))
+            .unwrap();
+        all
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn rows_stay_the_same_through_arranging_merging_and_restoring(
+        partition_by in prop::sample::select(vec!["", "s", "month(at), bucket(2, d)", "truncate(100, n), kafka_partition", "hour(at)"]),
+        sort_by in prop::sample::select(vec!["", "n desc", "s, at desc"]),
+        (room, run, file) in (1..12usize, prop::sample::select(vec![1, 1 << 30]), prop::sample::select(vec![1, 1 << 30])),
+        (raw, step, lots) in (any::<bool>(), 1..40i64, prop::collection::vec(0..3usize, 8)),
+    ) {
+        let mut w = World::new(4, raw, |n| value((n - 200) * step));
+        w.sizes = Sizes { run, file };
+        // The files of lot 0 stay ordered, between the others.
+        let lot = |n| Vec::from_iter(w.ordered.iter().zip(&lots).filter(|(_, own)| **own == n).map(|(f, _)| f.clone()));
+        let mut target = w.target(partition_by, sort_by, room);
+        let arranged = [1, 2].map(|n| w.arrange(&lot(n), &target).unwrap()).concat();
+        w.assert_whole(&[lot(0), arranged.clone()].concat());
+        (target.existing, target.room) = (arranged.iter().filter_map(|f| Some(f.partition.clone()?.values)).collect(), 0);
+        let merged = w.arrange(&arranged, &target).unwrap();
+        prop_assert!(file == 1 || merged.len() <= target.existing.len() + 1);
+        w.assert_whole(&[lot(0), merged.clone()].concat());
+        let restored = w.rt.block_on(restore_order(w.work(), &merged)).unwrap();
+        w.assert_whole(&[lot(0), restored.clone()].concat());
+        w.rt.block_on(crate::cold::check_replacement(&w.store, &[lot(1), lot(2)].concat(), &restored, &w.stop)).unwrap();
+    }
+}
+
+#[test]
+fn more_runs_than_are_merged_at_once_come_out_in_order() {
+    let mut w = World::new(35, true, |n| value(n * 7_919 % 3_001 - 1_500));
+    w.sizes.run = 1;
+    let files = w.arrange(&w.ordered, &w.target("", "n desc", 1)).unwrap();
+    let all = w.longs(&files[0], "n");
+    assert!(
+        files.len() == 1 && all.len() == 3_500 && all.is_sorted_by(|a, b| a >= b) && all[3_499].is_none()
+    );
+}
+
+#[test]
+fn frequent_values_get_files_and_all_others_share_one() {
+    let w = World::new(30, true, |n| format!(r#"{{"n":{}}}"#, if n % 4 == 0 { -(n % 8) - 1 } else { n }));
+    let files = w.arrange(&w.ordered, &w.target("n", "", 2)).unwrap();
+    let [a, b, rest] = &files[..] else { panic!("{} files", files.len()) };
+    assert_eq!((w.longs(a, "n"), w.longs(b, "n")), (vec![Some(-5); 375], vec![Some(-1); 375]));
+    assert!(rest.partition.is_none() && rest.order == Some(0) && w.longs(rest, "n").is_sorted());
+    let entries = [a, b].map(|file| Entry::added(file, 1));
+    assert_eq!(manifest::read(&manifest::write(&entries, &serde_json::json!({}), [0; 16])).unwrap(), entries);
+
+    let id = w.columns.outer().next().unwrap().id;
+    assert_eq!(may_have(files.iter(), id, &Int64Array::from(vec![-1, 7])), [false, true, true]);
+    assert_eq!(may_have(files.iter(), id, &StringArray::from(vec!["-1"])), [true; 3]);
+
+    wrong::set(Some(Rule::RestFileHasSpec), None);
+    let why = w.arrange(&w.ordered, &w.target("n", "", 2)).unwrap_err().why;
+    assert!(why.to_string().contains("belongs to another partition"), "{why}");
+}
+
+#[test]
+fn verify_finds_what_is_wrong_with_arranged_files() {
+    let w = World::new(2, true, value);
+    let files = w.arrange(&w.ordered, &w.target("s", "n", 100)).unwrap();
+    let sum = |files: &[DataFile], of: fn(&Report) -> u64| w.verify(files).iter().map(of).sum::<u64>();
+    assert_eq!(sum(&files[1..], |r| r.missing), files[0].rows as u64);
+    assert_eq!(sum(&[&files[..], &files[..1]].concat(), |r| r.duplicated), files[0].rows as u64);
+    assert_eq!(sum(&[&files[..], &w.ordered[..1]].concat(), |r| r.duplicated), BATCH as u64);
+    for misplaced in [
+        DataFile { partition: files[2].partition.clone(), ..files[1].clone() },
+        DataFile { day: 1, ..files[1].clone() },
+        // It claims the order of offsets.
+        DataFile { order: None, ..files[1].clone() },
+    ] {
+        assert!(sum(&[&files[..1], &[misplaced], &files[2..]].concat(), |r| r.lost_files) > 0);
+    }
+    let mut other = World::new(2, true, |n| value(if n == 77 { 78 } else { n }));
+    (other.store, other.columns) = (w.store.clone(), w.columns.clone());
+    assert_eq!(other.verify(&files)[1].examples, ["offset 38: the row differs from its record"]);
+}
+
+#[test]
+fn a_damaged_input_is_named_and_gets_no_new_checksums() {
+    let w = World::new(1, true, value);
+    let path = w.store.local_path(&w.store.path_of(&w.ordered[1].path).unwrap()).unwrap();
+    let sound = std::fs::read(&path).unwrap();
+    for at in (0..sound.len()).step_by(97) {
+        let mut bytes = sound.clone();
+        bytes[at] ^= 4;
+        std::fs::write(&path, bytes).unwrap();
+        let failure = w.arrange(&w.ordered, &w.target("s", "", 10)).unwrap_err();
+        assert_eq!(failure.input.as_ref(), Some(&w.ordered[1].path), "byte {at}: {}", failure.why);
+    }
+}
+
+#[test]
+fn a_copy_has_the_records_and_no_typed_columns() {
+    let w = World::new(1, true, value);
+    let copies = w.rt.block_on(copy_bare(Work { location: "ns/log", ..w.work() }, &w.ordered)).unwrap();
+    assert!(
+        copies.len() == 2 && copies.iter().all(|f| f.rows == 50 && f.value_counts.keys().all(|id| *id < 100))
+    );
+    assert_eq!(w.rt.block_on(ranges(&w.store, &copies)), w.rt.block_on(ranges(&w.store, &w.ordered)));
+}
+
+#[test]
+fn only_values_that_do_not_fit_count_as_unfit() {
+    let w = World::new(1, true, |n| {
+        ["{}", r#"{"n":"x"}"#, r#"{"at":"x"}"#, "bad", r#"{"n":1}"#][n as usize % 5].into()
+    });
+    let column = w.columns.outer().next().unwrap();
+    assert_eq!(w.rt.block_on(count_unfit(&w.store, &w.ordered[0], column)), Ok(10));
+}

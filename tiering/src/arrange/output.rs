@@ -1,0 +1,149 @@
+//! Stores a job's new files, and proves them by reading them back.
+//!
+//! Invariant: the job ends well only if each row is in its file's day, partition and order, and the sum over all columns of all
+//! rows is that of the inputs.
+
+use super::hash::Sum;
+use super::keys::{self, Cells, Keyer, REST};
+use super::{Work, input};
+use crate::LakeError::{self, Damaged};
+use crate::iceberg::manifest::DataFile;
+use crate::iceberg::schema::id_by_name;
+use crate::iceberg::spec::SortKey;
+use crate::iceberg::stats;
+use crate::iceberg::transform::Value;
+use crate::layout::Day;
+use crate::{crash_points, schema};
+use arrow_array::RecordBatch;
+use arrow_schema::SchemaRef;
+use bytes::Bytes;
+use futures::future::try_join_all;
+use parquet::file::metadata::ParquetMetaData;
+
+/// Small files are stored together, up to so many or so many bytes, because each waits for the store.
+const AT_ONCE: (usize, i64) = (16, 8 << 20);
+
+/// Checks that the rows of one file are where its manifest entry says.
+pub struct Placed {
+    keyer: Keyer,
+    day: Day,
+    /// The key of the last row, if the file claims an order.
+    last: Option<Vec<u8>>,
+}
+
+impl Placed {
+    /// `keys` are those of the file's sort order, if that is known.
+    pub fn new(file: &DataFile, keys: Option<&[SortKey]>) -> Placed {
+        let keyer = Keyer {
+            spec: file.partition.as_ref().map(|p| p.spec.clone()),
+            slots: file.partition.iter().map(|p| (keys::encoded(&p.values), 0)).collect(),
+            keys: keys.unwrap_or_default().to_vec(),
+        };
+        Placed { keyer, day: Day(file.day), last: keys.map(|_| Vec::new()) }
+    }
+
+    /// Checks the file's next rows.
+    pub fn check(&mut self, batch: &RecordBatch) -> Result<(), LakeError> {
+        let (keys, times) = (self.keyer.keys(batch)?, Cells::by_id(batch, id_by_name(schema::APPEND_TIME))?);
+        let mut last = self.last.as_deref();
+        for row in 0..batch.num_rows() {
+            let key = keys.get(row);
+            let why = match times.get(row) {
+                Value::Number(us) if Day::of_ms((us as i64).div_euclid(1000)) != self.day => {
+                    "is of another append day"
+                }
+                _ if self.keyer.spec.is_some() && keys::slot(key) == REST => "belongs to another partition",
+                _ if last.is_some_and(|last| last > key) => "is out of its sort order",
+                _ => {
+                    last = last.map(|_| key);
+                    continue;
+                }
+            };
+            return Err(Damaged(format!("a row {why}")));
+        }
+        self.last = last.map(<[u8]>::to_vec);
+        Ok(())
+    }
+}
+
+pub struct Output<'a> {
+    work: Work<'a>,
+    unstored: Vec<(String, Vec<Bytes>)>,
+    unstored_bytes: i64,
+    files: Vec<DataFile>,
+}
+
+impl<'a> Output<'a> {
+    pub fn new(work: Work<'a>) -> Output<'a> {
+        Output { work, unstored: Vec::new(), unstored_bytes: 0, files: Vec::new() }
+    }
+
+    /// A number for the next file's name.
+    pub fn random(&self) -> u64 {
+        self.work.random.wrapping_add(self.files.len() as u64)
+    }
+
+    /// Adds a file, and returns its manifest entry for the caller to complete.
+    pub fn add(
+        &mut self,
+        path: String,
+        day: Day,
+        parts: Vec<Bytes>,
+        footer: &ParquetMetaData,
+    ) -> &mut DataFile {
+        let bytes = parts.iter().map(Bytes::len).sum::<usize>() as i64;
+        let file = stats::data_file(self.work.store.uri(&path), day.0, bytes, footer);
+        self.unstored.push((path, parts));
+        self.unstored_bytes += bytes;
+        self.files.push_mut(file)
+    }
+
+    /// Stores the files that wait, if they are many or large.
+    pub async fn make_room(&mut self) -> Result<(), LakeError> {
+        if self.unstored.len() >= AT_ONCE.0 || self.unstored_bytes >= AT_ONCE.1 {
+            self.store().await
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn store(&mut self) -> Result<(), LakeError> {
+        let Work { store, attempts, .. } = self.work;
+        attempts.lock().extend(self.unstored.iter().map(|(path, _)| path.clone()));
+        self.unstored_bytes = 0;
+        let one = async |(path, parts): (String, Vec<Bytes>)| {
+            store.put(&path, parts).await.map_err(|e| LakeError::at(format_args!("storing {path}"), e))
+        };
+        try_join_all(self.unstored.drain(..).map(one)).await?;
+        crash_points::reached(crash_points::ARRANGED);
+        Ok(())
+    }
+
+    /// All files, stored but not read back.
+    pub async fn stored(mut self) -> Result<Vec<DataFile>, LakeError> {
+        self.store().await.map(|()| self.files)
+    }
+
+    /// All files, stored and proven. `keys` are those of the files that claim an order.
+    pub async fn proven(
+        self,
+        schema: &SchemaRef,
+        keys: &[SortKey],
+        due: Sum,
+    ) -> Result<Vec<DataFile>, LakeError> {
+        let (work, files) = (self.work, self.stored().await?);
+        let (mut sum, mut current) = (Sum::default(), None::<(String, Placed)>);
+        let mut each = |file: &DataFile, batch: RecordBatch| {
+            current.take_if(|(path, _)| *path != file.path);
+            let keys = Some(keys).filter(|_| file.order != Some(crate::iceberg::spec::UNSORTED));
+            let (_, placed) = current.get_or_insert_with(|| (file.path.clone(), Placed::new(file, keys)));
+            placed.check(&batch).map_err(|why| input::damaged(file, why))?;
+            sum.add(&batch)
+        };
+        let read = input::read_all(work, &files, schema, &mut each).await;
+        read.map_err(|failure| LakeError::at("reading the new files back", failure.why))?;
+        let differs =
+            || Damaged("the new files do not have the rows of those that they were to replace".into());
+        (sum == due).then_some(files).ok_or_else(differs)
+    }
+}

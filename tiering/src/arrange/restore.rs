@@ -1,0 +1,111 @@
+//! Turns the arranged files of an append day into ordered files again.
+//!
+//! Invariant: the new files cover exactly the offsets that the day's lots covered, so they overlap no other ordered file.
+
+use super::Work;
+use super::hash::Sum;
+use super::input::{self, Lot};
+use super::keys::Keyer;
+use super::output::Output;
+use super::partition::places;
+use super::sort::Sorter;
+use crate::LakeError::{self, Retry, Stopped};
+use crate::iceberg::manifest::DataFile;
+use crate::layout::{Day, FileName};
+use crate::schema;
+use crate::write::parquet::{FileBuilder, Finished};
+use arrow_array::RecordBatch;
+use futures::TryStreamExt;
+use order::Order;
+use std::sync::Arc;
+
+/// Splits files into lots whose ranges do not overlap.
+async fn lots(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<Lot>, LakeError> {
+    let (mut lots, mut footers) = (Vec::<Lot>::new(), std::pin::pin!(input::footers(work.store, inputs)));
+    'files: while let Some((file, footer)) = footers.try_next().await.map_err(|failure| failure.why)? {
+        for lot in &mut lots {
+            if lot.add(file, &footer)? {
+                continue 'files;
+            }
+        }
+        lots.push_mut(Lot::default()).add(file, &footer)?;
+    }
+    let mut all = Vec::from_iter(lots.iter().flat_map(|lot| &lot.ranges));
+    all.order();
+    match all.iter().zip(all.iter().skip(1)).any(|(a, b)| a.partition == b.partition && a.end > b.base) {
+        true => Err(Retry("some arranged files of a day have got columns that the others still lack".into())),
+        false => Ok(lots),
+    }
+}
+
+struct Open {
+    range: usize,
+    builder: FileBuilder,
+}
+
+/// Ends a file at the offset `end`, or else with its range.
+fn close(
+    work: Work<'_>,
+    lot: &Lot,
+    day: Day,
+    open: Open,
+    end: Option<i64>,
+    output: &mut Output<'_>,
+) -> Result<(), LakeError> {
+    let (Open { range, mut builder }, random) = (open, output.random() as u32);
+    let Some(span) = lot.ranges.get(range) else { return Ok(()) };
+    let (base, end) = (builder.start(), end.unwrap_or(span.end));
+    lot.pairs().into_iter().for_each(|(key, value)| builder.say(key, value));
+    let Finished { parts, footer, leader_epoch, .. } = builder.finish(end).map_err(LakeError::damaged)?;
+    let name = FileName { day, partition: span.partition, base, end, leader_epoch, random };
+    output.add(name.path(work.location), day, parts, &footer);
+    Ok(())
+}
+
+async fn one(work: Work<'_>, lot: &Lot) -> Result<Vec<DataFile>, LakeError> {
+    let Some(first) = lot.files.first() else { return Ok(Vec::new()) };
+    let (columns, day) = (work.columns.of_file(|id| first.value_counts.contains_key(&id)), Day(first.day));
+    let (schema, mut sum) = (schema::with(&columns), Sum::default());
+    let mut sorter = Sorter::new(Arc::new(Keyer::default()), work.spill, work.sizes.run, work.stop);
+    let mut each = |_: &DataFile, batch: RecordBatch| sum.add(&batch).and_then(|()| sorter.push(batch));
+    input::read_all(work, &lot.files, &schema, &mut each).await.map_err(|failure| failure.why)?;
+    let (mut sorted, mut output, mut open) = (sorter.finish()?, Output::new(work), None::<Open>);
+    while let Some(rows) = sorted.next()? {
+        let found =
+            places(&rows.batch)?.map(|(partition, offset)| Ok((lot.range_of(partition, offset)?, offset)));
+        let (found, mut from) = (found.collect::<Result<Vec<_>, LakeError>>()?, 0);
+        for same in found.chunk_by(|a, b| a.0 == b.0) {
+            let Some(((range, offset), span)) =
+                same.first().and_then(|first| Some((*first, lot.ranges.get(first.0)?)))
+            else {
+                continue;
+            };
+            if work.stop.is_set() {
+                return Err(Stopped);
+            }
+            let cut = open.as_ref().filter(|open| open.range == range).map(|_| offset);
+            if let Some(done) =
+                open.take_if(|open| open.range != range || open.builder.size() >= work.sizes.file)
+            {
+                close(work, lot, day, done, cut, &mut output)?;
+                output.make_room().await?;
+            }
+            let new = || FileBuilder::new(work.topic, span.partition, cut.unwrap_or(span.base), &columns);
+            let mut builder =
+                open.take().map_or_else(new, |open| Ok(open.builder)).map_err(LakeError::damaged)?;
+            builder.write_again(&rows.batch.slice(from, same.len())).map_err(LakeError::damaged)?;
+            (open, from) = (Some(Open { range, builder }), from + same.len());
+        }
+    }
+    drop(sorted);
+    open.map_or(Ok(()), |open| close(work, lot, day, open, None, &mut output))?;
+    output.proven(&schema, &[], sum).await
+}
+
+pub(super) async fn run(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
+    let mut files = Vec::new();
+    for lot in lots(work, inputs).await? {
+        files.extend(one(work, &lot).await?);
+    }
+    Ok(files)
+}

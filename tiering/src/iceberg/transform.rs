@@ -1,0 +1,224 @@
+//! Iceberg's partition transforms, which turn a column's value into a partition value.
+//!
+//! Invariant: the results are those of the table spec, because engines skip files by computing them again. Times and numbers
+//! round down, also below zero.
+
+use crate::columns::Kind;
+use chrono::{Datelike, NaiveDate};
+use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
+use std::fmt;
+use wrong::Rule;
+
+const HOUR_US: i64 = 3_600_000_000;
+
+/// A value of a column or of a partition field. Its `Kind` says what it means.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Value<'a> {
+    Null,
+    /// Also a boolean as 0 or 1, a decimal without its point, a date in days, and a time in microseconds.
+    Number(i128),
+    /// Also text, as UTF-8.
+    Bytes(Cow<'a, [u8]>),
+}
+
+impl Value<'_> {
+    pub fn into_owned(self) -> Value<'static> {
+        match self {
+            Value::Null => Value::Null,
+            Value::Number(n) => Value::Number(n),
+            Value::Bytes(bytes) => Value::Bytes(Cow::Owned(bytes.into_owned())),
+        }
+    }
+
+    /// Iceberg's binary form of a single value; `None` for null.
+    pub fn bound(&self, kind: Kind) -> Option<Vec<u8>> {
+        Some(match (self, kind) {
+            (Value::Null, _) => return None,
+            (Value::Bytes(bytes), _) => bytes.to_vec(),
+            (Value::Number(n), Kind::Boolean) => vec![*n as u8],
+            (Value::Number(n), Kind::Int | Kind::Date) => (*n as i32).to_le_bytes().into(),
+            (Value::Number(n), Kind::Decimal(..)) => super::stats::shortest(*n),
+            (Value::Number(n), _) => (*n as i64).to_le_bytes().into(),
+        })
+    }
+}
+
+/// The number of buckets and the width are 1 to `i32::MAX`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Transform {
+    Identity,
+    Year,
+    Month,
+    Day,
+    Hour,
+    Bucket(u32),
+    Truncate(u32),
+}
+
+/// Writes the name that it has in a table's metadata.
+impl fmt::Display for Transform {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Transform::Identity => f.write_str("identity"),
+            Transform::Year => f.write_str("year"),
+            Transform::Month => f.write_str("month"),
+            Transform::Day => f.write_str("day"),
+            Transform::Hour => f.write_str("hour"),
+            Transform::Bucket(count) => write!(f, "bucket[{count}]"),
+            Transform::Truncate(width) => write!(f, "truncate[{width}]"),
+        }
+    }
+}
+
+/// MurmurHash3 for x86 with 32 bits and the seed 0.
+fn murmur3(bytes: &[u8]) -> u32 {
+    let scramble = |word: u32| word.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
+    let (words, tail) = bytes.as_chunks::<4>();
+    let mut hash = words.iter().fold(0u32, |hash, word| {
+        (hash ^ scramble(u32::from_le_bytes(*word))).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64)
+    });
+    hash ^= scramble(tail.iter().rfold(0, |word, byte| word << 8 | u32::from(*byte))) ^ bytes.len() as u32;
+    hash = (hash ^ hash >> 16).wrapping_mul(0x85eb_ca6b);
+    hash = (hash ^ hash >> 13).wrapping_mul(0xc2b2_ae35);
+    hash ^ hash >> 16
+}
+
+fn hash(kind: Kind, value: &Value<'_>) -> u32 {
+    match (value, kind) {
+        (Value::Null, _) => 0,
+        (Value::Bytes(bytes), _) => murmur3(bytes),
+        (Value::Number(n), Kind::Decimal(..)) => murmur3(&super::stats::shortest(*n)),
+        (Value::Number(n), _) => murmur3(&(*n as i64).to_le_bytes()),
+    }
+}
+
+#[inline]
+fn floor(n: i64, unit: i64) -> i64 {
+    if wrong::is(Rule::TransformRoundsToZero) { n / unit } else { n.div_euclid(unit) }
+}
+
+fn fits(kind: Kind, n: i128) -> bool {
+    match kind {
+        Kind::Int | Kind::Date => i32::try_from(n).is_ok(),
+        Kind::Decimal(precision, _) => n.unsigned_abs() < 10u128.pow(precision.into()),
+        _ => i64::try_from(n).is_ok(),
+    }
+}
+
+impl Transform {
+    /// The kind of its results; `None` if it takes no column of this kind.
+    pub fn result(self, source: Kind) -> Option<Kind> {
+        let is_exact = !source.is_container() && !matches!(source, Kind::Float | Kind::Double);
+        let has_day = source.is_timestamp() || source == Kind::Date;
+        match self {
+            Transform::Identity => is_exact.then_some(source),
+            Transform::Year | Transform::Month => has_day.then_some(Kind::Int),
+            Transform::Day => has_day.then_some(Kind::Date),
+            Transform::Hour => source.is_timestamp().then_some(Kind::Int),
+            Transform::Bucket(_) => (is_exact && source != Kind::Boolean).then_some(Kind::Int),
+            Transform::Truncate(_) => (is_exact && source != Kind::Boolean && !has_day).then_some(source),
+        }
+    }
+
+    /// The partition value of a value of this kind; `None` if the result's type cannot hold it.
+    #[inline]
+    pub fn apply<'a>(self, kind: Kind, value: Value<'a>) -> Option<Value<'a>> {
+        match (self, value) {
+            (Transform::Identity, value) | (_, value @ Value::Null) => Some(value),
+            (Transform::Bucket(count), value) => {
+                Some(Value::Number((hash(kind, &value) & i32::MAX as u32).checked_rem(count)?.into()))
+            }
+            (Transform::Truncate(width), Value::Number(n)) => {
+                Some(n - n.checked_rem_euclid(width.into())?).filter(|n| fits(kind, *n)).map(Value::Number)
+            }
+            (Transform::Truncate(width), Value::Bytes(bytes)) => {
+                let is_start = |byte: u8| kind != Kind::String || byte & 0xc0 != 0x80;
+                let mut starts = bytes.iter().enumerate().filter(|(_, byte)| is_start(**byte));
+                let end = starts.nth(width as usize).map_or(bytes.len(), |(at, _)| at);
+                Some(Value::Bytes(match bytes {
+                    Cow::Borrowed(all) => Cow::Borrowed(all.get(..end)?),
+                    Cow::Owned(all) => Cow::Owned(all.get(..end)?.to_vec()),
+                }))
+            }
+            (_, Value::Number(n)) => self.of_time(kind, n as i64).map(|n| Value::Number(n.into())),
+            (_, Value::Bytes(_)) => None,
+        }
+    }
+
+    fn of_time(self, kind: Kind, n: i64) -> Option<i32> {
+        if self == Transform::Hour {
+            return floor(n, HOUR_US).try_into().ok();
+        }
+        let day = i32::try_from(if kind == Kind::Date { n } else { floor(n, 24 * HOUR_US) }).ok()?;
+        let date = || NaiveDate::from_epoch_days(day);
+        match self {
+            Transform::Year => Some(date()?.year() - 1970),
+            Transform::Month => date().map(|date| (date.year() - 1970) * 12 + date.month0() as i32),
+            _ => Some(day),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn text(text: &str) -> Value<'_> {
+        Value::Bytes(text.as_bytes().into())
+    }
+
+    /// The values of the table spec's appendix B.
+    #[test]
+    fn hashes_are_those_of_the_specification() {
+        let time = 1_510_871_468_000_000;
+        for (kind, value, due) in [
+            (Kind::Int, Value::Number(34), 2_017_239_379),
+            (Kind::Long, Value::Number(34), 2_017_239_379),
+            (Kind::Decimal(4, 2), Value::Number(1420), -500_754_589),
+            (Kind::Date, Value::Number(17_486), -653_330_422),
+            (Kind::Timestamp, Value::Number(time), -2_047_944_441),
+            (Kind::Timestamptz, Value::Number(time + 1), -1_207_196_810),
+            (Kind::String, text("iceberg"), 1_210_000_089),
+            (Kind::Binary, text("\0\x01\x02\x03"), -188_683_207),
+        ] {
+            assert_eq!(hash(kind, &value).cast_signed(), due, "{kind}");
+            let bucket = Value::Number(((due & i32::MAX) % 100).into());
+            assert_eq!(Transform::Bucket(100).apply(kind, value), Some(bucket), "{kind}");
+        }
+    }
+
+    #[test]
+    fn truncation_is_that_of_the_specification() {
+        let number = |kind, width, n| Transform::Truncate(width).apply(kind, Value::Number(n));
+        assert_eq!(number(Kind::Int, 10, 1), Some(Value::Number(0)));
+        assert_eq!(number(Kind::Long, 10, -1), Some(Value::Number(-10)));
+        assert_eq!(number(Kind::Decimal(4, 2), 50, 1065), Some(Value::Number(1050)));
+        assert_eq!(number(Kind::Long, 10, i64::MIN.into()), None);
+        assert_eq!(number(Kind::Decimal(2, 0), 50, -99), None);
+        let cut = |kind, value| Transform::Truncate(3).apply(kind, text(value));
+        assert_eq!(cut(Kind::String, "iceberg"), Some(text("ice")));
+        assert_eq!(cut(Kind::String, "\u{e4}\u{1f600}\u{df}x"), Some(text("\u{e4}\u{1f600}\u{df}")));
+        assert_eq!(cut(Kind::Binary, "\u{e4}bc"), Some(text("\u{e4}b")));
+        assert_eq!(cut(Kind::String, ""), Some(text("")));
+    }
+
+    fn parts(us: i64) -> [Option<i32>; 4] {
+        [Transform::Year, Transform::Month, Transform::Day, Transform::Hour]
+            .map(|transform| transform.of_time(Kind::Timestamptz, us))
+    }
+
+    #[test]
+    fn times_count_from_1970_and_round_down() {
+        assert_eq!(parts(1_510_871_468_000_000), [47, 574, 17_486, 419_686].map(Some));
+        assert_eq!(parts(0), [Some(0); 4]);
+        assert_eq!(parts(-1), [Some(-1); 4]);
+        assert_eq!(parts(-365 * 24 * HOUR_US), [-1, -12, -365, -8_760].map(Some));
+        assert_eq!(parts(-365 * 24 * HOUR_US - 1), [-2, -13, -366, -8_761].map(Some));
+        assert_eq!(parts(i64::MAX), [None, None, Some(106_751_991), None]);
+        assert_eq!(Transform::Month.of_time(Kind::Date, -1), Some(-1));
+        assert_eq!(Transform::Hour.apply(Kind::Timestamp, Value::Null), Some(Value::Null));
+        wrong::set(Some(Rule::TransformRoundsToZero), None);
+        assert_ne!(parts(-1), [Some(-1); 4]);
+    }
+}
