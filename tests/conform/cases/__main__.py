@@ -100,6 +100,8 @@ def load_cases():
         growth,
         host_faults,
         lake,
+        lake_arranged,
+        lake_arranged_kills,
         lake_cluster,
         lake_columns,
         lake_days,

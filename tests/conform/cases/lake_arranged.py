@@ -1,0 +1,232 @@
+"""Tables that are partitioned and sorted by the user's columns: engines prune rightly, and all else goes on working."""
+
+import json
+import random
+import tempfile
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from . import engines, published, sql
+from .broker import Broker, wait_for
+from .case import Context, case
+from .cold import COLD, QUICK, restore, values, wait_released
+from .lake_days import DAY, clock_of
+from .lake_engines import create, own_broker, send, wait_for_lake
+from .lake_glue import stand_ins
+from .lake_live import column
+from .lake_rebuild import alter
+from .lake_spark import Spark
+from .lake_trino import Trino
+from .latest import apply, state
+from .schemas import expect, select, settled, status, types
+
+Row = dict[str, Any]
+AT_ONCE = "lake.arrange.interval.ms=0"
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+TYPES = "id long, n long, s string, t timestamptz, d date"
+# Each applies to a part of the rows of one table.
+SPECS = ("s, year(d)", "month(t)", "day(t), bucket(4, n)", "hour(t)", "truncate(10, n), truncate(2, s)", "year(t), bucket(3, s)")
+SPECS_TOO = ("n", "month(d), kafka_partition", "d, bucket(2, t)", "day(kafka_timestamp), bucket(2, d)")
+# Around 1970, where a transform that rounds towards zero differs.
+HOURS = (-9_000, -745, -744, -25, -24, -1, 0, 1, 24, 500_000)
+
+
+def arranged(broker: Broker, topic: str) -> dict[str, Any]:
+    """Waits until the table has all records and no row waits to be arranged."""
+
+    def done() -> Any:
+        table = wait_for_lake(broker.lake_command, topic)
+        found = table.get("arranged")
+        is_done = found and found["version"] == table["version"] and not found["waiting_files"]
+        return is_done and found["arranged_files"] and found
+
+    return dict(wait_for(lambda: f"arranging: {status(broker, topic)}", done))
+
+
+def verify(broker: Broker, topic: str) -> None:
+    assert broker.lake_command("verify", topic)["ok"]
+
+
+def row(r: random.Random, number: int) -> Row:
+    at = EPOCH + timedelta(hours=r.choice(HOURS), microseconds=r.choice((0, 0, -1, 1)))
+    own = {
+        "n": r.choice((-11, -10, -1, 0, 9, 10)),
+        "s": r.choice(("", "a", "ab", "abc", "äö/ü%", "हिन्दी")),
+        "t": at,
+        "d": at.date(),
+    }
+    return {"id": number} | {name: None if r.random() < 0.1 else value for name, value in own.items()}
+
+
+def encoded(rows: list[Row]) -> list[bytes]:
+    return [json.dumps(one, default=lambda at: at.isoformat()).encode() for one in rows]
+
+
+def mixed(broker: Broker) -> list[Row]:
+    """Makes the table `mixed`, which has files of every spec and some that are not arranged."""
+    r, sent = random.Random(1), list[Row]()
+    create(broker.bootstrap, "mixed", 2, lake_columns=TYPES, lake_sort_by="n desc, t")
+    for spec in (*SPECS, *SPECS_TOO, None):
+        alter(broker.bootstrap, "mixed", **({"lake_partition_by": spec} if spec else {"lake_arrange_interval_ms": "3600000"}))
+        rows = [row(r, len(sent) + n) for n in range(40)]
+        sent += rows
+        send(broker.bootstrap, "mixed", encoded(rows))
+        arranged(broker, "mixed") if spec else settled(broker, "mixed")
+    return sent
+
+
+def questions(sent: list[Row]) -> list[tuple[str, str, Any, list[int]]]:
+    """A column, an operator, a value, and the ids of the rows for which that holds."""
+    tests: dict[str, Callable[[Any, Any], bool]] = {"=": lambda a, b: a == b, "<": lambda a, b: a < b, ">=": lambda a, b: a >= b}
+    times = [EPOCH + timedelta(hours=hours) for hours in (-744, -24, 0, -25, -1)] + [EPOCH - timedelta(microseconds=1)]
+    asked: dict[str, list[Any]] = {
+        "n": [-10, -1, 10],
+        "s": ["", "ab", "äö/ü%", "हिन्दी"],
+        "t": times,
+        "d": [at.date() for at in times[:3]],
+    }
+    out = [(name, "IS NULL", None, [one["id"] for one in sent if one[name] is None]) for name in asked]
+    for name, own in asked.items():
+        for value, (operator, holds) in ((value, test) for value in own for test in tests.items()):
+            out.append((name, operator, value, [one["id"] for one in sent if one[name] is not None and holds(one[name], value)]))
+    return out
+
+
+def check_pruning(sent: list[Row], ids_where: Callable[[str], list[int]], stamp: str | None) -> None:
+    """`stamp` is the engine's word before a time; without one, times and dates are plain text."""
+    for name, operator, value, wanted in questions(sent):
+        text = {"n": f"{value}", "s": f"'{value}'", "d": f"DATE '{value}'", "t": f"{stamp} '{value}'"}[name]
+        if value is not None and not stamp and name in "td":
+            text = f"'{value.isoformat()}'"
+        condition = f"{name} {operator} {'' if value is None else text}"
+        expect((condition, sorted(ids_where(condition))), (condition, wanted))
+
+
+@case("lake arranged: DuckDB and PyIceberg and lipno-sql prune rightly by every transform in one table")
+def pruning(context: Context) -> None:
+    with sql.sql_broker(context, "lake.commit.interval.ms=100", AT_ONCE) as b:
+        sent = mixed(b)
+        verify(b, "mixed")
+        duck, table = engines.attached(b.http), engines.catalog(b.http).load_table("lipno.mixed")
+        expect(len({task.file.spec_id for task in table.scan().plan_files()}), len(SPECS) + len(SPECS_TOO) + 1)
+        assert len(list(table.scan("s = 'ab' AND n = 9").plan_files())) < len(list(table.scan().plan_files())) / 2
+        query = "SELECT id FROM {} WHERE {}".format
+        check_pruning(sent, lambda c: [n for (n,) in duck.execute(query("lake.lipno.mixed", c)).fetchall()], "TIMESTAMPTZ")
+        with sql.connect(sql.port_of(b)) as connection:
+            check_pruning(sent, lambda c: [n for (n,) in sql.rows(connection, query("mixed", c))], "TIMESTAMPTZ")
+        # PyIceberg needs a third of a second for each question.
+        if context.full:
+            check_pruning(sent, lambda c: table.scan(c, ("id",)).to_arrow()["id"].to_pylist(), None)
+        found = table.scan("t < '1970-01-01T00:00:00+00:00'", ("id",)).to_arrow()["id"].to_pylist()
+        expect(sorted(found), [one["id"] for one in sent if one["t"] and one["t"] < EPOCH])
+
+
+def in_engine(context: Context, start: Callable[[Context, str], Any]) -> None:
+    with own_broker(context, AT_ONCE) as b:
+        sent = mixed(b)
+        with start(context, b.http) as engine:
+            check_pruning(sent, lambda c: [n for (n,) in engine.rows(f"SELECT id FROM lake.lipno.mixed WHERE {c}")], "TIMESTAMP")
+
+
+@case("lake arranged: Spark prunes rightly by every transform", needs=["spark"], full=True, limit=600)
+def in_spark(context: Context) -> None:
+    in_engine(context, Spark)
+
+
+@case("lake arranged: Trino prunes rightly by every transform", needs=["trino"], full=True, limit=600)
+def in_trino(context: Context) -> None:
+    in_engine(context, Trino)
+
+
+def objects(*rows: Row) -> list[bytes]:
+    return encoded(list(rows))
+
+
+@case("lake arranged: the status names a missing column and too many values and values that do not fit")
+def troubles(context: Context) -> None:
+    with own_broker(context, AT_ONCE) as b:
+        create(b.bootstrap, "t", lake_partition_by="k", lake_sort_by="n", lake_partition_max=3)
+        send(b.bootstrap, "t", objects({"n": 0}))
+        settled(b, "t")
+        why = wait_for("a reason", lambda: (status(b, "t").get("arranged") or {}).get("waits_because"))
+        assert "the column k," in why, why
+        wait_for("the metric", lambda: published.metric(b, "lipno_lake_arranging_stalled_tables") == 1)
+        send(b.bootstrap, "t", objects(*({"k": n, "n": n} for n in range(1, 10))))
+        found = arranged(b, "t")
+        assert found["partitions"] == 3 and found["rest_rows"] == 7 and "bucket" in found["warnings"][0], found
+        # The column that partitions keeps its type, and the one that sorts gets wider.
+        send(b.bootstrap, "t", objects({"k": "ten", "n": 10.5}))
+        wait_for("the wider column", lambda: types(b, "t")["n"] == "DOUBLE")
+        found = arranged(b, "t")
+        assert found["unfit_rows"] == {"k": 1} and "lipno lake rebuild" in found["warnings"][-1], found
+        expect([types(b, "t")[name] for name in ("k", "n")], ["BIGINT", "DOUBLE"])
+        wanted = [(None, 0, False), *((n, n, False) for n in range(1, 10)), (None, 10.5, True)]
+        expect(select(b, "t", "k, n, kafka_error IS NOT NULL"), wanted)
+        verify(b, "t")
+
+
+@case("lake arranged: a rebuild applies a new spec to all days and retention removes whole days", needs=["cc"])
+def days(context: Context) -> None:
+    shim = clock_of(context)
+    with own_broker(context, AT_ONCE, "lake.upkeep.interval.ms=300") as b:
+        create(b.bootstrap, "t", lake_partition_by="k", message_timestamp_after_max_ms=9 * DAY * 1000)
+        for back in (6, 3, 0):
+            assert b.stop() == 0
+            b.env = {"LD_PRELOAD": shim, "RING_CLOCK_SECONDS": str(-back * DAY)}
+            b.start()
+            send(b.bootstrap, "t", objects(*({"k": n % 2, "n": n % 3, "back": back} for n in range(6))))
+            arranged(b, "t")
+        before = select(b, "t", "k, n, back")
+        expect(arranged(b, "t")["arranged_files"], 3 * 2)
+        alter(b.bootstrap, "t", lake_partition_by="n")
+        b.lake_command("rebuild", "t")
+        wait_for(lambda: f"the new spec: {status(b, 't')}", lambda: arranged(b, "t")["arranged_files"] == 3 * 3)
+        expect(select(b, "t", "k, n, back"), before)
+        verify(b, "t")
+        alter(b.bootstrap, "t", lake_retention_ms=str(9 * DAY * 1000 // 2))
+        wait_for("the oldest day goes", lambda: select(b, "t", "k, n, back") == before[6:])
+        verify(b, "t")
+
+
+@case("lake arranged: cold reads and live and state tables and Glue go on after a restore from S3", needs=["minio"], limit=240)
+def other_features(context: Context) -> None:
+    context.allow_lost_connections()
+    with stand_ins(context) as (glue, port, own), Broker(context.binary, context.work / "broker", [*QUICK, AT_ONCE, *own]) as b:
+        create(b.bootstrap, "t", lake_partition_by="k", lake_latest="true", **COLD)
+        sent = objects(*({"k": n % 2, "n": n} for n in range(6)))
+        apply(b, "t", *zip((b"a", b"b", b"a", b"b"), sent, strict=False))
+        assert arranged(b, "t")["log_bytes"] > 0
+        wait_released(b, "t", 4)
+        published.wait_published(b, "t")
+        expect(sorted(published.column(glue.catalog(port), "t")), [0, 1, 2, 3])
+        b.kill()
+        restore(b)
+        b.start()
+        expect(values(b, "t"), sent[:4])
+        apply(b, "t", *zip((b"c", b"a"), sent[4:], strict=True))
+        expect(sorted(column(b, "t")), list(range(6)))
+        arranged(b, "t")
+        expect(sorted(state(b, "t", "n")), [(3,), (4,), (5,)])
+        expect(values(b, "t"), sent)
+        published.wait_published(b, "t")
+        expect(sorted(published.column(glue.catalog(port), "t")), list(range(6)))
+        expect(glue.catalog(port).list_tables(published.SHOP), [(published.SHOP, "t"), (published.SHOP, "t_latest")])
+        verify(b, "t")
+
+
+@case("lake arranged: a topic becomes cold after its rows were arranged")
+def becomes_cold(context: Context) -> None:
+    with (
+        tempfile.TemporaryDirectory(prefix="lipno-conform-") as lake,
+        own_broker(context, *QUICK, AT_ONCE, f"lake.url={lake}") as b,
+    ):
+        create(b.bootstrap, "t", lake_partition_by="k", lake_sort_by="n desc")
+        sent = objects(*({"k": n % 3, "n": n} for n in range(50)))
+        send(b.bootstrap, "t", sent)
+        expect(arranged(b, "t")["log_bytes"], 0)
+        alter(b.bootstrap, "t", **COLD)
+        wait_released(b, "t", 50)
+        assert arranged(b, "t")["log_bytes"] > 0
+        expect(values(b, "t"), sent)
+        verify(b, "t")
