@@ -91,6 +91,14 @@ fn footer_start(end: &[u8], len: u64) -> Option<u64> {
     len.checked_sub(footer).filter(|_| footer <= TAIL_BYTES_MAX)
 }
 
+/// Where the checked tail begins; `None` in an older file. Fails if the footer names checksums that cannot be read.
+fn tail_start(footer: &[u8]) -> Result<Option<u64>, ()> {
+    match seal::tail_start(footer) {
+        None if memchr::memmem::find(footer, seal::KEY.as_bytes()).is_some() => Err(()),
+        start => Ok(start),
+    }
+}
+
 /// The end of a file, with what its footer says.
 pub struct Footer {
     pub file: Arc<ParquetMetaData>,
@@ -108,7 +116,7 @@ impl Footer {
             Ok::<_, LakeError>(tail.slice(tail.len() - (len - start) as usize..))
         };
         let footer = reach(footer_start(&tail, len).ok_or_else(broken)?, &mut tail).await?;
-        if let Some(start) = seal::tail_start(&footer) {
+        if let Some(start) = tail_start(&footer).map_err(|()| broken())? {
             let start = Some(start)
                 .filter(|start| *start < len && len - start <= TAIL_BYTES_MAX)
                 .ok_or_else(broken)?;
@@ -246,7 +254,7 @@ fn check_seal(input: &Input, stop: &StopFlag) -> Result<(), LakeError> {
         input.get_bytes(range.start, (range.end - range.start) as usize).map_err(LakeError::damaged)
     };
     let start = footer_start(&read(len.saturating_sub(8)..len)?, len).ok_or_else(broken)?;
-    let Some(end) = seal::tail_start(&read(start..len)?) else { return Ok(()) };
+    let Some(end) = tail_start(&read(start..len)?).map_err(|()| broken())? else { return Ok(()) };
     let tail =
         read(Some(end).filter(|end| *end < len && len - end <= TAIL_BYTES_MAX).ok_or_else(broken)?..len)?;
     let seal = Seal::of(&tail, end).ok_or_else(broken)?;
