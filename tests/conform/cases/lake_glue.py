@@ -301,6 +301,8 @@ def killed(context: Context) -> None:
                 task.result()
         glue.trouble = None
         wait_published(cluster.brokers[0], "busy")
+        # These sweeps leave a reader no time: after one more merge they would take the files of the version that it reads.
+        assert [broker.stop() for broker in cluster.brokers] == [0, 0, 0]
         assert column(glue.catalog(port), "busy") == list(range(next(sent)))
         versions = [int(file.rpartition("/")[2].partition("-")[0]) for _, _, file in glue.writes]
         assert versions == sorted(versions), versions
