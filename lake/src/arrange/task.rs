@@ -138,7 +138,11 @@ impl Arranger {
             let (status, mut rest_ms) =
                 (statuses.entry(id).or_default(), SLOWNESS * (now.mono_ms - began.mono_ms));
             match done {
-                Ok(found) => (*status, looked.due_ms) = found,
+                Ok(found) => {
+                    (*status, looked.due_ms) = found;
+                    // On a busy machine a look is slow too, and rows must not wait longer than the user allows.
+                    rest_ms = rest_ms.min(basis.config.lake_layout.interval_ms);
+                }
                 Err(Stopped) => return Err(Stopped),
                 Err(Conflict(why)) => {
                     tracing::debug!(
