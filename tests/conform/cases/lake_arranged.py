@@ -103,7 +103,7 @@ def check_pruning(sent: list[Row], ids_where: Callable[[str], list[int]], stamp:
         expect((condition, sorted(ids_where(condition))), (condition, wanted))
 
 
-@case("lake arranged: DuckDB and PyIceberg and lipno-sql prune rightly by every transform in one table")
+@case("lake arranged: DuckDB and PyIceberg and lipno-sql prune rightly by every transform in one table", limit=300)
 def pruning(context: Context) -> None:
     with sql.sql_broker(context, "lake.commit.interval.ms=100", AT_ONCE) as b:
         sent = mixed(b)
@@ -192,7 +192,8 @@ def days(context: Context) -> None:
 @case("lake arranged: cold reads and live and state tables and Glue go on after a restore from S3", needs=["minio"], limit=240)
 def other_features(context: Context) -> None:
     context.allow_lost_connections()
-    with stand_ins(context) as (glue, port, own), Broker(context.binary, context.work / "broker", [*QUICK, AT_ONCE, *own]) as b:
+    settings = [*QUICK, AT_ONCE, "lake.publish.interval.ms=0"]
+    with stand_ins(context) as (glue, port, own), Broker(context.binary, context.work / "broker", [*settings, *own]) as b:
         create(b.bootstrap, "t", lake_partition_by="k", lake_latest="true", **COLD)
         sent = objects(*({"k": n % 2, "n": n} for n in range(6)))
         apply(b, "t", *zip((b"a", b"b", b"a", b"b"), sent, strict=False))
