@@ -28,8 +28,18 @@ def numbers(*all_of: float) -> list[bytes]:
 
 
 def column(catalog: Catalog, name: str, what: str = "n") -> list[Any] | None:
+    """The values that the entry shows. It fails if the store lacks a file of the version that the entry names.
+
+    `SWEEPS` leave a reader a millisecond once the entry has moved on, so a version that it no longer names may be gone.
+    """
     try:
-        return sorted(catalog.load_table(f"{SHOP}.{name}").scan().to_arrow()[what].to_pylist())
+        table = catalog.load_table(f"{SHOP}.{name}")
+        try:
+            return sorted(table.scan().to_arrow()[what].to_pylist())
+        except FileNotFoundError:
+            if catalog.load_table(f"{SHOP}.{name}").metadata_location == table.metadata_location:
+                raise
+            return column(catalog, name, what)
     except (NoSuchTableError, NoSuchNamespaceError):
         return None
 
