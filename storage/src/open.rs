@@ -234,6 +234,11 @@ impl<D: Disk> Opening<'_, D> {
                     break;
                 }
             }
+            // A truncation to the log's start may have stopped before it made its segment.
+            if self.files.is_empty() {
+                let (base, generation) = (self.recovery_point, self.log.generation());
+                state = read_producers(&*self.disk(), &self.log.dir, base, generation)?.unwrap_or_default();
+            }
         }
         replay(Replay::From(&state));
         let is_unknown = self.is_record_cut() && self.replay_from == i64::MIN;

@@ -98,8 +98,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
 
     fn cut(&self, s: &mut MutexGuard<'_, State<D, W>>, now: Now, to: i64) -> Result<(), LogError> {
         let Some(plan) = s.log.plan_truncation(to)? else { return Ok(()) };
-        let mut replayed = Replayed::new(now);
+        let (mut replayed, keep) = (Replayed::new(now), self.keep_released_producers(s));
         let done = MutexGuard::unlocked(s, || {
+            keep()?;
             plan.knowing(self.dir.checkpoint_of(&self.id)).run(&mut |r| replayed.take(r))
         });
         let end = s.log.finish_truncation(done)?;

@@ -1,6 +1,6 @@
 //! Moves a partition's log start: by DeleteRecords, by retention, and by the release of a cold partition's segments.
 
-use super::{Partition, Wake};
+use super::{Partition, State, Wake};
 use protocol::ids::LeaderEpoch;
 use rules::partition::producer::Aborted;
 use storage::disk::Disk;
@@ -109,18 +109,31 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if let Some(me) = self.me() {
             self.dir.checkpoint_logs(&[me])?;
         }
-        let (gone, folder, kept) = {
+        let (gone, folder, keep) = {
             // Wait for a running upkeep, because `detach` would otherwise leave the segments for the next time.
             let _alone = self.marks.serve_alone();
             let mut s = self.state.lock();
-            let (gone, first) = (s.log.detach(plan.delete), s.log.first_segment().filter(|_| is_cold));
-            // Segments of a cold partition go within moments, while their producers may still retry.
-            let kept =
-                first.map(|first| (first, s.machine.producers.before(first.0).encode(&Aborted::default())));
-            (gone, s.log.dir().to_path_buf(), kept)
+            (s.log.detach(plan.delete), s.log.dir().to_path_buf(), self.keep_released_producers(&s))
         };
-        kept.map_or(Ok(()), |(first, state)| keep_producers(&*self.dir.disk, &folder, first, &state))?;
+        match keep() {
+            // Only the deletion makes room. A truncation tries again.
+            Err(LogError::Full) => {}
+            done => done?,
+        }
         unlink(&*self.dir.disk, &folder, &gone)?;
         Ok(gone.len())
+    }
+
+    /// Returns the work that stores the producers of the batches before a cold partition's first segment, to be done outside the
+    /// lock. Those segments go within moments, while their producers may still retry.
+    pub(super) fn keep_released_producers<'a>(
+        &'a self,
+        s: &State<D, W>,
+    ) -> impl FnOnce() -> Result<(), LogError> + use<'a, D, W> {
+        let first = s.log.first_segment().filter(|(base, _)| *base > 0 && s.machine.cold().is_some());
+        let kept =
+            first.map(|first| (first, s.machine.producers.before(first.0).encode(&Aborted::default())));
+        let folder = s.log.dir().to_path_buf();
+        move || kept.map_or(Ok(()), |(first, state)| keep_producers(&*self.dir.disk, &folder, first, &state))
     }
 }

@@ -1,11 +1,10 @@
 //! Gives `machine::retention` the facts of a log's segments, and keeps the producer state that deleted ones gave.
 
-use crate::disk::{Disk, replace_file};
+use crate::disk::Disk;
 use crate::error::LogError;
 use crate::log::Log;
-use crate::log::upkeep::read_producers;
+use crate::log::upkeep::{read_producers, replace_producers};
 use crate::machine::retention::{self, Plan, RetentionInput, SegmentFacts};
-use crate::segment::file_name;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -21,14 +20,7 @@ pub fn keep_producers<D: Disk>(
     if read_producers(disk, dir, base, generation)?.is_some() {
         return Ok(());
     }
-    let content = [&crc32c::crc32c(state).to_be_bytes(), state].concat();
-    match replace_file(disk, dir, &file_name(base, generation, "producers"), &content)
-        .map_err(LogError::of_write)
-    {
-        // Only the deletion makes room.
-        Ok(_) | Err(LogError::Full) => Ok(()),
-        Err(e) => Err(e),
-    }
+    replace_producers(disk, dir, segment, state)
 }
 
 impl<D: Disk> Log<D> {

@@ -14,7 +14,7 @@ use crate::cuts::{Cut, Cuts};
 use crate::disk::Disk;
 use crate::error::LogError;
 use crate::files::FileCache;
-use crate::log::upkeep::read_producers;
+use crate::log::upkeep::{read_producers, replace_producers};
 use crate::log::{Log, Segments};
 use crate::segment::recover::{ScanFrom, scan};
 use crate::segment::{Segment, SegmentState, log_path, paths};
@@ -163,6 +163,7 @@ impl<D: Disk> Truncation<D> {
             self.segments.iter().any(|s| s.base == base && s.generation == generation && base < offset)
         };
         let cuts = self.cuts.with(cut, there);
+        self.carry_producers(cut)?;
         // Until the old files are gone the old cuts still keep them out.
         let all = self.cuts.with(cut, |_, _| true);
         all.write(&**disk, &self.dir)?;
@@ -184,6 +185,14 @@ impl<D: Disk> Truncation<D> {
             Ok(()) => cuts,
         };
         Ok(Truncated { cut, cuts, active, held })
+    }
+
+    /// If the first segment goes too, its successor gets its producer state, because no batch is left to replay that from.
+    fn carry_producers(&self, cut: Cut) -> Result<(), LogError> {
+        let Some(first) = self.segments.first().filter(|s| s.base == cut.offset) else { return Ok(()) };
+        let disk = &**self.files.disk();
+        read_producers(disk, &self.dir, first.base, first.generation)?
+            .map_or(Ok(()), |state| replace_producers(disk, &self.dir, (cut.offset, cut.generation), &state))
     }
 
     /// Moves the dropped files out of the way and makes the new one; `None` if there is no space for it.

@@ -164,6 +164,24 @@ fn what_producers_did_in_deleted_segments_is_not_forgotten() {
 }
 
 #[test]
+fn a_crash_after_a_cut_to_the_start_keeps_the_producers_of_deleted_segments() {
+    for has_segment in [true, false] {
+        let mut r = rig();
+        let all = r.producers.clone();
+        r.log.advance_start(12);
+        let gone = r.log.detach(2);
+        let before = r.checkpoint();
+        crate::log::unlink(&crate::RealDisk, &r.folder(), &gone).unwrap();
+        assert_eq!(r.truncate(12), 12);
+        if !has_segment {
+            std::fs::remove_file(log_path(&r.folder(), 12, 1)).unwrap();
+        }
+        r.reopen(Some(&before));
+        assert_eq!(r.producers, all[..6]);
+    }
+}
+
+#[test]
 fn only_what_follows_the_checkpoint_is_read() {
     for (to, read) in [(29, vec![28]), (28, vec![]), (26, vec![24])] {
         let mut r = rig();

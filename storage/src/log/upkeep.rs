@@ -8,12 +8,12 @@
 //! Called by the partition on a thread of the log dir.
 
 use crate::cuts::Cuts;
-use crate::disk::{Disk, DiskFile, write_all_at};
+use crate::disk::{Disk, DiskFile, replace_file, write_all_at};
 use crate::error::LogError;
 use crate::files::FileCache;
 use crate::log::Log;
 use crate::machine::roll;
-use crate::segment::{NEXT_FILE, Segment, SegmentState, log_path, producers_path};
+use crate::segment::{NEXT_FILE, Segment, SegmentState, file_name, log_path, producers_path};
 use bytes::Bytes;
 use std::io;
 use std::path::Path;
@@ -281,11 +281,30 @@ impl<D: Disk> Upkeep<D> {
     }
 
     fn save_producers(&self, base: i64, generation: u32, producers: &[u8]) -> Result<(), LogError> {
-        let file = self.make(&producers_path(&self.dir, base, generation))?;
+        let disk = &**self.files.disk();
+        let file = match disk.create(&producers_path(&self.dir, base, generation)) {
+            // A truncation may have put the only copy there.
+            Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {
+                return replace_producers(disk, &self.dir, (base, generation), producers);
+            }
+            made => made.map_err(LogError::of_write)?,
+        };
         let crc = crc32c::crc32c(producers).to_be_bytes();
         write_all_at(&file, &[&crc, producers], 0).map_err(LogError::of_write)?;
         file.sync_data().map_err(LogError::Sync)
     }
+}
+
+/// Stores the producer state at a segment's base, so that a crash leaves either it or the state before.
+pub(crate) fn replace_producers<D: Disk>(
+    disk: &D,
+    dir: &Path,
+    (base, generation): (i64, u32),
+    state: &[u8],
+) -> Result<(), LogError> {
+    let content = [&crc32c::crc32c(state).to_be_bytes(), state].concat();
+    let name = file_name(base, generation, "producers");
+    replace_file(disk, dir, &name, &content).map(drop).map_err(LogError::of_write)
 }
 
 /// Reads back what `save_producers` wrote; `None` if it is not there whole.
