@@ -18,7 +18,7 @@ use protocol::records::BatchHeader;
 use rules::cold::place::{self, Place};
 use rules::cold::saves::{Action, Event, Saver};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -34,8 +34,8 @@ pub struct ColdLedger {
     pub first: i64,
     /// The batches in the table, by their base offsets.
     pub table: BTreeMap<i64, BatchHeader>,
-    /// The epochs of the batches that an unclean election may have taken back.
-    pub lost_epochs: BTreeSet<i32>,
+    /// The epochs of the batches that an unclean election may have taken back, and how far consumers may have read in each.
+    pub lost_epochs: BTreeMap<i32, i64>,
 }
 
 impl ColdLedger {
@@ -97,12 +97,12 @@ impl World {
         self.check_all(|id, l| {
             let Some(leader) = l.state.led_by().filter(|_| l.topic.is_cold) else { return Ok(()) };
             let replica = self.replica(machine_of(leader), id)?;
-            for epoch in &l.cold.lost_epochs {
+            for (epoch, read_to) in &l.cold.lost_epochs {
                 let next = l.cold.table.values().find(|h| h.leader_epoch > *epoch).map(|h| h.base_offset);
                 let told = replica.epoch_end(*epoch);
                 let is_right = |next: i64| told.is_some_and(|(_, end)| end <= next.max(l.cold.first));
                 ensure!(
-                    next.is_none_or(is_right),
+                    next.filter(|next| next < read_to).is_none_or(is_right),
                     "epoch {epoch} ends at {next:?}, and is said to end at {told:?}"
                 );
             }

@@ -193,7 +193,10 @@ impl Ledger {
     /// Marks everything from this offset on as no longer committed.
     pub fn give_up(&mut self, from: i64) {
         let last = self.committed.iter().flatten().next_back();
-        self.cold.lost_epochs.extend(last.map(|i| self.written[*i].header.leader_epoch));
+        if let Some(h) = last.map(|i| &self.written[*i].header) {
+            let read_to = self.cold.lost_epochs.entry(h.leader_epoch).or_default();
+            *read_to = h.next_offset().max(*read_to);
+        }
         self.committed.truncate(from as usize);
         self.copies.iter_mut().for_each(|c| c.compared = 0);
         (self.has_lost, self.deleted) = (true, 0);

@@ -32,6 +32,8 @@ struct Transactor {
     /// The newest offset that it knows to be committed, and whether it has sent another since it last looked.
     offset: Option<i64>,
     has_sent_offset: bool,
+    /// Each TxnOffsetCommit that is on its way or in a broker holds a clone.
+    running: Rc<()>,
     /// `None`: any topic that has transactions.
     topic: Option<&'static str>,
 }
@@ -42,8 +44,9 @@ pub const IDS: [(&str, bool); 2] = [("modern", true), ("classic", false)];
 pub fn start(w: &Rc<World>, topic: Option<&'static str>) {
     for (id, moves_epoch) in IDS {
         w.client(format!("[{id}]"), &[2, 8], move |client: Client| {
-            let (who, sequences, offset, has_sent_offset) = Default::default();
-            Transactor { client, id, moves_epoch, who, sequences, offset, has_sent_offset, topic }.run()
+            let (who, sequences, offset, has_sent_offset, running) = Default::default();
+            Transactor { client, id, moves_epoch, who, sequences, offset, has_sent_offset, running, topic }
+                .run()
         });
     }
 }
@@ -181,21 +184,26 @@ impl Transactor {
             w.batch(self.builder(-1), txn).1,
             Generation::of_offset_commit(if self.moves_epoch { 5 } else { 3 }),
         );
+        let running = self.running.clone();
         let commit = move |p: Rc<Process>| async move {
             let (request, replica) = (p.commit_of(txn)?, p.local(OFFSETS_TOPIC, partition)?);
+            let _running = running;
             p.verify(&replica, &h, Origin::Coordinator, (id, how)).await;
             p.ask_groups(coordinator::Request::TxnCommit { group: id.into(), request, producer }).await
         };
         let to = To::Coordinator(OFFSETS_TOPIC, id);
-        self.insist(async |c: &mut Client| c.call("TxnOffsetCommit", to, commit).await).await.map(drop)
+        self.insist(async |c: &mut Client| c.call("TxnOffsetCommit", to, commit.clone()).await)
+            .await
+            .map(drop)
     }
 
     /// A new transaction has begun, so all markers of those before it are written: their offsets are decided.
     async fn look_at_offset(&mut self) -> Result<(), ErrorCode> {
-        let (id, known) = (self.id, self.offset);
+        // A request that was given up may still arrive, and its offset counts as pending until the log has refused it.
+        let (id, known, may_be_pending) = (self.id, self.offset, Rc::strong_count(&self.running) > 1);
         let (told, is_pending) =
             self.insist(async |c: &mut Client| c.fetch_offset(id, known).await.map_err(harmless)).await?;
-        if is_pending {
+        if is_pending && !may_be_pending {
             self.client.check(Err("an offset still waits for the end of a transaction that is over".into()));
         }
         if let Some(txn) = told {
