@@ -83,7 +83,7 @@ impl MergeJob<'_> {
             let before = [&files.ordered[..], &files.log].concat();
             let before = crate::cold::checks::rows_end(&self.store, table, cold, &before).await?;
             let after = crate::cold::checks::rows_end(&self.store, table, cold, &after).await?;
-            // A range that has only markers gets no file. At a partition's end, that would be a hole before its next file.
+            // Offsets that are missing at a partition's end would be a hole before its next file.
             let is_whole = |before: &[(i32, i64)]| {
                 after.as_ref().is_some_and(|after| after.iter().zip(before).all(|(new, old)| new >= old))
             };

@@ -242,6 +242,26 @@ proptest! {
 }
 
 #[test]
+fn a_range_that_has_only_markers_stays_covered() {
+    use crate::write::shared::{RANGES, Span};
+    let w = World::new(1, true, value);
+    let (work, schema) = (w.work(), crate::schema::with(&w.columns));
+    let mut file =
+        crate::write::parquet::FileBuilder::new(TOPIC, crate::layout::SHARED, 0, &w.columns).unwrap();
+    let mut each = |_: &DataFile, batch| file.write_again(&batch).map_err(LakeError::damaged);
+    w.rt.block_on(input::read_all(work, &w.ordered[..1], &schema, &mut each)).unwrap();
+    file.say(RANGES, "0:0-50:50,5:7-9:0".into());
+    let (done, mut output) = (file.finish(1).unwrap(), output::Output::new(work));
+    output.add("ns/t/shared.parquet".into(), crate::layout::Day(0), done.parts, &done.footer);
+    let shared = w.rt.block_on(output.stored()).unwrap();
+    let arranged = w.arrange(&shared, &w.target("s", "", 10)).unwrap();
+    let restored = w.rt.block_on(restore_order(w.work(), &arranged)).unwrap();
+    let wanted =
+        [Span { partition: 0, base: 0, end: 50, rows: 50 }, Span { partition: 5, base: 7, end: 9, rows: 0 }];
+    assert_eq!(w.rt.block_on(ranges(&w.store, &restored)).unwrap(), wanted);
+}
+
+#[test]
 fn more_runs_than_are_merged_at_once_come_out_in_order() {
     let mut w = World::new(35, true, |n| value(n * 7_919 % 3_001 - 1_500));
     w.sizes.run = 1;

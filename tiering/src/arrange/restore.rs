@@ -17,6 +17,7 @@ use crate::write::parquet::{FileBuilder, Finished};
 use arrow_array::RecordBatch;
 use futures::TryStreamExt;
 use order::Order;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Splits files into lots whose ranges do not overlap.
@@ -70,6 +71,7 @@ async fn one(work: Work<'_>, lot: &Lot) -> Result<Vec<DataFile>, LakeError> {
     let mut each = |_: &DataFile, batch: RecordBatch| sum.add(&batch).and_then(|()| sorter.push(batch));
     input::read_all(work, &lot.files, &schema, &mut each).await.map_err(|failure| failure.why)?;
     let (mut sorted, mut output, mut open) = (sorter.finish()?, Output::new(work), None::<Open>);
+    let mut rowless = BTreeSet::from_iter(0..lot.ranges.len());
     while let Some(rows) = sorted.next()? {
         let found =
             places(&rows.batch)?.map(|(partition, offset)| Ok((lot.range_of(partition, offset)?, offset)));
@@ -83,6 +85,7 @@ async fn one(work: Work<'_>, lot: &Lot) -> Result<Vec<DataFile>, LakeError> {
             if work.stop.is_set() {
                 return Err(Stopped);
             }
+            rowless.remove(&range);
             let cut = open.as_ref().filter(|open| open.range == range).map(|_| offset);
             if let Some(done) =
                 open.take_if(|open| open.range != range || open.builder.size() >= work.sizes.file)
@@ -99,6 +102,13 @@ async fn one(work: Work<'_>, lot: &Lot) -> Result<Vec<DataFile>, LakeError> {
     }
     drop(sorted);
     open.map_or(Ok(()), |open| close(work, lot, day, open, None, &mut output))?;
+    // A range that has only markers gets a file too, because a cold table must have no hole.
+    for (range, span) in lot.ranges.iter().enumerate().filter(|(range, _)| rowless.contains(range)) {
+        let builder =
+            FileBuilder::new(work.topic, span.partition, span.base, &columns).map_err(LakeError::damaged)?;
+        close(work, lot, day, Open { range, builder }, None, &mut output)?;
+        output.make_room().await?;
+    }
     output.proven(&schema, &[], sum).await
 }
 
