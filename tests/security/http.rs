@@ -346,6 +346,24 @@ fn the_token_endpoint_takes_basic_with_and_without_form_encoding() {
 }
 
 #[test]
+fn the_log_table_has_the_rights_of_its_topic() {
+    let s = Secured::start(&SETS);
+    let (mut admin, login, bi) = (s.admin(), user(&s, "admin"), user(&s, "bi"));
+    let configs =
+        [("lake.sort.by", "kafka_timestamp"), ("lake.arrange.interval.ms", "0"), ("lake.latest", "true")];
+    admin.create_topic("plan", 1, &configs).unwrap();
+    admin.write_one("plan", b"{\"a\":1}").unwrap();
+    until("its log table", || tables(&s, &login).contains(&"plan_log".into()));
+    let load = || ask(&s, &format!("GET {TABLES}/plan_log"), &bi).status;
+    admin.create_acls(&[Acl::allow("bi", Op::All, On::Topic("plan_")).prefixed()]).unwrap();
+    assert_eq!((load(), tables(&s, &bi)), (404, vec![]));
+    admin.create_acls(&[Acl::allow("bi", Op::Describe, On::Topic("plan"))]).unwrap();
+    assert_eq!(load(), 403);
+    admin.create_acls(&[Acl::allow("bi", Op::Read, On::Topic("plan"))]).unwrap();
+    assert_eq!(load(), 200);
+}
+
+#[test]
 fn a_tables_name_does_not_tell_that_a_hidden_topic_exists() {
     let s = Secured::start(&SETS);
     table(&s, "team.plan");

@@ -137,6 +137,10 @@ pub fn encoded(values: &[Value<'_>]) -> Vec<u8> {
 fn may_have_files(field: &Field, value: &Value<'_>) -> bool {
     match value {
         Value::Bytes(bytes) => bytes.len() <= VALUE_BYTES_MAX,
+        // DuckDB 1.5 truncates only the low 64 bits of a decimal in a query, and then skips the wrong partitions.
+        _ if matches!((field.transform, field.kind), (Transform::Truncate(_), Kind::Decimal(19.., _))) => {
+            false
+        }
         // DuckDB 1.5 rounds such a time of a query towards 1970, and so skips the partition that has its rows.
         Value::Number(..0) if field.kind != Kind::Date => {
             !matches!(field.transform, Transform::Month | Transform::Day | Transform::Hour)
