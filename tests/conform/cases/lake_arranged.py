@@ -155,13 +155,15 @@ def troubles(context: Context) -> None:
         send(b.bootstrap, "t", objects(*({"k": n, "n": n} for n in range(1, 10))))
         found = arranged(b, "t")
         assert found["partitions"] == 3 and found["rest_rows"] == 7 and "bucket" in found["warnings"][0], found
-        # The column that partitions keeps its type, and the one that sorts gets wider.
+        # The column that partitions keeps its type, and the one that sorts gets wider, for which older files are filled.
+        send(b.bootstrap, "t", objects({"k": "nine", "n": 9}))
+        arranged(b, "t")
         send(b.bootstrap, "t", objects({"k": "ten", "n": 10.5}))
         wait_for("the wider column", lambda: types(b, "t")["n"] == "DOUBLE")
         found = arranged(b, "t")
-        assert found["unfit_rows"] == {"k": 1} and "lipno lake rebuild" in found["warnings"][-1], found
+        assert found["unfit_rows"] == {"k": 2} and "lipno lake rebuild" in found["warnings"][-1], found
         expect([types(b, "t")[name] for name in ("k", "n")], ["BIGINT", "DOUBLE"])
-        wanted = [(None, 0, False), *((n, n, False) for n in range(1, 10)), (None, 10.5, True)]
+        wanted = [(None, 0, False), *((n, n, False) for n in range(1, 10)), (None, 9, True), (None, 10.5, True)]
         expect(select(b, "t", "k, n, kafka_error IS NOT NULL"), wanted)
         verify(b, "t")
 

@@ -324,7 +324,10 @@ pub async fn read_all(
 pub async fn count_unfit(store: &Store, file: &DataFile, column: &Column) -> Result<u64, LakeError> {
     let (reason, mut count) = (format!("{}: ", column.name), 0);
     let mut each = |batch: &RecordBatch| {
-        let [errors, values] = batch.columns() else { return Ok(()) };
+        let [first, second] = batch.columns() else { return Ok(()) };
+        // A fill puts the typed columns first.
+        let is_first = batch.schema_ref().index_of(schema::ERROR).is_ok_and(|at| at == 0);
+        let (errors, values) = if is_first { (first, second) } else { (second, first) };
         let errors = errors.as_string_opt::<i32>().into_iter().flatten().enumerate();
         let is_about_it = |error: &str| error.split("; ").any(|part| part.starts_with(&reason));
         count += errors.filter(|(row, error)| values.is_null(*row) && error.is_some_and(is_about_it)).count()
