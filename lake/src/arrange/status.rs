@@ -71,23 +71,31 @@ impl Status {
     }
 }
 
-fn cure(column: &Column) -> String {
+fn cure(column: &Column, config: &TopicConfig) -> String {
+    let is_named =
+        config.lake_layout.partition_by.iter().any(|(name, _)| name.eq_ignore_ascii_case(&column.name));
+    let first = match is_named {
+        true => format!(
+            "To change its type, take {} out of lake.partition.by, run lipno lake rebuild, and name the type in lake.columns",
+            column.name
+        ),
+        false => "Another type in lake.columns needs one run of lipno lake rebuild".into(),
+    };
     format!(
-        "To change its type, take {} out of lake.partition.by, run lipno lake rebuild, and name the type in lake.columns. It applies \
-         once the snapshots from before the rebuild have expired",
-        column.name
+        "{first}. The type applies with new records or a further rebuild, once the snapshots from before the rebuild have expired \
+         (see lake.snapshots.min)"
     )
 }
 
-fn unfit_warning(all: &Columns, column: &Column, count: u64) -> String {
+fn unfit_warning(all: &Columns, column: &Column, count: u64, config: &TopicConfig) -> String {
     let text = all.living().find(|c| c.role == Role::Text && c.path == column.path);
     format!(
-        "{} is null in {count} rows whose values do not fit its type {}, which it keeps because it partitions the table; the values \
+        "{} is null in {count} rows whose values do not fit its type {}, which it keeps because files are partitioned by it; the values \
          are in {}. {}",
         column.name,
         column.kind,
         text.map_or("kafka_value", |text| &text.name),
-        cure(column)
+        cure(column, config)
     )
 }
 
@@ -121,15 +129,15 @@ pub(super) async fn add_unfit(
         }
         if count > 0 {
             status.unfit_rows.insert(column.name.clone(), count);
-            status.warnings.push(unfit_warning(&all, column, count));
+            status.warnings.push(unfit_warning(&all, column, count, config));
         }
     }
     for c in config.lake_format.overruled(&all) {
         status.warnings.push(format!(
-            "lake.columns does not apply to {}, which stays {} because it partitions the table. {}",
+            "lake.columns does not apply to {}, which stays {} because files are partitioned by it. {}",
             c.name,
             c.kind,
-            cure(c)
+            cure(c, config)
         ));
     }
     Ok(())

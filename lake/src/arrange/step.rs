@@ -89,7 +89,9 @@ impl Step<'_> {
     fn obstacle(&self) -> Option<&'static str> {
         let MergeJob { broker, lake, topic, .. } = *self.job;
         match () {
-            () if self.table.rebuild.is_some() => Some("a rebuild has begun: let it finish, or cancel it"),
+            () if self.table.rebuild.is_some() => Some(
+                "a rebuild has begun. If it was interrupted, run lipno lake rebuild again, or with --cancel",
+            ),
             () if self.cold().is_some_and(|c| c.wants_history || !c.is_proven()) => {
                 Some("its older files are being proven")
             }

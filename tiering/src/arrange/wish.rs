@@ -152,7 +152,7 @@ impl Wish {
             if transform.result(kind).is_none() {
                 return Err(format!(
                     "lake.partition.by applies {transform} to the column {name}, whose type is {kind}. Name another type for it in \
-                     lake.columns"
+                     lake.columns, which applies with the next record or a rebuild"
                 ));
             }
             // Readers refuse a partition field with the name of another column, and no typed column begins like this.
