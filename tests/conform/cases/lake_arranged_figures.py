@@ -1,0 +1,169 @@
+"""The figures of arranging, with a lake in a folder. The records are made-up events of 50 countries, one in a hundred late."""
+
+import os
+import random
+import shutil
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from statistics import median
+from typing import Any
+
+from pyiceberg.io.pyarrow import PyArrowFileIO
+
+from . import engines
+from .broker import Broker, wait_for
+from .case import Context, case
+from .cold_figures import BATCHES, PASSES, cpu, p99, released, timed
+from .lake_arranged import AT_ONCE, arranged, verify
+from .lake_days import DAY, clock_of
+from .lake_engines import create, send, wait_for_lake
+from .lake_rebuild import alter
+from .lake_speed import memory
+from .schemas import expect, status
+
+LAYOUT = {"lake_partition_by": "day(event_time), country", "lake_sort_by": "customer"}
+# Without merges, so that DuckDB and Lipno begin with the same files.
+SETTINGS = [AT_ONCE, "lake.upkeep.interval.ms=3600000"]
+MIDNIGHT = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
+EVENT = b'{"id":%d,"event_time":"%sT%02d:%02d:%02dZ","country":"C%02d","customer":%d,"amount":%d.%02d,"note":"%s"}'
+
+
+def events(count: int, days_back: int = 0, note_bytes: int = 100) -> Iterator[bytes]:
+    """Some 120 bytes each, and their notes. Late ones are up to three days late."""
+    r, days = random.Random(days_back), [str((MIDNIGHT - timedelta(days_back + late)).date()).encode() for late in range(4)]
+    for n in range(count):
+        bits, second = r.getrandbits(64), n * DAY // count
+        day = days[0 if bits % 100 else 1 + (bits >> 8) % 3]
+        values = ((bits >> 16) % 50, (bits >> 24) % 100_000, (bits >> 44) % 500, (bits >> 54) % 100)
+        yield EVENT % (
+            n,
+            day,
+            second // 3600,
+            second // 60 % 60,
+            second % 60,
+            *values,
+            r.randbytes(note_bytes // 2).hex().encode(),
+        )
+
+
+def load(broker: Broker, topic: str, values: Iterator[bytes]) -> None:
+    create(broker.bootstrap, topic, 4)
+    send(broker.bootstrap, topic, values, **BATCHES)
+    wait_for_lake(broker.lake_command, topic, 600)
+    os.sync()
+
+
+def arrange(broker: Broker, topic: str, layout: dict[str, str] = LAYOUT) -> dict[str, Any]:
+    """Gives the topic a layout, and returns when all rows have it."""
+
+    def done() -> Any:
+        found = status(broker, topic).get("arranged")
+        return found and found["arranged_files"] and not found["waiting_files"] and found
+
+    alter(broker.bootstrap, topic, **layout)
+    return dict(wait_for(lambda: f"arranging: {status(broker, topic)}", done, 1200))
+
+
+def growth(broker: Broker, work: Callable[[], object]) -> float:
+    """By how many MiB the work makes a new process of the broker grow, at most."""
+    assert broker.stop() == 0
+    broker.start()
+    before = most = memory(broker)
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(work)
+        while not running.done():
+            most = max(most, memory(broker))
+            time.sleep(0.005)
+        running.result()
+    return float(most - before) / (1 << 20)
+
+
+def files(broker: Broker, topic: str, condition: str = "true") -> dict[str, int]:
+    """The files that PyIceberg reads, with their sizes."""
+    tasks = engines.catalog(broker.http).load_table(f"lipno.{topic}").scan(condition).plan_files()
+    return {PyArrowFileIO.parse_location(task.file.file_path)[2]: task.file.file_size_in_bytes for task in tasks}
+
+
+@case("lake arranged: figures: bytes read for a country and a day", needs=["released", "cc"], full=True, alone=True, limit=600)
+def bytes_read(context: Context) -> None:
+    shim, days = clock_of(context), 30
+    with released(context, *SETTINGS, "lake.commit.interval.ms=500") as b:
+        create(b.bootstrap, "t", 4, message_timestamp_after_max_ms=2 * days * DAY * 1000, retention_ms=-1)
+        for back in reversed(range(days)):
+            assert b.stop() == 0
+            b.env = {"LD_PRELOAD": shim, "RING_CLOCK_SECONDS": str(-back * DAY)}
+            b.start()
+            send(b.bootstrap, "t", events(100_000, back), **BATCHES)
+            wait_for_lake(b.lake_command, "t")
+        start, end = ((MIDNIGHT - timedelta(back)).isoformat() for back in (15, 14))
+        condition = f"country = 'C07' AND event_time >= '{start}' AND event_time < '{end}'"
+
+        def look(when: str) -> list[int]:
+            read, whole = files(b, "t", condition), files(b, "t")
+            share = sum(read.values()) / sum(whole.values())
+            context.note(f"{when}: {share:.2%} of {sum(whole.values()) / 1e6:.0f} MB, {len(read)} of {len(whole)} files")
+            found = engines.catalog(b.http).load_table("lipno.t").scan(condition, ("id",)).to_arrow()
+            return sorted(found["id"].to_pylist())
+
+        before = look("before")
+        arrange(b, "t")
+        assert look("arranged") == before and before
+
+
+@case("lake arranged: figures: time beside DuckDB and p99 of produce", needs=["released"], full=True, alone=True, limit=900)
+def speed(context: Context) -> None:
+    found: dict[str, list[float]] = {}
+    with released(context, *SETTINGS) as b:
+        duck, out = engines.connect(), b.folder / "duckdb"
+        create(b.bootstrap, "hot", lake_mode="off")
+        for n in range(PASSES):
+            for topic in (f"timed{n}", f"beside{n}"):
+                load(b, topic, events(2_000_000))
+            rows = (
+                f"SELECT *, event_time::DATE AS day FROM read_parquet({list(files(b, f'timed{n}'))}, hive_partitioning = false)"
+            )
+            options = "PARTITION_BY (day, country), FORMAT parquet, COMPRESSION zstd"
+            copy = f"COPY ({rows} ORDER BY day, country, customer) TO '{out}' ({options})"
+            before = time.process_time()
+            row = {"DuckDB s": timed(partial(duck.execute, copy)), "DuckDB CPU s": time.process_time() - before}
+            shutil.rmtree(out)
+            before = cpu(b)
+            row |= {"Lipno s": timed(partial(arrange, b, f"timed{n}")), "Lipno CPU s": cpu(b) - before}
+            row["ratio"] = row["Lipno s"] / row["DuckDB s"]
+            os.sync()
+            row["p99 ms alone"] = p99(b.bootstrap, 3)
+            alter(b.bootstrap, f"beside{n}", **LAYOUT)
+            row["p99 meanwhile over alone"] = p99(b.bootstrap, row["Lipno s"]) / row["p99 ms alone"]
+            arranged(b, f"beside{n}")
+            for what, value in row.items():
+                found.setdefault(what, []).append(value)
+    context.note("; ".join(f"{what} {median(passes):.3g}" for what, passes in found.items()))
+
+
+@case(
+    "lake arranged: figures: memory at 1 and 10 GB and with a million values",
+    needs=["released"],
+    full=True,
+    alone=True,
+    limit=2400,
+)
+def bounds(context: Context) -> None:
+    for what, count, note_bytes, layout in (
+        ("a million values", 1_000_000, 100, {"lake_partition_by": "id"}),
+        ("1 GB", 1_000_000, 880, LAYOUT),
+        ("10 GB", 10_000_000, 880, LAYOUT),
+    ):
+        with released(context, *SETTINGS, "log.retention.bytes=1") as b:
+            load(b, "t", events(count, 0, note_bytes))
+            began = time.monotonic()
+            mib = growth(b, partial(arrange, b, "t", layout))
+            table = status(b, "t")
+            context.note(f"{what}: {mib:.0f} MiB, {table['files']} files, {time.monotonic() - began:.0f} s")
+            expect(table["rows"], count)
+            assert mib <= 256, mib
+            if "id" in layout.values():
+                assert table["arranged"]["partitions"] == 1_000 and table["files"] < 1_010, table
+                verify(b, "t")
