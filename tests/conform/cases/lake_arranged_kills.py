@@ -13,9 +13,9 @@ from .cluster import Cluster
 from .cold import COLD, QUICK, values, wait_released
 from .lake_arranged import AT_ONCE, arranged, verify
 from .lake_cluster import world
-from .lake_engines import create, send
+from .lake_engines import create, send, wait_for_lake
 from .lake_rebuild import alter
-from .schemas import expect, select, settled
+from .schemas import expect, select, status
 
 SPECS = ("k", "bucket(3, id)", "k, truncate(2, s)", "hour(kafka_timestamp)")
 ORDERS = ("w", "s desc, id", "w desc")
@@ -42,7 +42,12 @@ def logged(broker: Broker) -> int:
 
 
 def check(broker: Broker, sent: list[dict[str, Any]]) -> None:
-    settled(broker, "t")
+    def is_filled() -> bool:
+        # Once `w` has got text, it has only the numbers for good.
+        return all(why.startswith("numbers only") for why in status(broker, "t")["columns_incomplete"].values())
+
+    wait_for_lake(broker.lake_command, "t")
+    wait_for(lambda: f"complete columns: {status(broker, 't')}", is_filled)
     arranged(broker, "t")
     expect(logged(broker), len(sent))
     expect(select(broker, "t", "id, k, s"), [(row["id"], row["k"], row["s"]) for row in sent])
