@@ -20,7 +20,7 @@ from .schemas import expect, select, status
 SPECS = ("k", "bucket(3, id)", "k, truncate(2, s)", "hour(kafka_timestamp)")
 ORDERS = ("w", "s desc, id", "w desc")
 # Those of a commit come twice: first the rows arrive, then they are arranged.
-STEPS = ("arranged:1", "cas-applied:2", "cas-proposed:2", "manifest:2", "list:2", "metadata:2", "put-reply:2", "copy:2")
+STEPS = ("arranged:1", "cas-applied:2", "cas-proposed:2", "manifest:2", "list:2", "metadata:2", "put-reply:1", "copy:2")
 
 
 def change(cluster: Cluster, r: random.Random, sent: list[dict[str, Any]]) -> None:
