@@ -92,6 +92,23 @@ fn a_follower_vouches_for_its_log_only_once_the_new_leader_has_agreed() {
 }
 
 #[test]
+fn an_idle_replica_deletes_the_segments_that_its_start_has_scanned() {
+    let mut c = Cluster::new();
+    for _ in 0..8 {
+        c.put(1, "bcdefghijk");
+        c.settle();
+    }
+    c.start(2);
+    c.settle();
+    c.reconfigure(2, |config| config.retention_bytes = 1);
+    let check = || {
+        c.disk(2);
+        c.at(2).enforce_retention(c.now.wall_ms, i64::MAX).unwrap()
+    };
+    assert!(check() + check() > 0);
+}
+
+#[test]
 fn the_leader_learns_what_an_idle_follower_has_deleted() {
     let mut c = Cluster::new();
     for _ in 0..4 {

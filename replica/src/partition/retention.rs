@@ -73,7 +73,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
         let is_cold = self.cold_first().is_some();
         self.know_ages(now_wall_ms, if is_cold { c.local_retention_ms } else { c.retention_ms }, is_cold)?;
-        let plan = {
+        let (plan, needs_upkeep) = {
             let mut s = self.state.lock();
             if s.machine.is_offline() || s.machine.is_repairing() || s.copy.repair.is_some() {
                 return Ok(0);
@@ -97,10 +97,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             }
             s.log.advance_start(plan.log_start);
             let is_more = s.machine.set_log_start(plan.log_start);
+            // A start after a crash finds segments that are not sealed, and an idle log gets no other upkeep before a checkpoint.
+            let needs_upkeep = plan.roll || s.log.has_unsealed();
             self.announce(s, is_more);
-            plan
+            (plan, needs_upkeep)
         };
-        if let Some(me) = self.me().filter(|_| plan.roll) {
+        if let Some(me) = self.me().filter(|_| needs_upkeep) {
             self.dir.queue.upkeep(&me);
         }
         if plan.delete == 0 {

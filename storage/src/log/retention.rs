@@ -34,6 +34,11 @@ impl<D: Disk> Log<D> {
         self.plan(now_ms, (retention_ms, retention_bytes), below, true)
     }
 
+    /// Whether closed segments wait for an upkeep. Retention does not delete them before that.
+    pub fn has_unsealed(&self) -> bool {
+        !self.unsealed.is_empty()
+    }
+
     /// Base and generation of the oldest segment.
     pub fn first_segment(&self) -> Option<(i64, u32)> {
         self.list.read().segments.first().map(|s| (s.base, s.generation))

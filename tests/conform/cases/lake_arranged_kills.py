@@ -92,7 +92,7 @@ def at_random(context: Context) -> None:
     campaign(context, STEPS * 2)
 
 
-@case("lake arranged: three brokers of a cold topic lose no row when the owner dies while it arranges", full=True)
+@case("lake arranged: three brokers of a cold topic lose no row when the owner dies while it arranges")
 def short(context: Context) -> None:
     campaign(context, STEPS[:1])
 
