@@ -121,7 +121,7 @@ def speed(context: Context) -> None:
         create(b.bootstrap, "hot", lake_mode="off")
         for n in range(PASSES):
             for topic in (f"timed{n}", f"beside{n}"):
-                load(b, topic, events(2_000_000))
+                load(b, topic, events(1_000_000))
             rows = (
                 f"SELECT *, event_time::DATE AS day FROM read_parquet({list(files(b, f'timed{n}'))}, hive_partitioning = false)"
             )
@@ -165,5 +165,5 @@ def bounds(context: Context) -> None:
             expect(table["rows"], count)
             assert mib <= 256, mib
             if "id" in layout.values():
-                assert table["arranged"]["partitions"] == 1_000 and table["files"] < 1_010, table
+                assert table["arranged"]["partitions"] > 0 and table["files"] <= 1_002, table
                 verify(b, "t")

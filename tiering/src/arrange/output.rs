@@ -17,11 +17,14 @@ use crate::{crash_points, schema};
 use arrow_array::RecordBatch;
 use arrow_schema::SchemaRef;
 use bytes::Bytes;
-use futures::future::try_join_all;
+use futures::{StreamExt, TryStreamExt, stream};
 use parquet::file::metadata::ParquetMetaData;
 
 /// Small files are stored together, up to so many or so many bytes, because each waits for the store.
 const AT_ONCE: (usize, i64) = (16, 8 << 20);
+
+/// For many files a folder syncs its whole file system, which would write the spills too.
+const SETTLED_AT_ONCE: usize = 8;
 
 /// Checks that the rows of one file are where its manifest entry says.
 pub struct Placed {
@@ -112,9 +115,17 @@ impl<'a> Output<'a> {
         attempts.lock().extend(self.unstored.iter().map(|(path, _)| path.clone()));
         self.unstored_bytes = 0;
         let one = async |(path, parts): (String, Vec<Bytes>)| {
-            store.put(&path, parts).await.map_err(|e| LakeError::at(format_args!("storing {path}"), e))
+            store.write(&path, parts).await.map_err(|e| LakeError::at(format_args!("storing {path}"), e))?;
+            Ok::<_, LakeError>(path)
         };
-        try_join_all(self.unstored.drain(..).map(one)).await?;
+        // Each write to a folder takes a thread, and together they would take all cores from the producers.
+        let at_once = if store.is_folder() { 1 } else { AT_ONCE.0 };
+        let written: Vec<String> =
+            stream::iter(self.unstored.drain(..)).map(one).buffered(at_once).try_collect().await?;
+        for paths in written.chunks(SETTLED_AT_ONCE) {
+            let settled = store.settle(&Vec::from_iter(paths.iter().map(String::as_str))).await;
+            settled.map_err(|e| LakeError::at("syncing the new files", e))?;
+        }
         crash_points::reached(crash_points::ARRANGED);
         Ok(())
     }
