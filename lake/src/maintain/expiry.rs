@@ -8,25 +8,14 @@ use tiering::iceberg::schema::id_by_name;
 use tiering::rewrite::compact::Named;
 use tiering::write::shared::Span;
 
-const DAY_US: i64 = 86_400_000_000;
-
 /// The append time in a file's lower or upper bounds, in microseconds: that of its oldest or its newest row.
 fn append_us(bounds: &BTreeMap<i32, Vec<u8>>) -> Option<i64> {
     let bytes = bounds.get(&id_by_name(tiering::schema::APPEND_TIME))?;
     bytes.first_chunk().map(|b| i64::from_le_bytes(*b))
 }
 
-/// A file that covers only markers has no rows, so it goes by its day.
-fn rowless_day_us(f: &DataFile) -> Option<i64> {
-    (f.rows == 0).then(|| i64::from(f.day) * DAY_US)
-}
-
-fn oldest_us(f: &DataFile) -> i64 {
-    append_us(&f.lower).or(rowless_day_us(f)).unwrap_or(i64::MIN)
-}
-
 pub(super) fn is_older(f: &DataFile, before_us: i64) -> bool {
-    append_us(&f.upper).or(rowless_day_us(f).map(|us| us + DAY_US - 1)).is_some_and(|us| us < before_us)
+    append_us(&f.upper).is_some_and(|us| us < before_us)
 }
 
 /// Lowers the retention cutoff `before_us` to the first row of each shared file that stays. A shared file is removed only as a
@@ -35,7 +24,7 @@ fn kept_from(files: &[Named], before_us: i64) -> i64 {
     let mut from = before_us;
     loop {
         let stays = files.iter().filter(|(n, f)| n.is_shared() && !is_older(f, from));
-        let oldest = stays.map(|(_, f)| oldest_us(f)).min();
+        let oldest = stays.map(|(_, f)| append_us(&f.lower).unwrap_or(i64::MIN)).min();
         match oldest.filter(|oldest| *oldest < from) {
             Some(oldest) => from = oldest,
             None => return from,
@@ -102,5 +91,5 @@ pub(super) fn unread_before(
         true => spans.get(&f.path).into_iter().flatten().any(|span| is_read(span.partition, span.end)),
         false => is_read(n.partition, n.end),
     });
-    needed.map(|(_, f)| oldest_us(f)).fold(before_us, i64::min)
+    needed.map(|(_, f)| append_us(&f.lower).unwrap_or(i64::MIN)).fold(before_us, i64::min)
 }

@@ -434,7 +434,9 @@ impl<P: FnMut(Progress)> Job<'_, P> {
                     }
                     None if start > name.base => return Err(Stop::Anew(MERGED)),
                     None if seen.shared.contains_key(&file.path) => {
-                        vec![self.extract(&seen.table, &(*name, file.clone())).await?]
+                        // A range with only markers gets no file, because a fill of an empty one would never end.
+                        let own = self.extract(&seen.table, &(*name, file.clone())).await?;
+                        Vec::from_iter((own.rows > 0).then_some(own))
                     }
                     None => vec![file.clone()],
                 };

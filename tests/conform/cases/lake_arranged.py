@@ -7,6 +7,8 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from confluent_kafka import Producer
+
 from . import engines, published, sql
 from .broker import Broker, wait_for
 from .case import Context, case
@@ -215,6 +217,37 @@ def other_features(context: Context) -> None:
         published.wait_published(b, "t")
         expect(sorted(published.column(glue.catalog(port), "t")), list(range(6)))
         expect(glue.catalog(port).list_tables(published.SHOP), [(published.SHOP, "t"), (published.SHOP, "t_latest")])
+        verify(b, "t")
+
+
+@case("lake arranged: a cold table is rebuilt although a partition has got only markers")
+def only_markers(context: Context) -> None:
+    with (
+        tempfile.TemporaryDirectory(prefix="lipno-conform-") as lake,
+        own_broker(context, *QUICK, AT_ONCE, f"lake.url={lake}") as b,
+    ):
+        create(b.bootstrap, "t", 12, lake_partition_by="k", lake_mode="off")
+        p = Producer({"bootstrap.servers": b.bootstrap, "transactional.id": "t"})
+        p.init_transactions(30)
+        for partitions, end in ((range(12), p.abort_transaction), (range(11), p.commit_transaction)):
+            p.begin_transaction()
+            for n in partitions:
+                p.produce("t", objects({"k": n % 2, "n": n})[0], partition=n)
+            assert p.flush(30) == 0
+            end(30)
+        # All partitions are converted at once, and so share a file.
+        alter(b.bootstrap, "t", lake_mode="copy", **COLD)
+        for _ in range(2):
+            arranged(b, "t")
+            wait_released(b, "t", 11)
+            b.lake_command("rebuild", "t")
+        p.begin_transaction()
+        p.produce("t", objects({"k": 1, "n": 11, "late": True})[0], partition=11)
+        p.commit_transaction(30)
+        wait_for("the last row", lambda: status(b, "t")["rows"] == 12)
+        settled(b, "t")
+        arranged(b, "t")
+        expect(sorted(select(b, "t", "n")), [(n,) for n in range(12)])
         verify(b, "t")
 
 

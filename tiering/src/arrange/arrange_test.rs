@@ -251,14 +251,29 @@ fn a_range_that_has_only_markers_stays_covered() {
     let mut each = |_: &DataFile, batch| file.write_again(&batch).map_err(LakeError::damaged);
     w.rt.block_on(input::read_all(work, &w.ordered[..1], &schema, &mut each)).unwrap();
     file.say(RANGES, "0:0-50:50,5:7-9:0".into());
+    let footer = w.rt.block_on(input::Footer::read(&w.store, &w.ordered[0])).unwrap();
+    crate::footer::Provenance::of(&footer.file)
+        .pairs()
+        .into_iter()
+        .for_each(|(key, value)| file.say(key, value));
     let (done, mut output) = (file.finish(1).unwrap(), output::Output::new(work));
-    output.add("ns/t/shared.parquet".into(), crate::layout::Day(0), done.parts, &done.footer);
-    let shared = w.rt.block_on(output.stored()).unwrap();
-    let arranged = w.arrange(&shared, &w.target("s", "", 10)).unwrap();
-    let restored = w.rt.block_on(restore_order(w.work(), &arranged)).unwrap();
-    let wanted =
-        [Span { partition: 0, base: 0, end: 50, rows: 50 }, Span { partition: 5, base: 7, end: 9, rows: 0 }];
-    assert_eq!(w.rt.block_on(ranges(&w.store, &restored)).unwrap(), wanted);
+    let name = FileName {
+        partition: crate::layout::SHARED,
+        base: 0,
+        end: 1,
+        ..FileName::parse(&w.ordered[0].path).unwrap()
+    };
+    output.add(name.path("ns/t"), name.day, done.parts, &done.footer);
+    let mut ordered = [w.rt.block_on(output.stored()).unwrap(), w.ordered[1..].to_vec()].concat();
+    for _ in 0..2 {
+        let arranged = w.arrange(&ordered, &w.target("s", "", 10)).unwrap();
+        let restored = w.rt.block_on(restore_order(w.work(), &arranged)).unwrap();
+        assert!(restored.iter().all(|file| file.rows > 0));
+        let covered = w.rt.block_on(ranges(&w.store, &restored)).unwrap();
+        assert_eq!(covered.last(), Some(&Span { partition: 5, base: 7, end: 9, rows: 0 }));
+        w.rt.block_on(crate::cold::check_replacement(&w.store, &ordered, &restored, &w.stop)).unwrap();
+        ordered = restored;
+    }
 }
 
 #[test]

@@ -11,13 +11,13 @@ use super::partition::places;
 use super::sort::Sorter;
 use crate::LakeError::{self, Retry, Stopped};
 use crate::iceberg::manifest::DataFile;
-use crate::layout::{Day, FileName};
+use crate::layout::{Day, FileName, SHARED};
 use crate::schema;
-use crate::write::parquet::{FileBuilder, Finished};
+use crate::write::parquet::{DROPPED, FileBuilder, Finished};
+use crate::write::shared::{self, Span};
 use arrow_array::RecordBatch;
 use futures::TryStreamExt;
 use order::Order;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Splits files into lots whose ranges do not overlap.
@@ -41,7 +41,17 @@ async fn lots(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<Lot>, LakeError
 
 struct Open {
     range: usize,
+    base: i64,
     builder: FileBuilder,
+    /// The ranges with only markers that the file covers too. If there are any, it is a shared file.
+    rowless: Vec<Span>,
+}
+
+impl Open {
+    /// A shared file is read whole, so it gets only one batch.
+    fn is_full(&self, work: Work<'_>) -> bool {
+        !self.rowless.is_empty() || self.builder.size() >= work.sizes.file
+    }
 }
 
 /// Ends a file at the offset `end`, or else with its range.
@@ -53,12 +63,17 @@ fn close(
     end: Option<i64>,
     output: &mut Output<'_>,
 ) -> Result<(), LakeError> {
-    let (Open { range, mut builder }, random) = (open, output.random() as u32);
+    let (Open { range, base, mut builder, mut rowless }, random) = (open, output.random() as u32);
     let Some(span) = lot.ranges.get(range) else { return Ok(()) };
-    let (base, end) = (builder.start(), end.unwrap_or(span.end));
+    let (mut partition, mut base, mut end) = (span.partition, base, end.unwrap_or(span.end));
+    if !rowless.is_empty() {
+        rowless.push(Span { partition, base, end, rows: builder.rows() as u64 });
+        builder.say(shared::RANGES, shared::text(&shared::joined(rowless)));
+        (partition, base, end) = (SHARED, 0, 1);
+    }
     lot.pairs().into_iter().for_each(|(key, value)| builder.say(key, value));
     let Finished { parts, footer, leader_epoch, .. } = builder.finish(end).map_err(LakeError::damaged)?;
-    let name = FileName { day, partition: span.partition, base, end, leader_epoch, random };
+    let name = FileName { day, partition, base, end, leader_epoch, random };
     output.add(name.path(work.location), day, parts, &footer);
     Ok(())
 }
@@ -71,7 +86,10 @@ async fn one(work: Work<'_>, lot: &Lot) -> Result<Vec<DataFile>, LakeError> {
     let mut each = |_: &DataFile, batch: RecordBatch| sum.add(&batch).and_then(|()| sorter.push(batch));
     input::read_all(work, &lot.files, &schema, &mut each).await.map_err(|failure| failure.why)?;
     let (mut sorted, mut output, mut open) = (sorter.finish()?, Output::new(work), None::<Open>);
-    let mut rowless = BTreeSet::from_iter(0..lot.ranges.len());
+    // A cold table must go on covering these ranges. They join the first rows, because some engines refuse a file without any.
+    // No shared file may have dropped records, and no cold table has.
+    let may_share = lot.pairs().iter().all(|(key, _)| *key != DROPPED);
+    let mut rowless = Vec::from_iter(lot.ranges.iter().copied().filter(|span| may_share && span.rows == 0));
     while let Some(rows) = sorted.next()? {
         let found =
             places(&rows.batch)?.map(|(partition, offset)| Ok((lot.range_of(partition, offset)?, offset)));
@@ -85,30 +103,29 @@ async fn one(work: Work<'_>, lot: &Lot) -> Result<Vec<DataFile>, LakeError> {
             if work.stop.is_set() {
                 return Err(Stopped);
             }
-            rowless.remove(&range);
             let cut = open.as_ref().filter(|open| open.range == range).map(|_| offset);
-            if let Some(done) =
-                open.take_if(|open| open.range != range || open.builder.size() >= work.sizes.file)
-            {
+            if let Some(done) = open.take_if(|open| open.range != range || open.is_full(work)) {
                 close(work, lot, day, done, cut, &mut output)?;
                 output.make_room().await?;
             }
-            let new = || FileBuilder::new(work.topic, span.partition, cut.unwrap_or(span.base), &columns);
-            let mut builder =
-                open.take().map_or_else(new, |open| Ok(open.builder)).map_err(LakeError::damaged)?;
-            builder.write_again(&rows.batch.slice(from, same.len())).map_err(LakeError::damaged)?;
-            (open, from) = (Some(Open { range, builder }), from + same.len());
+            let new = || {
+                let (base, rowless) = (cut.unwrap_or(span.base), std::mem::take(&mut rowless));
+                let (partition, start) =
+                    if rowless.is_empty() { (span.partition, base) } else { (SHARED, 0) };
+                FileBuilder::new(work.topic, partition, start, &columns).map(|builder| Open {
+                    range,
+                    base,
+                    builder,
+                    rowless,
+                })
+            };
+            let mut file = open.take().map_or_else(new, Ok).map_err(LakeError::damaged)?;
+            file.builder.write_again(&rows.batch.slice(from, same.len())).map_err(LakeError::damaged)?;
+            (open, from) = (Some(file), from + same.len());
         }
     }
     drop(sorted);
     open.map_or(Ok(()), |open| close(work, lot, day, open, None, &mut output))?;
-    // A range that has only markers gets a file too, because a cold table must have no hole.
-    for (range, span) in lot.ranges.iter().enumerate().filter(|(range, _)| rowless.contains(range)) {
-        let builder =
-            FileBuilder::new(work.topic, span.partition, span.base, &columns).map_err(LakeError::damaged)?;
-        close(work, lot, day, Open { range, builder }, None, &mut output)?;
-        output.make_room().await?;
-    }
     output.proven(&schema, &[], sum).await
 }
 

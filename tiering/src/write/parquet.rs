@@ -261,11 +261,6 @@ impl FileBuilder {
         })
     }
 
-    /// Offset from which on its rows are.
-    pub fn start(&self) -> i64 {
-        self.start
-    }
-
     /// Adds a key-value pair to the footer.
     pub fn say(&mut self, key: &'static str, value: String) {
         self.pairs.push((key, value));
