@@ -189,7 +189,10 @@ impl<D: Disk> Truncation<D> {
 
     /// If the first segment goes too, its successor gets its producer state, because no batch is left to replay that from.
     fn carry_producers(&self, cut: Cut) -> Result<(), LogError> {
-        let Some(first) = self.segments.first().filter(|s| s.base == cut.offset) else { return Ok(()) };
+        // A state from before compacted batches may have a transaction open whose marker is gone.
+        let first =
+            self.segments.first().filter(|s| s.base == cut.offset && s.base >= self.compacted.whole_from);
+        let Some(first) = first else { return Ok(()) };
         let disk = &**self.files.disk();
         read_producers(disk, &self.dir, first.base, first.generation)?
             .map_or(Ok(()), |state| replace_producers(disk, &self.dir, (cut.offset, cut.generation), &state))
