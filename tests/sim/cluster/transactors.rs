@@ -32,7 +32,7 @@ struct Transactor {
     /// The newest offset that it knows to be committed, and whether it has sent another since it last looked.
     offset: Option<i64>,
     has_sent_offset: bool,
-    /// Each TxnOffsetCommit that is on its way or in a broker holds a clone.
+    /// Each TxnOffsetCommit since the last look at the offset holds a clone, until a broker has finished it.
     running: Rc<()>,
     /// `None`: any topic that has transactions.
     topic: Option<&'static str>,
@@ -200,7 +200,8 @@ impl Transactor {
     /// A new transaction has begun, so all markers of those before it are written: their offsets are decided.
     async fn look_at_offset(&mut self) -> Result<(), ErrorCode> {
         // A request that was given up may still arrive, and its offset counts as pending until the log has refused it.
-        let (id, known, may_be_pending) = (self.id, self.offset, Rc::strong_count(&self.running) > 1);
+        let (id, known, may_be_pending) =
+            (self.id, self.offset, Rc::strong_count(&std::mem::take(&mut self.running)) > 1);
         let (told, is_pending) =
             self.insist(async |c: &mut Client| c.fetch_offset(id, known).await.map_err(harmless)).await?;
         if is_pending && !may_be_pending {
