@@ -22,7 +22,13 @@ pub struct Binary {
 pub fn make(given: Option<&Path>, folder: &Path) -> Result<Binary, String> {
     let built = process::target().join("dist/lipno");
     if given.is_none() {
-        process::run("cargo", &["build", "--profile", "dist", "--package", "lipno", "--locked"])?;
+        let mut words =
+            vec!["rustc", "--profile", "dist", "--package", "lipno", "--bin", "lipno", "--locked"];
+        // There Rust links with lld, which can fold identical functions. That keeps the program below `BYTES_MAX`.
+        if cfg!(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu")) {
+            words.extend(["--", "-Clink-arg=-Wl,--icf=all"]);
+        }
+        process::run("cargo", &words)?;
     }
     let out = folder.join("lipno");
     process::check(Command::new("strip").arg("-o").arg(&out).arg(given.unwrap_or(&built)))?;
