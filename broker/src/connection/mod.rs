@@ -250,7 +250,13 @@ impl Connection {
                 self.times.arrived(n);
                 self.holding.moved = self.holding.moved.wrapping_add(n);
             }
-            Event::Wrote(n) => self.wrote(n),
+            Event::Wrote(n) => {
+                self.wrote(n);
+                // The thread's other connections have their turns between the pieces.
+                if self.out.has_copies() {
+                    self.peer.worked(usize::MAX);
+                }
+            }
             Event::Mail => {
                 self.check_stranger()?;
                 self.take_mail();

@@ -20,6 +20,9 @@ use storage::Slice;
 const IOVECS_MAX: usize = 64;
 /// A slice of the log with this many bytes leaves by `sendfile`. Below it, the copy costs less than two more system calls.
 const SENT_ALONE_BYTES: usize = 128 << 10;
+/// Bytes of slices on the heap, such as the records of a cold topic, that one system call copies. A whole megabyte would keep the
+/// thread from its other clients for about a millisecond.
+const COPIED_BYTES_MAX: usize = 64 << 10;
 /// Slices of one response.
 pub type Slices = SmallVec<[Slice; 2]>;
 
@@ -135,6 +138,11 @@ impl Out {
         self.buf.len() + self.gap_heap
     }
 
+    /// Whether slices on the heap are left, which leave in small pieces.
+    pub fn has_copies(&self) -> bool {
+        self.gap_heap > 0
+    }
+
     /// Returns unneeded buffers, because the connection is about to wait.
     pub fn park(&mut self) {
         if self.is_empty() && self.buf.capacity() > 0 {
@@ -213,7 +221,7 @@ impl Out {
 
     fn with_front<T>(&self, take: impl FnOnce(Piece<'_>) -> T) -> T {
         let mut parts: SmallVec<[IoSlice<'_>; IOVECS_MAX]> = SmallVec::new();
-        let mut at = 0usize;
+        let (mut at, mut room) = (0usize, COPIED_BYTES_MAX);
         for (i, (place, slice)) in self.gaps.iter().enumerate() {
             let (until, done) = ((place - self.base) as usize, if i == 0 { self.gap_done } else { 0 });
             if let Some(head) = self.buf.get(at..until).filter(|h| !h.is_empty()) {
@@ -224,6 +232,13 @@ impl Out {
                 let is_first = parts.iter().all(|p| p.is_empty());
                 return take(if is_first { Piece::Slice(slice, done) } else { Piece::Heads(&parts) });
             }
+            if let Slice::Bytes(bytes) = slice
+                && let Some(piece) = bytes.get(done..done + room)
+            {
+                parts.push(IoSlice::new(piece));
+                return take(Piece::Parts(&parts));
+            }
+            room -= heap_len(slice).saturating_sub(done);
             parts.push(slice.for_writev(done));
             if parts.len() + 2 > IOVECS_MAX {
                 return take(Piece::Parts(&parts));
@@ -345,6 +360,24 @@ mod tests {
             }
             assert_eq!(got, want, "step {step}");
         }
+    }
+
+    #[test]
+    fn slices_on_the_heap_leave_in_small_pieces() {
+        let most = COPIED_BYTES_MAX as u32;
+        let lens = [most - 1, 0, 1, most, 3 * most + 2, most / 2, most / 2 + 1, 5];
+        let (mut out, mut got) = (Out::default(), Vec::new());
+        out.push(7, 1, &response(&lens), 12, &mut slices(&lens));
+        let heads = out.buf.len();
+        assert!(out.has_copies());
+        while !out.is_empty() {
+            let written = out.write(|piece| match piece {
+                Piece::Parts(parts) => io::Write::write_vectored(&mut got, parts),
+                _ => panic!("nothing is mapped"),
+            });
+            assert!((1..=COPIED_BYTES_MAX + heads).contains(&written.unwrap()));
+        }
+        assert!(got == inline(&lens) && !out.has_copies());
     }
 
     #[tokio::test]
