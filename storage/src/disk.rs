@@ -13,8 +13,10 @@ mod evicted;
 mod once;
 mod reclaim;
 mod steps;
+mod write_out;
 
 pub use steps::Steps;
+pub use write_out::write_out;
 
 use bytes::Bytes;
 use parking_lot::Mutex;

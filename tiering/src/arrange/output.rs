@@ -6,17 +6,19 @@
 use super::hash::Sum;
 use super::keys::{self, Cells, Keyer, REST};
 use super::{Work, input};
-use crate::LakeError::{self, Damaged};
+use crate::LakeError::{self, Damaged, Stopped};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::id_by_name;
 use crate::iceberg::spec::SortKey;
 use crate::iceberg::stats;
 use crate::iceberg::transform::Value;
 use crate::layout::Day;
+use crate::store::StoreError;
 use crate::{crash_points, schema};
 use arrow_array::RecordBatch;
 use arrow_schema::SchemaRef;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use parquet::file::metadata::ParquetMetaData;
 
@@ -73,12 +75,17 @@ pub struct Output<'a> {
     work: Work<'a>,
     unstored: Vec<(String, Vec<Bytes>)>,
     unstored_bytes: i64,
+    /// Written, but not synced before the job ends, because each sync commits the file system's journal.
+    unsettled: Vec<String>,
+    /// The files that were written last, on their way to the disk while the next ones are made.
+    writing_out: Option<BoxFuture<'static, Result<(), StoreError>>>,
     files: Vec<DataFile>,
 }
 
 impl<'a> Output<'a> {
     pub fn new(work: Work<'a>) -> Output<'a> {
-        Output { work, unstored: Vec::new(), unstored_bytes: 0, files: Vec::new() }
+        let (unstored, unsettled, files) = Default::default();
+        Output { work, unstored, unstored_bytes: 0, unsettled, writing_out: None, files }
     }
 
     /// A number for the next file's name.
@@ -122,17 +129,29 @@ impl<'a> Output<'a> {
         let at_once = if store.is_folder() { 1 } else { AT_ONCE.0 };
         let written: Vec<String> =
             stream::iter(self.unstored.drain(..)).map(one).buffered(at_once).try_collect().await?;
-        for paths in written.chunks(SETTLED_AT_ONCE) {
-            let settled = store.settle(&Vec::from_iter(paths.iter().map(String::as_str))).await;
-            settled.map_err(|e| LakeError::at("syncing the new files", e))?;
-        }
+        self.wait_for_disk().await?;
+        self.writing_out = Some(store.write_out(&written, self.work.stop.clone()));
+        self.unsettled.extend(written);
         crash_points::reached(crash_points::ARRANGED);
         Ok(())
     }
 
+    async fn wait_for_disk(&mut self) -> Result<(), LakeError> {
+        let Some(writing) = self.writing_out.take() else { return Ok(()) };
+        let failed =
+            |e| if self.work.stop.is_set() { Stopped } else { LakeError::at("writing the new files", e) };
+        writing.await.map_err(failed)
+    }
+
     /// All files, stored but not read back.
     pub async fn stored(mut self) -> Result<Vec<DataFile>, LakeError> {
-        self.store().await.map(|()| self.files)
+        self.store().await?;
+        self.wait_for_disk().await?;
+        for paths in self.unsettled.chunks(SETTLED_AT_ONCE) {
+            let settled = self.work.store.settle(&Vec::from_iter(paths.iter().map(String::as_str))).await;
+            settled.map_err(|e| LakeError::at("syncing the new files", e))?;
+        }
+        Ok(self.files)
     }
 
     /// All files, stored and proven. `keys` are those of the files that claim an order.

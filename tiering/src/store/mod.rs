@@ -20,8 +20,10 @@ mod s3;
 mod settings;
 mod wire;
 
+use crate::pool::StopFlag;
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::future::BoxFuture;
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 use group::Syncs;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
@@ -153,14 +155,14 @@ fn sync(path: &Path) -> Result<(), StoreError> {
     File::open(path).and_then(|f| f.sync_all()).map_err(at(path))
 }
 
-/// Runs blocking file work of the store.
-async fn blocking<T: Send + 'static>(
+/// Runs blocking file work of the store. It begins before the result is awaited.
+fn blocking<T: Send + 'static>(
     f: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
-) -> Result<T, StoreError> {
-    match tokio::task::spawn_blocking(f).await {
+) -> impl Future<Output = Result<T, StoreError>> {
+    tokio::task::spawn_blocking(f).map(|ended| match ended {
         Ok(r) => r,
         Err(e) => Err(StoreError::Io { path: "blocking task".into(), source: io::Error::other(e) }),
-    }
+    })
 }
 
 impl Store {
@@ -317,6 +319,14 @@ impl Store {
                 view.put(&name, payload).await
             }
         }
+    }
+
+    /// Begins at once to send written objects of a folder to the disk, slowly. Await the result before `settle`, which would not
+    /// hear of a failure again.
+    pub fn write_out(&self, paths: &[String], stop: StopFlag) -> BoxFuture<'static, Result<(), StoreError>> {
+        let files = Vec::from_iter(paths.iter().filter_map(|path| self.local_path(path)));
+        let one = move |file: &PathBuf| storage::disk::write_out(file, &|| stop.is_set()).map_err(at(file));
+        Box::pin(blocking(move || files.iter().try_for_each(one)))
     }
 
     /// Returns when written objects are durable.
