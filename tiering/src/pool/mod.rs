@@ -75,8 +75,8 @@ pub struct Pool {
     jobs: Mutex<Vec<Weak<Job>>>,
 }
 
-/// The right to run one job.
-pub struct Slot(OwnedSemaphorePermit, Arc<Job>);
+/// The right to run one job, and the lowest priority that the job may get.
+pub struct Slot(OwnedSemaphorePermit, Arc<Job>, Priority);
 
 impl Slot {
     /// Somebody waits for the job, so it runs at ordinary priority.
@@ -182,23 +182,26 @@ impl Pool {
         if self.stop.is_set() {
             return None;
         }
-        self.free.clone().try_acquire_owned().ok().map(|permit| Slot(permit, Arc::default()))
+        self.free.clone().try_acquire_owned().ok().map(|permit| Slot(permit, Arc::default(), self.floor))
     }
 
     /// Waits for a free slot; `None` if the pool is stopping.
     pub async fn next_slot(&self) -> Option<Slot> {
-        self.slot_of(&self.free).await
+        self.slot_of(&self.free, self.floor).await
     }
 
     /// Waits for the maintenance slot; `None` if the pool is stopping.
+    ///
+    /// Its job never gets the idle class, because it runs for seconds or minutes. Linux would take its core for free and wake the
+    /// machine's other programs there, but let them wait for its time slice if they are in another session or cgroup.
     pub async fn upkeep_slot(&self) -> Option<Slot> {
-        self.slot_of(&self.upkeep).await
+        self.slot_of(&self.upkeep, self.floor.max(Priority::Low)).await
     }
 
-    async fn slot_of(&self, slots: &Arc<Semaphore>) -> Option<Slot> {
+    async fn slot_of(&self, slots: &Arc<Semaphore>, floor: Priority) -> Option<Slot> {
         // The semaphore is never closed.
         let slot = slots.clone().acquire_owned().await.ok();
-        slot.filter(|_| !self.stop.is_set()).map(|permit| Slot(permit, Arc::default()))
+        slot.filter(|_| !self.stop.is_set()).map(|permit| Slot(permit, Arc::default(), floor))
     }
 
     /// Like `run`, and waits for the job's result. The job goes on if the caller stops waiting.
@@ -219,7 +222,7 @@ impl Pool {
         F: Future<Output = ()>,
     {
         let (stop, share) = (self.stop.clone(), self.share.clone());
-        let floor = if slot.1.is_awaited.load(Ordering::Relaxed) { Priority::Ordinary } else { self.floor };
+        let floor = if slot.1.is_awaited.load(Ordering::Relaxed) { Priority::Ordinary } else { slot.2 };
         let overdue = async move {
             stop.wait().await;
             tokio::time::sleep(END).await;
@@ -227,7 +230,7 @@ impl Pool {
         std::thread::Builder::new()
             .name("lake".into())
             .spawn(move || {
-                let (Slot(_held, watched), priority, thread) =
+                let (Slot(_held, watched, _), priority, thread) =
                     (slot, share.lock().priority().max(floor), Thread::own());
                 if let Some(thread) = thread.clone().filter(|_| priority == Priority::Idle) {
                     watched.thread.get_or_init(|| thread);
@@ -342,6 +345,13 @@ mod tests {
             rx.recv().unwrap(),
             (nice().max(0), if cfg!(target_os = "linux") { BATCH_CLASS } else { 0 })
         );
+    }
+
+    #[tokio::test]
+    async fn maintenance_stays_out_of_the_idle_class() {
+        let pool = idle_pool();
+        let seen = pool.result_of(pool.upkeep_slot().await.unwrap(), async || Ok(class())).await;
+        assert_eq!(seen, Ok(if cfg!(target_os = "linux") { BATCH_CLASS } else { 0 }));
     }
 
     #[tokio::test]
