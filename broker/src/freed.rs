@@ -1,7 +1,7 @@
 //! Decides when freed memory is returned to the kernel: after large requests, and when the broker is calm after it has grown.
 //!
 //! Invariant: the ordinary work of a busy broker never triggers it, because the same pages would be faulted in again and again.
-//! Called by `housekeeping`, and by the threads that handle requests.
+//! Called by `housekeeping`, by the threads that handle requests, and by the lake's maintenance.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
@@ -31,6 +31,25 @@ impl Drop for GiveBack {
 pub(crate) fn much() {
     HAS_FREED.store(true, Relaxed);
     ASKED.fetch_add(1, Relaxed);
+}
+
+/// Lives as long as a job with a thread of its own, and is dropped on that thread. The next job may get another arena, so what a
+/// large job leaves in its own would add to the next one's memory.
+pub struct Job(Option<Usage>);
+
+impl Job {
+    pub fn begin() -> Job {
+        Job(Usage::read())
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        if self.0.zip(Usage::read()).is_some_and(|(before, now)| now.bytes >= before.bytes + GROWN_BYTES) {
+            storage::allocator::shorten_arena();
+            much();
+        }
+    }
 }
 
 /// Shortens this thread's allocator arena after each `much`, because no other thread can do that. It never returns.

@@ -50,7 +50,8 @@ pub struct Sizes {
 
 impl Default for Sizes {
     fn default() -> Sizes {
-        Sizes { run: 64 << 20, file: 128 << 20 }
+        // A file is held whole until it is stored. With 128 MiB, a merge took more than the 256 MiB that a job may have.
+        Sizes { run: 64 << 20, file: 64 << 20 }
     }
 }
 
