@@ -33,9 +33,13 @@ pub async fn files(store: &Store, table: &LakeTable) -> Result<Files, LakeError>
 /// The layout that a topic's configs ask of a table with these columns; `None` if the topic is gone. The error says why there is
 /// none yet.
 pub(crate) fn layout(broker: &Broker, topic: TopicId, columns: &Columns) -> Option<Result<Layout, String>> {
-    let wish = &broker.topics.by_id(topic)?.config.load_full().lake_layout;
+    let config = broker.topics.by_id(topic)?.config.load_full();
+    let wish = &config.lake_layout;
     Some(match wish.is_empty() || broker.metadata.image().supports(ARRANGE_LEVEL) {
-        true => wish.layout(columns),
+        true if config.lake_format.typed => wish.layout(columns),
+        true => wish
+            .layout(columns)
+            .map_err(|why| format!("{why}. With lake.format=raw, it gets no typed columns")),
         false => {
             Err(format!("it needs metadata level {ARRANGE_LEVEL}: upgrade all brokers, and remove level.max"))
         }

@@ -152,8 +152,13 @@ def troubles(context: Context) -> None:
         send(b.bootstrap, "t", objects({"n": 0}))
         settled(b, "t")
         why = wait_for("a reason", lambda: (status(b, "t").get("arranged") or {}).get("waits_because"))
-        assert "the column k," in why, why
+        assert "the column k," in why and "raw" not in why, why
         wait_for("the metric", lambda: published.metric(b, "lipno_lake_arranging_stalled_tables") == 1)
+        create(b.bootstrap, "raw", lake_partition_by="n", lake_format="raw")
+        send(b.bootstrap, "raw", objects({"n": 0}))
+        settled(b, "raw")
+        why = wait_for("a reason", lambda: (status(b, "raw").get("arranged") or {}).get("waits_because"))
+        assert "the column n," in why and "lake.format=raw" in why, why
         send(b.bootstrap, "t", objects(*({"k": n, "n": n} for n in range(1, 10))))
         found = arranged(b, "t")
         assert found["partitions"] == 3 and found["rest_rows"] == 7 and "bucket" in found["warnings"][0], found
