@@ -113,4 +113,7 @@ fn after_an_unclean_election_new_records_follow_the_rows_that_the_log_lost() {
     let (code, verdict) = lake(&rig, 1, &["verify", "t"]);
     let found = &verdict["partitions"][0];
     assert!(code == 1 && found["missing"] == 0 && found["different"] == 10, "{verdict}");
+    let (code, rebuilt) = lake(&rig, 1, &["rebuild", "t"]);
+    assert!(code == 0 && rebuilt["rows"] == 25, "{rebuilt}");
+    gets_rows(&rig, 1, 25);
 }

@@ -1,7 +1,7 @@
 //! A partition's log as `verify` and `rebuild` read it: from the local replica if that is in sync, else from the leader.
 //!
 //! Invariants:
-//! - Only a member of the ISR is read, because it has all that the table has.
+//! - Only a member of the ISR is read, because it has all that the table has, unless an unclean election has lost some.
 //! - A damaged batch is never trusted.
 //!
 //! Reads of another broker's log block, as disk reads do, so they belong on a thread of a pool.
@@ -19,11 +19,13 @@ use lipno_broker::topics::TopicEntry;
 use metadata::Image;
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
+use protocol::records::BatchHeader;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 use storage::read::Chunk;
 use storage::{AbortedTxn, LogError};
@@ -116,9 +118,25 @@ enum Source {
 pub struct Log {
     pub id: TopicPartition,
     place: Source,
+    /// The end of the last offsets that a read has found without records, although they are not deleted.
+    holes_end: AtomicI64,
+}
+
+/// Where the last batch without records ends.
+fn holes_end(mut batches: &[u8]) -> Option<i64> {
+    let mut end = None;
+    while let Some(h) = BatchHeader::read(batches) {
+        end = if h.records_count == 0 { Some(h.next_offset()) } else { end };
+        batches = h.total_len().and_then(|len| batches.get(len..)).unwrap_or_default();
+    }
+    end
 }
 
 impl Log {
+    fn new(id: TopicPartition, place: Source) -> Log {
+        Log { id, place, holes_end: AtomicI64::new(0) }
+    }
+
     pub fn partition(&self) -> i32 {
         self.id.partition.0
     }
@@ -137,6 +155,17 @@ impl Log {
             Source::Here(replica) => replica.whole_from(),
             Source::There(remote) => remote.reach.lock().whole_from,
         }
+    }
+
+    /// The offset from which on the log can replace the table's rows. After an unclean election, the table has rows at offsets that
+    /// the log leaves empty or has not reached. Only a read finds those, so ask again after reading.
+    pub fn unbroken_from(&self) -> i64 {
+        self.whole_from().max(self.holes_end.load(Relaxed))
+    }
+
+    /// Takes over what reads of the same partition have found.
+    pub fn learn_from(&self, earlier: &Log) {
+        self.holes_end.fetch_max(earlier.holes_end.load(Relaxed), Relaxed);
     }
 
     /// The offset from which on this log is sure to have the append times that the table's rows got. Each replica has times of
@@ -162,8 +191,18 @@ impl Log {
         }
     }
 
-    /// The next whole batches of the offsets [from, to).
+    /// The next whole batches of the offsets [from, to), which the table has committed.
     pub fn chunk_at(&self, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
+        let chunk = self.read(from, to)?;
+        let end = match &chunk {
+            Some(chunk) => holes_end(&chunk.bytes),
+            None => (from < to && self.reach().end < to).then_some(to),
+        };
+        self.holes_end.fetch_max(end.unwrap_or(0), Relaxed);
+        Ok(chunk)
+    }
+
+    fn read(&self, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
         let remote = match &self.place {
             Source::Here(replica) => return sound_chunk_at(replica, from, to),
             Source::There(remote) => remote,
@@ -206,7 +245,7 @@ fn leader(image: &Image, topic: &TopicEntry, partition: i32) -> Result<BrokerId,
 pub fn here(broker: &Broker, topic: &TopicEntry) -> Vec<Log> {
     let image = broker.metadata.image();
     let replicas = topic.locals().filter_map(|r| in_sync(&image, broker.me, topic, r.id.partition.0));
-    replicas.map(|r| Log { id: r.id, place: Source::Here(r.clone()) }).collect()
+    replicas.map(|r| Log::new(r.id, Source::Here(r.clone()))).collect()
 }
 
 /// The logs of all partitions, in their order. An error says which cannot be read.
@@ -214,12 +253,12 @@ pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Resul
     let image = broker.metadata.image();
     if image.shared_lake.is_none() {
         role::unread(&image, topic.id).map(Retry).map_or(Ok(()), Err)?;
-        return Ok(topic.locals().map(|r| Log { id: r.id, place: Source::Here(r.clone()) }).collect());
+        return Ok(topic.locals().map(|r| Log::new(r.id, Source::Here(r.clone()))).collect());
     }
     let (mut logs, mut elsewhere) = (Vec::new(), BTreeMap::<BrokerId, Vec<i32>>::new());
     for partition in 0..topic.count() {
         match in_sync(&image, broker.me, topic, partition) {
-            Some(r) => logs.push(Log { id: r.id, place: Source::Here(r.clone()) }),
+            Some(r) => logs.push(Log::new(r.id, Source::Here(r.clone()))),
             None => elsewhere.entry(leader(&image, topic, partition)?).or_default().push(partition),
         }
     }
@@ -236,7 +275,7 @@ pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Resul
             let remote =
                 Remote { broker: broker.clone(), runtime: lake.runtime.clone(), at, reach: reach.into() };
             let id = TopicPartition { topic: topic.id, partition: PartitionIndex(partition) };
-            logs.push(Log { id, place: Source::There(remote) });
+            logs.push(Log::new(id, Source::There(remote)));
         }
     }
     logs.sort_by_key(|log| log.id);

@@ -98,11 +98,13 @@ async fn rewrite(
             topic.name
         )));
     };
-    if log.whole_from() > name.base {
-        return Err(Refused(
+    let has_all = || match log.unbroken_from() <= name.base {
+        true => Ok(()),
+        false => Err(Refused(
             "the log no longer has its records. Put it back from a backup or an earlier version".into(),
-        ));
-    }
+        )),
+    };
+    has_all()?;
     // The rows keep within the append times that they had, because their neighbours' stay.
     let ms = |bounds: &std::collections::BTreeMap<i32, Vec<u8>>| {
         let us = bounds.get(&id_by_name(tiering::schema::APPEND_TIME))?.first_chunk()?;
@@ -125,7 +127,9 @@ async fn rewrite(
         (columns::format_of(job.broker, job.topic), Change::default(), range);
     while range.start < name.end {
         let shaper = source.clone().shaper(format.clone(), std::convert::identity);
-        let done = tiering::jobs::convert(&range, shaper, &read, &job.store, &job.attempts, job.stop).await?;
+        let done = tiering::jobs::convert(&range, shaper, &read, &job.store, &job.attempts, job.stop).await;
+        has_all()?;
+        let done = done?;
         (range.base, range.start, range.append_floor_ms) = (done.covers.end, done.end, done.append_floor_ms);
         change.add.extend(done.data);
     }

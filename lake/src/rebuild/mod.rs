@@ -90,7 +90,7 @@ impl<T: Into<LakeError> + ToString> From<T> for Stop {
     }
 }
 
-const LOST: &str = "retention or compaction removed records that it still had to read";
+const LOST: &str = "retention, compaction or an unclean election removed records that it still had to read";
 const CHANGED: &str = "the topic's format was changed";
 const EXPIRED: &str = "lake.retention.ms removed rows that it had already written";
 const MERGED: &str = "files that it had begun to read were merged";
@@ -129,11 +129,15 @@ async fn rewrite(
 ) -> Result<Rebuilt, LakeError> {
     // Held until the end: a stored file is protected first by its held name, and later by the Raft record.
     let held = lake.held.rebuild(topic.id);
-    let mut begun = 0;
+    let (mut begun, mut earlier) = (0, Arc::<[Log]>::default());
     loop {
         begun += 1;
         let once = match begin(broker, lake, topic, stop, held.names.clone(), &mut progress).await {
-            Ok(mut job) => job.run(&is_stopped).await,
+            Ok(mut job) => {
+                job.logs.iter().zip(earlier.iter()).for_each(|(log, earlier)| log.learn_from(earlier));
+                earlier = job.logs.clone();
+                job.run(&is_stopped).await
+            }
             Err(e) => Err(Stop::Failed(e)),
         };
         let why = match once {
@@ -407,7 +411,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         let p = log.partition();
         let Some(known) = seen.partitions.get(&p) else { return Ok(false) };
         let at = self.shadow.offsets.get(&p).copied();
-        match next::next(known, log.whole_from(), at, self.shadow.log_from.contains_key(&p)) {
+        match next::next(known, log.unbroken_from(), at, self.shadow.log_from.contains_key(&p)) {
             Next::Done => return Ok(false),
             Next::Lost => return Err(Stop::Anew(LOST)),
             Next::Nothing { to } => {
@@ -473,12 +477,12 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         source.shaper(self.format.clone(), std::convert::identity)
     }
 
-    /// `None` if retention or compaction has meanwhile deleted some of these records, which the table still has.
+    /// `None` if the log turns out to lack some of these records, which the table still has.
     async fn read_log(&self, seen: &View, log: &Log, start: i64, to: i64) -> Result<Option<Converted>, Stop> {
         let range = self.range_of_log(seen, log, (start, to), log.glance(start, to)?.append_ms_before);
         let read = |from| seen.chunk_at(log, from, to);
         let done = convert(&range, self.shaper(), &read, &self.store, &self.attempts, self.stop).await;
-        Ok((log.whole_from() <= start).then_some(done).transpose()?)
+        Ok((log.unbroken_from() <= start).then_some(done).transpose()?)
     }
 
     /// Copies a partition's rows unchanged out of a shared file that lacks the records' values.

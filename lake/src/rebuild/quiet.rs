@@ -51,7 +51,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         let at = self.shadow.offsets.get(&p).copied();
         let known = seen.partitions.get(&p)?;
         let Next::Log { start, to } =
-            next(known, log.whole_from(), at, self.shadow.log_from.contains_key(&p))
+            next(known, log.unbroken_from(), at, self.shadow.log_from.contains_key(&p))
         else {
             return None;
         };
@@ -77,8 +77,8 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             convert_many(&ranges, self.shaper(), &read, &self.store, &attempts, self.stop, now_ms).await;
         // The error will recur, and be reported, when each range gets its own file.
         let Ok(Many { parts }) = done else { return Ok((small, true)) };
-        // Retention or compaction has meanwhile deleted records, so they must come from the table's files.
-        if small.iter().any(|s| s.log.whole_from() > s.start) {
+        // The log has turned out to lack records, so they must come from the table's files.
+        if small.iter().any(|s| s.log.unbroken_from() > s.start) {
             return Ok((small, true));
         }
         let (mut left, mut steps, mut files) = (Vec::new(), Vec::new(), Vec::new());
