@@ -6,7 +6,7 @@ use crate::lake::lake;
 use crate::lake_shared::{data_files, folder, planned, started};
 use crate::rig::{ALL, Rig, eventually, lipno, lipno_json, lipno_with, refused};
 use lipno_tests::client::{Client, by_topic};
-use lipno_tests::harness::cluster::SECRET;
+use lipno_tests::harness::cluster::{SECRET, get};
 use lipno_tests::harness::router::{Router, To};
 use protocol::records::{BatchBuilder, Codec};
 use rustix::process::Signal;
@@ -93,6 +93,8 @@ fn an_old_cluster_that_wakes_up_takes_no_records_and_removes_no_files() {
     old.process(1).unwrap().signal(Signal::CONT).unwrap();
     let status = old.until(1, "it knows", |s| s["is_healthy"] == false).unwrap();
     assert!(status.to_string().contains("nor takes records"), "{status}");
+    let (code, why) = get(old[1].ports.http, "/readyz").unwrap();
+    assert!(code == 503 && why.contains("nor takes records"), "{why}");
     let late = batch(BatchBuilder::new(Codec::None), 0..1);
     assert!(Client::connect(old[1].ports.kafka).produce("t", 0, late).is_err());
     // A start removes what its tables do not name, too.
@@ -175,6 +177,46 @@ fn a_recovery_just_after_a_topic_became_cold_keeps_its_newest_records() {
     assert_eq!(lipno(&["cluster", "recover", "--data-dir", &data, "--yes", "--set", &url]).0, 0);
     rig.start(&[1]).unwrap();
     gives(&mut r, "t", 0..25);
+}
+
+#[test]
+fn a_rebuild_after_a_recovery_keeps_the_rows_that_the_log_lacks() {
+    let mut rig = started(planned(1, &[&QUICK[..], &["lake.saves=true"]].concat()));
+    let mut r = rig.router();
+    // A saved cold topic shows that the other table's commits are saved, too.
+    let saved = |rig: &Rig, r: &mut Router, rows: i64, round: i64| {
+        crate::lake::gets_rows(rig, 1, rows);
+        fill(r, "cold", round..round + 1);
+        is_saved(rig, 1, "cold", round + 1);
+    };
+    create(&mut r, "t", &[], &[]);
+    create(&mut r, "cold", &[], &COLD);
+    write(&mut r, "t", 0..100);
+    saved(&rig, &mut r, 100, 0);
+    rig.kill(&[1]).unwrap();
+    let (data, backup) = (rig[1].spec.data.clone(), rig.dir.path().join("backup"));
+    assert!(
+        std::process::Command::new("cp").arg("--archive").args([&data, &backup]).status().unwrap().success()
+    );
+    rig.start(&[1]).unwrap();
+    write(&mut r, "t", 100..120);
+    saved(&rig, &mut r, 120, 1);
+    rig.kill(&[1]).unwrap();
+    rig.wipe(1);
+    std::fs::rename(backup, &data).unwrap();
+    let (data, url) = (data.display().to_string(), format!("lake.url={}", folder(&rig).display()));
+    assert_eq!(lipno(&["cluster", "recover", "--data-dir", &data, "--yes", "--set", &url]).0, 0);
+    rig.start(&[1]).unwrap();
+    // At first the log ends below the table. With the next record, it has an empty batch there.
+    for rows in [120, 130] {
+        if rows > 120 {
+            write(&mut r, "t", 120..rows);
+        }
+        crate::lake::gets_rows(&rig, 1, rows);
+        let (code, rebuilt) = lake(&rig, 1, &["rebuild", "t"]);
+        assert!(code == 0 && rebuilt["rows"] == rows, "{rebuilt}");
+        crate::lake::gets_rows(&rig, 1, rows);
+    }
 }
 
 #[test]

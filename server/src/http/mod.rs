@@ -78,8 +78,8 @@ static ROUTES: [Route<Http>; 3] = [
         "/readyz",
         Need::Nothing,
         "",
-        "200 `ready`, or 503 with the reason: starting, catching up, no quorum, fenced, a failed log dir, an offline replica. Further \
-         lines name brokers that are missing. Reasons and names need Describe on the cluster",
+        "200 `ready`, or 503 with the reason: starting, catching up, no quorum, fenced, a failed log dir, an offline replica, replaced \
+         by a restore. Further lines name brokers that are missing. Reasons and names need Describe on the cluster",
         || get(ready),
     ),
 ];
@@ -248,8 +248,10 @@ async fn ready(State(h): State<Http>, caller: Option<Extension<Caller>>) -> (Sta
     let broker = &h.broker;
     let (image, quorum) = (broker.metadata.image(), broker.metadata.quorum());
     let is_behind = !h.has_caught_up.load(Ordering::Acquire);
-    let failure =
-        h.recent_failure().or_else(|| is_behind.then(|| "its replicas are still catching up".into()));
+    let failure = h
+        .recent_failure()
+        .or_else(|| image.saves.replaced_by.as_deref().map(lake::saves::replaced))
+        .or_else(|| is_behind.then(|| "its replicas are still catching up".into()));
     let (code, first) = match failure {
         None if quorum.has_quorum && image.gives_roles(broker.me, broker.incarnation) => {
             (StatusCode::OK, Some("ready".into()))
