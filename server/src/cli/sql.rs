@@ -43,9 +43,10 @@ async fn hello(args: &Args) -> Result<Value, String> {
         .ok()
         .and_then(|json| serde_json::from_slice::<Value>(&json).ok());
     if let Some(access) = access {
-        return Ok(
-            json!({ "http": access.get("http"), "secret": access.get("secret"), "store": sql::store(&config) }),
-        );
+        // A broker that got its lake by flags leaves none in these configs, and empty ones would mean AWS. Its catalog tells then.
+        let store = (config.lake.url.is_some() || config.lake.s3.access_key_id.is_some())
+            .then(|| sql::store(&config));
+        return Ok(json!({ "http": access.get("http"), "secret": access.get("secret"), "store": store }));
     }
     let pem = |der: &[u8]| {
         format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", BASE64.encode(der))

@@ -15,6 +15,7 @@ from .broker import Broker, wait_for
 from .case import Context, case
 from .lake_engines import create, get, send, wait_for_lake
 from .lake_live_load import COLUMNS, TOPIC, place, prove
+from .ports import free_port
 from .sql import ANY_PORT, child_of, connect, one, port_of, program, refused, rows, sql_broker, use_sql
 from .sql_views import alone
 
@@ -145,6 +146,10 @@ def in_s3(context: Context) -> None:
             os.environ.update({name.upper(): key for name, key in s3.KEYS.items()})
             with alone(context, broker.http) as apart, connect(apart.port) as first, connect(port_of(broker)) as second:
                 assert rows(first, "SELECT amount FROM orders") == rows(second, "SELECT amount FROM orders") == [(12,)]
+            # The shell does not have the broker's flags. If it ignores the catalog, too, it must not go to AWS.
+            os.environ["AWS_ENDPOINT_URL"] = f"http://127.0.0.1:{free_port()}"
+            said = shell(broker, "--format=csv", "SELECT amount FROM orders")
+            assert said.stdout == "amount\n12\n", said
     finally:
         moto.stop()
 
