@@ -6,6 +6,7 @@ use crate::lake_shared::{data_files, folder, planned, started};
 use crate::moves::{configure, reassign};
 use crate::rig::{ALL, Rig, eventually, lipno};
 use lipno_tests::client::{CallError, Client, by_topic, each_record, fetch_request, refusal};
+use lipno_tests::harness::cluster::get;
 use lipno_tests::harness::router::{Router, To};
 use protocol::ErrorCode;
 use protocol::message::k01_fetch::FetchRequest;
@@ -145,6 +146,8 @@ fn old_records_leave_the_disk_and_are_read_from_the_table() {
     gives(&mut r, "t", 0..1_000);
     assert!(rig.metric(1, "lipno_cold_read_bytes_total") > Some(7_000_000));
     assert_eq!([offset(&mut r, "t", TIME + 321), offset(&mut r, "t", -3)], [321, 999]);
+    let (_, page) = get(rig[1].ports.http, "/console/v1/topics/t/messages?from=oldest").unwrap();
+    assert!(page.contains("older messages have left the disks"), "{page}");
     rig.kill(&[1]).unwrap();
     rig.start(&[1]).unwrap();
     gives(&mut r, "t", 0..1_000);

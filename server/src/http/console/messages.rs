@@ -21,6 +21,7 @@ const LIMIT_MAX: usize = 200;
 /// The most partitions that are read together, because a cursor must fit into a URL.
 const PARTITIONS_MAX: usize = 2_000;
 const SEARCH_BYTES_MAX: usize = 1_000;
+const COLD_NOTE: &str = "older messages have left the disks and are not shown here; consumers and queries get them from the table";
 
 /// Positions as in `Query`.
 #[derive(Debug, PartialEq, Eq)]
@@ -136,6 +137,12 @@ pub(super) async fn get(
         None => (false, gather(&console, &topic, &query).await),
     };
     notes.extend(used_sql.then(|| search::NOTE.into()));
+    let image = console.broker.metadata.image();
+    let has_older = |(partition, reach): (&i32, &Reach)| {
+        let cold = image.cold.get(&topic.id).and_then(|cold| cold.partition(*partition));
+        cold.is_some_and(|p| p.is_open && p.first < reach.start)
+    };
+    notes.extend(page.reaches.iter().any(has_older).then(|| COLD_NOTE.into()));
     // A partition that could not be read keeps its position.
     let cursor = |is_backward, pick: fn(&Reach) -> i64| {
         let at = |(partition, at): (&i32, &i64)| (*partition, page.reaches.get(partition).map_or(*at, pick));
