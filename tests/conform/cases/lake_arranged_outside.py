@@ -15,7 +15,7 @@ from .lake_engines import create, delete, own_broker, send
 from .lake_rebuild import alter
 from .lake_rest import WAYS, with_catalog
 from .latest import apply
-from .schemas import expect, settled
+from .schemas import expect, settled, status
 
 MARKUP = "<img src=x>"
 PRICES = [Decimal(text) for text in ("-99999.99", "-10.00", "-0.51", "-0.50", "-0.01", "0.00", "0.49", "1.28", "10.65")]
@@ -62,6 +62,7 @@ def log_names(context: Context) -> None:
             apply(b, topic, (b"a", b'{"k": 1}'))
             arranged(b, topic)
             assert f"{topic}_log" in names()
+            assert {status(b, f"{topic}_{kind}")["table"] for kind in ("log", "latest")} == {topic}
         kept = f"kept__{b.lake_command('status', 'kept')['tables'][0]['topic_id'][:8]}"
         for topic in ("kept", "dropped"):
             delete(b.bootstrap, topic)

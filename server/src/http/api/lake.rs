@@ -250,7 +250,9 @@ async fn one(
 ) -> Result<Response, Failure> {
     let why = || format!("there is no topic {}, nor a table of this name", logged(&name));
     let image = api.broker.metadata.image();
-    let id = rights::topic_or_table(&image, &name).filter(|id| caller.sees(&image, *id));
+    let is_beside = |table: &metadata::LakeTable| table.beside().any(|(other, ..)| *other == name);
+    let beside = || image.lake.iter().find(|(_, table)| is_beside(table)).map(|(id, _)| *id);
+    let id = rights::topic_or_table(&image, &name).or_else(beside).filter(|id| caller.sees(&image, *id));
     drop(image);
     let id = id.ok_or_else(|| Failure(StatusCode::NOT_FOUND, why()))?;
     let one = status::status(&api.broker, &api.lake, move |_, other| other == id).await;
