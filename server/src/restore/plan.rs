@@ -188,7 +188,9 @@ impl Plan {
                 .saved
                 .topic_configs(&topic.name)
                 .and_then(|configs| metadata::lake::cold::conflict(configs));
-            plan.report.warnings.extend(why.map(|why| format!("topic {} is empty: {why}", topic.name)));
+            plan.report.warnings.extend(
+                why.map(|why| format!("topic {} is empty, because it cannot become cold: {why}", topic.name)),
+            );
         }
         Ok(plan)
     }

@@ -135,10 +135,9 @@ impl Broker {
             });
         }
         let lost = |e: reqwest::Error| {
-            Error::new(
-                code::UNAVAILABLE,
-                format!("the broker at {} does not answer: {}", self.url, told(&e.without_url())),
-            )
+            let why = told(&e.without_url());
+            let cure = if why.contains("UnknownIssuer") { "; name its CA with --ca-file" } else { "" };
+            Error::new(code::UNAVAILABLE, format!("the broker at {} does not answer: {why}{cure}", self.url))
         };
         let (mut answer, mut body) = (request.send().await.map_err(lost)?, Vec::new());
         while let Some(piece) = answer.chunk().await.map_err(lost)? {

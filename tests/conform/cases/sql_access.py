@@ -154,6 +154,7 @@ def access(context: Context) -> None:
             and ask(url(broker, "/sql/v1/definitions"), s.both, "alice", s.passwords["alice"])[0] == 403
         )
 
+        assert "with --ca-file" in shell(s, f"--http=https://{broker.http}").stderr
         own = ["--data-dir", str(broker.data)]
         assert shell(s, *own).stdout == "secret_pay\n12345\n"
         assert "permission denied" in shell(s, *own, "--user=alice", "--password-file=-").stderr
