@@ -27,6 +27,9 @@ const USAGE: &str = "usage: cargo xtask dist [--binary FILE] [--version VERSION]
 const LICENSE: &str = include_str!("../../LICENSE");
 const UNIT: &str = include_str!("../dist/lipno.service");
 const CONFIG: &str = include_str!("../dist/lipno.toml");
+/// The folders whose files of these kinds are packed. The other examples need a checkout to run.
+const DOCUMENTS: [&str; 4] = ["docs", "examples/compose", "examples/kubernetes", "examples/monitoring"];
+const DOCUMENT_KINDS: [&str; 5] = ["md", "png", "yaml", "yml", "json"];
 
 /// What all packages are made of.
 pub struct Release {
@@ -109,11 +112,13 @@ fn release(version: String, binary: Binary) -> Result<Release, String> {
     Ok(Release { version, architecture, binary, revision, seconds, created })
 }
 
-/// What people read, and the examples for containers, laid out as in the project, so that links lead somewhere.
+/// What people read, and the examples for containers and monitoring, laid out as in the project, so that links lead somewhere.
 fn add_documents(tree: &mut Tree, before: &str) -> Result<(), String> {
     let root = process::root();
-    tree.file(&format!("{before}README.md"), 0o644, read(&root.join("README.md"))?);
-    let mut folders = ["docs", "examples/compose", "examples/kubernetes"].map(PathBuf::from).to_vec();
+    for name in ["README.md", "SECURITY.md", "CONTRIBUTING.md"] {
+        tree.file(&format!("{before}{name}"), 0o644, read(&root.join(name))?);
+    }
+    let mut folders = DOCUMENTS.map(PathBuf::from).to_vec();
     while let Some(folder) = folders.pop() {
         let failed = |e: std::io::Error| format!("{}: {e}", folder.display());
         for entry in std::fs::read_dir(root.join(&folder)).map_err(failed)? {
@@ -121,7 +126,7 @@ fn add_documents(tree: &mut Tree, before: &str) -> Result<(), String> {
             let from = root.join(&path);
             if from.is_dir() {
                 folders.push(path);
-            } else if path.extension().is_some_and(|e| e == "md" || e == "yaml") {
+            } else if path.extension().is_some_and(|e| DOCUMENT_KINDS.iter().any(|kind| e == *kind)) {
                 tree.file(&format!("{before}{}", path.display()), 0o644, read(&from)?);
             }
         }
