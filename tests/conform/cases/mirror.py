@@ -165,8 +165,9 @@ WORKER = {"plugin.discovery": "service_load", "offset.flush.interval.ms": 500}
 
 # Kafka refuses all changes of a topic with a config that it does not know; what follows is MirrorMaker's own list.
 EXCLUDED = (
-    "lake.*,remote.*,write.caching,produce.validate,min.insync.replicas,unclean.leader.election.enable,message.timestamp.type,"
-    "follower.replication.throttled.replicas,leader.replication.throttled.replicas,message.timestamp.difference.max.ms"
+    "lake.*,remote.*,write.caching,produce.validate,confluent.*,min.insync.replicas,unclean.leader.election.enable,"
+    "message.timestamp.type,message.timestamp.difference.max.ms,"
+    "follower.replication.throttled.replicas,leader.replication.throttled.replicas"
 )
 
 
