@@ -119,7 +119,7 @@ impl Rig {
         let mut producers = Vec::new();
         let mut replay = |r: Replay<'_>| match r {
             Replay::From(state) => producers = state.to_vec(),
-            Replay::BeforeCompacted(_) => {}
+            Replay::BeforeCompacted(_) | Replay::Skipped => {}
             Replay::Batch(h, _) => producers.push(h.base_offset as u8),
         };
         let (log, report) = open_log(
@@ -146,7 +146,7 @@ impl Rig {
         let mut producers = Vec::new();
         let done = plan.run(&mut |r| match r {
             Replay::From(state) => producers = state.to_vec(),
-            Replay::BeforeCompacted(_) => {}
+            Replay::BeforeCompacted(_) | Replay::Skipped => {}
             Replay::Batch(h, _) => producers.push(h.base_offset as u8),
         });
         self.producers = producers;

@@ -59,7 +59,7 @@ pub fn open<D: Disk>(dir: &Arc<LogDir<D>>, log: usize, now_ms: i64) -> Result<Ar
     let opened = if dir.folders()?.contains(&tp) {
         let mut replay = |r: Replay<'_>| match r {
             Replay::From(state) => producers = decode(state),
-            Replay::BeforeCompacted(_) => {}
+            Replay::BeforeCompacted(_) | Replay::Skipped => {}
             Replay::Batch(h, _) => producers.push(h.base_offset),
         };
         dir.open_log(&tp, CONFIG, from.as_ref(), now_ms, &mut replay)?.0
@@ -153,7 +153,7 @@ impl<D: Disk> Keeper<D> {
         let mut producers = Vec::new();
         let done = plan.run(&mut |r| match r {
             Replay::From(state) => producers = decode(state),
-            Replay::BeforeCompacted(_) => {}
+            Replay::BeforeCompacted(_) | Replay::Skipped => {}
             Replay::Batch(h, _) => producers.push(h.base_offset),
         });
         let mut s = self.state.lock();

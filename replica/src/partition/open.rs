@@ -194,6 +194,8 @@ impl Replayed {
             Replay::BeforeCompacted(state) => {
                 self.producers = Producers::decode(state, self.now_ms).map(|(p, _)| p.before(i64::MAX));
             }
+            // A transaction that is really open begins again with its next batch. One that is not would stall consumers.
+            Replay::Skipped => self.producers = self.producers.as_ref().map(|p| p.before(i64::MAX)),
             Replay::Batch(h, batch) => {
                 let Some(p) = &mut self.producers else { return };
                 // Use the current time, because neither a client's timestamp nor a wall clock jump may expire the producer.
@@ -252,4 +254,26 @@ fn open_listed<D: Disk>(
         cut_bytes: report.cut_bytes,
         why_offline: None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::records::BatchHeader;
+    use protocol::records::rewrite::filler;
+
+    #[test]
+    fn a_transaction_whose_marker_may_have_been_skipped_is_not_open() {
+        let (mut replayed, batch) = (Replayed::new(Now::default()), filler(6, 0, 0));
+        let plain = BatchHeader::read(&batch).unwrap();
+        let h =
+            BatchHeader { producer_id: 7, producer_epoch: 0, base_sequence: 0, attributes: 0x10, ..plain };
+        let open = |r: &Replayed| r.producers.as_ref().unwrap().first_open();
+        replayed.take(Replay::Batch(&h, &batch));
+        assert_eq!(open(&replayed), Some(6));
+        replayed.take(Replay::Skipped);
+        assert_eq!(open(&replayed), None);
+        replayed.take(Replay::Batch(&BatchHeader { base_offset: 30, base_sequence: 1, ..h }, &batch));
+        assert_eq!(open(&replayed), Some(30));
+    }
 }

@@ -30,6 +30,8 @@ pub enum Replay<'a> {
     /// Follows an empty `From` if the only snapshot left precedes compacted batches. The markers of its open transactions may be
     /// gone, but it alone knows the producers whose batches lie before the log start.
     BeforeCompacted(&'a Bytes),
+    /// Damaged batches below the log start are left out here. They may have had the markers of the open transactions.
+    Skipped,
     /// A batch's header, as it lies in the log, and its bytes.
     Batch(&'a BatchHeader, &'a [u8]),
 }
@@ -321,23 +323,22 @@ impl<D: Disk> Truncation<D> {
         replay: &mut dyn FnMut(Replay<'_>),
     ) -> Result<(), LogError> {
         let (file, file_len) = (s.file()?, from.file_len);
-        let mut each = |h: &BatchHeader, _, batch: &[u8]| {
-            if h.base_offset < end {
-                replay(Replay::Batch(h, batch));
-            }
+        let read = |from: ScanFrom, replay: &mut dyn FnMut(Replay<'_>)| {
+            scan(&*file, from, &mut |h: &BatchHeader, _, batch: &[u8]| {
+                if h.base_offset < end {
+                    replay(Replay::Batch(h, batch));
+                }
+            })
         };
-        let mut done = scan(&*file, from, &mut each)?;
+        let mut done = read(from, replay)?;
         if done.end_position != file_len && done.next_offset < self.log_start {
+            replay(Replay::Skipped);
             let position = s.position_of(self.log_start)?;
             if u64::from(position) >= file_len {
                 return Ok(());
             }
             let next_offset = s.header_at(&file, position, file_len as u32)?.header.base_offset;
-            done = scan(
-                &*file,
-                ScanFrom { position: position.into(), next_offset, epoch: -1, file_len },
-                &mut each,
-            )?;
+            done = read(ScanFrom { position: position.into(), next_offset, epoch: -1, file_len }, replay)?;
         }
         if done.end_position == file_len { Ok(()) } else { Err(s.corrupt(done.end_position as u32)) }
     }

@@ -58,12 +58,12 @@ fn damage_fails_a_cut_only_if_it_lies_above_the_log_start() {
         let file = std::fs::File::options().write(true).open(r.folder().join(&r.log_files()[0])).unwrap();
         file.write_all_at(b"damage", 100).unwrap();
         let mut replayed = Vec::new();
-        let done = r.log.plan_truncation(4).unwrap().unwrap().run(&mut |step| {
-            if let Replay::Batch(h, _) = step {
-                replayed.push(h.base_offset);
-            }
+        let done = r.log.plan_truncation(4).unwrap().unwrap().run(&mut |step| match step {
+            Replay::Batch(h, _) => replayed.push(Some(h.base_offset)),
+            Replay::Skipped => replayed.push(None),
+            _ => {}
         });
-        let wanted = if log_start == 0 { (false, vec![]) } else { (true, vec![2]) };
+        let wanted = if log_start == 0 { (false, vec![]) } else { (true, vec![None, Some(2)]) };
         assert_eq!((done.is_ok(), replayed), wanted);
     }
 }
@@ -192,7 +192,7 @@ fn only_what_follows_the_checkpoint_is_read() {
         let plan = r.log.plan_truncation(to).unwrap().unwrap().knowing(Ok(Some(record)));
         let done = plan.run(&mut |r| match r {
             Replay::From(saved) => state = saved.iter().map(|base| i64::from(*base)).collect(),
-            Replay::BeforeCompacted(_) => {}
+            Replay::BeforeCompacted(_) | Replay::Skipped => {}
             Replay::Batch(h, _) => batches.push(h.base_offset),
         });
         r.log.finish_truncation(done).unwrap();
