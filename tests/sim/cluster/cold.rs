@@ -98,7 +98,9 @@ impl World {
             let Some(leader) = l.state.led_by().filter(|_| l.topic.is_cold) else { return Ok(()) };
             let replica = self.replica(machine_of(leader), id)?;
             for (epoch, read_to) in &l.cold.lost_epochs {
-                let next = l.cold.table.values().find(|h| h.leader_epoch > *epoch).map(|h| h.base_offset);
+                // After two unclean elections, an epoch can go on behind deleted rows of a later one.
+                let later = l.cold.table.values().rev().take_while(|h| h.leader_epoch > *epoch);
+                let next = later.last().map(|h| h.base_offset);
                 let told = replica.epoch_end(*epoch);
                 let is_right = |next: i64| told.is_some_and(|(_, end)| end <= next.max(l.cold.first));
                 ensure!(
