@@ -12,6 +12,7 @@ import os
 import socket
 import statistics
 import struct
+import subprocess
 import tempfile
 import time
 from collections import Counter
@@ -28,10 +29,12 @@ from .broker import Broker, wait_for
 from .case import Context, case
 from .cluster import Cluster
 from .cold import COLD, restore, wait_released
+from .examples import ROOT
 from .lake_cluster import wait_for_writers
 from .lake_engines import create, csv_rows, send, typed, wait_for_lake
 from .ports import free_port
-from .vs_kafka import answers, kafka
+from .programs import Program
+from .vs_kafka import answers
 
 PASSES = 3
 # After this time the broker has dropped the windows that were read.
@@ -54,6 +57,14 @@ def released(context: Context, *settings: str, program: str | None = None) -> It
         own = [*SETTINGS, f"lake.url={folder}/lake", *settings]
         with Broker(program or context.values["released_broker"], folder, own) as broker:
             yield broker
+
+
+@contextlib.contextmanager
+def bystander(context: Context) -> Iterator[str]:
+    """The address of a second broker. It shares only the machine with the first, so it shows what delay the machine causes."""
+    with released(context) as broker:
+        create(broker.bootstrap, "hot", lake_mode="off")
+        yield broker.bootstrap
 
 
 def fetch(address: str, topic: str, start: int, end: int) -> int:
@@ -132,16 +143,31 @@ def tiered(folder: Path) -> dict[str, Any]:
     }
 
 
-@case("cold: figures: replays and bytes beside Kafka", needs=["java", "released"], full=True, alone=True, limit=600)
+def kafka(context: Context, port: int) -> Program:
+    """The peer of the benchmarks, with tiered storage."""
+    settings = [f"{name}={value}" for name, value in tiered(context.work / "remote").items()]
+    start = [ROOT / "benches/peers/kafka/start", "--print-command", str(port), context.work / "kafka-1", *settings]
+    env = {**os.environ, "CONTROLLER_PORT": str(free_port())}
+    *java, jars, name, properties = subprocess.check_output(start, env=env, text=True).splitlines()
+    classes = context.values["java_command"][-1].split(":")[0]
+    # It gets a session as Lipno has, because Linux shares the cores among sessions.
+    context.values["peer_command"] = ["setsid", *java, f"{classes}:{jars}"]
+    return Program(context, name, properties, java="peer_command")
+
+
+@case("cold: figures: replays and bytes beside Kafka", needs=["java", "released"], full=True, alone=True, limit=900)
 def beside_kafka(context: Context) -> None:
-    values, port, remote, topics = flights(), free_port(), context.work / "remote", ["a", "b", "c", "d"]
-    # Kafka gets its usual compiler and collector, and a session as Lipno has, because Linux shares the cores among sessions.
-    context.values["java_command"] = ["setsid", *(word for word in context.values["java_command"] if not word.startswith("-XX:"))]
+    values, port, topics = flights(), free_port(), ["a", "b", "c", "d"]
     # The last two segments may stay on disk.
     end, found = len(values) * 7 // 10, {}
     # With more room, a replay would get the windows that the one before it has read.
     cache = f"lake.read.cache.bytes={128 << 20}"
-    with ProcessPoolExecutor(4) as pool, released(context, cache) as ours, kafka(context, port, more=tiered(remote)) as peer:
+    with (
+        ProcessPoolExecutor(4) as pool,
+        released(context, cache) as ours,
+        bystander(context) as other,
+        kafka(context, port) as peer,
+    ):
         list(pool.map(abs, range(4)))
         wait_for("Kafka to answer", lambda: answers(port), 90)
         sides = {"Lipno": ours.bootstrap, "Kafka": f"127.0.0.1:{port}"}
@@ -168,11 +194,12 @@ def beside_kafka(context: Context) -> None:
                     "one replay MB/s": replays(pool, address, topics[:1], end),
                     "four MB/s": replays(pool, address, topics, end),
                 }
-                row["p99 ms alone"] = alone = p99(address, 3)
-                for what, read in {"1": topics[:1], "4": topics, "1 from disk": ["disk"]}.items():
-                    running = [pool.submit(replay_for, address, topic, end, 3) for topic in read]
-                    row[f"p99 beside {what} over alone"] = p99(address, 3) / alone
-                    row[f"MB/s of these {what}"] = sum(replay.result() for replay in running)
+                for whose, to in {"p99": address, **({"bystander's p99": other} if side == "Lipno" else {})}.items():
+                    row[f"{whose} ms alone"] = alone = p99(to, 3)
+                    for what, read in {"1": topics[:1], "4": topics, "1 from disk": ["disk"]}.items():
+                        running = [pool.submit(replay_for, address, topic, end, 3) for topic in read]
+                        row[f"{whose} beside {what} over alone"] = p99(to, 3) / alone
+                        row.setdefault(f"MB/s of these {what}", sum(replay.result() for replay in running))
                 # The first pass warms both up.
                 for what, value in row.items() if n else ():
                     found.setdefault((what, side), []).append(value)

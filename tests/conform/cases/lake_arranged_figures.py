@@ -16,7 +16,7 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 from . import engines
 from .broker import Broker, wait_for
 from .case import Context, case
-from .cold_figures import BATCHES, PASSES, cpu, p99, released, timed
+from .cold_figures import BATCHES, PASSES, bystander, cpu, p99, released, timed
 from .lake_arranged import AT_ONCE, arranged, verify
 from .lake_days import DAY, clock_of
 from .lake_engines import create, send, wait_for_lake
@@ -116,11 +116,11 @@ def bytes_read(context: Context) -> None:
 @case("lake arranged: figures: time beside DuckDB and p99 of produce", needs=["released"], full=True, alone=True, limit=900)
 def speed(context: Context) -> None:
     found: dict[str, list[float]] = {}
-    with released(context, *SETTINGS) as b:
+    with released(context, *SETTINGS) as b, bystander(context) as other:
         duck, out = engines.connect(), b.folder / "duckdb"
         create(b.bootstrap, "hot", lake_mode="off")
         for n in range(PASSES):
-            for topic in (f"timed{n}", f"beside{n}"):
+            for topic in (f"timed{n}", f"beside{n}", f"apart{n}"):
                 load(b, topic, events(1_000_000))
             rows = (
                 f"SELECT *, event_time::DATE AS day FROM read_parquet({list(files(b, f'timed{n}'))}, hive_partitioning = false)"
@@ -133,11 +133,13 @@ def speed(context: Context) -> None:
             before = cpu(b)
             row |= {"Lipno s": timed(partial(arrange, b, f"timed{n}")), "Lipno CPU s": cpu(b) - before}
             row["ratio"] = row["Lipno s"] / row["DuckDB s"]
-            os.sync()
-            row["p99 ms alone"] = p99(b.bootstrap, 3)
-            alter(b.bootstrap, f"beside{n}", **LAYOUT)
-            row["p99 meanwhile over alone"] = p99(b.bootstrap, row["Lipno s"]) / row["p99 ms alone"]
-            arranged(b, f"beside{n}")
+            for whose, to, topic in (("p99", b.bootstrap, f"beside{n}"), ("bystander's p99", other, f"apart{n}")):
+                os.sync()
+                # For as long as beside the work, because a disk's slow seconds are more likely to be in a longer time.
+                row[f"{whose} ms alone"] = alone = p99(to, row["Lipno s"])
+                alter(b.bootstrap, topic, **LAYOUT)
+                row[f"{whose} meanwhile over alone"] = p99(to, row["Lipno s"]) / alone
+                arranged(b, topic)
             for what, value in row.items():
                 found.setdefault(what, []).append(value)
     context.note("; ".join(f"{what} {median(passes):.3g}" for what, passes in found.items()))
@@ -154,6 +156,7 @@ def bounds(context: Context) -> None:
     for what, count, note_bytes, layout in (
         ("a million values", 1_000_000, 100, {"lake_partition_by": "id"}),
         ("1 GB", 1_000_000, 880, LAYOUT),
+        ("1 GB in files of the largest size", 1_000_000, 880, {"lake_sort_by": "customer"}),
         ("10 GB", 10_000_000, 880, LAYOUT),
     ):
         with released(context, *SETTINGS, "log.retention.bytes=1") as b:
