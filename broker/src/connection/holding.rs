@@ -194,6 +194,11 @@ impl Connection {
         self.is_large_buffer = false;
     }
 
+    /// Whether it can wait with what it holds. Otherwise it should send all that the socket takes, or `park` would cut it off.
+    pub(super) fn may_park(&self) -> bool {
+        self.holding.overdraws(self.unclaimed()).is_none()
+    }
+
     /// Called before the connection waits: returns unneeded buffers, and counts the memory that remains.
     pub(super) fn park(&mut self) -> Result<(), Closed> {
         self.compact_input();

@@ -253,7 +253,7 @@ impl Connection {
             Event::Wrote(n) => {
                 self.wrote(n);
                 // The thread's other connections have their turns between the pieces.
-                if self.out.has_copies() {
+                if self.out.has_copies() && self.may_park() {
                     self.peer.worked(usize::MAX);
                 }
             }
