@@ -160,12 +160,17 @@ impl Log {
     /// The offset from which on the log can replace the table's rows. After an unclean election, the table has rows at offsets that
     /// the log leaves empty or has not reached. Only a read finds those, so ask again after reading.
     pub fn unbroken_from(&self) -> i64 {
-        self.whole_from().max(self.holes_end.load(Relaxed))
+        self.whole_from().max(self.known_holes_end())
+    }
+
+    /// Where the last offsets end that reads have found empty; 0 if there were none.
+    pub fn known_holes_end(&self) -> i64 {
+        self.holes_end.load(Relaxed)
     }
 
     /// Takes over what reads of the same partition have found.
     pub fn learn_from(&self, earlier: &Log) {
-        self.holes_end.fetch_max(earlier.holes_end.load(Relaxed), Relaxed);
+        self.holes_end.fetch_max(earlier.known_holes_end(), Relaxed);
     }
 
     /// The offset from which on this log is sure to have the append times that the table's rows got. Each replica has times of
@@ -196,7 +201,7 @@ impl Log {
         let chunk = self.read(from, to)?;
         let end = match &chunk {
             Some(chunk) => holes_end(&chunk.bytes),
-            None => (from < to && self.reach().end < to).then_some(to),
+            None => (from < to).then_some(to),
         };
         self.holes_end.fetch_max(end.unwrap_or(0), Relaxed);
         Ok(chunk)

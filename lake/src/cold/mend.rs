@@ -81,6 +81,11 @@ pub(super) async fn look(
     Ok(())
 }
 
+fn check_has(log: &logs::Log, from: i64) -> Result<(), LakeError> {
+    const LACKS: &str = "the log no longer has its records. Put it back from a backup or an earlier version";
+    if log.unbroken_from() <= from { Ok(()) } else { Err(Refused(LACKS.into())) }
+}
+
 async fn rewrite(
     job: &MergeJob<'_>,
     topic: &TopicEntry,
@@ -98,13 +103,7 @@ async fn rewrite(
             topic.name
         )));
     };
-    let has_all = || match log.unbroken_from() <= name.base {
-        true => Ok(()),
-        false => Err(Refused(
-            "the log no longer has its records. Put it back from a backup or an earlier version".into(),
-        )),
-    };
-    has_all()?;
+    check_has(log, name.base)?;
     // The rows keep within the append times that they had, because their neighbours' stay.
     let ms = |bounds: &std::collections::BTreeMap<i32, Vec<u8>>| {
         let us = bounds.get(&id_by_name(tiering::schema::APPEND_TIME))?.first_chunk()?;
@@ -128,8 +127,7 @@ async fn rewrite(
     while range.start < name.end {
         let shaper = source.clone().shaper(format.clone(), std::convert::identity);
         let done = tiering::jobs::convert(&range, shaper, &read, &job.store, &job.attempts, job.stop).await;
-        has_all()?;
-        let done = done?;
+        let done = check_has(log, name.base).map(|()| done)??;
         (range.base, range.start, range.append_floor_ms) = (done.covers.end, done.end, done.append_floor_ms);
         change.add.extend(done.data);
     }

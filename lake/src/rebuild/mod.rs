@@ -131,12 +131,14 @@ async fn rewrite(
     let held = lake.held.rebuild(topic.id);
     let (mut begun, mut earlier) = (0, Arc::<[Log]>::default());
     loop {
-        begun += 1;
+        let holes = |logs: &[Log]| Vec::from_iter(logs.iter().map(Log::known_holes_end));
+        let mut has_learnt = false;
         let once = match begin(broker, lake, topic, stop, held.names.clone(), &mut progress).await {
             Ok(mut job) => {
                 job.logs.iter().zip(earlier.iter()).for_each(|(log, earlier)| log.learn_from(earlier));
-                earlier = job.logs.clone();
-                job.run(&is_stopped).await
+                let (before, ran) = (holes(&job.logs), job.run(&is_stopped).await);
+                (has_learnt, earlier) = (holes(&job.logs) != before, job.logs.clone());
+                ran
             }
             Err(e) => Err(Stop::Failed(e)),
         };
@@ -166,6 +168,8 @@ async fn rewrite(
         if let Err(e) = cancel(broker, topic).await {
             break Err(Retry(format!("{why}, and the rebuild could not be cancelled: {e}")));
         }
+        // A beginning that found a hole in a log does not count, because the next one goes around it.
+        begun += usize::from(!has_learnt);
         if begun == BEGINNINGS {
             break Err(Conflict(format!(
                 "the rebuild started {BEGINNINGS} times without an end, the last time because {why}. Run it again later"
