@@ -15,7 +15,7 @@ use wrong::Rule;
 pub const LOT_BYTES: i64 = 256 << 20;
 const LOT_FILES: usize = 4_096;
 /// Larger files are not merged. A new file ends well above this, so that a merge of smaller ones always makes progress.
-const LARGE_BYTES: i64 = 48 << 20;
+const LARGE_BYTES: i64 = 32 << 20;
 
 /// The data files of one version of a table, and those of its `<table>_log`.
 #[derive(Clone, Debug, Default)]
