@@ -184,13 +184,10 @@ impl Plan {
         for topic in
             plan.report.topics.iter().filter(|topic| topic.fate == Fate::Empty && topic.lost_offsets > 0)
         {
-            let why = plan
-                .saved
-                .topic_configs(&topic.name)
-                .and_then(|configs| metadata::lake::cold::conflict(configs));
-            plan.report.warnings.extend(
-                why.map(|why| format!("topic {} is empty, because it cannot become cold: {why}", topic.name)),
-            );
+            let name = &topic.name;
+            let why = plan.saved.topic_configs(name).and_then(|own| metadata::lake::cold::conflict(own));
+            let said = why.map(|why| format!("topic {name} is empty, because it cannot be cold: {why}"));
+            plan.report.warnings.extend(said);
         }
         Ok(plan)
     }

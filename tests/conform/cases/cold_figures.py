@@ -146,7 +146,7 @@ def tiered(folder: Path) -> dict[str, Any]:
 def kafka(context: Context, port: int) -> Program:
     """The peer of the benchmarks, with tiered storage."""
     settings = [f"{name}={value}" for name, value in tiered(context.work / "remote").items()]
-    start = [ROOT / "benches/peers/kafka/start", "--print-command", str(port), context.work / "kafka-1", *settings]
+    start = [f"{ROOT}/benches/peers/kafka/start", "--print-command", str(port), f"{context.work}/kafka-1", *settings]
     env = {**os.environ, "CONTROLLER_PORT": str(free_port())}
     *java, jars, name, properties = subprocess.check_output(start, env=env, text=True).splitlines()
     classes = context.values["java_command"][-1].split(":")[0]
