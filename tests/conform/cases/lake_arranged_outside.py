@@ -14,7 +14,7 @@ from .lake_arranged import AT_ONCE, arranged, objects, verify
 from .lake_engines import create, delete, own_broker, send
 from .lake_rebuild import alter
 from .lake_rest import WAYS, with_catalog
-from .latest import apply
+from .latest import apply, has_below
 from .schemas import expect, settled, status
 
 MARKUP = "<img src=x>"
@@ -67,7 +67,7 @@ def log_names(context: Context) -> None:
         for topic in ("kept", "dropped"):
             delete(b.bootstrap, topic)
         wait_for(names, lambda: names() == {kept, f"{kept}_latest", f"{kept}_log"})
-        wait_for("the files go", lambda: not list(b.lake.glob("lipno/dropped*/**/*.parquet")))
+        wait_for("the files go", lambda: not any(has_below(table, "*.parquet") for table in b.lake.glob("lipno/dropped*")))
         expect(engines.attached(b.http).execute(f"SELECT kafka_key FROM lake.lipno.{kept}_log").fetchall(), [(b"a",)])
 
 
