@@ -20,8 +20,8 @@ struct Names {
     ranges: BTreeMap<TopicPartition, Attempts>,
     /// Names stored by merges, rebuilds and other jobs that replace files.
     jobs: Vec<(TopicId, Attempts)>,
-    /// Tables that are being rebuilt now.
-    rebuilt: Vec<TopicId>,
+    /// Tables that are being rebuilt now, and whether the rebuild is about to end.
+    rebuilt: BTreeMap<TopicId, bool>,
 }
 
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Drop for Job<'_> {
     fn drop(&mut self) {
         let mut all = self.held.0.lock();
         all.jobs.retain(|(_, names)| !Arc::ptr_eq(names, &self.names));
-        all.rebuilt.retain(|topic| Some(*topic) != self.rebuilds);
+        all.rebuilt.retain(|topic, _| Some(*topic) != self.rebuilds);
     }
 }
 
@@ -65,13 +65,22 @@ impl Held {
     pub fn rebuild(&self, topic: TopicId) -> Job<'_> {
         let mut job = self.job(topic);
         job.rebuilds = Some(topic);
-        self.0.lock().rebuilt.push(topic);
+        self.0.lock().rebuilt.insert(topic, false);
         job
     }
 
     /// Whether a rebuild of the table is running. A stopped rebuild that waits to be resumed does not count.
     pub fn is_rebuilt(&self, topic: TopicId) -> bool {
-        self.0.lock().rebuilt.contains(&topic)
+        self.0.lock().rebuilt.contains_key(&topic)
+    }
+
+    /// Notes whether the table's running rebuild has been through all rows once, and only catches up with new ones.
+    pub fn set_catching_up(&self, topic: TopicId, is_so: bool) {
+        self.0.lock().rebuilt.entry(topic).and_modify(|flag| *flag = is_so);
+    }
+
+    pub fn is_catching_up(&self, topic: TopicId) -> bool {
+        self.0.lock().rebuilt.get(&topic) == Some(&true)
     }
 
     /// Whether any work on the topic is in progress that may still store objects.
@@ -104,12 +113,14 @@ mod tests {
     fn a_job_that_ends_leaves_the_names_of_others() {
         let (held, topic) = (Held::default(), TopicId(Uuid([1; 16])));
         let (first, second) = (held.job(topic), held.rebuild(topic));
-        assert!(held.is_rebuilt(topic));
+        assert!(held.is_rebuilt(topic) && !held.is_catching_up(topic));
+        held.set_catching_up(topic, true);
+        assert!(held.is_catching_up(topic));
         first.names.lock().push("a".into());
         second.names.lock().push("b".into());
         held.range(TopicPartition { topic, partition: TABLE }).lock().push("c".into());
         drop(second);
-        assert!(!held.is_rebuilt(topic));
+        assert!(!held.is_rebuilt(topic) && !held.is_catching_up(topic));
         assert_eq!(held.all(), ["a".to_string(), "c".to_string()].into());
         assert!(held.of(topic) == held.all() && held.of(TopicId::default()).is_empty());
         drop(first);

@@ -313,6 +313,10 @@ impl MergeJob<'_> {
         if self.lake.must_pause() {
             return None;
         }
+        // A file of rebuilt rows and newer ones cannot be replaced, so on a busy table the rebuild would never end.
+        if self.lake.held.is_catching_up(self.topic) {
+            return None;
+        }
         let is_own = |(_, f): &Named| location_of(&f.path) == self.store.uri(&table.location);
         let (own, copies): (Vec<_>, Vec<_>) = files.table.iter().cloned().partition(is_own);
         let of = |files: &[Named]| {
@@ -403,6 +407,8 @@ impl MergeJob<'_> {
         checked: Option<Checked>,
     ) -> Result<bool, LakeError> {
         let turn = self.lake.turn(self.topic);
+        // Whoever makes appends wait must not lose to this commit either.
+        drop(turn.read().await);
         let mut held = None;
         for attempt in 0..TRIES {
             if self.stop.is_set() {

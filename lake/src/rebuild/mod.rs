@@ -5,7 +5,7 @@
 //! - Progress is recorded in Raft regularly, so that an interrupted rebuild resumes where it was.
 //! - Rows come from the log as far back as it goes, and older rows from the table's files.
 //! - A file without the records' values stays as it is.
-//! - Appends and merges continue meanwhile.
+//! - Appends continue meanwhile. Merges do too, until the rebuild has been through all rows once.
 //!
 //! Called by the HTTP API, on a low-priority thread.
 
@@ -265,7 +265,8 @@ fn by_partition(files: Vec<Named>) -> BTreeMap<i32, Vec<Named>> {
 
 impl<P: FnMut(Progress)> Job<'_, P> {
     async fn run(&mut self, is_stopped: impl Fn() -> bool) -> Result<Rebuilt, Stop> {
-        for _ in 0..TRIES {
+        for pass in 0..TRIES {
+            self.lake.held.set_catching_up(self.topic.id, pass > 0);
             // Record the progress even after a failure.
             let all = self.all(&is_stopped).await;
             let lasts = self.make_last().await;

@@ -3,7 +3,7 @@
 //! Invariant: the rebuild's own metadata is removed only after that commit has succeeded. Called by the rebuild.
 
 use super::next::{self, Exchange, Unfit};
-use super::{Job, MERGED, Rebuilt, Stop, View, cancel};
+use super::{Job, MERGED, Rebuilt, Stop, TRIES, View, cancel};
 use crate::cluster::pauses;
 use crate::publish::version_hint;
 use crate::verify::Progress;
@@ -12,6 +12,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{Refused, Retry};
 use tiering::iceberg::manifest::DataFile;
 use tiering::machine::commit::Answer;
+
+/// How one attempt at the commit ended.
+enum Swapped {
+    Done(Rebuilt),
+    /// Some files of the table have both rebuilt rows and others.
+    Short,
+    /// Another commit was faster.
+    Overtaken,
+}
 
 impl<P: FnMut(Progress)> Job<'_, P> {
     /// The files to remove from the table, over all partitions. `None` if some of their rows are not rebuilt yet.
@@ -42,12 +51,25 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         // Make appends wait, because otherwise the swap would never win on a table with constant commits.
         let turn = self.lake.turn(self.topic.id);
         let _held = (turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic.id).await);
+        // They keep waiting between attempts, because the commit that was under way when they began to wait may still win.
+        for _ in 0..TRIES {
+            self.may_go_on(&|| false)?;
+            match self.try_swap().await? {
+                Swapped::Done(done) => return Ok(Some(done)),
+                Swapped::Short => break,
+                Swapped::Overtaken => {}
+            }
+        }
+        Ok(None)
+    }
+
+    async fn try_swap(&mut self) -> Result<Swapped, Stop> {
         let seen = self.view(false).await?;
         let ours = self.files().await?;
         let paths: BTreeSet<String> = ours.iter().map(|(_, f)| f.path.clone()).collect();
         let exchange =
             self.exchange(&seen, &paths)?.filter(|_| seen.arranged.is_subset(&self.arranged.passed));
-        let Some(Exchange { mut removed, dead_removed, kept }) = exchange else { return Ok(None) };
+        let Some(Exchange { mut removed, dead_removed, kept }) = exchange else { return Ok(Swapped::Short) };
         removed.extend(seen.arranged.iter().cloned());
         let there: BTreeSet<&str> =
             seen.partitions.values().flat_map(|k| &k.files).map(|(_, f)| f.path.as_str()).collect();
@@ -68,9 +90,9 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         };
         if files.is_empty() && removed.is_empty() && dead.is_empty() && dead_removed.is_empty() {
             cancel(self.broker, self.topic).await?;
-            return Ok(Some(done));
+            return Ok(Swapped::Done(done));
         }
-        let Some(checked) = self.check_all(&seen, &removed, &files).await? else { return Ok(None) };
+        let Some(checked) = self.check_all(&seen, &removed, &files).await? else { return Ok(Swapped::Short) };
         let is_cold = checked.is_some();
         let write = Write {
             broker: self.broker.clone(),
@@ -91,14 +113,14 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         };
         let stored = match commit::write(self.lake, write).await {
             // Rows that came meanwhile were not checked, and `checked` would move the end of the last file back.
-            Ok(stored) if is_cold && stored.base != seen.table.version => return Ok(None),
+            Ok(stored) if is_cold && stored.base != seen.table.version => return Ok(Swapped::Overtaken),
             Ok(stored) => stored,
             // A merge was faster.
-            Err(_) if self.record()?.version != seen.table.version => return Ok(None),
+            Err(_) if self.record()?.version != seen.table.version => return Ok(Swapped::Overtaken),
             Err(e) => return Err(e.into()),
         };
         done.version = stored.base + 1;
-        Ok(self.take_place(stored, kept == 0).await?.then_some(done))
+        Ok(if self.take_place(stored, kept == 0).await? { Swapped::Done(done) } else { Swapped::Overtaken })
     }
 
     /// Proposes the version with the new files; returns false if another commit was faster.

@@ -113,6 +113,31 @@ def killed(context):
         context.note(f"{kills} kills, {rows:,} rows")
 
 
+@case("lake rebuild: it ends although a commit of new rows is always under way and files are merged all the time", limit=300)
+def overtaken(context):
+    passes = []
+
+    def slow_commits(method: str, path: str) -> None:
+        """A version of the table takes far longer to store than new rows wait. A pass of the rebuild takes longer still."""
+        if method == "PUT" and "/snap-" in path:
+            passes.extend([path] if "/rebuild/" in path else [])
+            time.sleep(3 if "/rebuild/" in path else 1)
+
+    with world(context, "S3") as (broker, proxy):
+        load = Load(broker.bootstrap, 100)
+        try:
+            wait_for("the table's first rows", lambda: any(t["rows"] for t in broker.lake_command("status")["tables"]))
+            alter(broker.bootstrap, TOPIC, lake_format="raw")
+            proxy.before = slow_commits
+            assert broker.lake_command("rebuild", TOPIC)["replaced"] > 0
+            # One through all rows, one to catch up, and one more if a merge that had begun took files away from the second.
+            assert 1 <= len(passes) <= 3, passes
+        finally:
+            proxy.before = lambda *_: None
+            acked = load.stop()
+        check_all(broker, acked)
+
+
 def check_all(broker, acked):
     """As `check` does, but for values that an earlier rebuild without values cost."""
     wait_for_lake(broker.lake_command, TOPIC, 120)
