@@ -5,6 +5,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
+use tokio::runtime::Handle;
 
 const CHECK: Duration = Duration::from_secs(2);
 /// Less growth is not worth giving back.
@@ -33,23 +34,21 @@ pub(crate) fn much() {
     ASKED.fetch_add(1, Relaxed);
 }
 
-/// Lives as long as a job with a thread of its own, and is dropped on that thread. The next job may get another arena, so what a
-/// large job leaves in its own would add to the next one's memory.
-pub struct Job(Option<Usage>);
-
-impl Job {
-    pub fn begin() -> Job {
-        Job(Usage::read())
+/// Runs a job that has this thread to itself, and returns the memory that it leaves behind. The next job may get another arena, so
+/// that memory would add to its own.
+///
+/// A thread of `ordinary` does most of it, because it locks every arena, and this thread may have a low priority.
+pub async fn after<T>(job: impl Future<Output = T>, ordinary: &Handle) -> T {
+    let (before, result) = (Usage::read(), job.await);
+    if before.zip(Usage::read()).is_some_and(|(before, now)| now.bytes >= before.bytes + GROWN_BYTES) {
+        // Now and in this order: the thread's last blocks are freed when it ends. The free pages below them then become the end of
+        // the arena, which only a thread of that arena can return.
+        // It fails only if the broker stops.
+        let _stopped = ordinary.spawn_blocking(storage::allocator::give_back).await;
+        storage::allocator::shorten_arena();
+        ASKED.fetch_add(1, Relaxed);
     }
-}
-
-impl Drop for Job {
-    fn drop(&mut self) {
-        if self.0.zip(Usage::read()).is_some_and(|(before, now)| now.bytes >= before.bytes + GROWN_BYTES) {
-            storage::allocator::shorten_arena();
-            much();
-        }
-    }
+    result
 }
 
 /// Shortens this thread's allocator arena after each `much`, because no other thread can do that. It never returns.

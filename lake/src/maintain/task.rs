@@ -197,11 +197,8 @@ pub(crate) async fn on_the_pool<T: Send + 'static>(
     job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
 ) -> Result<T, LakeError> {
     let slot = lake.pool.upkeep_slot().await.ok_or(Stopped)?;
-    let job = async move || {
-        let _memory = lipno_broker::freed::Job::begin();
-        job().await
-    };
-    lake.pool.result_of(slot, job).await
+    let ordinary = lake.runtime.clone();
+    lake.pool.result_of(slot, async move || lipno_broker::freed::after(job(), &ordinary).await).await
 }
 
 /// Adds the missing columns to a table's files.
