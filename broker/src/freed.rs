@@ -6,6 +6,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
 
 const CHECK: Duration = Duration::from_secs(2);
 /// Less growth is not worth giving back.
@@ -43,8 +44,8 @@ pub async fn after<T>(job: impl Future<Output = T>, ordinary: &Handle) -> T {
     if before.zip(Usage::read()).is_some_and(|(before, now)| now.bytes >= before.bytes + GROWN_BYTES) {
         // Now and in this order: the thread's last blocks are freed when it ends. The free pages below them then become the end of
         // the arena, which only a thread of that arena can return.
-        // It fails only if the broker stops.
-        let _stopped = ordinary.spawn_blocking(storage::allocator::give_back).await;
+        // From a task, because a new blocking thread has the priority of the one that asks for it. It fails only if the broker stops.
+        let _stopped = ordinary.spawn(async { spawn_blocking(storage::allocator::give_back).await }).await;
         storage::allocator::shorten_arena();
         ASKED.fetch_add(1, Relaxed);
     }
@@ -108,7 +109,7 @@ impl Watch {
             }
         }
         if HAS_FREED.swap(false, Relaxed) {
-            tokio::task::spawn_blocking(storage::allocator::give_back);
+            spawn_blocking(storage::allocator::give_back);
         }
     }
 
