@@ -271,7 +271,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             let all = self.all(&is_stopped).await;
             let lasts = self.make_last().await;
             all.and(lasts)?;
-            if let Some(done) = self.swap().await? {
+            if let Some(done) = self.swap(&is_stopped).await? {
                 return Ok(done);
             }
         }

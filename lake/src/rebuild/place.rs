@@ -3,7 +3,7 @@
 //! Invariant: the rebuild's own metadata is removed only after that commit has succeeded. Called by the rebuild.
 
 use super::next::{self, Exchange, Unfit};
-use super::{Job, MERGED, Rebuilt, Stop, TRIES, View, cancel};
+use super::{Job, MERGED, Rebuilt, Stop, View, cancel};
 use crate::cluster::pauses;
 use crate::publish::version_hint;
 use crate::verify::Progress;
@@ -12,6 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{Refused, Retry};
 use tiering::iceberg::manifest::DataFile;
 use tiering::machine::commit::Answer;
+
+/// The most attempts at the commit while appends wait.
+const ATTEMPTS: usize = 4;
 
 /// How one attempt at the commit ended.
 enum Swapped {
@@ -47,13 +50,15 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     }
 
     /// Replaces the old files with the new ones. `None` if the table has moved on and there is more to rebuild.
-    pub(super) async fn swap(&mut self) -> Result<Option<Rebuilt>, Stop> {
+    pub(super) async fn swap(&mut self, is_stopped: &impl Fn() -> bool) -> Result<Option<Rebuilt>, Stop> {
         // Make appends wait, because otherwise the swap would never win on a table with constant commits.
         let turn = self.lake.turn(self.topic.id);
-        let _held = (turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic.id).await);
+        let (_turn, mut pauses) = (turn.write().await, Vec::new());
         // They keep waiting between attempts, because the commit that was under way when they began to wait may still win.
-        for _ in 0..TRIES {
-            self.may_go_on(&|| false)?;
+        for _ in 0..ATTEMPTS {
+            self.may_go_on(is_stopped)?;
+            // A new one each time, because other brokers wait only a minute for each.
+            pauses.push(pauses::ask_for(self.broker, self.lake, self.topic.id).await);
             match self.try_swap().await? {
                 Swapped::Done(done) => return Ok(Some(done)),
                 Swapped::Short => break,
