@@ -59,12 +59,16 @@ def load(broker: Broker, topic: str, values: Iterator[bytes]) -> None:
 def arrange(broker: Broker, topic: str, layout: dict[str, str] = LAYOUT) -> dict[str, Any]:
     """Gives the topic a layout, and returns when all rows have it."""
 
-    def done() -> Any:
+    def step_after(version: int) -> Any:
         found = status(broker, topic).get("arranged")
-        return found and found["arranged_files"] and not found["waiting_files"] and found
+        return found and found["arranged_files"] and (found["version"] > version or not found["waiting_files"]) and found
 
     alter(broker.bootstrap, topic, **layout)
-    return dict(wait_for(lambda: f"arranging: {status(broker, topic)}", done, 1200))
+    found: dict[str, Any] = {"version": 0, "waiting_files": 1}
+    # One wait for each commit, because their number grows with the table.
+    while found["waiting_files"]:
+        found = wait_for(lambda: f"arranging: {status(broker, topic)}", partial(step_after, found["version"]), 300)
+    return found
 
 
 def growth(broker: Broker, work: Callable[[], object]) -> float:
@@ -150,7 +154,7 @@ def speed(context: Context) -> None:
     needs=["released"],
     full=True,
     alone=True,
-    limit=2400,
+    limit=3600,
 )
 def bounds(context: Context) -> None:
     for what, count, note_bytes, layout in (
