@@ -65,7 +65,8 @@ def lake(http):
         files = list(packages.glob(f"duckdb_extension_{name}/**/*.duckdb_extension"))
         if not files:
             d.execute(f"INSTALL {name}")
-        d.execute(f"LOAD '{files[0]}'" if files else f"LOAD {name}")
+        quoted = str(files[0] if files else name).replace("'", "''")
+        d.execute(f"LOAD '{quoted}'")
     d.execute(f"ATTACH '' AS lake (TYPE ICEBERG, ENDPOINT 'http://{http}', AUTHORIZATION_TYPE 'none')")
     return d
 

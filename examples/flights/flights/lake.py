@@ -18,7 +18,8 @@ def connect():
         files = list(packages.glob(f"duckdb_extension_{name}/**/*.duckdb_extension"))
         if not files:
             d.execute(f"INSTALL {name}")
-        d.execute(f"LOAD '{files[0]}'" if files else f"LOAD {name}")
+        quoted = str(files[0] if files else name).replace("'", "''")
+        d.execute(f"LOAD '{quoted}'")
     d.execute("SET TimeZone = 'UTC'")
     return d
 

@@ -25,7 +25,8 @@ def attach(connection: Any, address: str, time_zone: str) -> None:
         files = list(packages.glob(f"duckdb_extension_{name}/**/*.duckdb_extension"))
         if not files:
             connection.execute(f"INSTALL {name}")
-        connection.execute(f"LOAD '{files[0]}'" if files else f"LOAD {name}")
+        quoted = str(files[0] if files else name).replace("'", "''")
+        connection.execute(f"LOAD '{quoted}'")
     connection.execute(f"SET TimeZone = '{time_zone}'")
     connection.execute(f"ATTACH '' AS lake (TYPE ICEBERG, ENDPOINT 'http://{address}', AUTHORIZATION_TYPE 'none')")
 
