@@ -3,18 +3,31 @@
 import os
 import re
 import subprocess
-import sys
+import venv
+from importlib.metadata import distribution
 from pathlib import Path
 
-from .case import case
+from .case import Context, case
 
 ROOT = Path(__file__).resolve().parents[3]
 
 
-def run(context, *args, cwd=ROOT, **env):
-    done = subprocess.run(
-        [sys.executable, *args], cwd=cwd, env={**os.environ, **env}, capture_output=True, text=True, timeout=100
-    )
+def python_of(context: Context, example: str) -> Path:
+    """A Python that has only the packages that the example installs. They are links to those of the tests."""
+    home = context.work.absolute() / "python"
+    venv.create(home, symlinks=True, clear=True)
+    (packages,) = home.glob("lib/*/site-packages")
+    pinned = re.findall(r"^(\S+)==(\S+)", (ROOT / "examples" / example / "requirements.txt").read_text(), re.MULTILINE)
+    for name, version in pinned:
+        found = distribution(name)
+        assert found.version == version, f"{example} installs {name} {version}, but {found.version} is tested"
+        for top in {file.parts[0] for file in found.files or []} - {"..", "__pycache__"}:
+            (packages / top).symlink_to(str(found.locate_file(top)))
+    return home / "bin/python"
+
+
+def run(python, *args, cwd=ROOT, **env):
+    done = subprocess.run([python, *args], cwd=cwd, env={**os.environ, **env}, capture_output=True, text=True, timeout=100)
     assert done.returncode == 0, f"{args}: exit {done.returncode}\n{done.stdout}\n{done.stderr}"
     return done.stdout
 
@@ -22,7 +35,7 @@ def run(context, *args, cwd=ROOT, **env):
 @case("examples: the README's tour, with the versions that it names")
 def tour(context):
     out = run(
-        context,
+        python_of(context, "tour"),
         "examples/tour/tour.py",
         LIPNO_BOOTSTRAP=context.bootstrap,
         LIPNO_HTTP=context.http,
@@ -40,5 +53,5 @@ def tour(context):
 @case("examples: flights, every fiftieth, against a running broker")
 def flights(context):
     args = ["--bootstrap", context.bootstrap, "--http", context.http, "--topic", "flights_sample"]
-    out = run(context, "-m", "flights", *args, "--sample", "50", cwd=ROOT / "examples/flights")
+    out = run(python_of(context, "flights"), "-m", "flights", *args, "--sample", "50", cwd=ROOT / "examples/flights")
     assert "flights  mean departure delay" in out and "each once, in order" in out, out
