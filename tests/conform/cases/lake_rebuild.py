@@ -113,7 +113,7 @@ def killed(context):
         context.note(f"{kills} kills, {rows:,} rows")
 
 
-@case("lake rebuild: it ends although a commit of new rows is always under way and files are merged all the time", limit=300)
+@case("lake rebuild: it ends although a commit of new rows is always under way", limit=300)
 def overtaken(context):
     passes = []
 
