@@ -1,4 +1,4 @@
-"""How quick the console is, and what it costs producers. The figures mean something only with an optimised broker."""
+"""How quick the console is, and what it costs producers."""
 
 import contextlib
 import multiprocessing
@@ -31,7 +31,7 @@ def own_broker(context: Context, *settings: str) -> Iterator[Broker]:
     """Its data is large, so it is not kept with the case's logs."""
     with (
         tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder,
-        Broker(context.binary, folder, settings) as broker,
+        Broker(context.values["released_broker"], folder, settings) as broker,
     ):
         yield broker
 
@@ -47,9 +47,9 @@ def times(broker: Broker, path: str) -> str:
     return f"{path}: first {first:.3f} s, then {statistics.median(others):.3f} s"
 
 
-@case("console: figures: the first page", needs=NEEDS, full=True, alone=True, limit=600)
+@case("console: figures: the first page", needs=[*NEEDS, "released"], full=True, alone=True, limit=600)
 def first_page(context: Context) -> None:
-    with Broker(context.binary, context.work / "broker") as broker, browser(context) as b:
+    with Broker(context.values["released_broker"], context.work / "broker") as broker, browser(context) as b:
         loads = []
         for _ in range(5):
             c = b.console(broker)
@@ -61,7 +61,7 @@ def first_page(context: Context) -> None:
         context.note(f"{ms:.0f} ms and {size / 1000:.0f} KB with an empty cache")
 
 
-@case("console: figures: lists of 10,000 topics with 100,000 partitions", full=True, alone=True, limit=600)
+@case("console: figures: lists of 10,000 topics with 100,000 partitions", needs=["released"], full=True, alone=True, limit=600)
 def lists(context: Context) -> None:
     with own_broker(context) as broker:
         admin = AdminClient({"bootstrap.servers": broker.bootstrap})
@@ -136,7 +136,13 @@ def warm_up(producer: Producer) -> None:
     any(p99_ms(producer) < 2 for _ in range(15))
 
 
-@case("console: figures: a topic of 10 GB, and produce beside five consoles and a search", full=True, alone=True, limit=600)
+@case(
+    "console: figures: a topic of 10 GB, and produce beside five consoles and a search",
+    needs=["released"],
+    full=True,
+    alone=True,
+    limit=600,
+)
 def large(context: Context) -> None:
     with own_broker(context, "lake.mode=off") as broker:
         fill(broker, 10)
