@@ -2,13 +2,16 @@
 //!
 //! `benches/macro` has the load generator and its options. Kafka needs Java 17 and, the first time, Maven.
 
-use crate::conform;
 use crate::process::{check, run as call, target};
+use crate::{conform, sql};
 use std::path::PathBuf;
 use std::process::Command;
 
 /// The files of benches/results. The load generator measures all but the last two.
 const SUITES: [&str; 7] = ["broker", "scale", "cluster", "security", "background", "lake", "faults"];
+
+/// The suites that only print their figures, because the manual puts those into words.
+const PRINTED: [&str; 8] = ["convert", "schemas", "latest", "registry", "console", "cold", "arranged", "sql"];
 
 /// Builds the broker alone, because together with the load generator its dependencies would get other features.
 fn broker() -> Result<PathBuf, String> {
@@ -51,6 +54,15 @@ pub fn lake(args: &[String]) -> Result<(), String> {
 }
 
 fn suite(name: &str) -> Result<(), String> {
+    match name {
+        "convert" => lake(&["--convert".into()]),
+        "sql" => conform::measure(&sql::released_broker()?, "sql: figures", &[]),
+        _ if PRINTED.contains(&name) => conform::measure(&broker()?, &format!("{name}: figures"), &[]),
+        _ => write_results(name),
+    }
+}
+
+fn write_results(name: &str) -> Result<(), String> {
     let file = target().join("figures.json");
     let shown = file.to_string_lossy();
     std::fs::create_dir_all(target())
@@ -61,23 +73,24 @@ fn suite(name: &str) -> Result<(), String> {
         lake(&["--full", "--out", &shown].map(String::from))?;
     }
     if name == "faults" {
-        let args = ["--full", "--only", "the published pauses"].map(String::from);
+        // The case needs the tests' build too, because its history is judged by the program `crash`.
         conform::build()?;
-        conform::run_built(&args, &[("FIGURES_FILE", &file), ("FIGURES_BROKER", &broker()?)])?;
+        let env = [("FIGURES_FILE", file.as_path()), ("FIGURES_BROKER", &broker()?)];
+        conform::measure(&conform::broker(), "the published pauses", &env)?;
     }
     load(&format!("figures {name}"), &["figures", "--suite", name, "--file", &shown].map(String::from))
 }
 
-/// Measures these suites, or all, and writes their files. One that fails does not stop the others.
+/// Measures these suites, or all. One that fails does not stop the others.
 pub fn figures(names: &[String]) -> Result<(), String> {
-    if !names.iter().all(|name| SUITES.contains(&name.as_str())) {
-        return Err(format!("usage: cargo xtask figures [{}]...", SUITES.join(" | ")));
+    let all = [&SUITES[..], &PRINTED].concat();
+    if !names.iter().all(|name| all.contains(&name.as_str())) {
+        return Err(format!("usage: cargo xtask figures [{}]...", all.join(" | ")));
     }
     if std::env::var_os("LIPNO_BINARY").is_some() {
         return Err("published figures name this checkout's commit, so LIPNO_BINARY must not be set".into());
     }
-    let chosen =
-        SUITES.into_iter().filter(|suite| names.is_empty() || names.iter().any(|name| name == suite));
+    let chosen = all.into_iter().filter(|suite| names.is_empty() || names.iter().any(|name| name == suite));
     let failed: Vec<String> =
         chosen.filter_map(|name| Some(format!("{name}: {}", suite(name).err()?))).collect();
     println!("`cargo xtask gen` writes the pages from the files in benches/results");

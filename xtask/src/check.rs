@@ -96,7 +96,7 @@ type Tools = Option<JoinHandle<()>>;
 /// The suite of real clients, with the time of each case. It says itself what could not be installed.
 fn real_clients(step: &mut Step, tools: Tools, args: &[String]) -> Result<(), String> {
     let _ = tools.map(JoinHandle::join);
-    let result = conform::run_built(args, &[]);
+    let result = conform::run_built(args);
     step.parts = times::read(&conform::times());
     result
 }
@@ -239,7 +239,7 @@ fn long_parts(gate: &Gate, tools: Tools, seed: u64) {
     }
     gate.step("real clients that read from tables", &["python3"], |_| {
         conform::build()?;
-        conform::run_built(&["--cold".into()], &[])
+        conform::run_built(&["--cold".into()])
     });
     gate.step("real clients, everything", &["python3"], |step| {
         let resume = step.resume("real-clients");

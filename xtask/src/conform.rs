@@ -306,7 +306,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
     passed_on(args)?;
     build()?;
     sql::build()?;
-    run_built(args, &[])
+    run_built(args)
 }
 
 /// `xtask screenshot`: makes the README's picture of the console anew.
@@ -315,8 +315,33 @@ pub fn screenshot() -> Result<(), String> {
     check(module("cases.console_picture")?.arg(broker()).arg(root().join("docs/use/console.png")))
 }
 
-/// Runs the suite without building the broker. `env` are further variables for its cases.
-pub fn run_built(args: &[String], env: &[(&str, &Path)]) -> Result<(), String> {
+/// The brokers that a run's cases start.
+struct Brokers<'a> {
+    plain: &'a Path,
+    /// It has `lipno-sql` beside it.
+    with_sql: &'a Path,
+    /// For the cases that give figures, which are skipped without it.
+    optimised: Option<&'a Path>,
+}
+
+/// Runs the suite without building the broker.
+pub fn run_built(args: &[String]) -> Result<(), String> {
+    let only = args.iter().skip_while(|word| *word != "--only").nth(1).map_or("", String::as_str);
+    let has_figures =
+        args.iter().any(|word| word == "--full") && (only.is_empty() || only.contains("figures"));
+    let optimised = has_figures.then(sql::released_broker).transpose()?;
+    let with_sql = sql::broker_beside(&broker())?;
+    run_with(&Brokers { plain: &broker(), with_sql: &with_sql, optimised: optimised.as_deref() }, args, &[])
+}
+
+/// Runs the cases whose names have the text `only` with this one broker, and builds nothing. `env` are further variables for
+/// them.
+pub fn measure(broker: &Path, only: &str, env: &[(&str, &Path)]) -> Result<(), String> {
+    let brokers = Brokers { plain: broker, with_sql: broker, optimised: Some(broker) };
+    run_with(&brokers, &["--full", "--only", only].map(String::from), env)
+}
+
+fn run_with(brokers: &Brokers, args: &[String], env: &[(&str, &Path)]) -> Result<(), String> {
     let passed_on = passed_on(args)?;
     let missing = missing();
     let lacks = |name: &str| missing.iter().any(|(n, _)| *n == name);
@@ -334,11 +359,10 @@ pub fn run_built(args: &[String], env: &[(&str, &Path)]) -> Result<(), String> {
         std::fs::remove_dir_all(&logs).map_err(|e| format!("{}: {e}", logs.display()))?;
     }
     let mut runner = module("cases")?;
-    runner.arg("--broker").arg(broker()).arg("--logs").arg(&logs).args(&passed_on);
-    runner.arg("--sql-broker").arg(sql::broker_beside(&broker())?);
-    let only = passed_on.iter().skip_while(|word| *word != "--only").nth(1).map_or("", String::as_str);
-    if passed_on.iter().any(|word| word == "--full") && (only.is_empty() || only.contains("figures")) {
-        runner.arg("--released-broker").arg(sql::released_broker()?);
+    runner.arg("--broker").arg(brokers.plain).arg("--logs").arg(&logs).args(&passed_on);
+    runner.arg("--sql-broker").arg(brokers.with_sql);
+    if let Some(optimised) = brokers.optimised {
+        runner.arg("--released-broker").arg(optimised);
     }
     runner.envs(env.iter().copied());
     equip(&mut runner, &conform, lacks, passed_on.iter().any(|a| a == "--full"))?;
