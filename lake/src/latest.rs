@@ -79,6 +79,8 @@ pub struct Status {
     pub rows: i64,
     /// Offsets in the topic's table whose changes it lacks.
     pub lag_offsets: i64,
+    /// It waits to be computed again, after a rebuild or because older records decode otherwise.
+    pub is_outdated: bool,
     /// Records that had no key.
     pub keyless: u64,
     /// Some records were gone, or had no bytes, before it read them.
@@ -86,8 +88,9 @@ pub struct Status {
 }
 
 pub(crate) async fn status(
+    broker: &Broker,
     store: &Store,
-    table: &LakeTable,
+    (topic, table): (TopicId, &LakeTable),
     latest: &LakeLatest,
 ) -> Result<Status, LakeError> {
     let metadata = record::metadata(store, &as_table(latest)).await?;
@@ -98,6 +101,8 @@ pub(crate) async fn status(
         table: latest.table.clone(),
         rows,
         lag_offsets,
+        is_outdated: has_records(table)
+            && config_of(broker, topic).is_some_and(|config| is_outdated(latest, &config, table)),
         keyless: saved.keyless(),
         has_gaps: saved.has_gaps(),
     })
@@ -109,6 +114,15 @@ pub fn as_table(latest: &LakeLatest) -> LakeTable {
 
 pub(crate) fn is_wanted(broker: &Broker, topic: TopicId) -> bool {
     broker.topics.by_id(topic).is_some_and(|t| t.config.load().lake_latest.is_some())
+}
+
+/// `None` unless the topic wants a state table.
+fn config_of(broker: &Broker, topic: TopicId) -> Option<Arc<TopicConfig>> {
+    broker.topics.by_id(topic).map(|t| t.config.load_full()).filter(|c| c.lake_latest.is_some())
+}
+
+fn has_records(table: &LakeTable) -> bool {
+    table.offsets.values().any(|end| *end > 0)
 }
 
 /// It changes when older records decode otherwise: by a config, or because their rows were filled from a schema.
@@ -137,7 +151,7 @@ fn is_due(broker: &Broker, image: &Image, (topic, kept): (TopicId, &Kept), table
             .as_ref()
             .is_none_or(|l| has_more(table, &l.offsets) || is_outdated(l, &kept.config, table))
     };
-    table.offsets.values().any(|end| *end > 0)
+    has_records(table)
         && !table.metadata.is_empty()
         && !table.dropped
         && is_behind()
@@ -435,7 +449,7 @@ pub(crate) async fn prove(
 ) -> Result<Option<Report>, LakeError> {
     let (image, store, stop) = (broker.metadata.image(), lake.store()?, lake.audits.stop_flag());
     let both = image.lake.get(&topic).and_then(|table| Some((table, table.latest.as_ref()?)));
-    let config = broker.topics.by_id(topic).map(|t| t.config.load_full()).filter(|c| c.lake_latest.is_some());
+    let config = config_of(broker, topic);
     let is_current = |((table, latest), config): &((&Arc<LakeTable>, &LakeLatest), Arc<TopicConfig>)| {
         latest.basis == basis(config, table)
     };

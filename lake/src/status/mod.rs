@@ -244,7 +244,13 @@ async fn soon<T>(
 }
 
 /// Adds the table's size from its metadata.
-async fn add_size(lake: &Lake, t: &LakeTable, s: &mut Status, is_away: &mut bool) {
+async fn add_size(
+    broker: &Broker,
+    lake: &Lake,
+    (id, t): (TopicId, &LakeTable),
+    s: &mut Status,
+    is_away: &mut bool,
+) {
     let read = async |t: &LakeTable| record::metadata(&*lake.store()?, t).await;
     s.metadata = Some(format!("{}/{}", lake.uri(), t.metadata));
     match soon(read(t), is_away).await {
@@ -255,7 +261,8 @@ async fn add_size(lake: &Lake, t: &LakeTable, s: &mut Status, is_away: &mut bool
         }
     }
     if let Some(latest) = &t.latest {
-        match soon(async { crate::latest::status(&*lake.store()?, t, latest).await }, is_away).await {
+        let status = async { crate::latest::status(broker, &*lake.store()?, (id, t), latest).await };
+        match soon(status, is_away).await {
             Ok(status) => s.latest = Some(status),
             Err(e) => s.add_error(e.to_string()),
         }
@@ -286,7 +293,7 @@ pub async fn status(
     for (id, lag) in lags::all(broker, lake, &image, &ids).await {
         let mut s = of_topic(broker, &image, id, lag);
         if let Some(t) = image.lake.get(&id).filter(|t| !t.metadata.is_empty()) {
-            add_size(lake, t, &mut s, &mut is_away).await;
+            add_size(broker, lake, (id, t), &mut s, &mut is_away).await;
             if s.size_unknown && !is_away && metadata::lake::owners::writes(&image, broker.me) {
                 lake.lost.suspect(id);
             }

@@ -390,6 +390,9 @@ fn remarks(t: &Value, of_all: Option<&str>) -> Vec<String> {
         out.push(format!(
             "{table}: {rows} rows, {lag} offsets behind {name}; {keyless} records had no key\n"
         ));
+        if latest.get("is_outdated").and_then(Value::as_bool) == Some(true) {
+            out.push(format!("{table}: it waits to be computed again\n"));
+        }
     }
     if let Some(why) = t.get("live_error").and_then(Value::as_str) {
         out.push(format!("{name}: the last load of its live table failed: {}\n", one_line(why)));
