@@ -43,12 +43,13 @@ Pair = tuple[bytes | None, bytes | None]
 
 
 def apply(broker: Broker, topic: str, *pairs: Pair) -> dict[str, Any]:
-    """Sends records, and returns the status of the state table once it has them."""
+    """Sends records, and returns the status of the state table once it has them and is not about to be computed again."""
     send_pairs(broker.bootstrap, topic, pairs)
 
     def current() -> Any:
         s = status(broker, topic)
-        return s["lag_offsets"] == 0 and s.get("latest", {}).get("lag_offsets") == 0 and s["latest"]
+        latest = s.get("latest", {})
+        return s["lag_offsets"] == 0 and latest.get("lag_offsets") == 0 and not latest["is_outdated"] and latest
 
     return dict(wait_for(lambda: f"the state table: {status(broker, topic)}", current))
 
@@ -100,7 +101,8 @@ def plain(context: Context) -> None:
         new.write_bytes(older[old])
         expect(b.lake_command("verify", "t", code=1)["latest"]["different"], 1)
         b.lake_command("rebuild", "t")
-        wait_for("it is computed again", lambda: state(b, "t", "n") == [(9.0,), (None,)])
+        apply(b, "t")
+        expect(state(b, "t", "n"), [(9.0,), (None,)])
         delete(b.bootstrap, "t")
         wait_for("it is dropped with its topic's table", lambda: not has_below(b.lake, "*.parquet"))
 

@@ -25,7 +25,6 @@ use schemas::types::{Type, TypeId, Types};
 const KEY_COLUMNS_MAX: usize = 64;
 /// The most fields that are looked at for one schema, because types that use each other twice double at each level.
 const STEPS_MAX: usize = 20 * COLUMNS_MAX;
-const FIRST_ID: i32 = 100;
 
 /// The kind of the column that is made for a type.
 pub(super) fn kind_of(ty: &Type) -> Kind {
@@ -130,7 +129,7 @@ pub fn declared(t: Table<'_>, used: &[Used]) -> Inferred {
         d.root(used);
         let Inferred { mut new, passed, crowded, .. } = d.r.out;
         new.iter_mut().for_each(|c| c.is_declared = true);
-        all = all.with(&new, all.list().last().map_or(FIRST_ID, |c| c.id + 1));
+        all = all.with(&new, all.next_id());
         out.new.extend(new);
         out.passed.extend(passed);
         out.crowded += crowded;

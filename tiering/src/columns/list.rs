@@ -22,6 +22,8 @@ pub const COLUMNS_USUAL: usize = 256;
 pub const COLUMNS_MAX: usize = 2_000;
 /// Maximum keys in a flattened path; deeper values stay JSON text.
 pub const DEPTH_MAX: usize = 5;
+/// The id of a table's first typed column.
+pub const FIRST_ID: i32 = 100;
 /// Last key of the path of a column that takes a whole object.
 pub const EVERY_KEY: &str = "*";
 
@@ -218,10 +220,22 @@ impl Columns {
         Columns { list: list.into(), tree: Arc::new(tree), children: Arc::new(children) }
     }
 
+    /// The id after the last column's.
+    pub fn next_id(&self) -> i32 {
+        self.list.last().map_or(FIRST_ID, |c| c.id + 1)
+    }
+
     /// These columns plus `new`, whose ids count from `first_id`.
+    ///
+    /// One of `new` may name an earlier one as its `parent` or `after`, by the id that counts from `next_id`. `first_id` is higher
+    /// than that in a state table that is computed again, because ids are not used twice.
     pub fn with(&self, new: &[NewColumn], first_id: i32) -> Columns {
-        let (mut all, mut next) = (self.list.to_vec(), first_id);
-        new.iter().for_each(|c| c.number(c.parent, &mut next, &mut all));
+        let (mut all, mut next, assumed) = (self.list.to_vec(), first_id, self.next_id());
+        let real = |id: i32| if id < assumed { id } else { id - assumed + first_id };
+        for c in new {
+            let c = NewColumn { after: c.after.map(real), ..c.clone() };
+            c.number(c.parent.map(real), &mut next, &mut all);
+        }
         Columns::new(all)
     }
 

@@ -75,7 +75,7 @@ pub use framing::{Framing, KeyFormat, Known, Name, Plain, Records, Side};
 pub use infer::rest_column;
 pub use kind::{Kind, Mark, Nesting, Reading, Unit};
 pub use list::{
-    COLUMNS_MAX, COLUMNS_USUAL, Column, Columns, DEPTH_MAX, EVERY_KEY, NewColumn, Role, SortsChange,
+    COLUMNS_MAX, COLUMNS_USUAL, Column, Columns, DEPTH_MAX, EVERY_KEY, FIRST_ID, NewColumn, Role, SortsChange,
 };
 pub use names::{VALUE_REST, sanitise};
 pub use notes::{Doubt, Repair};

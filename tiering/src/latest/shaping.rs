@@ -9,14 +9,14 @@ use crate::columns::declare::{Table, declared};
 use crate::columns::explicit::Pinned;
 use crate::columns::observed::Used;
 use crate::columns::{
-    BadRecords, Change, Column, ColumnSource, Columns, Decoder, Format, Passed, Shaper, Tally, ValueFormat,
+    BadRecords, Change, Column, ColumnSource, Columns, Decoder, FIRST_ID, Format, Passed, Shaper, Tally,
+    ValueFormat,
 };
 use crate::write::rows::{Rows, Typed};
 use arrow_array::BinaryArray;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-const FIRST_ID: i32 = 100;
 /// A wider type of a container may take a round for each level.
 const ROUNDS_MAX: usize = 32;
 
@@ -219,6 +219,50 @@ impl Shaping {
                 let typed = shaper.shape(&Rows::of_values(values)).await;
                 typed.map(Option::unwrap_or_default).map_err(|e| LakeError::Retry(e.to_string()))
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::columns::Side;
+    use schemas::Schema;
+
+    fn used(fields: &[(&str, &str)]) -> Used {
+        let fields =
+            Vec::from_iter(fields.iter().map(|(name, ty)| format!("{{'name':'{name}','type':{ty}}}")));
+        let text =
+            format!("{{'type':'record','name':'R','fields':[{}]}}", fields.join(",")).replace('\'', "\"");
+        let schema = Arc::new(Schema::parse(&schemas::Source::new(schemas::Format::Avro, text)).unwrap());
+        Used { side: Side::Value, root: schema.root("").unwrap().ty, schema }
+    }
+
+    /// The names and types after these runs, in a table whose earlier columns had the ids up to `last_id`.
+    fn after<'a>(runs: impl Iterator<Item = &'a [Used]>, last_id: i32) -> Vec<String> {
+        let own = kept(Vec::new(), last_id);
+        runs.for_each(|used| own.declare(&Format::default(), used));
+        let all = own.columns().0;
+        let mut out = Vec::from_iter(all.living().map(|c| format!("{} {:?}", all.full_name(c), c.kind)));
+        out.sort();
+        out
+    }
+
+    /// It takes all schemas in one run, and its ids do not begin at `FIRST_ID`.
+    #[test]
+    fn a_table_that_is_computed_again_has_the_columns_that_it_had() {
+        let place = "{'type':'record','name':'P','fields':[{'name':'x','type':'int'}]}";
+        let wider =
+            "{'type':'record','name':'P','fields':[{'name':'x','type':'long'},{'name':'y','type':'int'}]}";
+        let schemas = [
+            used(&[("n", "'int'"), ("v", "'bytes'"), ("p", place)]),
+            used(&[("n", "'long'"), ("v", "'string'"), ("p", wider)]),
+            used(&[("n", "'double'")]),
+        ];
+        let had = after(schemas.chunks(1), 0);
+        assert_eq!(had, ["n Double", "p Struct", "p.x Long", "p.y Int", "v String"]);
+        for last_id in FIRST_ID - 1..FIRST_ID + 12 {
+            assert_eq!(after(schemas.chunks(3), last_id), had, "after the id {last_id}");
         }
     }
 }
