@@ -8,6 +8,7 @@ use crate::LakeError;
 use crate::columns::declare::{Table, declared};
 use crate::columns::explicit::Pinned;
 use crate::columns::observed::Used;
+use crate::columns::path::is_step;
 use crate::columns::{
     BadRecords, Change, Column, ColumnSource, Columns, Decoder, FIRST_ID, Format, Passed, Shaper, Tally,
     ValueFormat,
@@ -55,6 +56,19 @@ impl Kept {
             }
             self.grow(&new.into(), &passed);
         }
+    }
+
+    /// The columns of this schema alone. They keep their ids if nothing else changes, because new ids write all files again.
+    fn replaced(self, newest: Used) -> Kept {
+        let anew = kept(Vec::new(), self.0.lock().2);
+        anew.declare(&Format::default(), &[newest]);
+        let looks = |k: &Kept| {
+            let all = k.columns().0;
+            // A step into a container has its id.
+            let keys = |c: &Column| Vec::from_iter(c.path.iter().filter(|key| !is_step(key)).cloned());
+            Vec::from_iter(all.living().map(|c| (all.full_name(c), keys(c), c.kind)))
+        };
+        if looks(&anew) == looks(&self) { self } else { anew }
     }
 }
 
@@ -144,12 +158,7 @@ impl Shaping {
             }
         }
         if let Some(newest) = newest {
-            let anew = kept(Vec::new(), saved.last_id);
-            anew.declare(&Format::default(), &[newest]);
-            let looks = |k: &Kept| {
-                Vec::from_iter(k.columns().0.living().map(|c| (c.name.clone(), c.path.clone(), c.kind)))
-            };
-            own = if looks(&anew) == looks(&own) { own } else { anew };
+            own = own.replaced(newest);
         }
         own.declare(&Format { nesting: topic.nesting, ..Format::default() }, &used);
         let all = own.columns().0;
@@ -246,6 +255,17 @@ mod tests {
         let mut out = Vec::from_iter(all.living().map(|c| format!("{} {:?}", all.full_name(c), c.kind)));
         out.sort();
         out
+    }
+
+    #[test]
+    fn the_same_schema_of_debeziums_keeps_its_ids() {
+        let of = |items| used(&[("id", "'int'"), ("all", &format!("{{'type':'array','items':'{items}'}}"))]);
+        let ids = |own: &Kept| Vec::from_iter(own.columns().0.living().map(|c| c.id));
+        let first = kept(Vec::new(), 0).replaced(of("int"));
+        assert_eq!(ids(&first), [100, 101, 102]);
+        let second = first.replaced(of("int"));
+        assert_eq!(ids(&second), [100, 101, 102]);
+        assert_eq!(ids(&second.replaced(of("long"))), [103, 104, 105]);
     }
 
     /// It takes all schemas in one run, and its ids do not begin at `FIRST_ID`.
