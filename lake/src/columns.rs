@@ -22,6 +22,7 @@ use tiering::columns::{
     Reading, Role, Shaper, Sorts, Tally, Unit, widened,
 };
 use tiering::iceberg::manifest::DataFile;
+use tiering::pool::StopFlag;
 use tiering::store::Store;
 
 /// Whole numbers up to here are exact as doubles.
@@ -328,6 +329,12 @@ impl TableColumns {
     ) -> Shaper<AnyColumns> {
         let registry = crate::schemas::of_table(&self.broker, &self.lake, self.topic);
         Shaper::new(format, AnyColumns::new(source(self))).with_registry(registry)
+    }
+
+    /// A shaper for the job that `stop` ends, which makes rows again that the table has. They keep schemas that were deleted since.
+    pub(crate) fn shaper_of_old_rows(self, format: Arc<Format>, stop: &StopFlag) -> Shaper<AnyColumns> {
+        let registry = crate::schemas::of_rows(&self.broker, &self.lake, self.topic, Some(stop.clone()));
+        Shaper::new(format, AnyColumns::new(self)).with_registry(registry)
     }
 }
 

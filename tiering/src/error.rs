@@ -99,9 +99,9 @@ fn of_conversion(e: &ConvertError) -> Kind {
     match e {
         ConvertError::Log(e) => of_log(e),
         ConvertError::Shape(ShapeError::Suspended(..)) => Suspended,
+        ConvertError::Stopped | ConvertError::Shape(ShapeError::Schemas(Stopped)) => |_| Stopped,
         ConvertError::Missing { .. } | ConvertError::Put(..) | ConvertError::Shape(_) => Retry,
         ConvertError::Parquet(_) | ConvertError::Arrow(_) => Damaged,
-        ConvertError::Stopped => |_| Stopped,
     }
 }
 

@@ -124,8 +124,9 @@ async fn rewrite(
     let source = TableColumns { broker: job.broker.clone(), lake: job.lake.clone(), topic: job.topic };
     let (format, mut change, mut range) =
         (columns::format_of(job.broker, job.topic), Change::default(), range);
+    job.lake.schemas.search_again(job.topic);
     while range.start < name.end {
-        let shaper = source.clone().shaper(format.clone(), std::convert::identity);
+        let shaper = source.clone().shaper_of_old_rows(format.clone(), job.stop);
         let done = tiering::jobs::convert(&range, shaper, &read, &job.store, &job.attempts, job.stop).await;
         let done = check_has(log, name.base).map(|()| done)??;
         (range.base, range.start, range.append_floor_ms) = (done.covers.end, done.end, done.append_floor_ms);

@@ -129,6 +129,7 @@ async fn rewrite(
 ) -> Result<Rebuilt, LakeError> {
     // Held until the end: a stored file is protected first by its held name, and later by the Raft record.
     let held = lake.held.rebuild(topic.id);
+    lake.schemas.search_again(topic.id);
     let (mut begun, mut earlier) = (0, Arc::<[Log]>::default());
     loop {
         let holes = |logs: &[Log]| Vec::from_iter(logs.iter().map(Log::known_holes_end));
@@ -479,7 +480,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     fn shaper(&self) -> Shaper<AnyColumns> {
         let source =
             TableColumns { broker: self.broker.clone(), lake: self.lake.clone(), topic: self.topic.id };
-        source.shaper(self.format.clone(), std::convert::identity)
+        source.shaper_of_old_rows(self.format.clone(), self.stop)
     }
 
     /// `None` if the log turns out to lack some of these records, which the table still has.

@@ -3,11 +3,12 @@
 //! Invariants:
 //! - Only a registry's own word says that a schema does not exist. Any other failure makes rows wait.
 //! - A schema that was had once is used while its registry is away, also after a restart, because data files have it.
+//! - Rows that are written again lose no schema: all of the table's files are searched for one that the registry has deleted.
 
 mod glue;
 mod outside;
 
-use crate::{Lake, columns};
+use crate::{Lake, columns, record};
 use futures::future::BoxFuture;
 use lipno_broker::broker::Broker;
 use lipno_broker::lake::space;
@@ -23,7 +24,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tiering::LakeError::{self, Damaged, Retry};
 use tiering::columns::learn::{Need, Registry};
-use tiering::columns::{Known, Name, Side};
+use tiering::columns::{Framing, Known, Name, Side};
+use tiering::footer::framing_of;
+use tiering::pool::StopFlag;
 use wrong::Rule;
 
 /// After so long a schema is asked for again, because its registry may have been set up anew. The same for a subject's latest.
@@ -34,9 +37,18 @@ const LAG_MS: i64 = 60_000;
 /// How often a registry is asked for what rows wait for, or have stopped waiting for.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 const CACHED_BYTES_MAX: usize = 32 << 20;
-/// The files whose schemas stand in for a registry: the newest, and others from all of the table's history.
+/// The files whose schemas stand in for a registry while new rows wait: the newest, and others from all of the table's history.
 const NEWEST_FILES: usize = 32;
 const OLDER_FILES: usize = 96;
+/// How often a search of all files lists them, because a merge may remove some before they are read.
+const LISTINGS_MAX: usize = 4;
+
+/// Which of a table's files are searched for schemas.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Extent {
+    Sample,
+    All,
+}
 
 /// What the broker has got from registries. Times are monotonic milliseconds.
 #[derive(Default)]
@@ -45,7 +57,7 @@ pub struct Cache {
     schemas: Mutex<BTreeMap<Name, (Arc<Known>, i64)>>,
     subjects: Mutex<BTreeMap<(TopicId, Side), bool>>,
     /// The topics whose files were searched for schemas that their registry lacks.
-    searched: Mutex<BTreeSet<TopicId>>,
+    searched: Mutex<BTreeMap<TopicId, Extent>>,
     /// The topics whose registry has had another schema under a known id.
     replaced: Mutex<BTreeMap<TopicId, Name>>,
     outside: OnceLock<Result<reqwest::Client, String>>,
@@ -60,8 +72,25 @@ impl Cache {
     /// Forgets tables that no longer exist.
     pub(crate) fn retain(&self, is_there: impl Fn(&TopicId) -> bool) {
         self.subjects.lock().retain(|(topic, _), _| is_there(topic));
-        self.searched.lock().retain(&is_there);
+        self.searched.lock().retain(|topic, _| is_there(topic));
         self.replaced.lock().retain(|topic, _| is_there(topic));
+    }
+
+    /// Lets the next old rows search all files again, because other brokers may have written some since the last search.
+    pub(crate) fn search_again(&self, topic: TopicId) {
+        self.searched.lock().entry(topic).and_modify(|extent| *extent = Extent::Sample);
+    }
+
+    /// Adds the schemas of a file. They count as old, so that the registry is asked first.
+    fn add_all(&self, topic: TopicId, framing: &Framing) {
+        for side in Side::BOTH {
+            for (name, schema) in &framing.side(side).known {
+                if matches!(name, Name::Tag(Tag::Id(_) | Tag::Guid(_))) {
+                    self.subjects.lock().insert((topic, side), true);
+                }
+                self.schemas.lock().entry(name.clone()).or_insert_with(|| (schema.clone(), i64::MIN / 2));
+            }
+        }
     }
 
     fn keep(&self, name: &Name, schema: &Arc<Known>, now_ms: i64) {
@@ -94,7 +123,13 @@ fn probe(lookup: &Lookup, awaited: Awaited) -> impl Future<Output = Option<()>> 
     async move {
         loop {
             tokio::time::sleep(PROBE_EVERY).await;
-            let l = Lookup { broker: broker.upgrade()?, lake: lake.upgrade()?, topic, is_for_rows: false };
+            let l = Lookup {
+                broker: broker.upgrade()?,
+                lake: lake.upgrade()?,
+                topic,
+                is_for_rows: false,
+                rewrite: None,
+            };
             if l.is_over(&awaited).await {
                 return l.broker.registry.outages.lock().remove(&topic).map(drop);
             }
@@ -109,17 +144,29 @@ struct Lookup {
     topic: TopicId,
     /// Failures count towards `lake.schema.wait.ms`.
     is_for_rows: bool,
+    /// Set if the rows are in the table already. It ends a search of all files.
+    rewrite: Option<StopFlag>,
 }
 
 /// Where a table gets its schemas; `None` while older brokers are in the cluster.
 pub fn of_table(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Option<Arc<dyn Registry>> {
-    let lookup = Lookup { broker: broker.clone(), lake: lake.clone(), topic, is_for_rows: true };
+    of_rows(broker, lake, topic, None)
+}
+
+/// The same; with `rewrite`, for the job that it stops, which makes rows of the table again from the log.
+pub(crate) fn of_rows(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    topic: TopicId,
+    rewrite: Option<StopFlag>,
+) -> Option<Arc<dyn Registry>> {
+    let lookup = Lookup { broker: broker.clone(), lake: lake.clone(), topic, is_for_rows: true, rewrite };
     broker.metadata.image().supports(SCHEMAS_LEVEL).then(|| Arc::new(lookup) as _)
 }
 
 /// The same for somebody who only looks at a topic's records.
 pub fn of_topic(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Arc<dyn Registry> {
-    Arc::new(Lookup { broker: broker.clone(), lake: lake.clone(), topic, is_for_rows: false })
+    Arc::new(Lookup { broker: broker.clone(), lake: lake.clone(), topic, is_for_rows: false, rewrite: None })
 }
 
 impl Lookup {
@@ -165,27 +212,37 @@ impl Lookup {
         }
     }
 
-    /// Puts the schemas of the table's files into the cache.
+    /// Puts the schemas of some of the table's files into the cache.
     async fn recall(&self) -> Result<(), LakeError> {
-        let (store, cache) = (self.lake.store()?, &self.lake.schemas);
+        let store = self.lake.store()?;
         let mut files = columns::files(&self.broker, &store, self.topic).await?;
         files.sort_by_key(|file| {
             std::cmp::Reverse(crate::arrange::bound(&file.upper, tiering::schema::APPEND_TIME))
         });
         let (newest, older) = files.split_at(files.len().min(NEWEST_FILES));
         for file in newest.iter().chain(older.iter().rev().step_by(older.len() / OLDER_FILES + 1)) {
-            let framing = tiering::footer::framing_of(&store, file).await?;
-            for side in Side::BOTH {
-                for (name, schema) in &framing.side(side).known {
-                    if matches!(name, Name::Tag(Tag::Id(_) | Tag::Guid(_))) {
-                        cache.subjects.lock().insert((self.topic, side), true);
-                    }
-                    cache
-                        .schemas
-                        .lock()
-                        .entry(name.clone())
-                        .or_insert_with(|| (schema.clone(), i64::MIN / 2));
+            self.lake.schemas.add_all(self.topic, &framing_of(&store, file).await?);
+        }
+        Ok(())
+    }
+
+    /// Puts the schemas of all files into the cache.
+    async fn recall_all(&self, stop: &StopFlag) -> Result<(), LakeError> {
+        let (store, mut read) = (self.lake.store()?, BTreeSet::new());
+        for _ in 0..LISTINGS_MAX {
+            let table = self.broker.metadata.image().lake.get(&self.topic).cloned().unwrap_or_default();
+            let mut files = record::files(&store, &table).await?;
+            // The arranged file may be the damaged one that is being written again.
+            files.extend(record::log_files(&store, &table).await?);
+            files.retain(|file| read.insert(file.path.clone()));
+            if files.is_empty() {
+                break;
+            }
+            for file in &files {
+                if stop.is_set() {
+                    return Err(LakeError::Stopped);
                 }
+                self.lake.schemas.add_all(self.topic, &framing_of(&store, file).await?);
             }
         }
         Ok(())
@@ -193,12 +250,17 @@ impl Lookup {
 
     /// Recalls once, if the table has used schemas, because its rows must keep those that were deleted in the registry.
     async fn search(&self) -> Result<(), LakeError> {
-        let image = self.broker.metadata.image();
+        let (image, searched) = (self.broker.metadata.image(), &self.lake.schemas.searched);
         let has_used = image.lake.get(&self.topic).is_some_and(|t| columns::of_table(t).has_declared());
-        if has_used && !self.lake.schemas.searched.lock().contains(&self.topic) {
-            match self.recall().await {
+        let extent = if self.rewrite.is_some() { Extent::All } else { Extent::Sample };
+        if has_used && searched.lock().get(&self.topic) < Some(&extent) {
+            let recalled = match &self.rewrite {
+                Some(stop) => self.recall_all(stop).await,
+                None => self.recall().await,
+            };
+            match recalled {
                 // A rebuild of a damaged table must go on.
-                Ok(()) | Err(Damaged(_)) => self.lake.schemas.searched.lock().insert(self.topic),
+                Ok(()) | Err(Damaged(_)) => searched.lock().insert(self.topic, extent),
                 Err(why) => return Err(why),
             };
         }
@@ -329,7 +391,11 @@ impl Registry for Lookup {
                 .map(|closed| &closed.name)
                 .or(image.topics.get(&self.topic).map(|t| &t.name));
             let Some(name) = name.filter(|_| self.has_outside() || image.topic(own::TOPIC).is_some()) else {
-                return Ok(false);
+                // The cluster may have had a registry when these rows were first written.
+                if self.rewrite.is_some() {
+                    self.search().await?;
+                }
+                return Ok(self.rewrite.is_some() && known(&self.lake.schemas) == Some(true));
             };
             if known(&self.lake.schemas) == Some(true) {
                 return Ok(true);

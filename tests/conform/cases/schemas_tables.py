@@ -11,6 +11,7 @@ import zlib
 from collections.abc import Iterator
 
 import boto3
+from confluent_kafka import Producer
 
 from . import s3
 from .broker import Broker, wait_for
@@ -21,6 +22,7 @@ from .glue import REGION, Glue
 from .lake_engines import create, send, wait_for_lake
 from .lake_rebuild import alter
 from .lake_truth import one_broker
+from .registry import Api
 from .schemas import Writer, avro, expect, framed, record, register, select, send_pairs, settled, status, types
 from .schemas_random import message_class
 
@@ -206,6 +208,39 @@ def away(context: Context) -> None:
         is_away.clear()
         settled(b, "t")
         expect(select(b, "t", "n, more"), [(1, None), (2, None), (3, 4)])
+
+        # A rebuild needs none either, when the config no longer names one.
+        b.stop()
+        b.settings.remove(url)
+        b.start()
+        b.lake_command("rebuild", "t")
+        expect(select(b, "t", "n, more"), [(1, None), (2, None), (3, 4)])
+
+
+@case("schemas: a rebuild finds a deleted schema in any of many files", limit=180)
+def deleted(context: Context) -> None:
+    with one_broker(context, "lake.commit.interval.ms=100") as b:
+        create(b.bootstrap, "t")
+        usual, rare = Writer(b, "t", V1), Writer(b, "t", record(n="int", more="long"))
+        # New rows look for a schema in at most 128 files, and the second oldest is the first that they skip.
+        commit(b, "t", usual(n=0, name="a"))
+        commit(b, "t", rare(n=1, more=2))
+        producer = Producer({"bootstrap.servers": b.bootstrap})
+
+        def has_many_files() -> bool:
+            producer.produce("t", usual(n=2, name="b"))
+            return bool(status(b, "t")["files"] > 128)
+
+        wait_for("many files", has_many_files, 120)
+        assert producer.flush(60) == 0
+        settled(b, "t")
+        for how in ("", "?permanent=true"):
+            Api(b).ok("DELETE", f"/subjects/t-value/versions/2{how}")
+        b.stop()
+        b.start()
+        assert b.lake_command("rebuild", "t")["replaced"] > 128
+        expect(select(b, "t", "n, more, kafka_error")[:3], [(0, None, None), (1, 2, None), (2, None, None)])
+        b.lake_command("verify", "t")
 
 
 def reason_or_rows(context: Context, env: dict[str, str]) -> list[tuple[object, ...]] | None:
