@@ -182,6 +182,13 @@ fn a_controller_whose_disk_hangs_steps_aside_and_returns() {
     steps_aside_and_returns(&mut rig, controller, ("slow", 1_000_000), |_| {});
 }
 
+/// Right after a write to "t". The status has a new ISR before the replica acts on it, and Metadata only just after that.
+#[track_caller]
+fn was_acknowledged_without_3(rig: &Rig) {
+    assert_eq!(rig.status(1).unwrap()["troubled"][0]["isr"], serde_json::json!([1, 2]));
+    eventually("clients are told", || state(rig, 1, "t"), |s| *s == (1, 0, vec![1, 2]));
+}
+
 #[test]
 fn a_follower_with_a_full_disk_leaves_the_isr_unless_it_is_needed() {
     let Some(mut rig) = faulty(&BRISK) else { return };
@@ -190,7 +197,7 @@ fn a_follower_with_a_full_disk_leaves_the_isr_unless_it_is_needed() {
     write(&mut r, "t", 0..10);
     std::fs::write(switch(&rig, 3, "full"), "").unwrap();
     write(&mut r, "t", 10..20);
-    assert_eq!(state(&rig, 1, "t"), (1, 0, vec![1, 2]));
+    was_acknowledged_without_3(&rig);
     logs(&mut rig, 3, "cannot be copied from broker 1: no space left");
 
     // With two full disks nothing is gained by moving the lead.
@@ -213,7 +220,7 @@ fn a_follower_whose_disk_refuses_a_large_write_returns_without_a_restart() {
     write(&mut r, "t", 0..20_000);
     std::fs::write(switch(&rig, 3, "full"), "").unwrap();
     write(&mut r, "t", 20_000..40_000);
-    assert_eq!(state(&rig, 1, "t"), (1, 0, vec![1, 2]));
+    was_acknowledged_without_3(&rig);
     shows(&rig, 3, &of_dir(&rig, 3, "full"), 1);
     std::fs::remove_file(switch(&rig, 3, "full")).unwrap();
     write(&mut r, "t", 40_000..60_000);
