@@ -10,12 +10,15 @@ use wrong::Rule;
 
 const PARTITION: i32 = 3;
 
-/// What a consumer makes of batches from an offset on: a line for each record, or for a batch that cannot be decoded.
-fn consumed(mut bytes: &[u8], from: i64) -> Vec<String> {
+/// A record's other fields as text, and its value. That stays bytes, because printing large values took most of a test's time.
+type Seen = (String, Option<Vec<u8>>);
+
+/// What a consumer makes of batches from an offset on: each record, or a whole batch that cannot be decoded.
+fn consumed(mut bytes: &[u8], from: i64) -> Vec<Seen> {
     let mut all = Vec::new();
     while let Some(h) = BatchHeader::read(bytes) {
         let batch = bytes.split_off(..h.total_len().unwrap()).unwrap();
-        let decode = || -> Option<Vec<String>> {
+        let decode = || -> Option<Vec<Seen>> {
             let plain = match Codec::from_bits(h.codec_bits()).ok().filter(|_| h.crc_matches(batch))? {
                 Codec::None => batch[HEADER_LEN..].to_vec(),
                 codec => codec.decompress(&batch[HEADER_LEN..], DECOMPRESSED_MAX).ok()?.to_vec(),
@@ -31,15 +34,14 @@ fn consumed(mut bytes: &[u8], from: i64) -> Vec<String> {
                         .has_producer()
                         .then(|| (h.producer_id, h.producer_epoch, h.base_sequence + r.offset_delta));
                     let headers: Vec<_> = r.headers().map(Result::unwrap).collect();
-                    format!(
-                        "{offset} {ms} {} {producer:?} {:?} {:?} {headers:?}",
-                        h.leader_epoch, r.key, r.value
-                    )
+                    let fields =
+                        format!("{offset} {ms} {} {producer:?} {:?} {headers:?}", h.leader_epoch, r.key);
+                    (fields, r.value.map(<[u8]>::to_vec))
                 });
             Some(lines.collect())
         };
         if !h.is_control() && h.next_offset() > from {
-            all.extend(decode().unwrap_or_else(|| vec![format!("{batch:?}")]));
+            all.extend(decode().unwrap_or_else(|| vec![("a batch".into(), Some(batch.to_vec()))]));
         }
     }
     all
@@ -64,7 +66,7 @@ impl Table {
     }
 
     /// Windows of about `bytes`, from an offset to the end of the last file.
-    fn read(&self, mut at: i64, bytes: usize) -> Result<Vec<String>, LakeError> {
+    fn read(&self, mut at: i64, bytes: usize) -> Result<Vec<Seen>, LakeError> {
         let (store, files, index, mut all) = (&*self.place.store, Files::default(), self.index(), Vec::new());
         while at < self.done.covers.end {
             let piece = self.place.rt.block_on(index.find(store, &files, PARTITION, at))?.expect("no hole");
