@@ -135,7 +135,6 @@ def stale(context: Context) -> None:
             glue.deny(*["UpdateTable"] * is_on)
 
         published.stays_readable(broker, glue.catalog(port), port, refuse, "glue:UpdateTable")
-        assert broker.stop() == 0
         glue.trouble = lambda *_: error("ThrottlingException", "Rate exceeded")
         broker.start()
         before = s3.keys(port)
@@ -147,7 +146,10 @@ def stale(context: Context) -> None:
         assert column(glue.catalog(port), "stale") == list(range(26))
         assert not [key for key in before - s3.keys(port) if key.endswith((".avro", ".parquet"))]
         glue.trouble = None
-        wait_for("it catches up by itself", lambda: column(glue.catalog(port), "stale") == list(range(38)), 120)
+        # It catches up by itself, after the pause that its failures have earned.
+        wait_published(broker, "stale", 120)
+        assert broker.stop() == 0
+        assert column(glue.catalog(port), "stale") == list(range(38))
 
 
 @case("glue: a wrong key, endpoint or right is named at the start", needs=["minio"])
@@ -253,7 +255,8 @@ def lacking(glue: Glue, port: int) -> list[str]:
     try:
         tasks = StaticTable.from_metadata(file, s3.of_reader(port)).scan().plan_files() if file else []
         gone = list({task.file.file_path for task in tasks} - {f"s3://{s3.BUCKET}/{key}" for key in s3.keys(port)})
-    except FileNotFoundError as e:
+    # PyArrow raises FileNotFoundError only when it opens a file, not for one that goes while it is read.
+    except OSError as e:
         gone = [str(e)]
     return gone if gone and glue.file("busy") == file else []
 

@@ -119,6 +119,8 @@ def follows(context: Context, way: str) -> None:
         assert ("/stale/outer/" if way == "commits" else "/stale/metadata/") in table.metadata_location
         d = engines.attached(outer.open.url.removeprefix("http://"), s3.secret(outer.s3_port, s3.READER))
         assert d.execute(f"SELECT sum(n) FROM lake.{SHOP}.stale").fetchone() == (sum(range(26)),)
+        broker.start()
+        wait_published(broker, "stale")
         alter(broker.bootstrap, "stale", lake_publish="false")
         outer.tokens.clear()
         wait_for("the entry goes, with a new token", lambda: not published.names(catalog))

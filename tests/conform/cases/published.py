@@ -30,16 +30,10 @@ def numbers(*all_of: float) -> list[bytes]:
 def column(catalog: Catalog, name: str, what: str = "n") -> list[Any] | None:
     """The values that the entry shows. It fails if the store lacks a file of the version that the entry names.
 
-    `SWEEPS` leave a reader a millisecond once the entry has moved on, so a version that it no longer names may be gone.
+    With `SWEEPS`, stop the broker or its updates first, because a version's files go as soon as the entry has moved on.
     """
     try:
-        table = catalog.load_table(f"{SHOP}.{name}")
-        try:
-            return sorted(table.scan().to_arrow()[what].to_pylist())
-        except FileNotFoundError:
-            if catalog.load_table(f"{SHOP}.{name}").metadata_location == table.metadata_location:
-                raise
-            return column(catalog, name, what)
+        return sorted(catalog.load_table(f"{SHOP}.{name}").scan().to_arrow()[what].to_pylist())
     except (NoSuchTableError, NoSuchNamespaceError):
         return None
 
@@ -52,7 +46,7 @@ def entries(broker: Broker, topic: str) -> list[dict[str, Any]]:
     return list(broker.lake_command("status", topic)["tables"][0]["published"])
 
 
-def wait_published(broker: Broker, topic: str) -> None:
+def wait_published(broker: Broker, topic: str, seconds: float = 60) -> None:
     """Returns when the topic's entries show all that was sent to it."""
     wait_for_lake(broker.lake_command, topic)
 
@@ -60,7 +54,7 @@ def wait_published(broker: Broker, topic: str) -> None:
         found = entries(broker, topic)
         return bool(found) and all(e["lag_ms"] == 0 and not e["error"] for e in found)
 
-    wait_for(lambda: f"{topic} is published: {entries(broker, topic)}", is_current)
+    wait_for(lambda: f"{topic} is published: {entries(broker, topic)}", is_current, seconds)
 
 
 def metric(broker: Broker, series: str, before_first: float | None = None) -> float:
@@ -134,7 +128,7 @@ def undoes_what_others_do(broker: Broker, catalog: Catalog) -> None:
 
 
 def stays_readable(broker: Broker, catalog: Catalog, s3_port: int, refuse_writes: Callable[[bool], None], words: str) -> None:
-    """An entry that cannot be updated is readable after merges and sweeps. The broker needs `SWEEPS`."""
+    """An entry that cannot be updated is readable after merges and sweeps. The broker needs `SWEEPS`, and is left stopped."""
     send(broker.bootstrap, "stale", numbers(0))
     wait_published(broker, "stale")
     table = catalog.load_table(f"{SHOP}.stale")
@@ -159,5 +153,6 @@ def stays_readable(broker: Broker, catalog: Catalog, s3_port: int, refuse_writes
     assert broker.stop() == 0
     broker.start()
     wait_published(broker, "stale")
-    assert column(catalog, "stale") == list(range(26))
     wait_for("the files that only the entry named go", lambda: data.removeprefix(f"s3://{s3.BUCKET}/") not in s3.keys(s3_port))
+    assert broker.stop() == 0
+    assert column(catalog, "stale") == list(range(26))
