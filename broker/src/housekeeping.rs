@@ -36,11 +36,12 @@ async fn run(broker: Arc<Broker>) {
     loop {
         tokio::select! {
             _ = retention.tick() => check_retention(&broker),
+            () = broker.cold.end_of_pause(&broker.clock) => broker.cold.begin_loads(&broker),
             _ = flush.tick() => {
                 broker.compare_clocks();
                 check_flush(&broker);
                 producers.look(&broker);
-                broker.cold.tick(broker.clock.mono_ms());
+                broker.cold.tick(&broker);
                 freed.look(broker.clock.mono_ms());
                 let sync_ms = disks.iter().filter_map(|disk| disk.sync_ms(broker.clock)).max();
                 let is_too_slow = crate::slowness::look(&broker, sync_ms);

@@ -322,3 +322,26 @@ fn a_lake_on_one_broker_of_three_takes_no_cold_topic() {
     let refused = rig.router().insist(&To::Any, |c| c.ensure_topic("t", 1, &[], &COLD)).unwrap_err();
     assert!(refused.contains("lake.shared=true"), "{refused}");
 }
+
+#[test]
+fn a_limit_holds_back_reads_from_tables_and_no_others() {
+    const RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
+    let (rig, mut r) = one_with(500);
+    let mut c = rig.client_of(1);
+    configure(&mut c, (4, ""), RATE, Some("1"));
+    // A broker applies its images in order, so it has the limit once it serves this topic.
+    create(&mut r, "hot", &[], &[]);
+    fill(&mut r, "hot", 0..10);
+    let first = eventually("the first window", || fetch(&mut c, "t", 0).unwrap(), |found| !found.is_empty());
+    assert_eq!(first[0], 0);
+    let ask_for_more = || {
+        let answer = c.ask(&fetch_request(100, 1 << 20, by_topic([("t".into(), 0, 250)]))).unwrap();
+        let held = &answer.responses[0].partitions[0];
+        assert_eq!((held.error_code, held.records.as_ref().unwrap().is_empty()), (0, true));
+        rig.metric(1, "lipno_cold_reads_throttled")
+    };
+    eventually("a read that waits", ask_for_more, |reads| *reads > Some(0));
+    gives(&mut r, "hot", 0..10);
+    configure(&mut c, (4, ""), RATE, None);
+    gives(&mut r, "t", 0..500);
+}

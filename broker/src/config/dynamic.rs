@@ -25,6 +25,7 @@ const OWN: &[&str] = &[
     "max.connections",
     "max.connections.per.ip",
     "producer.id.expiration.ms",
+    COLD_READ_RATE,
     MOVE_RATE,
     "transaction.partition.verification.enable",
 ];
@@ -61,7 +62,6 @@ pub static KEPT: &[Definition] = &[
     kept("remote.log.manager.copier.thread.pool.size", Kind::Int, 1),
     kept("remote.log.manager.copy.max.bytes.per.second", Kind::Long, 1),
     kept("remote.log.manager.expiration.thread.pool.size", Kind::Int, 1),
-    kept("remote.log.manager.fetch.max.bytes.per.second", Kind::Long, 1),
     kept("remote.log.manager.follower.thread.pool.size", Kind::Int, 1),
     kept("remote.log.reader.threads", Kind::Int, 1),
     kept("replica.alter.log.dirs.io.max.bytes.per.second", Kind::Long, 0),
@@ -140,6 +140,8 @@ pub struct Dynamic {
     pub rates: Rates,
     /// An operator has set the throttle for moves, so it is not shared with other brokers.
     pub is_move_rate_set: bool,
+    /// Bytes a second that are read from tables for consumers; `i64::MAX`: no limit.
+    pub cold_read_rate: i64,
     /// Topic configs whose default was set for this broker, for all, and before the start.
     topic_layers: [TopicDefaults; 3],
 }
@@ -165,10 +167,12 @@ impl From<BrokerConfig> for Dynamic {
             verify_partitions: c.transactions.verify_partitions,
             rates: Rates::default(),
             is_move_rate_set: false,
+            cold_read_rate: c.lake.read_rate,
         }
     }
 }
 
+pub(super) const COLD_READ_RATE: &str = "remote.log.manager.fetch.max.bytes.per.second";
 const MOVE_RATE: &str = "replica.move.max.bytes.per.second";
 
 /// Topic configs that delete nothing.
@@ -228,6 +232,7 @@ impl Live {
                 leader: rate(LEADER_RATE),
             },
             is_move_rate_set: values.contains_key(MOVE_RATE),
+            cold_read_rate: r.number(COLD_READ_RATE)?,
             topic_layers: [of(own)?, of(of_all)?, topic_defaults(&self.set)?],
         })
     }
@@ -308,8 +313,12 @@ mod tests {
     #[test]
     fn what_the_broker_would_not_start_with_is_refused() {
         let live = live(&[]);
-        for (key, value) in [("max.connections", "0"), ("log.retention.ms", "soon"), ("num.io.threads", "0")]
-        {
+        for (key, value) in [
+            ("max.connections", "0"),
+            ("log.retention.ms", "soon"),
+            ("num.io.threads", "0"),
+            (COLD_READ_RATE, ""),
+        ] {
             let wrong = layer(&[(key, value)]);
             let why = live.with(None, Some(&wrong)).unwrap_err().to_string();
             assert!(why.contains(key) && why.contains(value), "{why}");

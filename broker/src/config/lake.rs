@@ -44,6 +44,8 @@ pub struct LakeConfig {
     pub reads_table_always: bool,
     /// `None`: by the machine's memory.
     pub read_cache_bytes: Option<usize>,
+    /// See `Dynamic::cold_read_rate`.
+    pub read_rate: i64,
     pub saves: bool,
     pub save_interval_ms: u64,
     pub offsets_interval_ms: i64,
@@ -71,6 +73,7 @@ impl LakeConfig {
             is_cold_default: r.flag("lake.cold.default")?,
             reads_table_always: r.flag("lake.cold.read.always")?,
             read_cache_bytes: r.optional_number("lake.read.cache.bytes")?,
+            read_rate: r.number(super::dynamic::COLD_READ_RATE)?,
             saves: r.flag("lake.saves")?,
             save_interval_ms: r.number("lake.saves.interval.ms")?,
             offsets_interval_ms: r.number("lake.saves.offsets.interval.ms")?,

@@ -174,7 +174,7 @@ impl Plan {
             r.partitions.push(data);
         }
         if r.from_tables.is_some() {
-            asker.broker.cold.begin_loads(asker.broker.clock.mono_ms());
+            asker.broker.cold.begin_loads(asker.broker);
         }
         r
     }

@@ -3,10 +3,13 @@
 //! Invariant: no request waits for the store on a network thread. `rules::cold::windows` decides, and the crate `lake` reads.
 
 use crate::broker::Broker;
+use crate::clock::Clock;
 use crate::config::TopicConfig;
 use crate::config::lake::LakeConfig;
 use crate::config::topic::effective;
-use crate::metrics::table::{COLD_CACHE_BYTES, COLD_READ_BYTES, COLD_READ_ERRORS, COLD_READ_WAIT};
+use crate::metrics::table::{
+    COLD_CACHE_BYTES, COLD_READ_BYTES, COLD_READ_ERRORS, COLD_READ_WAIT, COLD_READS_THROTTLED,
+};
 use crate::replicas::Replica;
 use futures::future::BoxFuture;
 use metadata::lake::cold;
@@ -20,6 +23,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use tiering::LakeError;
+use tokio::sync::Notify;
 
 type Configs = BTreeMap<String, String>;
 
@@ -127,6 +131,8 @@ pub trait Tables: Send + Sync {
 pub struct ColdReads {
     windows: Mutex<Windows<Arc<Mailbox>>>,
     tables: OnceLock<Box<dyn Tables>>,
+    /// Tells `end_of_pause` of another end.
+    new_pause: Notify,
 }
 
 impl ColdReads {
@@ -135,6 +141,7 @@ impl ColdReads {
         ColdReads {
             windows: Mutex::new(Windows::new(config.read_cache_bytes.unwrap_or_else(usual))),
             tables: OnceLock::new(),
+            new_pause: Notify::new(),
         }
     }
 
@@ -148,13 +155,34 @@ impl ColdReads {
         self.tables.get().map(|tables| &**tables)
     }
 
-    /// Runs `change` under the lock, and then begins the loads that are due.
-    fn with<T>(&self, now_ms: i64, change: impl FnOnce(&mut Windows<Arc<Mailbox>>) -> T) -> T {
+    /// Runs `change` under the lock, with the time, and then begins the loads that are due.
+    fn with<T>(&self, broker: &Broker, change: impl FnOnce(&mut Windows<Arc<Mailbox>>, i64) -> T) -> T {
         let mut windows = self.windows.lock();
-        let (result, loads) = (change(&mut windows), windows.loads(now_ms));
+        let (now_ms, before) = (broker.clock.mono_ms(), windows.paused());
+        windows.pace.set(now_ms, broker.live.load().cold_read_rate);
+        let (result, loads) = (change(&mut windows, now_ms), windows.loads(now_ms));
+        let is_paused_anew =
+            windows.paused().is_some_and(|now| before.is_none_or(|p| p.until_ms != now.until_ms));
         drop(windows);
+        if is_paused_anew {
+            self.new_pause.notify_one();
+        }
         self.tables().into_iter().for_each(|tables| loads.iter().for_each(|load| tables.load(*load)));
         result
+    }
+
+    /// Returns when it is time for `begin_loads`, because a load has waited for the pace. For one task, which may cancel it.
+    pub(crate) async fn end_of_pause(&self, clock: &Clock) {
+        loop {
+            let (paused, news) = (self.windows.lock().paused(), self.new_pause.notified());
+            let Some(paused) = paused else {
+                news.await;
+                continue;
+            };
+            if tokio::time::timeout_at(clock.instant(paused.until_ms), news).await.is_err() {
+                return;
+            }
+        }
     }
 
     /// After `Read::Wait` the mailbox is woken when there is more to say.
@@ -162,20 +190,20 @@ impl ColdReads {
         self.windows.lock().read(now_ms, ask, || mailbox.clone())
     }
 
-    /// Begins the loads that the reads of one fetch have asked for.
-    pub(crate) fn begin_loads(&self, now_ms: i64) {
-        self.with(now_ms, |_| ());
+    /// Begins the loads that reads have asked for, as far as the pace allows.
+    pub(crate) fn begin_loads(&self, broker: &Broker) {
+        self.with(broker, |_, _| ());
     }
 
     /// `result` has whole batches, and the offset at which the last one ends.
     #[inline(never)]
-    pub fn loaded(&self, now_ms: i64, load: Load, result: Result<(bytes::Bytes, i64), Failure>) {
+    pub fn loaded(&self, broker: &Broker, load: Load, result: Result<(bytes::Bytes, i64), Failure>) {
         match &result {
             Ok((bytes, _)) => COLD_READ_BYTES.counter(&[]).increment(bytes.len() as u64),
             Err(_) => COLD_READ_ERRORS.counter(&[]).increment(1),
         }
         let window = result.map(|(bytes, end)| Window::new(bytes, end));
-        self.with(now_ms, |windows| windows.loaded(now_ms, load, window))
+        self.with(broker, |windows, now_ms| windows.loaded(now_ms, load, window))
             .iter()
             .for_each(|mailbox| mailbox.wake());
     }
@@ -186,12 +214,13 @@ impl ColdReads {
     }
 
     /// Retries loads and frees memory.
-    pub(crate) fn tick(&self, now_ms: i64) {
-        let (bytes, wait_ms) = self.with(now_ms, |windows| {
-            windows.expire(now_ms);
-            (windows.bytes(), windows.longest_wait_ms(now_ms))
+    pub(crate) fn tick(&self, broker: &Broker) {
+        let (quiet, bytes, wait_ms, paused) = self.with(broker, |windows, now_ms| {
+            (windows.expire(now_ms), windows.bytes(), windows.longest_wait_ms(now_ms), windows.paused())
         });
+        quiet.iter().for_each(|mailbox| mailbox.wake());
         COLD_CACHE_BYTES.gauge(&[]).set(bytes as f64);
         COLD_READ_WAIT.gauge(&[]).set(wait_ms as f64 / 1e3);
+        COLD_READS_THROTTLED.gauge(&[]).set(paused.map_or(0, |paused| paused.loads) as f64);
     }
 }

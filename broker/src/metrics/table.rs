@@ -158,6 +158,8 @@ table! {
         "Such reads that failed; each is retried while a consumer waits for it";
     COLD_READ_WAIT: Gauge "lipno_cold_read_wait_seconds" []
         "For how long the oldest read from a table that a consumer waits for has been wanted";
+    COLD_READS_THROTTLED: Gauge "lipno_cold_reads_throttled" []
+        "Reads from tables that wait because of remote.log.manager.fetch.max.bytes.per.second";
     COLD_CACHE_BYTES: Gauge "lipno_cold_cache_bytes" []
         "Memory of those batches, up to lake.read.cache.bytes";
     COLD_DISK_BYTES: Gauge "lipno_cold_disk_bytes" []

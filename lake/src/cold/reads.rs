@@ -73,7 +73,7 @@ impl Tables for Hook {
         // The result passes another task, so that a read which panics ends its load, too.
         reader.lake.cold.readers().map_or(runtime, |own| own.clone()).spawn(async move {
             let result = work.await.map_err(|why| reader.failed(load.id, load.offset, &why));
-            reader.broker.cold.loaded(reader.broker.clock.mono_ms(), load, result);
+            reader.broker.cold.loaded(&reader.broker, load, result);
         });
     }
 

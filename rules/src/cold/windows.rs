@@ -4,9 +4,11 @@
 //! - A fetch never waits here: it gets bytes or an error, or is noted and woken when its load has ended.
 //! - Windows take at most `bytes_max`, and those of one connection a quarter of that, apart from one oversized record each.
 //! - No failure of a load is OFFSET_OUT_OF_RANGE, because consumers would skip or repeat their whole history.
+//! - A wait for the `pace` is no failure, however long it is.
 //!
 //! Times are monotonic milliseconds. `W` is the token that wakes a connection.
 
+use super::pace::Pace;
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::ids::TopicPartition;
@@ -142,7 +144,8 @@ struct Slot<W> {
     /// When a fetch first waited for it, and when it was last of use.
     waited_ms: Option<i64>,
     used_ms: i64,
-    is_damaged: bool,
+    /// How its last load has failed.
+    failure: Option<Failure>,
     waiters: Vec<(u64, W)>,
 }
 
@@ -156,12 +159,27 @@ pub struct Windows<W> {
     loading: usize,
     held: usize,
     held_by: BTreeMap<u64, usize>,
+    pub pace: Pace,
+    paused: Option<Paused>,
+}
+
+/// The loads that wait only for the pace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Paused {
+    pub loads: usize,
+    /// When to ask for `loads` again.
+    pub until_ms: i64,
 }
 
 impl<W> Windows<W> {
     pub fn new(bytes_max: usize) -> Windows<W> {
-        let (slots, queue, held_by) = Default::default();
-        Windows { bytes_max, slots, queue, loading: 0, held: 0, held_by }
+        let (slots, queue, held_by, pace) = Default::default();
+        Windows { bytes_max, slots, queue, loading: 0, held: 0, held_by, pace, paused: None }
+    }
+
+    /// What the last call of `loads` has held back.
+    pub fn paused(&self) -> Option<Paused> {
+        self.paused
     }
 
     /// Bytes of the windows that are in memory or being loaded.
@@ -197,7 +215,7 @@ impl<W> Windows<W> {
             return Read::Wait;
         };
         let waited_ms = *slot.waited_ms.get_or_insert(now_ms);
-        if slot.is_damaged || now_ms - waited_ms >= PATIENCE_MS {
+        if slot.failure == Some(Failure::Damaged) || now_ms - waited_ms >= PATIENCE_MS {
             return Read::Failed(match wrong::is(Rule::StoreErrorOutOfRange) {
                 true => ErrorCode::OFFSET_OUT_OF_RANGE,
                 false => ErrorCode::KAFKA_STORAGE_ERROR,
@@ -216,10 +234,10 @@ impl<W> Windows<W> {
                 return None;
             }
             let (state, waiters) = (State::Queued { not_before_ms: now_ms }, Vec::new());
-            let (waited_ms, is_damaged) = (None, false);
+            let (waited_ms, failure) = (None, None);
             self.slots.insert(
                 key,
-                Slot { state, connection, size, held: 0, waited_ms, used_ms: now_ms, is_damaged, waiters },
+                Slot { state, connection, size, held: 0, waited_ms, used_ms: now_ms, failure, waiters },
             );
             self.queue.push_back(key);
         }
@@ -252,14 +270,16 @@ impl<W> Windows<W> {
             || (self.held + size <= self.bytes_max && (own == 0 || own + size <= self.bytes_max / 4))
     }
 
-    /// The loads to begin now, in the order in which they were wanted. Each must end in `loaded`.
+    /// The loads to begin now, in the order in which they were wanted; but connections take turns if the pace holds some back. Each
+    /// must end in `loaded`.
     pub fn loads(&mut self, now_ms: i64) -> Vec<Load> {
-        let (mut out, mut has_cleared) = (Vec::new(), false);
+        let (mut out, mut served, mut has_cleared) = (Vec::new(), Vec::new(), false);
+        self.paused = None;
         for _ in 0..self.queue.len() {
             let Some(key) = self.queue.pop_front() else { break };
             let Some(slot) = self.slots.get(&key) else { continue };
             let State::Queued { not_before_ms } = slot.state else { continue };
-            let (connection, size) = (slot.connection, slot.size);
+            let (connection, size, is_retry) = (slot.connection, slot.size, slot.failure.is_some());
             let is_due = not_before_ms <= now_ms && self.loading < LOADS_MAX;
             if is_due && !self.has_room(connection, size) && !std::mem::replace(&mut has_cleared, true) {
                 let is_spare = |s: &Slot<W>| matches!(s.state, State::Ready { is_read, .. } if is_read || now_ms - s.used_ms >= IDLE_MS);
@@ -269,10 +289,24 @@ impl<W> Windows<W> {
                 self.queue.push_back(key);
                 continue;
             }
+            // A retry does not wait for the pace, because its fetch gets an error after a while.
+            if let Some(until_ms) = self.pace.closed_until(now_ms).filter(|_| !is_retry) {
+                self.paused.get_or_insert(Paused { loads: 0, until_ms }).loads += 1;
+                self.slots.entry(key).and_modify(|slot| slot.waited_ms = None);
+                self.queue.push_back(key);
+                continue;
+            }
+            let size = self.pace.begin(now_ms, WINDOW_BYTES_MIN, size);
             self.hold(key, size);
-            self.slots.entry(key).and_modify(|slot| slot.state = State::Loading);
+            self.slots.entry(key).and_modify(|slot| (slot.state, slot.size) = (State::Loading, size));
             self.loading += 1;
+            served.push(connection);
             out.push(Load { id: key.0, offset: key.1, bytes: size });
+        }
+        if self.paused.is_some() && !served.is_empty() {
+            let is_due = |key: &Key| self.slots.get(key).is_some_and(|s| !served.contains(&s.connection));
+            let (first, last): (Vec<Key>, Vec<Key>) = self.queue.drain(..).partition(is_due);
+            self.queue.extend(first.into_iter().chain(last));
         }
         out
     }
@@ -281,21 +315,22 @@ impl<W> Windows<W> {
     pub fn loaded(&mut self, now_ms: i64, load: Load, result: Result<Window, Failure>) -> Vec<W> {
         let key = (load.id, load.offset);
         self.loading = self.loading.saturating_sub(1);
+        self.pace.end(now_ms, load.bytes, result.as_ref().map_or(0, |w| w.bytes.len()));
         // A window that does not get past its start would be served for ever.
         let result = result.and_then(|w| if w.end > load.offset { Ok(w) } else { Err(Failure::Damaged) });
         self.hold(key, result.as_ref().map_or(0, |w| w.bytes.len() + w.batches.len() * size_of::<Batch>()));
         let Some(slot) = self.slots.get_mut(&key) else { return Vec::new() };
-        slot.is_damaged = result.as_ref().is_err_and(|failure| *failure == Failure::Damaged);
+        slot.failure = result.as_ref().err().copied();
         match result {
             Ok(window) => {
                 (slot.state, slot.waited_ms, slot.used_ms) =
                     (State::Ready { window, is_read: false }, None, now_ms);
             }
-            Err(_) => {
-                let pause_ms = if slot.is_damaged { DAMAGED_RETRY_MS } else { RETRY_MS };
+            Err(failure) => {
+                let pause_ms = if failure == Failure::Damaged { DAMAGED_RETRY_MS } else { RETRY_MS };
                 slot.state = State::Queued { not_before_ms: now_ms + pause_ms };
                 self.queue.push_back(key);
-                if !slot.is_damaged {
+                if failure == Failure::Passing {
                     return Vec::new();
                 }
             }
@@ -304,13 +339,19 @@ impl<W> Windows<W> {
         waiters.filter(|_| !wrong::is(Rule::WindowWakesNobody)).collect()
     }
 
-    /// Forgets what nobody has asked for lately. Call it about once a second.
-    pub fn expire(&mut self, now_ms: i64) {
+    /// Forgets what nobody has asked for lately. Call it about once a second. Returns the tokens to wake: a fetch that is still
+    /// parked then asks again and keeps its place in the queue, while the loads of a consumer that has gone are dropped.
+    pub fn expire(&mut self, now_ms: i64) -> Vec<W> {
+        let is_quiet =
+            |s: &&mut Slot<W>| matches!(s.state, State::Queued { .. }) && now_ms - s.used_ms >= IDLE_MS / 2;
+        let quiet = self.slots.values_mut().filter(is_quiet);
+        let tokens = quiet.flat_map(|s| std::mem::take(&mut s.waiters)).map(|(_, token)| token).collect();
         self.remove_all(|s| match s.state {
             State::Loading => false,
             State::Queued { .. } => now_ms - s.used_ms >= IDLE_MS,
             State::Ready { is_read, .. } => now_ms - s.used_ms >= if is_read { READ_MS } else { KEPT_MS },
         });
         self.queue.retain(|key| self.slots.contains_key(key));
+        tokens
     }
 }

@@ -35,4 +35,10 @@ pub(super) static COLD: &[Definition] = &[
         Range(1, 3_600_000),
         "How often group offsets are saved. A cluster that was replaced finds that out within this time.",
     ),
+    long(
+        "remote.log.manager.fetch.max.bytes.per.second",
+        "9223372036854775807",
+        Range(1, MAX),
+        "Bytes a second that this broker reads from tables for consumers, counted without compression. The default is no limit.",
+    ),
 ];

@@ -62,6 +62,11 @@ impl Throttle {
         self.rate.is_some()
     }
 
+    /// `None`: no limit.
+    pub fn rate(&self) -> Option<i64> {
+        self.rate
+    }
+
     /// The bytes that are read, sent and written at a time, which are those of 4 ms; `None` without a rate.
     pub fn step(&self) -> Option<u64> {
         self.rate.map(|rate| rate.unsigned_abs() / 256)
@@ -96,6 +101,13 @@ impl Throttle {
         self.pass(now_ms);
         if self.is_set() {
             self.ahead += i128::from(self.cost(bytes)) * 1_000;
+        }
+    }
+
+    /// So many bytes were counted and then not sent.
+    pub fn take_back(&mut self, bytes: u64) {
+        if self.is_set() {
+            self.ahead -= i128::from(self.cost(bytes)) * 1_000;
         }
     }
 
