@@ -8,6 +8,7 @@ import contextlib
 import csv
 import io
 import json
+import math
 import os
 import socket
 import statistics
@@ -23,7 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from confluent_kafka import Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, OffsetSpec
 
 from .broker import Broker, wait_for
 from .case import Context, case
@@ -37,6 +38,8 @@ from .programs import Program
 from .vs_kafka import answers
 
 PASSES = 3
+TURNS, TURN_S = 8, 2
+LIMITED = "Lipno with a limit of 100 MB/s"
 # After this time the broker has dropped the windows that were read.
 FORGOTTEN_S = 2.5
 SEGMENTS = {**COLD, "segment_bytes": 16 << 20}
@@ -59,20 +62,18 @@ def released(context: Context, *settings: str, program: str | None = None) -> It
             yield broker
 
 
-@contextlib.contextmanager
-def bystander(context: Context) -> Iterator[str]:
-    """The address of a second broker. It shares only the machine with the first, so it shows what delay the machine causes."""
-    with released(context) as broker:
-        create(broker.bootstrap, "hot", lake_mode="off")
-        yield broker.bootstrap
+def fetch(address: str, topic: str, start: int, end: int, rate: float = math.inf) -> int:
+    """Fetches partition 0 as a consumer with default sizes does, but decodes no record. Returns the bytes of its batches.
 
-
-def fetch(address: str, topic: str, start: int, end: int) -> int:
-    """Fetches partition 0 as a consumer with default sizes does, but decodes no record. Returns the bytes of its batches."""
+    `rate`: the most bytes a second that it takes.
+    """
     host, port = address.split(":")
     name, total, answer = struct.pack(">h", len(topic)) + topic.encode(), 0, bytearray(4 << 20)
     with socket.create_connection((host, int(port)), 60) as s, s.makefile("rb") as f:
+        began = time.monotonic()
         while start < end:
+            if (early := began + total / rate - time.monotonic()) > 0:
+                time.sleep(early)
             body = (
                 struct.pack(">hhihiiiibi", 1, 4, 0, -1, -1, 500, 1, 50 << 20, 0, 1)
                 + name
@@ -104,7 +105,7 @@ def replays(pool: ProcessPoolExecutor, address: str, topics: list[str], end: int
     return total / 1e6 / (time.monotonic() - began)
 
 
-def p99(address: str, seconds: float) -> float:
+def latencies(address: str, seconds: float) -> list[float]:
     """Of some 1,000 produce requests a second, one at a time, in milliseconds."""
     p = Producer({"bootstrap.servers": address, "linger.ms": 0, "socket.nagle.disable": True})
     seen, until = [], time.monotonic() + seconds
@@ -113,15 +114,47 @@ def p99(address: str, seconds: float) -> float:
         # Before the pause, because a latency lasts until it is asked for.
         assert p.flush(30) == 0
         time.sleep(0.0007)
-    return 1_000 * statistics.quantiles(seen[10:], n=100)[-1]
+    return [1_000 * seconds for seconds in seen[10:]]
+
+
+def p99(all_ms: list[float]) -> float:
+    return statistics.quantiles(all_ms, n=100)[-1]
 
 
 def replay_for(address: str, topic: str, end: int, seconds: float) -> float:
-    """Returns MB/s."""
+    """Returns MB/s. The topic on disk is read about as fast as a table, to show what a replay costs without any decoding."""
     began, total = time.monotonic(), 0
     while time.monotonic() < began + seconds:
-        total += fetch(address, topic, 0, end)
+        total += fetch(address, topic, 0, end, 200e6 if topic == "disk" else math.inf)
     return total / 1e6 / (time.monotonic() - began)
+
+
+def beside_producer(pool: ProcessPoolExecutor, sides: dict[str, str], topics: list[str], end: int) -> Iterator[str]:
+    """The p99 of all turns together. They are short and alternate, because a shared machine's p99 drifts within seconds."""
+    seen: dict[tuple[str, str], list[float]] = {}
+    rates: dict[tuple[str, str], list[float]] = {}
+    kinds = {"nothing": [], "1": topics[:1], "4": topics, "1 from disk": ["disk"]}
+    for turn in range(TURNS):
+        for side, address in sides.items():
+            if side != "Kafka":
+                set_rate(address, "100000000" if side == LIMITED else None)
+            for what, read in list(kinds.items())[:: (-1) ** turn]:
+                running = [pool.submit(replay_for, address, topic, end, TURN_S) for topic in read]
+                seen.setdefault((side, what), []).extend(latencies(address, TURN_S))
+                rates.setdefault((side, what), []).append(sum(replay.result() for replay in running))
+                # The last windows are read ahead meanwhile.
+                latencies(address, 0.3)
+    for (side, what), all_ms in seen.items():
+        ratio = p99(all_ms) / p99(seen[side, "nothing"])
+        yield f"{side} beside {what}: p99 {p99(all_ms):.2f} ms, {ratio:.2f}x, {median(rates[side, what]):.0f} MB/s"
+
+
+def set_rate(address: str, rate: str | None) -> None:
+    how = AlterConfigOpType.SET if rate else AlterConfigOpType.DELETE
+    entry = ConfigEntry("remote.log.manager.fetch.max.bytes.per.second", rate, incremental_operation=how)
+    admin = AdminClient({"bootstrap.servers": address})
+    for done in admin.incremental_alter_configs([ConfigResource("broker", "1", incremental_configs=[entry])]).values():
+        done.result(30)
 
 
 def size_of(folder: Path, pattern: str) -> int:
@@ -165,7 +198,6 @@ def beside_kafka(context: Context) -> None:
     with (
         ProcessPoolExecutor(4) as pool,
         released(context, cache) as ours,
-        bystander(context) as other,
         kafka(context, port) as peer,
     ):
         list(pool.map(abs, range(4)))
@@ -194,21 +226,17 @@ def beside_kafka(context: Context) -> None:
                     "one replay MB/s": replays(pool, address, topics[:1], end),
                     "four MB/s": replays(pool, address, topics, end),
                 }
-                for whose, to in {"p99": address, **({"bystander's p99": other} if side == "Lipno" else {})}.items():
-                    row[f"{whose} ms alone"] = alone = p99(to, 3)
-                    for what, read in {"1": topics[:1], "4": topics, "1 from disk": ["disk"]}.items():
-                        running = [pool.submit(replay_for, address, topic, end, 3) for topic in read]
-                        row[f"{whose} beside {what} over alone"] = p99(to, 3) / alone
-                        row.setdefault(f"MB/s of these {what}", sum(replay.result() for replay in running))
                 # The first pass warms both up.
                 for what, value in row.items() if n else ():
                     found.setdefault((what, side), []).append(value)
+        lines = list(beside_producer(pool, {**sides, LIMITED: ours.bootstrap}, topics, end))
         table, segments = (
             size_of(ours.folder / "lake/lipno/zstd", "*.parquet"),
             size_of(context.work / "kafka-1/log/zstd-0", "*.log"),
         )
         peer.kill()
     context.note("; ".join(f"{what} {side} {median(passes):.3g}" for (what, side), passes in sorted(found.items())))
+    context.note("; ".join(lines))
     context.note(f"table {table / 1e6:.1f} MB, Kafka's segments {segments / 1e6:.1f} MB")
     context.note(f"the table over both: {table / (table + segments):.2f}")
 

@@ -1,5 +1,6 @@
 """The figures of arranging, with a lake in a folder. The records are made-up events of 50 countries, one in a hundred late."""
 
+import contextlib
 import os
 import random
 import shutil
@@ -16,7 +17,7 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 from . import engines
 from .broker import Broker, wait_for
 from .case import Context, case
-from .cold_figures import BATCHES, PASSES, bystander, cpu, p99, released, timed
+from .cold_figures import BATCHES, PASSES, cpu, latencies, p99, released, timed
 from .lake_arranged import AT_ONCE, arranged, verify
 from .lake_days import DAY, clock_of
 from .lake_engines import create, send, wait_for_lake
@@ -47,6 +48,14 @@ def events(count: int, days_back: int = 0, note_bytes: int = 100) -> Iterator[by
             *values,
             r.randbytes(note_bytes // 2).hex().encode(),
         )
+
+
+@contextlib.contextmanager
+def bystander(context: Context) -> Iterator[str]:
+    """The address of a second broker. It shares only the machine with the first, so it shows what delay the machine causes."""
+    with released(context) as broker:
+        create(broker.bootstrap, "hot", lake_mode="off")
+        yield broker.bootstrap
 
 
 def load(broker: Broker, topic: str, values: Iterator[bytes]) -> None:
@@ -120,6 +129,8 @@ def bytes_read(context: Context) -> None:
 @case("lake arranged: figures: time beside DuckDB and p99 of produce", needs=["released"], full=True, alone=True, limit=900)
 def speed(context: Context) -> None:
     found: dict[str, list[float]] = {}
+    alone: dict[str, list[float]] = {}
+    meanwhile: dict[str, list[float]] = {}
     with released(context, *SETTINGS) as b, bystander(context) as other:
         duck, out = engines.connect(), b.folder / "duckdb"
         create(b.bootstrap, "hot", lake_mode="off")
@@ -140,13 +151,15 @@ def speed(context: Context) -> None:
             for whose, to, topic in (("p99", b.bootstrap, f"beside{n}"), ("bystander's p99", other, f"apart{n}")):
                 os.sync()
                 # For as long as beside the work, because a disk's slow seconds are more likely to be in a longer time.
-                row[f"{whose} ms alone"] = alone = p99(to, row["Lipno s"])
+                alone.setdefault(whose, []).extend(latencies(to, row["Lipno s"]))
                 alter(b.bootstrap, topic, **LAYOUT)
-                row[f"{whose} meanwhile over alone"] = p99(to, row["Lipno s"]) / alone
+                meanwhile.setdefault(whose, []).extend(latencies(to, row["Lipno s"]))
                 arranged(b, topic)
             for what, value in row.items():
                 found.setdefault(what, []).append(value)
     context.note("; ".join(f"{what} {median(passes):.3g}" for what, passes in found.items()))
+    for whose, all_ms in alone.items():
+        context.note(f"{whose} {p99(all_ms):.2f} ms alone, {p99(meanwhile[whose]) / p99(all_ms):.2f}x meanwhile")
 
 
 @case(
