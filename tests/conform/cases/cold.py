@@ -164,14 +164,15 @@ def rights(context: Context) -> None:
         s.brokers.append(b)
         s.create("seen", "hidden")
         s.allow(("READ", "TOPIC", "seen"))
-        s.create("last")
+        # A save with this topic has the ACL, too. Its name is no word of the preview's own.
+        s.create("zebra")
         look = [b.binary, "restore", "--from", str(lake), "--data-dir", str(context.work / "unused")]
 
         def preview() -> str:
             return subprocess.run(look, capture_output=True, text=True, timeout=60).stdout
 
         assert "users, ACLs and the cluster's default configs are lost" in wait_for(
-            "a save", lambda: "last" in preview() and preview()
+            "a save", lambda: "zebra" in preview() and preview()
         )
         b.kill()
         assert not any(b"alice" in file.read_bytes() for file in lake.rglob("*") if file.is_file())
