@@ -1,6 +1,8 @@
 """Three brokers of one's own, made as the README makes them: the second and third join the first one's folder."""
 
 import json
+import socket
+import struct
 import subprocess
 import urllib.request
 from collections.abc import Callable
@@ -56,6 +58,21 @@ class Cluster:
             lambda: f"a whole cluster: {self.statuses()}",
             lambda: all(s["is_healthy"] and s["voters"] == 3 for s in self.statuses()),
         )
+
+    def wait_forgotten(self, topic: str) -> None:
+        """Returns when no broker's Metadata has a deleted topic, whose leader epochs would make librdkafka ignore a new one's."""
+
+        def has_it(broker: Broker) -> bool:
+            host, port = broker.address.split(":")
+            # Metadata 1 for all topics, because a client chooses for itself which broker it asks.
+            request = struct.pack(">ihhihi", 14, 3, 1, 0, -1, -1)
+            with socket.create_connection((host, int(port)), 30) as s, s.makefile("rb") as f:
+                s.sendall(request)
+                answer = f.read(int.from_bytes(f.read(4)))
+            assert answer, "no response to Metadata"
+            return struct.pack(">h", len(topic)) + topic.encode() in answer
+
+        wait_for(f"all brokers to forget {topic}", lambda: not any(map(has_it, self.brokers)))
 
     def each_away(self, meanwhile):
         """Kills each broker in turn. It comes back only after `meanwhile`, so the other two must do its work."""

@@ -266,6 +266,7 @@ def register(on: str, is_short: bool) -> None:
             assert sorted(int(str(v["n"])) for v in consumed(cluster.bootstrap, "copied")) == list(range(sent))
             # A topic that is made again begins at offset 0.
             delete(cluster.bootstrap, "numbers")
+            cluster.wait_forgotten("numbers")
             more()
             wait_for("the new topic's rows", lambda: len(consumed(cluster.bootstrap, "copied")) == sent, 120)
 
