@@ -2,6 +2,7 @@
 
 use super::broker::{BROKER_DEFINITIONS, BrokerConfig};
 use super::definitions::{Allowed, Definition};
+use super::dynamic::COLD_READ_RATE;
 use super::group::GROUP_DEFINITIONS;
 use super::source::Values;
 use super::topic::DEFINITIONS;
@@ -35,10 +36,19 @@ fn numbers_are_taken_to_the_ends_of_their_ranges() {
         }
         // -1 has a meaning of its own.
         let below = if lo == 0 { -1 } else { 0 };
-        for n in [Some(below), hi.checked_add(1)].into_iter().flatten() {
+        for n in [Some(below), hi.checked_add(1)].into_iter().flatten().filter(|_| d.name != COLD_READ_RATE) {
             let refused = start_with(d.name, &n.to_string()).unwrap_err();
             assert!(refused.starts_with(d.name) && refused.contains("must be"), "{refused}");
         }
+    }
+}
+
+#[test]
+fn a_limit_that_released_versions_ignored_does_not_stop_the_start() {
+    for (text, limit) in [("0", None), ("-1", None), ("100MB", None), ("", None), (" 5 ", Some(5))] {
+        let config = BrokerConfig::from_values(Values::from([(COLD_READ_RATE.into(), text.into())])).unwrap();
+        assert_eq!(config.lake.read_rate, limit.unwrap_or(i64::MAX), "{text}");
+        assert_eq!(config.remarks.iter().any(|r| r.starts_with(COLD_READ_RATE)), limit.is_none(), "{text}");
     }
 }
 

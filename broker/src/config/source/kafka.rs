@@ -11,6 +11,7 @@ use super::Values;
 use crate::config::ConfigError;
 use crate::config::broker::{definition, known_keys};
 use crate::config::definitions::Allowed;
+use crate::config::dynamic::COLD_READ_RATE;
 use crate::config::topic::words;
 use order::Gather;
 use std::collections::{BTreeMap, BTreeSet};
@@ -249,6 +250,14 @@ fn nearest_number(key: &str, n: i64) -> Option<i64> {
     }
 }
 
+/// Takes a limit on reads from tables out of `values` if it is no valid one, and returns the warning. Kafka refuses such a value,
+/// but released versions of Lipno ignored this config and started.
+fn drop_invalid_read_rate(values: &mut Values) -> Option<String> {
+    let why = definition(COLD_READ_RATE)?.allowed.number(values.get(COLD_READ_RATE)?.trim()).err()?;
+    let text = values.remove(COLD_READ_RATE)?;
+    Some(format!("{}. It is ignored and sets no limit", ConfigError::invalid(COLD_READ_RATE, &text, why)))
+}
+
 /// What Kafka's configs said, beside Lipno's own.
 #[derive(Debug, Default)]
 pub struct Taken {
@@ -306,6 +315,7 @@ pub fn take(values: &mut Values, of_kafka: &BTreeSet<String>) -> Taken {
             *value = near.to_string();
         }
     }
+    out.remarks.extend(drop_invalid_read_rate(values));
     if !idle.is_empty() {
         out.remarks.push(format!("without effect, because Lipno has no counterpart: {}", idle.join(", ")));
     }
