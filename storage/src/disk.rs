@@ -12,9 +12,11 @@ pub mod direct;
 mod evicted;
 mod once;
 mod reclaim;
+mod spill;
 mod steps;
 mod write_out;
 
+pub use spill::Spill;
 pub use steps::Steps;
 pub use write_out::write_out;
 

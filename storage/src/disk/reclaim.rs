@@ -26,9 +26,9 @@ use std::time::Duration;
 /// cached unit would write zeros into pages that `sendfile` has lent to a socket.
 const UNIT: u64 = super::CACHE_UNIT;
 /// The fewest bytes freed at a time. This hardly delays a sync, whereas a `UNIT` delays it by a millisecond.
-const STEP: u64 = UNIT / 8;
+pub(super) const STEP: u64 = UNIT / 8;
 /// Lets the syncs of others through after each cut. So about 200 MB a second are given back in steps, and 1 GB in units.
-const PAUSE: Duration = Duration::from_millis(1);
+pub(super) const PAUSE: Duration = Duration::from_millis(1);
 /// While the backlog is larger than this, whole units are freed.
 const GENTLE_MAX: u64 = 1 << 30;
 /// A smaller file is freed at once.
@@ -83,9 +83,11 @@ fn open_if_worthwhile(path: &Path) -> Option<File> {
     if !is_large || rustix::param::page_size() != 4096 {
         return None;
     }
-    let file = File::options().read(true).write(true).open(path).ok()?;
-    let is_ext4 = sys::fstatfs(&file).is_ok_and(|s| s.f_type as u32 == super::EXT4);
-    is_ext4.then_some(file)
+    File::options().read(true).write(true).open(path).ok().filter(is_on_ext4)
+}
+
+pub(super) fn is_on_ext4(file: &File) -> bool {
+    sys::fstatfs(file).is_ok_and(|s| s.f_type as u32 == super::EXT4)
 }
 
 fn run(files: &Receiver<(File, u64)>) {

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a failed write is returned, because the kernel tells of it only once and the later sync would succeed.
 //!
-//! Called by the lake's store, for files that nobody waits for.
+//! Called by the lake's store and by `spill`, for files that nobody waits for.
 
 use super::{Steps, page};
 use std::fs::File;
@@ -16,11 +16,14 @@ const STEP_BYTES: u64 = 128 << 10;
 /// Blocks until the disk has been given the file's bytes, which does not make them durable. Fails with `Interrupted` once
 /// `is_stopped` is true.
 pub fn write_out(path: &Path, is_stopped: &dyn Fn() -> bool) -> io::Result<()> {
-    let file = File::open(path)?;
+    write_file_out(&File::open(path)?, is_stopped)
+}
+
+pub(super) fn write_file_out(file: &File, is_stopped: &dyn Fn() -> bool) -> io::Result<()> {
     let len = file.metadata()?.len().next_multiple_of(page());
     Steps::of_writes(STEP_BYTES).take(0..len, |part| match is_stopped() {
         true => Err(io::ErrorKind::Interrupted.into()),
-        false => write_part(&file, part),
+        false => write_part(file, part),
     })
 }
 

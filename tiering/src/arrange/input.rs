@@ -32,10 +32,9 @@ use std::fmt::Display;
 use std::fs::File;
 use std::io::Write;
 use std::ops::Range;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use storage::disk::Spill;
 
 /// Footer key of an arranged file: the ranges of its lot that it has rows of, written like `shared::RANGES`.
 pub const RANGES: &str = "lipno.arranged.ranges";
@@ -48,21 +47,6 @@ const AT_ONCE: usize = 8;
 
 pub fn spill_failed(why: impl Display) -> LakeError {
     Retry(format!("spilling rows to the data folder: {why}"))
-}
-
-/// A new file without a name.
-pub fn spill_file(folder: &Path) -> Result<File, LakeError> {
-    static NUMBER: AtomicU64 = AtomicU64::new(0);
-    let mut options = File::options();
-    options.read(true).write(true).mode(0o600);
-    let unnamed = options.clone().custom_flags(libc::O_TMPFILE).open(folder);
-    // Some file systems do not know that flag.
-    let named = |_| {
-        let path = folder.join(format!("spill-{}.tmp", NUMBER.fetch_add(1, Relaxed)));
-        let file = options.create(true).truncate(true).open(&path)?;
-        std::fs::remove_file(path).map(|()| file)
-    };
-    unnamed.or_else(named).map_err(spill_failed)
 }
 
 pub fn damaged(file: &DataFile, why: impl Display) -> LakeError {
@@ -278,12 +262,12 @@ pub async fn open(store: &Store, spill: &Path, file: &DataFile, stop: &StopFlag)
         })?),
         None if len <= PART_BYTES => Input::Fetched(range(store, file, 0..len).await?),
         None => {
-            let mut copy = spill_file(spill)?;
+            let mut copy = Spill::create(spill).map_err(spill_failed)?;
             for start in (0..len).step_by(PART_BYTES as usize) {
                 copy.write_all(&range(store, file, start..len.min(start + PART_BYTES)).await?)
                     .map_err(spill_failed)?;
             }
-            Input::Local(copy)
+            Input::Spilled(copy.finish().map_err(spill_failed)?)
         }
     };
     check_seal(&input, stop).map_err(|why| LakeError::at(&file.path, why))?;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: memory is bounded by one run, or by a batch of each of `MERGED_RUNS` runs, whatever the rows.
 
-use super::input::{spill_failed, spill_file};
+use super::input::spill_failed;
 use super::keys::{self, Keyer, Keys};
 use crate::LakeError::{self, Stopped};
 use crate::pool::StopFlag;
@@ -12,17 +12,17 @@ use arrow_ipc::reader::StreamReader;
 use arrow_ipc::writer::StreamWriter;
 use arrow_schema::ArrowError;
 use arrow_select::interleave::interleave_record_batch;
-use std::fs::File;
-use std::io::{BufReader, Seek};
+use std::io::BufReader;
 use std::path::Path;
 use std::sync::Arc;
+use storage::disk::Spill;
 
 const MERGED_RUNS: usize = 16;
 /// A batch of sorted rows ends at either.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_ROWS: usize = 8_192;
-/// The level of zstd for spills, which are read once.
-const SPILL_LEVEL: i32 = -3;
+/// The level of zstd for spills. Lower ones have no entropy coding, which can double what the disk has to write.
+const SPILL_LEVEL: i32 = 1;
 
 /// The first 16 bytes of a row's key, the number of its batch, and its number in that.
 type Place = (u64, u64, u32, u32);
@@ -92,7 +92,7 @@ impl Picked {
 
 /// A spilled run that is being read.
 struct Run {
-    reader: StreamReader<zstd::Decoder<'static, BufReader<File>>>,
+    reader: StreamReader<zstd::Decoder<'static, BufReader<Spill>>>,
     held: Held,
     row: usize,
     /// The number of `held` among the sources of the next batch.
@@ -131,10 +131,10 @@ impl Sorted {
         Sorted(Source::Memory(held, places.into_iter()))
     }
 
-    fn of_runs(files: Vec<File>, keyer: &Arc<Keyer>) -> Result<Sorted, LakeError> {
+    fn of_runs(files: Vec<Spill>, keyer: &Arc<Keyer>) -> Result<Sorted, LakeError> {
         let mut runs = Vec::new();
-        for mut file in files {
-            let decoder = file.rewind().and_then(|()| zstd::Decoder::new(file)).map_err(spill_failed)?;
+        for file in files {
+            let decoder = zstd::Decoder::new(file).map_err(spill_failed)?;
             let mut reader = StreamReader::try_new(decoder, None).map_err(spill_failed)?;
             if let Some(batch) = reader.next().transpose().map_err(spill_failed)? {
                 runs.push(Box::new(Run { reader, held: Held::of(batch, keyer)?, row: 0, source: 0 }));
@@ -183,7 +183,7 @@ pub struct Sorter<'a> {
     held: Vec<Held>,
     bytes: usize,
     /// Each with how often its rows were merged.
-    runs: Vec<(File, u32)>,
+    runs: Vec<(Spill, u32)>,
 }
 
 impl<'a> Sorter<'a> {
@@ -222,7 +222,9 @@ impl<'a> Sorter<'a> {
 
     fn spill(&mut self, mut sorted: Sorted, merges: u32) -> Result<(), LakeError> {
         let Some(first) = sorted.next()? else { return Ok(()) };
-        let encoder = zstd::Encoder::new(spill_file(self.folder)?, SPILL_LEVEL).map_err(spill_failed)?;
+        let encoder = Spill::create(self.folder)
+            .and_then(|file| zstd::Encoder::new(file, SPILL_LEVEL))
+            .map_err(spill_failed)?;
         let mut writer = StreamWriter::try_new(encoder, first.batch.schema_ref()).map_err(spill_failed)?;
         let mut next = Some(first);
         while let Some(rows) = next {
@@ -232,7 +234,9 @@ impl<'a> Sorter<'a> {
             writer.write(&rows.batch).map_err(spill_failed)?;
             next = sorted.next()?;
         }
-        let file = writer.into_inner().and_then(|encoder| encoder.finish().map_err(ArrowError::from));
+        let file = writer
+            .into_inner()
+            .and_then(|encoder| encoder.finish().and_then(Spill::finish).map_err(ArrowError::from));
         self.runs.push((file.map_err(spill_failed)?, merges));
         Ok(())
     }

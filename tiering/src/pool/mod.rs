@@ -227,6 +227,7 @@ impl Pool {
             stop.wait().await;
             tokio::time::sleep(END).await;
         };
+        storage::disk::Spill::start_thread();
         std::thread::Builder::new()
             .name("lake".into())
             .spawn(move || {

@@ -107,6 +107,7 @@ impl DataFileRows {
 /// The bytes of a file, wherever they are.
 pub enum Input {
     Local(File),
+    Spilled(storage::disk::Spill),
     Fetched(Bytes),
 }
 
@@ -114,6 +115,7 @@ impl Length for Input {
     fn len(&self) -> u64 {
         match self {
             Input::Local(file) => file.len(),
+            Input::Spilled(copy) => copy.file().len(),
             Input::Fetched(bytes) => Length::len(bytes),
         }
     }
@@ -125,6 +127,7 @@ impl ChunkReader for Input {
     fn get_read(&self, start: u64) -> parquet::errors::Result<Box<dyn Read>> {
         Ok(match self {
             Input::Local(file) => Box::new(file.get_read(start)?),
+            Input::Spilled(copy) => Box::new(copy.file().get_read(start)?),
             Input::Fetched(bytes) => Box::new(bytes.get_read(start)?),
         })
     }
@@ -132,6 +135,11 @@ impl ChunkReader for Input {
     fn get_bytes(&self, start: u64, length: usize) -> parquet::errors::Result<Bytes> {
         match self {
             Input::Local(file) => file.get_bytes(start, length),
+            Input::Spilled(copy) => {
+                let bytes = copy.file().get_bytes(start, length);
+                copy.check()?;
+                bytes
+            }
             Input::Fetched(bytes) => bytes.get_bytes(start, length),
         }
     }
