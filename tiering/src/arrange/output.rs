@@ -122,13 +122,14 @@ impl<'a> Output<'a> {
         attempts.lock().extend(self.unstored.iter().map(|(path, _)| path.clone()));
         self.unstored_bytes = 0;
         let one = async |(path, parts): (String, Vec<Bytes>)| {
-            store.write(&path, parts).await.map_err(|e| LakeError::at(format_args!("storing {path}"), e))?;
+            store
+                .write_on_this_thread(&path, parts)
+                .await
+                .map_err(|e| LakeError::at(format_args!("storing {path}"), e))?;
             Ok::<_, LakeError>(path)
         };
-        // Each write to a folder takes a thread, and together they would take all cores from the producers.
-        let at_once = if store.is_folder() { 1 } else { AT_ONCE.0 };
         let written: Vec<String> =
-            stream::iter(self.unstored.drain(..)).map(one).buffered(at_once).try_collect().await?;
+            stream::iter(self.unstored.drain(..)).map(one).buffered(AT_ONCE.0).try_collect().await?;
         self.wait_for_disk().await?;
         self.writing_out = Some(store.write_out(&written, self.work.stop.clone()));
         self.unsettled.extend(written);

@@ -18,6 +18,7 @@ mod profile;
 mod put;
 mod s3;
 mod settings;
+mod staged;
 mod wire;
 
 use crate::pool::StopFlag;
@@ -319,6 +320,15 @@ impl Store {
                 view.put(&name, payload).await
             }
         }
+    }
+
+    /// Like `write`, but blocks while it writes to a folder. For a job with a thread of its own, because a second thread would
+    /// take a second core from the clients.
+    pub async fn write_on_this_thread(&self, path: &str, parts: Vec<Bytes>) -> Result<(), PutError> {
+        let Backend::Local(local) = &self.place else { return self.write(path, parts).await };
+        let name = ObjectPath::parse(path).map_err(|e| PutError::NotStored(e.to_string()))?;
+        let file = local.objects.path_to_filesystem(&name).map_err(|e| PutError::NotStored(e.to_string()))?;
+        staged::create(&file, &parts).map_err(|e| PutError::Unknown(at(&file)(e).to_string()))
     }
 
     /// Begins at once to send written objects of a folder to the disk, slowly. Await the result before `settle`, which would not
