@@ -4,12 +4,14 @@
 //! - Everything is built once, in the dev profile with the same flags.
 //! - After the build, steps that mostly wait run two at a time, and steps that only compute take the processor time that is left.
 //!   The real clients come last and have only the latter beside them, because they fill both cores.
+//! - `lipno-sql` is built in the time that is left from the start, because only the real clients need it.
 //! - `--full` adds what takes hours, with new seeds, and goes on where it was stopped.
 //! - `--quick` is for the desk: format, house rules, and the unit tests of the crates that changed.
 
 use crate::gate::{Gate, Job, Step};
 use crate::kept::Kept;
 use crate::{changed, conform, crash, generated, lint, process, programs, sim, sql, times};
+use std::panic::resume_unwind;
 use std::process::Command;
 use std::thread::JoinHandle;
 
@@ -135,12 +137,43 @@ fn build(gate: &Gate) -> (Vec<Job>, Vec<Job>) {
     if !["format", "lint", "clippy"].contains(&gate.only()) {
         gate.needed_step("build", &[], |_| programs::build().map(|built| tests = built));
     }
-    if gate.only().is_empty()
-        || ["real clients", "tests: lipno-sql", "clippy"].iter().any(|step| step.contains(gate.only()))
-    {
-        gate.needed_step("build and clippy of lipno-sql", &[], |_| sql::build().map(|job| tests.1.push(job)));
+    tests
+}
+
+/// Builds `lipno-sql` in idle time, if a chosen step needs it. Returns the job of its tests.
+fn build_sql(gate: &Gate) -> Option<Job> {
+    let mut tests = None;
+    if ["real clients", "tests: lipno-sql", "clippy"].iter().any(|step| gate.wants(step)) {
+        gate.needed_step("build and clippy of lipno-sql", &[], |_| {
+            sql::build(process::in_idle_time("cargo")).map(|job| tests = Some(job))
+        });
     }
     tests
+}
+
+/// The builds and the test programs. Without `full`, also the short forms of the crash tests and of the real clients.
+fn usual_parts(gate: &Gate, tools: &mut Tools, full: bool) {
+    std::thread::scope(|s| {
+        let building_sql = s.spawn(|| build_sql(gate));
+        let (mut waiting, computing) = build(gate);
+        gate.step("generated code is up to date", &["rustfmt"], |_| generated::run(true));
+        if !full {
+            let crashes = CRASHES.map(|(name, args)| Job {
+                name: name.into(),
+                needs: &[],
+                command: crash::beside_others(args),
+            });
+            // After the longest test program, so that the two lanes end together.
+            waiting.splice(waiting.len().min(1)..waiting.len().min(1), crashes);
+        }
+        let testing = s.spawn(|| gate.jobs(2, waiting));
+        let of_sql = building_sql.join().unwrap_or_else(|panic| resume_unwind(panic));
+        s.spawn(|| gate.jobs(1, computing.into_iter().chain(of_sql).chain([clippy()]).collect()));
+        testing.join().unwrap_or_else(|panic| resume_unwind(panic));
+        if !full {
+            gate.step("real clients", &["python3"], |step| real_clients(step, tools.take(), &[]));
+        }
+    });
 }
 
 pub fn run(args: &[String]) -> Result<(), String> {
@@ -163,24 +196,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
     let mut tools = gate.only().is_empty().then(|| std::thread::spawn(move || drop(conform::prepare(full))));
     gate.step("lint: Python, shell, Go, JavaScript", &["python3"], |_| lint::run());
     gate.step("one copy of arrow, parquet, object_store, rustls", &[], |_| single_copies());
-    let (mut waiting, computing) = build(&gate);
-    gate.step("generated code is up to date", &["rustfmt"], |_| generated::run(true));
-    if !full {
-        let crashes = CRASHES.map(|(name, args)| Job {
-            name: name.into(),
-            needs: &[],
-            command: crash::beside_others(args),
-        });
-        // After the longest test program, so that the two lanes end together.
-        waiting.splice(waiting.len().min(1)..waiting.len().min(1), crashes);
-    }
-    std::thread::scope(|s| {
-        s.spawn(|| gate.jobs(1, computing.into_iter().chain([clippy()]).collect()));
-        gate.jobs(2, waiting);
-        if !full {
-            gate.step("real clients", &["python3"], |step| real_clients(step, tools.take(), &[]));
-        }
-    });
+    usual_parts(&gate, &mut tools, full);
     if full {
         let again =
             format!("the seeds begin at {seed}; `cargo xtask check --full --seed {seed}` repeats them");

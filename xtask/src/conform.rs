@@ -305,7 +305,7 @@ pub fn build() -> Result<(), String> {
 pub fn run(args: &[String]) -> Result<(), String> {
     passed_on(args)?;
     build()?;
-    sql::build()?;
+    sql::build(Command::new("cargo"))?;
     run_built(args)
 }
 

@@ -15,15 +15,16 @@ fn target() -> PathBuf {
     process::target().join("sql")
 }
 
-fn cargo(args: &[&str]) -> Command {
-    let mut command = Command::new("cargo");
+fn for_sql(mut command: Command, args: &[&str]) -> Command {
     command.args(args).args(["--locked", "--manifest-path", MANIFEST, "--target-dir"]).arg(target());
     command
 }
 
 /// Builds the program and its tests in the dev profile, and fails at a warning. Returns the job of the tests.
-pub fn build() -> Result<Job, String> {
-    let mut command = cargo(&["build", "--bins", "--tests", "--message-format=json"]);
+///
+/// `cargo` is that program without arguments, at the priority that the build is to have.
+pub fn build(cargo: Command) -> Result<Job, String> {
+    let mut command = for_sql(cargo, &["build", "--bins", "--tests", "--message-format=json"]);
     if process::has("clippy-driver") {
         command.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
     }
@@ -48,7 +49,8 @@ pub fn build() -> Result<Job, String> {
 
 /// The optimised program.
 pub fn release() -> Result<PathBuf, String> {
-    check(&mut cargo(&["build", "--release"])).map(|()| target().join("release").join(PROGRAM))
+    check(&mut for_sql(Command::new("cargo"), &["build", "--release"]))
+        .map(|()| target().join("release").join(PROGRAM))
 }
 
 /// A copy of the broker that has `lipno-sql` beside it. The broker itself has not, so that other tests start no second process.
