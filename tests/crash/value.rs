@@ -59,8 +59,9 @@ pub fn decode(bytes: &[u8], partition: i32) -> Option<Value> {
     if i32::from(of) != partition || len as usize != body.len() {
         return None;
     }
-    let word = word(head);
-    body.chunks(8).all(|c| word.get(..c.len()) == Some(c)).then_some(v)
+    // Whole slices are compared, because a loop over gigabytes takes this unoptimised program minutes.
+    let (first, rest) = body.split_at(body.len().min(8));
+    (word(head).starts_with(first) && body.starts_with(rest)).then_some(v)
 }
 
 #[cfg(test)]
