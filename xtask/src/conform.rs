@@ -60,6 +60,9 @@ pub fn environment(name: &str, python: &str, requirements: PathBuf) -> Result<Pa
 fn jars(name: &str, pom: &Path) -> Result<PathBuf, String> {
     prepared(name, &[pom.to_path_buf()], |dir| {
         let mut mvn = Command::new("mvn");
+        // It ends before the JVM's optimising compiler pays off.
+        let own = std::env::var("MAVEN_OPTS").unwrap_or_default();
+        mvn.env("MAVEN_OPTS", format!("-XX:TieredStopAtLevel=1 {own}"));
         mvn.args(["--quiet", "--batch-mode", "-Dstyle.color=never", "--file"]).arg(pom);
         check(mvn.arg("dependency:copy-dependencies").arg(format!("-DoutputDirectory={}", dir.display())))
     })
@@ -387,6 +390,8 @@ pub fn module(name: &str) -> Result<Command, String> {
     let conform = root().join("tests/conform");
     let mut command = Command::new(python(&conform)?);
     command.args(["-m", name]).env("PYTHONPATH", conform);
+    // Container images often set it, and then each of hundreds of cases compiles its modules again.
+    command.env_remove("PYTHONDONTWRITEBYTECODE");
     Ok(command)
 }
 
