@@ -105,11 +105,12 @@ def replays(pool: ProcessPoolExecutor, address: str, topics: list[str], end: int
     return total / 1e6 / (time.monotonic() - began)
 
 
-def latencies(address: str, seconds: float) -> list[float]:
-    """Of some 1,000 produce requests a second, one at a time, in milliseconds."""
+def latencies(address: str, seconds: float, is_over: Callable[[], bool] = lambda: False) -> list[float]:
+    """Of some 1,000 produce requests a second, one at a time, in milliseconds. `is_over` may end them earlier."""
     p = Producer({"bootstrap.servers": address, "linger.ms": 0, "socket.nagle.disable": True})
-    seen, until = [], time.monotonic() + seconds
-    while time.monotonic() < until:
+    seen: list[float] = []
+    until = time.monotonic() + seconds
+    while time.monotonic() < until and not (len(seen) % 100 == 99 and is_over()):
         p.produce("hot", b"x" * 100, on_delivery=lambda _, m: seen.append(m.latency()))
         # Before the pause, because a latency lasts until it is asked for.
         assert p.flush(30) == 0

@@ -1,16 +1,16 @@
 """The figures of arranging, with a lake in a folder. The records are made-up events of 50 countries, one in a hundred late."""
 
-import contextlib
 import os
 import random
 import shutil
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from pathlib import Path
 from statistics import median
-from typing import Any
+from typing import Any, NamedTuple
 
 from pyiceberg.io.pyarrow import PyArrowFileIO
 
@@ -28,6 +28,10 @@ from .schemas import expect, status
 LAYOUT = {"lake_partition_by": "day(event_time), country", "lake_sort_by": "customer"}
 # Without merges, so that DuckDB and Lipno begin with the same files.
 SETTINGS = [AT_ONCE, "lake.upkeep.interval.ms=3600000"]
+# The disk is slow for some seconds after a load. The time without arranging is about as long as that with it.
+SETTLED_S, ALONE_S = 4, 12
+# A busy host makes any p99 ten times as long, with or without arranging. Such turns are repeated, and the calmest ones count.
+STOLEN_MAX = 0.005
 MIDNIGHT = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
 EVENT = b'{"id":%d,"event_time":"%sT%02d:%02d:%02dZ","country":"C%02d","customer":%d,"amount":%d.%02d,"note":"%s"}'
 
@@ -50,15 +54,7 @@ def events(count: int, days_back: int = 0, note_bytes: int = 100) -> Iterator[by
         )
 
 
-@contextlib.contextmanager
-def bystander(context: Context) -> Iterator[str]:
-    """The address of a second broker. It shares only the machine with the first, so it shows what delay the machine causes."""
-    with released(context) as broker:
-        create(broker.bootstrap, "hot", lake_mode="off")
-        yield broker.bootstrap
-
-
-def load(broker: Broker, topic: str, values: Iterator[bytes]) -> None:
+def load(broker: Broker, topic: str, values: Iterable[bytes]) -> None:
     create(broker.bootstrap, topic, 4)
     send(broker.bootstrap, topic, values, **BATCHES)
     wait_for_lake(broker.lake_command, topic, 600)
@@ -126,40 +122,78 @@ def bytes_read(context: Context) -> None:
         assert look("arranged") == before and before
 
 
-@case("lake arranged: figures: time beside DuckDB and p99 of produce", needs=["released"], full=True, alone=True, limit=900)
+@case("lake arranged: figures: time beside DuckDB", needs=["released"], full=True, alone=True, limit=600)
 def speed(context: Context) -> None:
     found: dict[str, list[float]] = {}
-    alone: dict[str, list[float]] = {}
-    meanwhile: dict[str, list[float]] = {}
-    with released(context, *SETTINGS) as b, bystander(context) as other:
+    with released(context, *SETTINGS) as b:
         duck, out = engines.connect(), b.folder / "duckdb"
-        create(b.bootstrap, "hot", lake_mode="off")
-        for n in range(PASSES):
-            for topic in (f"timed{n}", f"beside{n}", f"apart{n}"):
-                load(b, topic, events(1_000_000))
-            rows = (
-                f"SELECT *, event_time::DATE AS day FROM read_parquet({list(files(b, f'timed{n}'))}, hive_partitioning = false)"
-            )
+        for topic in (f"t{n}" for n in range(PASSES)):
+            load(b, topic, events(1_000_000))
+            rows = f"SELECT *, event_time::DATE AS day FROM read_parquet({list(files(b, topic))}, hive_partitioning = false)"
             options = "PARTITION_BY (day, country), FORMAT parquet, COMPRESSION zstd"
             copy = f"COPY ({rows} ORDER BY day, country, customer) TO '{out}' ({options})"
             before = time.process_time()
             row = {"DuckDB s": timed(partial(duck.execute, copy)), "DuckDB CPU s": time.process_time() - before}
             shutil.rmtree(out)
             before = cpu(b)
-            row |= {"Lipno s": timed(partial(arrange, b, f"timed{n}")), "Lipno CPU s": cpu(b) - before}
+            row |= {"Lipno s": timed(partial(arrange, b, topic)), "Lipno CPU s": cpu(b) - before}
             row["ratio"] = row["Lipno s"] / row["DuckDB s"]
-            for whose, to, topic in (("p99", b.bootstrap, f"beside{n}"), ("bystander's p99", other, f"apart{n}")):
-                os.sync()
-                # For as long as beside the work, because a disk's slow seconds are more likely to be in a longer time.
-                alone.setdefault(whose, []).extend(latencies(to, row["Lipno s"]))
-                alter(b.bootstrap, topic, **LAYOUT)
-                meanwhile.setdefault(whose, []).extend(latencies(to, row["Lipno s"]))
-                arranged(b, topic)
             for what, value in row.items():
                 found.setdefault(what, []).append(value)
     context.note("; ".join(f"{what} {median(passes):.3g}" for what, passes in found.items()))
-    for whose, all_ms in alone.items():
-        context.note(f"{whose} {p99(all_ms):.2f} ms alone, {p99(meanwhile[whose]) / p99(all_ms):.2f}x meanwhile")
+
+
+class Turn(NamedTuple):
+    stolen: float
+    """The share of the processors' time that the host gave to other virtual machines."""
+    alone_ms: list[float]
+    meanwhile_ms: list[float]
+
+
+def ticks() -> tuple[int, int]:
+    """Of all processors so far: those that were stolen, and all."""
+    kinds = [int(count) for count in Path("/proc/stat").read_text().split()[1:9]]
+    return kinds[-1], sum(kinds)
+
+
+def turn(broker: Broker, topic: str, values: list[bytes]) -> Turn:
+    """Produces without arranging, and then until the arranged files are committed."""
+    load(broker, topic, values)
+    latencies(broker.bootstrap, SETTLED_S)
+    before, alone = ticks(), latencies(broker.bootstrap, ALONE_S)
+    # The folder tells of the commit, because asking the broker would be a load too. The first commit only has the layout.
+    table = broker.folder / "lake/lipno" / topic
+    known = len(list(table.glob("metadata/0*.json")))
+    alter(broker.bootstrap, topic, **LAYOUT)
+    meanwhile = latencies(broker.bootstrap, 300, lambda: len(list(table.glob("metadata/0*.json"))) >= known + 2)
+    stolen, passed = (now - then for now, then in zip(ticks(), before, strict=True))
+    assert any(table.glob("data/*/by=*/*.parquet")), "the turn ended before the work began"
+    arranged(broker, topic)
+    return Turn(stolen / passed, alone, meanwhile)
+
+
+def with_held_up(all_ms: list[float]) -> list[float]:
+    """Adds the requests that a producer of one each millisecond would have sent during each stall."""
+    return [ms - n for ms in all_ms for n in range(max(1, int(ms)))]
+
+
+@case("lake arranged: figures: p99 of produce", needs=["released"], full=True, alone=True, limit=600)
+def beside_producer(context: Context) -> None:
+    values = list(events(1_000_000))
+    turns: list[Turn] = []
+    with released(context, *SETTINGS) as b:
+        create(b.bootstrap, "hot", lake_mode="off")
+        while sum(t.stolen <= STOLEN_MAX for t in turns) < PASSES and len(turns) < 3 * PASSES:
+            turns.append(turn(b, f"t{len(turns)}", values))
+    calmest = sorted(turns)[:PASSES]
+    alone, meanwhile = [ms for t in calmest for ms in t.alone_ms], [ms for t in calmest for ms in t.meanwhile_ms]
+    for what, without, beside in (
+        ("p99", p99(alone), p99(meanwhile)),
+        ("p99 with held-up requests", p99(with_held_up(alone)), p99(with_held_up(meanwhile))),
+        ("longest", max(alone), max(meanwhile)),
+    ):
+        context.note(f"{what} {without:.2f} ms alone, {beside:.2f} ms meanwhile, {beside / without:.2f}x")
+    context.note("turns: " + ", ".join(f"{p99(t.meanwhile_ms):.2f}/{p99(t.alone_ms):.2f} ({t.stolen:.1%} stolen)" for t in turns))
 
 
 @case(
