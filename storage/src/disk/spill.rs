@@ -10,6 +10,7 @@
 //! Called by the lake, to sort rows and to read large objects.
 
 use super::reclaim::{PAUSE, STEP, is_on_ext4};
+use super::steps::STEP_MIN;
 use super::write_out::write_file_out;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
@@ -24,12 +25,14 @@ const WAITING_MAX: usize = 64;
 /// With less room on the disk all tasks end at once, because the logs may need the space of the files that wait.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 
+/// The spills that have not been dropped.
+static IN_USE: AtomicU64 = AtomicU64::new(0);
 /// `None` if the thread could not be started.
 static TASKS: LazyLock<Option<SyncSender<Task>>> = LazyLock::new(|| {
     let (sender, tasks) = sync_channel::<Task>(WAITING_MAX);
     let run = move || {
         #[expect(clippy::disallowed_methods, reason = "this thread has nothing else to wait for")]
-        for why in tasks.iter().filter_map(|task| task.run(|| std::thread::sleep(PAUSE)).err()) {
+        for why in tasks.iter().filter_map(|task| task.run(&IN_USE, || std::thread::sleep(PAUSE)).err()) {
             tracing::warn!("a temporary file in the data folder: {why}");
         }
     };
@@ -49,7 +52,7 @@ enum Task {
 }
 
 impl Task {
-    fn run(self, mut pause: impl FnMut()) -> io::Result<()> {
+    fn run(self, in_use: &AtomicU64, mut pause: impl FnMut()) -> io::Result<()> {
         match self {
             Task::WriteOut(spill) => {
                 let is_stopped = || spill.is_dropped.load(Relaxed) || is_nearly_full(&spill.file);
@@ -58,10 +61,17 @@ impl Task {
                     written => written.inspect_err(|_| spill.has_failed.store(true, Relaxed)),
                 }
             }
-            Task::Free(spill) => (0..spill.file.metadata()?.len().div_ceil(STEP))
-                .rev()
-                .take_while(|_| !is_nearly_full(&spill.file))
-                .try_for_each(|n| spill.file.set_len(n * STEP).map(|()| pause())),
+            Task::Free(spill) => {
+                let mut len = spill.file.metadata()?.len();
+                while len > 0 && !is_nearly_full(&spill.file) {
+                    // Hurry while a job has other spills, because they wait for this thread.
+                    let step = if in_use.load(Relaxed) > 0 { STEP } else { STEP_MIN };
+                    len = (len - 1) / step * step;
+                    spill.file.set_len(len)?;
+                    pause();
+                }
+                Ok(())
+            }
         }
     }
 }
@@ -94,6 +104,7 @@ impl Spill {
             let file = options.create(true).truncate(true).open(&path)?;
             std::fs::remove_file(path).map(|()| file)
         })?;
+        IN_USE.fetch_add(1, Relaxed);
         Ok(Spill {
             shared: Arc::new(Shared { file, is_dropped: false.into(), has_failed: false.into() }),
             tasks: TASKS.clone(),
@@ -129,6 +140,7 @@ impl Spill {
 
 impl Drop for Spill {
     fn drop(&mut self) {
+        IN_USE.fetch_sub(1, Relaxed);
         self.shared.is_dropped.store(true, Relaxed);
         // Others free blocks in the background, and XFS would write a file out before it shortens it.
         if is_on_ext4(self.file()) {
@@ -178,15 +190,22 @@ mod tests {
 
     #[test]
     fn a_spill_goes_to_the_disk_and_is_freed_in_steps_after_its_reader() {
+        is_cut_to((0..=12).rev().map(|n| n * STEP_MIN).collect(), 0);
+        is_cut_to(vec![3 * STEP, 2 * STEP, STEP, 0], 1);
+    }
+
+    fn is_cut_to(wanted: Vec<u64>, others: u64) {
         let (mut spill, tasks) = written(2);
         let (file, before) = (spill.file().try_clone().unwrap(), never_written());
-        tasks.try_iter().for_each(|task| task.run(|| ()).unwrap());
+        tasks.try_iter().for_each(|task| task.run(&IN_USE, || ()).unwrap());
         assert_eq!(io::read_to_string(&mut spill).unwrap().into_bytes(), vec![7; LEN]);
         drop(spill);
         let mut lengths = Vec::new();
-        tasks.try_iter().for_each(|task| task.run(|| lengths.push(file.metadata().unwrap().len())).unwrap());
+        tasks.try_iter().for_each(|task| {
+            task.run(&others.into(), || lengths.push(file.metadata().unwrap().len())).unwrap()
+        });
         match is_on_ext4(&file) && !is_nearly_full(&file) {
-            true => assert_eq!((lengths, never_written()), (vec![3 * STEP, 2 * STEP, STEP, 0], before)),
+            true => assert_eq!((lengths, never_written()), (wanted, before)),
             false => assert!(lengths.is_empty()),
         }
     }
@@ -203,7 +222,7 @@ mod tests {
         let (spill, tasks) = written(1);
         let open = Arc::downgrade(&spill.shared);
         drop(spill);
-        assert_eq!(tasks.try_iter().map(|task| task.run(|| ()).is_ok()).collect::<Vec<_>>(), [true]);
+        assert_eq!(tasks.try_iter().map(|task| task.run(&IN_USE, || ()).is_ok()).collect::<Vec<_>>(), [true]);
         assert!(open.upgrade().is_none(), "the file is closed all the same");
     }
 }

@@ -6,14 +6,14 @@
 //! - Steps are whole pages, in order.
 //! - There is no pause if a step takes the whole beat (the interval between steps).
 //!
-//! Called by `direct` and `once`.
+//! Called by `direct`, `once` and `write_out`.
 
 use std::io;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// Smaller steps would use up a cloud disk's IOPS.
-const STEP_MIN: u64 = 64 << 10;
+pub(super) const STEP_MIN: u64 = 64 << 10;
 /// Intervals between the steps of a replica move, where one step carries 4 ms worth of bytes. Together they leave some of the 4
 /// ms for the network and the sync. Writes get the most, because the next sync of any log has to flush them.
 const WRITE_BEAT: Duration = Duration::from_micros(2_800);
@@ -30,6 +30,9 @@ pub struct Steps {
 impl Steps {
     /// All at once, because somebody waits.
     pub const ONE: Steps = Steps { bytes: u64::MAX, beat: Duration::ZERO };
+
+    /// For writes that nobody waits for: the smallest steps, at about 45 MB a second.
+    pub(super) const GENTLE: Steps = Steps { bytes: STEP_MIN, beat: Duration::from_micros(1_400) };
 
     /// For the writes of a move that copies so many bytes in 4 ms.
     pub fn of_writes(bytes: u64) -> Steps {

@@ -10,9 +10,6 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-/// With the pauses of `Steps`, this gives about 45 MB a second.
-const STEP_BYTES: u64 = 128 << 10;
-
 /// Blocks until the disk has been given the file's bytes, which does not make them durable. Fails with `Interrupted` once
 /// `is_stopped` is true.
 pub fn write_out(path: &Path, is_stopped: &dyn Fn() -> bool) -> io::Result<()> {
@@ -21,7 +18,7 @@ pub fn write_out(path: &Path, is_stopped: &dyn Fn() -> bool) -> io::Result<()> {
 
 pub(super) fn write_file_out(file: &File, is_stopped: &dyn Fn() -> bool) -> io::Result<()> {
     let len = file.metadata()?.len().next_multiple_of(page());
-    Steps::of_writes(STEP_BYTES).take(0..len, |part| match is_stopped() {
+    Steps::GENTLE.take(0..len, |part| match is_stopped() {
         true => Err(io::ErrorKind::Interrupted.into()),
         false => write_part(file, part),
     })
@@ -51,6 +48,7 @@ fn write_part(_: &File, _: Range<u64>) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::disk::steps::STEP_MIN;
     use std::cell::Cell;
 
     #[test]
@@ -58,7 +56,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (path, steps) = (dir.path().join("file"), Cell::new(0));
         assert_eq!(write_out(&path, &|| false).unwrap_err().kind(), io::ErrorKind::NotFound);
-        std::fs::write(&path, vec![7; 4 * STEP_BYTES as usize - 1]).unwrap();
+        std::fs::write(&path, vec![7; 4 * STEP_MIN as usize - 1]).unwrap();
         write_out(&path, &|| steps.replace(steps.get() + 1) == 9).unwrap();
         assert_eq!(steps.replace(0), 4);
         let stopped = write_out(&path, &|| steps.replace(steps.get() + 1) == 1);
