@@ -11,6 +11,7 @@
 //! The functions here are the ways in. They commit nothing, and return boxed futures for the reason that `crate::jobs` gives.
 
 mod copy;
+mod frames;
 mod hash;
 pub(crate) mod input;
 pub(crate) mod keys;

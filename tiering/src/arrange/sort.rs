@@ -2,6 +2,7 @@
 //!
 //! Invariant: memory is bounded by one run, or by a batch of each of `MERGED_RUNS` runs, whatever the rows.
 
+use super::frames::Frames;
 use super::input::spill_failed;
 use super::keys::{self, Keyer, Keys};
 use crate::LakeError::{self, Stopped};
@@ -21,8 +22,6 @@ const MERGED_RUNS: usize = 16;
 /// A batch of sorted rows ends at either.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_ROWS: usize = 8_192;
-/// The level of zstd for spills. Lower ones have no entropy coding, which can double what the disk has to write.
-const SPILL_LEVEL: i32 = 1;
 
 /// The first 16 bytes of a row's key, the number of its batch, and its number in that.
 type Place = (u64, u64, u32, u32);
@@ -222,9 +221,7 @@ impl<'a> Sorter<'a> {
 
     fn spill(&mut self, mut sorted: Sorted, merges: u32) -> Result<(), LakeError> {
         let Some(first) = sorted.next()? else { return Ok(()) };
-        let encoder = Spill::create(self.folder)
-            .and_then(|file| zstd::Encoder::new(file, SPILL_LEVEL))
-            .map_err(spill_failed)?;
+        let encoder = Spill::create(self.folder).and_then(Frames::buffered).map_err(spill_failed)?;
         let mut writer = StreamWriter::try_new(encoder, first.batch.schema_ref()).map_err(spill_failed)?;
         let mut next = Some(first);
         while let Some(rows) = next {
@@ -236,7 +233,7 @@ impl<'a> Sorter<'a> {
         }
         let file = writer
             .into_inner()
-            .and_then(|encoder| encoder.finish().and_then(Spill::finish).map_err(ArrowError::from));
+            .and_then(|encoder| Frames::finish(encoder).and_then(Spill::finish).map_err(ArrowError::from));
         self.runs.push((file.map_err(spill_failed)?, merges));
         Ok(())
     }
