@@ -256,10 +256,10 @@ fn check_seal(input: &Input, stop: &StopFlag) -> Result<(), LakeError> {
 pub async fn open(store: &Store, spill: &Path, file: &DataFile, stop: &StopFlag) -> Result<Input, LakeError> {
     let len = file.bytes as u64;
     let input = match store.path_of(&file.path).and_then(|path| store.local_path(&path)) {
-        Some(local) => Input::Local(File::open(local).map_err(|e| match e.kind() {
+        Some(local) => File::open(local).and_then(Input::local).map_err(|e| match e.kind() {
             std::io::ErrorKind::NotFound => damaged(file, "it is missing"),
             _ => Retry(format!("{}: {e}", file.path)),
-        })?),
+        })?,
         None if len <= PART_BYTES => Input::Fetched(range(store, file, 0..len).await?),
         None => {
             let mut copy = Spill::create(spill).map_err(spill_failed)?;
@@ -267,7 +267,7 @@ pub async fn open(store: &Store, spill: &Path, file: &DataFile, stop: &StopFlag)
                 copy.write_all(&range(store, file, start..len.min(start + PART_BYTES)).await?)
                     .map_err(spill_failed)?;
             }
-            Input::Spilled(copy.finish().map_err(spill_failed)?)
+            copy.finish().and_then(Input::spilled).map_err(spill_failed)?
         }
     };
     check_seal(&input, stop).map_err(|why| LakeError::at(&file.path, why))?;

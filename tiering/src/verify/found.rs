@@ -7,6 +7,7 @@
 //!
 //! Called by `verify`.
 
+use super::Input;
 use crate::LakeError::{self, Damaged};
 use crate::columns::{Columns, Decoder, Records};
 use crate::footer::Provenance;
@@ -18,13 +19,10 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, ArrayRef, BinaryArray, RecordBatch, StringArray};
 use arrow_schema::{ArrowError, Schema};
-use bytes::Bytes;
 use futures::future::join_all;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::file::metadata::ParquetMetaData;
-use parquet::file::reader::{ChunkReader, Length};
 use std::fs::File;
-use std::io::Read;
 
 const FILE_BYTES_MAX: u64 = 1 << 30;
 /// Files that are fetched at once: a table of many small ones would otherwise take a round trip for each.
@@ -104,47 +102,6 @@ impl DataFileRows {
     }
 }
 
-/// The bytes of a file, wherever they are.
-pub enum Input {
-    Local(File),
-    Spilled(storage::disk::Spill),
-    Fetched(Bytes),
-}
-
-impl Length for Input {
-    fn len(&self) -> u64 {
-        match self {
-            Input::Local(file) => file.len(),
-            Input::Spilled(copy) => copy.file().len(),
-            Input::Fetched(bytes) => Length::len(bytes),
-        }
-    }
-}
-
-impl ChunkReader for Input {
-    type T = Box<dyn Read>;
-
-    fn get_read(&self, start: u64) -> parquet::errors::Result<Box<dyn Read>> {
-        Ok(match self {
-            Input::Local(file) => Box::new(file.get_read(start)?),
-            Input::Spilled(copy) => Box::new(copy.file().get_read(start)?),
-            Input::Fetched(bytes) => Box::new(bytes.get_read(start)?),
-        })
-    }
-
-    fn get_bytes(&self, start: u64, length: usize) -> parquet::errors::Result<Bytes> {
-        match self {
-            Input::Local(file) => file.get_bytes(start, length),
-            Input::Spilled(copy) => {
-                let bytes = copy.file().get_bytes(start, length);
-                copy.check()?;
-                bytes
-            }
-            Input::Fetched(bytes) => bytes.get_bytes(start, length),
-        }
-    }
-}
-
 /// Opens a file. The inner error: it is gone, or broken.
 pub async fn open(
     store: &Store,
@@ -152,8 +109,8 @@ pub async fn open(
 ) -> Result<Result<ParquetRecordBatchReaderBuilder<Input>, LakeError>, StoreError> {
     let gone = || Ok(Err(Damaged(format!("{path} is missing"))));
     let input = match store.local_path(path) {
-        Some(local) => match File::open(local) {
-            Ok(file) => Input::Local(file),
+        Some(local) => match File::open(local).and_then(Input::local) {
+            Ok(input) => input,
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => return gone(),
             Err(source) => return Err(StoreError::Io { path: path.to_string(), source }),
         },

@@ -11,6 +11,7 @@
 
 mod arranged;
 mod found;
+mod input;
 mod lacking;
 mod row;
 mod shared;
@@ -24,7 +25,8 @@ pub use arranged::ArrangedFiles;
 use arranged::{Mark, Marks};
 use arrow_array::{ArrayRef, BinaryArray};
 use found::{Batch, DataFileRows, Unreadable};
-pub(crate) use found::{Input, at_once, open};
+pub(crate) use found::{at_once, open};
+pub(crate) use input::Input;
 use lacking::Lacking;
 use row::{Note, Verdict, derive, difference, suspects, typed_difference};
 use serde::Serialize;

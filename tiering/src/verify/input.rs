@@ -1,0 +1,125 @@
+//! A whole data file, as the Parquet reader takes it.
+//!
+//! The library's own reader of a `File` duplicates, seeks and closes the descriptor twice for each page. This one only reads.
+
+use bytes::Bytes;
+use parquet::errors::{ParquetError, Result};
+use parquet::file::reader::{ChunkReader, Length};
+use std::fs::File;
+use std::io::{self, BufReader, Read};
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use storage::disk::Spill;
+
+/// Enough for the header of a page, which is parsed byte by byte.
+const HEADER_BYTES: usize = 256;
+
+enum Source {
+    Lake(File),
+    Copy(Spill),
+}
+
+/// A file on a disk, and a position in it.
+pub struct OnDisk {
+    source: Arc<Source>,
+    len: u64,
+    at: u64,
+}
+
+impl OnDisk {
+    fn reader(&self, at: u64) -> OnDisk {
+        OnDisk { source: self.source.clone(), len: self.len, at }
+    }
+}
+
+impl Read for OnDisk {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let len = match &*self.source {
+            Source::Lake(file) => file.read_at(into, self.at)?,
+            Source::Copy(copy) => {
+                copy.file().read_at(into, self.at).and_then(|len| copy.check().map(|()| len))?
+            }
+        };
+        self.at += len as u64;
+        Ok(len)
+    }
+}
+
+pub enum Input {
+    OnDisk(OnDisk),
+    Fetched(Bytes),
+}
+
+impl Input {
+    /// A file of a lake in a folder.
+    pub fn local(file: File) -> io::Result<Input> {
+        Ok(Input::OnDisk(OnDisk { len: file.metadata()?.len(), source: Source::Lake(file).into(), at: 0 }))
+    }
+
+    /// The finished copy of an object.
+    pub fn spilled(copy: Spill) -> io::Result<Input> {
+        let len = copy.file().metadata()?.len();
+        Ok(Input::OnDisk(OnDisk { len, source: Source::Copy(copy).into(), at: 0 }))
+    }
+}
+
+impl Length for Input {
+    fn len(&self) -> u64 {
+        match self {
+            Input::OnDisk(file) => file.len,
+            Input::Fetched(bytes) => Length::len(bytes),
+        }
+    }
+}
+
+impl ChunkReader for Input {
+    type T = Box<dyn Read>;
+
+    fn get_read(&self, start: u64) -> Result<Box<dyn Read>> {
+        Ok(match self {
+            Input::OnDisk(file) => Box::new(BufReader::with_capacity(HEADER_BYTES, file.reader(start))),
+            Input::Fetched(bytes) => Box::new(bytes.get_read(start)?),
+        })
+    }
+
+    fn get_bytes(&self, start: u64, length: usize) -> Result<Bytes> {
+        // A damaged file can name any length, so this comes before the allocation.
+        if length as u64 > self.len().saturating_sub(start) {
+            return Err(ParquetError::EOF(format!(
+                "{length} bytes from {start} on are beyond the file's end"
+            )));
+        }
+        match self {
+            Input::OnDisk(file) => {
+                let mut bytes = vec![0; length];
+                file.reader(start).read_exact(&mut bytes)?;
+                Ok(bytes.into())
+            }
+            Input::Fetched(bytes) => bytes.get_bytes(start, length),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write;
+
+    #[test]
+    fn readers_keep_their_own_positions_and_none_reads_beyond_the_end() {
+        let all = Vec::from_iter((0..1_000u16).flat_map(u16::to_le_bytes));
+        let mut copy = Spill::create(&std::env::temp_dir()).unwrap();
+        copy.write_all(&all).unwrap();
+        let local = Input::local(copy.file().try_clone().unwrap()).unwrap();
+        for input in &[local, Input::spilled(copy).unwrap(), Input::Fetched(all.clone().into())] {
+            let (mut reader, mut read) = (input.get_read(5).unwrap(), vec![0; 3]);
+            reader.read_exact(&mut read).unwrap();
+            assert_eq!(input.get_bytes(1_990, 10).unwrap(), all[1_990..]);
+            reader.read_to_end(&mut read).unwrap();
+            assert_eq!(read, all[5..]);
+            for (start, length) in [(1_990, 11), (1, usize::MAX), (u64::MAX, 1)] {
+                assert!(matches!(input.get_bytes(start, length), Err(ParquetError::EOF(_))));
+            }
+        }
+    }
+}
