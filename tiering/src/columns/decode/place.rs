@@ -12,7 +12,7 @@ use crate::columns::slots::{Fit, Slot};
 use crate::columns::tree::NONE;
 use crate::columns::value::Value;
 
-/// Reasons that one row reports; further ones are only counted.
+/// Reasons that one row reports; further ones are only counted, unless they are about a column that partitions.
 const NOTES_MAX: usize = 3;
 
 /// What the columns of a path made of a value.
@@ -183,12 +183,20 @@ impl Decoder {
         }
     }
 
+    /// Returns how many it has dropped. Those of partition columns stay, because `lake status` counts rows by them.
+    fn cut_reasons(&mut self) -> usize {
+        let kept = Vec::from_iter(self.columns.list().iter().filter(|c| c.keeps_type));
+        let goes = |why: &mut String| {
+            !kept.iter().any(|c| why.strip_prefix(&c.name).is_some_and(|rest| rest.starts_with(": ")))
+        };
+        self.reasons.extract_if(NOTES_MAX.., goes).count()
+    }
+
     /// Joins the row's reasons into one note.
     #[cold]
     pub(super) fn tell(&mut self) {
         self.reasons.retain(|why| !why.is_empty());
-        let more = self.reasons.len().saturating_sub(NOTES_MAX);
-        self.reasons.truncate(NOTES_MAX);
+        let more = if self.reasons.len() > NOTES_MAX { self.cut_reasons() } else { 0 };
         if !self.reasons.is_empty() {
             let more = if more > 0 { format!("; and {more} more") } else { String::new() };
             // The row's key may have given reasons already.
