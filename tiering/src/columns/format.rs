@@ -286,11 +286,13 @@ impl Format {
         new
     }
 
-    /// The columns that keep their type although the user has named another.
+    /// The columns that keep their type or unit although the user has named another.
     pub fn overruled<'a>(&self, all: &'a Columns) -> Vec<&'a Column> {
         let pinned = self.pinned(all);
         let is_named = |c: &Column| pinned.iter().any(|p| p.name.eq_ignore_ascii_case(&c.name));
-        all.roots().filter(|c| c.keeps_type && is_named(c) && !names(&pinned, all, c)).collect()
+        let is_as_named =
+            |c: &Column| pinned.iter().any(|p| p.path == c.path && has_type_and_unit(all, c, p));
+        all.roots().filter(|c| c.keeps_type && is_named(c) && !is_as_named(c)).collect()
     }
 
     /// The value for `lake.columns` that keeps the named columns and gives the column `id` this type; `None` if that column's
@@ -352,6 +354,10 @@ fn names(pinned: &[NewColumn], all: &Columns, c: &Column) -> bool {
     pinned.iter().any(|p| p.path == c.path && all.has_type(c, p))
 }
 
+fn has_type_and_unit(all: &Columns, c: &Column, named: &NewColumn) -> bool {
+    all.has_type(c, named) && (named.reading.unit.is_none() || named.reading.unit == c.reading.unit)
+}
+
 /// The column to add for the named column `p`, unless the table has it. An existing column with that name but another type or key
 /// hands the name over once the new one is filled for all rows. `all`: the columns as they will be when no file lacks any.
 fn missing(p: &NewColumn, all: &Columns, names: &mut Names) -> Option<NewColumn> {
@@ -367,8 +373,7 @@ fn missing(p: &NewColumn, all: &Columns, names: &mut Names) -> Option<NewColumn>
             .any(|c| c.is_late)
     };
     let text = all.living().find(|t| converts && t.role == Role::Text && t.path == p.path);
-    let has_unit = p.reading.unit.is_none() || p.reading.unit == o.reading.unit;
-    let has_type = all.has_type(o, p) && has_unit;
+    let has_type = has_type_and_unit(all, o, p);
     if o.keeps_type || (o.path == p.path && has_type && text.is_none_or(|t| o.id > t.id && is_remade(o))) {
         return None;
     }
