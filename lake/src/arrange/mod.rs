@@ -32,7 +32,7 @@ pub async fn files(store: &Store, table: &LakeTable) -> Result<Files, LakeError>
 
 /// The layout that a topic's configs ask of a table with these columns; `None` if the topic is gone. The error says why there is
 /// none yet.
-pub(crate) fn layout(broker: &Broker, topic: TopicId, columns: &Columns) -> Option<Result<Layout, String>> {
+fn layout(broker: &Broker, topic: TopicId, columns: &Columns) -> Option<Result<Layout, String>> {
     let config = broker.topics.by_id(topic)?.config.load_full();
     let wish = &config.lake_layout;
     Some(match wish.is_empty() || broker.metadata.image().supports(ARRANGE_LEVEL) {
@@ -44,6 +44,12 @@ pub(crate) fn layout(broker: &Broker, topic: TopicId, columns: &Columns) -> Opti
             Err(format!("it needs metadata level {ARRANGE_LEVEL}: upgrade all brokers, and remove level.max"))
         }
     })
+}
+
+/// The layout that a commit makes the default; `None` if that stays.
+pub(crate) fn layout_to_commit(broker: &Broker, topic: TopicId, columns: &Columns) -> Option<Layout> {
+    let interim = || broker.topics.by_id(topic)?.config.load().lake_layout.interim(columns);
+    layout(broker, topic, columns)?.ok().or_else(interim)
 }
 
 /// Whether all arranged rows need ordered copies: a state table is computed from these, and a restore fills a compacted topic.

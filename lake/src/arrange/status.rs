@@ -50,9 +50,9 @@ impl Status {
         let rest_rows = own().filter(|file| file.partition.is_none()).map(|file| file.rows).sum();
         let too_many = (rest_rows > 0).then(|| {
             format!(
-                "{rest_rows} rows share files with other partitions, because a day had more than lake.partition.max={} of them, or \
-                 a value is longer than 256 bytes or one that DuckDB would not find, such as a time before 1970. Use bucket(16, COLUMN) or a coarser transform in lake.partition.by",
-                config.lake_layout.partitions_max
+                "{rest_rows} rows share files with other partitions, because a day had more of them than lake.partition.max allowed then, or \
+                 a value is longer than 256 bytes or one that DuckDB would not find, such as a time before 1970. Use \
+                 bucket(16, COLUMN) or a coarser transform in lake.partition.by; lipno lake rebuild applies a change to these rows"
             )
         });
         Status {
@@ -71,31 +71,32 @@ impl Status {
     }
 }
 
-fn cure(column: &Column, config: &TopicConfig) -> String {
-    let is_named =
-        config.lake_layout.partition_by.iter().any(|(name, _)| name.eq_ignore_ascii_case(&column.name));
-    let first = match is_named {
+/// What is left to do until a column can get another type.
+fn cure(all: &Columns, column: &Column, config: &TopicConfig, files: &Files) -> String {
+    let specs = files.arranged.iter().filter_map(|file| Some(&file.partition.as_ref()?.spec));
+    let has_files = specs.flat_map(|spec| &spec.fields).any(|field| field.source == column.id);
+    let first = match config.lake_layout.partitions_by(all, column.id) {
         true => format!(
             "To change its type, take {} out of lake.partition.by, run lipno lake rebuild, and name the type in lake.columns",
             column.name
         ),
-        false => "Another type in lake.columns needs one run of lipno lake rebuild".into(),
+        false if has_files => "Another type in lake.columns needs one run of lipno lake rebuild".into(),
+        false => "The current snapshot has no such files".into(),
     };
     format!(
-        "{first}. The type applies with new records or a further rebuild, once the snapshots from before the rebuild have expired \
+        "{first}. The type applies with new records or a further rebuild, once the snapshots with such files have expired \
          (see lake.snapshots.min)"
     )
 }
 
-fn unfit_warning(all: &Columns, column: &Column, count: u64, config: &TopicConfig) -> String {
+fn unfit_warning(all: &Columns, column: &Column, count: u64, cure: &str) -> String {
     let text = all.living().find(|c| c.role == Role::Text && c.path == column.path);
     format!(
         "{} is null in {count} rows whose values do not fit its type {}, which it keeps because files are partitioned by it; the values \
-         are in {}. {}",
+         are in {}. {cure}",
         column.name,
         column.kind,
         text.map_or("kafka_value", |text| &text.name),
-        cure(column, config)
     )
 }
 
@@ -129,15 +130,17 @@ pub(super) async fn add_unfit(
         }
         if count > 0 {
             status.unfit_rows.insert(column.name.clone(), count);
-            status.warnings.push(unfit_warning(&all, column, count, config));
+            status.warnings.push(unfit_warning(&all, column, count, &cure(&all, column, config, files)));
         }
     }
     for c in config.lake_format.overruled(&all) {
+        let unit =
+            if c.kind.is_timestamp() || c.reading.unit.is_some() { " and keeps its unit," } else { "" };
         status.warnings.push(format!(
-            "lake.columns does not apply to {}, which stays {} because files are partitioned by it. {}",
+            "lake.columns does not apply to {}, which stays {}{unit} because files are partitioned by it. {}",
             c.name,
             c.kind,
-            cure(c, config)
+            cure(&all, c, config, files)
         ));
     }
     Ok(())

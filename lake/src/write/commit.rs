@@ -372,7 +372,7 @@ pub async fn write(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
         merged,
         is_overwrite: w.is_overwrite,
         completes: !base.manifests.is_empty() && (w.is_overwrite || !settled.is_empty()),
-        layout: crate::arrange::layout(&w.broker, w.topic, &all.settled(&settled)).and_then(Result::ok),
+        layout: crate::arrange::layout_to_commit(&w.broker, w.topic, &all.settled(&settled)),
         root: None,
     };
     let dead_letters = tables.dead_letters((w.dead, w.dead_removed), &addition).await?;

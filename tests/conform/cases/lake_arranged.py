@@ -175,6 +175,53 @@ def troubles(context: Context) -> None:
         verify(b, "t")
 
 
+@case("lake arranged: a partition column has its reason even after three others")
+def fourth_reason(context: Context) -> None:
+    with own_broker(context, AT_ONCE) as b:
+        create(b.bootstrap, "t", lake_partition_by="k")
+        for value in (1, "x"):
+            send(b.bootstrap, "t", objects(dict.fromkeys(("a", "b", "c", "kk", "k"), value)))
+            found = arranged(b, "t")
+        expect(found["unfit_rows"], {"k": 1})
+        reasons = "".join(f"{name}: 'x' is not a long; " for name in "abck") + "and 1 more"
+        expect(select(b, "t", "kafka_error"), [(None,), (reasons,)])
+        verify(b, "t")
+
+
+def wait_for_warning(broker: Broker, topic: str, words: str) -> None:
+    wait_for(lambda: f"'{words}' in {status(broker, topic)}", lambda: words in str(status(broker, topic)["arranged"]["warnings"]))
+
+
+@case("lake arranged: a partition column says that it keeps its unit")
+def other_unit(context: Context) -> None:
+    with own_broker(context, AT_ONCE) as b:
+        create(b.bootstrap, "t", lake_partition_by="day(k)", lake_columns="k timestamptz millis")
+        send(b.bootstrap, "t", objects({"k": 1_767_225_600}))
+        expect(arranged(b, "t")["warnings"], [])
+        alter(b.bootstrap, "t", lake_columns="k timestamptz seconds")
+        wait_for_warning(b, "t", "keeps its unit")
+
+
+@case("lake arranged: a partition column gets the type that its new transform waits for")
+def other_transform(context: Context) -> None:
+    row = objects({"k": 1_767_225_600_000})
+    with own_broker(context, AT_ONCE, "lake.snapshots.min=1", "lake.snapshot.retention.ms=0", "lake.snapshot.hourly.days=0") as b:
+        create(b.bootstrap, "t", lake_partition_by="k")
+        send(b.bootstrap, "t", row)
+        arranged(b, "t")
+        alter(b.bootstrap, "t", lake_partition_by="day(k)", lake_columns="k timestamptz,*")
+        wait_for_warning(b, "t", "needs one run of lipno lake rebuild")
+        b.lake_command("rebuild", "t")
+        # The first commit expires the rebuild's snapshot, which still names the old files as deleted.
+        for _ in range(2):
+            send(b.bootstrap, "t", row)
+            settled(b, "t")
+        wait_for(lambda: f"the new type: {status(b, 't')}", lambda: types(b, "t")["k"] == "TIMESTAMP WITH TIME ZONE")
+        expect(arranged(b, "t")["partitions"], 1)
+        expect(select(b, "t", "epoch_ms(k)"), [(1_767_225_600_000,)] * 3)
+        verify(b, "t")
+
+
 @case("lake arranged: a rebuild applies a new spec to all days and retention removes whole days", needs=["cc"])
 def days(context: Context) -> None:
     shim = clock_of(context)

@@ -1,6 +1,6 @@
 //! Reads `lake.partition.by` and `lake.sort.by`, and finds their columns in a table.
 
-use crate::columns::{Columns, Kind};
+use crate::columns::{Column, Columns, Kind};
 use crate::iceberg::ledger::Layout;
 use crate::iceberg::schema::id_by_name;
 use crate::iceberg::spec::{Field, SortKey};
@@ -130,7 +130,12 @@ fn column(config: &str, name: &str, all: &Columns) -> Result<(i32, String, Kind)
             None if is_inner => {
                 format!("{config} names {name}, which is inside another column. Set lake.nesting=flat")
             }
-            None => format!("{config} names the column {name}, which the table does not have"),
+            None if id_by_name(&name.to_ascii_lowercase()) != 0 => {
+                format!("{config} names {name}, which can neither partition nor sort. Use a typed column")
+            }
+            None => format!(
+                "{config} names the column {name}, which the table does not have. If few records have it, name it in lake.columns"
+            ),
         });
     };
     if c.is_open || all.living().any(|heir| heir.takes_name && heir.after == Some(c.id)) {
@@ -146,13 +151,33 @@ impl Wish {
 
     /// The layout of a table with these columns. The error says why arranging must wait.
     pub fn layout(&self, all: &Columns) -> Result<Layout, String> {
-        let mut out = Layout::default();
-        for (name, transform) in &self.partition_by {
+        Ok(Layout { fields: self.fields(all).collect::<Result<_, _>>()?, keys: self.keys(all)? })
+    }
+
+    /// The layout of a table that waits for its partition columns; `None` if the present one may stay. A spec of columns that are
+    /// no longer wanted as they are must go, because it fixes their types, and the new one may be waiting for another type.
+    pub fn interim(&self, all: &Columns) -> Option<Layout> {
+        let is_former = |c: &Column| c.keeps_type && !self.partitions_by(all, c.id);
+        (all.roots().any(is_former) && self.fields(all).any(|field| field.is_err()))
+            .then(|| Layout { fields: Vec::new(), keys: self.keys(all).unwrap_or_default() })
+    }
+
+    /// Whether `lake.partition.by` names the column with this id, with a transform that fits its type.
+    pub fn partitions_by(&self, all: &Columns, id: i32) -> bool {
+        self.fields(all).flatten().any(|field| field.source == id)
+    }
+
+    fn fields(&self, all: &Columns) -> impl Iterator<Item = Result<Field, String>> {
+        self.partition_by.iter().map(|(name, transform)| {
             let (source, name, kind) = column("lake.partition.by", name, all)?;
             if transform.result(kind).is_none() {
+                let when = match all.by_id(source).is_some_and(|c| c.keeps_type) {
+                    true => "once no snapshot has files that are partitioned by it",
+                    false => "with the next record or a rebuild",
+                };
                 return Err(format!(
                     "lake.partition.by applies {transform} to the column {name}, whose type is {kind}. Name another type for it in \
-                     lake.columns, which applies with the next record or a rebuild"
+                     lake.columns, which applies {when}"
                 ));
             }
             // Readers refuse a partition field with the name of another column, and no typed column begins like this.
@@ -160,14 +185,18 @@ impl Wish {
                 Transform::Identity => name,
                 _ => format!("kafka_by_{name}_{}", transform.to_string().replace('[', "_").replace(']', "")),
             };
-            out.fields.push(Field { id: 0, name, source, kind, transform: *transform });
-        }
+            Ok(Field { id: 0, name, source, kind, transform: *transform })
+        })
+    }
+
+    fn keys(&self, all: &Columns) -> Result<Vec<SortKey>, String> {
+        let mut out = Vec::new();
         for (name, is_descending) in &self.sort_by {
             let (source, name, kind) = column("lake.sort.by", name, all)?;
             if kind.is_container() {
                 return Err(format!("lake.sort.by names the column {name}, but a {kind} has no order"));
             }
-            out.keys.push(SortKey { source, is_descending: *is_descending });
+            out.push(SortKey { source, is_descending: *is_descending });
         }
         Ok(out)
     }
@@ -176,7 +205,22 @@ impl Wish {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::columns::Column;
+
+    #[test]
+    fn a_spec_goes_while_its_column_waits_for_a_type_but_not_for_a_typo_beside_it() {
+        let k = Column {
+            id: 100,
+            name: "k".into(),
+            path: vec!["k".into()],
+            kind: Kind::Long,
+            keeps_type: true,
+            ..Column::default()
+        };
+        let all = Columns::new(vec![k]);
+        let interim =
+            |text| Wish { partition_by: partition_by(text).unwrap(), ..Wish::default() }.interim(&all);
+        assert_eq!(["day(k)", "k, typo", "k"].map(interim), [Some(Layout::default()), None, None]);
+    }
 
     #[test]
     fn terms_are_read_as_engines_write_them() {
@@ -235,6 +279,7 @@ mod tests {
         assert_eq!(Vec::from_iter(names), ["kafka_by_at_bucket_4", "kafka_partition"]);
         for (text, why) in [
             ("y", "does not have"),
+            ("Kafka_Value", "neither partition nor sort"),
             ("x", "type is double"),
             ("hour(at)", "type is date"),
             ("n", "still lack"),
