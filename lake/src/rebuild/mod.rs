@@ -156,7 +156,7 @@ async fn rewrite(
                 let table = broker.metadata.image().lake.get(&topic.id).cloned().unwrap_or_default();
                 break Err(match crate::status::lost::of(&*lake.store()?, &table).await? {
                     Some(loss) => Damaged(format!(
-                        "{}, and the rebuild needs such a file. Restore it from a backup",
+                        "{}, and the rebuild needs such a file. Restore it from a backup, or end the rebuild with --cancel",
                         loss.why
                     )),
                     None => Conflict(
