@@ -124,7 +124,7 @@ pub trait Tables: Send + Sync {
         offsets: Range<i64>,
         since_ms: Option<i64>,
     ) -> BoxFuture<'static, Result<Option<Timed>, LakeError>>;
-    /// Whether files of the table are known to be missing or damaged.
+    /// Whether files of the table are known to be missing or damaged, unless their records were deleted from the topic.
     fn is_lost(&self, topic: TopicId) -> bool;
 }
 

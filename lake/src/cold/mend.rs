@@ -67,11 +67,9 @@ pub(super) async fn look(
             Err(Stopped) => return Err(Stopped),
             Err(e) => {
                 let text = format!("{why}, and it cannot be written again: {e}");
-                if job
-                    .lake
-                    .cold
-                    .trouble(job.topic, |t| t.damaged.insert(entry.path.clone(), text.clone()))
-                    .is_none()
+                let is_given_up = super::is_given_up(&job.broker.metadata.image(), job.topic, file);
+                let harm = super::Harm { why: text.clone(), is_given_up };
+                if job.lake.cold.trouble(job.topic, |t| t.damaged.insert(entry.path.clone(), harm)).is_none()
                 {
                     job.broker.metrics.lake.failed(&format!("table {}: {text}", table.table));
                 }

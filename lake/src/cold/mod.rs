@@ -14,6 +14,7 @@ pub mod reads;
 pub mod status;
 pub(crate) mod task;
 
+use crate::arrange::bound;
 use crate::columns;
 use metadata::{ColdTopic, Image, LakeTable};
 use parking_lot::Mutex;
@@ -23,6 +24,7 @@ use std::sync::{Arc, OnceLock};
 use tiering::LakeError;
 use tiering::cold::{Files, Index};
 use tiering::iceberg::manifest::DataFile;
+use tiering::schema::{OFFSET, PARTITION};
 use tiering::store::Store;
 use tokio::runtime::Runtime;
 
@@ -36,6 +38,27 @@ pub(crate) struct Known {
     pub index: Index,
 }
 
+/// Files that are missing or damaged.
+pub(crate) struct Harm {
+    pub why: String,
+    /// They have only records that no consumer may read any more, so keeping a log cannot help.
+    pub is_given_up: bool,
+}
+
+/// Whether all rows of a file lie before the first offsets of a cold topic.
+pub(crate) fn is_given_up(image: &Image, topic: TopicId, file: &DataFile) -> bool {
+    let bounds = [(&file.lower, PARTITION), (&file.upper, PARTITION), (&file.upper, OFFSET)];
+    let [Some(from), Some(to), Some(last)] = bounds.map(|(all, name)| bound(all, name)) else { return false };
+    // `lake history` moves the first offsets back.
+    let cold = image.cold.get(&topic).filter(|cold| !cold.wants_history);
+    let is_deleted = |index: i32| {
+        // A quiet partition may end before the file's highest offset.
+        let end = image.lake.get(&topic)?.offsets.get(&index).copied().unwrap_or(0);
+        cold?.partition(index).map(|p| p.is_open && (last < p.first || end <= p.first))
+    };
+    (from..=to).all(|index| i32::try_from(index).ok().and_then(is_deleted) == Some(true))
+}
+
 /// What goes wrong with a table on this broker.
 #[derive(Default)]
 struct Troubles {
@@ -43,8 +66,8 @@ struct Troubles {
     read: Option<(String, i64)>,
     /// Why the owner's work stands still.
     work: Option<String>,
-    /// By their paths, why files are damaged that could not be written again.
-    damaged: BTreeMap<String, String>,
+    /// By their paths, the files that could not be written again.
+    damaged: BTreeMap<String, Harm>,
     /// Paths that a read has failed on.
     suspects: BTreeSet<String>,
 }

@@ -92,9 +92,14 @@ impl Tables for Hook {
     }
 
     fn is_lost(&self, topic: TopicId) -> bool {
-        let is_damaged =
-            |lake: &Lake| lake.cold.troubles.lock().get(&topic).is_some_and(|t| !t.damaged.is_empty());
-        self.1.upgrade().is_none_or(|lake| lake.lost.why(topic).is_some() || is_damaged(&lake))
+        let is_damaged = |lake: &Lake| {
+            lake.cold
+                .troubles
+                .lock()
+                .get(&topic)
+                .is_some_and(|t| t.damaged.values().any(|harm| !harm.is_given_up))
+        };
+        self.1.upgrade().is_none_or(|lake| lake.lost.holds_logs(topic) || is_damaged(&lake))
     }
 }
 

@@ -85,7 +85,7 @@ async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<P
     let none = || NoAnswer::NotFound(format!("topic {} has no table", topic.name));
     let table = broker.metadata.image().lake.get(&topic.id).cloned().ok_or_else(none)?;
     let store = lake.store()?;
-    let Some(lost::Loss { why: lost, intact_rows }) = lost::of(&store, &table).await? else {
+    let Some(lost::Loss { why: lost, intact_rows, .. }) = lost::of(&store, &table).await? else {
         return Err(NoAnswer::Refused(format!(
             "table {} is not lost: all of its files are there. If its rows are wrong, run `lipno lake rebuild {}`",
             table.table, topic.name

@@ -8,6 +8,7 @@
 //! Spawned by `crate::start`. Code that fails to read a table calls `suspect`.
 
 use crate::cluster::role;
+use crate::cold::{self, Harm};
 use crate::{Lake, record, wants};
 use lipno_broker::broker::Broker;
 use metadata::LakeTable;
@@ -35,12 +36,14 @@ pub struct Loss {
     pub why: String,
     /// Rows in files that are still there; `None` if the metadata cannot be read.
     pub intact_rows: Option<i64>,
+    /// The data files that are missing or too short; empty if the metadata cannot be read.
+    pub files: Vec<DataFile>,
 }
 
 /// What a table, its dead letters or its `<table>_log` lack. An error says that the store did not answer.
 pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, LakeError> {
     let dead = Vec::from_iter(table.dead_letters.iter().chain(table.log()).map(record::as_table));
-    let (mut first, mut intact_rows) = (None, 0);
+    let (mut first, mut intact_rows, mut lacking) = (None, 0, Vec::new());
     for t in [table].into_iter().chain(&dead).filter(|t| !t.metadata.is_empty()) {
         let files = async {
             match record::metadata(store, t).await?.current() {
@@ -62,17 +65,18 @@ pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, LakeEr
         let files = match files {
             Ok(files) => files,
             Err(e @ Retry(_)) => return Err(e),
-            Err(e) => return Ok(Some(Loss { why: e.to_string(), intact_rows: None })),
+            Err(e) => return Ok(Some(Loss { why: e.to_string(), intact_rows: None, files: Vec::new() })),
         };
         first = first.or_else(|| files.iter().find_map(lack));
         intact_rows += files.iter().filter(|f| lack(f).is_none()).map(|f| f.rows).sum::<i64>();
+        lacking.extend(files.into_iter().filter(|f| lack(f).is_some()));
     }
-    Ok(first.map(|why| Loss { why, intact_rows: Some(intact_rows) }))
+    Ok(first.map(|why| Loss { why, intact_rows: Some(intact_rows), files: lacking }))
 }
 
 /// The tables that are suspected, each with what it lacks once that is known.
 #[derive(Default)]
-pub struct Lost(Mutex<BTreeMap<TopicId, Option<String>>>);
+pub struct Lost(Mutex<BTreeMap<TopicId, Option<Harm>>>);
 
 impl Lost {
     /// Marks a table for the next check, because a part of it could not be read.
@@ -86,7 +90,12 @@ impl Lost {
     }
 
     pub fn why(&self, topic: TopicId) -> Option<String> {
-        self.0.lock().get(&topic)?.clone()
+        self.0.lock().get(&topic)?.as_ref().map(|harm| harm.why.clone())
+    }
+
+    /// Whether a cold topic's logs may have the only copy of records that its table lacks.
+    pub fn holds_logs(&self, topic: TopicId) -> bool {
+        matches!(self.0.lock().get(&topic), Some(Some(Harm { is_given_up: false, .. })))
     }
 }
 
@@ -114,8 +123,19 @@ async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
     let Ok(loss) = of(store, &seen).await else { return };
     match loss {
         None => drop(lake.lost.0.lock().remove(&topic)),
-        Some(Loss { why, .. }) if table(broker, topic).is_some_and(|now| now.version == seen.version) => {
-            if lake.lost.0.lock().insert(topic, Some(why.clone())).flatten().is_none() {
+        Some(Loss { why, files, .. })
+            if table(broker, topic).is_some_and(|now| now.version == seen.version) =>
+        {
+            let image = broker.metadata.image();
+            let is_given_up = !files.is_empty() && files.iter().all(|f| cold::is_given_up(&image, topic, f));
+            if lake
+                .lost
+                .0
+                .lock()
+                .insert(topic, Some(Harm { why: why.clone(), is_given_up }))
+                .flatten()
+                .is_none()
+            {
                 tracing::warn!("lake: table {} lacks files: {why}", seen.table);
             }
         }

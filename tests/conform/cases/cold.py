@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from . import compat, compat_cluster, matrix, published, sql
@@ -96,6 +96,31 @@ def from_tables(context: Context, name: str) -> None:
 
 for _name, _client in CLIENTS.items():
     case(f"cold: {_name} reads and seeks in a table", needs=_client.needs)(lambda context, n=_name: from_tables(context, n))
+
+
+@case("cold: a lost file holds the log only until its records are deleted")
+def lost_file(context: Context) -> None:
+    with Broker(context.binary, context.work / "broker", [*QUICK, "lake.upkeep.interval.ms=3600000"]) as b:
+        create(b.bootstrap, "t", **COLD)
+        send(b.bootstrap, "t", published.numbers(1))
+        wait_released(b, "t")
+        (file,) = b.lake.glob("lipno/t/data/**/*.parquet")
+        file.unlink()
+        reader = Consumer({"bootstrap.servers": b.bootstrap, "group.id": "g"})
+        reader.assign([TopicPartition("t", 0, 0)])
+        wait_for("both findings", lambda: all(words in b.log_text() for words in ("lacks files", "cannot be written again")))
+        reader.close()
+        send(b.bootstrap, "t", published.numbers(2))
+        # A later record of another topic shows that retention has had its turn.
+        create(b.bootstrap, "sound", **COLD)
+        send(b.bootstrap, "sound", published.numbers(3))
+        wait_released(b, "sound")
+        expect(cold(b, "t")["disk_offsets"], 1)
+        admin = AdminClient({"bootstrap.servers": b.bootstrap})
+        for done in admin.delete_records([TopicPartition("t", 0, 1)]).values():
+            done.result(30)
+        wait_for(lambda: f"the release: {status(b, 't')}", lambda: cold(b, "t")["disk_offsets"] == 0)
+        assert file.name in str(status(b, "t")), "queries still lack the file"
 
 
 @case("cold: Avro and wider columns and live and state tables and Glue go on after a restore", needs=["minio"], limit=240)
