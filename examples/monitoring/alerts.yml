@@ -184,6 +184,13 @@ groups:
         annotations:
           summary: "The state table of {{ $labels.topic }} is more than an hour behind"
           runbook: docs/operate/troubleshoot.md#the-lake
+      - alert: LipnoArrangingStalled
+        expr: lipno_lake_arranging_stalled_tables > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot partition or sort a table"
+          runbook: docs/operate/troubleshoot.md#the-lake
       - alert: LipnoColdReadsFail
         expr: max by (job, instance) (lipno_cold_read_wait_seconds > 30 or lipno_troubles{kind="cold"} > 0)
         for: 2m

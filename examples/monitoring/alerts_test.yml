@@ -411,3 +411,15 @@ tests:
             exp_annotations:
               summary: "The cluster is not saved in its lake: nothing is released, and a restore would lose more"
               runbook: docs/operate/troubleshoot.md#cold-topics-and-saves
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_lake_arranging_stalled_tables{job="lipno", instance="a"}', values: 0x19 1x70}
+    alert_rule_test:
+      - {alertname: LipnoArrangingStalled, eval_time: 70m}
+      - alertname: LipnoArrangingStalled
+        eval_time: 85m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a cannot partition or sort a table"
+              runbook: docs/operate/troubleshoot.md#the-lake
