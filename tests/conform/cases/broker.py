@@ -4,12 +4,16 @@ Invariants: every broker has its own folder and port; it is ended with `stop` or
 is ever found or ended by name.
 """
 
+import contextlib
+import http.client
 import json
 import os
 import re
 import signal
 import subprocess
 import time
+import urllib.parse
+import urllib.request
 from pathlib import Path
 from typing import Self
 
@@ -24,6 +28,9 @@ BAD = re.compile(r"\bERROR\b|panicked at|\bWARN\b")
 
 
 class Broker:
+    # The arguments of the last `lake status` that ran as a program, and when it ended.
+    last_status: tuple[tuple[str, ...], float] = ((), 0.0)
+
     def __init__(self, binary, folder, settings=(), env=None):
         self.binary = str(binary)
         self.folder = Path(folder)
@@ -74,10 +81,18 @@ class Broker:
 
     def lake_command(self, *args, code=0):
         """What `lipno lake ... --json` says; fails unless it ends with `code`."""
+        # Cases poll the status, and a process for each poll takes a quarter of a core. So the program runs once a second, and
+        # whenever the route that it prints fails.
+        if code == 0 and args == self.last_status[0] and time.monotonic() < self.last_status[1] + 1:
+            url = "/".join([f"http://{self.http}/lake/v1/topics", *map(urllib.parse.quote, args[1:])])
+            with contextlib.suppress(OSError, http.client.HTTPException), urllib.request.urlopen(url, timeout=60) as answer:
+                return json.load(answer)
         command = [self.binary, "lake", *args, "--json", "--http", self.http]
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=300)
         shown = f"{' '.join(args)}: exit {done.returncode}\n{done.stdout}\n{done.stderr}"
         assert done.returncode == code, shown
+        if args[0] == "status":
+            self.last_status = (args, time.monotonic())
         return json.loads(done.stdout.splitlines()[-1])
 
     @property
