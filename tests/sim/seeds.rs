@@ -16,6 +16,19 @@ const STUCK: Duration = Duration::from_secs(100);
 /// Lines of the log that the first failure comes with.
 const LINES_SHOWN: usize = 60;
 const PANIC: &str = "a panic";
+/// The seeds that found the rarest wrong rules. They are tried first, so one that no longer does only costs time.
+const LIKELY: [(Rule, u64); 10] = [
+    (Rule::EndedTermCounts, 55),
+    (Rule::DeletedTopicRevived, 77),
+    (Rule::LakeEpochIgnored, 108),
+    (Rule::NewcomerElected, 39),
+    (Rule::ReturnInSameGeneration, 25),
+    (Rule::ReturnInSameEpoch, 161),
+    (Rule::MemberEmptiesItsLog, 28),
+    (Rule::UncleanLeaderKeepsLog, 43),
+    (Rule::ResetOnLeadersWord, 54),
+    (Rule::MemberEpochIgnored, 33),
+];
 
 /// What a run showed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -141,7 +154,10 @@ impl Simulation {
         let rules = self.named_rule().map_or_else(|| self.wrong_rules.to_vec(), |r| vec![r]);
         let missed = on_all_cores(rules, move |rule| {
             let failure = |rule, seed| self.run_with(rule, seed, seconds, false).0.err();
-            let found = (1..=seeds)
+            let likely = LIKELY.iter().filter(|(of, seed)| of == rule && *seed <= seeds);
+            let found = likely
+                .map(|(_, seed)| *seed)
+                .chain(1..=seeds)
                 .filter_map(|seed| Some((seed, failure(Some(*rule), seed)?)))
                 .find(|(seed, why)| why != PANIC && failure(None, *seed).is_none());
             let Some((seed, why)) = found else { return Some(*rule) };
