@@ -76,6 +76,20 @@ def arrange(broker: Broker, topic: str, layout: dict[str, str] = LAYOUT) -> dict
     return found
 
 
+def begin_arranging(broker: Broker, topic: str) -> Callable[[], bool]:
+    """Gives the topic a layout. The result tells whether the first arranged files are committed."""
+    # The folder tells of the commit, because asking the broker would be a load too. The first commit only has the layout.
+    versions = partial((broker.folder / "lake/lipno" / topic).glob, "metadata/0*.json")
+    known = len(list(versions()))
+    alter(broker.bootstrap, topic, **LAYOUT)
+    return lambda: len(list(versions())) >= known + 2
+
+
+def arrange_quietly(broker: Broker, topic: str) -> None:
+    wait_for("the commit", begin_arranging(broker, topic), 300)
+    arranged(broker, topic)
+
+
 def growth(broker: Broker, work: Callable[[], object]) -> float:
     """By how many MiB the work makes a new process of the broker grow, at most."""
     assert broker.stop() == 0
@@ -136,7 +150,7 @@ def speed(context: Context) -> None:
             row = {"DuckDB s": timed(partial(duck.execute, copy)), "DuckDB CPU s": time.process_time() - before}
             shutil.rmtree(out)
             before = cpu(b)
-            row |= {"Lipno s": timed(partial(arrange, b, topic)), "Lipno CPU s": cpu(b) - before}
+            row |= {"Lipno s": timed(partial(arrange_quietly, b, topic)), "Lipno CPU s": cpu(b) - before}
             row["ratio"] = row["Lipno s"] / row["DuckDB s"]
             for what, value in row.items():
                 found.setdefault(what, []).append(value)
@@ -161,13 +175,9 @@ def turn(broker: Broker, topic: str, values: list[bytes]) -> Turn:
     load(broker, topic, values)
     latencies(broker.bootstrap, SETTLED_S)
     before, alone = ticks(), latencies(broker.bootstrap, ALONE_S)
-    # The folder tells of the commit, because asking the broker would be a load too. The first commit only has the layout.
-    table = broker.folder / "lake/lipno" / topic
-    known = len(list(table.glob("metadata/0*.json")))
-    alter(broker.bootstrap, topic, **LAYOUT)
-    meanwhile = latencies(broker.bootstrap, 300, lambda: len(list(table.glob("metadata/0*.json"))) >= known + 2)
+    meanwhile = latencies(broker.bootstrap, 300, begin_arranging(broker, topic))
     stolen, passed = (now - then for now, then in zip(ticks(), before, strict=True))
-    assert any(table.glob("data/*/by=*/*.parquet")), "the turn ended before the work began"
+    assert any(broker.folder.glob(f"lake/lipno/{topic}/data/*/by=*/*.parquet")), "the turn ended before the work began"
     arranged(broker, topic)
     return Turn(stolen / passed, alone, meanwhile)
 
