@@ -39,7 +39,7 @@ pub fn build() -> Result<(Vec<Job>, Vec<Job>), String> {
     if std::env::var_os("RUSTC_WRAPPER").is_none() {
         cargo.env("RUSTC_WRAPPER", process::root().join("xtask/rustc-for-check"));
     }
-    let messages = process::output_of(cargo.args(args))?;
+    let messages = process::output_of(cargo.args(args).envs(process::HUGE_PAGES))?;
     let messages: Vec<Value> = messages
         .lines()
         .map(serde_json::from_str)
