@@ -8,7 +8,9 @@ Between two clusters of three it copies exactly once, while each of the six brok
 """
 
 import itertools
+import re
 import time
+from pathlib import Path
 
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import (
@@ -163,12 +165,11 @@ def becomes(want, got, *args):
 WORKER = {"plugin.discovery": "service_load", "offset.flush.interval.ms": 500}
 
 
-# Kafka refuses all changes of a topic with a config that it does not know; what follows is MirrorMaker's own list.
-EXCLUDED = (
-    "lake.*,remote.*,write.caching,produce.validate,confluent.*,min.insync.replicas,unclean.leader.election.enable,"
-    "message.timestamp.type,message.timestamp.difference.max.ms,"
-    "follower.replication.throttled.replicas,leader.replication.throttled.replicas"
-)
+def of_manual(name: str) -> str:
+    """A property's value in the manual's files for MirrorMaker."""
+    page = Path(__file__).resolve().parents[3] / "docs/use/moving-from-kafka.md"
+    (value,) = re.findall(rf"^{re.escape(name)} = (.*)", re.sub(r"\\\n *", "", page.read_text()), re.MULTILINE)
+    return str(value)
 
 
 def mirror(context, java, clusters, flows):
@@ -205,14 +206,16 @@ def moves(context, java):
             "kafka->same.replication.policy.class": NO_POLICY,
             "kafka->same.emit.heartbeats.enabled": "true",
             "kafka->named.enabled": "true",
+            "same.config.storage.lake.mode": of_manual("lipno.config.storage.lake.mode"),
         }
         with mirror(context, java, {"kafka": old, "same": same.bootstrap, "named": named.bootstrap}, flows) as maker:
             there(source, [(target, ""), (Cluster(named.bootstrap), "kafka.")])
+            assert target.configs("mm2-configs.kafka.internal", ["lake.mode"]) == {"lake.mode": "off"}
             maker.kill()
         flows = {
             "same->kafka.enabled": "true",
             "same->kafka.replication.policy.class": NO_POLICY,
-            "same->kafka.config.properties.exclude": EXCLUDED,
+            "same->kafka.config.properties.exclude": of_manual("lipno->kafka.config.properties.exclude"),
             # What came from there does not go back.
             "same->kafka.consumer.auto.offset.reset": "latest",
         }
@@ -257,8 +260,9 @@ def and_back(target, source):
     n = next(numbers) // 2 * 2 + 2
     fill(target.bootstrap, "orders", range(n, n + 20), 2)
     becomes([n + 18, n + 19], source.newest, "orders", 2)
-    target.alter("orders", retention_ms="1800000", lake_commit_interval_ms="2000")
-    becomes({"retention.ms": "1800000"}, source.configs, "orders", ["retention.ms"])
+    target.alter("orders", max_message_bytes="3000000", retention_ms="-1", lake_commit_interval_ms="2000")
+    wanted = {"max.message.bytes": "3000000", "retention.ms": "7200000"}
+    becomes(wanted, source.configs, "orders", wanted)
     assert go_on(target.bootstrap, "orders", 2)[-20:] == list(range(n, n + 20))
     becomes(source.ends("orders", 2), source.committed, "orders", 2)
     fill(target.bootstrap, "orders", range(n + 20, n + 40), 2)
