@@ -15,9 +15,9 @@ pub fn run(written: &[PathBuf], later: &Path) -> Result<(), String> {
     if !missing.is_empty() {
         return Err(format!("to try packages, install {}", missing.join(", ")));
     }
-    let [_, deb, image] = written else { return Err("packages are missing".into()) };
+    let [tarball, deb, image] = written else { return Err("packages are missing".into()) };
     let tries = root().join("xtask/dist/try");
-    check(apart("sh").arg(tries.join("deb.sh")).args([deb, later]))?;
+    check(apart("sh").arg(tries.join("service.sh")).args([deb, later, tarball]))?;
     check(
         apart("python3")
             .arg(tries.join("image.py"))

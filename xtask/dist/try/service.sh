@@ -1,6 +1,8 @@
 #!/bin/sh
 # Installs, upgrades, removes and purges the package with apt: without systemd as in a container, then with it.
-# $1 is the package, $2 a later version of it. `cargo xtask dist --try` starts this with mounts and a network of its own.
+# Then runs the manual's commands that secure the package's service, and those that make a service of the tarball.
+# $1 is the package, $2 a later version of it, and $3 the tarball. `cargo xtask dist --try` starts this with mounts and a network
+# of its own.
 #
 # The root is this system's with a layer in memory over it. A second systemd runs there, as process 1 of its own namespace and in
 # a control group of its own; it ends with the trial.
@@ -52,9 +54,10 @@ prepare() {
     # Nothing of a package or a service that this system has.
     rm -rf "$root/var/lib/lipno" "$root/etc/lipno" "$root"/etc/systemd/system/*.wants "$root/usr/sbin/policy-rc.d"
     mkdir "$root/run/try"
-    cp "$0" "$root/run/try/deb.sh"
+    cp "$0" "$root/run/try/service.sh"
     cp "$1" "$root/run/try/first.deb"
     cp "$2" "$root/run/try/later.deb"
+    tar -xf "$3" -C "$root/run/try"
 }
 
 in_root() {
@@ -86,7 +89,7 @@ After=basic.target
 [Service]
 Type=oneshot
 Environment=DEBIAN_FRONTEND=noninteractive
-ExecStart=/bin/sh /run/try/deb.sh with-systemd
+ExecStart=/bin/sh /run/try/service.sh with-systemd
 ExecStopPost=/bin/systemctl --force --force poweroff
 StandardOutput=append:/run/try/said
 StandardError=inherit
@@ -143,16 +146,49 @@ with_systemd() {
     package purge lipno
     [ ! -e /etc/lipno ] || fail "purged without its config"
     [ -d /var/lib/lipno/logs ] || fail "the data is gone"
-    touch /run/try/passed
+}
+
+from_manual() { # a page of the tarball's docs, then words that stand before the commands
+    commands=$(awk -v words="$2" 'index($0, words) { found = 1 } found && /^```/ { if (inside++) exit; next } inside' \
+        /run/try/lipno-*/docs/"$1")
+    [ -n "$commands" ] || fail "$1 has no commands after '$2'"
+    # This is root already, and the broker's name must resolve.
+    sh -euc "$(echo "$commands" | sed 's/sudo //g; s/broker1.example.com/localhost/')"
+}
+
+secured() {
+    echo "== secure the service"
+    install_package /run/try/first.deb
+    from_manual operate/security.md "With the Debian package, use these commands"
+    health
+    expect "$(kcat -F /etc/lipno/secure/librdkafka.properties -C -q -e -t kept)" "kept over an upgrade"
+    if kcat -L -b 127.0.0.1:9092 -m 1 >/dev/null 2>&1; then fail "it answers without a login"; fi
+    package purge lipno
+    rm -r /etc/lipno /var/lib/lipno
+    userdel lipno
+}
+
+tarball() {
+    echo "== the tarball as a service"
+    cd /run/try/lipno-*/
+    from_manual operate/install.md "To run it as a systemd service"
+    expect "$(systemctl is-enabled lipno) $(systemctl is-active lipno)" "enabled active"
+    echo '{"country": "Czechia"}' | kcat -P -b 127.0.0.1:9092 -t orders
+    lipno sql "SELECT country FROM orders" | grep Czechia
 }
 
 case "$1" in
 without-systemd) without_systemd ;;
-with-systemd) with_systemd ;;
+with-systemd)
+    with_systemd
+    secured
+    tarball
+    touch /run/try/passed
+    ;;
 boot) boot ;;
 *)
-    prepare "$1" "$2"
-    in_root sh /run/try/deb.sh without-systemd
+    prepare "$@"
+    in_root sh /run/try/service.sh without-systemd
     mount -t cgroup2 cgroup2 /mnt/control
     group=/mnt/control/lipno-try-$$
     mkdir "$group"
@@ -163,6 +199,6 @@ boot) boot ;;
     find "$group" -depth -type d -exec rmdir {} \;
     cat "$root/run/try/said" || cat "$root/run/try/boot"
     [ -e "$root/run/try/passed" ] || fail "the package with systemd"
-    echo "the Debian package: ok"
+    echo "the Debian package and the tarball: ok"
     ;;
 esac
