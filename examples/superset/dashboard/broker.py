@@ -62,7 +62,7 @@ def sql_address(http: str) -> str | None:
 @contextmanager
 def own(data: Path) -> Iterator[tuple[str, str]]:
     """Builds both programs and starts a broker; gives its Kafka and its HTTP address."""
-    print("no broker runs, so one is built and started: the first time that takes 20 minutes on two cores", flush=True)
+    print("no broker runs, so one is built and started: the first time that takes about half an hour on two cores", flush=True)
     for build in ("cargo build --release", BUILD_SQL):
         subprocess.run(build.split(), cwd=ROOT, check=True)
     command = [str(ROOT / "target/release/lipno"), "--data-dir", str(data)]
