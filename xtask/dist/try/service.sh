@@ -162,7 +162,10 @@ secured() {
     from_manual operate/security.md "With the Debian package, use these commands"
     health
     expect "$(kcat -F /etc/lipno/secure/librdkafka.properties -C -q -e -t kept)" "kept over an upgrade"
-    if kcat -L -b 127.0.0.1:9092 -m 1 >/dev/null 2>&1; then fail "it answers without a login"; fi
+    if kcat -L -b 127.0.0.1:9092 -m 1 >/dev/null 2>&1; then fail "the plain port is still open"; fi
+    if kcat -F /etc/lipno/secure/librdkafka.properties -X security.protocol=SSL -L >/dev/null 2>&1; then
+        fail "it answers without a login"
+    fi
     package purge lipno
     rm -r /etc/lipno /var/lib/lipno
     userdel lipno
