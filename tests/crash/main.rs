@@ -115,9 +115,8 @@ fn histories(
         skip("power cuts and full disks of histories", why)?;
     }
     let has_power_cuts = missing.is_none();
-    let has_cluster = a.cluster > 0 || a.wrong;
-    let shim = if has_cluster { faults::shim(dir)? } else { None };
-    if has_cluster && shim.is_none() {
+    let shim = faults::shim(dir)?;
+    if shim.is_none() {
         skip("failed and slow syncs of histories", "no C compiler")?;
     }
     let shim = shim.as_deref();

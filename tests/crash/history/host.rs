@@ -3,7 +3,10 @@
 //! Invariant: after each fault the broker serves again before the next one, so that every recovery is put under load.
 
 use super::board::{Board, Place};
-use super::{Stage, note};
+use super::probe::ms;
+use super::slow::{delay_syncs, preloading};
+use super::worker::Worker;
+use super::{CLIENTS, Run, Stage, note};
 use crate::disk::{Disk, FileSystem};
 use crate::process::{Broker, Spec};
 use crate::progress::Progress;
@@ -16,6 +19,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const IMAGE_BYTES: u64 = 1 << 30;
+/// Several, because a client now and then hangs up before the answer.
+const SENDS_AT_CUT: usize = 8;
 
 pub struct Host {
     // Before the disk: it must be gone when that is unmounted.
@@ -25,26 +30,25 @@ pub struct Host {
     place: Option<Place>,
     /// For how long there are faults.
     seconds: u64,
+    /// Whether syncs are slow before the next power cut. They are before every other one, beginning with the first.
+    is_next_cut_slow: bool,
 }
 
 impl Host {
     /// A broker on a file system of its own, or in a folder if there can be no such.
-    pub fn new(program: &Path, dir: &Path, fs: Option<FileSystem>, seconds: u64) -> Result<Host, String> {
-        let disk = fs.map(|fs| Disk::create(dir, "history", fs, IMAGE_BYTES)).transpose()?;
-        let data = disk.as_ref().map_or_else(|| dir.join("history"), |d| d.path().join("data"));
+    pub fn new(run: &Run<'_>, fs: Option<FileSystem>, seconds: u64) -> Result<Host, String> {
+        let disk = fs.map(|fs| Disk::create(run.dir, "history", fs, IMAGE_BYTES)).transpose()?;
+        let data = disk.as_ref().map_or_else(|| run.dir.join("history"), |d| d.path().join("data"));
         crate::rounds::remove_dir(&data)?;
-        let log = dir.join("history.log");
+        let log = run.dir.join("history.log");
         drop(std::fs::remove_file(&log));
         // Crashed members go quickly.
-        let spec = Spec::new(program, &data, &log).set("group.min.session.timeout.ms=100");
-        Ok(Host { broker: None, disk, spec, place: None, seconds })
-    }
-
-    pub fn with_env(mut self, env: &[(&'static str, String)]) -> Host {
-        for (k, v) in env {
-            self.spec = self.spec.env(k, v);
+        let mut spec = Spec::new(run.program, &data, &log).set("group.min.session.timeout.ms=100");
+        if let Some(shim) = run.shim {
+            spec = preloading(spec, shim)?;
         }
-        self
+        let spec = run.env.iter().fold(spec, |spec, (k, v)| spec.env(k, v));
+        Ok(Host { broker: None, disk, spec, place: None, seconds, is_next_cut_slow: true })
     }
 
     /// Starts the broker and tells the clients where it is; how long it took.
@@ -73,14 +77,9 @@ impl Host {
             }
             45..75 if self.disk.is_some() => {
                 let cuts = 1 + u64::from(rng.chance(300));
-                self.cut_power(board)?;
-                for _ in 1..cuts {
-                    // What a first recovery did not sync is lost to a second cut.
-                    self.start(board)?;
-                    wait::pass(Duration::from_millis(rng.within(0, 300)))?;
-                    self.cut_power(board)?;
-                }
-                let took = self.start(board)?.as_millis();
+                let cut = if self.is_next_cut_slow { Host::cut_during_sends } else { Host::cut_and_start };
+                self.is_next_cut_slow = !self.is_next_cut_slow;
+                let took = cut(self, board, rng, cuts)?.as_millis();
                 let fs = self.disk.as_ref().map_or("", |d| d.fs.name());
                 Ok(("power cuts", format!("power cut on {fs}, {cuts} in a row, back in {took} ms")))
             }
@@ -95,6 +94,32 @@ impl Host {
         }
     }
 
+    /// Cuts the power so many times in a row; how long the last start took.
+    fn cut_and_start(&mut self, board: &Board, rng: &mut Rng, cuts: u64) -> Result<Duration, String> {
+        self.cut_power(board)?;
+        for _ in 1..cuts {
+            // What a first recovery did not sync is lost to a second cut.
+            self.start(board)?;
+            wait::pass(Duration::from_millis(rng.within(0, 300)))?;
+            self.cut_power(board)?;
+        }
+        self.start(board)
+    }
+
+    /// The same while records wait for a late sync, because on a fast disk a cut hardly ever falls between a write and its sync.
+    /// An extra client sends them, because all others may be waiting for their group or for a transaction.
+    fn cut_during_sends(&mut self, board: &Board, rng: &mut Rng, cuts: u64) -> Result<Duration, String> {
+        let mut sender = Worker::new(board, CLIENTS, rng.fork());
+        // It gets its producer id while syncs are still fast.
+        sender.send();
+        delay_syncs(&self.spec, 1_000)?;
+        std::thread::scope(|s| {
+            s.spawn(|| (0..SENDS_AT_CUT).for_each(|_| sender.send()));
+            wait::pass(ms(rng, 50, 300))?;
+            self.cut_and_start(board, rng, cuts)
+        })
+    }
+
     fn kill(&mut self, board: &Board) -> Result<(), String> {
         let broker = self.broker.take().ok_or("no broker")?;
         board.move_to(None);
@@ -107,6 +132,7 @@ impl Host {
         }
         self.disk.as_ref().ok_or("no disk")?.cut_power()?;
         self.kill(board)?;
+        delay_syncs(&self.spec, 0)?;
         self.disk.as_mut().ok_or("no disk")?.restore()
     }
 }

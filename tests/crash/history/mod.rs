@@ -19,6 +19,7 @@ mod producer;
 mod reader;
 mod reassign;
 mod report;
+mod slow;
 mod trio;
 mod visible;
 mod worker;
@@ -158,8 +159,8 @@ impl Run<'_> {
     pub fn one(&self, seed: u64, seconds: u64, progress: &mut Progress) -> Result<(), String> {
         let mut rng = Rng::new(seed);
         let fs = if rng.chance(500) { FileSystem::Ext4 } else { FileSystem::Xfs };
-        let host = Host::new(self.program, self.dir, self.has_power_cuts.then_some(fs), seconds)?;
-        self.judged(seed, &format!("{seconds} s"), &mut host.with_env(&self.env), rng, progress)
+        let mut host = Host::new(self, self.has_power_cuts.then_some(fs), seconds)?;
+        self.judged(seed, &format!("{seconds} s"), &mut host, rng, progress)
     }
 
     /// A history of three brokers.

@@ -12,6 +12,7 @@ use super::fault::Fault;
 use super::probe::{
     self, PROBE, STRAGGLER_BOUND, STRAGGLER_PAUSE, at, batch, mark, ms, router, sees_fenced, straggle,
 };
+use super::slow::{delay_syncs, preloading};
 use super::{Run, Stage, note};
 use crate::disk::{Disk, FileSystem};
 use crate::process::Spec;
@@ -25,7 +26,6 @@ use lipno_tests::harness::router::{PATIENCE, To};
 use lipno_tests::history::{Kind, Op, Step};
 use rustix::process::Signal;
 use serde_json::Value;
-use std::fs::File;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -60,8 +60,8 @@ impl Trio {
                 data = disk.path().join("data");
                 trio.disks.push(disk);
             }
-            let [log, fail, slow] = ["log", "fail", "slow"].map(|e| run.dir.join(&name).with_extension(e));
-            for old in [&log, &fail, &slow].into_iter().filter(|f| f.exists()) {
+            let [log, fail] = ["log", "fail"].map(|e| run.dir.join(&name).with_extension(e));
+            for old in [&log, &fail].into_iter().filter(|f| f.exists()) {
                 std::fs::remove_file(old).map_err(at(old))?;
             }
             // Crashed members and followers that are behind go quickly.
@@ -70,8 +70,7 @@ impl Trio {
                 .set("replica.lag.time.max.ms=2000");
             if let Some(shim) = run.shim {
                 let failing = data.join(if rng.chance(650) { "logs" } else { "raft" });
-                spec = spec.env("LD_PRELOAD", shim).env("SHIM_PATH", failing);
-                spec = spec.env("SHIM_TRIGGER", fail).env("SHIM_SLOW", slow);
+                spec = preloading(spec, shim)?.env("SHIM_PATH", failing).env("SHIM_TRIGGER", fail);
             }
             let spec = run.env.iter().fold(spec, |spec, (k, v)| spec.env(k, v));
             trio.cluster.add(spec, Some(&trio.proxy))?;
@@ -233,9 +232,7 @@ impl Trio {
 
     /// From now on each sync of these brokers begins so late.
     fn slow_down(&self, ids: &[i32], by_ms: u64) -> Result<(), String> {
-        for slow in ids.iter().map(|id| self.cluster[*id].spec.log.with_extension("slow")) {
-            File::create(&slow).and_then(|f| f.set_len(by_ms)).map_err(at(&slow))?;
-        }
+        ids.iter().try_for_each(|id| delay_syncs(&self.cluster[*id].spec, by_ms))?;
         mark(&self.cluster, &format!("syncs of {ids:?} are {by_ms} ms late"))
     }
 

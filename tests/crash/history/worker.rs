@@ -214,7 +214,8 @@ impl<'a> Worker<'a> {
         sent.outcome
     }
 
-    fn send(&mut self) {
+    /// One batch outside a transaction.
+    pub fn send(&mut self) {
         if self.plain.is_none() {
             self.plain = Producer::start(&mut self.link, None, Generation::New);
         }
