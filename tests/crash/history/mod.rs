@@ -87,7 +87,8 @@ pub struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// Histories until `seconds` of faults are done; returns early when `more` says so.
+    /// Histories until `seconds` of faults are done; returns early when `more` says so. Only those that passed are saved, so a
+    /// run that goes on begins with the seed that failed.
     pub fn until(
         &self,
         seconds: u64,
@@ -100,16 +101,17 @@ impl Run<'_> {
             let length = HISTORY_S.min(seconds - done);
             result = self.one(self.seed + progress.get("histories"), length, progress);
             wait::check_interrupt()?;
-            progress.add("histories", 1);
-            progress.add("seconds of histories", length);
-            progress.save()?;
+            if result.is_ok() {
+                progress.add("histories", 1);
+                progress.add("seconds of histories", length);
+                progress.save()?;
+            }
         }
         println!("{}", report::table(progress));
         result
     }
 
-    /// Histories of three brokers until `kills` are done. Only those that passed are saved, so a run that goes on
-    /// begins with the seed that failed.
+    /// Histories of three brokers until `kills` are done; saved like those of `until`.
     pub fn until_kills(
         &self,
         kills: u64,
@@ -134,7 +136,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Histories of clusters that change until `kills` are done; saved like those of `until_kills`.
+    /// Histories of clusters that change until `kills` are done; saved like those of `until`.
     pub fn until_changed(
         &self,
         kills: u64,
@@ -331,4 +333,21 @@ fn last_rows(board: &Board, data: &Path, healed: u64) -> Result<(), String> {
     note(board, Kind::Lake, begun, steps);
     // Which rows are missing is for the judge to say.
     complete
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_that_goes_on_does_not_skip_the_history_that_failed() {
+        let dir = tempfile::tempdir().unwrap();
+        let (program, dir) = (Path::new("false"), dir.path());
+        let run = Run { program, dir, seed: 1, has_power_cuts: false, shim: None, env: Vec::new() };
+        for _ in 0..2 {
+            let mut progress = Progress::open(Some(&dir.join("progress"))).unwrap();
+            let failure = run.until(1, &mut progress, &|| true).unwrap_err();
+            assert!(failure.starts_with("history, --seed 1:"), "{failure}");
+        }
+    }
 }
