@@ -5,7 +5,7 @@
 use super::{Run, fault};
 use crate::progress::Progress;
 use crate::wait;
-use lipno_tests::history::Name;
+use lipno_tests::history::{Kind, Name, Outcome};
 
 /// Histories in which a rule must be found, and how long each is.
 const HISTORIES_MAX: u64 = 6;
@@ -58,18 +58,49 @@ impl Run<'_> {
             // Every fifth seed reads uncommitted records, every fifth has no sequence numbers.
             let found = history(&run, (self.seed + i) * 5, &mut counts);
             wait::check_interrupt()?;
-            if let Err(e) = found {
-                let is_bad = |n: &&Name| counts.get(&format!(":{} bad", n.text())) > 0;
-                let names: Vec<&str> = Name::ALL.iter().filter(is_bad).map(|n| n.text()).collect();
-                let problem = e.lines().nth(1).filter(|_| names.is_empty()).unwrap_or_default();
-                println!(
-                    "WRONG ON PURPOSE, {what}: found, in history {}: {}{problem}",
-                    i + 1,
-                    names.join(", ")
-                );
+            let names = anomalies(&counts);
+            if !names.is_empty() {
+                println!("WRONG ON PURPOSE, {what}: found, in history {}: {}", i + 1, names.join(", "));
                 return Ok(());
+            }
+            if let Err(e) = found {
+                println!(
+                    "  this failure shows no anomaly: {}",
+                    e.lines().take(2).collect::<Vec<_>>().join(" ")
+                );
             }
         }
         Err(format!("{what}: not found in {HISTORIES_MAX} histories"))
+    }
+}
+
+/// The forbidden anomalies of one history. One that ended before its last reads has none, because whatever was not read yet
+/// looks lost there, also with a correct broker.
+fn anomalies(counts: &Progress) -> Vec<&'static str> {
+    let is_healed = counts.get(&format!(":{} {}", Kind::Heal.name(), Outcome::Ok.name())) > 0;
+    let names = Name::ALL.iter().map(|name| name.text());
+    names.filter(|name| is_healed && counts.get(&format!(":{name} bad")) > 0).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::path::Path;
+
+    #[test]
+    fn a_broker_that_does_not_start_is_no_finding() {
+        let dir = tempfile::tempdir().unwrap();
+        let (program, dir) = (Path::new("false"), dir.path());
+        let run = Run { program, dir, seed: 1, has_power_cuts: false, shim: None, env: Vec::new() };
+        assert_eq!(run.wrong().unwrap_err(), format!("{}: not found in 6 histories", RULES[0].0));
+    }
+
+    #[test]
+    fn unread_values_count_only_after_the_faults_have_ended() {
+        let mut counts = Progress::open(None).unwrap();
+        counts.add(":unseen bad", 18);
+        assert_eq!(anomalies(&counts), [""; 0]);
+        counts.add(":heal ok", 1);
+        assert_eq!(anomalies(&counts), ["unseen"]);
     }
 }
