@@ -137,6 +137,20 @@ def wait_until_healthy(image, container, broker):
     sys.exit("the broker is not healthy")
 
 
+def wait_for_orphans():
+    """Waits for `lipno-sql`, which ends a moment after its broker and keeps the volume busy until then.
+
+    It has become a child of this process, because this is the first one of its namespace.
+    """
+    for _ in range(100):
+        try:
+            os.waitpid(-1, os.WNOHANG)
+        except ChildProcessError:
+            return
+        time.sleep(0.1)
+    sys.exit("a process of the broker has outlived it")
+
+
 def attempt(image, container):
     print(f"== {container.name}", flush=True)
     run("mount", "-t", "tmpfs", "tmpfs", VOLUME)
@@ -155,6 +169,7 @@ def attempt(image, container):
         read = run("kcat", "-C", "-q", "-e", "-b", container.clients[0], "-t", "tried", capture_output=True).stdout
         broker.terminate()
         assert broker.wait(30) == 0, f"the broker ended with {broker.returncode}"
+        wait_for_orphans()
     # What the first start wrote is there in the second one.
     assert sorted(read.splitlines()) == sorted(2 * [f"by {address}" for address in container.clients]), read
     run("umount", ROOT / container.folder)
