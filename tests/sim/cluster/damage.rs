@@ -34,14 +34,11 @@ impl Flip {
         disk.rot(&self.path, (self.at + self.bit / 8) as u64, self.bit as u32)
     }
 
-    /// Unless it was mended, or the file is another by now.
+    /// Unless it was mended and synced, or the file is another by now.
     pub fn undo(&self, disk: &SimDisk) {
-        if disk
-            .content(&self.path)
-            .is_some_and(|all| all.get(self.at..).is_some_and(|rest| rest.starts_with(&self.batch)))
-        {
-            self.flip(disk);
-        }
+        let mut sound = self.batch.clone();
+        sound[self.bit / 8] ^= 1 << (self.bit % 8);
+        disk.unrot(&self.path, self.at, &self.batch, &sound);
     }
 }
 

@@ -563,6 +563,18 @@ impl SimDisk {
         }
     }
 
+    /// Replaces `rotten` at `at` with as many `sound` bytes, both on the medium and in the cache, wherever it still stands. The two
+    /// differ while a write over it is not synced.
+    pub fn unrot(&self, path: &Path, at: usize, rotten: &[u8], sound: &[u8]) {
+        let mut w = self.world.lock();
+        let Some(Ok(f)) = w.find(path).map(|n| w.file(n)) else { return };
+        for content in [&mut f.synced, &mut f.now] {
+            if let Some(part) = content.get_mut(at..at + rotten.len()).filter(|part| *part == rotten) {
+                part.copy_from_slice(sound);
+            }
+        }
+    }
+
     /// Counts the call, asks the hook, and lets waiting faults strike.
     fn enter(&self, op: Op, path: &Path) -> io::Result<()> {
         let number = {
