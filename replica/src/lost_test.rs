@@ -1,6 +1,7 @@
 //! Replicas whose folder is lost soon after a restart, while only the journal knew their log.
 
-use crate::rig_test::Cluster;
+use crate::rig_test::{Cluster, ID};
+use metadata::Command;
 use std::path::PathBuf;
 use std::time::Duration;
 use storage::dir::CheckpointTimer;
@@ -114,4 +115,33 @@ fn a_checkpoint_of_a_moved_log_without_a_folder_does_not_make_it_missing() {
     c.nodes[&1].dirs()[0].checkpoint_logs(&[storage::dir::target(&c.at(1))]).unwrap();
     c.start(1);
     assert_eq!(c.at(1).why_offline(), None);
+}
+
+#[test]
+fn a_checkpoint_of_a_returned_log_without_a_folder_does_not_make_it_missing() {
+    let mut c = Cluster::without_third();
+    c.move_to(&[1, 2, 3]);
+    [1, 2].into_iter().for_each(|n| c.fence(n));
+    let partitions = vec![(ID, c.image.partition(ID).unwrap().leader_epoch)];
+    c.apply(Command::ElectLeaders { unclean: true, partitions });
+    c.nodes[&3].dirs()[0].checkpoint_logs(&[storage::dir::target(&c.at(3))]).unwrap();
+    c.start(3);
+    assert_eq!((c.at(3).why_offline(), c.isr()), (None, vec![3]));
+}
+
+#[test]
+fn a_returned_replica_that_is_missed_by_traces_of_its_removed_log_begins_above_both() {
+    let mut c = Cluster::without_third();
+    let journals = [0, 1].map(|number| std::fs::read(journal_of_third(&c, number)).unwrap());
+    c.move_to(&[1, 2, 3]);
+    c.converges_at(1);
+    let returned = c.at(3).reader().generation();
+    c.kill(3);
+    for (number, bytes) in (0..).zip(journals) {
+        std::fs::write(journal_of_third(&c, number), bytes).unwrap();
+    }
+    lose_folder_of_third(&mut c);
+    assert!(c.at(3).why_offline().is_some_and(|why| why.contains("is missing")));
+    c.converges_at(1);
+    assert!(c.at(3).reader().generation() > returned);
 }

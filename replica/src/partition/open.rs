@@ -140,6 +140,12 @@ pub fn has_begun<D: Disk>(at: &Placement<D>, tp: &TopicPartition) -> bool {
     at.has_folder && at.dir.disk.list(&at.dir.folder(tp)).map_or(true, |names| names.iter().any(tells))
 }
 
+/// Whether the checkpoint shows that the log has had a folder. DeleteRecords also lists a log that never had one.
+pub fn had_folder<D: Disk>(at: &Placement<D>, tp: &TopicPartition) -> bool {
+    // After an error the log is opened, which tells the reason.
+    at.is_listed && at.dir.checkpoint_of(tp).map_or(true, |record| record.is_some_and(|c| c.proves(0)))
+}
+
 /// Opens the log of a replica that is being added. Unless `has_begun`, it is empty, whatever the log dir knows of an earlier log.
 /// `former` is above all generations of an earlier log, if there can have been one.
 pub fn open_new<D: Disk>(

@@ -45,8 +45,13 @@ impl<D: Disk> Unopened<D> {
             open::open_new(&at, &id, config.load().log, former_generation, now)
         } else {
             let mut opened = open::open(&at, &id, config.load().log, in_lake.filter(|_| is_only), now);
-            // A damaged log is left as it is, because its leader may take it back.
-            opened.begin_after(former_generation.filter(|_| opened.why_offline.is_none()));
+            match former_generation {
+                // A damaged log is left as it is, because its leader may take it back. Its reset must still begin higher.
+                Some(former) if opened.why_offline.is_some() => {
+                    opened.log.set_former_generation(former.max(opened.log.generation()))
+                }
+                former => opened.begin_after(former),
+            }
             opened
         };
         if opened.cut_bytes > 0 {
@@ -141,7 +146,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             let is_new = is_new
                 || (p.removed_in.is_some()
                     && p.unclean_epoch.is_some()
-                    && !at.is_listed
+                    && !open::had_folder(&at, &id)
                     && !open::has_begun(&at, &id));
             at.dir.place();
             let first = || (Arc::from(t.name.as_str()), Arc::new(ArcSwap::from_pointee(config_of(t))));
