@@ -21,6 +21,8 @@ mod aside_test;
 #[cfg(test)]
 mod cache_test;
 #[cfg(test)]
+mod full_test;
+#[cfg(test)]
 mod inherit_test;
 #[cfg(test)]
 mod lost_test;

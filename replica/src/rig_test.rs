@@ -2,6 +2,7 @@
 
 use crate::config::{PartitionConfig, Throttles};
 use crate::fetcher::{Fetcher, Next};
+use crate::full_test::Fillable;
 use crate::partition::{Partition, Produced, Wake};
 use crate::replicas::{Replicas, Settings};
 use crate::session::Session;
@@ -24,7 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::dir::{CheckpointTimer, LogDir};
 use storage::machine::clean::CleanConfig;
-use storage::{LogConfig, RealDisk, journal};
+use storage::{LogConfig, journal};
 
 pub const ID: TopicPartition = TopicPartition { topic: TopicId(Uuid([7; 16])), partition: PartitionIndex(0) };
 
@@ -46,15 +47,15 @@ impl Wake for Flags {
 }
 
 pub struct Connection {
-    pub fetcher: Fetcher<RealDisk, Flags>,
-    pub session: Session<RealDisk, Flags>,
+    pub fetcher: Fetcher<Fillable, Flags>,
+    pub session: Session<Fillable, Flags>,
     pub session_woken: Arc<AtomicBool>,
 }
 
 pub struct Cluster {
     pub image: Image,
     pub now: Now,
-    pub nodes: BTreeMap<i32, Arc<Replicas<RealDisk, Flags>>>,
+    pub nodes: BTreeMap<i32, Arc<Replicas<Fillable, Flags>>>,
     pub connections: BTreeMap<(i32, i32), Connection>,
     starts: u8,
     /// The Raft ids of brokers that have lost their first disk.
@@ -134,7 +135,7 @@ impl Cluster {
         self.starts += 1;
         let (id, incarnation) = (BrokerId(n), Uuid([self.starts; 16]));
         let dir =
-            LogDir::open(Arc::new(RealDisk), self.folder(n).parent().unwrap(), |why| panic!("{why}"), |_| {})
+            LogDir::open(Arc::default(), self.folder(n).parent().unwrap(), |why| panic!("{why}"), |_| {})
                 .unwrap();
         dir.set_journal(journal::Settings { ahead: 8_192, ..journal::Settings::default() });
         let replicas = Arc::new(Replicas::new(id, incarnation, vec![Arc::new(dir)], Settings::default()));
@@ -174,7 +175,7 @@ impl Cluster {
         self.apply(Command::UnfenceBroker { id: BrokerId(n), epoch: self.image.brokers[&BrokerId(n)].epoch });
     }
 
-    pub fn at(&self, n: i32) -> Arc<Partition<RealDisk, Flags>> {
+    pub fn at(&self, n: i32) -> Arc<Partition<Fillable, Flags>> {
         self.nodes[&n].get(ID).unwrap()
     }
 

@@ -25,8 +25,8 @@ pub async fn run(broker: &Broker) {
     let mut images = broker.metadata.images();
     let mut proposals = FuturesUnordered::new();
     loop {
-        let is_replicated = set.is_replicated();
-        if is_replicated {
+        let needs_ticks = set.needs_ticks();
+        if needs_ticks {
             let now = broker.clock.now();
             let silent_ms = i64::try_from(broker.metadata.controller_silent_ms()).ok();
             let commands = set.tick(now, silent_ms.map(|ms| now.mono_ms - ms));
@@ -40,7 +40,7 @@ pub async fn run(broker: &Broker) {
             changed = images.changed() => if changed.is_err() {
                 return;
             },
-            () = tokio::time::sleep(Duration::from_millis(TICK_MS as u64)), if is_replicated => {}
+            () = tokio::time::sleep(Duration::from_millis(TICK_MS as u64)), if needs_ticks => {}
             Some(()) = proposals.next() => {}
         }
     }

@@ -9,6 +9,7 @@
 //!
 //! Called by `fetcher`.
 
+use super::yielding::Beginning;
 use super::{Partition, State, Wake, inherit};
 use bytes::Bytes;
 use parking_lot::MutexGuard;
@@ -47,7 +48,9 @@ pub(super) struct Copying {
     /// The dir's thread has been asked for the repair, or to save the log start.
     pub is_submitted: bool,
     pub retry_ms: Option<i64>,
-    /// When this replica, as a leader, began a reset to the table's end that failed. The next reset clears it.
+    /// A reset that failed. The replica stays offline until one works, which clears this.
+    pub unfinished: Option<Beginning>,
+    /// When this replica, as a leader, last began a reset that failed.
     pub yield_failed_ms: Option<i64>,
     /// The log start in the checkpoint; -1 after a reset.
     pub saved_start: i64,

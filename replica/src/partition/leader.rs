@@ -370,11 +370,13 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if s.machine.is_offline() || self.dir.is_failed() {
             let may_leave = view.is_in_isr && view.others.iter().any(|p| p.is_in_isr);
             if may_leave {
+                // It does not mend itself, because another member may have more than an empty log.
                 self.stir(&s);
+                return Some(Wish::Leave(partition_epoch));
             }
             drop(s);
             self.retry_yield(now);
-            return may_leave.then_some(Wish::Leave(partition_epoch));
+            return None;
         }
         let change = |by, isr, successor| {
             Wish::Isr(by, IsrChange { partition: self.id, leader_epoch, partition_epoch, isr, successor })

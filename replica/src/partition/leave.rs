@@ -7,6 +7,7 @@
 //!
 //! Called by `replicas`.
 
+use super::yielding::Beginning;
 use super::{Partition, Wake};
 use parking_lot::MutexGuard;
 use rules::partition::producer::Producers;
@@ -56,7 +57,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         s.machine.set_repairing(false);
         if let Err(e) = &removed {
             // If it comes back, a reset empties what is left of the folder.
-            s.copy.is_damaged = true;
+            (s.copy.is_damaged, s.copy.unfinished) = (true, Some(Beginning::default()));
             self.go_offline(s, &format!("its former log could not be removed: {e}"));
             return removed;
         }

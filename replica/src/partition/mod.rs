@@ -24,6 +24,7 @@ mod rest;
 mod retention;
 mod transactions;
 pub mod wake;
+mod yielding;
 
 /// The synchronisation types of `mailbox`; the loom test substitutes its own.
 mod sync {

@@ -7,6 +7,7 @@
 //! - The ends and the producer state change together with the log, under one lock.
 
 use super::open::Replayed;
+use super::yielding::Beginning;
 use super::{Partition, State, Wake};
 use parking_lot::MutexGuard;
 use rules::clock::Now;
@@ -70,7 +71,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                 Repair::Cut(_) => {
                     !e.is_fatal() && !matches!(e, LogError::Corrupt(_) | LogError::OutOfRange { .. })
                 }
-                Repair::Reset { .. } => matches!(e, LogError::NotReady),
+                Repair::Reset { .. } => s.copy.unfinished.is_none(),
             };
             if !is_intact && !s.machine.is_offline() {
                 s.copy.is_damaged = true;
@@ -116,15 +117,26 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         to: i64,
         whole_from: i64,
     ) -> Result<(), LogError> {
-        let plan = s.log.plan_reset(to, whole_from)?;
+        let mut plan = s.log.plan_reset(to, whole_from)?;
         let producers = std::mem::take(&mut s.copy.inherited);
-        let done = MutexGuard::unlocked(s, || plan.run());
-        s.log.finish_reset(done)?;
+        let (is_untouched, done) = MutexGuard::unlocked(s, || match plan.begin() {
+            Ok(()) => (false, plan.run()),
+            Err(e) => (!e.is_fatal(), Err(e)),
+        });
+        if let Err(e) = s.log.finish_reset(done) {
+            // An untouched log stays, because an unclean election may yet need it.
+            if !is_untouched {
+                s.copy.unfinished = Some(Beginning { to, whole_from, producers });
+            } else if s.copy.repair.is_some() {
+                s.copy.inherited = producers;
+            }
+            return Err(e);
+        }
         // A replica whose topic was deleted or whose log dir failed meanwhile stays offline.
         if std::mem::take(&mut s.copy.is_damaged) || !s.machine.is_offline() {
             s.machine.on_reset(to, producers);
         }
-        (s.copy.saved_start, s.copy.yield_failed_ms) = (-1, None);
+        (s.copy.saved_start, s.copy.unfinished, s.copy.yield_failed_ms) = (-1, None, None);
         Ok(())
     }
 

@@ -120,6 +120,8 @@ pub struct Replicas<D: Disk, W: Wake> {
     /// Replicas of partitions that have other replicas too.
     shared: RwLock<BTreeMap<TopicPartition, (Arc<Partition<D, W>>, Role, Term)>>,
     awake: Arc<Awake>,
+    /// Partitions without other replicas that need ticks all the same, until their logs are reset.
+    resetting: Mutex<BTreeSet<TopicPartition>>,
     /// How often `shared` changed, and when it did last.
     changes: AtomicU64,
     changed_ms: AtomicI64,
@@ -144,6 +146,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             throttles: Throttles::default(),
             shared: RwLock::default(),
             awake: Arc::default(),
+            resetting: Mutex::default(),
             changes: AtomicU64::new(0),
             changed_ms: AtomicI64::new(i64::MIN),
             watchers: Mutex::default(),
@@ -196,9 +199,14 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         leaders.into_iter().collect()
     }
 
-    /// True if some partition here has other replicas. Otherwise `tick` has nothing to do.
+    /// True if some partition here has other replicas.
     pub fn is_replicated(&self) -> bool {
         !self.shared.read().is_empty()
+    }
+
+    /// False if `tick` has nothing to do before the next image.
+    pub fn needs_ticks(&self) -> bool {
+        self.is_replicated() || !self.resetting.lock().is_empty()
     }
 
     /// The replicas that follow a broker.
@@ -340,6 +348,9 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                     self.give_up(replica);
                 } else if !is_shared {
                     is_new |= p.removed_in.is_some() && self.shared.write().remove(&replica.id).is_some();
+                    if replica.is_resetting() {
+                        self.resetting.lock().insert(replica.id);
+                    }
                 } else {
                     let mut shared = self.shared.write();
                     if shared.get(&replica.id).is_none_or(|(_, r, t)| (*r, t.epoch) != (role, epoch)) {
@@ -396,6 +407,11 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
     /// Checks followers and leases against the clock, and returns the commands to propose. Their outcomes can be ignored, because
     /// a command is repeated until an image reflects it. `controller_heard_ms` is monotonic.
     pub fn tick(&self, now: Now, controller_heard_ms: Option<i64>) -> Vec<Command> {
+        let resetting = std::mem::take(&mut *self.resetting.lock());
+        for p in resetting.into_iter().filter_map(|id| self.get(id)).filter(|p| p.is_resetting()) {
+            self.resetting.lock().insert(p.id);
+            p.retry_yield(now);
+        }
         let (id, epoch) = self.identity();
         let (mut changes, mut lost) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for p in self.to_tick(now, controller_heard_ms) {

@@ -22,6 +22,7 @@ pub struct Reset<D: Disk> {
     to: i64,
     whole_from: i64,
     generation: u32,
+    has_begun: bool,
 }
 
 impl<D: Disk> Log<D> {
@@ -64,7 +65,7 @@ impl<D: Disk> Log<D> {
         }
         self.truncating = true;
         let (disk, dir) = (self.files.disk().clone(), self.dir.clone());
-        Ok(Reset { disk, dir, to, whole_from, generation: self.generation() })
+        Ok(Reset { disk, dir, to, whole_from, generation: self.generation(), has_begun: false })
     }
 
     /// Publishes the reset to readers. The next append needs an upkeep first, as in a new log.
@@ -95,8 +96,8 @@ impl<D: Disk> Reset<D> {
         Point { cleaned_to: 0, whole_from: self.whole_from }
     }
 
-    /// Does the work. After an error the files may be gone: the log must not be served until another reset has worked.
-    pub fn run(mut self) -> Result<Reset<D>, LogError> {
+    /// The first step of `run`, which invalidates the files. After an error that is not fatal, the log is as it was.
+    pub fn begin(&mut self) -> Result<(), LogError> {
         let (disk, dir) = (&*self.disk, &*self.dir);
         disk.create_dir(dir).map_err(LogError::of_write)?;
         if let Some(parent) = dir.parent() {
@@ -105,6 +106,16 @@ impl<D: Disk> Reset<D> {
         let in_names = disk.list(dir)?.iter().filter_map(|n| parse_name(n)).map(|(_, g)| g).max();
         self.generation = self.generation.max(in_names.unwrap_or(0)).saturating_add(1);
         Cuts::of_reset(self.generation).write(disk, dir)?;
+        self.has_begun = true;
+        Ok(())
+    }
+
+    /// Does the work. After an error the files may be gone: the log must not be served until another reset has worked.
+    pub fn run(mut self) -> Result<Reset<D>, LogError> {
+        if !self.has_begun {
+            self.begin()?;
+        }
+        let (disk, dir) = (&*self.disk, &*self.dir);
         for name in disk.list(dir)?.iter().filter(|n| *n != cuts::FILE) {
             disk.remove_file(&dir.join(name))?;
         }
