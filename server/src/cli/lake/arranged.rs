@@ -22,7 +22,10 @@ pub(super) fn remarks(table: &str, arranged: &Value) -> Vec<String> {
     line.extend(size("waiting_bytes").map(|size| format!("; {size} wait to be arranged{until}")));
     let warnings = items(arranged, "warnings").iter().filter_map(Value::as_str).map(String::from);
     let more = waits.into_iter().chain(warnings).map(|text| format!("{table}: {}\n", one_line(&text)));
-    std::iter::once(line + "\n").chain(more).collect()
+    // A table whose layout was taken back has nothing to count after a rebuild.
+    let has_files =
+        ["arranged_bytes", "waiting_bytes", "log_bytes"].into_iter().any(|key| size(key).is_some());
+    has_files.then(|| line + "\n").into_iter().chain(more).collect()
 }
 
 #[cfg(test)]
@@ -39,5 +42,12 @@ mod tests {
         assert!(
             remarks("t", &arranged).concat().ends_with("arranged\nt: arranging waits, because of this\n")
         );
+    }
+
+    #[test]
+    fn a_table_with_nothing_arranged_and_nothing_to_arrange_has_only_its_warnings() {
+        let arranged =
+            serde_json::json!({"arranged_files": 0, "arranged_bytes": 0, "partitions": 0, "warnings": ["w"]});
+        assert_eq!(remarks("t", &arranged), ["t: w\n"]);
     }
 }
