@@ -12,6 +12,9 @@ use tiering::columns::{Column, Columns, Role};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::{SPEC_ID, id_by_name};
 
+pub(super) const REBUILDING: &str =
+    "a rebuild has begun. If it was interrupted, run lipno lake rebuild again, or with --cancel";
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Status {
@@ -43,6 +46,12 @@ fn bytes(files: &[DataFile]) -> i64 {
 }
 
 impl Status {
+    /// Drops the word of a rebuild that `table` no longer has, because its command returns before the owner looks again.
+    pub(crate) fn as_of(mut self, table: Option<&LakeTable>) -> Status {
+        self.waits_because.take_if(|why| why == REBUILDING && table.is_none_or(|t| t.rebuild.is_none()));
+        self
+    }
+
     pub(super) fn of(table: &LakeTable, config: &TopicConfig, files: &Files, spec_id: i32) -> Status {
         let waiting = if config.lake_layout.is_empty() { &[][..] } else { &files.ordered };
         let own =

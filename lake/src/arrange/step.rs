@@ -30,6 +30,8 @@ pub(super) struct Memory {
     /// By their URIs, the files that stay as they are, each with the reason if it is damaged.
     pub apart: BTreeMap<String, Option<String>>,
     pub unfit: Unfit,
+    /// The last step met an obstacle.
+    is_held: bool,
 }
 
 pub(super) struct Step<'a> {
@@ -89,9 +91,7 @@ impl Step<'_> {
     fn obstacle(&self) -> Option<&'static str> {
         let MergeJob { broker, lake, topic, .. } = *self.job;
         match () {
-            () if self.table.rebuild.is_some() => Some(
-                "a rebuild has begun. If it was interrupted, run lipno lake rebuild again, or with --cancel",
-            ),
+            () if self.table.rebuild.is_some() => Some(status::REBUILDING),
             () if self.cold().is_some_and(|c| c.wants_history || !c.is_proven()) => {
                 Some("its older files are being proven")
             }
@@ -108,7 +108,12 @@ impl Step<'_> {
 
     async fn work(&mut self, metadata: &TableMetadata, files: &Files) -> Result<Left, LakeError> {
         if let Some(why) = self.obstacle() {
+            self.memory.is_held = true;
             return Ok(Left::Waits(why.into()));
+        }
+        // Only look, because the status would otherwise name the obstacle until a whole lot is arranged.
+        if std::mem::take(&mut self.memory.is_held) {
+            return Ok(Left::More);
         }
         let (job, ledger) = (self.job, record::ledger(metadata)?.unwrap_or_default());
         let wanted = super::layout(job.broker, job.topic, &columns::of_table(self.table));

@@ -126,7 +126,13 @@ impl Arranger {
         for (id, basis) in all {
             let (looked, began, image) =
                 (self.0.entry(id).or_default(), broker.clock.now(), broker.metadata.image());
-            let has_changed = looked.basis.as_ref() != Some(&basis) && began.mono_ms >= looked.rests_until_ms;
+            // Whoever ran a rebuild looks at the status next.
+            let is_rebuilt = looked
+                .basis
+                .as_ref()
+                .is_some_and(|b| b.table.rebuild.is_some() && basis.table.rebuild.is_none());
+            let has_rested = is_rebuilt || began.mono_ms >= looked.rests_until_ms;
+            let has_changed = looked.basis.as_ref() != Some(&basis) && has_rested;
             let Some(table) = image.lake.get(&id).filter(|_| has_changed || began.wall_ms >= looked.due_ms)
             else {
                 continue;

@@ -3,9 +3,12 @@
 import json
 import random
 import tempfile
+import threading
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from typing import Any
+from urllib.parse import unquote
 
 from confluent_kafka import Producer
 
@@ -15,6 +18,7 @@ from .case import Context, case
 from .cold import COLD, QUICK, restore, values, wait_released
 from .lake_days import DAY, clock_of
 from .lake_engines import create, own_broker, send, wait_for_lake
+from .lake_faults import world
 from .lake_glue import stand_ins
 from .lake_live import column
 from .lake_rebuild import alter
@@ -251,6 +255,34 @@ def days(context: Context) -> None:
         alter(b.bootstrap, "t", lake_retention_ms=str(9 * DAY * 1000 // 2))
         wait_for("the oldest day goes", lambda: select(b, "t", "k, n, back") == before[6:])
         verify(b, "t")
+
+
+@case("lake arranged: the status forgets a rebuild that has ended while arranging is still slow")
+def after_rebuild(context: Context) -> None:
+    may_rebuild, may_arrange = threading.Event(), threading.Event()
+
+    def hold(method: str, path: str) -> None:
+        if method == "PUT" and "/rebuild/" in path:
+            may_rebuild.wait()
+        if method == "PUT" and "/by=" in unquote(path):
+            may_arrange.wait()
+
+    with world(context, "S3") as (b, proxy), ThreadPoolExecutor() as pool:
+        create(b.bootstrap, "t", lake_partition_by="k", lake_arrange_interval_ms=1000)
+        send(b.bootstrap, "t", objects({"k": 0}, {"k": 1}))
+        expect(arranged(b, "t")["arranged_files"], 2)
+        proxy.before = hold
+        try:
+            rebuild = pool.submit(b.lake_command, "rebuild", "t")
+            wait_for("the rebuild in the status", lambda: "rebuild" in str(status(b, "t")["arranged"]["waits_because"]))
+            may_rebuild.set()
+            rebuild.result()
+            expect(status(b, "t")["arranged"]["waits_because"], None)
+            wait_for(lambda: f"the new counts: {status(b, 't')}", lambda: status(b, "t")["arranged"]["arranged_files"] == 0)
+        finally:
+            may_rebuild.set()
+            may_arrange.set()
+        expect(arranged(b, "t")["arranged_files"], 2)
 
 
 @case("lake arranged: cold reads and live and state tables and Glue go on after a restore from S3", needs=["minio"], limit=240)
