@@ -47,7 +47,7 @@ fn bytes(files: &[DataFile]) -> i64 {
 
 impl Status {
     /// Drops the word of a rebuild that `table` no longer has, because its command returns before the owner looks again.
-    pub(crate) fn as_of(mut self, table: Option<&LakeTable>) -> Status {
+    pub(crate) fn without_ended_rebuild(mut self, table: Option<&LakeTable>) -> Status {
         self.waits_because.take_if(|why| why == REBUILDING && table.is_none_or(|t| t.rebuild.is_none()));
         self
     }

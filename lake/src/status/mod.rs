@@ -145,7 +145,7 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     }
     s.owner = metadata::lake::owners::owner(image, id).map(|id| id.0);
     (s.error, s.published) = (lag.why, lag.published);
-    s.arranged = lag.arranged.map(|found| found.as_of(table.map(|t| &**t)));
+    s.arranged = lag.arranged.map(|found| found.without_ended_rebuild(table.map(|t| &**t)));
     lag.latest_error.into_iter().chain(lag.cold_error).for_each(|why| s.add_error(why));
     s.cold = crate::cold::status::of(image, id, lag.cold);
     // Use the same image as for the rows, because the topic may be gone in a newer one.
