@@ -22,6 +22,8 @@ pub struct Wanted {
     /// The table's folder and its current metadata file, below the lake's root.
     pub location: String,
     pub metadata: String,
+    /// The table has a newer version, which is published once it is saved.
+    pub is_unsaved: bool,
 }
 
 /// A name that is too long is cut in the middle, because its end tells a table from its dead letters.
@@ -58,11 +60,18 @@ pub fn of_topic(broker: &Broker, image: &Image, topic: TopicId) -> Vec<Wanted> {
     let is_wanted = |t: &std::sync::Arc<LakeTable>| is_published(broker, image, topic, t);
     let table = image.published_table(topic).filter(|t| !t.dropped && !t.metadata.is_empty());
     let Some(t) = table.filter(is_wanted) else { return Vec::new() };
+    let is_newest = |metadata: &str| {
+        image
+            .lake
+            .get(&topic)
+            .is_some_and(|t| t.metadata == metadata || t.beside().any(|(.., own)| own == metadata))
+    };
     let wanted = |name: &str, location: &str, metadata: &str| Wanted {
         name: fitting(name, topic),
         topic,
         location: location.into(),
         metadata: metadata.into(),
+        is_unsaved: !is_newest(metadata),
     };
     let beside = t.beside().filter(|(_, location, _)| t.log().is_none_or(|log| log.location != **location));
     let beside = beside.map(|(name, location, metadata)| wanted(name, location, metadata));

@@ -65,7 +65,8 @@ pub(crate) fn of_topic(broker: &Broker, lake: &Lake, image: &Image, topic: Topic
     let one = |(outer, wanted): (&Outer, &names::Wanted)| {
         let progress = outer.schedule.lock().progress(&wanted.name, now_ms).unwrap_or_default();
         // The loop may not have seen the newest commit yet.
-        let is_behind = progress.file.as_ref().is_none_or(|file| !file.ends_with(&wanted.metadata));
+        let is_behind =
+            wanted.is_unsaved || progress.file.as_ref().is_none_or(|file| !file.ends_with(&wanted.metadata));
         published(outer, &wanted.name, Progress { lag_ms: progress.lag_ms.max(is_behind.into()), ..progress })
     };
     lake.outers.iter().flat_map(|outer| all.iter().map(move |wanted| (outer, wanted))).map(one).collect()
@@ -109,10 +110,13 @@ pub fn lag_ms(broker: &Broker, lake: &Lake, kind: Kind) -> i64 {
 
 /// A sentence for each entry or catalog that needs an operator.
 pub fn troubles(broker: &Broker, lake: &Lake) -> Vec<String> {
+    let slow = match broker.metadata.image().saves.is_on {
+        true => "its commits are not saved, or the broker has too many busy tables",
+        false => "the broker has too many busy tables",
+    };
     let mut all = owned(broker, lake, |outer, name, Progress { lag_ms, failure, .. }| {
         let why = failure.filter(|(_, ms)| *ms >= FAILING_MS).map(|(why, _)| why);
-        let why =
-            why.or_else(|| (lag_ms >= BEHIND_MS).then(|| "the broker has too many busy tables".into()))?;
+        let why = why.or_else(|| (lag_ms >= BEHIND_MS).then(|| slow.into()))?;
         Some(format!("{name} is {} s behind in {}: {why}", lag_ms / 1_000, outer.place))
     });
     for outer in &lake.outers {

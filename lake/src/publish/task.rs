@@ -166,7 +166,11 @@ impl<'a, C: Catalog> Publisher<'a, C> {
             let mine = all.values().filter(|wanted| self.is_mine(&image, wanted));
             let mine =
                 mine.map(|wanted| (wanted.name.clone(), self.line.store.uri(&wanted.metadata))).collect();
-            self.outer.schedule.lock().follow(self.now_ms(), mine);
+            {
+                let (mut schedule, now_ms) = (self.outer.schedule.lock(), self.now_ms());
+                schedule.follow(now_ms, mine);
+                schedule.await_saves(now_ms, |name| all.get(name).is_some_and(|wanted| wanted.is_unsaved));
+            }
             let is_first = self.is_first(&image);
             let is_any_gone = self.topics.borrow().keys().any(|name| !all.contains_key(name));
             if is_first && (is_any_gone || !was_first) {

@@ -23,7 +23,7 @@ from .drivers import CLIENTS, run
 from .lake_cluster import wait_for_writers
 from .lake_engines import create, send, wait_for_lake
 from .lake_faults import PARTITIONS, TOPIC, Load
-from .lake_glue import stand_ins
+from .lake_glue import stand_ins, with_glue
 from .lake_live import column
 from .lake_rebuild import alter
 from .latest import apply, state
@@ -154,6 +154,16 @@ def other_features(context: Context) -> None:
         expect(published.column(glue.catalog(port), "wide"), [1, 2, 2.5, 4])
         expect(select(b, "wide", "n"), [(1,), (2,), (2.5,), (4,)])
         assert b.lake_command("verify", "people")["ok"] and b.lake_command("verify", "wide")["ok"]
+
+
+@case("cold: an entry in Glue is behind while a commit waits for its save", needs=["minio"], limit=180)
+def unsaved_entry(context: Context) -> None:
+    with with_glue(context, "lake.saves.interval.ms=4000") as (b, glue, port):
+        create(b.bootstrap, "t", **COLD)
+        for n in range(3):
+            send(b.bootstrap, "t", published.numbers(n))
+            published.wait_published(b, "t")
+            expect(published.column(glue.catalog(port), "t"), list(range(n + 1)))
 
 
 @case("cold: views and scheduled tables come back from the lake")

@@ -290,6 +290,22 @@ fn published(names: &[&str]) -> Schedule {
 }
 
 #[test]
+fn a_commit_that_waits_for_its_save_is_lag_but_makes_no_pass_due() {
+    let mut s = published(&["a"]);
+    let due_ms = s.next().map(|(_, ms)| ms);
+    let lag_ms = |s: &Schedule, now_ms| s.progress("a", now_ms).unwrap().lag_ms;
+    [1_000, 2_000].into_iter().for_each(|now_ms| s.await_saves(now_ms, |_| true));
+    assert_eq!((lag_ms(&s, 3_000), s.next().map(|(_, ms)| ms)), (2_000, due_ms));
+    // A save has come, and a further commit.
+    s.follow(3_000, [("a".into(), file(9))].into());
+    s.await_saves(3_000, |_| true);
+    s.succeeded("a", 3_100, &file(9), true);
+    assert_eq!(lag_ms(&s, 3_500), 500);
+    s.await_saves(4_000, |_| false);
+    assert_eq!(lag_ms(&s, 5_000), 0);
+}
+
+#[test]
 fn a_quiet_table_goes_at_once_and_a_busy_one_after_the_interval() {
     let mut s = published(&["a", "b"]);
     assert_eq!(s.next(), Some(("a", IDLE_MS)));

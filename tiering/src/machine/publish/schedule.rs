@@ -72,6 +72,8 @@ struct Table {
     /// Files that the entry has named, with when it was seen not to.
     former: BTreeMap<String, i64>,
     behind_ms: Option<i64>,
+    /// Set while the table has commits that are not saved: what was `wanted` when the first one was seen, and when that was.
+    unsaved: Option<(String, i64)>,
     /// When the running pass began.
     began_ms: Option<i64>,
     /// When the last pass that changed the entry began.
@@ -140,6 +142,14 @@ impl Schedule {
             });
             table.behind_ms = table.behind_ms.or((table.shown() != Some(&file)).then_some(now_ms));
             table.wanted = file;
+        }
+    }
+
+    /// After `follow`: says which tables have commits that may not be published until they are saved. These count as lag.
+    pub fn await_saves(&mut self, now_ms: i64, is_unsaved: impl Fn(&str) -> bool) {
+        for (name, t) in &mut self.tables {
+            let before = t.unsaved.take().filter(|(file, _)| *file == t.wanted);
+            t.unsaved = is_unsaved(name).then(|| before.unwrap_or_else(|| (t.wanted.clone(), now_ms)));
         }
     }
 
@@ -240,9 +250,10 @@ impl Schedule {
             .failing
             .as_ref()
             .or(self.failing.as_ref().filter(|f| t.behind_ms.is_some_and(|ms| ms < f.again_ms)));
+        let since_ms = t.behind_ms.into_iter().chain(t.unsaved.as_ref().map(|(_, ms)| *ms)).min();
         Some(Progress {
             file: t.shown().cloned(),
-            lag_ms: t.behind_ms.map_or(0, |ms| now_ms - ms),
+            lag_ms: since_ms.map_or(0, |ms| now_ms - ms),
             failure: failing.map(|f| (f.why.clone(), now_ms - f.since_ms)),
         })
     }
