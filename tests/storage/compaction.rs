@@ -208,6 +208,44 @@ fn a_reset_that_loses_power_leaves_the_old_log_or_nothing_of_it() {
     }
 }
 
+/// From now on the disk has no room for new files whose paths contain `name`.
+fn refuse(w: &World, name: &str) {
+    let error = std::io::ErrorKind::StorageFull;
+    w.disk.add_fault(lipno_sim::disk::Fault {
+        op: Op::Create,
+        path: name.into(),
+        skip: 0,
+        times: u32::MAX,
+        error,
+    });
+}
+
+#[test]
+fn a_reset_that_stopped_half_way_can_be_repeated_while_the_disk_is_full() {
+    let mut w = World::new(1);
+    w.append(0, 5, 60);
+    for name in ["cleaned", "cuts"] {
+        refuse(&w, name);
+        let done = w.log.plan_reset(40, 50).unwrap().run();
+        assert!(w.log.finish_reset(done).is_err_and(|e| e.is_full()), "without room for {name}");
+    }
+    w.disk.clear_faults();
+    let done = w.log.plan_reset(40, 50).unwrap().run();
+    w.log.finish_reset(done).unwrap();
+}
+
+#[test]
+fn a_truncation_that_is_durable_does_not_fail_as_if_the_log_were_whole() {
+    let mut w = World::new(1);
+    w.append(0, 5, 60);
+    w.clean().unwrap();
+    refuse(&w, "cleaned");
+    let done = w.log.plan_truncation(0).unwrap().unwrap().run(&mut |_| {});
+    assert!(w.log.finish_truncation(done).is_err_and(|e| e.is_fatal()));
+    w.disk.clear_faults();
+    assert!(open(w.disk.kill(), w.point).rows().is_empty(), "a start would have dropped later appends too");
+}
+
 /// The comparison finds what it is there for.
 #[test]
 fn records_that_a_wrong_rule_drops_are_missed() {

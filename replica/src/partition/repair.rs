@@ -127,7 +127,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             // An untouched log stays, because an unclean election may yet need it.
             if !is_untouched {
                 s.copy.unfinished = Some(Beginning { to, whole_from, producers });
-            } else if s.copy.repair.is_some() {
+            } else if s.copy.repair == Some(Repair::Reset { to, whole_from }) {
                 s.copy.inherited = producers;
             }
             return Err(e);

@@ -104,7 +104,10 @@ impl<D: Disk> Reset<D> {
             disk.sync_dir(parent).map_err(LogError::of_dir_sync)?;
         }
         let in_names = disk.list(dir)?.iter().filter_map(|n| parse_name(n)).map(|(_, g)| g).max();
-        self.generation = self.generation.max(in_names.unwrap_or(0)).saturating_add(1);
+        // An earlier attempt may have written `cuts`. The same content again would make a full disk look like a failed sync.
+        // An unreadable one is no obstacle, because a reset is the cure for it.
+        let in_cuts = Cuts::read(disk, dir).map_or(0, |there| there.generation());
+        self.generation = self.generation.max(in_names.unwrap_or(0)).max(in_cuts).saturating_add(1);
         Cuts::of_reset(self.generation).write(disk, dir)?;
         self.has_begun = true;
         Ok(())

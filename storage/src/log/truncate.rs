@@ -169,11 +169,11 @@ impl<D: Disk> Truncation<D> {
         // Until the old files are gone the old cuts still keep them out.
         let all = self.cuts.with(cut, |_, _| true);
         all.write(&**disk, &self.dir)?;
-        if self.compacted.up_to(offset) != self.compacted {
-            save_point(&**disk, &self.dir, self.compacted.up_to(offset))?;
-        }
         // The truncation is durable now. If a later step fails, only a restart can make the log consistent again.
-        let active = self.make_room(cut).map_err(|e| match e {
+        let compacted = self.compacted.up_to(offset);
+        let saved =
+            if compacted == self.compacted { Ok(()) } else { save_point(&**disk, &self.dir, compacted) };
+        let active = saved.and_then(|()| self.make_room(cut)).map_err(|e| match e {
             e if e.is_fatal() => e,
             e => LogError::Offline(format!("a truncation of {} stopped half-way: {e}", self.dir.display())),
         })?;
