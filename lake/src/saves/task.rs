@@ -126,6 +126,7 @@ impl Task<'_> {
     async fn once(&mut self) -> Result<(), LakeError> {
         let (image, now_ms) = (self.broker.metadata.image(), self.broker.clock.mono_ms());
         let is_due = self.last.as_ref().is_none_or(|last| saved::differs(&image, last))
+            || metadata::lake::saves::has_unsaved_table(&image)
             || image.saves.pending.is_some()
             || image.saves.asked > image.saves.answered
             || now_ms >= self.offsets_due_ms;

@@ -98,6 +98,11 @@ fn a_save_releases_only_what_was_committed_when_it_was_announced() {
     assert_eq!(i.saved_offset(ID), 0);
     apply(&mut i, &Command::Save(SaveChange::End { id, number: 1, at_ms: 0 }));
     assert_eq!((i.saved_offset(ID), i.published_table(T).unwrap().version), (10, 1));
+    assert!(crate::lake::saves::has_unsaved_table(&i));
+    let id = Uuid([2; 16]);
+    apply(&mut i, &Command::Save(SaveChange::Begin { id }));
+    apply(&mut i, &Command::Save(SaveChange::End { id, number: 2, at_ms: 0 }));
+    assert!(i.saved_offset(ID) == 20 && !crate::lake::saves::has_unsaved_table(&i));
 }
 
 #[test]

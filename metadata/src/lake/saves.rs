@@ -77,6 +77,14 @@ pub(super) fn tables(image: &Image) -> Map<TopicId, Arc<SavedTable>> {
     all
 }
 
+/// Whether a table has changed since the last save was announced. That save may have the change, but does not count for it.
+pub fn has_unsaved_table(image: &Image) -> bool {
+    let is_saved = |(topic, table): (&TopicId, &Arc<LakeTable>)| {
+        image.saves.tables.get(topic).is_some_and(|before| **before == saved(table, image.cold.get(topic)))
+    };
+    !image.lake.iter().all(is_saved)
+}
+
 /// Versions that were published before stay published. They have no offsets, so they release nothing.
 pub(super) fn turn_on(image: &mut Image) {
     if !image.saves.is_on {

@@ -8,6 +8,7 @@ import os
 import shutil
 import subprocess
 import tempfile
+import threading
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +23,7 @@ from .cluster import Cluster
 from .drivers import CLIENTS, run
 from .lake_cluster import wait_for_writers
 from .lake_engines import create, send, wait_for_lake
-from .lake_faults import PARTITIONS, TOPIC, Load
+from .lake_faults import PARTITIONS, TOPIC, Load, world
 from .lake_glue import stand_ins, with_glue
 from .lake_live import column
 from .lake_rebuild import alter
@@ -164,6 +165,33 @@ def unsaved_entry(context: Context) -> None:
             send(b.bootstrap, "t", published.numbers(n))
             published.wait_published(b, "t")
             expect(published.column(glue.catalog(port), "t"), list(range(n + 1)))
+
+
+@case("cold: a commit that lands during a save gets a save of its own", limit=180)
+def commit_during_save(context: Context) -> None:
+    is_saving, may_save = threading.Event(), threading.Event()
+
+    def hold(method: str, path: str) -> None:
+        """The first save after a start stores the groups' offsets once it is announced, and before it reads the tables."""
+        if method == "PUT" and "_lipno-saves/" in path and not is_saving.is_set():
+            is_saving.set()
+            may_save.wait()
+
+    with world(context, "S3") as (b, proxy):
+        create(b.bootstrap, "t", remote_storage_enable="true", retention_bytes="-1")
+        send(b.bootstrap, "t", published.numbers(1))
+        wait_for(lambda: f"the first save: {status(b, 't')}", lambda: cold(b, "t")["unsaved_offsets"] == 0)
+        assert b.stop() == 0
+        b.settings = [*b.settings, "lake.saves.offsets.interval.ms=3600000"]
+        proxy.before = hold
+        try:
+            b.start()
+            wait_for("a save", is_saving.is_set)
+            send(b.bootstrap, "t", published.numbers(2))
+            settled(b, "t")
+        finally:
+            may_save.set()
+        wait_for(lambda: f"a further save: {status(b, 't')}", lambda: cold(b, "t")["unsaved_offsets"] == 0)
 
 
 @case("cold: views and scheduled tables come back from the lake")
