@@ -13,20 +13,24 @@ use wrong::Rule;
 
 /// The real time after which a run that has not ended counts as stuck, on a lock that nobody releases.
 const STUCK: Duration = Duration::from_secs(100);
+/// The runs that have ended. A search for a rare wrong rule is one job of many runs, so it may take longer than `STUCK`.
+static RUNS: AtomicUsize = AtomicUsize::new(0);
 /// Lines of the log that the first failure comes with.
 const LINES_SHOWN: usize = 60;
 const PANIC: &str = "a panic";
 /// The seeds that found the rarest wrong rules. They are tried first, so one that no longer does only costs time.
-const LIKELY: [(Rule, u64); 10] = [
+const LIKELY: [(Rule, u64); 12] = [
+    (Rule::MarkerLostDuringLoad, 39),
     (Rule::EndedTermCounts, 55),
-    (Rule::DeletedTopicRevived, 77),
-    (Rule::LakeEpochIgnored, 108),
-    (Rule::NewcomerElected, 39),
-    (Rule::ReturnInSameGeneration, 25),
+    (Rule::SweepAsksNobody, 27),
     (Rule::ReturnInSameEpoch, 161),
-    (Rule::MemberEmptiesItsLog, 28),
-    (Rule::UncleanLeaderKeepsLog, 43),
-    (Rule::ResetOnLeadersWord, 54),
+    (Rule::NewcomerElected, 39),
+    (Rule::LakeEpochIgnored, 83),
+    (Rule::LastSoundReplicaGivesUp, 88),
+    (Rule::MemberEmptiesItsLog, 26),
+    (Rule::LocalStartIsFirst, 239),
+    (Rule::ResetOnLeadersWord, 245),
+    (Rule::UncleanLeaderKeepsLog, 44),
     (Rule::MemberEpochIgnored, 33),
 ];
 
@@ -88,8 +92,10 @@ where
     drop(ends);
     let mut done = BTreeMap::new();
     while done.len() < n {
+        let runs = RUNS.load(Ordering::Relaxed);
         match ended.recv_timeout(STUCK) {
             Ok((i, r)) => drop(done.insert(i, r)),
+            Err(mpsc::RecvTimeoutError::Timeout) if RUNS.load(Ordering::Relaxed) > runs => {}
             Err(e) => {
                 let started = next.load(Ordering::Relaxed).min(n);
                 let running: Vec<&J> =
@@ -113,7 +119,9 @@ impl Simulation {
 
     fn run_with(&self, rule: Option<Rule>, seed: u64, seconds: u64, keeps_log: bool) -> Ran {
         wrong::set(rule, self.in_gaps);
-        (self.run)(seed, seconds, keeps_log)
+        let ran = (self.run)(seed, seconds, keeps_log);
+        RUNS.fetch_add(1, Ordering::Relaxed);
+        ran
     }
 
     /// Runs a failed seed again: what led to the failure, and the command that shows all of it.
