@@ -5,6 +5,10 @@
 use crate::machine::share::Priority;
 use std::path::{Path, PathBuf};
 
+/// Longer than Linux's own time slice, which is at most 3 ms.
+#[cfg(target_os = "linux")]
+const SLICE_NS: u64 = 4_000_000;
+
 /// Sets the priority of this thread and, on Linux, of the threads that it starts. It never raises the priority.
 ///
 /// Nice alone is not enough: a thread that wakes up for a client may have to wait out a nice thread's time slice, and does not
@@ -23,7 +27,32 @@ pub(super) fn take(priority: Priority) {
         if unsafe { libc::sched_setscheduler(0, class, &none) } != 0 {
             tracing::debug!("a lake thread keeps its scheduling class: {}", std::io::Error::last_os_error());
         }
+        if priority == Priority::Low
+            && let Err(e) = lengthen_slice()
+        {
+            tracing::debug!("a lake thread keeps its time slice: {e}");
+        }
     }
+}
+
+/// Since Linux 6.12, a thread that wakes up need not wait for one with a longer time slice. Unlike nice, that also helps programs
+/// in another session or cgroup. Older kernels ignore it.
+#[cfg(target_os = "linux")]
+fn lengthen_slice() -> std::io::Result<()> {
+    let wanted = libc::sched_attr {
+        size: size_of::<libc::sched_attr>() as u32,
+        sched_policy: libc::SCHED_BATCH as u32,
+        sched_flags: 0,
+        sched_nice: rustix::process::getpriority_process(None)?,
+        sched_priority: 0,
+        sched_runtime: SLICE_NS,
+        sched_deadline: 0,
+        sched_period: 0,
+    };
+    #[expect(unsafe_code, reason = "sched_setattr has no safe wrapper")]
+    // SAFETY: thread 0 is the caller; `wanted` lives through the call, and has the size that it says.
+    let result = unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const wanted, 0) };
+    if result == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
 }
 
 /// A thread of this process, by its folder in `/proc`.
@@ -46,5 +75,34 @@ impl Thread {
     pub fn is_runnable(&self) -> bool {
         let stat = std::fs::read_to_string(self.0.join("stat")).unwrap_or_default();
         stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with('R'))
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    fn own() -> libc::sched_attr {
+        let size = size_of::<libc::sched_attr>();
+        #[expect(unsafe_code, reason = "sched_getattr has no safe wrapper")]
+        // SAFETY: the struct has only integers, and the call writes at most `size` bytes of it.
+        unsafe {
+            let mut found: libc::sched_attr = std::mem::zeroed();
+            assert_eq!(libc::syscall(libc::SYS_sched_getattr, 0, &raw mut found, size, 0), 0);
+            found
+        }
+    }
+
+    #[test]
+    fn a_low_thread_has_the_long_time_slice() {
+        let lowered = std::thread::spawn(|| {
+            take(Priority::Low);
+            own()
+        });
+        let (usual, low) = (own(), lowered.join().unwrap());
+        assert_eq!(low.sched_policy, libc::SCHED_BATCH as u32);
+        assert_eq!(low.sched_nice, usual.sched_nice.max(Priority::Low.nice()));
+        // Older kernels give 0 for every thread.
+        assert_eq!(low.sched_runtime, if usual.sched_runtime == 0 { 0 } else { SLICE_NS });
     }
 }
