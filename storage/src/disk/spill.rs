@@ -11,7 +11,7 @@
 
 use super::reclaim::{PAUSE, STEP, is_on_ext4};
 use super::steps::STEP_MIN;
-use super::write_out::write_file_out;
+use super::write_out::write_spill_out;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -19,11 +19,14 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
 
 /// Tasks that wait. Each holds a file descriptor.
 const WAITING_MAX: usize = 64;
 /// With less room on the disk all tasks end at once, because the logs may need the space of the files that wait.
 const FREE_BYTES_MIN: u64 = 1 << 30;
+/// For so long a new spill gives way to other files, because it may be dropped before it has to be written. Linux writes it after 30 s.
+const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The spills that have not been dropped.
 static IN_USE: AtomicU64 = AtomicU64::new(0);
@@ -42,6 +45,7 @@ static TASKS: LazyLock<Option<SyncSender<Task>>> = LazyLock::new(|| {
 
 struct Shared {
     file: File,
+    created: Instant,
     is_dropped: AtomicBool,
     has_failed: AtomicBool,
 }
@@ -56,7 +60,7 @@ impl Task {
         match self {
             Task::WriteOut(spill) => {
                 let is_stopped = || spill.is_dropped.load(Relaxed) || is_nearly_full(&spill.file);
-                match write_file_out(&spill.file, &is_stopped) {
+                match write_spill_out(&spill.file, spill.created + PATIENCE, &is_stopped) {
                     Err(e) if e.kind() == io::ErrorKind::Interrupted => Ok(()),
                     written => written.inspect_err(|_| spill.has_failed.store(true, Relaxed)),
                 }
@@ -105,8 +109,10 @@ impl Spill {
             std::fs::remove_file(path).map(|()| file)
         })?;
         IN_USE.fetch_add(1, Relaxed);
+        #[expect(clippy::disallowed_methods, reason = "its age decides only the order of writes")]
+        let created = Instant::now();
         Ok(Spill {
-            shared: Arc::new(Shared { file, is_dropped: false.into(), has_failed: false.into() }),
+            shared: Arc::new(Shared { file, created, is_dropped: false.into(), has_failed: false.into() }),
             tasks: TASKS.clone(),
         })
     }

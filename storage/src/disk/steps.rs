@@ -6,7 +6,7 @@
 //! - Steps are whole pages, in order.
 //! - There is no pause if a step takes the whole beat (the interval between steps).
 //!
-//! Called by `direct`, `once` and `write_out`.
+//! Called by `direct` and `once`.
 
 use std::io;
 use std::ops::Range;
@@ -30,9 +30,6 @@ pub struct Steps {
 impl Steps {
     /// All at once, because somebody waits.
     pub const ONE: Steps = Steps { bytes: u64::MAX, beat: Duration::ZERO };
-
-    /// For writes that nobody waits for: the smallest steps, at about 45 MB a second.
-    pub(super) const GENTLE: Steps = Steps { bytes: STEP_MIN, beat: Duration::from_micros(1_400) };
 
     /// For the writes of a move that copies so many bytes in 4 ms.
     pub fn of_writes(bytes: u64) -> Steps {
