@@ -71,8 +71,35 @@ impl Placed {
     }
 }
 
+/// What the files that were read back so far have shown.
+struct Proof<'a> {
+    schema: &'a SchemaRef,
+    keys: &'a [SortKey],
+    sum: Sum,
+    /// How many those are.
+    count: usize,
+}
+
+impl Proof<'_> {
+    /// Reads those of all stored files that it has not read yet.
+    async fn read_back(&mut self, work: Work<'_>, all: &[DataFile]) -> Result<(), LakeError> {
+        let files = all.get(std::mem::replace(&mut self.count, all.len())..).unwrap_or_default();
+        let mut current = None::<(String, Placed)>;
+        let mut each = |file: &DataFile, batch: RecordBatch| {
+            current.take_if(|(path, _)| *path != file.path);
+            let keys = Some(self.keys).filter(|_| file.order != Some(crate::iceberg::spec::UNSORTED));
+            let (_, placed) = current.get_or_insert_with(|| (file.path.clone(), Placed::new(file, keys)));
+            placed.check(&batch).map_err(|why| input::damaged(file, why))?;
+            self.sum.add(&batch)
+        };
+        let read = input::read_all(work, files, self.schema, &mut each).await;
+        read.map_err(|failure| LakeError::at("reading the new files back", failure.why))
+    }
+}
+
 pub struct Output<'a> {
     work: Work<'a>,
+    proof: Option<Proof<'a>>,
     unstored: Vec<(String, Vec<Bytes>)>,
     unstored_bytes: i64,
     /// Written, but not synced before the job ends, because each sync commits the file system's journal.
@@ -83,9 +110,15 @@ pub struct Output<'a> {
 }
 
 impl<'a> Output<'a> {
+    /// For files that the caller checks. End it with `stored`.
     pub fn new(work: Work<'a>) -> Output<'a> {
         let (unstored, unsettled, files) = Default::default();
-        Output { work, unstored, unstored_bytes: 0, unsettled, writing_out: None, files }
+        Output { work, proof: None, unstored, unstored_bytes: 0, unsettled, writing_out: None, files }
+    }
+
+    /// For files that are read back. `keys` are those of the files that claim an order. End it with `proven`.
+    pub fn proving(work: Work<'a>, schema: &'a SchemaRef, keys: &'a [SortKey]) -> Output<'a> {
+        Output { proof: Some(Proof { schema, keys, sum: Sum::default(), count: 0 }), ..Output::new(work) }
     }
 
     /// A number for the next file's name.
@@ -134,7 +167,11 @@ impl<'a> Output<'a> {
         self.writing_out = Some(store.write_out(&written, self.work.stop.clone()));
         self.unsettled.extend(written);
         crash_points::reached(crash_points::ARRANGED);
-        Ok(())
+        // In a folder the job would otherwise wait for the disk. Reads from a bucket wait until the sort has freed its spills.
+        match &mut self.proof {
+            Some(proof) if store.is_folder() => proof.read_back(self.work, &self.files).await,
+            _ => Ok(()),
+        }
     }
 
     async fn wait_for_disk(&mut self) -> Result<(), LakeError> {
@@ -144,37 +181,29 @@ impl<'a> Output<'a> {
         writing.await.map_err(failed)
     }
 
-    /// All files, stored but not read back.
-    pub async fn stored(mut self) -> Result<Vec<DataFile>, LakeError> {
+    async fn finish(&mut self) -> Result<(), LakeError> {
         self.store().await?;
         self.wait_for_disk().await?;
         for paths in self.unsettled.chunks(SETTLED_AT_ONCE) {
             let settled = self.work.store.settle(&Vec::from_iter(paths.iter().map(String::as_str))).await;
             settled.map_err(|e| LakeError::at("syncing the new files", e))?;
         }
-        Ok(self.files)
+        Ok(())
     }
 
-    /// All files, stored and proven. `keys` are those of the files that claim an order.
-    pub async fn proven(
-        self,
-        schema: &SchemaRef,
-        keys: &[SortKey],
-        due: Sum,
-    ) -> Result<Vec<DataFile>, LakeError> {
-        let (work, files) = (self.work, self.stored().await?);
-        let (mut sum, mut current) = (Sum::default(), None::<(String, Placed)>);
-        let mut each = |file: &DataFile, batch: RecordBatch| {
-            current.take_if(|(path, _)| *path != file.path);
-            let keys = Some(keys).filter(|_| file.order != Some(crate::iceberg::spec::UNSORTED));
-            let (_, placed) = current.get_or_insert_with(|| (file.path.clone(), Placed::new(file, keys)));
-            placed.check(&batch).map_err(|why| input::damaged(file, why))?;
-            sum.add(&batch)
-        };
-        let read = input::read_all(work, &files, schema, &mut each).await;
-        read.map_err(|failure| LakeError::at("reading the new files back", failure.why))?;
+    /// All files, stored.
+    pub async fn stored(mut self) -> Result<Vec<DataFile>, LakeError> {
+        self.finish().await.map(|()| self.files)
+    }
+
+    /// All files, stored and proven to have the rows whose sum is `due`.
+    pub async fn proven(mut self, due: Sum) -> Result<Vec<DataFile>, LakeError> {
+        self.finish().await?;
+        if let Some(proof) = &mut self.proof {
+            proof.read_back(self.work, &self.files).await?;
+        }
         let differs =
             || Damaged("the new files do not have the rows of those that they were to replace".into());
-        (sum == due).then_some(files).ok_or_else(differs)
+        self.proof.is_some_and(|proof| proof.sum == due).then_some(self.files).ok_or_else(differs)
     }
 }

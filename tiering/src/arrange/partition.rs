@@ -193,8 +193,8 @@ pub(super) async fn run(work: Work<'_>, inputs: &[DataFile], target: &Target) ->
     let mut each = |_: &DataFile, batch: RecordBatch| sum.add(&batch).and_then(|()| sorter.push(batch));
     input::read_all(work, &lot.files, &schema, &mut each).await?;
     let mut sorted = sorter.finish()?;
-    let mut writing =
-        Writing { work, target, lot: &lot, columns: &columns, day, open: None, output: Output::new(work) };
+    let output = Output::proving(work, &schema, &target.order.keys);
+    let mut writing = Writing { work, target, lot: &lot, columns: &columns, day, open: None, output };
     while let Some(rows) = sorted.next()? {
         let mut from = 0;
         for same in rows.slots.chunk_by(|a, b| a == b) {
@@ -207,6 +207,6 @@ pub(super) async fn run(work: Work<'_>, inputs: &[DataFile], target: &Target) ->
     }
     drop(sorted);
     writing.close()?;
-    let files = writing.output.proven(&schema, &target.order.keys, sum).await?;
+    let files = writing.output.proven(sum).await?;
     Ok(Arranged { taken: lot.files, files })
 }

@@ -85,7 +85,8 @@ async fn one(work: Work<'_>, lot: &Lot) -> Result<Vec<DataFile>, LakeError> {
     let mut sorter = Sorter::new(Arc::new(Keyer::default()), work.spill, work.sizes.run, work.stop);
     let mut each = |_: &DataFile, batch: RecordBatch| sum.add(&batch).and_then(|()| sorter.push(batch));
     input::read_all(work, &lot.files, &schema, &mut each).await.map_err(|failure| failure.why)?;
-    let (mut sorted, mut output, mut open) = (sorter.finish()?, Output::new(work), None::<Open>);
+    let (mut sorted, mut open) = (sorter.finish()?, None::<Open>);
+    let mut output = Output::proving(work, &schema, &[]);
     // A cold table must go on covering these ranges. They join the first rows, because some engines refuse a file without any.
     // No shared file may have dropped records, and no cold table has.
     let may_share = lot.pairs().iter().all(|(key, _)| *key != DROPPED);
@@ -126,7 +127,7 @@ async fn one(work: Work<'_>, lot: &Lot) -> Result<Vec<DataFile>, LakeError> {
     }
     drop(sorted);
     open.map_or(Ok(()), |open| close(work, lot, day, open, None, &mut output))?;
-    output.proven(&schema, &[], sum).await
+    output.proven(sum).await
 }
 
 pub(super) async fn run(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
