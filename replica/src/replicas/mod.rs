@@ -200,7 +200,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
     }
 
     /// True if some partition here has other replicas.
-    pub fn is_replicated(&self) -> bool {
+    pub(crate) fn is_replicated(&self) -> bool {
         !self.shared.read().is_empty()
     }
 
