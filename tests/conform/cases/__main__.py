@@ -88,6 +88,7 @@ def load_cases():
         compaction,
         compat,
         compat_cluster,
+        compat_cold,
         console_figures,
         console_interface,
         console_pages,

@@ -22,8 +22,12 @@ from .truth import Held, fields_of, micros, of_duckdb, of_pyiceberg
 
 FOLDERS = Path(__file__).resolve().parents[2] / "compat"
 NEEDS = ["root for a /tmp of its own"]
-# Without the first release's columns of `old_tables`.
-WITHOUT_COLUMNS = ("a93799e", "2ddc4c7")
+# Those of clusters are in `compat_cluster.py`.
+ARCHIVES = sorted(f.name.removesuffix(".tar.zst") for f in FOLDERS.glob("*.tar.zst") if "-cluster" not in f.name)
+# With the first release's columns of `old_tables`.
+WITH_COLUMNS = ("a93799e-columns", "f2c0137")
+# All later ones have their lake beside the data folder, and what `compat_cold.py` checks.
+WITH_SAVES = [name for name in ARCHIVES if name not in ("a93799e", "2ddc4c7", *WITH_COLUMNS)]
 # Offsets of groups are kept for a week, and the folders grow old.
 SETTINGS = ["lake.commit.interval.ms=100", "offsets.retention.minutes=100000000"]
 
@@ -42,17 +46,22 @@ class Opened(Broker):
 
 def unpack(context, name):
     """Enters a /tmp of its own, which then has the archive."""
-    private_tmp.enter(context.binary, context.work, sys.prefix, FOLDERS.parents[1])
+    private_tmp.enter(
+        context.binary, *Path(context.binary).parent.glob("lipno-sql"), context.work, sys.prefix, FOLDERS.parents[1]
+    )
     with (FOLDERS / f"{name}.tar.zst").open("rb") as f:
         with tarfile.open(fileobj=zstandard.ZstdDecompressor().stream_reader(f), mode="r|") as archive:
             archive.extractall("/tmp", filter="data")
 
 
-def opened(context, name):
+def opened(context, name, settings=()):
     """The broker on a released folder, which was left by a kill."""
     unpack(context, name)
+    if name in WITH_SAVES:
+        root = Path(f"/tmp/lipno-{name}")
+        return Opened(context.binary, context.work, root / "data", [*SETTINGS, f"lake.url={root}/lake", *settings])
     (folder,) = (f for f in Path("/tmp").iterdir() if f.name.startswith("lipno-") and (f / "raft").is_dir())
-    return Opened(context.binary, context.work, folder, SETTINGS)
+    return Opened(context.binary, context.work, folder, [*SETTINGS, *settings])
 
 
 def ended(context, broker):
@@ -179,7 +188,7 @@ def opens(context, name):
         check_groups(broker)
         check_logs(broker)
         check_tables(broker)
-        if name not in WITHOUT_COLUMNS:
+        if name in WITH_COLUMNS:
             Held(broker, list(old_tables(name).values()), sent=True).check()
             check_kept(broker)
         go_on(broker)
@@ -226,10 +235,9 @@ def check_kept(broker):
     assert d.execute(f"SELECT sum(n), count(*) FROM lake.lipno.{gone}").fetchone() == (45, 10)
 
 
-# Those of clusters are in `compat_cluster.py`.
-for _name in sorted(f.name.removesuffix(".tar.zst") for f in FOLDERS.glob("*.tar.zst") if "-cluster" not in f.name):
+for _name in ARCHIVES:
     case(f"compat: the data of {_name} opens whole", needs=NEEDS)(lambda context, name=_name: opens(context, name))
-    if _name not in WITHOUT_COLUMNS:
+    if _name in WITH_COLUMNS:
         case(f"compat: the columns of {_name} become complete", needs=NEEDS)(lambda context, name=_name: columns(context, name))
 
 

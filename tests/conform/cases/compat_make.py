@@ -1,26 +1,36 @@
 """Makes a data folder for `tests/compat`: `python -m cases.compat_make BROKER NAME`, with the broker of a release.
 
 The broker writes what `compat_world.py` says below `/tmp/lipno-NAME` and is killed in the middle of a transaction. Needs root.
-A NAME that ends with `-cluster` makes three brokers with users, ACLs and a shared lake.
+A NAME that ends with `-cluster` makes three brokers with users, ACLs and a shared lake. One broker that knows saves also
+writes what `compat_cold_world.py` says, and needs `lipno-sql` beside it.
 """
 
+import json
+import shutil
+import subprocess
 import sys
 import tarfile
 import time
+import urllib.request
 from pathlib import Path
 
 import zstandard
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from . import compat_cold_world as cold_world
 from . import compat_world as world
-from . import private_tmp
-from .broker import wait_for
+from . import private_tmp, sql
+from .broker import Broker, wait_for
 from .clients import confluent
+from .cold import wait_released
 from .compat import FOLDERS, Opened
 from .compat_cluster import Three, check_audit
+from .compat_cold import czech_files
 from .lake_engines import create, delete, send, wait_for_lake
+from .latest import apply
 from .records import CODECS
+from .schemas import expect, register, status
 from .truth import Held
 
 
@@ -101,6 +111,91 @@ def make_one(binary, data, settings):
         assert not broker.complaints(), broker.complaints()[:10]
 
 
+def has_command(binary: Path, *words: str) -> bool:
+    return subprocess.run([binary, *words, "--help"], capture_output=True, timeout=60).returncode == 0
+
+
+def write_cold_tables(broker: Broker) -> None:
+    for version, schema in cold_world.PAY_SCHEMAS.items():
+        expect(register(broker, "pay-value", schema), version)
+    body = json.dumps({"compatibility": cold_world.PAY_COMPATIBILITY}).encode()
+    headers = {"Content-Type": "application/json"}
+    request = urllib.request.Request(f"http://{broker.http}/config/pay-value", body, headers, method="PUT")
+    urllib.request.urlopen(request, timeout=60).close()
+
+    sender = confluent.Sender(broker.bootstrap, "none", False)
+    for topic, records in cold_world.RECORDS.items():
+        create(broker.bootstrap, topic, **cold_world.CONFIGS[topic])
+        sender.send(topic, [r._replace(timestamp=time.time_ns() // 1_000_000) for r in records])
+        wait_for_lake(broker.lake_command, topic)
+    sender.close()
+
+    apply(broker, "stock")
+    for topic in ("cold", "trips"):
+        wait_released(broker, topic, len(cold_world.TRIPS))
+    wait_for("arranged files", lambda: sum(file.record_count for file in czech_files(broker)) == len(cold_world.CZECH))
+
+
+def write_views(broker: Broker) -> None:
+    with sql.connect(sql.port_of(broker)) as connection:
+        for statement in cold_world.VIEWS:
+            connection.execute(statement)
+
+    for topic, rows in {"totals": len(cold_world.TOTALS), "odd": len(cold_world.ODD)}.items():
+        wait_for(f"the rows of {topic}", lambda: status(broker, topic)["rows"] == rows)
+
+
+def write_repaired(broker: Broker, lake: Path) -> None:
+    """The first repair raises the format to 13."""
+    # One batch for each commit, so that each has one file.
+    create(broker.bootstrap, "repaired", **cold_world.COLD)
+    for commit in cold_world.REPAIRED_COMMITS:
+        send(broker.bootstrap, "repaired", map(cold_world.repaired_value, commit), **{"linger.ms": 1000})
+        wait_released(broker, "repaired", commit.stop)
+    assert broker.stop() == 0
+
+    gap = cold_world.REPAIRED_GAP
+    (lost,) = lake.glob(f"lipno/repaired/data/**/{gap.start:020}-{gap.stop:020}-*.parquet")
+    lost.unlink()
+    shutil.rmtree(lake / "lipno/repaired/metadata")
+
+    broker.start()
+    broker.lake_command("repair", "repaired", "--yes", "--accept-gaps")
+
+
+def wait_for_save(binary: Path, lake: Path) -> None:
+    """Returns when a restore would give the transactions, which are written last."""
+    rehearsal = [str(binary), "restore", "--from", str(lake), "--data-dir", "/tmp/unused", "--json"]
+    # Five records and a marker of each transaction.
+    ends = [world.TRANSACTIONS * 6] * 2
+
+    def is_saved() -> bool:
+        report = json.loads(subprocess.run(rehearsal, capture_output=True, timeout=60).stdout)
+        return any(topic["name"] == "money" and topic["next_offsets"] == ends for topic in report["topics"])
+
+    wait_for("a save with all commits", is_saved)
+
+
+def make_with_saves(binary: Path, root: Path, settings: list[str]) -> None:
+    lake = root / "lake"
+    own = [f"lake.url={lake}", "log.retention.check.interval.ms=200", "lake.saves.offsets.interval.ms=1000"]
+    with Opened(binary, Path("/tmp/made"), root / "data", [*settings, *own, sql.ANY_PORT, sql.PATIENT]) as broker:
+        if has_command(binary, "lake", "repair"):
+            write_repaired(broker, lake)
+        about_lost_files = broker.complaints()
+
+        write_cold_tables(broker)
+        write_views(broker)
+        write(broker, 1)
+        producer = transactions(broker)
+        wait_for_rows(broker)
+        wait_for_save(binary, lake)
+
+        broker.kill()
+        del producer
+        expect(broker.complaints(), about_lost_files)
+
+
 def make_three(binary, data, settings):
     data.mkdir()
     (data / "jaas.conf").write_text(world.JAAS)
@@ -121,10 +216,15 @@ def make_three(binary, data, settings):
 
 def main(binary, name):
     binary = Path(binary).resolve()
-    private_tmp.enter(binary, sys.prefix, FOLDERS)
+    private_tmp.enter(binary, *binary.parent.glob("lipno-sql"), sys.prefix, FOLDERS)
     data = Path(f"/tmp/lipno-{name}")
     settings = ["lake.commit.interval.ms=300", "offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3"]
-    (make_three if name.endswith("-cluster") else make_one)(binary, data, settings)
+    if name.endswith("-cluster"):
+        make_three(binary, data, settings)
+    elif has_command(binary, "restore"):
+        make_with_saves(binary, data, settings)
+    else:
+        make_one(binary, data, settings)
     with (FOLDERS / f"{name}.tar.zst").open("wb") as f:
         with zstandard.ZstdCompressor(level=19).stream_writer(f) as out, tarfile.open(fileobj=out, mode="w|") as archive:
             archive.add(data, data.name)
