@@ -111,12 +111,13 @@ fn value_of<'a>(
         return value.trim();
     }
     let value = defaults.value(d).0.trim();
-    // A broker's default that a cold topic would refuse does not count for it.
-    let is_refused = || {
-        name == "lake.retention.ms"
-            || metadata::lake::cold::conflict(&[(name.into(), value.into())].into()).is_some()
-    };
-    if is_cold && is_refused() { d.default } else { value }
+    if is_cold && is_ignored_when_cold(name, value) { d.default } else { value }
+}
+
+/// Whether a broker's default does not count for a cold topic, which might refuse it.
+pub fn is_ignored_when_cold(name: &str, value: &str) -> bool {
+    name == "lake.retention.ms"
+        || metadata::lake::cold::conflict(&[(name.into(), value.into())].into()).is_some()
 }
 
 /// The effective configs of a topic. Values were checked when they were set.

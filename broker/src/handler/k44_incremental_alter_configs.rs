@@ -134,6 +134,14 @@ fn complete(
         changes.retain(|(name, _)| name != COLD_CONFIG);
         own.insert(COLD_CONFIG.into(), "true".into());
     }
+
+    let defaults = &broker.live.load().topic_defaults;
+    for (name, value) in crate::lake::cold::kept_in_effect(defaults, before.unwrap_or(&BTreeMap::new()), &own)
+    {
+        changes.retain(|(changed, _)| *changed != name);
+        changes.push((name.clone(), Some(value.clone())));
+        own.insert(name, value);
+    }
     crate::lake::conflict_in(broker, before, &own).map_or(Ok(()), |why| Err((ErrorCode::INVALID_CONFIG, why)))
 }
 

@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::config::TopicConfig;
 use crate::config::lake::LakeConfig;
-use crate::config::topic::effective;
+use crate::config::topic::{TopicDefaults, definition, effective, is_ignored_when_cold};
 use crate::metrics::table::{
     COLD_CACHE_BYTES, COLD_READ_BYTES, COLD_READ_ERRORS, COLD_READ_WAIT, COLD_READS_THROTTLED,
 };
@@ -51,6 +51,36 @@ pub(super) fn refusal(
             )
         })
     })
+}
+
+/// The configs that a topic must set to keep what it keeps now, if it becomes cold or ceases to. That changes which of the
+/// brokers' defaults count for it.
+pub fn kept_in_effect(defaults: &TopicDefaults, before: &Configs, after: &Configs) -> Configs {
+    let is_inherited = |name: &str| !before.contains_key(name) && !after.contains_key(name);
+    let mut kept = Configs::new();
+    match (cold::is_cold(before), cold::is_cold(after)) {
+        (true, false) => {
+            let ignored = defaults.0.iter().filter(|(name, value)| is_ignored_when_cold(name, value));
+            for config in ignored.filter_map(|(name, _)| definition(name)).filter(|d| is_inherited(d.name)) {
+                kept.insert(config.name.into(), config.default.into());
+            }
+        }
+        (false, true) => {
+            let old = effective(defaults, Some(before));
+            let new = effective(defaults, Some(after));
+            let is_same_retention = before.get("retention.ms") == after.get("retention.ms");
+            if !old.deletes && is_inherited("cleanup.policy") && is_same_retention {
+                // Compaction has kept each key for ever.
+                kept.insert("retention.ms".into(), "-1".into());
+            } else if is_inherited("lake.retention.ms")
+                && (0..=old.lake_retention_ms).contains(&new.retention_ms)
+            {
+                kept.insert("lake.retention.ms".into(), old.lake_retention_ms.to_string());
+            }
+        }
+        _ => {}
+    }
+    kept
 }
 
 /// Whether the brokers' configs ask for cold topics.
