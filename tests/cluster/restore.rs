@@ -237,7 +237,7 @@ fn a_killed_restore_is_run_again_and_may_skip_offsets() {
         "--data-dir",
         &new[1].spec.data.display().to_string(),
     ]);
-    assert!(code != 0 && said.contains("the lake was moved"), "{said}");
+    assert!(code == 0 && said.contains("is a copy of"), "{said}");
     std::fs::rename(moved, folder(&old)).unwrap();
     for step in ["takeover", "seeded"] {
         assert_ne!(restore(&old, &new, &["--yes"], &[("LIPNO_CRASH_AT", step)]).0, Some(0));

@@ -36,6 +36,50 @@ pub struct Notes {
     pub records: BTreeMap<String, String>,
     /// The cluster has users or ACLs.
     pub is_secured: bool,
+    /// The root URI that the save was written for.
+    #[serde(default)]
+    pub lake: String,
+    /// It is the last save of a clean stop of the last broker.
+    #[serde(default)]
+    pub is_stopped: bool,
+    /// `None` in the saves of earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings: Option<BrokerSettings>,
+    /// The last restore in this cluster's past.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<RestoreNote>,
+}
+
+/// What a restore must know of the saving broker's configs, because it may be run without that broker's file.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct BrokerSettings {
+    /// The defaults of topic configs that were set, wherever that was done.
+    pub topic_defaults: BTreeMap<String, String>,
+    /// The longest time between two saves of a running cluster.
+    pub save_interval_ms: i64,
+}
+
+impl BrokerSettings {
+    pub fn of(broker: &lipno_broker::broker::Broker) -> BrokerSettings {
+        let live = broker.live.load();
+        let lake = &broker.config.lake;
+        let defaults = live.topic_defaults.0.iter();
+        BrokerSettings {
+            topic_defaults: defaults.map(|(name, value)| (name.to_string(), value.clone())).collect(),
+            save_interval_ms: lake.offsets_interval_ms.saturating_add_unsigned(lake.save_interval_ms),
+        }
+    }
+}
+
+/// What a restore has chosen, so that the next one can correct it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RestoreNote {
+    /// The number of the save that the restore stored, and of the one that it was made from.
+    pub takeover: u64,
+    pub source: u64,
+    pub skipped_offsets: i64,
+    /// The save whose users and ACLs could not be decrypted.
+    pub locked_save: Option<u64>,
 }
 
 /// Committed offsets of groups, and the partitions' log starts and high watermarks as they were read after these.

@@ -54,6 +54,30 @@ impl Newest {
     }
 }
 
+/// Any save that can be read.
+#[derive(Clone, Default)]
+pub struct PastSave {
+    pub head: SaveHead,
+    pub notes: Notes,
+    /// Without its secrets.
+    pub image: Image,
+    /// False if a save that it follows is lost. The image then has only what has changed since.
+    pub is_complete: bool,
+    secrets: Bytes,
+}
+
+impl PastSave {
+    /// Adds its users, ACLs and default configs to `image`. False if the secret is not its cluster's.
+    pub fn unlock_into(&self, image: &mut Image, secret: &Secret) -> bool {
+        format::decrypt(secret, &self.secrets).is_some_and(|json| saved::apply_secret(image, &json).is_ok())
+    }
+
+    /// `None` unless `lipno restore` has stored it.
+    pub fn as_takeover(&self) -> Option<format::RestoreNote> {
+        self.notes.restore.filter(|note| note.takeover == self.head.number)
+    }
+}
+
 impl Reader {
     pub fn new(store: Arc<Store>, namespace: &str) -> Reader {
         Reader { store, namespace: namespace.into(), read: BTreeMap::new() }
@@ -65,10 +89,7 @@ impl Reader {
         numbers.sort_unstable();
         let (Some(top), mut chain) = (numbers.last().copied(), Vec::<Save>::new()) else { return Ok(None) };
         for some in numbers.rchunks(AT_ONCE) {
-            let unread: Vec<u64> =
-                some.iter().copied().filter(|number| !self.read.contains_key(number)).collect();
-            let loads = unread.iter().map(|number| Save::load(&self.store, &self.namespace, *number));
-            self.read.extend(unread.iter().copied().zip(futures::future::try_join_all(loads).await?));
+            self.load(some).await?;
             for save in some.iter().rev().filter_map(|number| self.read.get(number)?.as_ref()) {
                 // A save that the later ones do not follow ends them, because the one that they need is damaged.
                 if chain.last().is_some_and(|later| {
@@ -86,6 +107,39 @@ impl Reader {
             "none of the saves in {} is whole",
             self.store.uri(&layout::saves(&self.namespace))
         )))
+    }
+
+    async fn load(&mut self, numbers: &[u64]) -> Result<(), LakeError> {
+        let unread: Vec<u64> =
+            numbers.iter().copied().filter(|number| !self.read.contains_key(number)).collect();
+        let loads = unread.iter().map(|number| Save::load(&self.store, &self.namespace, *number));
+        self.read.extend(unread.iter().copied().zip(futures::future::try_join_all(loads).await?));
+        Ok(())
+    }
+
+    /// The saves up to `top`, oldest first, without the damaged ones. After `Conflict`, ask again.
+    pub async fn history(&mut self, top: u64) -> Result<Vec<PastSave>, LakeError> {
+        for some in format::numbers(&self.store, &self.namespace).await?.chunks(AT_ONCE) {
+            self.load(some).await?;
+        }
+
+        let mut all = Vec::<PastSave>::new();
+        for save in self.read.range(..=top).filter_map(|(_, save)| save.as_ref()) {
+            let before = all.last().filter(|before| {
+                save.head.follows == Some(before.head.id) && save.head.number == before.head.number + 1
+            });
+            let mut next = before.cloned().unwrap_or_default();
+            next.is_complete |= save.head.follows.is_none();
+            next.head = save.head.clone();
+            next.notes = save.notes.clone();
+            if !save.secrets.is_empty() {
+                next.secrets = save.secrets.clone();
+            }
+            if saved::apply_public(&mut next.image, &save.changes).is_ok() {
+                all.push(next);
+            }
+        }
+        Ok(all)
     }
 
     pub async fn offsets(&self, name: &str) -> Result<Offsets, LakeError> {

@@ -251,6 +251,7 @@ impl Task<'_> {
             self.records.get_mut(at).into_iter().for_each(|records| records.part = Some(part.clone()));
             notes.records.insert(name.into(), part);
         }
+        notes.settings = Some(format::BrokerSettings::of(self.broker));
         notes.is_secured = *image.security != Default::default();
         let follows = follows.filter(|_| before.is_some());
         let head = SaveHead {

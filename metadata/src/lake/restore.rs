@@ -139,6 +139,61 @@ fn skip_offsets(image: &mut Image, t: &Topic, w: &Wishes<'_>) {
     image.lake.insert(t.id, Arc::new(table));
 }
 
+/// Prepares an older save for `restore`, so that nothing is given again that the cluster of a `later` save has given.
+pub fn pass_ids(saved: &mut Image, later: &Image) {
+    saved.made = saved.made.max(later.made);
+    saved.version = saved.version.max(later.version);
+    saved.recoveries = saved.recoveries.max(later.recoveries);
+    saved.next_producer_id = saved.next_producer_id.max(later.next_producer_id);
+    saved.registry.last_id = saved.registry.last_id.max(later.registry.last_id);
+
+    for (id, theirs) in later.topics.iter() {
+        let Some(own) = saved.topics.get_mut(id).map(Arc::make_mut) else { continue };
+        for (own, theirs) in own.partitions.iter_mut().zip(&theirs.partitions) {
+            own.leader_epoch = own.leader_epoch.max(theirs.leader_epoch);
+        }
+    }
+
+    if later.cluster_id != saved.cluster_id && !saved.saves.former_clusters.contains(&later.cluster_id) {
+        Arc::make_mut(&mut saved.saves).former_clusters.push(later.cluster_id.clone());
+    }
+}
+
+/// The version of a table that `other` has, under the names that `saved` has for it. Without `other` it is the empty table.
+pub fn other_version(saved: &LakeTable, other: Option<&LakeTable>) -> LakeTable {
+    let mut table = LakeTable {
+        table: saved.table.clone(),
+        topic: saved.topic.clone(),
+        publish: saved.publish,
+        location: saved.location.clone(),
+        generation: saved.generation,
+        ..other.cloned().unwrap_or_default()
+    };
+    let log = table.arranged.as_mut().and_then(|arranged| arranged.log.as_mut());
+    let pairs = [table.dead_letters.as_mut().zip(saved.dead_letters.as_ref()), log.zip(saved.log())];
+    for (beside, named) in pairs.into_iter().flatten() {
+        beside.table.clone_from(&named.table);
+    }
+    table
+}
+
+/// Fits a cold topic to its table, which has got the version of the save `other`. Deleted records stay deleted.
+pub fn follow_version(saved: &mut Image, topic: TopicId, other: &Image) {
+    let Some(cold) = saved.cold.get_mut(&topic).map(Arc::make_mut) else { return };
+    let Some(table) = saved.lake.get_mut(&topic).map(Arc::make_mut) else { return };
+    let theirs = other.cold.get(&topic);
+    if theirs.is_none() {
+        table.rows_end = table.offsets.clone();
+    }
+
+    for (index, partition) in (0..).zip(&mut cold.partitions) {
+        let proven_from = table.offsets.get(&index).copied().unwrap_or(0);
+        let unproven = ColdPartition { proven_from, ..ColdPartition::default() };
+        let then = theirs.and_then(|cold| cold.partition(index)).cloned().unwrap_or(unproven);
+        *partition = ColdPartition { first: partition.first.max(then.first), ..then };
+    }
+}
+
 /// Keeps sweeps from all tables until they are verified, because a save that is lost may have named other files.
 pub fn doubt_tables(image: &mut Image) {
     for (topic, table) in image.lake.clone().iter() {

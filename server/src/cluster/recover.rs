@@ -161,7 +161,7 @@ async fn join(
     let stamp = (identity::random_uuid(), Clock::new().now().wall_ms);
     reader.take_over(newest.top, &mut image, &newest.notes, new, stamp).await?;
     if damage.is_some() {
-        move_beyond(reader, &image, newest.top + 1, newest.head.at_ms).await?;
+        move_beyond(reader, &image, newest.top + 1, newest.head.at_ms, &[]).await?;
     }
     Ok((image, newest.head.number))
 }

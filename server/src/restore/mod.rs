@@ -1,29 +1,44 @@
-//! `lipno restore`: makes the folder of one broker from the newest save in a lake.
+//! `lipno restore`: makes the folder of one broker from a save in a lake, or in a copy of a lake.
 //!
 //! Invariants:
 //! - Nothing changes without `--yes`, or in a folder that has a broker's data.
 //! - The takeover is stored before the folder is written, so the old cluster removes no file that the new one needs.
 //! - A marker file keeps a broker from starting until the folder is complete. A restore that was killed is run again.
+//! - A rehearsal runs the same code without its writes, so it finds the same losses.
+//! - No object of the lake is deleted, and only `move_beyond` moves any.
 //!
-//! `plan` decides and reports, and `logs` writes the partitions. Called by `cli::restore`.
+//! `plan` decides, from the save that `source` chooses, with `versions`, `configs`, `records`, `kept` and `groups`. Then `rewrite`
+//! gives tables new metadata, and `logs` writes the partitions, some with `fill`. Called by `cli::restore`.
 
+mod configs;
+mod fill;
+mod groups;
+mod inventory;
+mod kept;
 mod logs;
 mod plan;
+mod records;
+mod report;
+mod rewrite;
+mod source;
+mod versions;
 
-pub use plan::{Fate, Report};
+pub use report::{Fate, Report, SaveSummary};
 
 use crate::cluster::entry::configured_secret;
 use crate::cluster::notes;
 use crate::identity::{self, random_uuid};
 use futures::{StreamExt, TryStreamExt};
-use lake::saves::format;
+use lake::saves::format::{self, Notes, RestoreNote};
 use lake::saves::newest::Reader;
 use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
+use metadata::lake::restore::Wishes;
 use metadata::{Image, LakeTable};
 use plan::Plan;
 use protocol::ids::BrokerId;
 use raft::Survivor;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use storage::RealDisk;
@@ -39,11 +54,38 @@ const LAKE: &str = "restored-from";
 /// How often a running cluster may be faster with its next save.
 const TRIES: usize = 50;
 const TABLES_AT_ONCE: usize = 32;
+const REQUESTS_AT_ONCE: usize = 16;
 /// A shared file that is this much older than the save is not opened to see whether it is beyond its table's end.
 const OLD_MS: i64 = 3_600_000;
 
 /// Is told what the restore is doing.
 pub type Progress<'a> = &'a dyn Fn(&str);
+
+/// What the operator has chosen.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// Without it, nothing is changed.
+    pub is_confirmed: bool,
+    /// The number of the save; `None` for the newest.
+    pub save: Option<u64>,
+    /// Offsets that each partition leaves unused.
+    pub skip_offsets: i64,
+    /// Groups get their newest offsets, even if tables had not reached that time.
+    pub takes_newest_offsets: bool,
+    /// Topics whose logs are not filled from their tables.
+    pub left_empty: Vec<String>,
+}
+
+/// What all steps of one restore share.
+struct Job<'a> {
+    config: &'a BrokerConfig,
+    options: &'a Options,
+    progress: Progress<'a>,
+    secret: Option<Secret>,
+    /// The new cluster's secret, if the configs have none.
+    fresh_secret: Secret,
+    cluster_id: String,
+}
 
 /// The error for a broker's start in a folder whose restore has not finished, or without the lake that has its records.
 pub fn refusal(config: &BrokerConfig) -> Option<String> {
@@ -86,13 +128,21 @@ fn at(path: &Path) -> impl Fn(std::io::Error) -> String {
     move |e| format!("{}: {e}", path.display())
 }
 
-/// Shows what a restore would give, and with `is_confirmed` does it. `skip` is the number of offsets that stay unused.
-pub async fn run(
-    config: &BrokerConfig,
-    skip: i64,
-    is_confirmed: bool,
-    progress: Progress<'_>,
-) -> Result<Report, String> {
+/// The saves that can be restored, oldest first.
+pub async fn list_saves(config: &BrokerConfig) -> Result<Vec<SaveSummary>, String> {
+    let mut reader = open(config)?;
+    until_won(async || source::list(&mut reader).await).await
+}
+
+fn open(config: &BrokerConfig) -> Result<Reader, String> {
+    let namespace = &config.lake.namespace;
+    let place = config.lake.url.as_deref().unwrap_or("the data folder's lake");
+    let store = lake::open_store(config)?.ok_or_else(|| source::no_saves(place, namespace, &[]))?;
+    Ok(Reader::new(Arc::new(store), namespace))
+}
+
+/// Shows what a restore would give, and with `is_confirmed` does it.
+pub async fn run(config: &BrokerConfig, options: &Options, progress: Progress<'_>) -> Result<Report, String> {
     if let Some(dir) = folders(config)
         .find(|dir| !contents(dir).is_empty())
         .filter(|_| !config.metadata_log_dir.join(MARKER).exists())
@@ -102,50 +152,105 @@ pub async fn run(
             dir.display()
         ));
     }
-    let none = |place: &str| {
-        format!(
-            "{place} has no saves of namespace {}. A cluster makes them with lake.saves=true or a cold topic; for another \
-             namespace, add --set lake.namespace=NAME",
-            config.lake.namespace
-        )
+
+    let mut reader = open(config)?;
+    let secret = configured_secret(config)?;
+    let job = Job {
+        config,
+        options,
+        progress,
+        secret,
+        fresh_secret: Secret::random(),
+        cluster_id: random_uuid().to_base64(),
     };
-    let store = lake::open_store(config)?
-        .ok_or_else(|| none(config.lake.url.as_deref().unwrap_or("the data folder's lake")))?;
-    let (mut reader, secret) =
-        (Reader::new(Arc::new(store), &config.lake.namespace), configured_secret(config)?);
-    let (place, cluster_id, fresh) = (reader.store.uri(""), random_uuid().to_base64(), Secret::random());
-    let _locks = is_confirmed.then(|| identity::hold(config)).transpose().map_err(|e| e.to_string())?;
-    let take = async || {
-        progress("reading the saves");
-        let newest = reader.newest().await?.ok_or_else(|| LakeError::Refused(none(&place)))?;
-        let mut plan = Plan::of(config, &reader, newest, secret.as_ref(), (&cluster_id, skip)).await?;
-        if is_confirmed {
-            notes::replace(&config.metadata_log_dir, MARKER, &[], 0o666)
-                .map_err(|e| LakeError::Refused(at(&config.metadata_log_dir)(e)))?;
-            let stamp = (random_uuid(), Clock::new().now().wall_ms);
-            reader
-                .take_over(plan.top, &mut plan.image, &plan.notes, secret.as_ref().unwrap_or(&fresh), stamp)
-                .await?;
-        }
-        Ok(plan)
-    };
-    let mut plan = until_won(take).await?;
-    if is_confirmed {
-        crash_points::reached(crash_points::TAKEOVER);
-        let written = write(config, &reader, &mut plan, secret.is_none().then_some(&fresh), progress).await;
-        written.map_err(|why| format!("{why}. The lake is taken over already; run the restore again"))?;
+    let _locks =
+        options.is_confirmed.then(|| identity::hold(config)).transpose().map_err(|e| e.to_string())?;
+
+    let mut plan = until_won(async || Plan::of(&job, &mut reader).await).await?;
+    if !options.is_confirmed {
+        rewrite::tables(&job, &reader.store, &mut plan).await?;
+        logs::rehearse(&job, &reader.store, &mut plan).await?;
+        return Ok(plan.into_report());
     }
-    Ok(plan.report)
+
+    notes::replace(&config.metadata_log_dir, MARKER, &[], 0o666).map_err(at(&config.metadata_log_dir))?;
+    let fence = until_won(async || fence(&job, &mut reader, &plan).await).await?;
+    let done = carry_out(&job, &mut reader, plan, fence).await;
+    done.map_err(|why| format!("{why}. The lake is taken over already; run the restore again"))
 }
 
-/// Writes the folder, and moves the files that no table has.
-async fn write(
-    config: &BrokerConfig,
+/// Stops the old cluster with a save that changes no table, and returns its number. Making a plan takes too long to get between
+/// two saves of a busy cluster.
+async fn fence(job: &Job<'_>, reader: &mut Reader, plan: &Plan) -> Result<u64, LakeError> {
+    let mut newest = source::newest(reader).await?;
+    let is_unlocked = job.secret.as_ref().is_some_and(|secret| newest.unlock(secret));
+    let mut note = RestoreNote { takeover: newest.top + 1, ..plan.note };
+    if newest.top != plan.top && job.options.save.is_none() {
+        let repeated = newest.notes.restore.filter(|last| last.takeover == newest.head.number);
+        note.source = repeated.map_or(newest.head.number, |last| last.source);
+    }
+    newest.notes.is_secured &= is_unlocked;
+
+    let wishes = Wishes {
+        broker: BrokerId(job.config.node_id),
+        cluster_id: &job.cluster_id,
+        marks: &plan.marks,
+        skip: 0,
+        may_be_cold: &|_| false,
+    };
+    let mut image = metadata::lake::restore::restore(&newest.image, &wishes);
+    store_save(job, reader, &mut image, &newest.notes, note).await?;
+    Ok(note.takeover)
+}
+
+async fn store_save(
+    job: &Job<'_>,
     reader: &Reader,
-    plan: &mut Plan,
-    secret: Option<&Secret>,
-    progress: Progress<'_>,
-) -> Result<(), String> {
+    image: &mut Image,
+    notes: &Notes,
+    note: RestoreNote,
+) -> Result<(), LakeError> {
+    let notes = Notes { restore: Some(note), is_stopped: false, ..notes.clone() };
+    let secret = job.secret.as_ref().unwrap_or(&job.fresh_secret);
+    let stamp = (random_uuid(), Clock::new().now().wall_ms);
+    reader.take_over(note.takeover - 1, image, &notes, secret, stamp).await
+}
+
+/// All that follows the save with the number `fence`.
+async fn carry_out(job: &Job<'_>, reader: &mut Reader, mut plan: Plan, fence: u64) -> Result<Report, String> {
+    if fence != plan.top + 1 {
+        plan = until_won(async || Plan::of(job, reader).await).await?;
+        plan.report.seems_alive = true;
+    }
+    if plan.report.newer_saves > 0 {
+        source::keep_saves(reader).await?;
+    }
+    let rewritten = rewrite::tables(job, &reader.store, &mut plan).await?;
+
+    plan.notes.offsets = vec![groups::store(reader, &plan.offsets).await?];
+    plan.note.takeover = fence + 1;
+    store_save(job, reader, &mut plan.image, &plan.notes, plan.note).await?;
+    crash_points::reached(crash_points::TAKEOVER);
+
+    write_folder(job, &reader.store, &mut plan).await?;
+
+    (job.progress)("looking for files beyond the tables' ends");
+    let sound = plan.sound_tables();
+    plan.report.moved_files =
+        move_beyond(reader, &sound, plan.note.takeover, plan.report.saved_ms, &rewritten.unused).await?;
+    rewritten.write_hints(&reader.store).await?;
+
+    let dir = &job.config.metadata_log_dir;
+    std::fs::remove_file(dir.join(MARKER))
+        .and_then(|()| std::fs::File::open(dir)?.sync_all())
+        .map_err(at(dir))?;
+    plan.report.is_done = true;
+    plan.report.new_cluster_id = Some(job.cluster_id.clone());
+    Ok(plan.into_report())
+}
+
+async fn write_folder(job: &Job<'_>, store: &Store, plan: &mut Plan) -> Result<(), String> {
+    let config = job.config;
     let dir = &config.metadata_log_dir;
     for path in folders(config).flat_map(contents) {
         if path.is_dir() { std::fs::remove_dir_all(&path) } else { std::fs::remove_file(&path) }
@@ -157,33 +262,30 @@ async fn write(
         directory_id: random_uuid(),
     };
     let identity = identity::identify(config, meta).map_err(|e| e.to_string())?;
-    secret.map_or(Ok(()), |secret| notes::write_secret(dir, secret))?;
+    if job.secret.is_none() {
+        notes::write_secret(dir, &job.fresh_secret)?;
+    }
     if let Some(url) = &config.lake.url {
         notes::replace(dir, LAKE, url.as_bytes(), 0o666).map_err(at(dir))?;
     }
-    logs::write(config, reader, plan, progress).await?;
+    logs::write(job, store, plan).await?;
     for dir in &config.log_dirs {
         std::fs::File::open(dir).and_then(|dir| Ok(rustix::fs::syncfs(dir)?)).map_err(at(dir))?;
     }
     crash_points::reached(crash_points::SEEDED);
     let folder = Survivor::empty(Arc::new(RealDisk), dir, identity.raft_node).map_err(|e| e.to_string())?;
     folder.go_on_alone(BrokerId(config.node_id), plan.image.clone()).await.map_err(|e| e.to_string())?;
-    progress("looking for files beyond the tables' ends");
-    plan.report.moved_files = move_beyond(reader, &plan.saved, plan.top + 1, plan.report.saved_ms).await?;
-    std::fs::remove_file(dir.join(MARKER))
-        .and_then(|()| std::fs::File::open(dir)?.sync_all())
-        .map_err(at(dir))?;
-    (plan.report.is_done, plan.report.new_cluster_id) = (true, Some(plan.image.cluster_id.clone()));
     Ok(())
 }
 
 /// Moves the data files that were written after the save, because new records will get their offsets. `takeover` is the number
-/// of the caller's own save. Returns how many.
+/// of the caller's own save. `unused` are further files that no sweep may get. Returns the number of data files.
 pub async fn move_beyond(
     reader: &Reader,
     image: &Image,
     takeover: u64,
     saved_ms: i64,
+    unused: &[String],
 ) -> Result<usize, LakeError> {
     let store = &*reader.store;
     let each = image.lake.values().filter(|table| !table.dropped).map(|table| beyond(store, table, saved_ms));
@@ -193,10 +295,18 @@ pub async fn move_beyond(
     if format::numbers(store, &reader.namespace).await?.into_iter().max() != Some(takeover) {
         return Err(LakeError::Refused("another restore has taken the lake over meanwhile".into()));
     }
-    for path in files.iter().flatten() {
-        store.rename(path, &layout::lost_and_found(path)).await?;
-    }
-    Ok(files.iter().map(Vec::len).sum())
+
+    let paths: BTreeSet<&String> = files.iter().flatten().chain(unused).collect();
+    let moves = paths.iter().map(async |path| store.rename(path, &layout::lost_and_found(path)).await);
+    at_once(moves).await?;
+    Ok(paths.iter().filter(|path| path.ends_with(".parquet")).count())
+}
+
+/// Runs several of these at a time, and gives the results in their order.
+async fn at_once<T>(
+    work: impl Iterator<Item = impl Future<Output = Result<T, LakeError>>>,
+) -> Result<Vec<T>, LakeError> {
+    futures::stream::iter(work).buffered(REQUESTS_AT_ONCE).try_collect().await
 }
 
 async fn beyond(store: &Store, table: &LakeTable, saved_ms: i64) -> Result<Vec<String>, LakeError> {

@@ -1,235 +1,322 @@
 //! What a restore makes of a save, and what is lost. It reads the lake and changes nothing.
 
-use lake::saves::format::{Notes, Offsets};
-use lake::saves::gather::KEPT_TOPICS;
-use lake::saves::newest::{Newest, Reader};
-use lipno_broker::clock::Clock;
-use lipno_broker::config::dynamic::Live;
-use lipno_broker::config::topic::{LakeMode, effective};
-use lipno_broker::config::{BrokerConfig, Secret, TopicConfig};
-use lipno_broker::lake::cold::{keeps_bytes, may_be_cold};
+use super::configs::{self, NewDefaults};
+use super::groups::SavedOffsets;
+use super::kept::{self, KeptTopic};
+use super::records::{self, TableRecords};
+use super::report::{Fate, Report, TopicReport};
+use super::source::Source;
+use super::versions::{self, TablePlan};
+use super::{Job, at_once};
+use lake::saves::format::{Notes, Offsets, RestoreNote};
+use lake::saves::newest::Reader;
+use lipno_broker::config::TopicConfig;
+use lipno_broker::config::topic::LakeMode;
+use lipno_broker::lake::cold::keeps_bytes;
 use lipno_broker::topics::is_internal;
 use metadata::lake::restore::{self, Marks, Wishes};
-use metadata::{Image, Resource, Topic};
+use metadata::{Image, Topic};
 use protocol::ids::{BrokerId, TopicId};
-use rules::cold::saves::are_reached;
-use serde::Serialize;
+use rules::cold::saves::{Mark, are_reached};
 use std::collections::{BTreeMap, BTreeSet};
-use tiering::LakeError::{self, Damaged};
+use std::sync::Arc;
+use tiering::LakeError::{self, Refused};
 
-/// What becomes of a topic's records.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Fate {
-    /// Consumers read them from the table.
-    Cold,
-    /// They are copied from the table into the log, because the topic is compacted.
-    Filled,
-    /// They are in the save itself.
-    Saved,
-    /// The topic has no table, or one without the records' bytes, or configs that a cold topic refuses.
-    Empty,
-}
+const EXPIRED: &str = "its table no longer has their rows (see lake.retention.ms)";
 
-#[derive(Debug, Serialize)]
-pub struct TopicReport {
-    pub name: String,
-    pub fate: Fate,
-    /// Where each partition goes on.
-    pub next_offsets: Vec<i64>,
-    /// Offsets that consumers could read when the ends were saved last, and that are gone. Later ones are gone, too.
-    pub lost_offsets: i64,
-}
-
-#[derive(Debug, Default, Serialize)]
-pub struct Report {
-    pub is_done: bool,
-    pub lake: String,
-    pub cluster_id: String,
-    pub new_cluster_id: Option<String>,
-    /// Number, wall time and age of the save.
-    pub save: u64,
-    pub saved_ms: i64,
-    pub age_ms: i64,
-    pub topics: Vec<TopicReport>,
-    pub groups: usize,
-    /// How much older than the save the group offsets are; null if there are none.
-    pub offsets_behind_ms: Option<i64>,
-    /// Users, ACLs and the cluster's default configs could be decrypted.
-    pub has_secrets: bool,
-    /// Data files that were moved to `lost+found/`.
-    pub moved_files: usize,
-    pub warnings: Vec<String>,
-}
-
+#[derive(Default)]
 pub struct Plan {
+    /// The save's image with the tables' chosen versions, and the image of the new cluster.
     pub saved: Image,
     pub image: Image,
     pub notes: Notes,
+    pub note: RestoreNote,
     /// The highest number among the saves.
     pub top: u64,
     pub marks: Marks,
     pub offsets: Offsets,
-    pub fates: BTreeMap<TopicId, Fate>,
-    pub skip: i64,
+    pub tables: BTreeMap<TopicId, TablePlan>,
+    /// By name, without the internal ones.
+    pub topics: Vec<TopicPlan>,
     pub report: Report,
 }
 
-/// The newest group offsets that the tables have reached, or else the oldest; and the newest marks.
-async fn choose_offsets(
-    reader: &Reader,
-    notes: &mut Notes,
-    has_table: impl Fn(TopicId) -> bool,
-    saved: &Image,
-    report: &mut Report,
-) -> Result<(Offsets, Marks), LakeError> {
-    let (mut chosen, mut marks) = (None, None);
-    for name in notes.offsets.iter().rev() {
-        let offsets = match reader.offsets(name).await {
-            Err(Damaged(why)) => {
-                report.warnings.push(why);
-                continue;
-            }
-            offsets => offsets?,
-        };
-        marks.get_or_insert_with(|| {
-            offsets.marks.iter().map(|(topic, p, start, end)| ((*topic, *p), (*start, *end))).collect()
-        });
-        let is_reached = are_reached(saved, &offsets.marks, &has_table);
-        chosen = Some((name.clone(), offsets, is_reached));
-        if is_reached {
-            break;
-        }
-    }
-    if chosen.as_ref().is_some_and(|(_, offsets, is_reached)| !is_reached && !offsets.groups.is_empty()) {
-        report.warnings.push("even the oldest group offsets are newer than some table, so a pipeline may skip input whose output is lost".into());
-    }
-    let (name, offsets) = chosen.map(|(name, offsets, _)| (name, offsets)).unzip();
-    notes.offsets = Vec::from_iter(name);
-    Ok((offsets.unwrap_or_default(), marks.unwrap_or_default()))
+pub struct TopicPlan {
+    pub id: TopicId,
+    pub config: TopicConfig,
+    pub records: TableRecords,
+    pub kept: Option<KeptTopic>,
+    pub partitions: Vec<PartitionPlan>,
+    pub report: TopicReport,
+    /// Where each partition began for the old cluster's consumers.
+    old_starts: BTreeMap<i32, i64>,
 }
 
-/// Fails if the lake was moved or copied, because tables name their files by absolute URI.
-async fn check_place(reader: &Reader, saved: &Image) -> Result<(), LakeError> {
-    for table in saved.lake.values().filter(|table| !table.metadata.is_empty() && !table.dropped) {
-        match lake::record::metadata(&reader.store, table).await {
-            // One lost table does not keep the others from coming back.
-            Err(Damaged(_)) => {}
-            found => return found.map(drop),
-        }
-    }
-    Ok(())
+pub struct PartitionPlan {
+    pub index: i32,
+    /// The offsets that consumers get.
+    pub start: i64,
+    pub end: i64,
+    /// Where the log goes on, after the offsets that stay unused.
+    pub next: i64,
 }
 
 impl Plan {
-    pub async fn of(
-        config: &BrokerConfig,
-        reader: &Reader,
-        mut newest: Newest,
-        secret: Option<&Secret>,
-        (cluster_id, skip): (&str, i64),
-    ) -> Result<Plan, LakeError> {
-        check_place(reader, &newest.image).await?;
-        let has_secrets = secret.is_some_and(|secret| newest.unlock(secret));
-        let damage = newest.damage();
-        let Newest { head, mut notes, image: saved, top, .. } = newest;
-        let (lake, age_ms) = (reader.store.uri(""), (Clock::new().now().wall_ms - head.at_ms).max(0));
-        let mut report = Report {
-            lake,
-            cluster_id: head.cluster_id,
-            save: head.number,
-            saved_ms: head.at_ms,
-            age_ms,
-            has_secrets,
-            ..Report::default()
-        };
-        report.warnings.extend(damage.clone());
-        if !has_secrets {
-            let why = if secret.is_some() {
-                "the secret is not the old cluster's"
-            } else {
-                "cluster.secret or cluster.secret.file is not set"
-            };
-            let what = if notes.is_secured {
-                "users, ACLs and the cluster's default configs are lost, and nobody can log in until the folder's owner makes users"
-            } else {
-                "configs that were set for all brokers at run time are lost"
-            };
-            report.warnings.push(format!("{why}, so {what}"));
+    pub async fn of(job: &Job<'_>, reader: &mut Reader) -> Result<Plan, LakeError> {
+        (job.progress)("reading the saves");
+        let mut report = Report { lake: reader.store.uri(""), ..Report::default() };
+        let source = Source::choose(job, reader, &mut report).await?;
+        let notes = source.save.notes.clone();
+
+        (job.progress)("looking for the tables' files");
+        let mut saved = source.image.clone();
+        let tables = versions::choose(&reader.store, &source, &mut saved, &mut report.warnings).await?;
+        let noted = Some(notes.lake.clone()).filter(|lake| !lake.is_empty() && *lake != report.lake);
+        report.copy_of = tables.values().find_map(|table| table.original.clone()).or(noted);
+
+        let defaults = NewDefaults::of(job.config, &saved);
+        defaults.keep_old(&mut saved, &notes, &mut report);
+
+        let mut plan =
+            Plan { saved, notes, note: source.note, top: source.top, tables, report, ..Plan::default() };
+        let offsets = plan.read_offsets(job, reader, &defaults).await?;
+        let mut topics = plan.read_topics(reader, &source, &defaults).await?;
+        plan.make_image(job, &source, &topics);
+        for topic in &mut topics {
+            topic.report.fate = plan.fate(job, topic);
+            plan.count(topic);
         }
-        let live = Live::new(config);
-        live.follow(saved.configs.get(&Resource::Broker(String::new())).map(|c| &**c), None);
-        let config_of = |t: &Topic| {
-            effective(&live.for_topic(&t.name).topic_defaults, saved.topic_configs(&t.name).map(|c| &**c))
-        };
-        let has_table = |id| {
-            saved.topics.get(&id).is_some_and(|t| config_of(t).lake_mode == LakeMode::Copy && !t.is_closed())
-        };
-        let (offsets, marks) = choose_offsets(reader, &mut notes, has_table, &saved, &mut report).await?;
-        let may = |t: &Topic| may_be_cold(&config_of(t));
-        let mut image = restore::restore(
-            &saved,
-            &Wishes { broker: BrokerId(config.node_id), cluster_id, marks: &marks, skip, may_be_cold: &may },
-        );
-        if damage.is_some() {
-            restore::doubt_tables(&mut image);
+
+        for name in &job.options.left_empty {
+            if !topics.iter().any(|topic| topic.report.name == *name && topic.report.fate == Fate::Empty) {
+                return Err(Refused(format!(
+                    "--leave-empty {name}: no topic of that name is filled from its table"
+                )));
+            }
         }
-        let topics =
-            image.names.values().filter_map(|id| image.topics.get(id)).filter(|t| !is_internal(&t.name));
-        let fates = topics.map(|t| (t.id, fate(&image, &notes, t, &config_of(t)))).collect();
-        report.groups = offsets.groups.iter().map(|(group, ..)| group).collect::<BTreeSet<_>>().len();
-        report.offsets_behind_ms = (report.groups > 0).then(|| (head.at_ms - offsets.at_ms).max(0));
-        let mut plan = Plan { saved, image, notes, top, marks, offsets, fates, skip, report };
-        plan.report.topics = plan.image.names.values().filter_map(|id| plan.topic_report(*id)).collect();
-        for topic in
-            plan.report.topics.iter().filter(|topic| topic.fate == Fate::Empty && topic.lost_offsets > 0)
-        {
-            let name = &topic.name;
-            let why = plan.saved.topic_configs(name).and_then(|own| metadata::lake::cold::conflict(own));
-            let said = why.map(|why| format!("topic {name} is empty, because it cannot be cold: {why}"));
-            plan.report.warnings.extend(said);
-        }
+        plan.offsets = offsets.restore(&topics, &mut plan.report);
+        plan.topics = topics;
         Ok(plan)
     }
 
-    /// Where a partition's log goes on.
-    pub fn next_offset(&self, topic: TopicId, partition: i32) -> i64 {
-        let next = restore::next_offset(&self.image, &self.marks, topic, partition);
-        if self.image.lake.contains_key(&topic) { next } else { next.saturating_add(self.skip) }
-    }
-
-    fn topic_report(&self, id: TopicId) -> Option<TopicReport> {
-        let (topic, fate) = (self.image.topics.get(&id)?, *self.fates.get(&id)?);
-        let lost = |partition: i32| {
-            let (start, end) = self.marks.get(&(id, partition)).copied().unwrap_or_default();
-            let committed =
-                self.saved.lake.get(&id).and_then(|t| t.offsets.get(&partition).copied()).unwrap_or(0);
-            match fate {
-                Fate::Cold | Fate::Filled => (end - committed.max(start)).max(0),
-                Fate::Saved => 0,
-                Fate::Empty => end.max(committed) - start,
-            }
+    async fn read_offsets(
+        &mut self,
+        job: &Job<'_>,
+        reader: &Reader,
+        defaults: &NewDefaults,
+    ) -> Result<SavedOffsets, LakeError> {
+        let saved = &self.saved;
+        let has_table = |topic: &&Arc<Topic>| {
+            !topic.is_closed() && defaults.config_of(saved, &topic.name).lake_mode == LakeMode::Copy
         };
-        let partitions = || (0..).take(topic.partitions.len());
-        let next_offsets = partitions().map(|partition| self.next_offset(id, partition)).collect();
-        Some(TopicReport {
-            name: topic.name.clone(),
-            fate,
-            next_offsets,
-            lost_offsets: partitions().map(lost).sum(),
-        })
-    }
-}
+        let with_table: BTreeSet<TopicId> =
+            saved.topics.values().filter(has_table).map(|topic| topic.id).collect();
+        let is_safe = |marks: &[Mark]| {
+            job.options.takes_newest_offsets || are_reached(saved, marks, |id| with_table.contains(&id))
+        };
+        let offsets = SavedOffsets::read(reader, &self.notes, &is_safe, &mut self.report.warnings).await?;
 
-fn fate(image: &Image, notes: &Notes, topic: &Topic, config: &TopicConfig) -> Fate {
-    let has_values =
-        image.lake.get(&topic.id).is_some_and(|table| restore::has_values(table)) && keeps_bytes(config);
-    match () {
-        () if image.cold.contains_key(&topic.id) => Fate::Cold,
-        () if KEPT_TOPICS.contains(&topic.name.as_str()) && notes.records.contains_key(&topic.name) => {
-            Fate::Saved
+        let marks = &offsets.newest.marks;
+        let lagging =
+            marks.iter().filter(|mark| !is_safe(&[**mark])).filter_map(|(id, ..)| saved.topics.get(id));
+        self.report.lagging_topics =
+            Vec::from_iter(lagging.map(|topic| topic.name.clone()).collect::<BTreeSet<_>>());
+        self.marks =
+            marks.iter().map(|(id, partition, start, end)| ((*id, *partition), (*start, *end))).collect();
+        Ok(offsets)
+    }
+
+    /// Finds the records of each topic.
+    async fn read_topics(
+        &mut self,
+        reader: &Reader,
+        source: &Source,
+        defaults: &NewDefaults,
+    ) -> Result<Vec<TopicPlan>, LakeError> {
+        let saved = &self.saved;
+        let all = saved.names.values().filter_map(|id| saved.topics.get(id));
+        let all: Vec<_> = all.filter(|topic| !is_internal(&topic.name) && !topic.is_closed()).collect();
+        let reads = all.iter().map(async |topic| {
+            let cold = saved.cold.get(&topic.id);
+            let start = |index: i32| match cold.and_then(|cold| cold.partition(index)).filter(|p| p.is_open) {
+                Some(partition) => partition.first,
+                None => self.marks.get(&(topic.id, index)).map_or(0, |(start, _)| *start),
+            };
+            let old_starts = (0..).take(topic.partitions.len()).map(|index| (index, start(index))).collect();
+
+            // After the save, another table may have got the folder.
+            let takes_unnamed = source.later.is_empty();
+            let records =
+                match self.tables.get(&topic.id).filter(|_| !cold.is_some_and(|cold| cold.is_proven())) {
+                    Some(table) => TableRecords::of(&reader.store, table, &old_starts, takes_unnamed).await?,
+                    None => TableRecords::default(),
+                };
+            let name = topic.name.clone();
+            let config = defaults.config_of(saved, &name);
+            let report = TopicReport {
+                name,
+                fate: Fate::Empty,
+                next_offsets: Vec::new(),
+                lost_offsets: 0,
+                filled_bytes: 0,
+            };
+            Ok(TopicPlan {
+                id: topic.id,
+                config,
+                records,
+                kept: None,
+                partitions: Vec::new(),
+                report,
+                old_starts,
+            })
+        });
+        let mut plans = at_once(reads).await?;
+
+        for (topic, plan) in all.into_iter().zip(&mut plans) {
+            if self.notes.records.remove(&topic.name).is_some() {
+                plan.kept = kept::read(reader, source, saved, topic, &mut self.report.warnings).await?;
+                self.notes
+                    .records
+                    .extend(plan.kept.as_ref().map(|kept| (topic.name.clone(), kept.part.clone())));
+            }
         }
-        () if config.clean.is_some() && has_values => Fate::Filled,
-        () => Fate::Empty,
+        Ok(plans)
+    }
+
+    fn make_image(&mut self, job: &Job<'_>, source: &Source, topics: &[TopicPlan]) {
+        let mut newly_cold = BTreeSet::new();
+        for topic in topics.iter().filter(|topic| !topic.config.is_cold) {
+            if self.tables.get(&topic.id).is_some_and(|table| topic.records.suit_cold(table, &topic.config)) {
+                configs::prepare_for_cold(
+                    &mut self.saved,
+                    &topic.report.name,
+                    &topic.config,
+                    &mut self.report,
+                );
+                newly_cold.insert(topic.id);
+            }
+        }
+        if self.notes.settings.is_none() && !newly_cold.is_empty() {
+            self.report.warnings.push(format!(
+                "the save is of an earlier release, and lacks the defaults in the brokers' file. {} topics become cold, which ends \
+                 their compaction and lake.retention.ms if these are set only there: give this command that file with --config",
+                newly_cold.len()
+            ));
+        }
+
+        let wishes = Wishes {
+            broker: BrokerId(job.config.node_id),
+            cluster_id: &job.cluster_id,
+            marks: &self.marks,
+            skip: self.note.skipped_offsets,
+            may_be_cold: &|topic| newly_cold.contains(&topic.id),
+        };
+        self.image = restore::restore(&self.saved, &wishes);
+        self.notes.is_secured = *self.image.security != Default::default();
+
+        // No sweep may take what a repair needs, or what only a lost save has named.
+        for (topic, table) in &self.tables {
+            let is_in_doubt =
+                source.is_in_doubt || !table.version.is_whole() || table.version.record.is_unverified;
+            if let Some(record) = self.image.lake.get_mut(topic).filter(|_| is_in_doubt) {
+                Arc::make_mut(record).is_unverified = true;
+            }
+        }
+    }
+
+    fn fate(&self, job: &Job<'_>, topic: &TopicPlan) -> Fate {
+        let is_sound = self.image.lake.contains_key(&topic.id)
+            && topic.records.flaw.is_none()
+            && keeps_bytes(&topic.config);
+        if self.image.cold.contains_key(&topic.id) {
+            Fate::Cold
+        } else if topic.kept.is_some() {
+            Fate::Saved
+        } else if (is_sound || !topic.records.pieces.is_empty())
+            && !job.options.left_empty.contains(&topic.report.name)
+        {
+            Fate::Filled
+        } else {
+            Fate::Empty
+        }
+    }
+
+    fn partition(&self, topic: &TopicPlan, table: &TablePlan, index: i32, old_start: i64) -> PartitionPlan {
+        let skip = self.note.skipped_offsets;
+        let mut next = restore::next_offset(&self.image, &self.marks, topic.id, index);
+        if !self.image.lake.contains_key(&topic.id) {
+            next = next.saturating_add(skip);
+        }
+        let end = next - skip;
+
+        let expired_to = table.version.rows.starts.get(&index).copied().unwrap_or(0);
+        let start = match topic.report.fate {
+            Fate::Cold => {
+                let first = self
+                    .image
+                    .cold
+                    .get(&topic.id)
+                    .and_then(|cold| cold.partition(index))
+                    .map_or(0, |p| p.first);
+                first.max(expired_to).max(topic.records.incomplete_to.get(&index).copied().unwrap_or(0))
+            }
+            Fate::Filled if table.version.record.offsets.contains_key(&index) => old_start.max(expired_to),
+            Fate::Filled | Fate::Empty => end,
+            Fate::Saved => 0,
+        };
+        PartitionPlan { index, start: start.min(end), end, next }
+    }
+
+    /// Works out a topic's partitions and its loss. What a fill cannot read is added when that is read.
+    fn count(&mut self, topic: &mut TopicPlan) {
+        let Some(table) = self.tables.get(&topic.id) else { return };
+        let mut oldest = 0;
+        let mut newest = 0;
+        for (index, old_start) in &topic.old_starts {
+            let partition = self.partition(topic, table, *index, *old_start);
+            let marked_end = self.marks.get(&(topic.id, *index)).map_or(0, |(_, end)| *end);
+            let old_end = marked_end.max(table.known_ends.get(index).copied().unwrap_or(0));
+            let committed = table.version.record.offsets.get(index).copied().unwrap_or(0);
+            let lost_from = topic.kept.as_ref().map_or(committed, |kept| kept.lost_from.unwrap_or(old_end));
+
+            oldest += (partition.start.min(lost_from) - old_start).max(0);
+            newest += (old_end - lost_from.max(*old_start)).max(0);
+            topic.report.next_offsets.push(partition.next);
+            topic.partitions.push(partition);
+        }
+
+        let partitions = topic.partitions.len() as i32;
+        let of_later_partitions: i64 = table.known_ends.range(partitions..).map(|(_, end)| end).sum();
+        topic.report.lost_offsets = oldest + newest + of_later_partitions;
+        if topic.report.fate == Fate::Cold {
+            let starts =
+                topic.partitions.iter().map(|partition| (partition.index, partition.start)).collect();
+            topic.report.lost_offsets += records::unreadable(table, &starts);
+        }
+
+        let why = match topic.report.fate {
+            Fate::Empty => topic.records.flaw,
+            Fate::Cold => topic.records.flaw.or(Some(EXPIRED)),
+            Fate::Filled | Fate::Saved => Some(EXPIRED),
+        };
+        if let Some(why) = why.filter(|_| oldest > 0) {
+            self.report.warnings.push(format!(
+                "topic {} loses its oldest {oldest} offsets, because {why}",
+                topic.report.name
+            ));
+        }
+    }
+
+    /// The saved image without the damaged tables, whose files are left for a repair.
+    pub fn sound_tables(&self) -> Image {
+        let mut image = self.saved.clone();
+        for (topic, _) in self.tables.iter().filter(|(_, table)| !table.version.is_whole()) {
+            image.lake.remove(topic);
+        }
+        image
+    }
+
+    pub fn into_report(self) -> Report {
+        Report { topics: self.topics.into_iter().map(|topic| topic.report).collect(), ..self.report }
     }
 }

@@ -139,6 +139,7 @@ def load_cases():
         registry_protobuf,
         registry_serializers,
         registry_verdicts,
+        restores,
         schemas_figures,
         schemas_glue,
         schemas_random,

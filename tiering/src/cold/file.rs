@@ -442,13 +442,13 @@ impl Cursor {
 #[derive(Default)]
 pub struct Files {
     open: Mutex<VecDeque<(Arc<File>, usize)>>,
-    takes_unsealed: bool,
+    is_salvaging: bool,
 }
 
 impl Files {
-    /// For a restore, which has no other copy of a compacted topic than the files of an earlier release.
+    /// For a restore, which has no other copy. It also reads files without checksums, and those from which bad records were dropped.
     pub fn taking_unsealed() -> Files {
-        Files { takes_unsealed: true, ..Files::default() }
+        Files { is_salvaging: true, ..Files::default() }
     }
 
     pub async fn open(&self, store: &Store, entry: &Entry) -> Result<Arc<File>, LakeError> {
@@ -469,7 +469,7 @@ impl Files {
     /// The same for a file whose records go to consumers. Fails with `Damaged` unless it has checksums and every value.
     pub(super) async fn whole(&self, store: &Store, entry: &Entry) -> Result<Arc<File>, LakeError> {
         let file = self.open(store, entry).await?;
-        if (file.has_checksums() || self.takes_unsealed) && file.has_values() {
+        if (file.has_checksums() && file.has_values()) || (self.is_salvaging && entry.has_values) {
             return Ok(file);
         }
         // An operator may put the right file back.
