@@ -26,6 +26,7 @@ pub mod orphans;
 pub mod pool;
 pub mod read;
 pub mod rewrite;
+mod row_error;
 pub mod schema;
 pub mod store;
 pub mod verify;

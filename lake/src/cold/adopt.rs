@@ -255,6 +255,10 @@ impl Round<'_> {
             let log =
                 Compared { offsets: offsets.start..offsets.end.min(committed), read: &read, has_lost: true };
             let proven = cold::prove(store, &self.files, &pieces, log, job.stop).await;
+            let proven = proven.map_err(|e| match e {
+                LakeError::Damaged(_) => e.map_text(|why| format!("{why}. Run lipno lake rebuild")),
+                e => e,
+            });
             let epochs =
                 proven.map_err(|e| LakeError::at(format_args!("partition {}", step.partition), e))?;
             let is_end = known.table.offsets.get(&step.partition) == Some(&step.was) && step.was == committed;

@@ -36,6 +36,13 @@ impl<'a> Record<'a> {
     pub fn headers(
         &self,
     ) -> impl Iterator<Item = Result<(Cow<'a, str>, Option<&'a [u8]>), DecodeError>> + use<'a> {
+        self.raw_headers().map(|header| header.map(|(key, value)| (String::from_utf8_lossy(key), value)))
+    }
+
+    /// The same with each key's bytes as they were sent.
+    pub fn raw_headers(
+        &self,
+    ) -> impl Iterator<Item = Result<(&'a [u8], Option<&'a [u8]>), DecodeError>> + use<'a> {
         let mut c = Cursor(self.headers);
         let mut left = self.header_count;
         std::iter::from_fn(move || {
@@ -43,7 +50,7 @@ impl<'a> Record<'a> {
                 return None;
             }
             left -= 1;
-            let item = c.header().map(|(key, value)| (String::from_utf8_lossy(key), value));
+            let item = c.header();
             if item.is_err() {
                 left = 0;
             }

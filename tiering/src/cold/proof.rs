@@ -5,7 +5,7 @@
 use super::batches::Batches;
 use super::file::{Cursor, File, Files, STEP_BYTES, Wanted};
 use super::index::{Entry, Piece};
-use super::rows::{ALL, DIFFER, OTHER_COLUMNS, Sums};
+use super::rows::{ALL, DIFFER, NameSum, OTHER_COLUMNS, Sums};
 use crate::LakeError::{self, Damaged, Retry, Stopped};
 use crate::iceberg::manifest::DataFile;
 use crate::pool::StopFlag;
@@ -113,7 +113,7 @@ fn is_same(a: (&BatchHeader, &Record<'_>), b: (&BatchHeader, &Record<'_>)) -> bo
         let producer = h.has_producer().then_some((h.producer_id, h.producer_epoch, sequence));
         (offset_of(h, r), ms, is_appended, h.leader_epoch, producer, r.header_count)
     };
-    let has_same_headers = || a.1.headers().map(Result::ok).eq(b.1.headers().map(Result::ok));
+    let has_same_headers = || a.1.raw_headers().map(Result::ok).eq(b.1.raw_headers().map(Result::ok));
     facts(a) == facts(b)
         && (a.1.key, a.1.value) == (b.1.key, b.1.value)
         && (a.1.header_count == 0 || has_same_headers())
@@ -203,6 +203,7 @@ async fn add_sums(
     entry: &Entry,
     offsets: &Range<i64>,
     sums: &mut Sums,
+    names: &mut NameSum,
     stop: &StopFlag,
 ) -> Result<(), LakeError> {
     while !cursor.is_done() {
@@ -210,7 +211,10 @@ async fn add_sums(
             return Err(Stopped);
         }
         for rows in cursor.next(store, Wanted::Records, STEP_BYTES).await? {
-            sums.add(&rows?, offsets).ok_or_else(|| entry.damaged(OTHER_COLUMNS))?;
+            let rows = rows?;
+            sums.add(&rows, offsets)
+                .and(names.add(&rows, offsets))
+                .ok_or_else(|| entry.damaged(OTHER_COLUMNS))?;
         }
     }
     Ok(())
@@ -222,8 +226,18 @@ pub async fn read_back(
     entry: &Entry,
     stop: &StopFlag,
 ) -> Result<(Arc<File>, Sums), LakeError> {
+    read_with_names(store, entry, &mut NameSum::default(), stop).await
+}
+
+/// The same, and adds the file's rows to `names`.
+async fn read_with_names(
+    store: &Store,
+    entry: &Entry,
+    names: &mut NameSum,
+    stop: &StopFlag,
+) -> Result<(Arc<File>, Sums), LakeError> {
     let (file, mut sums) = (Arc::new(File::open(store, entry).await?), Sums::default());
-    add_sums(store, Cursor::all(file.clone()), entry, &ALL, &mut sums, stop).await?;
+    add_sums(store, Cursor::all(file.clone()), entry, &ALL, &mut sums, names, stop).await?;
     if file.sums().is_some_and(|said| said != sums) { Err(entry.damaged(DIFFER)) } else { Ok((file, sums)) }
 }
 
@@ -248,9 +262,11 @@ pub async fn replacement(
         }
         covered.extend_from_slice(file.spans());
     }
+
+    let mut new_names = NameSum::default();
     for file in after {
         let entry = entry_of(store, file)?;
-        let (file, sums) = read_back(store, &entry, stop).await?;
+        let (file, sums) = read_with_names(store, &entry, &mut new_names, stop).await?;
         let is_named = |s: &Span| {
             (s.partition, s.base, s.end) == (entry.name.partition, entry.name.base, entry.name.end)
         };
@@ -260,12 +276,21 @@ pub async fn replacement(
         has.join(&sums);
         covers.extend_from_slice(file.spans());
     }
+
+    // Footers do not tell the bytes behind a U+FFFD, so in this rare case the old files are read, too.
+    let mut old_names = NameSum::default();
+    if !new_names.is_empty() {
+        for file in before {
+            read_with_names(store, &entry_of(store, file)?, &mut old_names, stop).await?;
+        }
+    }
+
     let covers = joined(covers);
     let is_covered = |s: &Span| {
         let last = covers.partition_point(|c| (c.partition, c.base) <= (s.partition, s.base)).checked_sub(1);
         last.and_then(|at| covers.get(at)).is_some_and(|c| c.partition == s.partition && s.end <= c.end)
     };
-    match had == has && covered.iter().all(is_covered) {
+    match had == has && old_names == new_names && covered.iter().all(is_covered) {
         true => Ok(()),
         false => Err(Damaged("the new files do not have the rows of those that they were to replace".into())),
     }
@@ -278,13 +303,22 @@ pub async fn same_rows(
     offsets: Range<i64>,
     stop: &StopFlag,
 ) -> Result<(), LakeError> {
-    let (files, mut sums) = (Files::default(), [Sums::default(), Sums::default()]);
-    for ((pieces, is_new), sums) in [(before, false), (after, true)].into_iter().zip(&mut sums) {
+    let files = Files::default();
+    let mut sums: [(Sums, NameSum); 2] = Default::default();
+    for ((pieces, is_new), (sums, names)) in [(before, false), (after, true)].into_iter().zip(&mut sums) {
         for Piece { entry, span } in pieces {
             let file =
                 if is_new { files.whole(store, entry).await? } else { files.open(store, entry).await? };
-            add_sums(store, Cursor::at(store, file, span, offsets.start).await?, entry, &offsets, sums, stop)
-                .await?;
+            add_sums(
+                store,
+                Cursor::at(store, file, span, offsets.start).await?,
+                entry,
+                &offsets,
+                sums,
+                names,
+                stop,
+            )
+            .await?;
         }
     }
     let [had, has] = sums;

@@ -2,9 +2,12 @@
 //!
 //! A sum is the count of a partition's rows and the 128-bit sum of their XXH64 hashes. It does not depend on how the rows are
 //! spread over files, so whatever replaces files must give the same sums.
+//!
+//! The sums take a header's name as `kafka_headers` shows it, so that brokers of all versions agree on them. `NameSum` covers the
+//! bytes behind a U+FFFD.
 
+use crate::row_error::{self, RowError};
 use crate::schema;
-use crate::write::rows::{BAD_TIMESTAMP, UNDECODABLE};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, BinaryArray, Int32Array, RecordBatch, StringArray, TimestampMicrosecondArray};
@@ -24,16 +27,6 @@ pub struct Times<'a> {
     pub epochs: &'a Int32Array,
     timestamps: &'a TimestampMicrosecondArray,
     errors: &'a StringArray,
-}
-
-/// The timestamp that did not fit into microseconds, from the row's `kafka_error`.
-fn out_of_range(error: &str) -> Option<i64> {
-    let (number, _) = error.strip_prefix(BAD_TIMESTAMP)?.split_once(" ms is out of range")?;
-    match number.split_once(" + ") {
-        // Clients add these two without a check, too.
-        Some((base, delta)) => Some(base.parse::<i64>().ok()?.wrapping_add(delta.parse().ok()?)),
-        None => number.parse::<i64>().ok().filter(|ms| ms.checked_mul(1000).is_none()),
-    }
 }
 
 impl<'a> Times<'a> {
@@ -58,7 +51,7 @@ impl<'a> Times<'a> {
     pub fn timestamp(&self, row: usize) -> i64 {
         match self.timestamps.is_valid(row) {
             true => self.timestamps.value(row) / 1000,
-            false => self.error(row).and_then(out_of_range).unwrap_or(-1),
+            false => self.error(row).and_then(|error| RowError::parse(error).timestamp_ms).unwrap_or(-1),
         }
     }
 
@@ -81,6 +74,8 @@ pub struct Stored<'a> {
     values: &'a BinaryArray,
     header_ends: &'a [i32],
     header_keys: &'a StringArray,
+    /// The names that were sent with other bytes than `header_keys` has, by their places there.
+    sent_names: BTreeMap<usize, Vec<u8>>,
     header_values: &'a BinaryArray,
 }
 
@@ -105,7 +100,26 @@ fn mix(seed: u64, n: i64) -> u64 {
 }
 
 impl<'a> Stored<'a> {
+    /// The records as they were sent.
     pub fn of(batch: &'a RecordBatch) -> Option<Stored<'a>> {
+        let mut rows = Stored::as_shown(batch)?;
+        let shown = rows.header_keys;
+        if !has_replacement(shown.value_data()) {
+            return Some(rows);
+        }
+
+        for (row, error) in rows.times.errors.iter().enumerate() {
+            let Some(error) = error.map(RowError::parse).filter(RowError::has_header_names) else { continue };
+            let places = rows.header_places(row);
+            let names = error.header_names(places.clone().map(|at| shown.value(at)));
+            rows.sent_names
+                .extend(places.zip(names).filter(|(at, name)| name != shown.value(*at).as_bytes()));
+        }
+        Some(rows)
+    }
+
+    /// With the names that engines see in `kafka_headers`.
+    fn as_shown(batch: &'a RecordBatch) -> Option<Stored<'a>> {
         let column = |name| batch.column_by_name(name);
         let headers = column(schema::HEADERS)?.as_list_opt::<i32>()?;
         let [header_keys, header_values] = headers.values().as_struct_opt()?.columns() else { return None };
@@ -116,6 +130,7 @@ impl<'a> Stored<'a> {
             values: column(schema::VALUE)?.as_binary_opt::<i32>()?,
             header_ends: headers.value_offsets(),
             header_keys: header_keys.as_string_opt::<i32>()?,
+            sent_names: BTreeMap::new(),
             header_values: header_values.as_binary_opt::<i32>()?,
         })
     }
@@ -136,20 +151,24 @@ impl<'a> Stored<'a> {
     }
 
     #[inline]
-    pub fn headers(
-        &self,
-        row: usize,
-    ) -> impl ExactSizeIterator<Item = (&'a [u8], Option<&'a [u8]>)> + use<'a> {
+    fn header_places(&self, row: usize) -> Range<usize> {
         let end = |row: usize| self.header_ends.get(row).map_or(0, |end| *end as usize);
-        let (keys, values) = (self.header_keys, self.header_values);
-        (end(row)..end(row + 1)).map(move |at| (keys.value(at).as_bytes(), blob(values, at)))
+        end(row)..end(row + 1)
+    }
+
+    #[inline]
+    pub fn headers(&self, row: usize) -> impl ExactSizeIterator<Item = (&[u8], Option<&[u8]>)> {
+        self.header_places(row).map(|at| {
+            let shown = self.header_keys.value(at).as_bytes();
+            (self.sent_names.get(&at).map_or(shown, Vec::as_slice), blob(self.header_values, at))
+        })
     }
 
     /// Header and bytes of the batch that the row stands for, because it could not be decoded.
     #[inline]
     pub fn batch(&self, row: usize) -> Option<(BatchHeader, &'a [u8])> {
         let bytes =
-            self.times.error(row).filter(|e| e.starts_with(UNDECODABLE)).and_then(|_| self.value(row))?;
+            self.times.error(row).filter(|e| row_error::is_of_batch(e)).and_then(|_| self.value(row))?;
         BatchHeader::read(bytes).filter(|h| h.total_len() == Some(bytes.len())).map(|h| (h, bytes))
     }
 
@@ -161,6 +180,36 @@ impl<'a> Stored<'a> {
     }
 }
 
+fn has_replacement(names: &[u8]) -> bool {
+    memchr::memmem::find(names, "\u{fffd}".as_bytes()).is_some()
+}
+
+/// A sum of the rows that show U+FFFD in a header's name, with the names as they were sent. No footer has it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NameSum(u128);
+
+impl NameSum {
+    /// As `Sums::add`.
+    pub fn add(&mut self, batch: &RecordBatch, offsets: &Range<i64>) -> Option<()> {
+        let rows = Stored::of(batch)?;
+        if !has_replacement(rows.header_keys.value_data()) {
+            return Some(());
+        }
+
+        let is_replaced = |at| has_replacement(rows.header_keys.value(at).as_bytes());
+        for (row, offset) in rows.times.offsets.iter().enumerate() {
+            if offsets.contains(offset) && rows.header_places(row).any(is_replaced) {
+                self.0 += 1 + u128::from(rows.hash(row, *offset));
+            }
+        }
+        Some(())
+    }
+
+    pub fn is_empty(self) -> bool {
+        self.0 == 0
+    }
+}
+
 /// Row count and sum by partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sums(BTreeMap<i32, (u64, u128)>);
@@ -168,7 +217,7 @@ pub struct Sums(BTreeMap<i32, (u64, u128)>);
 impl Sums {
     /// Adds the rows that have one of these offsets; `None` if the batch lacks a column.
     pub fn add(&mut self, batch: &RecordBatch, offsets: &Range<i64>) -> Option<()> {
-        let (rows, mut from) = (Stored::of(batch)?, 0);
+        let (rows, mut from) = (Stored::as_shown(batch)?, 0);
         for run in rows.partitions.chunk_by(|a, b| a == b) {
             let (mut count, mut sum) = (0, 0u128);
             let own = (from..).zip(rows.times.offsets.get(from..from + run.len())?);

@@ -11,9 +11,9 @@ use crate::iceberg::schema::id_of;
 use crate::layout::FileName;
 use crate::pool::StopFlag;
 use crate::rewrite::fill::records;
+use crate::row_error;
 use crate::store::Store;
 use crate::write::parquet::batch_rows;
-use crate::write::rows::UNDECODABLE;
 use crate::write::shared::{self, Span};
 use crate::{LakeError, schema};
 use arrow_array::cast::AsArray;
@@ -210,7 +210,7 @@ impl<'a> Feed<'a> {
         };
         let (records, partitions, offsets, times, errors) =
             columns().ok_or_else(|| LakeError::Damaged("a data file lacks a column".into()))?;
-        let is_batch = |row| errors.is_valid(row) && errors.value(row).starts_with(UNDECODABLE);
+        let is_batch = |row| errors.is_valid(row) && row_error::is_of_batch(errors.value(row));
         let is_wanted = |row| partitions.value(row) == partition && wanted.contains(&offsets.value(row));
         if let Some(learner) = &mut self.learner {
             let mut needs = Needs::default();

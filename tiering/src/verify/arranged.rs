@@ -21,7 +21,7 @@ use crate::pool::StopFlag;
 use crate::schema;
 use crate::store::Store;
 use crate::write::parquet::batch_rows;
-use crate::write::rows::{KEY_WAS_NULL, UNDECODABLE, VALUE_WAS_NULL};
+use crate::write::rows::{KEY_WAS_NULL, VALUE_WAS_NULL};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};
 use arrow_array::{ArrayRef, BinaryArray, Int32Array, Int64Array, RecordBatch};
@@ -53,13 +53,7 @@ impl Mark {
     /// What is wrong with the row. `want` is its record, if the log still has that.
     pub fn difference(&self, want: Option<&Wanted>) -> Option<&'static str> {
         let of = |w: &Wanted| {
-            let facts = (
-                w.offset,
-                w.timestamp.and_then(Result::ok),
-                Some(w.leader_epoch),
-                Some(w.base_offset),
-                w.producer,
-            );
+            let facts = (w.offset, w.timestamp, Some(w.leader_epoch), Some(w.base_offset), w.producer);
             let value = w.value.as_deref().filter(|_| self.flags & LACKS_VALUE == 0);
             hash_with((facts, (w.key.as_deref(), value, &w.headers)), w.attributes)
         };
@@ -115,7 +109,7 @@ fn flags(b: &Batch, file: &mut DataFileRows, lacking: &mut Option<Lacking>) -> R
     if file.columns.rest().is_some() {
         return Ok((0..b.len()).map(|row| if b.value(row).is_none() { LACKS_VALUE } else { 0 }).collect());
     }
-    let is_batch = |row| b.has_error(row) && b.error.value(row).starts_with(UNDECODABLE);
+    let is_batch = |row| b.parsed_error(row).is_batch;
     let values: BinaryArray = (0..b.len()).map(|row| b.value(row).filter(|_| !is_batch(row))).collect();
     let records = Records { values: &values, ..b.records() };
     if let Some(name) = lacking.as_mut().and_then(|l| l.find(&records)) {
@@ -125,8 +119,7 @@ fn flags(b: &Batch, file: &mut DataFileRows, lacking: &mut Option<Lacking>) -> R
     let (suspects, is_old) = (suspects(b, &derived, file), file.provenance.is_old);
     let one = |row| {
         let v = derived.verdict(row);
-        // A row without a timestamp may have its error for that.
-        let may_have_error = v.is_problem || v.note.is_some() || b.timestamp(row).is_none();
+        let may_have_error = v.is_problem || v.note.is_some() || !b.parsed_error(row).of_record.is_empty();
         let is_right =
             if b.has_error(row) { may_have_error } else { !v.is_problem && v.note != Some(Note::Needed) };
         let is_right =

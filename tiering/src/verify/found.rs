@@ -12,6 +12,7 @@ use crate::LakeError::{self, Damaged};
 use crate::columns::{Columns, Decoder, Records};
 use crate::footer::Provenance;
 use crate::iceberg::schema::{id_of, ids};
+use crate::row_error::RowError;
 use crate::schema;
 use crate::store::{Store, StoreError};
 use crate::write::parquet::{DROPPED, batch_rows};
@@ -236,9 +237,10 @@ impl Batch {
         get(self.all.column_by_name(name)?.as_primitive_opt::<Int64Type>()?, row, |a, i| a.value(i))
     }
 
-    pub fn timestamp(&self, row: usize) -> Option<i64> {
+    /// As `Wanted::timestamp`.
+    pub fn timestamp(&self, row: usize) -> Option<Result<i64, i64>> {
         let a = self.all.column_by_name(schema::TIMESTAMP)?.as_primitive_opt::<TimestampMicrosecondType>()?;
-        get(a, row, |a, i| a.value(i))
+        get(a, row, |a, i| Ok(a.value(i))).or_else(|| self.parsed_error(row).timestamp_ms.map(Err))
     }
 
     pub fn leader_epoch(&self, row: usize) -> Option<i32> {
@@ -270,13 +272,17 @@ impl Batch {
         self.error.is_valid(row)
     }
 
+    pub fn parsed_error(&self, row: usize) -> RowError<'_> {
+        if self.has_error(row) { RowError::parse(self.error.value(row)) } else { RowError::default() }
+    }
+
     /// The row says that its value did not parse.
     pub fn says_unparsed(&self, row: usize) -> bool {
         self.has_error(row) && self.error.value(row).contains(UNPARSED)
     }
 
-    /// Headers; `None` if the column is not as it should be.
-    pub fn headers(&self, row: usize) -> Option<Vec<(String, Option<Vec<u8>>)>> {
+    /// Headers as they were sent; `None` if the column is not as it should be.
+    pub fn headers(&self, row: usize) -> Option<Vec<(Vec<u8>, Option<Vec<u8>>)>> {
         let lists = self.all.column_by_name(schema::HEADERS)?.as_list_opt::<i32>()?;
         if lists.is_null(row) {
             return None;
@@ -285,8 +291,7 @@ impl Batch {
         let pairs = pairs.as_struct_opt()?;
         let keys = pairs.column_by_name("key")?.as_string_opt::<i32>()?.clone();
         let values = pairs.column_by_name("value")?.as_binary_opt::<i32>()?.clone();
-        let one =
-            |i: usize| (keys.value(i).to_string(), values.is_valid(i).then(|| values.value(i).to_vec()));
-        Some((0..pairs.len()).map(one).collect())
+        let names = self.parsed_error(row).header_names(keys.iter().map(Option::unwrap_or_default));
+        Some(names.zip(values.iter().map(|value| value.map(<[u8]>::to_vec))).collect())
     }
 }

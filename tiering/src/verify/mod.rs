@@ -216,8 +216,8 @@ pub async fn verify(
 
 /// What a dead letter must have of its record.
 type Letter<'a> = (
-    (i64, Option<i64>, Option<i32>, Option<i64>, Option<(i64, i32, i32)>),
-    (Option<&'a [u8]>, Option<&'a [u8]>, &'a [(String, Option<Vec<u8>>)]),
+    (i64, Option<Result<i64, i64>>, Option<i32>, Option<i64>, Option<(i64, i32, i32)>),
+    (Option<&'a [u8]>, Option<&'a [u8]>, &'a [(Vec<u8>, Option<Vec<u8>>)]),
 );
 
 fn hash(letter: Letter<'_>) -> u64 {
@@ -227,7 +227,7 @@ fn hash(letter: Letter<'_>) -> u64 {
 }
 
 fn hash_of(w: &Wanted) -> u64 {
-    let timestamp = w.timestamp.and_then(Result::ok);
+    let timestamp = w.timestamp;
     let facts = (w.offset, timestamp, Some(w.leader_epoch), Some(w.base_offset), w.producer);
     hash((facts, (w.key.as_deref(), w.value.as_deref(), &w.headers)))
 }

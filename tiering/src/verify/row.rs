@@ -73,14 +73,14 @@ pub fn derive(records: &Records<'_>, file: &mut DataFileRows) -> Option<Derived>
 
 /// What is different in the frozen columns.
 pub fn difference(b: &Batch, row: usize, want: &Wanted, v: Verdict, replaces: bool) -> Option<&'static str> {
-    let is_bad_time = want.timestamp == Some(Err(()));
-    let timestamp = want.timestamp.and_then(Result::ok);
+    let is_bad_time = matches!(want.timestamp, Some(Err(_)));
+    let has_bad_name = want.headers.iter().any(|(name, _)| str::from_utf8(name).is_err());
     let is_undecodable = want.undecodable_to.is_some();
     // Typed columns stand for the value.
     let is_kept = v.is_problem || is_undecodable || (v.may_keep && b.value(row).is_some());
     let replaced = replaces && !is_kept;
     let has_note = v.note.is_some_and(|note| note == Note::Needed || b.has_error(row));
-    let has_error = v.is_problem || has_note || is_bad_time || is_undecodable;
+    let has_error = v.is_problem || has_note || is_bad_time || has_bad_name || is_undecodable;
     let schema_id = v.schema_id.map(|id| id.to_string());
     let mut attributes = want.attributes;
     if replaces {
@@ -89,13 +89,16 @@ pub fn difference(b: &Batch, row: usize, want: &Wanted, v: Verdict, replaces: bo
     }
     let value = want.value.as_deref().filter(|_| !replaced);
     match () {
-        () if b.timestamp(row) != timestamp => Some("kafka_timestamp differs"),
+        () if b.timestamp(row) != want.timestamp => Some("kafka_timestamp differs"),
         () if b.leader_epoch(row) != Some(want.leader_epoch) => Some("kafka_leader_epoch differs"),
         () if b.attributes(row) != Some(attributes) => Some("kafka_attributes differs"),
         () if b.base_offset(row) != Some(want.base_offset) => Some("kafka_batch_base_offset differs"),
         () if b.producer(row) != want.producer => Some("the producer's id, epoch or sequence differs"),
         () if b.key(row) != want.key.as_deref() => Some("kafka_key differs"),
         () if b.value(row) != value => Some("kafka_value differs"),
+        () if has_bad_name && !b.parsed_error(row).has_header_names() => {
+            Some("the row lacks the bytes of a header's name that is not UTF-8; a rebuild adds them")
+        }
         () if b.headers(row).as_ref() != Some(&want.headers) => Some("kafka_headers differs"),
         () if b.has_error(row) != has_error => Some("kafka_error differs"),
         () if b.schema_id(row) != schema_id.as_deref() => Some("kafka_schema_id differs"),

@@ -21,15 +21,15 @@ pub struct Wanted {
     pub offset: i64,
     /// Last offset of the batch, if the row stands for a batch that cannot be decoded.
     pub undecodable_to: Option<i64>,
-    /// In microseconds; `Err` on overflow.
-    pub timestamp: Option<Result<i64, ()>>,
+    /// In microseconds; `Err` has the milliseconds of one that does not fit.
+    pub timestamp: Option<Result<i64, i64>>,
     pub leader_epoch: i32,
     pub attributes: i32,
     pub base_offset: i64,
     pub producer: Option<(i64, i32, i32)>,
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
-    pub headers: Vec<(String, Option<Vec<u8>>)>,
+    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     pub appended: AppendTime,
 }
 
@@ -50,7 +50,7 @@ impl Wanted {
         let header = self
             .headers
             .iter()
-            .rfind(|(name, _)| name == VALUE_HEADER)
+            .rfind(|(name, _)| name == VALUE_HEADER.as_bytes())
             .and_then(|(_, value)| value.as_deref());
         Some(Part {
             bytes,
@@ -193,13 +193,14 @@ fn records(h: &BatchHeader, batch: &[u8], common: &Wanted) -> Option<Vec<Wanted>
         };
         let timestamp = match ms {
             Some(-1) => None,
-            ms => Some(ms.and_then(|ms| ms.checked_mul(1000)).ok_or(())),
+            Some(ms) => Some(ms.checked_mul(1000).ok_or(ms)),
+            None => Some(Err(h.base_timestamp.wrapping_add(r.timestamp_delta))),
         };
         let own = |b: &[u8]| b.to_vec();
         let mut headers = Vec::new();
-        for header in r.headers() {
+        for header in r.raw_headers() {
             let (key, value) = header.ok()?;
-            headers.push((key.to_string(), value.map(own)));
+            headers.push((own(key), value.map(own)));
         }
         let (key, value) = (r.key.map(own), r.value.map(own));
         rows.push(Wanted { offset, timestamp, key, value, headers, ..common.clone() });

@@ -8,15 +8,16 @@
 //! - Where typed columns replace the values, `kafka_value` holds only those that did not decode.
 //! - Null and empty stay distinct. Header lists are never null.
 //! - A timestamp that overflows microseconds is null with a `kafka_error`; -1 (none) is null without one.
+//! - A header's name that is not UTF-8 has U+FFFD, and its bytes are in `kafka_error`.
 //! - Nothing is allocated per record.
 //!
 //! Called by `convert`.
 
 use crate::LakeError::{self, Damaged};
 use crate::columns::Records;
+use crate::row_error::{self, AND, RowError};
 use crate::schema;
 use crate::write::cast::as_type;
-use crate::write::typed::AND;
 pub use crate::write::typed::Typed;
 pub(crate) use crate::write::typed::{merged, numbers, texts};
 use arrow_array::cast::AsArray;
@@ -34,9 +35,6 @@ use std::sync::Arc;
 
 /// Batch attribute bits that do not describe a record: transactional, and the delete horizon that compaction adds later.
 const OF_THE_BATCH: i16 = 0x50;
-/// Prefixes of `kafka_error` for an undecodable batch and for a bad timestamp.
-pub(crate) const UNDECODABLE: &str = "batch at offsets ";
-pub(crate) const BAD_TIMESTAMP: &str = "timestamp ";
 /// Bits of `kafka_attributes` above a batch's own, in rows without `kafka_value`: value and key were null.
 pub const VALUE_WAS_NULL: i32 = 1 << 16;
 pub const KEY_WAS_NULL: i32 = 1 << 17;
@@ -251,24 +249,37 @@ impl RowBuilder {
         };
         let us = ms.and_then(|ms| ms.checked_mul(1000));
         if us.is_none() {
-            let text = match ms {
-                Some(ms) => format!("{BAD_TIMESTAMP}{ms} ms is out of range"),
-                None => {
-                    format!("{BAD_TIMESTAMP}{} + {} ms is out of range", h.base_timestamp, r.timestamp_delta)
-                }
-            };
-            self.errors.push((self.offset.len() - 1, text));
+            self.add_error(match ms {
+                Some(ms) => row_error::of_timestamp(ms, 0),
+                None => row_error::of_timestamp(h.base_timestamp, r.timestamp_delta),
+            });
         }
         self.timestamp.push(us.filter(|_| ms != Some(-1)));
         self.key.push(r.key);
         self.value.push(r.value);
+
+        let mut has_changed_name = false;
         for header in r.headers() {
             let (key, value) = header.map_err(LakeError::damaged)?;
+            has_changed_name |= matches!(key, Cow::Owned(_));
             self.header_key.push(Some(key.as_bytes()));
             self.header_value.push(value);
         }
         self.header_ends.push(self.header_key.len() as i32);
+        if has_changed_name {
+            self.add_error(row_error::of_header_names(r));
+        }
         Ok(())
+    }
+
+    /// Adds to the error of the last row.
+    #[cold]
+    fn add_error(&mut self, text: String) {
+        let row = self.rows() - 1;
+        match self.errors.last_mut().filter(|(last, _)| *last == row) {
+            Some((_, error)) => error.extend([AND, &text]),
+            None => self.errors.push((row, text)),
+        }
     }
 
     /// Takes back rows of a batch that turned out to be broken; `fill` has not happened yet.
@@ -287,7 +298,7 @@ impl RowBuilder {
     fn push_undecodable(&mut self, h: &BatchHeader, batch: &[u8], why: &str) {
         let (base, last) = (h.base_offset, h.last_offset());
         self.undecodable.push(self.rows());
-        self.errors.push((self.rows(), format!("{UNDECODABLE}{base}..{last} cannot be decoded: {why}")));
+        self.errors.push((self.rows(), row_error::of_batch(base, last, why)));
         self.offset.push(base.max(self.from));
         self.timestamp.push(None);
         self.key.push(None);
@@ -483,11 +494,12 @@ impl Rows {
         let texts = (0..errors.len()).filter(|row| errors.is_valid(*row)).map(|row| (row, errors.value(row)));
         let (mut kept, mut undecodable) = (Vec::new(), Vec::new());
         for (row, text) in texts {
-            if text.starts_with(UNDECODABLE) {
+            let error = RowError::parse(text);
+            if error.is_batch {
                 undecodable.push(row);
-                kept.push((row, text.to_string()));
-            } else if text.starts_with(BAD_TIMESTAMP) {
-                kept.push((row, text.split(AND).next().unwrap_or(text).to_string()));
+            }
+            if !error.of_record.is_empty() {
+                kept.push((row, error.of_record.to_string()));
             }
         }
         Some(Rows {
@@ -531,7 +543,7 @@ impl Rows {
             let kept = (0..n).map(|row| stay.binary_search(&row).is_ok().then(|| value.value(row)));
             value = kept.collect();
         }
-        let errors = texts(n, merged(merged(self.errors, problems), notes));
+        let errors = texts(n, row_error::join(self.errors, merged(problems, notes)));
         let [id, epoch, sequence] = self.producer;
         let mut all: Vec<ArrayRef> = vec![
             self.partition,

@@ -1,13 +1,11 @@
 //! What decoding adds to rows: their typed columns, their errors and the ids of their schemas.
 
+use crate::row_error::AND;
 use arrow_array::builder::StringBuilder;
 use arrow_array::{ArrayRef, StringArray, new_null_array};
 use arrow_schema::DataType;
 use schemas::frame::Tag;
 use std::sync::Arc;
-
-/// The separator between two errors of a row.
-pub(super) const AND: &str = "; ";
 
 /// The result of decoding values into typed columns.
 pub struct Typed {

@@ -121,7 +121,9 @@ impl Decoder {
     #[cold]
     fn refuse(&mut self, slot: u32, node: u32, value: Value<'_>) {
         let Some(c) = self.columns.list().get(slot as usize) else {
-            return self.add_reason(format!("{}: {}", self.tree.path(node).join("."), value.refusal(None)));
+            // The reason must stay in one piece for those who split a row's error.
+            let name = self.tree.path(node).join(".").replace(crate::row_error::AND, ", ");
+            return self.add_reason(format!("{name}: {}", value.refusal(None)));
         };
         let kind = Some(c.kind).filter(|_| c.is_asked || !matches!(value, Value::Word(_)));
         self.explain(slot, &value.refusal(kind));

@@ -30,12 +30,13 @@ use crate::iceberg::spec::{Partition, UNSORTED};
 use crate::iceberg::stats;
 use crate::pool::StopFlag;
 use crate::rewrite::compact::{BATCH_ROWS, INPUT_BYTES_MAX};
+use crate::row_error::{self, RowError};
 use crate::schema;
 use crate::store::{PutError, Store, StoreError};
 use crate::write::cast::as_type;
 use crate::write::convert::Attempts;
 use crate::write::parquet::{self as ours, Finished};
-use crate::write::rows::{UNDECODABLE, merged, numbers, texts};
+use crate::write::rows::{merged, numbers, texts};
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, BinaryArray, BooleanArray, RecordBatch, StringArray};
 use arrow_schema::{ArrowError, DataType};
@@ -350,7 +351,7 @@ impl<'a> Values<'a> {
             batch.column_by_name(schema::ERROR).and_then(|a| a.as_string_opt::<i32>().cloned());
         let is_record = |row: usize| {
             let error = errors.as_ref().filter(|e| e.is_valid(row)).map(|e| e.value(row));
-            !error.is_some_and(|e| e.starts_with(UNDECODABLE))
+            !error.is_some_and(row_error::is_of_batch)
         };
         let rows = batch.num_rows();
         let (mut out, notes, schema_ids) = match &self.others {
@@ -368,13 +369,23 @@ impl<'a> Values<'a> {
         if self.has_news {
             let ids = batch.column_by_name(schema::SCHEMA_ID).filter(|_| self.others.is_some());
             out.push(ids.cloned().unwrap_or_else(|| numbers(rows, &schema_ids)));
-            let had = |row| errors.as_ref().filter(|e| e.is_valid(row)).map(|e| (row, e.value(row)));
-            // Keep only the reasons that decoding cannot produce again.
-            let stays = |e: &str| lasting(e, self.all, self.others.is_none());
-            let had = (0..rows).filter_map(had).filter_map(|(row, e)| Some((row, stays(e)?))).collect();
-            out.push(texts(rows, merged(had, notes)));
+            out.push(texts(rows, self.errors(errors.as_ref(), notes)));
         }
         Ok(out)
+    }
+
+    /// The new `kafka_error`: what decoding cannot produce again of the old one, and then `notes`.
+    fn errors(&self, old: Option<&StringArray>, notes: Vec<(usize, String)>) -> Vec<(usize, String)> {
+        let mut of_records = Vec::new();
+        let mut reasons = Vec::new();
+        for (row, text) in old.into_iter().flatten().enumerate() {
+            let Some(error) = text.map(RowError::parse) else { continue };
+            if !error.of_record.is_empty() {
+                of_records.push((row, error.of_record.to_string()));
+            }
+            reasons.extend(lasting(error.reasons, self.all, self.others.is_none()).map(|text| (row, text)));
+        }
+        row_error::join(of_records, merged(reasons, notes))
     }
 }
 
@@ -384,7 +395,7 @@ type New = (Vec<ArrayRef>, Vec<(usize, String)>, Vec<(usize, ::schemas::frame::T
 /// The parts of `error` that a fill does not decode again: those about keys without a column and, without the raw value, those
 /// about the value as a whole.
 fn lasting(error: &str, columns: &Columns, has_raw: bool) -> Option<String> {
-    if error.starts_with(UNDECODABLE) || (!has_raw && error.starts_with(NO_RECORD)) {
+    if !has_raw && error.starts_with(NO_RECORD) {
         return Some(error.to_string());
     }
     let stays = |part: &&str| (!has_raw && part.starts_with("value ")) || columns.is_about_other_key(part);

@@ -1,0 +1,159 @@
+//! The start of `kafka_error`, which holds the parts of a record that its row has no room for.
+//!
+//! ```text
+//! batch at offsets 7..9 cannot be decoded: <why>
+//! timestamp 1798761600000000000 ms is out of range; header names are not UTF-8, in hex: 6772f6df65; <reasons>
+//! ```
+//!
+//! Invariants:
+//! - Consumers of a cold topic get these parts back, so whatever writes the column again keeps them.
+//! - The reasons after them come from decoding and quote the value. `join` keeps those from being read as parts of the record.
+//! - The hex has one entry for each name that `kafka_headers` shows with U+FFFD, in their order.
+
+use crate::write::rows::merged;
+use protocol::records::Record;
+
+const BATCH: &str = "batch at offsets ";
+const BATCH_END: &str = " cannot be decoded: ";
+const TIMESTAMP: &str = "timestamp ";
+const TIMESTAMP_END: &str = " ms is out of range";
+const NAMES: &str = "header names are not UTF-8, in hex: ";
+/// The separator between two errors of a row.
+pub const AND: &str = "; ";
+
+pub fn of_batch(base: i64, last: i64, why: &str) -> String {
+    format!("{BATCH}{base}..{last}{BATCH_END}{why}")
+}
+
+/// For the timestamp `base + delta`, in milliseconds.
+pub fn of_timestamp(base: i64, delta: i64) -> String {
+    match base.checked_add(delta) {
+        Some(ms) => format!("{TIMESTAMP}{ms}{TIMESTAMP_END}"),
+        None => format!("{TIMESTAMP}{base} + {delta}{TIMESTAMP_END}"),
+    }
+}
+
+pub fn of_header_names(record: &Record<'_>) -> String {
+    let mut text = NAMES.to_string();
+    for (name, _) in record.raw_headers().flatten() {
+        if has_replacement(&String::from_utf8_lossy(name)) {
+            let digits = name.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+            text.extend(digits.filter_map(|digit| char::from_digit(digit.into(), 16)));
+            text.push(',');
+        }
+    }
+    text.pop();
+    text
+}
+
+fn has_replacement(name: &str) -> bool {
+    name.contains(char::REPLACEMENT_CHARACTER)
+}
+
+/// One row's `kafka_error`, taken apart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RowError<'a> {
+    /// The text that belongs to the record. It may be empty.
+    pub of_record: &'a str,
+    /// What decoding has said of the key and the value.
+    pub reasons: &'a str,
+    /// The row stands for a whole batch.
+    pub is_batch: bool,
+    pub timestamp_ms: Option<i64>,
+    names_hex: Option<&'a str>,
+}
+
+pub fn is_of_batch(error: &str) -> bool {
+    let offsets = || error.strip_prefix(BATCH)?.split_once(BATCH_END)?.0.split_once("..");
+    offsets().is_some_and(|(base, last)| base.parse::<i64>().is_ok() && last.parse::<i64>().is_ok())
+}
+
+/// The timestamp that `error` begins with, and the text after it.
+fn split_timestamp(error: &str) -> Option<(i64, &str)> {
+    let (number, rest) = error.strip_prefix(TIMESTAMP)?.split_once(TIMESTAMP_END)?;
+    let ms = match number.split_once(" + ") {
+        // Clients add these two without a check, too.
+        Some((base, delta)) => base.parse::<i64>().ok()?.wrapping_add(delta.parse().ok()?),
+        None => number.parse::<i64>().ok().filter(|ms| ms.checked_mul(1000).is_none())?,
+    };
+    Some((ms, rest.strip_prefix(AND).unwrap_or(rest)))
+}
+
+fn from_hex(hex: &str) -> Option<Vec<u8>> {
+    hex.as_bytes().chunks(2).map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect()
+}
+
+impl<'a> RowError<'a> {
+    pub fn parse(error: &'a str) -> RowError<'a> {
+        if is_of_batch(error) {
+            return RowError { of_record: error, is_batch: true, ..RowError::default() };
+        }
+
+        let mut parsed = RowError { reasons: error, ..RowError::default() };
+        if let Some((ms, rest)) = split_timestamp(error) {
+            parsed.timestamp_ms = Some(ms);
+            parsed.reasons = rest;
+        }
+        if let Some(names) = parsed.reasons.strip_prefix(NAMES) {
+            let (hex, rest) = names.split_once(AND).unwrap_or((names, ""));
+            parsed.names_hex = Some(hex);
+            parsed.reasons = rest;
+        }
+
+        parsed.of_record = error.strip_suffix(parsed.reasons).unwrap_or_default().trim_end_matches(AND);
+        parsed
+    }
+
+    pub fn has_header_names(&self) -> bool {
+        self.names_hex.is_some()
+    }
+
+    /// The names of the row's headers as they were sent. `shown` are those in `kafka_headers`.
+    pub fn header_names(self, shown: impl Iterator<Item = &'a str>) -> impl Iterator<Item = Vec<u8>> {
+        let mut sent = self.names_hex.into_iter().flat_map(|hex| hex.split(','));
+        shown.map(move |name| {
+            let hex = if has_replacement(name) { sent.next() } else { None };
+            hex.and_then(from_hex).unwrap_or_else(|| name.into())
+        })
+    }
+}
+
+/// The errors of some rows. Both lists are in the order of their rows.
+pub fn join(of_records: Vec<(usize, String)>, mut reasons: Vec<(usize, String)>) -> Vec<(usize, String)> {
+    // A reason may begin with the name of a field, which can be any text.
+    for (_, reason) in &mut reasons {
+        if !RowError::parse(reason).of_record.is_empty() {
+            reason.insert_str(0, "field ");
+        }
+    }
+    merged(of_records, reasons)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parts_of_a_record_come_back() {
+        let own = format!("{}; {NAMES}61ff,efbfbd", of_timestamp(i64::MAX, 1));
+        let text = format!("{own}; n: 'x' is not a long");
+        let parsed = RowError::parse(&text);
+        assert_eq!((parsed.of_record, parsed.reasons), (own.as_str(), "n: 'x' is not a long"));
+        assert_eq!(parsed.timestamp_ms, Some(i64::MIN));
+
+        let names: Vec<_> = parsed.header_names(["a\u{fffd}", "b", "\u{fffd}"].into_iter()).collect();
+        assert_eq!(names, [b"a\xff", &b"b"[..], "\u{fffd}".as_bytes()]);
+    }
+
+    #[test]
+    fn no_reason_is_read_as_a_part_of_the_record() {
+        for reason in [of_batch(1, 2, "x"), of_timestamp(i64::MAX, 0), format!("{NAMES}ff")] {
+            let alone = join(Vec::new(), vec![(0, reason.clone())]);
+            assert_eq!(RowError::parse(&alone[0].1).of_record, "", "{reason}");
+
+            let own = of_timestamp(i64::MIN, 0);
+            let both = join(vec![(0, own.clone())], vec![(0, reason)]);
+            assert_eq!(RowError::parse(&both[0].1).of_record, own);
+        }
+    }
+}
