@@ -6,6 +6,7 @@
 
 use crate::cluster::role;
 use crate::write::commit::{self, snapshot_id, store_all, uuid_text};
+use crate::write::unproposed::JobFiles;
 use crate::{Lake, record};
 use lipno_broker::broker::Broker;
 use lipno_broker::config::topic::{TopicConfig, effective};
@@ -347,7 +348,7 @@ async fn advance(
     stop: &StopFlag,
 ) -> Result<Ran, LakeError> {
     let (store, held, term, image) =
-        (lake.store()?, lake.held.job(topic), role::term(broker), broker.metadata.image());
+        (lake.store()?, JobFiles::new(broker, lake, topic), role::term(broker), broker.metadata.image());
     let Some(table) = image.lake.get(&topic).filter(|t| is_due(broker, &image, (topic, kept), t)) else {
         return Ok(Ran::Done(None));
     };
@@ -377,7 +378,7 @@ async fn advance(
         starts: &starts,
         seen: &kept.seen,
         uuid: uuid_text(broker),
-        attempts: &held.names,
+        attempts: held.names(),
         now_ms,
     };
     let was = before.offsets.clone();
@@ -395,9 +396,10 @@ async fn advance(
         ..latest.clone()
     };
     let addition = addition(broker, &store, (topic, &next), (&mut base, &had), after).await?;
-    let (metadata, _) = store_all(&store, &held.names, Arc::new(base), addition).await?;
+    let (metadata, _) = store_all(&store, held.names(), Arc::new(base), addition).await?;
     let next = LakeLatest { metadata: metadata.path, ..next };
     let command = Command::CommitLakeLatest { topic, generation: table.generation, next };
+    lake.held.mark_proposed(held.names());
     let answer = role::propose(broker, lake, term, command).await.map(|a| a.outcome);
     // An earlier copy of the command may have been accepted. The next run sees that.
     record::accepted(answer).map_err(|why| LakeError::Conflict(why.to_string()))?;

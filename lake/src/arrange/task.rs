@@ -12,6 +12,7 @@ use crate::Lake;
 use crate::cluster::role;
 use crate::maintain::merge::MergeJob;
 use crate::maintain::task::on_the_pool;
+use crate::write::unproposed::JobFiles;
 use lipno_broker::broker::Broker;
 use lipno_broker::config::topic::TopicConfig;
 use lipno_broker::metrics::table::{ARRANGING_WAITS, UNARRANGED_BYTES};
@@ -76,14 +77,14 @@ async fn step(
     let (broker, of, stop, mut own) =
         (broker.clone(), lake.clone(), lake.pool.stop_flag(), std::mem::take(memory));
     let work = async move || {
-        let (store, held, term) = (of.store()?, of.held.job(topic), role::term(&broker));
+        let (store, held, term) = (of.store()?, JobFiles::new(&broker, &of, topic), role::term(&broker));
         let job = MergeJob {
             broker: &broker,
             lake: &of,
             store,
             topic,
             term,
-            attempts: held.names.clone(),
+            attempts: held.names().clone(),
             stop: &stop,
         };
         let done =

@@ -7,6 +7,7 @@
 use super::{adopt, mend};
 use crate::cluster::role;
 use crate::maintain::merge::MergeJob;
+use crate::write::unproposed::JobFiles;
 use crate::{Lake, record};
 use lipno_broker::broker::Broker;
 use lipno_broker::metrics::table::{COLD_DISK_BYTES, COLD_UNSAVED_BYTES, SAVE_AGE};
@@ -95,14 +96,15 @@ async fn work(
     let (slot, stop) = (pool.next_slot().await.ok_or(Stopped)?, pool.stop_flag());
     let (broker, lake, topic) = (broker.clone(), lake.clone(), topic.clone());
     let job = async move || {
-        let (store, held, term) = (lake.store()?, lake.held.job(topic.id), role::term(&broker));
+        let (store, held, term) =
+            (lake.store()?, JobFiles::new(&broker, &lake, topic.id), role::term(&broker));
         let job = MergeJob {
             broker: &broker,
             lake: &lake,
             store,
             topic: topic.id,
             term,
-            attempts: held.names.clone(),
+            attempts: held.names().clone(),
             stop: &stop,
         };
         match work {

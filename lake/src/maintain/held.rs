@@ -14,12 +14,19 @@ use tiering::write::convert::Attempts;
 /// The partition index under which a commit holds the table's metadata objects.
 pub(crate) const TABLE: PartitionIndex = PartitionIndex(-1);
 
+struct JobNames {
+    topic: TopicId,
+    names: Attempts,
+    /// How many names there were at the job's last proposal.
+    proposed: usize,
+}
+
 #[derive(Default)]
 struct Names {
     /// Names stored by conversions of ranges and by their commits.
     ranges: BTreeMap<TopicPartition, Attempts>,
     /// Names stored by merges, rebuilds and other jobs that replace files.
-    jobs: Vec<(TopicId, Attempts)>,
+    jobs: Vec<JobNames>,
     /// Tables that are being rebuilt now, and whether the rebuild is about to end.
     rebuilt: BTreeMap<TopicId, bool>,
 }
@@ -34,10 +41,19 @@ pub(crate) struct Job<'a> {
     pub names: Attempts,
 }
 
+impl Job<'_> {
+    /// The names that came after the last `Held::mark_proposed`.
+    pub fn unproposed(&self) -> Vec<String> {
+        let all = self.held.0.lock();
+        let own = all.jobs.iter().find(|job| Arc::ptr_eq(&job.names, &self.names));
+        own.map(|job| job.names.lock().iter().skip(job.proposed).cloned().collect()).unwrap_or_default()
+    }
+}
+
 impl Drop for Job<'_> {
     fn drop(&mut self) {
         let mut all = self.held.0.lock();
-        all.jobs.retain(|(_, names)| !Arc::ptr_eq(names, &self.names));
+        all.jobs.retain(|job| !Arc::ptr_eq(&job.names, &self.names));
         all.rebuilt.retain(|topic, _| Some(*topic) != self.rebuilds);
     }
 }
@@ -57,8 +73,15 @@ impl Held {
     /// A list for the names of a job that replaces files of a table.
     pub fn job(&self, topic: TopicId) -> Job<'_> {
         let names = Attempts::default();
-        self.0.lock().jobs.push((topic, names.clone()));
+        self.0.lock().jobs.push(JobNames { topic, names: names.clone(), proposed: 0 });
         Job { held: self, rebuilds: None, names }
+    }
+
+    /// Notes that a table may from now on refer to any name that a job has so far.
+    pub fn mark_proposed(&self, names: &Attempts) {
+        if let Some(job) = self.0.lock().jobs.iter_mut().find(|job| Arc::ptr_eq(&job.names, names)) {
+            job.proposed = names.lock().len();
+        }
     }
 
     /// Like `job`, for a rebuild. A table has at most one rebuild.
@@ -86,20 +109,20 @@ impl Held {
     /// Whether any work on the topic is in progress that may still store objects.
     pub fn has(&self, topic: TopicId) -> bool {
         let all = self.0.lock();
-        all.ranges.keys().any(|id| id.topic == topic) || all.jobs.iter().any(|(id, _)| *id == topic)
+        all.ranges.keys().any(|id| id.topic == topic) || all.jobs.iter().any(|job| job.topic == topic)
     }
 
     /// The names of one table and of its dead letters.
     pub fn of(&self, topic: TopicId) -> BTreeSet<String> {
         let all = self.0.lock();
         let ranges = all.ranges.iter().filter(|(id, _)| id.topic == topic).map(|(_, names)| names);
-        let jobs = all.jobs.iter().filter(|(id, _)| *id == topic).map(|(_, names)| names);
+        let jobs = all.jobs.iter().filter(|job| job.topic == topic).map(|job| &job.names);
         ranges.chain(jobs).flat_map(|names| names.lock().clone()).collect()
     }
 
     pub fn all(&self) -> BTreeSet<String> {
         let all = self.0.lock();
-        let lists = all.ranges.values().chain(all.jobs.iter().map(|(_, names)| names));
+        let lists = all.ranges.values().chain(all.jobs.iter().map(|job| &job.names));
         lists.flat_map(|names| names.lock().clone()).collect()
     }
 }
@@ -108,6 +131,17 @@ impl Held {
 mod tests {
     use super::*;
     use protocol::ids::Uuid;
+
+    #[test]
+    fn a_proposal_covers_the_earlier_names_of_its_own_job() {
+        let held = Held::default();
+        let [first, second] = [(); 2].map(|()| held.job(TopicId::default()));
+        first.names.lock().push("a".into());
+        second.names.lock().push("b".into());
+        held.mark_proposed(&first.names);
+        first.names.lock().push("c".into());
+        assert_eq!([first.unproposed(), second.unproposed()], [["c"], ["b"]]);
+    }
 
     #[test]
     fn a_job_that_ends_leaves_the_names_of_others() {

@@ -13,6 +13,7 @@ use crate::cold::checks;
 use crate::publish::version_hint;
 use crate::write::commit::{self, Stored, Write};
 use crate::write::conversions::may_share;
+use crate::write::unproposed::JobFiles;
 use crate::{Lake, columns, record};
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
@@ -140,8 +141,8 @@ pub async fn merge_and_expire(
     apart: BTreeSet<String>,
     stop: &StopFlag,
 ) -> Result<Merged, LakeError> {
-    let (store, held) = (lake.store()?, lake.held.job(topic));
-    MergeJob { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop }
+    let (store, held) = (lake.store()?, JobFiles::new(broker, lake, topic));
+    MergeJob { broker, lake, store, topic, term: role::term(broker), attempts: held.names().clone(), stop }
         .run(apart)
         .await
 }
@@ -150,9 +151,16 @@ pub async fn merge_and_expire(
 /// files from before a rebuild.
 pub(crate) async fn begin_history(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId, stop: &StopFlag) {
     let Ok(store) = lake.store() else { return };
-    let held = lake.held.job(topic);
-    let t =
-        MergeJob { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop };
+    let held = JobFiles::new(broker, lake, topic);
+    let t = MergeJob {
+        broker,
+        lake,
+        store,
+        topic,
+        term: role::term(broker),
+        attempts: held.names().clone(),
+        stop,
+    };
     if let Err(why) = t.commit(Change::default()).await
         && why != LakeError::Stopped
     {
@@ -440,6 +448,7 @@ impl MergeJob<'_> {
             let stored = stored.await?;
             let (beside, Stored { base, metadata, bytes, dead_letters, .. }) = (stored.beside(), stored);
             let (at, by) = (metadata.clone(), (self.topic, self.term));
+            self.lake.held.mark_proposed(&self.attempts);
             let answer =
                 commit::propose(self.broker, self.lake, by, base, at, Vec::new(), beside, None).await;
             let image = self.broker.metadata.image();

@@ -14,6 +14,7 @@ use super::merge::{Change, MergeJob};
 use crate::cluster::questions::Question;
 use crate::cluster::role;
 use crate::columns::format_of;
+use crate::write::unproposed::JobFiles;
 use crate::{Lake, columns, record};
 use futures::StreamExt;
 use futures::future::join_all;
@@ -178,14 +179,14 @@ async fn widen(
     topic: TopicId,
     stop: &StopFlag,
 ) -> Result<usize, LakeError> {
-    let (store, held) = (lake.store()?, lake.held.job(topic));
+    let (store, held) = (lake.store()?, JobFiles::new(broker, lake, topic));
     run(&MergeJob {
         broker,
         lake,
         store,
         topic,
         term: role::term(broker),
-        attempts: held.names.clone(),
+        attempts: held.names().clone(),
         stop,
     })
     .await

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - An object is stored after those that it refers to, and the proposal comes last.
-//! - An object of one attempt is never used by another attempt and never removed here, whatever the outcome.
+//! - An object of one attempt is never used by another attempt and, once it was proposed, never removed here.
 //! - A cached table state is used only while the Raft record names it.
 //!
 //! Called by the lake write task, whose commit machines decide, and by maintenance and rebuilds.
@@ -317,7 +317,11 @@ pub async fn write_rows(
     let pause = if is_starved { pauses::ask_for(broker, lake, w.topic).await } else { None };
     // The semaphore is never closed.
     let _one = writes.acquire().await;
+    let attempts = w.attempts.clone();
     let stored = write(lake, w).await;
+    if stored.is_err() {
+        super::unproposed::remove(broker, lake, topic, attempts.lock().clone());
+    }
     // Check again, because `write` read the record anew and the table may have begun again in between.
     check()?;
     Ok(Stored { pause, ..stored? })

@@ -7,7 +7,7 @@
 //!
 //! Called by the lake write task, which decides what is converted.
 
-use super::commit;
+use super::{commit, unproposed};
 use crate::Lake;
 use crate::cold::checks::Fresh;
 use crate::columns::TableColumns;
@@ -246,8 +246,14 @@ async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> 
     let (shaper, now_ms) = (shaper(&broker, lake, topic), broker.clock.now().wall_ms);
     let done = convert_many(&ranges, shaper, &read, &store, &attempts, stop, now_ms);
     // After a panic or an error the ranges are converted one by one, which finds the range at fault.
-    let Ok(Ok(Many { parts })) = AssertUnwindSafe(done).catch_unwind().await else { return orders };
-    let Some(parts) = all_proven(&store, &orders, parts, stop).await else { return orders };
+    let parts = match AssertUnwindSafe(done).catch_unwind().await {
+        Ok(Ok(Many { parts })) => all_proven(&store, &orders, parts, stop).await,
+        _ => None,
+    };
+    let Some(parts) = parts else {
+        orders.iter().for_each(|(_, report)| report.remove_files());
+        return orders;
+    };
     let (mut told, mut left, mut reports) = (Vec::new(), Vec::new(), Vec::new());
     for ((order, report), part) in orders.into_iter().zip(parts) {
         match part {
@@ -328,7 +334,13 @@ impl ConversionReport {
         self.lake.failed(&self.broker, self.id.topic, &self.named(why));
     }
 
+    fn remove_files(&self) {
+        unproposed::remove(&self.broker, &self.lake, self.id.topic, self.attempts.lock().clone());
+    }
+
     fn failed(&self) -> Report {
+        // `discard` follows, but acts only in a folder that is not shared.
+        self.remove_files();
         Report::Event(self.id, upload::Event::ConvertFailed { leftovers: self.attempts.lock().clone() })
     }
 

@@ -2,7 +2,7 @@
 //!
 //! `task` is the loop: `watch` tells it which partitions have new records, `part` is its state for each, `conversions` turns the
 //! records into data files, and `commit` adds those to the table, with `others` for the tables beside it.
-//! `deleted_topics` finishes the tables of deleted topics.
+//! `deleted_topics` finishes the tables of deleted topics, and `unproposed` removes the files of failed attempts.
 
 pub(crate) mod commit;
 pub(crate) mod conversions;
@@ -11,4 +11,5 @@ mod others;
 mod part;
 mod propose;
 pub mod task;
+pub(crate) mod unproposed;
 pub(crate) mod watch;
