@@ -213,7 +213,9 @@ impl Joiner<'_> {
         let question = Question::Sees { path: path.clone() };
         let seen =
             join_all(others.iter().map(|id| ask::one::<bool>(self.broker, *id, &question, 2 * SOON))).await;
-        store.delete(&path).await.map_err(|e| failed(e.to_string()))?;
+        if let Err(why) = store.delete(&path).await {
+            tracing::info!("lake: the test file {path} stays: {why}");
+        }
         match (seen.contains(&Ok(true)), seen.contains(&Ok(false))) {
             (true, _) => Ok(()),
             (false, true) => Err(not_the_same(&store, "they do not find a file that it has just written")),

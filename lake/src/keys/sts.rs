@@ -98,11 +98,10 @@ fn key_of(body: &str) -> Option<Key> {
 
 impl Sts {
     pub fn new(config: &VendingConfig, calls: &Calls) -> Result<Sts, LakeError> {
-        let named = calls
-            .endpoint(("lake.s3.sts.endpoint", config.sts_endpoint.as_deref()), "AWS_ENDPOINT_URL_STS")?;
+        let named = calls.endpoint(("lake.s3.sts.endpoint", config.sts_endpoint.as_deref()), "sts")?;
         let url = match (named.or_else(|| calls.other_store.clone()), &config.role_arn) {
             (Some(url), _) => url,
-            (None, Some(_)) => Calls::at_aws("sts", &calls.region),
+            (None, Some(_)) => calls.at_aws("sts", &calls.region),
             (None, None) => {
                 return Err(Refused(
                     "lake.catalog.client.config=vended needs lake.s3.role.arn on AWS".into(),

@@ -134,7 +134,11 @@ impl Copies {
         let first = (former / REMOVED * REMOVED).saturating_sub(KEPT) + 1;
         let old = version.saturating_sub(KEPT).min(former);
         let copies: Vec<String> = (first..=old).map(|v| layout::metadata_copy(location, v)).collect();
-        if copies.is_empty() { Ok(()) } else { store.delete_all(copies).await.map_err(LakeError::from) }
+        if copies.is_empty() {
+            Ok(())
+        } else {
+            store.unless_denied(store.delete_all(copies).await).map_err(LakeError::from)
+        }
     }
 
     /// Copies a table's current version if the hint is behind, because a copy may have failed or been interrupted by a kill.

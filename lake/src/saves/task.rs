@@ -304,7 +304,7 @@ impl Task<'_> {
             .into_iter()
             .filter(|part| now.wall_ms - part.modified_ms >= PART_AGE_MS && !is_named(&part.path));
         let all: Vec<String> = old.chain(unused.map(|part| part.path)).collect();
-        if all.is_empty() { Ok(()) } else { Ok(store.delete_all(all).await?) }
+        if all.is_empty() { Ok(()) } else { Ok(store.unless_denied(store.delete_all(all).await)?) }
     }
 }
 

@@ -12,8 +12,7 @@ use tiering::store::{Bucket, Call, Calls, Store};
 fn calls(broker: &Broker, lake: &Lake) -> Result<Arc<Calls>, String> {
     let of_lake = lake.store().ok().and_then(|store| store.calls());
     if of_lake.is_none() && lake.schemas.glue.get().is_none() {
-        let none = Bucket { name: "none".into(), prefix: String::new() };
-        let store = Store::open_s3(&none, &broker.config.lake.s3).map_err(|e| e.to_string())?;
+        let store = Store::open_s3(&Bucket::unused(), &broker.config.lake.s3).map_err(|e| e.to_string())?;
         lake.schemas.glue.get_or_init(|| Arc::new(store));
     }
     of_lake.or_else(|| lake.schemas.glue.get()?.calls()).ok_or_else(|| "there is no key for Glue".into())
@@ -28,9 +27,9 @@ pub async fn source(broker: &Broker, lake: &Lake, id: [u8; 16]) -> Result<Option
     let calls = calls(broker, lake)?;
     let region = config.glue_region.as_ref().unwrap_or(&calls.region);
     let url = calls
-        .endpoint(("lake.glue.endpoint", config.glue_endpoint.as_deref()), "AWS_ENDPOINT_URL_GLUE")
+        .endpoint(("lake.glue.endpoint", config.glue_endpoint.as_deref()), "glue")
         .map_err(|e| e.to_string())?;
-    let url = url.unwrap_or_else(|| Calls::at_aws("glue", region)) + "/";
+    let url = url.unwrap_or_else(|| calls.at_aws("glue", region)) + "/";
     let headers = vec![
         ("content-type", "application/x-amz-json-1.1".into()),
         ("x-amz-target", "AWSGlue.GetSchemaVersion".into()),

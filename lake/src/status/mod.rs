@@ -230,6 +230,8 @@ fn add_metadata(s: &mut Status, m: &TableMetadata) {
 /// when the store is unreachable.
 const METADATA_WAIT: Duration = Duration::from_secs(5);
 
+const NO_DELETES: &str = "files cannot be removed, because the bucket denies deletes. Commits, saves and releases go on, but \
+                          unused and expired files stay. Give the broker the right s3:DeleteObject";
 const AWAY: &str = "the lake's store does not answer";
 
 /// Awaits the store for up to `METADATA_WAIT`. A timeout sets `is_away`, and later calls then fail at once.
@@ -317,6 +319,8 @@ pub async fn status(
     tables.sort_by(|a, b| (&a.topic, &a.table).cmp(&(&b.topic, &b.table)));
     let store_error = lake.trouble().or_else(|| is_away.then(|| AWAY.to_string()));
     let store_error = store_error.or_else(|| sharing::troubles(&image));
+    let denies_deletes = lake.store.get().is_some_and(|store| store.denies_deletes());
+    let store_error = store_error.or_else(|| denies_deletes.then(|| NO_DELETES.to_string()));
     let writers = metadata::lake::owners::writers(&image).map(|id| id.0).collect();
     let keys_error = lake.vendor.get().and_then(|vendor| vendor.error());
     Overview {

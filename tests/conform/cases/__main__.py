@@ -80,6 +80,7 @@ def load_cases():
     from . import (  # noqa: F401
         after_abort,
         audit,
+        aws_setups,
         backup,
         cluster_tools,
         cold,
@@ -115,8 +116,10 @@ def load_cases():
         lake_keys,
         lake_live,
         lake_live_load,
+        lake_odd_records,
         lake_random,
         lake_rebuild,
+        lake_refusals,
         lake_rest,
         lake_spark,
         lake_trino,

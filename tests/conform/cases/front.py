@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import json
+import ssl
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -34,7 +35,7 @@ def as_json(status: int, value: Any) -> tuple[int, bytes]:
 
 
 class Front:
-    def __init__(self, answer: Callable[[Request], Answer]) -> None:
+    def __init__(self, answer: Callable[[Request], Answer], tls: ssl.SSLContext | None = None) -> None:
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
             disable_nagle_algorithm = True
@@ -57,14 +58,18 @@ class Front:
                 self.send_response(given[0])
                 self.send_header("Content-Type", "application/json")
                 self.send_header("Content-Length", str(len(given[1])))
+                if self.command == "PUT":
+                    self.send_header("ETag", '"any"')
                 self.end_headers()
                 self.wfile.write(given[1])
 
-            do_GET = do_POST = do_DELETE = do_HEAD = serve
+            do_GET = do_PUT = do_CONNECT = do_POST = do_DELETE = do_HEAD = serve
 
         self.server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.port = self.server.server_address[1]
-        self.url = f"http://127.0.0.1:{self.port}"
+        if tls:
+            self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
+        self.url = f"{'https' if tls else 'http'}://127.0.0.1:{self.port}"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def stop(self) -> None:

@@ -19,6 +19,7 @@ from pathlib import Path
 
 from .broker import wait_for
 from .case import Context
+from .front import Answer, Request
 from .ports import free_port
 
 BUCKET = "lakes"
@@ -121,6 +122,8 @@ class Proxy:
         self.trouble = None
         # Called with the method and the path of each request, which waits until it returns.
         self.before: Callable[[str, str], None] = lambda *_: None
+        # Answers in the store's place, unless it gives `None`.
+        self.rule: Callable[[Request], Answer] = lambda _: None
         self.signed_by = signed_by
         self.refused = 0
         self.made = 0
@@ -144,6 +147,9 @@ class Proxy:
                 if not proxy.lets_in(self.headers.get("Authorization") or ""):
                     return self.say(403, b"<Error><Code>AccessDenied</Code></Error>")
                 proxy.before(self.command, self.path)
+                headers = {name.lower(): value for name, value in self.headers.items()}
+                if ruled := proxy.rule(Request(self.command, self.path, headers, body)):
+                    return self.say(*ruled)
                 kind = proxy.choose(self.command)
                 if kind in ("503", "500"):
                     return self.say(int(kind))

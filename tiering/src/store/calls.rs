@@ -5,7 +5,9 @@
 //! - Calls are signed with the bucket's keys, so profiles and roles work as they do for S3.
 //! - The client is made by the first call.
 
+use super::endpoints::Endpoints;
 use super::settings::{Environment, Settings, checked_url};
+use super::wire::Connector;
 use super::{Bucket, StoreError};
 use crate::LakeError::{self, Refused, Retry};
 use bytes::Bytes;
@@ -13,14 +15,13 @@ use futures::TryStreamExt;
 use object_store::aws::{
     AmazonS3Builder, AmazonS3ConfigKey, AwsAuthorizer, AwsCredential, AwsCredentialProvider,
 };
-use object_store::client::{HttpClient, HttpConnector, HttpRequest, SpawnedReqwestConnector};
+use object_store::client::{HttpClient, HttpConnector, HttpRequest};
 use object_store::path::Path as ObjectPath;
 use object_store::{
     ClientOptions, Error, HeaderValue, ObjectStoreExt, RetryConfig, StaticCredentialProvider,
 };
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::runtime::Handle;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// A page of 100 wide tables fits.
@@ -58,16 +59,22 @@ pub struct Calls {
     pub region: String,
     /// The S3 endpoint, unless it is AWS's own.
     pub other_store: Option<String>,
-    env: Environment,
+    endpoints: Endpoints,
     /// Of the bucket's clients.
     builder: AmazonS3Builder,
     keys: AwsCredentialProvider,
-    io: Handle,
+    caller: Arc<Caller>,
+}
+
+/// Sends calls with the bucket's proxy and certificates, also those that get its keys.
+pub(super) struct Caller {
+    env: Environment,
+    connector: Connector,
     client: OnceLock<HttpClient>,
 }
 
 /// An error with its causes, which say what went wrong with a connection.
-fn with_causes(e: &dyn std::error::Error) -> String {
+pub(super) fn with_causes(e: &dyn std::error::Error) -> String {
     let mut all: Vec<String> =
         std::iter::successors(Some(e), |e| e.source()).map(ToString::to_string).collect();
     all.dedup_by(|cause, before| before.contains(cause.as_str()));
@@ -77,37 +84,67 @@ fn with_causes(e: &dyn std::error::Error) -> String {
 impl Calls {
     pub(super) fn new(
         bucket: &Bucket,
-        (settings, env): (&Settings, &Environment),
+        settings: &Settings,
         (builder, keys): (AmazonS3Builder, AwsCredentialProvider),
-        io: Handle,
+        caller: Arc<Caller>,
     ) -> Calls {
-        let other_store = settings.endpoint.clone().filter(|url| !url.contains(".amazonaws.com"));
-        let (bucket, region, env) = (bucket.clone(), settings.region.clone(), env.clone());
-        Calls { bucket, region, other_store, env, builder, keys, io, client: OnceLock::new() }
+        let endpoints = settings.endpoints.clone();
+        let region = settings.region.clone();
+        let is_other =
+            |url: &String| !url.contains(".amazonaws.com") && *url != endpoints.at_aws("s3", &region);
+        let other_store = settings.endpoint.clone().filter(is_other);
+        Calls { bucket: bucket.clone(), region, other_store, endpoints, builder, keys, caller }
     }
 
-    /// The endpoint that a config names, or else a variable such as `AWS_ENDPOINT_URL_GLUE`, or `AWS_ENDPOINT_URL`.
+    /// The endpoint of a service such as `glue` that a config names, or else a variable or the profile.
     pub fn endpoint(
         &self,
         (config, value): (&str, Option<&str>),
-        variable: &str,
+        service: &str,
     ) -> Result<Option<String>, StoreError> {
-        let of_env =
-            || [variable, "AWS_ENDPOINT_URL"].into_iter().find_map(|name| Some((name, self.env.get(name)?)));
-        value.map(|url| (config, url)).or_else(of_env).map(|(name, url)| checked_url(name, url)).transpose()
+        value.map_or_else(|| self.endpoints.named(service), |url| checked_url(config, url).map(Some))
     }
 
     /// AWS's own endpoint of a service.
-    pub fn at_aws(service: &str, region: &str) -> String {
-        format!(
-            "https://{service}.{region}.amazonaws.com{}",
-            if region.starts_with("cn-") { ".cn" } else { "" }
-        )
+    pub fn at_aws(&self, service: &str, region: &str) -> String {
+        self.endpoints.at_aws(service, region)
     }
 
     /// The KMS key with which the broker has objects encrypted.
     pub fn kms_key(&self) -> Option<&str> {
-        self.env.get("AWS_SSE_KMS_KEY_ID")
+        self.caller.env.get("AWS_SSE_KMS_KEY_ID")
+    }
+
+    /// Returns any answer, whatever its status. After `Retry` it is unknown whether the call took effect.
+    pub async fn send(&self, call: Call<'_>) -> Result<Reply, LakeError> {
+        if call.signed_for.is_none() {
+            return self.caller.send(call, None).await;
+        }
+        let no_key = |why: String| Retry(format!("there is no key to sign with: {why}"));
+        let key = tokio::time::timeout(TIMEOUT, self.keys.get_credential()).await;
+        let key = key.map_err(|e| no_key(e.to_string()))?.map_err(|e| no_key(e.to_string()))?;
+        self.caller.send(call, Some(&key)).await
+    }
+
+    /// Whether the store lets this key read an object that exists. `path` is below the lake's root.
+    pub async fn may_read(&self, key: &SessionKey, path: &str) -> Result<bool, StoreError> {
+        let SessionKey { id: key_id, secret: secret_key, token } = key.clone();
+        let keys = StaticCredentialProvider::new(AwsCredential { key_id, secret_key, token: Some(token) });
+        let builder = self.builder.clone().with_credentials(Arc::new(keys));
+        let builder = builder.with_retry(RetryConfig { max_retries: 2, ..RetryConfig::default() });
+        let client = builder.build()?;
+        let name = ObjectPath::parse(format!("{}/{path}", self.bucket.prefix)).map_err(Error::from)?;
+        match client.get(&name).await {
+            Ok(_) => Ok(true),
+            Err(Error::PermissionDenied { .. }) => Ok(false),
+            Err(e) => Err(e.into()),
+        }
+    }
+}
+
+impl Caller {
+    pub fn new(env: &Environment, connector: Connector) -> Caller {
+        Caller { env: env.clone(), connector, client: OnceLock::new() }
     }
 
     fn client(&self) -> Result<&HttpClient, Error> {
@@ -122,11 +159,11 @@ impl Calls {
             }
         }
         let options = options.with_allow_http(true).with_timeout(TIMEOUT);
-        let client = SpawnedReqwestConnector::new(self.io.clone()).connect(&options)?;
+        let client = self.connector.connect(&options)?;
         Ok(self.client.get_or_init(|| client))
     }
 
-    async fn request(&self, call: Call<'_>) -> Result<HttpRequest, LakeError> {
+    fn request(call: Call<'_>, key: Option<&AwsCredential>) -> Result<HttpRequest, LakeError> {
         let invalid = |what: &str| Refused(format!("{what} cannot be sent in an HTTP request"));
         let mut request = HttpRequest::new(call.body.into());
         // The signer would panic on a URL that does not parse.
@@ -138,23 +175,18 @@ impl Calls {
                 HeaderValue::from_str(&value).map_err(|_| invalid(&format!("the value for {name}")))?;
             request.headers_mut().insert(name, value);
         }
-        if let Some((service, region)) = call.signed_for {
-            let key = self
-                .keys
-                .get_credential()
-                .await
-                .map_err(|e| Retry(format!("there is no key to sign with: {e}")))?;
-            AwsAuthorizer::new(&key, service, region).authorize(&mut request, None);
+        if let Some(((service, region), key)) = call.signed_for.zip(key) {
+            AwsAuthorizer::new(key, service, region).authorize(&mut request, None);
         }
         Ok(request)
     }
 
-    /// Returns any answer, whatever its status. After `Retry` it is unknown whether the call took effect.
-    pub async fn send(&self, call: Call<'_>) -> Result<Reply, LakeError> {
+    /// As `Calls::send`, with the key that signs.
+    pub async fn send(&self, call: Call<'_>, key: Option<&AwsCredential>) -> Result<Reply, LakeError> {
         let url = call.url;
         let away = |e: &dyn std::error::Error| Retry(format!("no answer from {url}: {}", with_causes(e)));
         let exchange = async {
-            let request = self.request(call).await?;
+            let request = Caller::request(call, key)?;
             let answer = self.client().map_err(|e| Refused(e.to_string()))?.execute(request).await;
             let (head, body) = answer.map_err(|e| away(&e))?.into_parts();
             let (mut pieces, mut body) = (body.bytes_stream(), Vec::new());
@@ -171,20 +203,5 @@ impl Calls {
             Ok(Reply { status: head.status.as_u16(), error_type, body: body.into() })
         };
         tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|e| Err(away(&e)))
-    }
-
-    /// Whether the store lets this key read an object that exists. `path` is below the lake's root.
-    pub async fn may_read(&self, key: &SessionKey, path: &str) -> Result<bool, StoreError> {
-        let SessionKey { id: key_id, secret: secret_key, token } = key.clone();
-        let keys = StaticCredentialProvider::new(AwsCredential { key_id, secret_key, token: Some(token) });
-        let builder = self.builder.clone().with_credentials(Arc::new(keys));
-        let builder = builder.with_retry(RetryConfig { max_retries: 2, ..RetryConfig::default() });
-        let client = builder.with_http_connector(SpawnedReqwestConnector::new(self.io.clone())).build()?;
-        let name = ObjectPath::parse(format!("{}/{path}", self.bucket.prefix)).map_err(Error::from)?;
-        match client.get(&name).await {
-            Ok(_) => Ok(true),
-            Err(Error::PermissionDenied { .. }) => Ok(false),
-            Err(e) => Err(e.into()),
-        }
     }
 }

@@ -11,13 +11,19 @@
 //! special.
 
 mod calls;
+mod demands;
+mod endpoints;
 mod group;
+mod identity;
+mod issuers;
+mod keys;
 mod leftovers;
 mod parts;
 mod profile;
 mod put;
 mod s3;
 mod settings;
+mod sources;
 mod staged;
 mod wire;
 
@@ -212,7 +218,9 @@ impl Store {
             return Err(StoreError::Refused(why.to_string()));
         }
         let second = view.try_again(&name, "2", PROBES, PROBE_PAUSE).await;
-        view.objects.delete(&name).await?;
+        if let Err(why) = view.objects.delete(&name).await {
+            tracing::warn!("lake: files cannot be removed from the store, so unused ones stay: {why}");
+        }
         match second {
             Err(put::Refusal::Taken(_)) => Ok(()),
             Err(why) => Err(StoreError::Refused(why.to_string())),

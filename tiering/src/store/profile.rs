@@ -1,230 +1,139 @@
-//! Credentials from an AWS profile, as AWS's own tools keep them in `~/.aws`.
+//! Reads the profiles that AWS's own tools keep in `~/.aws`.
 //!
 //! ```text
 //! credentials            config
 //! [default]              [profile work]
 //! aws_access_key_id=…    region=eu-central-1
+//!                        s3 =
+//!                          addressing_style = path      (the key `s3.addressing_style`)
 //! ```
 //!
-//! Invariants:
-//! - The files are read again and a `credential_process` is run again periodically, so that rotated keys are picked up.
-//! - While a file is being rewritten, the previous keys stay in use.
-//! - A program that hangs is killed.
-//!
-//! Read by `Clients`.
+//! Invariant: a file that is missing or cannot be read counts as empty.
 
-use super::settings::{Environment, Pair};
-use object_store::aws::AwsCredential;
-use object_store::{CredentialProvider, Error};
-use serde::Deserialize;
+use super::settings::Environment;
+use std::collections::BTreeMap;
 use std::io::Read;
-use std::path::PathBuf;
-use std::pin::Pin;
-use std::process::{Command, Stdio};
-use std::sync::{Arc, mpsc};
-use std::time::Duration;
-use tokio::time::Instant;
+use std::path::Path;
 
-/// How long keys from the files are cached.
-const FRESH: Duration = Duration::from_secs(10);
-/// How long keys from a `credential_process` are cached. AWS's own gives none that expire sooner.
-const PROCESS_FRESH: Duration = Duration::from_secs(300);
-const PROCESS_TIME_MAX: Duration = Duration::from_secs(60);
 /// Largest file, and largest answer of a program, that is looked at.
-const BYTES_MAX: u64 = 1 << 20;
+pub(super) const BYTES_MAX: u64 = 1 << 20;
+
+/// The rules by which profiles are read and a source of keys is chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum KeyRules {
+    /// Those of boto3 and the AWS CLI.
+    Aws,
+    /// Those of earlier brokers, by which running clusters have their identities.
+    Earlier,
+}
+
+pub(super) type Section = BTreeMap<String, String>;
+
+/// Both files, by the names of their sections.
+pub(super) struct Profiles {
+    /// The profile that the environment names, or `default`.
+    pub chosen: String,
+    credentials: BTreeMap<String, Section>,
+    config: BTreeMap<String, Section>,
+}
 
 /// What the files say of one profile.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Profile {
-    pub name: String,
-    pub region: Option<String>,
-    id: Option<String>,
-    secret: Option<String>,
-    token: Option<String>,
-    /// A program that prints keys.
-    process: Option<String>,
-    /// A setting for a source of keys that only AWS's own tools support.
-    pub foreign: Option<&'static str>,
+#[derive(Clone, Copy)]
+pub(super) struct Profile<'a> {
+    pub credentials: Option<&'a Section>,
+    pub config: Option<&'a Section>,
 }
 
-/// Settings for sources of keys outside the files.
-const FOREIGN: [&str; 4] = ["sso_session", "sso_start_url", "role_arn", "login_session"];
+impl<'a> Profile<'a> {
+    pub fn get(self, key: &str) -> Option<&'a str> {
+        self.credentials
+            .into_iter()
+            .chain(self.config)
+            .find_map(|section| section.get(key))
+            .map(String::as_str)
+    }
+}
 
-impl Profile {
-    /// The profile that the environment names, or the default one.
-    pub fn read(env: &Environment) -> Profile {
-        let name = env.get("AWS_PROFILE").unwrap_or("default").to_string();
-        let file = |variable: &str, name: &str| {
-            let home = || Some(PathBuf::from(env.get("HOME")?).join(".aws").join(name));
-            env.get(variable).map(PathBuf::from).or_else(home)
+/// The error names the file.
+pub(super) fn read_text(path: &Path) -> Result<String, String> {
+    let mut text = String::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text));
+    read.map(|_| text).map_err(|e| format!("{}: {e}", path.display()))
+}
+
+impl Profiles {
+    pub fn read(env: &Environment, rules: KeyRules) -> Profiles {
+        let text = |variable: &str, default: &str| {
+            let path = match (env.get(variable), rules) {
+                (Some(path), KeyRules::Earlier) => path.into(),
+                (path, _) => env.path(path.unwrap_or(default)),
+            };
+            if path.is_file() { read_text(&path).unwrap_or_default() } else { String::new() }
         };
-        let text = |path: Option<PathBuf>| {
-            let path = path?;
-            let is_small = std::fs::metadata(&path).is_ok_and(|m| m.is_file() && m.len() <= BYTES_MAX);
-            if is_small { std::fs::read_to_string(path).ok() } else { None }
-        };
-        let credentials = text(file("AWS_SHARED_CREDENTIALS_FILE", "credentials")).unwrap_or_default();
-        let config = text(file("AWS_CONFIG_FILE", "config")).unwrap_or_default();
-        Profile::parse(name, &credentials, &config)
-    }
+        let credentials = text("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials");
+        let config = text("AWS_CONFIG_FILE", "~/.aws/config");
 
-    /// Parses a profile. `credentials` wins over `config`.
-    fn parse(name: String, credentials: &str, config: &str) -> Profile {
-        let mut out = Profile { name, ..Profile::default() };
-        let sections = [vec![out.name.clone()], vec![format!("profile {}", out.name), out.name.clone()]];
-        for (text, names) in [credentials, config].into_iter().zip(sections) {
-            let mut found = Profile::default();
-            for (key, value) in entries(text, &names) {
-                let value = || Some(value.to_string());
-                match key {
-                    "aws_access_key_id" => found.id = value(),
-                    "aws_secret_access_key" => found.secret = value(),
-                    "aws_session_token" => found.token = value(),
-                    "region" => found.region = value(),
-                    "credential_process" => found.process = value(),
-                    _ => found.foreign = found.foreign.or(FOREIGN.into_iter().find(|f| *f == key)),
-                }
-            }
-            out.region = out.region.or(found.region);
-            out.foreign = out.foreign.or(found.foreign);
-            // Key, secret and token of one file belong together.
-            if !out.has_keys() {
-                (out.id, out.secret, out.token, out.process) =
-                    (found.id, found.secret, found.token, found.process);
-            }
+        let fallback = env.get("AWS_DEFAULT_PROFILE").filter(|_| rules == KeyRules::Aws);
+        Profiles {
+            chosen: env.get("AWS_PROFILE").or(fallback).unwrap_or("default").to_string(),
+            credentials: sections(&credentials, "", rules),
+            config: sections(&config, "profile ", rules),
         }
-        out
     }
 
-    pub fn has_keys(&self) -> bool {
-        self.process.is_some() || self.id.is_some() && self.secret.is_some()
+    pub fn profile(&self, name: &str) -> Profile<'_> {
+        Profile { credentials: self.credentials.get(name), config: self.config.get(name) }
     }
 
-    /// The keys, and how long they may be cached.
-    fn pair(self) -> Result<(Pair, Duration), String> {
-        match (self.id, self.secret, self.process) {
-            (Some(id), Some(secret), _) => Ok((Pair { id, secret, token: self.token }.checked()?, FRESH)),
-            (_, _, Some(command)) => Ok((Printed::of(&command)?.checked()?, PROCESS_FRESH)),
-            _ => Err("it needs both aws_access_key_id and aws_secret_access_key".into()),
-        }
+    /// A setting of the chosen profile.
+    pub fn get(&self, key: &str) -> Option<&str> {
+        self.profile(&self.chosen).get(key)
+    }
+
+    /// A section of the config file such as `[services local]`.
+    pub fn section(&self, kind: &str, name: &str) -> Option<&Section> {
+        self.config.get(&format!("{kind} {name}"))
     }
 }
 
-/// What a `credential_process` prints.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Printed {
-    access_key_id: String,
-    secret_access_key: String,
-    session_token: Option<String>,
-}
+/// Parses a file. Sections lose `prefix` from their names.
+fn sections(text: &str, prefix: &str, rules: KeyRules) -> BTreeMap<String, Section> {
+    let is_aws = rules == KeyRules::Aws;
+    let mut all = BTreeMap::<String, Section>::new();
+    let mut section = String::new();
+    // A line that is indented more than the last key belongs to that key.
+    let mut last_key = String::new();
+    let mut last_indent = usize::MAX;
 
-impl Printed {
-    fn of(command: &str) -> Result<Pair, String> {
-        let failed = |why: String| format!("its credential_process: {why}");
-        let text = printed_by(command).map_err(|e| failed(e.to_string()))?;
-        // Drop the parser's message, because it may show part of the secret.
-        let found: Printed =
-            serde_json::from_slice(&text).map_err(|_| failed("it did not print JSON with keys".into()))?;
-        Ok(Pair { id: found.access_key_id, secret: found.secret_access_key, token: found.session_token })
-    }
-}
-
-/// Runs a command as a shell would, and returns what it prints.
-fn printed_by(command: &str) -> std::io::Result<Vec<u8>> {
-    let mut child =
-        Command::new("sh").args(["-c", command]).stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
-    let (tell, told) = mpsc::sync_channel(1);
-    let out = child.stdout.take();
-    std::thread::spawn(move || {
-        let mut bytes = Vec::new();
-        let read = out.map_or(Ok(0), |out| out.take(BYTES_MAX).read_to_end(&mut bytes));
-        drop(tell.send(read.map(|_| bytes)));
-    });
-    let read = told.recv_timeout(PROCESS_TIME_MAX);
-    if read.is_err() {
-        child.kill()?;
-    }
-    let status = child.wait()?;
-    match read {
-        Ok(text) if status.success() => text,
-        Ok(_) => Err(std::io::Error::other(format!("it ended with {status}"))),
-        Err(_) => Err(std::io::Error::other(format!("it took longer than {} s", PROCESS_TIME_MAX.as_secs()))),
-    }
-}
-
-/// Keys and values of the sections with these names. Lines that begin with a blank belong to the value before them.
-fn entries<'a>(text: &'a str, names: &[String]) -> impl Iterator<Item = (&'a str, &'a str)> {
-    let mut is_in = false;
-    text.lines().filter_map(move |line| {
-        if line.starts_with([' ', '\t', '#', ';']) {
-            return None;
+    for whole in text.lines() {
+        let line = whole.trim_start();
+        let indent = whole.len() - line.len();
+        if line.starts_with(['#', ';']) || (indent > 0 && !is_aws) {
+            continue;
         }
-        if let Some(section) = line.strip_prefix('[') {
-            let section = section.split(']').next().unwrap_or_default();
-            let section: Vec<&str> = section.split_whitespace().collect();
-            is_in = names.contains(&section.join(" "));
-            return None;
+
+        if let Some(name) = line.strip_prefix('[').filter(|_| indent <= last_indent) {
+            let name =
+                Vec::from_iter(name.split(']').next().unwrap_or_default().split_whitespace()).join(" ");
+            let name = name.strip_prefix(prefix).unwrap_or(&name);
+            section = name.trim_matches(|c| is_aws && matches!(c, '"' | '\'')).to_string();
+            last_indent = usize::MAX;
+            continue;
         }
-        let (key, value) = line.split_once('=').filter(|_| is_in)?;
+
+        let Some((key, value)) = line.split_once(|c| c == '=' || (is_aws && c == ':')) else { continue };
+        let mut key = if is_aws { key.trim().to_ascii_lowercase() } else { key.trim().to_string() };
+        if indent > last_indent {
+            key = format!("{last_key}.{key}");
+        } else {
+            last_key.clone_from(&key);
+            last_indent = indent;
+        }
+
         let value = value.split(" #").next().unwrap_or_default().trim();
-        Some((key.trim(), value)).filter(|(_, value)| !value.is_empty())
-    })
-}
-
-/// A credential provider that follows the profile's files.
-pub(super) struct ProfileKeys {
-    env: Environment,
-    /// The cached keys and their deadline.
-    last: tokio::sync::Mutex<Option<(Instant, Arc<AwsCredential>)>>,
-    fresh_max: Duration,
-}
-
-impl std::fmt::Debug for ProfileKeys {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ProfileKeys")
-    }
-}
-
-impl ProfileKeys {
-    pub fn new(env: Environment, fresh_max: Duration) -> ProfileKeys {
-        ProfileKeys { env, last: tokio::sync::Mutex::default(), fresh_max }
-    }
-
-    async fn keys(&self) -> Result<Arc<AwsCredential>, Error> {
-        let mut last = self.last.lock().await;
-        if let Some((_, keys)) = last.as_ref().filter(|(until, _)| Instant::now() < *until) {
-            return Ok(keys.clone());
+        if !value.is_empty() {
+            all.entry(section.clone()).or_default().insert(key, value.to_string());
         }
-        let env = self.env.clone();
-        let read = move || {
-            let profile = Profile::read(&env);
-            (profile.name.clone(), profile.pair())
-        };
-        let failed = |why: String| Error::Generic { store: "S3", source: why.into() };
-        let (name, found) = tokio::task::spawn_blocking(read).await.map_err(|e| failed(e.to_string()))?;
-        let (keys, fresh) = match (found, last.as_ref()) {
-            (Ok((Pair { id: key_id, secret: secret_key, token }, fresh)), _) => {
-                (Arc::new(AwsCredential { key_id, secret_key, token }), fresh)
-            }
-            (Err(_), Some((_, keys))) => (keys.clone(), FRESH),
-            (Err(why), None) => return Err(failed(format!("profile {name} of the files in ~/.aws: {why}"))),
-        };
-        *last = Some((Instant::now() + fresh.min(self.fresh_max), keys.clone()));
-        Ok(keys)
     }
-}
-
-impl CredentialProvider for ProfileKeys {
-    type Credential = AwsCredential;
-
-    fn get_credential<'a, 'b>(
-        &'a self,
-    ) -> Pin<Box<dyn Future<Output = Result<Arc<AwsCredential>, Error>> + Send + 'b>>
-    where
-        'a: 'b,
-        Self: 'b,
-    {
-        Box::pin(self.keys())
-    }
+    all
 }

@@ -8,23 +8,21 @@
 //!
 //! Called by `Store::open_s3`.
 
-use super::StoreError;
-use super::calls::Calls;
-use super::profile::{Profile, ProfileKeys};
-use super::settings::{Environment, Keys, Pair, Settings};
+use super::calls::{Caller, Calls, with_causes};
+use super::demands::BucketDemands;
+use super::issuers::Issuers;
+use super::settings::{Environment, Pair, Settings};
 use super::wire::{Connector, REQUEST_TIMEOUT};
+use super::{StoreError, identity};
 use crate::claim;
 use object_store::aws::{
     AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, AwsCredentialProvider, S3ConditionalPut,
 };
-use object_store::client::SpawnedReqwestConnector;
 use object_store::path::Path as ObjectPath;
 use object_store::prefix::PrefixStore;
 use object_store::{
-    BackoffConfig, ClientConfigKey, CredentialProvider, Error, ObjectStore, ObjectStoreExt, RetryConfig,
-    StaticCredentialProvider,
+    BackoffConfig, ClientConfigKey, Error, ObjectStore, ObjectStoreExt, RetryConfig, StaticCredentialProvider,
 };
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -46,6 +44,11 @@ fn patience() -> RetryConfig {
         max_retries: 40,
         retry_timeout: Duration::from_secs(120),
     }
+}
+
+/// For asking whether something is there at all.
+pub(super) fn briefly() -> RetryConfig {
+    RetryConfig { max_retries: 2, retry_timeout: CONNECT_TIMEOUT, ..patience() }
 }
 
 /// No retries, for conditional puts.
@@ -80,11 +83,13 @@ impl std::fmt::Debug for S3Config {
 
 /// An error's text, with advice where the store's response gives none.
 pub(super) fn explained(e: &Error) -> String {
-    let text = e.to_string();
+    let text = with_causes(e);
     let help = if text.contains("<Code>ExpiredToken") {
         "the broker's temporary key has expired: give it a new one (docs/operate/lake-storage.md, \"Keys\")"
     } else if text.contains("<Code>RequestTimeTooSkewed") {
         "the broker's clock is wrong"
+    } else if text.contains("UnknownIssuer") {
+        "the broker does not trust the store's certificate: name the file of its authority in AWS_CA_BUNDLE"
     } else {
         return text;
     };
@@ -99,6 +104,11 @@ pub struct Bucket {
 }
 
 impl Bucket {
+    /// For a store that is opened only for its `Calls`. No request goes to it, and no URL can name it.
+    pub fn unused() -> Bucket {
+        Bucket { name: "no".into(), prefix: String::new() }
+    }
+
     pub fn uri(&self) -> String {
         match self.prefix.as_str() {
             "" => format!("s3://{}", self.name),
@@ -177,13 +187,17 @@ pub(super) struct Clients {
     escaped: Option<(ObjectPath, View)>,
     is_escaped: OnceCell<bool>,
     pub calls: Arc<Calls>,
-    io: Option<Runtime>,
+    pub demands: Arc<BucketDemands>,
+    _io: IoThread,
 }
 
-impl Drop for Clients {
+/// The thread on which connections live.
+struct IoThread(Option<Runtime>);
+
+impl Drop for IoThread {
     fn drop(&mut self) {
         // A runtime must not be waited for on a thread of another one.
-        if let Some(io) = self.io.take() {
+        if let Some(io) = self.0.take() {
             io.shutdown_background();
         }
     }
@@ -191,9 +205,7 @@ impl Drop for Clients {
 
 impl Clients {
     pub fn new(bucket: &Bucket, config: &S3Config, env: &Environment) -> Result<Clients, StoreError> {
-        let profile = Profile::read(env);
-        let settings = Settings::new(bucket, config, env, &profile)?;
-        tell_of_keys(&settings.keys, env, &profile);
+        let settings = Settings::new(bucket, config, env)?;
         let failed = |source| StoreError::Io { path: "the thread for S3".into(), source };
         let io = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -201,16 +213,27 @@ impl Clients {
             .enable_all()
             .build()
             .map_err(failed)?;
-        let mut builder = builder(bucket, &settings, env);
-        if let Some(keys) = provider(&settings.keys, env) {
-            builder = builder.with_credentials(keys);
-        }
+
+        let connector = Connector::new(io.handle().clone(), settings.ca_bundle.as_deref());
+        let io = IoThread(Some(io));
+
+        let issuers = issuers(&settings, env, &connector);
+        let caller = issuers.caller.clone();
+        let builder =
+            builder(bucket, &settings, env).with_retry(patience()).with_http_connector(connector.clone());
+        let keys = match &settings.key {
+            Some(pair) => fixed_keys(pair, env),
+            None => identity::keys(bucket, &builder, issuers)?,
+        };
+        let builder = builder.with_credentials(keys.clone());
+        let demands = Arc::new(BucketDemands::new(keys.clone(), settings.region.clone()));
+
         let client = |retry: RetryConfig, timeout: Duration| -> Result<AmazonS3, StoreError> {
             let b = builder
                 .clone()
                 .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), seconds(timeout))
                 .with_retry(retry)
-                .with_http_connector(Connector(SpawnedReqwestConnector::new(io.handle().clone())));
+                .with_http_connector(connector.minding(demands.clone()));
             Ok(b.build()?)
         };
         let all = [
@@ -222,15 +245,9 @@ impl Clients {
         let escaped = ObjectPath::from(bucket.prefix.as_str());
         let escaped = (escaped != prefix).then(|| (escaped.clone(), View::new(&all, &escaped)));
         let view = View::new(&all, &prefix);
-        let [objects, ..] = &all;
-        let calls = Calls::new(
-            bucket,
-            (&settings, env),
-            (builder, objects.credentials().clone()),
-            io.handle().clone(),
-        );
+        let calls = Calls::new(bucket, &settings, (builder, keys), caller);
         let (bucket, calls) = (bucket.clone(), Arc::new(calls));
-        Ok(Clients { bucket, view, escaped, is_escaped: OnceCell::new(), calls, io: Some(io) })
+        Ok(Clients { bucket, view, escaped, is_escaped: OnceCell::new(), calls, demands, _io: io })
     }
 
     /// Where this lake's objects are: under the names that table metadata has, unless a lake lies under escaped ones.
@@ -260,60 +277,27 @@ impl Clients {
     }
 }
 
-/// Logs which keys are used, and warns of temporary keys and of a profile that cannot be used.
-fn tell_of_keys(keys: &Keys, env: &Environment, profile: &Profile) {
-    match keys {
-        Keys::Fixed(Pair { token: Some(_), .. }) => {
-            let end = env.get("AWS_CREDENTIAL_EXPIRATION").unwrap_or("some hours after they were made");
-            tracing::warn!(
-                "the keys for the lake's store are temporary (AWS_SESSION_TOKEN). They expire ({end}), and the broker \
-                 cannot renew them: from then on rows wait in the log until you restart the broker with new keys. \
-                 Keys of a role or of a profile's file are renewed: docs/operate/lake-storage.md, \"Keys\""
-            );
-        }
-        Keys::Profile(name) => {
-            tracing::info!("the broker uses the keys of profile {name} for the lake's store")
-        }
-        Keys::Role | Keys::Missing(_) => {
-            if let (Some(name), Some(foreign)) = (env.get("AWS_PROFILE"), profile.foreign) {
-                tracing::warn!(
-                    "AWS_PROFILE={name} has no keys in the files of ~/.aws, but {foreign}, which the broker cannot use. \
-                     It uses the role of this machine instead. docs/operate/lake-storage.md, \"Keys\", has a way to use the profile"
-                );
-            }
-        }
-        Keys::Fixed(_) => {}
+/// Warns if the key is temporary.
+fn fixed_keys(pair: &Pair, env: &Environment) -> AwsCredentialProvider {
+    if pair.token.is_some() {
+        let end = env.get("AWS_CREDENTIAL_EXPIRATION").unwrap_or("some hours after they were made");
+        tracing::warn!(
+            "the keys for the lake's store are temporary (AWS_SESSION_TOKEN). They expire ({end}), and the broker \
+             cannot renew them: from then on rows wait in the log until you restart the broker with new keys. \
+             Keys of a role or of a profile's file are renewed: docs/operate/lake-storage.md, \"Keys\""
+        );
     }
+    Arc::new(StaticCredentialProvider::new(AwsCredential::from(pair.clone())))
 }
 
-/// Fails each request with the reason why there is no key, so that the broker itself can still serve.
-#[derive(Debug)]
-struct NoKeys(&'static str);
-
-impl CredentialProvider for NoKeys {
-    type Credential = AwsCredential;
-
-    fn get_credential<'a, 'b>(
-        &'a self,
-    ) -> Pin<Box<dyn Future<Output = Result<Arc<AwsCredential>, Error>> + Send + 'b>>
-    where
-        'a: 'b,
-        Self: 'b,
-    {
-        let why = Error::Generic { store: "S3", source: self.0.into() };
-        Box::pin(std::future::ready(Err(why)))
-    }
-}
-
-/// The credential provider; `None` leaves it to the client, which handles IAM roles.
-fn provider(keys: &Keys, env: &Environment) -> Option<AwsCredentialProvider> {
-    match keys.clone() {
-        Keys::Fixed(Pair { id: key_id, secret: secret_key, token }) => {
-            Some(Arc::new(StaticCredentialProvider::new(AwsCredential { key_id, secret_key, token })))
-        }
-        Keys::Profile(_) => Some(Arc::new(ProfileKeys::new(env.clone(), Duration::MAX))),
-        Keys::Missing(why) => Some(Arc::new(NoKeys(why))),
-        Keys::Role => None,
+pub(super) fn issuers(settings: &Settings, env: &Environment, connector: &Connector) -> Issuers {
+    let instance = builder(&Bucket::unused(), settings, &Environment::default());
+    Issuers {
+        env: env.clone(),
+        region: settings.region.clone(),
+        endpoints: settings.endpoints.clone(),
+        caller: Arc::new(Caller::new(env, connector.clone())),
+        instance: instance.with_retry(briefly()).with_http_connector(connector.clone()),
     }
 }
 
@@ -349,6 +333,7 @@ fn builder(bucket: &Bucket, settings: &Settings, env: &Environment) -> AmazonS3B
         )
     };
     let mut b = AmazonS3Builder::new()
+        .with_config(Key::StsEndpoint, settings.endpoints.at_aws("sts", &settings.region))
         .with_config(Key::Client(ClientConfigKey::ConnectTimeout), seconds(CONNECT_TIMEOUT));
     for (name, value) in env.iter() {
         match name.to_ascii_lowercase().parse::<Key>() {
@@ -366,6 +351,9 @@ fn builder(bucket: &Bucket, settings: &Settings, env: &Environment) -> AmazonS3B
         .with_region(&settings.region)
         .with_virtual_hosted_style_request(settings.path_style == Some(false))
         .with_conditional_put(S3ConditionalPut::ETagMatch);
+    if let Some(url) = &settings.instance_endpoint {
+        b = b.with_metadata_endpoint(url);
+    }
     if let Some(url) = settings.url_of(bucket) {
         // An http:// endpoint implies that plain HTTP is allowed.
         if url.starts_with("http://") {

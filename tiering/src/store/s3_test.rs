@@ -1,8 +1,8 @@
 //! Buckets as people have them: whose key signs, where requests go, under which names objects lie, and what becomes of a
 //! store that asks for patience. Every store here is a mock on this machine.
 
+use super::keys::RenewedKeys;
 use super::mock_test::{Mock, Seen};
-use super::profile::ProfileKeys;
 use super::*;
 use object_store::CredentialProvider;
 use tokio::time::Instant;
@@ -35,6 +35,16 @@ fn open(prefix: &str, config: &S3Config, variables: &[(&str, &str)]) -> Arc<Stor
 
 async fn put(store: &Arc<Store>, path: &str) -> Result<(), PutError> {
     store.put(path, vec![Bytes::from_static(b"hello "), Bytes::from_static(b"lake")]).await
+}
+
+fn uncached_keys(env: &Environment) -> RenewedKeys {
+    let settings = settings::Settings::new(&bucket("x"), &S3Config::default(), env).unwrap();
+    let connector = wire::Connector::new(tokio::runtime::Handle::current(), None);
+    RenewedKeys::new(
+        Arc::new(s3::issuers(&settings, env, &connector)),
+        profile::KeyRules::Aws,
+        Duration::ZERO,
+    )
 }
 
 fn last(mock: &Mock) -> Seen {
@@ -168,7 +178,7 @@ async fn keys_of_a_profile_are_read_again() {
     let seen = last(&mock);
     assert_eq!((seen.key(), seen.headers["x-amz-security-token"].as_str()), ("first", "t-first"));
     assert!(seen.headers["authorization"].contains("/eu-north-1/s3/"), "{seen:?}");
-    let often = ProfileKeys::new(env(&variables), Duration::ZERO);
+    let often = uncached_keys(&env(&variables));
     let key = async || often.get_credential().await.unwrap().key_id.clone();
     assert_eq!(key().await, "first");
     write("second");
@@ -192,7 +202,7 @@ async fn a_profile_may_have_a_program_that_prints_keys() {
     std::fs::write(at("config"), config).unwrap();
     let (files, none) = (at("config"), at("none"));
     let variables = [("AWS_CONFIG_FILE", files.as_str()), ("AWS_SHARED_CREDENTIALS_FILE", none.as_str())];
-    let keys = ProfileKeys::new(env(&variables), Duration::ZERO);
+    let keys = uncached_keys(&env(&variables));
     let why = keys.get_credential().await.unwrap_err().to_string();
     assert!(why.contains("credential_process: it ended with"), "{why}");
     for (n, secret) in ["a", "b"].iter().enumerate() {

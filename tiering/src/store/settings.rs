@@ -1,7 +1,7 @@
-//! Resolves a bucket's endpoint, region and credentials from `lake.s3.*` and the environment.
+//! Resolves a bucket's endpoint, region and credentials from `lake.s3.*`, the environment and AWS's profiles.
 //!
 //! Invariants:
-//! - The config wins over the environment.
+//! - The config wins over the environment, and that over the profile.
 //! - A key is never combined with the secret or session token of another key.
 //! - An empty variable counts as unset.
 //! - An endpoint, region or key that no request could carry is refused here, because the client would panic on it.
@@ -10,9 +10,13 @@
 //! Called by `Clients::new`, and by the catalog to tell its clients about the store.
 
 use super::StoreError;
-use super::profile::Profile;
+use super::endpoints::Endpoints;
+use super::profile::{KeyRules, Profiles};
 use super::s3::{Bucket, S3Config};
+use super::sources::FULL_URI;
+use object_store::aws::AwsCredential;
 use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 /// The default region.
 const REGION: &str = "us-east-1";
@@ -48,7 +52,20 @@ impl Environment {
         self.0.iter().map(|(k, v)| (k.as_str(), v.as_str()))
     }
 
-    fn is_on(&self, name: &str) -> bool {
+    /// A setting such as `ca_bundle`: the variable `AWS_CA_BUNDLE`, or else what the profile says.
+    pub(super) fn or_profile<'a>(&'a self, profiles: &'a Profiles, key: &str) -> Option<&'a str> {
+        self.get(&format!("AWS_{}", key.to_ascii_uppercase())).or(profiles.get(key))
+    }
+
+    /// A path that may begin with `~/`.
+    pub(super) fn path(&self, path: &str) -> PathBuf {
+        match self.get("HOME").zip(path.strip_prefix("~/")) {
+            Some((home, rest)) => Path::new(home).join(rest),
+            None => path.into(),
+        }
+    }
+
+    pub(super) fn is_on(&self, name: &str) -> bool {
         self.get(name).is_some_and(|v| ["1", "true", "yes", "on"].contains(&v.to_ascii_lowercase().as_str()))
     }
 }
@@ -80,51 +97,51 @@ impl Pair {
     }
 }
 
-/// The source of the credentials.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Keys {
-    /// Fixed for the life of the process.
-    Fixed(Pair),
-    /// Read periodically from this profile's files.
-    Profile(String),
-    /// Temporary keys of a role, which the client fetches and renews: web identity, a container's, the instance's.
-    Role,
-    /// There are no keys, for this reason.
-    Missing(&'static str),
+impl From<Pair> for AwsCredential {
+    fn from(pair: Pair) -> AwsCredential {
+        AwsCredential { key_id: pair.id, secret_key: pair.secret, token: pair.token }
+    }
 }
 
-/// `lake.s3.*` and the environment in one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// `lake.s3.*`, the environment and the profile in one.
 pub(super) struct Settings {
     /// As people write it: without the bucket, and without a slash at the end.
     pub endpoint: Option<String>,
     pub region: String,
     /// The bucket in the path, not in the host name; `None` if nobody says.
     pub path_style: Option<bool>,
-    pub keys: Keys,
+    /// The key of the config or the environment. Without one, `identity` finds the keys.
+    pub key: Option<Pair>,
+    pub endpoints: Endpoints,
+    /// The instance's metadata service, unless it is at its usual address.
+    pub instance_endpoint: Option<String>,
+    pub ca_bundle: Option<PathBuf>,
 }
 
 impl Settings {
-    /// `profile` is what the files say of the profile that the environment names, or of the default one.
-    pub fn new(
-        bucket: &Bucket,
-        config: &S3Config,
-        env: &Environment,
-        profile: &Profile,
-    ) -> Result<Settings, StoreError> {
+    pub fn new(bucket: &Bucket, config: &S3Config, env: &Environment) -> Result<Settings, StoreError> {
+        let profiles = Profiles::read(env, KeyRules::Aws);
+        let endpoints = Endpoints::new(env, &profiles);
+
         let named = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
         let of_env = || env.first(&named).map(|(name, url)| (name, url.to_string()));
         let endpoint = config.endpoint.clone().map(|url| ("lake.s3.endpoint", url)).or_else(of_env);
-        let endpoint = endpoint.map(|(name, url)| checked_url(name, &url)).transpose()?;
-        for name in ["AWS_ENDPOINT_URL_STS", "AWS_METADATA_ENDPOINT", "AWS_CONTAINER_CREDENTIALS_FULL_URI"] {
+        let mut endpoint = endpoint.map(|(name, url)| checked_url(name, &url)).transpose()?;
+        for name in ["AWS_ENDPOINT_URL_STS", "AWS_METADATA_ENDPOINT"] {
             env.get(name).map(|url| checked_url(name, url)).transpose()?;
+        }
+        if let Some(url) = env.get(FULL_URI) {
+            let (place, query) = url.split_once('?').unwrap_or((url, ""));
+            let is_plain = query.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.~/=&%:+".contains(&b));
+            checked_url(FULL_URI, if is_plain { place } else { url })?;
         }
         if let Some(url) = &config.client_endpoint {
             checked_url("lake.s3.client.endpoint", url)?;
         }
         let of_env =
             || env.first(&["AWS_REGION", "AWS_DEFAULT_REGION"]).map(|(_, region)| region.to_string());
-        let region = config.region.clone().or_else(of_env).or_else(|| profile.region.clone());
+        let region =
+            config.region.clone().or_else(of_env).or_else(|| profiles.get("region").map(str::to_string));
         let region = region.unwrap_or_else(|| REGION.to_string());
         if !region.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b)) {
             return Err(StoreError::Setting(format!(
@@ -133,10 +150,35 @@ impl Settings {
         }
         let virtual_hosted = env.get("AWS_VIRTUAL_HOSTED_STYLE_REQUEST");
         let of_env = virtual_hosted.map(|_| !env.is_on("AWS_VIRTUAL_HOSTED_STYLE_REQUEST"));
-        let path_style = config.path_style.or(of_env).or(endpoint.as_ref().map(|_| true));
+        let mut path_style = config.path_style.or(of_env);
+
+        if endpoint.is_none() {
+            endpoint = endpoints.named("s3")?;
+            let is_virtual = endpoint.is_some() && profiles.get("s3.addressing_style") == Some("virtual");
+            path_style = path_style.or(is_virtual.then_some(false));
+        }
+        // The client derives only the usual host, and those of S3 Express. The FIPS hosts take no bucket in the path.
+        let at_aws = endpoints.at_aws("s3", &region);
+        if endpoint.is_none()
+            && at_aws != format!("https://s3.{region}.amazonaws.com")
+            && !env.is_on("AWS_S3_EXPRESS")
+        {
+            endpoint = Some(at_aws);
+            path_style = if endpoints.is_fips { Some(false) } else { path_style };
+        }
+
+        let path_style = path_style.or(endpoint.as_ref().map(|_| true));
         // With path-style access the host never includes the bucket, whatever it begins with.
         let plain = |url: String| if path_style == Some(false) { without_bucket(&url, bucket) } else { url };
-        Ok(Settings { endpoint: endpoint.map(plain), region, path_style, keys: keys(config, env, profile)? })
+        Ok(Settings {
+            endpoint: endpoint.map(plain),
+            region,
+            path_style,
+            key: fixed_key(config, env)?,
+            endpoints,
+            instance_endpoint: instance_endpoint(env, &profiles)?,
+            ca_bundle: env.or_profile(&profiles, "ca_bundle").map(|path| env.path(path)),
+        })
     }
 
     /// The endpoint for the client, with the bucket in the host name if virtual-hosted; `None` if the client derives it itself.
@@ -189,7 +231,7 @@ pub fn checked_url(name: &str, url: &str) -> Result<String, StoreError> {
     Ok(format!("{scheme}://{rest}"))
 }
 
-fn keys(config: &S3Config, env: &Environment, profile: &Profile) -> Result<Keys, StoreError> {
+fn fixed_key(config: &S3Config, env: &Environment) -> Result<Option<Pair>, StoreError> {
     let id_of_env = env.get("AWS_ACCESS_KEY_ID");
     let secret_of_env = env.get("AWS_SECRET_ACCESS_KEY");
     let token = env.first(&["AWS_SESSION_TOKEN", "AWS_TOKEN"]).map(|(_, token)| token.to_string());
@@ -212,29 +254,18 @@ fn keys(config: &S3Config, env: &Environment, profile: &Profile) -> Result<Keys,
             (Some(id), Some(secret)) => Pair { id: id.into(), secret: secret.into(), token },
             (Some(_), None) => return missing("AWS_SECRET_ACCESS_KEY"),
             (None, Some(_)) => return missing("AWS_ACCESS_KEY_ID"),
-            (None, None) => return Ok(of_nobody(env, profile)),
+            (None, None) => return Ok(None),
         },
     };
-    pair.checked().map(Keys::Fixed).map_err(StoreError::Setting)
+    pair.checked().map(Some).map_err(StoreError::Setting)
 }
 
-/// The credentials if neither the config nor the environment has a key, in the order of AWS's own tools.
-fn of_nobody(env: &Environment, profile: &Profile) -> Keys {
-    let has = |names: &[&str]| names.iter().all(|name| env.get(name).is_some());
-    let has_role = has(&["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"])
-        || has(&["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"])
-        || has(&["AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"]);
-    let is_asked_for = env.get("AWS_PROFILE").is_some();
-    if profile.has_keys() && (is_asked_for || !has_role) {
-        return Keys::Profile(profile.name.clone());
-    }
-    if !has_role && env.is_on("AWS_EC2_METADATA_DISABLED") {
-        return Keys::Missing(
-            "there is no key for the lake's store: neither lake.s3.access.key.id nor AWS_ACCESS_KEY_ID is set, no \
-             profile has one, and AWS_EC2_METADATA_DISABLED forbids the instance's role",
-        );
-    }
-    Keys::Role
+fn instance_endpoint(env: &Environment, profiles: &Profiles) -> Result<Option<String>, StoreError> {
+    let named =
+        env.get("AWS_METADATA_ENDPOINT").or(env.or_profile(profiles, "ec2_metadata_service_endpoint"));
+    let mode = env.or_profile(profiles, "ec2_metadata_service_endpoint_mode");
+    let by_mode = mode.filter(|mode| mode.eq_ignore_ascii_case("ipv6")).map(|_| "http://[fd00:ec2::254]");
+    named.or(by_mode).map(|url| checked_url("AWS_EC2_METADATA_SERVICE_ENDPOINT", url)).transpose()
 }
 
 /// The store's settings for clients of the catalog, under Iceberg's property names.
@@ -249,8 +280,7 @@ pub struct ForClients {
 impl ForClients {
     /// Fails if the settings are invalid; then the store does not open either.
     pub fn new(bucket: &Bucket, config: &S3Config, env: &Environment) -> Result<ForClients, StoreError> {
-        let profile = Profile::read(env);
-        let found = Settings::new(bucket, config, env, &profile)?;
+        let found = Settings::new(bucket, config, env)?;
         let is_path = found.path_style;
         let endpoint = config.client_endpoint.clone().or(found.endpoint);
         let region = found.region;
@@ -267,8 +297,8 @@ impl ForClients {
         if let Some(endpoint) = endpoint.or_else(of_aws) {
             settings.insert("s3.endpoint", endpoint);
         }
-        let key = match found.keys {
-            Keys::Fixed(Pair { id, secret, token: None }) => {
+        let key = match found.key {
+            Some(Pair { id, secret, token: None }) => {
                 BTreeMap::from([("s3.access-key-id", id), ("s3.secret-access-key", secret)])
             }
             _ => BTreeMap::new(),

@@ -4,15 +4,19 @@
 //! - A request whose response does not begin within the time allowed for its size is abandoned, so that it can be retried.
 //! - The status is reported even where the client's error hides it.
 
+use super::demands::BucketDemands;
+use super::profile::read_text;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
     SpawnedReqwestConnector,
 };
-use object_store::{ClientOptions, Error};
+use object_store::{Certificate, ClientOptions, Error};
+use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
+use tokio::runtime::Handle;
 
 /// The answer to a request must begin within this time; the outcome of one that takes longer is unknown.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -70,17 +74,57 @@ impl Told {
 #[error("no answer after {0} s")]
 struct Overdue(u64);
 
-#[derive(Debug)]
-pub(super) struct Connector(pub SpawnedReqwestConnector);
+#[derive(Clone, Debug)]
+pub(super) struct Connector {
+    io: Handle,
+    /// Trusted beside those of the system.
+    authorities: Vec<Certificate>,
+    demands: Option<Arc<BucketDemands>>,
+}
+
+impl Connector {
+    pub fn new(io: Handle, ca_bundle: Option<&Path>) -> Connector {
+        let plain = Connector { io, authorities: Vec::new(), demands: None };
+        let Some(path) = ca_bundle else { return plain };
+        plain.trusting(path).unwrap_or_else(|why| {
+            tracing::warn!("AWS_CA_BUNDLE, or the profile's ca_bundle, is ignored: {why}");
+            plain
+        })
+    }
+
+    fn trusting(&self, bundle: &Path) -> Result<Connector, String> {
+        let invalid = |e: Error| format!("{}: {e}", bundle.display());
+        let authorities = Certificate::from_pem_bundle(read_text(bundle)?.as_bytes()).map_err(invalid)?;
+        if authorities.is_empty() {
+            return Err(format!("{} has no certificate in PEM", bundle.display()));
+        }
+
+        // Certificates are parsed only when a client is made.
+        let connector = Connector { authorities, ..self.clone() };
+        connector.connect(&ClientOptions::new()).map_err(invalid)?;
+        Ok(connector)
+    }
+
+    /// For the clients that write to the bucket.
+    pub fn minding(&self, demands: Arc<BucketDemands>) -> Connector {
+        Connector { demands: Some(demands), ..self.clone() }
+    }
+}
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> Result<HttpClient, Error> {
-        Ok(HttpClient::new(Watched(self.0.connect(options)?)))
+        let options =
+            self.authorities.iter().cloned().fold(options.clone(), ClientOptions::with_root_certificate);
+        let client = SpawnedReqwestConnector::new(self.io.clone()).connect(&options)?;
+        Ok(HttpClient::new(Watched { client, demands: self.demands.clone() }))
     }
 }
 
 #[derive(Debug)]
-struct Watched(HttpClient);
+struct Watched {
+    client: HttpClient,
+    demands: Option<Arc<BucketDemands>>,
+}
 
 impl Watched {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
@@ -88,7 +132,7 @@ impl Watched {
         let limit = time_for(request.body().content_length() as u64);
         told.set(Told::SENT);
         let overdue = |_| Err(HttpError::new(HttpErrorKind::Timeout, Overdue(limit.as_secs())));
-        let answer = tokio::time::timeout(limit, self.0.execute(request)).await.unwrap_or_else(overdue);
+        let answer = tokio::time::timeout(limit, self.client.execute(request)).await.unwrap_or_else(overdue);
         match &answer {
             Ok(response) => told.set(response.status().as_u16()),
             Err(e) if e.kind() == HttpErrorKind::Connect => told.set(0),
@@ -107,6 +151,9 @@ impl HttpService for Watched {
         'a: 'b,
         Self: 'b,
     {
-        Box::pin(self.send(request))
+        match &self.demands {
+            Some(demands) => Box::pin(demands.exchange(request, |request| self.send(request))),
+            None => Box::pin(self.send(request)),
+        }
     }
 }

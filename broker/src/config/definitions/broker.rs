@@ -248,7 +248,7 @@ static GENERAL: &[Definition] = &[
     text(
         "lake.s3.endpoint",
         "",
-        "URL of an S3-compatible store. Empty: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or AWS itself.",
+        "URL of an S3-compatible store. Empty: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, a profile, or AWS itself.",
     ),
     flag(
         "lake.s3.path.style.access",

@@ -18,7 +18,7 @@ pub(super) static CATALOGS: &[Definition] = &[
     text(
         "lake.glue.endpoint",
         "",
-        "URL of Glue. Empty: AWS_ENDPOINT_URL_GLUE, AWS_ENDPOINT_URL, or AWS itself.",
+        "URL of Glue. Empty: AWS_ENDPOINT_URL_GLUE, AWS_ENDPOINT_URL, a profile, or AWS itself.",
     ),
     text("lake.glue.region", "", "Region of Glue. Empty: that of the bucket."),
     long(

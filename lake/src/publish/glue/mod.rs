@@ -80,14 +80,14 @@ fn unless(code: &str, answer: Result<Value, Fault>) -> Result<Option<Value>, Lak
 
 /// Glue's URL, unless it is AWS's own. Fails if a variable has an invalid one.
 pub fn endpoint(calls: &Calls, config: &GlueConfig) -> Result<Option<String>, LakeError> {
-    Ok(calls.endpoint(("lake.glue.endpoint", config.endpoint.as_deref()), "AWS_ENDPOINT_URL_GLUE")?)
+    Ok(calls.endpoint(("lake.glue.endpoint", config.endpoint.as_deref()), "glue")?)
 }
 
 impl<'a> Glue<'a> {
     pub fn new(line: &'a Line, config: &'a GlueConfig) -> Result<Glue<'a>, LakeError> {
         let region = config.region.as_ref().unwrap_or(&line.calls.region);
         let url = endpoint(&line.calls, config)?;
-        let url = url.unwrap_or_else(|| Calls::at_aws("glue", region));
+        let url = url.unwrap_or_else(|| line.calls.at_aws("glue", region));
         tracing::info!("lake: Glue is at {url}, in region {region}");
         if *region != line.calls.region {
             let bucket = &line.calls.region;

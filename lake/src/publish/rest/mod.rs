@@ -150,7 +150,7 @@ impl<'a> Rest<'a> {
         if all.is_empty() {
             Ok(())
         } else {
-            Ok(store.delete_all(all.into_iter().map(|f| f.path).collect()).await?)
+            Ok(store.unless_denied(store.delete_all(all.into_iter().map(|f| f.path).collect()).await)?)
         }
     }
 

@@ -7,7 +7,7 @@ use lipno_broker::config::catalogs::{RestConfig, RestLogin};
 use serde_json::Value;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Refused, Retry};
-use tiering::store::Call;
+use tiering::store::{Call, checked_url};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -167,7 +167,37 @@ impl<'a> Session<'a> {
         };
         let prefix = get("prefix").map(|prefix| format!("/{}", prefix.trim_matches('/'))).unwrap_or_default();
         let separator = get("namespace-separator").unwrap_or("%1F").to_string();
-        Ok(held.insert(Paths { base: format!("{}/v1{prefix}", self.config.url), separator }).clone())
+        let base = self.base(text(&config, "/overrides/uri"), &prefix).await?;
+        Ok(held.insert(Paths { base, separator }).clone())
+    }
+
+    /// The URL before `namespaces`. `named` is the `uri` with which the catalog overrides `lake.rest.url`, if any.
+    async fn base(&self, named: &str, prefix: &str) -> Result<String, LakeError> {
+        let configured = format!("{}/v1{prefix}", self.config.url);
+        if named.is_empty() || named.trim_end_matches('/') == self.config.url {
+            return Ok(configured);
+        }
+
+        let list =
+            async |base: &str| self.logged_in("GET", &format!("{base}/namespaces"), &Value::Null).await;
+        let why = match checked_url("the catalog's overrides.uri", named) {
+            Err(e) => e.to_string(),
+            Ok(url) if url.starts_with("http:") && self.config.url.starts_with("https:") => {
+                format!("the catalog's overrides.uri '{url}' would get the login without TLS")
+            }
+            Ok(url) => {
+                let base = format!("{url}/v1{prefix}");
+                match list(&base).await.and_then(|answer| answer.unless(403)) {
+                    Ok(_) => return Ok(base),
+                    Err(why) => format!("the catalog's overrides.uri does not serve: {why}"),
+                }
+            }
+        };
+
+        // A catalog in a container often names an address that only its neighbours reach. A login may lack the right to list.
+        list(&configured).await?.unless(403).map_err(|_| Retry(why.clone()))?;
+        tracing::warn!("lake: the broker stays with lake.rest.url, because {why}");
+        Ok(configured)
     }
 
     /// Calls the path of a namespace with `rest` after it. Without levels, that is the path of all namespaces.

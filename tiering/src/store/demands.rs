@@ -1,0 +1,146 @@
+//! Learns from a bucket's refusals that it wants a checksum with each put, as with Object Lock, or that it denies deletes.
+//!
+//! Invariant: a put gets a checksum only once the store has asked for one, because some stores refuse the header.
+
+use super::{Backend, Store};
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use futures::TryStreamExt;
+use md5::{Digest, Md5};
+use object_store::HeaderValue;
+use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
+use object_store::client::{HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpResponseBody};
+use ring::digest::{Context, SHA256};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Checksum {
+    Sha256,
+    /// Slower, but all that older stores know.
+    Md5,
+}
+
+/// The checksums that may satisfy a store which has refused a put with this text.
+fn asked_for(refusal: &str) -> &'static [Checksum] {
+    let refusal = refusal.to_ascii_lowercase();
+    match (refusal.contains("checksum"), refusal.contains("md5") || refusal.contains("object lock")) {
+        (true, _) => &[Checksum::Sha256, Checksum::Md5],
+        (false, true) => &[Checksum::Md5],
+        (false, false) => &[],
+    }
+}
+
+/// A response's body, which stays in the response.
+async fn peek(response: &mut HttpResponse) -> Result<String, HttpError> {
+    let body = std::mem::replace(response.body_mut(), String::new().into()).bytes().await?;
+    let text = String::from_utf8_lossy(&body).into_owned();
+    *response.body_mut() = body.into();
+    Ok(text)
+}
+
+pub(super) struct BucketDemands {
+    keys: AwsCredentialProvider,
+    region: String,
+    checksum: OnceLock<Checksum>,
+    denies_deletes: AtomicBool,
+}
+
+/// Never shows the key.
+impl std::fmt::Debug for BucketDemands {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("BucketDemands")
+    }
+}
+
+impl Store {
+    /// Whether the bucket has denied the last delete.
+    pub fn denies_deletes(&self) -> bool {
+        matches!(&self.place, Backend::S3(s3) if s3.clients.demands.denies_deletes.load(Ordering::Relaxed))
+    }
+
+    /// The result of a removal that only tidies up after other work. A denial does not fail that work; the status reports it.
+    pub fn unless_denied<E>(&self, removal: Result<(), E>) -> Result<(), E> {
+        removal.or_else(|e| if self.denies_deletes() { Ok(()) } else { Err(e) })
+    }
+}
+
+impl BucketDemands {
+    pub fn new(keys: AwsCredentialProvider, region: String) -> BucketDemands {
+        BucketDemands { keys, region, checksum: OnceLock::new(), denies_deletes: AtomicBool::new(false) }
+    }
+
+    /// Sends a signed request with `send`. A put is repeated only after a refusal, so it is stored at most once.
+    pub async fn exchange<F>(
+        &self,
+        request: HttpRequest,
+        send: impl Fn(HttpRequest) -> F,
+    ) -> Result<HttpResponse, HttpError>
+    where
+        F: Future<Output = Result<HttpResponse, HttpError>>,
+    {
+        if request.method() == "POST" && request.uri().query() == Some("delete") {
+            let mut response = send(request).await?;
+            // S3 answers with status 200, and an error for each object.
+            let is_denied =
+                response.status() == 403 || peek(&mut response).await?.contains("<Code>AccessDenied");
+            if is_denied || response.status().is_success() {
+                self.denies_deletes.store(is_denied, Ordering::Relaxed);
+            }
+            return Ok(response);
+        }
+
+        if request.method() != "PUT" || request.headers().contains_key("x-amz-copy-source") {
+            return send(request).await;
+        }
+        if let Some(checksum) = self.checksum.get() {
+            return send(self.with_checksum(request, *checksum).await?).await;
+        }
+
+        let mut first = send(request.clone()).await?;
+        if first.status() != 400 {
+            return Ok(first);
+        }
+        for checksum in asked_for(&peek(&mut first).await?) {
+            let response = send(self.with_checksum(request.clone(), *checksum).await?).await?;
+            if response.status().is_success() {
+                self.checksum.get_or_init(|| *checksum);
+            }
+            if response.status() != 400 {
+                return Ok(response);
+            }
+        }
+        Ok(first)
+    }
+
+    async fn with_checksum(
+        &self,
+        mut request: HttpRequest,
+        checksum: Checksum,
+    ) -> Result<HttpRequest, HttpError> {
+        let parts: Vec<_> =
+            HttpResponseBody::new(request.body().clone()).bytes_stream().try_collect().await?;
+        let mut sha256 = Context::new(&SHA256);
+        parts.iter().for_each(|part| sha256.update(part));
+        let sha256 = sha256.finish();
+
+        let (name, value) = match checksum {
+            Checksum::Sha256 => ("x-amz-checksum-sha256", BASE64_STANDARD.encode(sha256)),
+            Checksum::Md5 => (
+                "content-md5",
+                BASE64_STANDARD.encode(parts.iter().fold(Md5::new(), Md5::chain_update).finalize()),
+            ),
+        };
+        let value = HeaderValue::try_from(value).map_err(|e| HttpError::new(HttpErrorKind::Unknown, e))?;
+        request.headers_mut().insert(name, value);
+
+        // The signature must cover the new header.
+        if request.headers_mut().remove("authorization").is_some() {
+            let key =
+                self.keys.get_credential().await.map_err(|e| HttpError::new(HttpErrorKind::Connect, e))?;
+            request.headers_mut().remove("x-amz-security-token");
+            AwsAuthorizer::new(&key, "s3", &self.region).authorize(&mut request, Some(sha256.as_ref()));
+        }
+        Ok(request)
+    }
+}
