@@ -164,6 +164,7 @@ def load_cases():
         uis,
         vs_kafka,
     )
+    from .careless import sequences  # noqa: F401
 
     return dict(case.CASES)
 
@@ -276,6 +277,7 @@ def main():
     here |= {"postgres"} if args.postgres else set()
     here |= {"released"} if args.released_broker else set()
     here |= {"trino"} if args.trino else set()
+    here |= {"OLDER_LIPNO"} if os.environ.get("OLDER_LIPNO") else set()
     # Under CI a case that lacks it fails and says so.
     here |= {"root for a /tmp of its own"} if os.environ.get("CI") == "true" or private_tmp.is_possible() else set()
     here |= {hosts.NEEDS} if hosts.is_possible() else set()
