@@ -86,6 +86,7 @@ def load_cases():
         cold,
         cold_figures,
         cold_kills,
+        cold_moves,
         compaction,
         compat,
         compat_cluster,
