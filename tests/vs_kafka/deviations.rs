@@ -35,6 +35,12 @@ pub const OPEN: &[Deviation] = &[
         "EndTxn (version 5 and later) with an epoch one below",
     ),
     of("WriteTxnMarkers", "an older epoch", "errorcode", "a marker with an older epoch"),
+    of(
+        "ConsumerGroupHeartbeat",
+        "lossy-static, repeated join",
+        "",
+        "a static member's join that is repeated",
+    ),
     of("CreateTopics", "", "configs", "configs of a topic"),
     of("DescribeConfigs", "retention.ms", "synonyms", "synonyms of `retention.ms`"),
     of("DescribeConfigs", "after it was", "synonyms", "synonyms of `retention.ms`"),

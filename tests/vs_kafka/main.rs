@@ -15,6 +15,7 @@ mod cluster;
 mod consumed;
 mod deviations;
 mod groups;
+mod lost_responses;
 mod modern;
 mod probes;
 mod produce;
@@ -50,7 +51,7 @@ fn main() -> ExitCode {
         cluster::run(&mut b);
         return report(&b, deviations::OPEN, false);
     }
-    let areas: [(&str, fn(&mut Both)); 7] = [
+    let areas: [(&str, fn(&mut Both)); 8] = [
         ("produce", produce::run),
         ("fetch", produce::fetch),
         ("groups", groups::run),
@@ -58,6 +59,7 @@ fn main() -> ExitCode {
         ("transactions", transactions::run),
         ("admin", admin::run),
         ("probes", probes::run),
+        ("lost-responses", lost_responses::run),
     ];
     for (name, run) in areas {
         if only.as_ref().is_none_or(|o| o == name) {

@@ -99,7 +99,7 @@ impl ConsumerGroup {
         self.follow_metadata(now, topics, config);
         self.update_target(topics, config);
         let owned = embedded::parts(subscription.owned.into_iter(), topics);
-        self.reconcile(&id, Some(&owned));
+        self.reconcile(topics, &id, Some(&owned));
         self.touch(now, config, &id);
         if let Some(t) = self.timers.get_mut(&id) {
             t.join = None;

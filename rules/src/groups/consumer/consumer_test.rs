@@ -15,6 +15,9 @@ use wrong::Rule;
 #[path = "../../../../tests/sim/src/rng.rs"]
 mod rng;
 
+#[path = "repeat_test.rs"]
+mod repeat;
+
 const CONFIG: fn() -> ConsumerConfig = ConsumerConfig::default;
 
 fn id(n: u8) -> Uuid {

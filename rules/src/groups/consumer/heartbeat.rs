@@ -91,29 +91,41 @@ impl ConsumerGroup {
                         format!("Member {} has left the group.", r.member_id),
                     )
                 }
-                _ => Ok(self.answer(now, config, r)),
+                _ => Ok(self.answer(now, topics, config, r)),
             })
         };
         all.iter().zip(taken).map(answer).collect()
     }
 
-    fn answer(&mut self, now: Now, config: &ConsumerConfig, r: &HeartbeatRequest) -> HeartbeatAnswer {
-        let is_other = self.reconcile(&r.member_id, r.owned.as_ref());
+    fn answer(
+        &mut self,
+        now: Now,
+        topics: &Topics,
+        config: &ConsumerConfig,
+        r: &HeartbeatRequest,
+    ) -> HeartbeatAnswer {
+        let is_behind = self.current.get(&r.member_id).is_some_and(|c| c.epoch != r.member_epoch);
+        let is_other = self.reconcile(topics, &r.member_id, r.owned.as_ref());
         let current = self.current_of(&r.member_id);
         self.touch(now, config, &r.member_id);
-        self.watch_revocation(now, &r.member_id, &current);
+        self.watch_revocation(now, &r.member_id, &current, is_other);
+
         // A member that sends all fields may have missed the last response.
         let is_full = r.rebalance_timeout_ms.is_some()
             && (r.topics.is_some() || r.regex.is_some())
             && r.owned.is_some();
-        // The last response may have gone to a late heartbeat on a connection that the member had given up.
-        let last = self.timers.get_mut(&r.member_id).and_then(|t| t.connection.replace(r.connection));
-        let has_moved = last.is_some_and(|c| c != r.connection);
+
+        // The last response may have gone to a connection that the member had given up, also one to an earlier coordinator.
+        let timers = self.timers.entry(r.member_id.clone()).or_default();
+        let has_moved = timers.connection.replace(r.connection) != Some(r.connection);
+        timers.unlisted_epoch = r.owned.is_none().then_some(r.member_epoch);
+
+        let needs_assignment = r.member_epoch == 0 || is_full || is_other || has_moved || is_behind;
         HeartbeatAnswer {
             member_id: r.member_id.clone(),
             member_epoch: current.epoch,
             heartbeat_interval_ms: config.heartbeat_interval_ms,
-            assignment: (r.member_epoch == 0 || is_full || is_other || has_moved).then_some(current.assigned),
+            assignment: needs_assignment.then_some(current.assigned),
         }
     }
 
@@ -229,8 +241,12 @@ impl ConsumerGroup {
     fn check_epoch(&self, member: &str, epoch: i32, owned: Option<&Parts>) -> Result<(), Refused> {
         let current = self.current_of(member);
         // A member that rejoins gives up what it had; a member that missed a response still has the previous epoch.
-        let missed_one =
-            epoch == current.previous_epoch && owned.is_some_and(|o| o.is_subset_of(&current.assigned));
+        let owns_no_more = match owned {
+            Some(owned) => owned.is_subset_of(&current.assigned),
+            // The same heartbeat has raised the epoch, so there was nothing to revoke.
+            None => self.timers.get(member).is_some_and(|t| t.unlisted_epoch == Some(epoch)),
+        };
+        let missed_one = epoch == current.previous_epoch && owns_no_more;
         if epoch == 0 || epoch == current.epoch || missed_one || wrong::is(Rule::MemberEpochIgnored) {
             return Ok(());
         }

@@ -170,13 +170,15 @@ struct Timers {
     session: i64,
     /// The session timeout.
     session_ms: i32,
-    /// The epoch of a pending revocation, and its deadline.
-    revoke: Option<(i32, i64)>,
+    /// The deadline of a pending revocation.
+    revoke: Option<i64>,
     /// For a classic member: the deadlines for JoinGroup and for SyncGroup.
     join: Option<i64>,
     sync: Option<i64>,
     /// The connection that its last heartbeat was answered on.
     connection: Option<u64>,
+    /// The epoch in that heartbeat, if it did not list the member's partitions.
+    unlisted_epoch: Option<i32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -442,7 +444,7 @@ impl ConsumerGroup {
         for id in ids {
             self.touch(now, config, &id);
             let current = self.current_of(&id);
-            self.watch_revocation(now, &id, &current);
+            self.watch_revocation(now, &id, &current, true);
         }
     }
 
@@ -454,31 +456,30 @@ impl ConsumerGroup {
         (t.session, t.session_ms) = (now.mono_ms + i64::from(session_ms), session_ms);
     }
 
-    /// Starts or clears the revocation deadline: a member has its rebalance timeout to revoke partitions.
-    fn watch_revocation(&mut self, now: Now, member: &str, current: &Current) {
+    /// Starts or clears the revocation deadline: a member has its rebalance timeout to revoke partitions, and has it anew
+    /// whenever it `is_told_more`. That ends, because its assignment only shrinks meanwhile.
+    fn watch_revocation(&mut self, now: Now, member: &str, current: &Current, is_told_more: bool) {
         let facts = self.facts.get(member);
         let timeout = facts.filter(|f| f.classic.is_none()).map(|f| i64::from(f.rebalance_timeout_ms));
         let Some(t) = self.timers.get_mut(member) else { return };
         t.revoke = match (current.state, timeout) {
             (MemberState::Unrevoked, Some(ms)) => match t.revoke {
-                Some((epoch, at)) if epoch == current.epoch => Some((epoch, at)),
-                _ => Some((current.epoch, now.mono_ms + ms)),
+                Some(at) if !is_told_more => Some(at),
+                _ => Some(now.mono_ms + ms),
             },
             _ => None,
         };
     }
 
     pub fn next_deadline(&self) -> Option<i64> {
-        let of = |t: &Timers| {
-            [Some(t.session), t.revoke.map(|(_, at)| at), t.join, t.sync].into_iter().flatten().min()
-        };
+        let of = |t: &Timers| [Some(t.session), t.revoke, t.join, t.sync].into_iter().flatten().min();
         self.timers.values().filter_map(of).min()
     }
 
     /// Removes the members that were silent or missed a deadline.
     pub fn tick(&mut self, now: Now) {
         let is_late = |t: &Timers| {
-            let others = [t.revoke.map(|(_, at)| at), t.join, t.sync];
+            let others = [t.revoke, t.join, t.sync];
             t.session <= now.mono_ms || others.into_iter().flatten().any(|at| at <= now.mono_ms)
         };
         let late: Vec<String> =

@@ -2,25 +2,29 @@
 //!
 //! `Stable -> Unrevoked` (it must revoke first) `-> Stable`, or `Unreleased` while other members still hold its new partitions.
 //!
-//! Invariant: a partition is added only when no other member holds it.
+//! Invariants:
+//! - A partition is added only when no other member holds it.
+//! - A member's epoch rises only when it has nothing left to revoke, so it can repeat a heartbeat whose response was lost.
+//! - A response never assigns a topic that the member has unsubscribed from.
 //!
 //! Part of `ConsumerGroup`.
 
-use super::{Change, ConsumerGroup, Current, MemberState, Parts};
+use super::{Change, ConsumerGroup, Current, MemberState, Parts, Topics};
+use protocol::Uuid;
+use std::collections::BTreeSet;
 use wrong::Rule;
 
 impl ConsumerGroup {
     /// One step of the member towards its target; `owned` is what it reports to own, if it does. True if its assignment changed.
-    pub(super) fn reconcile(&mut self, member: &str, owned: Option<&Parts>) -> bool {
+    pub(super) fn reconcile(&mut self, topics: &Topics, member: &str, owned: Option<&Parts>) -> bool {
         let before = self.current_of(member);
         let target_epoch = self.target_epoch();
         let next = match before.state {
             MemberState::Stable if before.epoch == target_epoch => return false,
-            MemberState::Stable | MemberState::Unreleased => self.next(member, &before, before.epoch, owned),
-            MemberState::Unrevoked if has_let_go(owned, &before.revoking) => {
-                self.next(member, &before, before.epoch + 1, owned)
+            MemberState::Unrevoked if !has_let_go(owned, &before.revoking) => {
+                self.without_unsubscribed(topics, member, &before)
             }
-            MemberState::Unrevoked => return false,
+            _ => self.next(member, &before, owned),
         };
         if next == before {
             return false;
@@ -30,7 +34,20 @@ impl ConsumerGroup {
         is_other
     }
 
-    fn next(&self, member: &str, before: &Current, epoch: i32, owned: Option<&Parts>) -> Current {
+    /// For a member that is still revoking, and so does not follow its target: it must also revoke the topics that it has dropped.
+    fn without_unsubscribed(&self, topics: &Topics, member: &str, before: &Current) -> Current {
+        let names = self.facts.get(member).into_iter().flat_map(|facts| self.subscription(facts));
+        let subscribed: BTreeSet<Uuid> =
+            names.filter_map(|name| topics.by_name(name)).map(|(id, _)| id).collect();
+
+        let assigned = before.assigned.filter(|(topic, _)| subscribed.contains(&topic));
+        let mut revoking = before.revoking.clone();
+        before.assigned.minus(&assigned).all().for_each(|p| revoking.add(p));
+
+        Current { assigned, revoking, ..*before }
+    }
+
+    fn next(&self, member: &str, before: &Current, owned: Option<&Parts>) -> Current {
         let target = self.targets.get(member).cloned().unwrap_or_default();
         let kept = before.assigned.and(&target);
         let revoking = before.assigned.minus(&kept);
@@ -42,7 +59,7 @@ impl ConsumerGroup {
             revoking,
         };
         if !revoking.is_empty() && !has_let_go(owned, &revoking) {
-            return at(epoch, MemberState::Unrevoked, kept, revoking);
+            return at(before.epoch, MemberState::Unrevoked, kept, revoking);
         }
         let others = |p| self.owners.get(&p).is_some_and(|o| **o != *member);
         let wanted = target.minus(&kept);

@@ -69,7 +69,7 @@ impl ConsumerGroup {
         most.or_else(|| config.assignors.iter().flatten().next().copied()).unwrap_or(Assignor::Uniform)
     }
 
-    fn subscription<'a>(&'a self, f: &'a super::Facts) -> impl Iterator<Item = &'a String> {
+    pub(super) fn subscription<'a>(&'a self, f: &'a super::Facts) -> impl Iterator<Item = &'a String> {
         let resolved = f.regex.as_ref().and_then(|r| self.regexes.get(r));
         f.topics.iter().chain(resolved.into_iter().flat_map(|r| &r.topics))
     }
