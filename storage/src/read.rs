@@ -114,6 +114,13 @@ pub struct ReadPlan {
     pub whole_first: bool,
 }
 
+/// Batches for a consumer.
+pub struct ConsumerSlice {
+    pub slice: Slice,
+    /// The offset that was read from: the one that was asked for, or the first after the empty batches there.
+    pub from: i64,
+}
+
 impl<D: Disk> Reader<D> {
     pub fn new(list: Arc<RwLock<SegmentList<D>>>, capacity: u64) -> Reader<D> {
         Reader { list, capacity }
@@ -142,14 +149,60 @@ impl<D: Disk> Reader<D> {
     /// Bytes from the batch that holds `from` up to `bound`, at most `max` (the first batch may be larger if
     /// `whole_first`). One segment at most; empty if there is nothing below the bound. It ends before known damage.
     pub fn slice(&self, from: i64, bound: i64, max: u32, whole_first: bool) -> Result<Slice, LogError> {
-        self.slice_of(from, bound, max, whole_first, None)
+        self.slice_of(from, bound, max, whole_first, None, || ())
+    }
+
+    /// Like `slice`, but leaves out empty batches at the start if a record follows them. They could otherwise be all that fits in
+    /// a response, and KafkaJS, which advances only by records, would ask for them for ever.
+    #[inline]
+    pub fn slice_for_consumer(
+        &self,
+        from: i64,
+        bound: i64,
+        max: u32,
+        whole_first: bool,
+    ) -> Result<ConsumerSlice, LogError> {
+        let mut begins_empty = false;
+        let slice = self.slice_of(from, bound, max, whole_first, None, || begins_empty = true)?;
+
+        // After an error the empty batches are sent. The next fetch meets that error at its own offset, where a table may stand in.
+        if begins_empty && let Ok(Some(later)) = self.slice_after_empty(from, bound, max, whole_first) {
+            return Ok(later);
+        }
+        Ok(ConsumerSlice { slice, from })
+    }
+
+    /// `None` if there are only empty batches up to `bound`.
+    #[cold]
+    fn slice_after_empty(
+        &self,
+        mut from: i64,
+        bound: i64,
+        max: u32,
+        whole_first: bool,
+    ) -> Result<Option<ConsumerSlice>, LogError> {
+        while from < bound {
+            // Retention may have removed the segment meanwhile, and a later one is no substitute.
+            let Some(segment) = self.segment_for_read(from, None)? else { break };
+            if from < self.list.read().gone_below {
+                break;
+            }
+
+            let next = segment.end_of_empty(from)?;
+            if next <= from {
+                return Ok(Some(ConsumerSlice { slice: self.slice(from, bound, max, whole_first)?, from }));
+            }
+            from = next;
+        }
+        Ok(None)
     }
 
     /// The same for a plan; `Stale` if the log was truncated since.
     pub fn read(&self, p: &ReadPlan) -> Result<Slice, LogError> {
-        self.slice_of(p.from, p.bound, p.max_bytes, p.whole_first, Some(p.generation))
+        self.slice_of(p.from, p.bound, p.max_bytes, p.whole_first, Some(p.generation), || ())
     }
 
+    /// Calls `on_empty` if the first batch has no records.
     fn slice_of(
         &self,
         from: i64,
@@ -157,22 +210,31 @@ impl<D: Disk> Reader<D> {
         max: u32,
         whole_first: bool,
         generation: Option<u32>,
+        on_empty: impl FnOnce(),
     ) -> Result<Slice, LogError> {
         if from >= bound {
             return Ok(Slice::Bytes(Bytes::new()));
         }
         let Some(s) = self.segment_for_read(from, generation)? else { return Ok(Slice::Bytes(Bytes::new())) };
         let read = || {
-            let end = match s.damage_from(from).filter(|d| d.from <= bound) {
-                Some(d) if d.from <= from.max(s.base) => {
-                    return Err(LogError::Damaged { from: d.from, to: d.to });
-                }
-                Some(d) => d.position,
-                None => s.position_of(bound)?,
-            };
-            s.slice(s.position_of(from)?, end, max, whole_first, self.capacity)
+            let sound_end = s.state.read().sound_end(bound);
+            let end = sound_end.map_or_else(|| Self::search_end(&s, from, bound), Ok)?;
+            let start = s.start_of(from)?;
+            if start.is_empty {
+                on_empty();
+            }
+            s.slice(start.position, end, max, whole_first, self.capacity)
         };
         read().map_err(|e| self.failed(from, self.of_gone(&s, e)))
+    }
+
+    /// Where a read from `from` ends: at `bound`, or before known damage.
+    fn search_end(segment: &Segment<D>, from: i64, bound: i64) -> Result<u32, LogError> {
+        match segment.damage_from(from).filter(|d| d.from <= bound) {
+            Some(d) if d.from <= from.max(segment.base) => Err(LogError::Damaged { from: d.from, to: d.to }),
+            Some(d) => Ok(d.position),
+            None => segment.position_of(bound),
+        }
     }
 
     /// Repeats `read` if compaction swapped segments meanwhile. Compaction removes aborted records together with their index

@@ -221,3 +221,36 @@ fn a_read_that_retention_overtook_is_not_told_that_nothing_was_aborted() {
     assert!(matches!(reader.aborted(0, end), Err(LogError::Stale)));
     assert!(reader.aborted(next, end).unwrap().is_empty());
 }
+
+#[test]
+fn a_consumer_gets_the_record_after_any_number_of_empty_batches() {
+    let empty = protocol::records::rewrite::filler(0, 2, 0);
+    let header = BatchHeader::read(&empty).unwrap();
+
+    // In the active segment, over several segments, and more than one read takes.
+    for (count, segment_bytes) in [(1, 1000), (40, 1000), (600, 1 << 20)] {
+        let mut rig = Rig::new();
+        rig.log.set_config(crate::LogConfig { segment_bytes, ..crate::rig::CONFIG });
+        for _ in 0..count {
+            rig.log.append(&empty, &header, 0, rig.now_ms).unwrap();
+            rig.upkeep();
+        }
+        let record = rig.append(1, 0).base_offset;
+
+        for _before_and_after_a_restart in 0..2 {
+            for from in [0, 1, record - 1, record] {
+                let read = rig.reader().slice_for_consumer(from, record + 1, 100, true).unwrap();
+                assert_eq!((read.from, read.slice.len()), (record, crate::rig::batch(1, 0).len()));
+            }
+
+            let unreadable = rig.reader().slice_for_consumer(0, record, 100, true).unwrap();
+            assert!(
+                unreadable.from == 0 && !unreadable.slice.is_empty(),
+                "the empty batches lead to the end"
+            );
+
+            let checkpoint = rig.checkpoint();
+            rig.reopen(Some(&checkpoint));
+        }
+    }
+}

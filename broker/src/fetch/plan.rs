@@ -23,6 +23,7 @@ use rules::error_of::of_refuse;
 use rules::fetch_session::{AllWanted, Mode, Wanted};
 use rules::partition::Ends;
 use std::sync::Arc;
+use storage::read::ConsumerSlice;
 use storage::{AbortedTxn, Slice};
 
 pub(crate) struct Plan {
@@ -114,12 +115,15 @@ impl Plan {
                 .log_from(replica, offset)
                 .or_else(|| read.as_ref().err().and_then(|_| asker.sound_from(replica, offset)));
             if log_from.is_none() {
-                let (slice, aborted) = read?;
+                let (ConsumerSlice { slice, from }, aborted) = read?;
+                if from != offset && !slice.is_empty() {
+                    r.counted_apart.get_or_insert_default().push((r.slices.len() as u32, Count::From(from)));
+                }
                 data.aborted_transactions = aborted;
                 // Do not wait at the end of an older segment, because the next segment has more records already.
                 r.urgent |= !slice.is_empty()
                     && r.bytes + (slice.len() as u64) < self.min_bytes
-                    && replica.reader().active_base().is_some_and(|b| offset < b);
+                    && replica.reader().active_base().is_some_and(|b| from < b);
                 r.add(&mut data, slice);
             }
         }
@@ -138,17 +142,18 @@ impl Plan {
         offset: i64,
         max: u32,
         first: bool,
-    ) -> Result<(Slice, Option<Vec<AbortedTransaction>>), ErrorCode> {
+    ) -> Result<(ConsumerSlice, Option<Vec<AbortedTransaction>>), ErrorCode> {
         let reader = replica.reader();
-        let slice = || reader.slice(offset, self.bound(ends), max, first).map_err(|e| of_log(&e));
+        let slice =
+            || reader.slice_for_consumer(offset, self.bound(ends), max, first).map_err(|e| of_log(&e));
         if !self.read_committed {
             return Ok((slice()?, None));
         }
         reader.steadily(|| {
-            let slice = slice()?;
-            let aborted =
-                if slice.is_empty() { Vec::new() } else { aborted(replica, offset, ends, slice.len())? };
-            Ok((slice, Some(aborted)))
+            let read = slice()?;
+            let len = read.slice.len();
+            let aborted = if len == 0 { Vec::new() } else { aborted(replica, read.from, ends, len)? };
+            Ok((read, Some(aborted)))
         })
     }
 
@@ -159,7 +164,8 @@ impl Plan {
             bytes: 0,
             urgent: false,
             is_sent_away: false,
-            from_tables: None,
+            has_asked_table: false,
+            counted_apart: None,
         };
         let mut topics = Topics::new(access);
         for (key, w) in &self.wanted {
@@ -173,7 +179,7 @@ impl Plan {
             });
             r.partitions.push(data);
         }
-        if r.from_tables.is_some() {
+        if r.has_asked_table {
             asker.broker.cold.begin_loads(asker.broker);
         }
         r
@@ -212,11 +218,15 @@ impl Plan {
             let Some(replica) = topic.local(key.partition) else { continue };
             let bound = if self.read_committed { data.last_stable_offset } else { data.high_watermark };
             metrics::add(&topic.counters.bytes_out, u64::from(*len));
-            if let Some((_, records)) = r.from_tables.iter().flatten().find(|(at, _)| at == slot) {
-                metrics::add(&topic.counters.records_out, *records);
-                continue;
-            }
-            match replica.reader().offsets_in(w.fetch_offset, bound, *len as usize) {
+            let from = match r.counted_apart.iter().flatten().find(|(at, _)| at == slot) {
+                None => w.fetch_offset,
+                Some((_, Count::From(offset))) => *offset,
+                Some((_, Count::Records(records))) => {
+                    metrics::add(&topic.counters.records_out, *records);
+                    continue;
+                }
+            };
+            match replica.reader().offsets_in(from, bound, *len as usize) {
                 Ok(n) => metrics::add(&topic.counters.records_out, n as u64),
                 Err(e) => tracing::debug!("{}-{}: records out not counted: {e}", topic.name, key.partition),
             }
@@ -282,8 +292,17 @@ pub(crate) struct Reading {
     urgent: bool,
     /// A leader that is cut off has refused a partition.
     pub is_sent_away: bool,
-    /// Set if a table was asked: the slots of the slices that came from there, and their numbers of records.
-    from_tables: Option<Vec<(u32, u64)>>,
+    has_asked_table: bool,
+    /// The slots of the slices that do not begin at their fetch offset in a log.
+    counted_apart: Option<Vec<(u32, Count)>>,
+}
+
+/// How the records of a slice are counted.
+enum Count {
+    /// It came from a table, with so many.
+    Records(u64),
+    /// It begins at this offset of the log, after empty batches.
+    From(i64),
 }
 
 impl Reading {
@@ -298,10 +317,12 @@ impl Reading {
     }
 
     fn read_table(&mut self, data: &mut PartitionData, read: Read) -> Result<(), ErrorCode> {
-        let from_tables = self.from_tables.get_or_insert_default();
+        self.has_asked_table = true;
         match read {
             Read::Batches { bytes, records } if !bytes.is_empty() => {
-                from_tables.push((self.slices.len() as u32, records));
+                self.counted_apart
+                    .get_or_insert_default()
+                    .push((self.slices.len() as u32, Count::Records(records)));
                 // Waiting would not bring more, because the next window is a read of its own.
                 self.urgent = true;
                 self.add(data, Slice::Bytes(bytes));

@@ -6,6 +6,17 @@ use crate::disk::{Disk, read_exact_at};
 use crate::error::LogError;
 use protocol::records::{BatchHeader, HEADER_LEN};
 
+/// How many empty batches `end_of_empty` reads at a time.
+const EMPTY_BATCHES_A_READ: usize = 256;
+
+/// Where a batch begins.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BatchStart {
+    pub position: u32,
+    /// The batch is only a header, which stands for offsets without records.
+    pub is_empty: bool,
+}
+
 impl<D: Disk> Segment<D> {
     /// The header of the batch at `position`, which must lie below the published size.
     pub fn header_at(&self, file: &D::File, position: u32, size: u32) -> Result<Located, LogError> {
@@ -72,14 +83,21 @@ impl<D: Disk> Segment<D> {
 
     /// Where the batch that holds `offset` (or the first one after it) starts; the size if there is none.
     pub fn position_of(&self, offset: i64) -> Result<u32, LogError> {
+        self.start_of(offset).map(|start| start.position)
+    }
+
+    /// Like `position_of`, and also tells whether that batch is empty, without another read.
+    #[inline(always)]
+    pub(crate) fn start_of(&self, offset: i64) -> Result<BatchStart, LogError> {
+        let at_end = |position| BatchStart { position, is_empty: false };
         let (start, size) = loop {
             {
                 let s = self.state.read();
                 if offset >= s.end_offset {
-                    return Ok(s.size);
+                    return Ok(at_end(s.size));
                 }
-                if let Some(at) = s.tail_position(offset) {
-                    return Ok(at);
+                if let Some(batch) = s.tail_batch(offset) {
+                    return Ok(BatchStart { position: batch.start, is_empty: batch.len() == HEADER_LEN });
                 }
                 if s.knows(offset) {
                     break (index::floor(&s.index, offset), s.size);
@@ -88,7 +106,29 @@ impl<D: Disk> Segment<D> {
             self.load_index()?;
         };
         let found = self.walk(start, size, |l| l.header.last_offset() >= offset)?;
-        Ok(found.map_or(size, |l| l.position))
+        Ok(found.map_or(at_end(size), |l| BatchStart {
+            position: l.position,
+            is_empty: l.len as usize == HEADER_LEN,
+        }))
+    }
+
+    /// The offset after some of the empty batches that begin at `offset`, or `offset` itself if there is none. Each is checked,
+    /// because damage must not make a consumer skip records.
+    pub(crate) fn end_of_empty(&self, mut offset: i64) -> Result<i64, LogError> {
+        let position = self.position_of(offset)?;
+        let left = self.state.read().size.saturating_sub(position) as usize;
+        let mut bytes = vec![0; left.min(EMPTY_BATCHES_A_READ * HEADER_LEN)];
+        read_exact_at(&*self.file()?, &mut bytes, position.into())?;
+
+        for (index, batch) in bytes.as_chunks::<HEADER_LEN>().0.iter().enumerate() {
+            let Some(header) = BatchHeader::read(batch) else { break };
+            let is_empty = header.total_len() == Some(HEADER_LEN) && header.crc_matches(batch);
+            if !is_empty || (index > 0 && header.base_offset != offset) {
+                break;
+            }
+            offset = header.next_offset();
+        }
+        Ok(offset)
     }
 
     /// First offset that is not wholly below `position`; the end if everything is. Reads headers behind the nearest

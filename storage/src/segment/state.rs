@@ -309,13 +309,28 @@ impl SegmentState {
         self.tail = VecDeque::new();
     }
 
-    /// Where the batch with `offset` starts, if the tail remembers it.
-    pub(super) fn tail_position(&self, offset: i64) -> Option<u32> {
+    /// Where a read up to `bound` ends, if the segment is sound and that takes no search in the file.
+    #[inline]
+    pub(crate) fn sound_end(&self, bound: i64) -> Option<u32> {
+        if !self.damage.is_empty() {
+            return None;
+        }
+        if bound >= self.end_offset {
+            Some(self.size)
+        } else {
+            self.tail_batch(bound).map(|batch| batch.start)
+        }
+    }
+
+    /// Where the batch with `offset` lies, if the tail remembers it.
+    #[inline]
+    pub(super) fn tail_batch(&self, offset: i64) -> Option<std::ops::Range<u32>> {
         if self.tail.front()?.0 > offset {
             return None;
         }
         let i = self.tail.partition_point(|(base, _)| *base <= offset);
-        self.tail.get(i.checked_sub(1)?).map(|(_, at)| *at)
+        let (_, start) = self.tail.get(i.checked_sub(1)?)?;
+        Some(*start..self.tail.get(i).map_or(self.size, |(_, next)| *next))
     }
 
     /// End of the last remembered batch that ends at or before `limit`, if that is past `start`.
