@@ -161,6 +161,7 @@ def load_cases():
         sql_views,
         superset,
         tools,
+        topic_configs,
         transactions,
         uis,
         vs_kafka,

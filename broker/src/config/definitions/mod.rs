@@ -15,6 +15,7 @@ pub(crate) mod schemas;
 mod security;
 mod sql;
 pub(crate) mod topic;
+pub(crate) mod unsupported;
 
 use super::{ConfigError, Kind};
 use crate::limits;
@@ -63,6 +64,8 @@ pub enum Allowed {
     Earlier,
     /// A config of Kafka's whose effect no client can observe: any value that Kafka accepts.
     Hint,
+    /// A config of Kafka's of which Lipno implements only the default, for this reason.
+    OnlyDefault(&'static str),
 }
 
 /// Kafka ignores the case of true and false.
@@ -148,6 +151,8 @@ impl Definition {
                 }
                 _ => None,
             },
+            Allowed::OnlyDefault(why) => (!value.eq_ignore_ascii_case(self.default))
+                .then(|| format!("must be {}, because {why}", self.default)),
             Allowed::Ratio => {
                 let is_ratio = value.parse::<f64>().is_ok_and(|n| (0.0..=1.0).contains(&n));
                 unless(is_ratio, "must be between 0 and 1")
@@ -203,6 +208,7 @@ impl Definition {
             Allowed::Ratio => "0 to 1".into(),
             Allowed::Policy => "compact, delete, both or none".into(),
             Allowed::Hint => "any that Kafka accepts".into(),
+            Allowed::OnlyDefault(_) => "only the default".into(),
         }
     }
 }

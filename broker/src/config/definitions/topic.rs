@@ -48,8 +48,9 @@ const fn hint(
 }
 
 /// Every topic config.
-pub static DEFINITIONS: LazyLock<Vec<Definition>> =
-    LazyLock::new(|| [GENERAL, super::arranging::OF_TOPICS, super::schemas::OF_TOPICS].concat());
+pub static DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| {
+    [GENERAL, super::arranging::OF_TOPICS, super::schemas::OF_TOPICS, super::unsupported::OF_TOPICS].concat()
+});
 
 static GENERAL: &[Definition] = &[
     def(

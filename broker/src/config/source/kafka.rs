@@ -10,7 +10,7 @@
 use super::Values;
 use crate::config::ConfigError;
 use crate::config::broker::{definition, known_keys};
-use crate::config::definitions::Allowed;
+use crate::config::definitions::{Allowed, unsupported};
 use crate::config::dynamic::COLD_READ_RATE;
 use crate::config::topic::words;
 use order::Gather;
@@ -96,10 +96,8 @@ static FATES: &[(&str, Fate)] = &[
     ("log.message.downconversion.enable", Tuning),
     ("log.message.format.version", Tuning),
     ("log.message.timestamp.difference.max.ms", Tuning),
-    ("log.remote.copy.lag.", Tuning),
     ("log.roll.jitter.hours", Tuning),
     ("max.connections.per.ip.overrides", Refused("max.connections.per.ip is the bound of every address")),
-    ("max.decompressed.message.bytes", Tuning),
     ("max.request.partition.size.limit", Tuning),
     ("metadata.", Tuning),
     ("metric.reporters", Tuning),
@@ -258,6 +256,23 @@ fn drop_invalid_read_rate(values: &mut Values) -> Option<String> {
     Some(format!("{}. It is ignored and sets no limit", ConfigError::invalid(COLD_READ_RATE, &text, why)))
 }
 
+/// Takes the topic defaults that ask for a feature that Lipno lacks out of `values`, and returns the warnings. A topic refuses such
+/// a value, but released versions of Lipno started with it in the broker's file.
+fn drop_unsupported_defaults(values: &mut Values) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for definition in unsupported::OF_TOPICS {
+        for key in [definition.broker_name, definition.name] {
+            if let Some(Err(ConfigError::Invalid { value, why, .. })) =
+                values.get(key).map(|v| definition.check(v))
+            {
+                values.remove(key);
+                warnings.push(format!("{}. It is ignored", ConfigError::invalid(key, &value, why)));
+            }
+        }
+    }
+    warnings
+}
+
 /// What Kafka's configs said, beside Lipno's own.
 #[derive(Debug, Default)]
 pub struct Taken {
@@ -316,6 +331,7 @@ pub fn take(values: &mut Values, of_kafka: &BTreeSet<String>) -> Taken {
         }
     }
     out.remarks.extend(drop_invalid_read_rate(values));
+    out.remarks.extend(drop_unsupported_defaults(values));
     if !idle.is_empty() {
         out.remarks.push(format!("without effect, because Lipno has no counterpart: {}", idle.join(", ")));
     }
