@@ -1,6 +1,7 @@
 //! What request handlers and retention need to know about the lake. The crates `lake` and `tiering` write and read the tables.
 
 pub mod cold;
+pub mod commit_waiters;
 pub mod final_commit;
 pub mod space;
 

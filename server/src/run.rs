@@ -222,6 +222,9 @@ fn background_tasks(
         tokio::spawn(crate::heal::run(broker.clone())),
         tokio::spawn(cluster::mover::run(broker.clone())),
     ];
+    if broker.config.lake.reads_table_always {
+        tasks.push(tokio::spawn(lipno_broker::lake::commit_waiters::run(broker.clone())));
+    }
     tasks.extend(lake::start(broker, lake));
     tasks
 }

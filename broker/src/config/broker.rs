@@ -216,6 +216,10 @@ pub fn topic_defaults(values: &Values) -> Result<TopicDefaults, ConfigError> {
             out.insert(d.name, v);
         }
     }
+    // Consumers then wait for each commit.
+    if Reader(values).flag("lake.cold.read.always")? {
+        out.entry("lake.commit.interval.ms").or_insert_with(|| "250".into());
+    }
     Ok(TopicDefaults(out))
 }
 

@@ -34,6 +34,14 @@ impl Asker<'_> {
         stands_in(self.broker, replica, offset, damage.is_lost).then_some(damage.to)
     }
 
+    /// The offset up to which the table must have the partition: what is committed, and whatever the log has released.
+    fn table_end(&self, replica: &Replica) -> i64 {
+        let image = self.broker.metadata.image();
+        let table = image.lake.get(&replica.id.topic);
+        let committed = table.and_then(|table| table.offsets.get(&replica.id.partition.0).copied());
+        committed.unwrap_or(0).max(replica.ends().log_start)
+    }
+
     pub fn read(
         &self,
         replica: &Replica,
@@ -41,8 +49,17 @@ impl Asker<'_> {
         max_bytes: u32,
         whole_first: bool,
     ) -> Read {
-        let (offset, below, connection) =
-            (offsets.start, offsets.end, Arc::as_ptr(self.mailbox).addr() as u64);
+        let offset = offsets.start;
+        let mut below = offsets.end;
+        if self.broker.config.lake.reads_table_always {
+            self.broker.cold.commit_waiters.add(self.mailbox);
+            below = below.min(self.table_end(replica));
+            if offset >= below {
+                return Read::Wait;
+            }
+        }
+
+        let connection = Arc::as_ptr(self.mailbox).addr() as u64;
         let ask =
             Ask { id: replica.id, offset, below, max_bytes: max_bytes as usize, whole_first, connection };
         self.broker.cold.read(self.broker.clock.mono_ms(), &ask, self.mailbox)

@@ -2,6 +2,7 @@
 //!
 //! Invariant: no request waits for the store on a network thread. `rules::cold::windows` decides, and the crate `lake` reads.
 
+use super::commit_waiters::CommitWaiters;
 use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::config::TopicConfig;
@@ -163,6 +164,7 @@ pub struct ColdReads {
     tables: OnceLock<Box<dyn Tables>>,
     /// Tells `end_of_pause` of another end.
     new_pause: Notify,
+    pub(crate) commit_waiters: CommitWaiters,
 }
 
 impl ColdReads {
@@ -172,6 +174,7 @@ impl ColdReads {
             windows: Mutex::new(Windows::new(config.read_cache_bytes.unwrap_or_else(usual))),
             tables: OnceLock::new(),
             new_pause: Notify::new(),
+            commit_waiters: CommitWaiters::default(),
         }
     }
 

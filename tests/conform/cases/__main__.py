@@ -87,6 +87,7 @@ def load_cases():
         cold_figures,
         cold_kills,
         cold_moves,
+        cold_trial,
         compaction,
         compat,
         compat_cluster,

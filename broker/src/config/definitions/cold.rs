@@ -14,7 +14,7 @@ pub(super) static COLD: &[Definition] = &[
         "lake.cold.read.always",
         "false",
         "For trying clients out: serve every record of a cold topic from its table, even while a disk has it. A record can then \
-         be read only once it is committed to the table.",
+         be read only once it is committed to the table, so the default of lake.commit.interval.ms becomes 250.",
     ),
     long(
         "lake.read.cache.bytes",
