@@ -31,6 +31,7 @@ async fn run(broker: Arc<Broker>) {
     let mut retention = tokio::time::interval_at(tokio::time::Instant::now() + every, every);
     let mut flush = tokio::time::interval(FLUSH_CHECK);
     let mut disks = Watched::all(&broker);
+    let mut segment_ages = crate::segment_ages::SegmentAges::default();
     let mut freed = crate::freed::Watch::default();
     let mut producers = crate::producers::Watch::new(&broker);
     loop {
@@ -41,6 +42,7 @@ async fn run(broker: Arc<Broker>) {
                 broker.compare_clocks();
                 check_flush(&broker);
                 producers.look(&broker);
+                segment_ages.look(&broker);
                 broker.cold.tick(&broker);
                 freed.look(broker.clock.mono_ms());
                 let sync_ms = disks.iter().filter_map(|disk| disk.sync_ms(broker.clock)).max();

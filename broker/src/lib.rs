@@ -40,6 +40,7 @@ pub mod replicas;
 pub mod request;
 pub mod room;
 pub mod security;
+mod segment_ages;
 pub mod slowness;
 pub mod topic_admin;
 pub mod topics;

@@ -99,6 +99,8 @@ impl TopicDefaults {
 
 /// A cold topic's segments roll within `local.retention.ms`, but not more often than this.
 const COLD_SEGMENT_MS_MIN: i64 = 60_000;
+/// A short compaction lag does not bring the commit interval below this.
+const LAG_COMMIT_MS_MIN: i64 = 1_000;
 
 fn value_of<'a>(
     defaults: &'a TopicDefaults,
@@ -171,7 +173,7 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         depth: if is_walked { Depth::Full } else { Depth::Header },
         validated: Side::BOTH.map(|side| strategy(side, text)),
         lake_mode: if text("lake.mode") == "off" { LakeMode::Off } else { LakeMode::Copy },
-        lake_commit_interval_ms: long("lake.commit.interval.ms"),
+        lake_commit_interval_ms: commit_interval_ms(long, compacts),
         lake_commit_bytes: long("lake.commit.bytes"),
         lake_format: Arc::new(lake_format(text, compacts)),
         lake_latest: flag("lake.latest").then(|| text("lake.latest.placeholder").into()),
@@ -180,6 +182,12 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         lake_drop_on_delete: text("lake.on.topic.delete") == "drop",
         lake_snapshots: snapshots(long),
     }
+}
+
+/// Compaction waits for the table, so commits must keep up with `max.compaction.lag.ms`.
+fn commit_interval_ms(long: impl Fn(&str) -> i64, compacts: bool) -> i64 {
+    let lag_ms = if compacts { long("max.compaction.lag.ms") } else { i64::MAX };
+    long("lake.commit.interval.ms").min(lag_ms.max(LAG_COMMIT_MS_MIN))
 }
 
 fn clean<'a>(text: impl Fn(&str) -> &'a str) -> CleanConfig {

@@ -337,11 +337,26 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     pub fn configs_changed(&self) {
         let config = self.config.load();
         let mut s = self.state.lock();
+        // The very next append may find the segment too old.
+        let needs_upkeep = config.log.segment_ms < s.log.config().segment_ms && s.log.request_next();
         s.log.set_config(config.log);
         let is_more = s.machine.set_write_caching(config.write_caching);
         self.announce(s, is_more);
         // Topics that became durable must sync what is in the cache.
         self.request_sync();
+        self.after_append(false, needs_upkeep);
+    }
+
+    /// Prepares or begins the roll that the active segment's age asks for. A locked partition is left for the next call, because
+    /// its disk may hang.
+    pub fn check_segment_age(&self, now_wall_ms: i64) {
+        let max_lag_ms = self.config.load().clean.map(|clean| clean.max_lag_ms);
+        let Some(mut s) = self.state.try_lock() else { return };
+        let is_in_service = !s.machine.is_offline() && !s.machine.is_repairing() && s.copy.repair.is_none();
+        let needs_upkeep = is_in_service && !s.is_leaving && s.log.check_age(now_wall_ms, max_lag_ms);
+        drop(s);
+
+        self.after_append(false, needs_upkeep);
     }
 
     pub fn why_offline(&self) -> Option<String> {

@@ -293,3 +293,52 @@ fn retention_waits_for_what_is_being_sealed() {
     r.log.finish_upkeep(upkeep.run()).unwrap();
     assert_eq!(r.log.plan_retention(1_000_000, 1000, -1, i64::MAX).delete, 1);
 }
+
+/// A log with one batch, appended just now.
+fn aging(segment_ms: i64) -> Rig {
+    let mut rig = Rig::new();
+    rig.log.set_config(LogConfig { segment_ms, ..CONFIG });
+    rig.append(1, 0);
+    rig
+}
+
+#[test]
+fn the_append_that_finds_a_segment_too_old_begins_the_next() {
+    let mut short = aging(100);
+    for _ in 0..3 {
+        short.now_ms += 100;
+        assert!(short.append(1, 0).rolled);
+    }
+
+    let mut long = aging(60_000);
+    assert!(!long.log.check_age(long.now_ms + 29_999, None));
+    assert!(long.log.check_age(long.now_ms + 30_000, None));
+    long.upkeep();
+    long.now_ms += 60_000;
+    assert!(!long.log.check_age(long.now_ms, Some(i64::MAX)), "segment.ms waits for an append");
+    assert!(long.append(1, 0).rolled);
+}
+
+#[test]
+fn a_segment_that_took_a_late_append_is_closed_without_another() {
+    let mut rig = aging(60_000);
+    rig.now_ms += 60_000;
+    assert!(!rig.append(1, 0).rolled, "the next file is missing");
+
+    assert!(rig.log.check_age(rig.now_ms, None));
+    rig.upkeep();
+    assert_eq!(rig.reader().active_base(), Some(2));
+}
+
+#[test]
+fn the_compaction_lag_closes_a_quiet_segment_also_after_a_restart() {
+    let mut rig = aging(i64::MAX);
+    let checkpoint = rig.checkpoint();
+    rig.reopen(Some(&checkpoint));
+
+    assert!(!rig.log.check_age(rig.now_ms + 500, Some(500)));
+    assert!(rig.log.check_age(rig.now_ms + 501, Some(500)));
+    rig.upkeep();
+    assert_eq!(rig.reader().active_base(), Some(1));
+    assert!(!rig.log.check_age(rig.now_ms + 10_000, Some(500)), "an empty segment has no age");
+}

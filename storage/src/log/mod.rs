@@ -86,11 +86,11 @@ pub struct Log<D: Disk> {
     pub(crate) has_next: bool,
     /// The last upkeep had no space for the next file. The following one skips it, or upkeeps would never end.
     pub(crate) next_refused: bool,
-    /// A roll was due but not possible. Makes upkeep create the next file; a later append then rolls.
+    /// A roll is near, or was not possible. Makes upkeep create the next file; a later append then rolls.
     pub(crate) wants_roll: bool,
     /// An append rolled and then failed, so the next successful append reports the roll.
     pub(crate) has_rolled: bool,
-    /// Retention asked for a roll. Unlike with `wants_roll`, upkeep itself rolls, without waiting for an append.
+    /// Retention or age asked for a roll. Unlike with `wants_roll`, upkeep itself rolls, without waiting for an append.
     pub(crate) must_roll: bool,
     /// The folder's entry in the log dir is durable.
     pub(crate) folder_synced: bool,
@@ -280,6 +280,9 @@ impl<D: Disk> Log<D> {
     }
     pub fn generation(&self) -> u32 {
         self.cuts.generation()
+    }
+    pub fn config(&self) -> LogConfig {
+        self.config
     }
     pub fn set_config(&mut self, config: LogConfig) {
         self.config = config;

@@ -1,7 +1,7 @@
 //! Segment rolls: closing the active segment and continuing in the next file.
 //!
 //! Invariants:
-//! - A roll uses a file that an upkeep created. If that file is late, the segment grows past `segment.bytes`.
+//! - A roll uses a file that an upkeep created. If that file is late, the segment takes the append, and is closed after it.
 //! - A segment is closed only once it has its final name and no bytes of a failed append.
 //!
 //! Called under the partition's lock.
@@ -32,11 +32,42 @@ impl<D: Disk> Log<D> {
             });
             (due, s.size)
         };
-        // If the next file is late the log runs on past segment.bytes.
+        // If the next file is late the log runs on. An upkeep catches up for size, and `check_age` for age.
         if !due || !self.roll() {
             return Ok((false, size));
         }
         Ok((true, 0))
+    }
+
+    /// Asks for what the active segment's age needs, and returns whether that takes an upkeep. Call it several times in
+    /// `segment.ms`. `max_lag_ms` is `max.compaction.lag.ms`, if the log is compacted.
+    pub fn check_age(&mut self, now_ms: i64, max_lag_ms: Option<i64>) -> bool {
+        let step = self.active.as_ref().and_then(|active| {
+            let state = active.state.read();
+            roll::age_step(&roll::SegmentAge {
+                first_append_ms: state.first_append_ms?,
+                last_append_ms: state.last_append_ms,
+                now_ms,
+                segment_ms: self.config.segment_ms,
+                max_lag_ms,
+            })
+        });
+
+        match step {
+            None => false,
+            Some(roll::AgeStep::PrepareNext) => self.request_next(),
+            Some(roll::AgeStep::Close) => {
+                self.request_roll();
+                self.must_roll
+            }
+        }
+    }
+
+    /// Asks for the next segment's file, and returns whether that takes an upkeep.
+    pub fn request_next(&mut self) -> bool {
+        let is_missing = !self.has_next && self.active.is_some();
+        self.wants_roll |= is_missing;
+        is_missing
     }
 
     /// Closes the active segment and goes on in the prepared file; false if there is none yet.

@@ -66,7 +66,9 @@ impl<D: Disk> Log<D> {
         });
         // Naming comes first in an upkeep, so the next file may take the name right after it.
         let is_refused = std::mem::take(&mut self.next_refused);
-        let make_next = !self.has_next && !is_refused && size.is_some_and(|s| self.wants_next(s));
+        let is_short_lived = self.config.segment_ms <= roll::SHORT_LIFE_MS;
+        let make_next =
+            !self.has_next && !is_refused && size.is_some_and(|s| is_short_lived || self.wants_next(s));
         // Plan no roll that would be refused, because a caller that runs upkeeps until none is due would never stop.
         let roll =
             (self.has_next || make_next) && !self.has_debris && size.is_some_and(|s| self.is_roll_due(s));

@@ -44,6 +44,42 @@ pub fn wants_next(size: u64, segment_bytes: u64) -> bool {
     size >= segment_bytes / 2
 }
 
+/// A log whose segments live no longer than this always has its next file, because a periodic check would come too late.
+pub const SHORT_LIFE_MS: i64 = 4_000;
+
+/// The times of an active segment that has records, in wall-clock milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub struct SegmentAge {
+    pub first_append_ms: i64,
+    pub last_append_ms: i64,
+    pub now_ms: i64,
+    pub segment_ms: i64,
+    /// `max.compaction.lag.ms`, if the log is compacted.
+    pub max_lag_ms: Option<i64>,
+}
+
+/// What a segment's age asks for between appends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AgeStep {
+    /// Make the next file, so that the append which finds the segment too old can go there.
+    PrepareNext,
+    Close,
+}
+
+/// As in Kafka, `segment.ms` alone closes no segment without an append. The compaction lag does, because it is a promise.
+pub fn age_step(age: &SegmentAge) -> Option<AgeStep> {
+    // Otherwise the segment would not age until the clock catches up.
+    let is_unknown = was_ahead(age.first_append_ms, age.now_ms);
+    let age_ms = if is_unknown { i64::MAX } else { age.now_ms.saturating_sub(age.first_append_ms) };
+
+    let holds_compaction_up = age.max_lag_ms.is_some_and(|lag_ms| age_ms > lag_ms);
+    let took_late_append = age.last_append_ms.saturating_sub(age.first_append_ms) >= age.segment_ms;
+    if holds_compaction_up || took_late_append {
+        return Some(AgeStep::Close);
+    }
+    (age_ms >= age.segment_ms / 2 || age.segment_ms <= SHORT_LIFE_MS).then_some(AgeStep::PrepareNext)
+}
+
 const AHEAD_MIN: u64 = 64 * 1024;
 const AHEAD_MAX: u64 = 32 * 1024 * 1024;
 

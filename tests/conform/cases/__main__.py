@@ -89,6 +89,7 @@ def load_cases():
         cold_moves,
         cold_trial,
         compaction,
+        compaction_quiet,
         compat,
         compat_cluster,
         compat_cold,

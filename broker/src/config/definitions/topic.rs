@@ -334,7 +334,7 @@ static GENERAL: &[Definition] = &[
         "604800000",
         "log.roll.ms",
         Allowed::Range(1, MAX),
-        "Start a new segment when the current one has this age.",
+        "The next record starts a new segment when the current one has this age.",
     ),
     def(
         "unclean.leader.election.enable",
@@ -429,7 +429,8 @@ static GENERAL: &[Definition] = &[
         "9223372036854775807",
         "log.cleaner.max.compaction.lag.ms",
         Allowed::Range(1, MAX),
-        "With cleanup.policy=compact: longest time until a record can be compacted (KIP-354).",
+        "With cleanup.policy=compact: longest time until a record can be compacted (KIP-354), even if no other record \
+         follows it.",
     ),
     def(
         "min.cleanable.dirty.ratio",
