@@ -124,6 +124,19 @@ pub fn has_layouts(had: &Value, target: &Target) -> bool {
         && sort_orders.iter().skip(1).all(|order| has("/sort-orders", "order-id", order))
 }
 
+/// Whether the catalog has our current snapshot with the manifest list from before a restore. No commit replaces that.
+pub fn has_former_list(had: &Value, target: &Target) -> bool {
+    let Some(ours) = target.table.current() else { return false };
+    let is_ours =
+        |theirs: &&Value| theirs.get("snapshot-id").and_then(Value::as_i64) == Some(ours.snapshot_id);
+    // Only the names are compared, because a catalog may spell a URI in its own way.
+    let name = ours.manifest_list.rsplit('/').next().unwrap_or_default();
+    items(had, "/snapshots")
+        .iter()
+        .find(is_ours)
+        .is_some_and(|theirs| !text(theirs, "/manifest-list").ends_with(name))
+}
+
 /// Undoes another writer's partitioning or sort order. Ours have their ids, because the table was registered with them.
 fn layout_updates(had: &Value, target: &Target) -> Vec<Value> {
     let (spec, order) = (json!(target.table.default_spec_id), json!(target.table.default_sort_order_id));
@@ -186,4 +199,22 @@ pub fn request(had: &Value, target: &Target) -> Value {
         ]
         .concat(),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tiering::iceberg::metadata::Append;
+
+    #[test]
+    fn a_snapshot_that_a_restore_has_rewritten_is_noticed() {
+        let table = |snapshot_id, list: &str| {
+            let append = Append { snapshot_id, manifest_list: list.into(), ..Append::default() };
+            TableMetadata::new("u", "l", 0, "t", "id").append(&append, None, &Default::default())
+        };
+        let target = Target { file: String::new(), table: table(1, "l/new.avro") };
+        assert!(has_former_list(&json!(table(1, "l/old.avro")), &target));
+        assert!(!has_former_list(&json!(table(1, "l/new.avro")), &target));
+        assert!(!has_former_list(&json!(table(2, "l/old.avro")), &target));
+    }
 }

@@ -3,7 +3,8 @@
 //! A new table is registered. A later version is registered with `overwrite`; if the catalog lacks that, it gets a commit (`commit`).
 //!
 //! Invariants:
-//! - A table is never dropped to show a newer version of it, unless its partition specs or sort orders have changed.
+//! - A table is never dropped to show a newer version of it, unless its partition specs or sort orders have changed, or a restore
+//!   has rewritten its snapshot.
 //! - Each drop has `purgeRequested=false`, because some catalogs delete the files otherwise.
 
 mod commit;
@@ -111,7 +112,10 @@ impl<'a> Rest<'a> {
 
     async fn commit(&self, name: &str, found: &Found, target: &Target) -> Result<(), LakeError> {
         let had = found.body.get("metadata").unwrap_or(&Value::Null);
-        if text(had, "/table-uuid") != target.table.table_uuid || !commit::has_layouts(had, target) {
+        if text(had, "/table-uuid") != target.table.table_uuid
+            || !commit::has_layouts(had, target)
+            || commit::has_former_list(had, target)
+        {
             // No commit changes a table's UUID, as when the name has gone to a new topic, or gives a partition spec our id.
             self.delete(name).await?;
             return self.create(name, target).await;
