@@ -13,7 +13,7 @@ use tiering::iceberg::manifest::{self, DataFile, Status};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::layout;
 use tiering::read::METADATA_BYTES_MAX;
-use tiering::store::Store;
+use tiering::store::{Found, Store};
 
 const COPIED_BYTES_MAX: u64 = 2 << 30;
 
@@ -77,6 +77,8 @@ impl Survey {
 pub struct Inventory {
     /// The folders that were listed.
     locations: BTreeSet<String>,
+    /// Some of them may not be listed, so it is unknown what they have.
+    pub is_forbidden: bool,
     /// The sizes of their objects, by path.
     pub objects: BTreeMap<String, u64>,
     /// The same for their folders in `lost+found/`.
@@ -85,14 +87,16 @@ pub struct Inventory {
 
 impl Inventory {
     pub async fn of(store: &Store, locations: BTreeSet<String>) -> Result<Inventory, LakeError> {
-        let list = async |prefix: &str| {
-            let found = unless_lost(store.list_all(prefix).await)?.unwrap_or_default();
-            Ok::<_, LakeError>(found.into_iter().map(|object| (object.path, object.bytes)))
-        };
+        let sizes =
+            |found: Option<Vec<Found>>| found.into_iter().flatten().map(|object| (object.path, object.bytes));
         let mut inventory = Inventory { locations, ..Inventory::default() };
         for location in &inventory.locations {
-            inventory.objects.extend(list(location).await?);
-            inventory.set_aside.extend(list(&layout::lost_and_found(location)).await?);
+            let objects = unless_lost(store.list_all(location).await)?;
+            inventory.is_forbidden |= objects.is_none();
+            inventory.objects.extend(sizes(objects));
+            inventory
+                .set_aside
+                .extend(sizes(unless_lost(store.list_all(&layout::lost_and_found(location)).await)?));
         }
         Ok(inventory)
     }

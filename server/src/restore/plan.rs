@@ -73,6 +73,12 @@ impl Plan {
         let tables = versions::choose(&reader.store, &source, &mut saved, &mut report.warnings).await?;
         let noted = Some(notes.lake.clone()).filter(|lake| !lake.is_empty() && *lake != report.lake);
         report.copy_of = tables.values().find_map(|table| table.original.clone()).or(noted);
+        if report.copy_of.is_some() && (job.config.lake.rest.is_some() || job.config.lake.glue.is_some()) {
+            report.warnings.push(
+                "entries of outer catalogs that name the original lake are not updated: drop them, without purging"
+                    .into(),
+            );
+        }
 
         let defaults = NewDefaults::of(job.config, &saved);
         defaults.keep_old(&mut saved, &notes, &mut report);

@@ -11,9 +11,9 @@ use lipno_broker::clock::Clock;
 use lipno_broker::topics::is_internal;
 use metadata::Image;
 use metadata::lake::restore;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{self, Refused};
-use tiering::layout;
+use tiering::layout::{self, Day, FileName};
 
 /// The time between the saves of an idle cluster whose saves do not tell it.
 const USUAL_INTERVAL_MS: i64 = 60_000;
@@ -81,6 +81,7 @@ impl Source {
 
         report.seems_alive = history.last().is_some_and(seems_alive);
         source.describe(report);
+        source.find_unsaved_tables(reader, report).await?;
         source.unlock(job, report);
         Ok(source)
     }
@@ -128,6 +129,30 @@ impl Source {
                 files.unwrap_or_default()
             ));
         }
+    }
+
+    /// Warns of recent tables that no save names, as in a copy that lacks the newest saves.
+    async fn find_unsaved_tables(&self, reader: &Reader, report: &mut Report) -> Result<(), LakeError> {
+        let store = &reader.store;
+        let saves = self.later.iter().chain([&self.save]).chain(&self.earlier);
+        let known: BTreeSet<&str> =
+            saves.flat_map(|save| save.image.lake.values()).map(|table| table.location.as_str()).collect();
+        let is_beside =
+            |folder: &str| ["__dlq_", "__log__", "__latest__"].iter().any(|part| folder.contains(part));
+        let folders = unless_lost(store.list(&reader.namespace).await)?.unwrap_or_default().folders;
+
+        for folder in folders.iter().filter(|folder| !known.contains(folder.as_str()) && !is_beside(folder)) {
+            let objects = unless_lost(store.list_all(folder).await)?.unwrap_or_default();
+            let names: Vec<FileName> =
+                objects.iter().filter_map(|object| FileName::parse(&object.path)).collect();
+            if names.iter().any(|name| name.day >= Day::of_ms(self.save.head.at_ms)) {
+                report.warnings.push(format!(
+                    "no save names the table at {folder}, so it is left out. Its {} data files stay there",
+                    names.len()
+                ));
+            }
+        }
+        Ok(())
     }
 
     /// Takes users and ACLs from the newest save that the secret opens.

@@ -130,9 +130,14 @@ pub async fn choose(
     let tables = image.lake.iter().filter(|(_, table)| !table.dropped).map(|(topic, _)| topic);
     let topics: BTreeSet<TopicId> = tables.chain(image.topics.keys()).copied().collect();
     let mut plans =
-        at_once(topics.iter().map(|topic| Chooser { store, source, topic: *topic }.plan())).await?;
+        at_once(topics.iter().map(|topic| Chooser { store, source, topic: *topic }.plan(None))).await?;
 
+    let original = plans.iter().find_map(|plan| plan.original.clone());
     for (topic, plan) in topics.iter().zip(&mut plans) {
+        // Only the other tables may tell that this lake is a copy.
+        if original.is_some() && plan.original.is_none() && !plan.version.is_whole() {
+            *plan = Chooser { store, source, topic: *topic }.plan(original.clone()).await?;
+        }
         warnings.append(&mut plan.warnings);
         if let Some(table) = image.lake.get_mut(topic).filter(|table| !table.dropped) {
             *table = Arc::new(plan.version.record.clone());
@@ -162,7 +167,7 @@ impl<'a> Chooser<'a> {
         save.image.lake.get(&self.topic).map(|table| &**table).filter(|table| !table.dropped)
     }
 
-    async fn plan(self) -> Result<TablePlan, LakeError> {
+    async fn plan(self, original: Option<String>) -> Result<TablePlan, LakeError> {
         let own = self.table_in(&self.source.save);
         let saved = own.cloned().unwrap_or_default();
         let mut plan = TablePlan::default();
@@ -176,7 +181,7 @@ impl<'a> Chooser<'a> {
 
         plan.inventory = Inventory::of(self.store, locations).await?;
         plan.version = Version::of(self.store, &plan.inventory, saved.clone()).await?;
-        plan.original = plan.version.surveys().find_map(|survey| survey.original.clone());
+        plan.original = plan.version.surveys().find_map(|survey| survey.original.clone()).or(original);
         let reach = self.reach(&plan).await?;
         reach.iter().for_each(|(partition, end)| raise(&mut plan.known_ends, *partition, *end));
 
@@ -230,7 +235,7 @@ impl<'a> Chooser<'a> {
 
         for save in self.later_saves(saved).chain(self.earlier_saves(saved, reach, plan.original.is_some())) {
             let record = other_version(saved, self.table_in(save));
-            if !tried.insert(record.metadata.clone()) {
+            if plan.inventory.is_forbidden || !tried.insert(record.metadata.clone()) {
                 continue;
             }
             let version = Version::of(self.store, &plan.inventory, record).await?;

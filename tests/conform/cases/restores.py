@@ -284,7 +284,7 @@ def losses(context: Context) -> None:
         save_all(b)
         b.kill()
 
-        shutil.rmtree(tables / "gone")
+        (tables / "gone").rename(tables / "unsaved")
         sorted(tables.glob("holed/**/*.parquet"))[1].unlink()
         next(tables.glob("unlisted/metadata/*-m0.avro")).unlink()
         with sorted(tables.glob("rotten/**/*.parquet"))[1].open("r+b") as file:
@@ -295,6 +295,7 @@ def losses(context: Context) -> None:
         lost = {topic: offsets for topic, offsets in by_topic(report, "lost_offsets").items() if offsets}
         expect(lost, {"gone": 3, "holed": 1, "rotten": 1, "dropped": 1, "unwanted": 3})
         assert "lipno lake repair holed" in str(report["warnings"]) and contents(tables / "holed/data") == holed
+        assert "lipno/unsaved, so it is left out. Its 3 data files" in str(report["warnings"])
         expect(consumed(b, "rotten"), numbers(1, 3))
         expect(consumed(b, "dropped"), [b"{}", b"{}"])
         expect(consumed(b, "unlisted"), numbers(1, 2, 3))
