@@ -46,14 +46,8 @@ impl TableRecords {
         };
 
         let mut files = [files.ordered, files.log].concat();
-        // Without its manifest, a file does not tell whether it has values.
-        if takes_unnamed && !version.is_whole() && has_values(&version.record) {
-            let found = table.inventory.objects.iter();
-            files.extend(found.map(|(path, bytes)| DataFile {
-                path: store.uri(path),
-                bytes: *bytes as i64,
-                ..DataFile::default()
-            }));
+        if takes_unnamed {
+            files.extend(stand_ins(store, table));
         }
         let index = lake::cold::index_of(store, &version.record, &files, None);
         let entries: Vec<&Arc<Entry>> = index
@@ -121,6 +115,17 @@ impl TableRecords {
         }
         self.flaw.is_none() && may_be_cold(config)
     }
+}
+
+/// All files in the folders of a damaged table. None if some may lack values, which only a manifest tells.
+fn stand_ins(store: &Store, table: &TablePlan) -> Vec<DataFile> {
+    if table.version.is_whole() || !has_values(&table.version.record) {
+        return Vec::new();
+    }
+    let found = table.inventory.objects.iter();
+    found
+        .map(|(path, bytes)| DataFile { path: store.uri(path), bytes: *bytes as i64, ..DataFile::default() })
+        .collect()
 }
 
 /// How many offsets from `starts` on a cold topic cannot serve, because its table lacks files.

@@ -138,7 +138,7 @@ def moved_lake(context: Context) -> None:
         b.settings = [*in_folder, *s3.settings(store.port, "copy"), *store.settings]
         report = restore_as_rehearsed(b)
         expect((report["copy_of"], by_topic(report, "lost_offsets")["strict"]), (f"file://{context.work}/lake", 1))
-        apply(b, "t", (b"b", *numbers(4)))
+        apply(b, "t", (b"b", numbers(4)[0]))
         expect(select(b, "t", "n"), [(1,), (2,), (3,), (4,)])
         save_all(b)
         b.kill()
