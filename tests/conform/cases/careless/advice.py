@@ -1,6 +1,7 @@
 """After a mistake the operator does what Lipno's messages advise, until each record is served or reported as lost."""
 
 import json
+import re
 import shutil
 import signal
 import time
@@ -13,6 +14,7 @@ from .traffic import PATIENCE_S, read_topic, unserved
 
 RECOVER = "lipno cluster recover"
 REPAIR = "lipno lake repair"
+CREATE_MARKER = re.compile(r"(?P<key>[^/]+/_lipno-cluster\.json) is missing.*?with the text (?P<text>\{.*?\})")
 
 
 def successor(day: Day, lake: Lake, brokers: int) -> Deployment:
@@ -107,6 +109,8 @@ def follow_messages(day: Day) -> bool:
     if RECOVER in problems:
         recover(day)
         return True
+    if marker := CREATE_MARKER.search(problems):
+        day.live.lake.write(marker["key"], marker["text"].encode())
 
     for topic in day.live.partitions:
         if error := day.live.table(topic).get("error"):
@@ -120,16 +124,19 @@ def wait_working(day: Day) -> None:
     """Follows the messages until new records reach the tables and leave the disks."""
     live = day.live
     earlier = live.owed.records()
+    live.load.hurry()
 
     def is_working() -> bool:
         oldest = {(r.topic, r.partition): r for r in sorted(live.owed.records() - earlier, reverse=True)}
         records = set(oldest.values())
         return len(records) == sum(live.partitions.values()) and live.has_released(records) and live.has_committed(records)
 
+    day.check_copies()
     until = time.monotonic() + PATIENCE_S
     while not is_working():
-        assert time.monotonic() < until, f"the advice does not lead to a cluster that releases records: {live.problems()}"
-        day.check_copies()
+        if time.monotonic() > until:
+            day.check_copies()
+            raise AssertionError(f"the advice does not lead to a cluster that releases records: {live.problems()}")
         if follow_messages(day):
             earlier = live.owed.records()
         time.sleep(0.5)
@@ -159,5 +166,6 @@ def settle(day: Day) -> None:
         for topic in day.live.partitions:
             wait_until(f"a repair of {topic}", lambda: repair(day, topic))
         day.has_lost_objects = False
-        settle(day)
+        wait_working(day)
+        wait_served(day)
     day.check_copies()

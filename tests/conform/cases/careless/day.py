@@ -57,6 +57,9 @@ class Day:
         self.names = 0
         self.has_lost_objects = False
         self.live = self.new_deployment("live", self.new_lake(), self.brokers)
+        if self.is_in_minio:
+            # Each round lists and samples every table, which takes most of MinIO's time.
+            self.live.configs["lake.upkeep.interval.ms"] = "1800"
         if self.brokers > 1 or self.random.random() < 0.3:
             self.live.configs["lake.shared"] = "true"
 
@@ -112,6 +115,8 @@ class Day:
     def look_away(self) -> None:
         """Gives Lipno the time to do harm."""
         until = time.monotonic() + self.setup.unnoticed_s
+        if self.live.load:
+            self.live.load.hurry()
         while time.monotonic() < until:
             time.sleep(1)
             self.judge.check_last_copies()

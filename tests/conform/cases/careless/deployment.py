@@ -234,6 +234,7 @@ class Deployment:
     def next_records(self) -> set[Acked]:
         """Waits until each partition has acknowledged more records, and returns them."""
         before = self.owed.records()
+        self.load.hurry()
 
         def arrived() -> set[Acked]:
             new = self.owed.records() - before

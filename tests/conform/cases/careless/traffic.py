@@ -15,6 +15,9 @@ PATIENCE_S = 90
 # A consumer waits this long before the operator looks at the status again.
 READ_S = 4
 PAUSE_S = 0.08
+# While a step drags on, the load becomes a trickle. Otherwise a busy machine would get ever more files, and ever slower.
+BRISK_S = 2
+TRICKLE_S = 4
 # Brokers die and refuse records all the time here, so the clients' logs say nothing new.
 CLIENT = {"log_level": 0, "reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200, "retry.backoff.max.ms": 200}
 
@@ -27,9 +30,13 @@ class Load:
         self.judge = judge
         self.owed = owed
         self.producer = Producer({"bootstrap.servers": bootstrap, "acks": "all", "message.timeout.ms": 10_000, **CLIENT})
+        self.hurry()
         self.stopping = threading.Event()
         self.thread = threading.Thread(target=self.run, daemon=True)
         self.thread.start()
+
+    def hurry(self) -> None:
+        self.brisk_until = time.monotonic() + BRISK_S
 
     def delivered(self, error: object, message: Any) -> None:
         if not error:
@@ -38,15 +45,21 @@ class Load:
             self.owed.add([record])
 
     def run(self) -> None:
+        sent_at = 0.0
         while not self.stopping.wait(PAUSE_S):
+            self.producer.poll(0)
+            if self.brisk_until < time.monotonic() < sent_at + TRICKLE_S:
+                continue
+
+            sent_at = time.monotonic()
             for topic, count in list(self.partitions.items()):
                 for partition in range(count):
                     self.producer.produce(topic, self.judge.new_value(), b"key", partition, on_delivery=self.delivered)
-            self.producer.poll(0)
 
     def stop(self) -> None:
         self.stopping.set()
         self.thread.join()
+        self.producer.poll(0)
         self.producer.purge()
         self.producer.flush(0)
         del self.producer
