@@ -73,7 +73,8 @@ pub fn of_table(t: &LakeTable) -> Columns {
         all.push(Column {
             id: c.id,
             parent: d.parent,
-            name: c.name.clone(),
+            // Earlier brokers could record such a name, with which no file can be written.
+            name: if d.parent.is_none() { tiering::columns::apart_from_key(&c.name) } else { c.name.clone() },
             path: parent.map_or_else(|| c.path.clone(), |(parent, key)| parent.path_of(key)),
             kind,
             role: match c.role {

@@ -17,7 +17,7 @@ from kafka.record.util import calc_crc32c, decode_varint, encode_varint
 from .broker import Broker, wait_for
 from .case import Context, case
 from .cold import COLD, QUICK, restore, wait_released
-from .lake_engines import create
+from .lake_engines import create, wait_for_lake
 from .lake_rebuild import alter
 from .schemas import expect, select, settled, status
 
@@ -170,3 +170,26 @@ def beside_log(context: Context) -> None:
 @case("odd records: a table without values equals the log", limit=240, full=True)
 def without_values(context: Context) -> None:
     through_all_jobs(context, "typed", {"retention_ms": "-1", "lake_format": "typed"})
+
+
+@case("odd records: odd fields of keys and values")
+def odd_fields(context: Context) -> None:
+    with Broker(context.binary, context.work / "broker", QUICK) as broker:
+
+        def commit(topic: str, key: bytes, *values: bytes) -> None:
+            produce(broker, topic, [Record(NOW_MS, key, value, []) for value in values])
+            wait_for_lake(broker.lake_command, topic)
+
+        create(broker.bootstrap, "words", lake_format="typed")
+        commit("words", b"", *[b'{"n": 1, "w": 1}'] * 5, b'{"w": "x"}', b'{"w": NaN}')
+        commit("words", b"", b'{"n": 1.5}')
+        assert broker.lake_command("verify", "words")["ok"]
+
+        create(broker.bootstrap, "empty")
+        for value in (b'{"n": 1}', b'{"n": 1, "o": {}}', b'{"n": 1, "o": "x"}'):
+            commit("empty", b"", value)
+        expect(select(broker, "empty", "o"), [(None,), ("{}",), ("x",)])
+
+        create(broker.bootstrap, "keys", cleanup_policy="compact", lake_latest="true")
+        commit("keys", b'{"$": 1}', b'{"n": 1}')
+        expect(select(broker, "keys", "kafka_key_, kafka_key"), [(1, b'{"$": 1}')])

@@ -114,6 +114,13 @@ impl<'a> Evidence<'a> {
         keys.is_map() || keys.has_many()
     }
 
+    fn has_only_empty_objects(&self, s: &Seen) -> bool {
+        let is_below = |other: &Seen| other.path.len() > s.path.len() && other.path.starts_with(&s.path);
+        s.counts.get(Sort::Object) > 0
+            && !had_objects(&s.path, self.have, self.passed)
+            && !self.outer().any(is_below)
+    }
+
     /// Whether a key in an object that may be a map comes again and again.
     fn repeats(&self, s: &Seen, map: &[String]) -> bool {
         let share =
@@ -192,8 +199,13 @@ pub fn infer(e: &Evidence<'_>, o: Options, is_exact: impl Fn(i32) -> bool) -> In
             None if is_inner(&s.path) => b.field(s),
             None if admitted.contains(s.path.as_slice()) => b.first(s),
             // Any column in a map is filled for all rows, so its keys need not be remembered.
-            None if map_of(&b.maps, &s.path).is_some()
-                || s.counts.values() + s.counts.get(Sort::Struct) == 0 => {}
+            None if map_of(&b.maps, &s.path).is_some() => {}
+            None if s.counts.values() + s.counts.get(Sort::Struct) == 0 => {
+                // A later text column must hold these objects, and no key in them will tell that they were there.
+                if e.has_only_empty_objects(s) {
+                    b.r.out.passed.push(s.path.clone());
+                }
+            }
             None => {
                 b.r.out.crowded += usize::from(b.is_wanted(s));
                 b.r.out.passed.push(s.path.clone());

@@ -77,7 +77,7 @@ pub use kind::{Kind, Mark, Nesting, Reading, Unit};
 pub use list::{
     COLUMNS_MAX, COLUMNS_USUAL, Column, Columns, DEPTH_MAX, EVERY_KEY, FIRST_ID, NewColumn, Role, SortsChange,
 };
-pub use names::{VALUE_REST, sanitise};
+pub use names::{VALUE_REST, apart_from_key, sanitise};
 pub use notes::{Doubt, Repair};
 pub use observed::{Counts, Observed, Seen, Sort, Sorts};
 pub use passed::{ALL, Passed};

@@ -103,6 +103,11 @@ fn with_suffix(base: &str, suffix: &str) -> String {
     name
 }
 
+/// A key's field without letters or digits, such as `$`, must not get the name of the column with the key's bytes.
+pub fn apart_from_key(name: &str) -> String {
+    if name == crate::schema::KEY { format!("{name}_") } else { name.into() }
+}
+
 /// Names in use.
 pub struct Names(BTreeSet<String>);
 
@@ -131,7 +136,8 @@ impl Names {
     pub fn of_key(&mut self, path: &[String]) -> String {
         let name = format!("{OURS}key_{}", sanitise(path));
         self.first_free(1, |n| {
-            with_suffix(name.trim_end_matches('_'), &if n == 1 { String::new() } else { format!("_{n}") })
+            let suffix = if n == 1 { String::new() } else { format!("_{n}") };
+            apart_from_key(&with_suffix(name.trim_end_matches('_'), &suffix))
         })
     }
 

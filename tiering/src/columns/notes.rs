@@ -97,6 +97,15 @@ impl Columns {
         })
     }
 
+    /// Whether it is about a bare word that one of these columns cannot hold.
+    pub fn is_about_refused_word(&self, reason: &str) -> bool {
+        let name = reason.strip_suffix(super::value::NO_JSON).and_then(|rest| rest.rsplit_once(": "));
+        let refuses = |c: &&Column| c.kind != Kind::String && !c.kind.is_container() && !self.is_replaced(c);
+        name.is_some_and(|(name, _)| {
+            self.living().filter(refuses).any(|c| c.path.join(".") == name || self.full_name(c) == name)
+        })
+    }
+
     /// Which values a column lacks.
     pub fn missing(&self, c: &Column) -> Option<String> {
         let text = self.living().find(|t| t.role == Role::Text && t.path == c.path && t.id != c.id);

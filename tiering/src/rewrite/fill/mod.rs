@@ -383,7 +383,11 @@ impl<'a> Values<'a> {
             if !error.of_record.is_empty() {
                 of_records.push((row, error.of_record.to_string()));
             }
-            reasons.extend(lasting(error.reasons, self.all, self.others.is_none()).map(|text| (row, text)));
+            let note = notes.binary_search_by_key(&row, |(at, _)| *at).ok().and_then(|at| notes.get(at));
+            let note = note.map_or("", |(_, text)| text);
+            reasons.extend(
+                lasting(error.reasons, note, self.all, self.others.is_none()).map(|text| (row, text)),
+            );
         }
         row_error::join(of_records, merged(reasons, notes))
     }
@@ -393,12 +397,15 @@ impl<'a> Values<'a> {
 type New = (Vec<ArrayRef>, Vec<(usize, String)>, Vec<(usize, ::schemas::frame::Tag)>);
 
 /// The parts of `error` that a fill does not decode again: those about keys without a column and, without the raw value, those
-/// about the value as a whole.
-fn lasting(error: &str, columns: &Columns, has_raw: bool) -> Option<String> {
+/// about the value as a whole or about a bare word, which now looks like text. `note` is what decoding has said this time.
+fn lasting(error: &str, note: &str, columns: &Columns, has_raw: bool) -> Option<String> {
     if !has_raw && error.starts_with(NO_RECORD) {
         return Some(error.to_string());
     }
-    let stays = |part: &&str| (!has_raw && part.starts_with("value ")) || columns.is_about_other_key(part);
+    let needs_raw = |part: &str| {
+        part.starts_with("value ") || (columns.is_about_refused_word(part) && !note.contains(part))
+    };
+    let stays = |part: &&str| (!has_raw && needs_raw(part)) || columns.is_about_other_key(part);
     let parts: Vec<&str> = error.split("; ").filter(stays).collect();
     (!parts.is_empty()).then(|| parts.join("; "))
 }
