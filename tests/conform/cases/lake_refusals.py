@@ -10,8 +10,10 @@ from confluent_kafka import Producer
 from . import s3
 from .broker import Broker, wait_for
 from .case import Context, case
+from .cluster import Cluster
 from .cold import COLD, QUICK, values, wait_released
 from .front import Answer, Request
+from .lake_cluster import wait_for_writers
 from .lake_engines import create, send
 from .lake_rebuild import alter
 from .published import numbers
@@ -149,3 +151,18 @@ def no_piles(context: Context) -> None:
 
         expect(values(broker, "t"), numbers(*range(12), 0.5))
         assert broker.lake_command("verify", "t")["ok"]
+
+
+@case("refusals: three brokers share a bucket that denies deletes", needs=["minio"], full=True)
+def shared_without_deletes(context: Context) -> None:
+    with s3.minio(context) as store:
+        proxy = s3.Proxy(store.port)
+        proxy.rule = lambda request: DENIED if request.path.endswith("?delete") else None
+        cluster = Cluster(context.binary, context.work, [*QUICK, *s3.settings(proxy.port, "lake"), *store.settings])
+        try:
+            wait_for_writers(cluster.brokers[0], [1, 2, 3])
+            goes_on(cluster.brokers[0], 3)
+            for broker in cluster.brokers:
+                assert "files cannot be removed" in broker.lake_command("status")["store_error"]
+        finally:
+            cluster.kill()
