@@ -4,6 +4,7 @@
 //! - `live` adds the newest records to a table for an engine that asks for them.
 //! - `keys` gives an engine a key that reads one table.
 //! - `maintain` merges, widens and removes files, and `rebuild` writes a table again.
+//! - `repair` makes a table's metadata again from its data files.
 //! - `arrange` partitions and sorts a table by its user's columns.
 //! - `schemas` gets the schemas that records name, and `latest` keeps state tables.
 //! - `cold` serves consumers from tables, and `saves` keeps the cluster's metadata in the lake.
@@ -26,6 +27,7 @@ pub mod maintain;
 pub mod publish;
 pub mod rebuild;
 pub mod record;
+pub mod repair;
 pub mod saves;
 pub mod schemas;
 pub mod snapshots;
@@ -481,6 +483,7 @@ async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -
 pub async fn is_beyond(store: &Store, table: &LakeTable, object: &str) -> bool {
     let is_above = |partition: i32, end: i64| table.offsets.get(&partition).is_none_or(|c| end > *c);
     match FileName::parse(object) {
+        _ if repair::is_kept(table, object) => false,
         Some(name) if name.is_shared() => shared::spans(store, object)
             .await
             .is_ok_and(|spans| spans.iter().any(|s| is_above(s.partition, s.end))),

@@ -7,6 +7,7 @@
 use crate::LakeSharing;
 use crate::image::{Broker, DeadLetters, Duty, LakeArranged, LakeLatest, LakeRole, Resource};
 use crate::lake::cold::{Checked, ColdChange, LakeRows};
+use crate::lake::repair::{RepairedTable, RevivedTopic};
 use crate::lake::saves::SaveChange;
 use crate::security::SecurityChange;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
@@ -88,6 +89,10 @@ pub enum Command {
     GiveUpTopic { id: TopicId },
     /// Restarts a lost table without rows, at `location` (plus a suffix if that is taken), if it is still in this generation.
     BeginLakeTableAgain { topic: TopicId, generation: u32, location: String },
+    /// Commits a version that was made from a table's data files (CAS). Raise the level to `REPAIR_LEVEL` before this or the next.
+    RepairLakeTable { topic: TopicId, next: Box<RepairedTable> },
+    /// Creates a cold topic together with a table that has its records.
+    ReviveTopic(Box<RevivedTopic>),
     /// Adds partitions behind the existing ones, if there are still as many as the proposer saw.
     CreatePartitions {
         id: TopicId,
@@ -211,6 +216,8 @@ impl Command {
             Command::CommitLakeLatest { next, .. } => 1 + next.offsets.len(),
             Command::CommitLakeRebuild { more, .. } => 1 + more.len(),
             Command::AddLakeColumns { columns, passed, .. } => 1 + columns.len() + passed.len() / 8,
+            Command::RepairLakeTable { next, .. } => 1 + next.repair.gaps.len() + next.repair.kept.len(),
+            Command::ReviveTopic(new) => 1 + new.assignment.len() + new.table.columns.len(),
             Command::Cold { change, .. } => 1 + change.len(),
             Command::ReadyBroker { gone, .. } => 1 + gone.len(),
             Command::EndClosedTopic { ends, .. } => 1 + ends.len(),

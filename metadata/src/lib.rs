@@ -18,6 +18,7 @@ mod sums;
 pub use command::*;
 pub use image::*;
 pub use lake::cold::{Checked, ColdChange, First, LakeRows, Proven};
+pub use lake::repair::{LakeRepair, RepairedTable, RevivedTopic};
 pub use lake::saves::{SaveChange, SaveHead};
 pub use lake::shared::{LakeSharing, SharedLake, WriterTerm};
 pub use lake::tables::COLUMN_ID_FIRST;

@@ -9,7 +9,7 @@ use crate::folder::Folder;
 use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembership, TypeConfig, end_of};
 use metadata::command::Outcome;
 use metadata::image::{
-    ARRANGE_LEVEL, CLOSING_LEVEL, COLD_LEVEL, Image, MOVES_LEVEL, PUBLISH_LEVEL, SCHEMAS_LEVEL,
+    ARRANGE_LEVEL, CLOSING_LEVEL, COLD_LEVEL, Image, MOVES_LEVEL, PUBLISH_LEVEL, REPAIR_LEVEL, SCHEMAS_LEVEL,
     SECURITY_LEVEL, TYPES_LEVEL,
 };
 use metadata::machine;
@@ -35,6 +35,8 @@ const SCHEMAS_NOTICE: &str = "this folder has schemas (metadata level 7): use a 
 const COLD_NOTICE: &str =
     "this folder has cold topics or saves (metadata level 8): use a newer release of Lipno";
 const ARRANGE_NOTICE: &str = "in this folder tables are partitioned or sorted by columns (metadata level 9): use a newer release of Lipno";
+const REPAIR_NOTICE: &str =
+    "in this folder tables can be repaired (metadata level 10): use a newer release of Lipno";
 const PUBLISH_NOTICE: &str = "in this folder tables keep lake.publish of their deleted topics (metadata level 6): use a newer release of Lipno";
 
 #[derive(Serialize, Deserialize)]
@@ -58,7 +60,8 @@ fn seal(stored: &Stored) -> io::Result<Vec<u8>> {
     let mut json = Vec::new();
     if stored.image.level >= SECURITY_LEVEL {
         let notice = match stored.image.level {
-            ARRANGE_LEVEL.. => ARRANGE_NOTICE,
+            REPAIR_LEVEL.. => REPAIR_NOTICE,
+            ARRANGE_LEVEL => ARRANGE_NOTICE,
             COLD_LEVEL => COLD_NOTICE,
             SCHEMAS_LEVEL => SCHEMAS_NOTICE,
             PUBLISH_LEVEL => PUBLISH_NOTICE,
@@ -90,6 +93,7 @@ fn unseal<I: DeserializeOwned>(bytes: &[u8]) -> io::Result<Stored<I>> {
         SCHEMAS_NOTICE,
         COLD_NOTICE,
         ARRANGE_NOTICE,
+        REPAIR_NOTICE,
     ]
     .into_iter()
     .find_map(after);

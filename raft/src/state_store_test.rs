@@ -73,6 +73,8 @@ fn table() -> LakeTable {
     LakeTable {
         latest: None,
         arranged: None,
+        repair: Default::default(),
+        first_offsets: Vec::new(),
         rows_end: [(1, 5)].into(),
         table: "t".into(),
         topic: "T".into(),

@@ -147,6 +147,8 @@ fn matrix() -> Vec<(String, Vec<(Op, On<'static>)>, u16)> {
         (format!("POST {lake}/seek"), vec![(Op::Read, On::Topic("t")), (Op::Read, On::Group("g"))], 400),
         (format!("POST {lake}/rebuild"), topic(Op::Alter), 200),
         (format!("DELETE {lake}/rebuild"), topic(Op::Alter), 200),
+        (format!("GET {lake}/repair"), topic(Op::Alter), 200),
+        (format!("POST {lake}/repair"), topic(Op::Alter), 200),
         (format!("GET {lake}/begin-again"), topic(Op::Alter), 409),
         (format!("POST {lake}/begin-again"), topic(Op::Alter), 409),
         (format!("POST {lake}/history"), topic(Op::Alter), 409),

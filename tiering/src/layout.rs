@@ -166,6 +166,17 @@ pub fn parse_metadata_file(path: &str) -> Option<u64> {
     is_ours.then(|| version.parse().ok()).flatten()
 }
 
+/// Whether one commit has written this metadata file and this manifest list: their names end with the same UUID.
+pub fn is_same_commit(metadata_file: &str, manifest_list: &str) -> bool {
+    let uuid = manifest_list.strip_suffix(".avro").and_then(|name| name.get(name.len().checked_sub(36)?..));
+    uuid.is_some_and(|uuid| metadata_file.ends_with(&format!("{uuid}.metadata.json")))
+}
+
+/// The note of how far a table's rows have expired. It is outside the folder of the metadata, which it is to outlast.
+pub fn expired_note(location: &str) -> String {
+    format!("{location}/expired-offsets.text")
+}
+
 /// True for manifests and manifest lists of ours.
 pub fn is_manifest(path: &str) -> bool {
     let Some(name) = path.rsplit_once("/metadata/").and_then(|(_, name)| name.strip_suffix(".avro")) else {

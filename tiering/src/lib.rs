@@ -5,6 +5,7 @@
 //! - `arrange` rewrites files by the user's partitions and sort order.
 //! - `read` loads manifests, and `verify` compares a table with its log.
 //! - `cold` reads data files back as record batches, and proves that they can be the only copy.
+//! - `repair` checks, compares and cuts the data files of a table that has lost objects.
 //! - `iceberg` is the table format, `layout` has the names of objects, and `store` is the object store.
 //! - `machine` decides when a range is cut and when a file is committed.
 //! - `pool` has the threads that do the work, and `jobs` is how other crates start it.
@@ -25,6 +26,7 @@ pub mod machine;
 pub mod orphans;
 pub mod pool;
 pub mod read;
+pub mod repair;
 pub mod rewrite;
 mod row_error;
 pub mod schema;

@@ -74,7 +74,7 @@ impl Step<'_> {
         let damaged = self.memory.apart.values().flatten().next();
         status
             .warnings
-            .extend(damaged.map(|why| format!("a file cannot be arranged: {why}. Run lipno lake rebuild")));
+            .extend(damaged.map(|why| format!("a file cannot be arranged: {why}. Run lipno lake repair")));
         let now_ms = self.job.broker.clock.now().wall_ms;
         Ok(match left {
             Left::More => (status, i64::MIN),

@@ -91,7 +91,7 @@ async fn floors(
     let (table, mut all) = (&known.table, BTreeMap::<i32, i64>::new());
     let mut ends: Vec<(i32, i64)> =
         (0..).zip(&cold.partitions).map(|(index, p)| (index, p.expired_to)).collect();
-    ends.extend(table.gaps.iter().filter_map(|(index, gaps)| Some((*index, gaps.last()?.1))));
+    ends.extend(table.gaps.keys().filter_map(|index| Some((*index, table.gaps_of_log(*index).last()?.1))));
     if !table.metadata.is_empty() {
         ends.extend(record::metadata(&job.store, table).await?.starts());
     }

@@ -101,7 +101,8 @@ pub(crate) async fn rows_end(
             .iter()
             .filter(|piece| piece.span.end > from)
         {
-            if end.map_or(piece.span.base > from, |end| piece.span.base != end) {
+            let due = table.repair.past_gaps(partition, end.unwrap_or(from));
+            if piece.span.base > due || Some(piece.span.base) < end {
                 return Ok(None);
             }
             end = Some(piece.span.end);
@@ -134,7 +135,7 @@ pub(crate) async fn add_proven(
             unproven += if span.end <= at { span.rows } else { 0 };
             continue;
         }
-        let checked = match span.base > at {
+        let checked = match span.base > known.table.repair.past_gaps(id.partition.0, at) {
             _ if is_stopped() => return Err(Stopped),
             true => Err(Damaged(format!("no file covers offset {at}"))),
             false if sound.contains(&entry.path) => Ok(()),

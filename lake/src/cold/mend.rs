@@ -67,6 +67,7 @@ pub(super) async fn look(
             Err(Stopped) => return Err(Stopped),
             Err(e) => {
                 let text = format!("{why}, and it cannot be written again: {e}");
+                let text = crate::repair::with_advice(&job.broker.metadata.image(), job.topic, &text);
                 let is_given_up = super::is_given_up(&job.broker.metadata.image(), job.topic, file);
                 let harm = super::Harm { why: text.clone(), is_given_up };
                 if job.lake.cold.trouble(job.topic, |t| t.damaged.insert(entry.path.clone(), harm)).is_none()
@@ -97,7 +98,7 @@ async fn rewrite(
     let (name, logs) = (entry.name, logs::all(job.broker, job.lake, topic).await?);
     let Some(log) = logs.iter().find(|log| log.partition() == name.partition) else {
         return Err(Refused(format!(
-            "it has rows of several partitions. Run `lipno lake rebuild {}`",
+            "it has rows of several partitions. Run `lipno lake repair {}`",
             topic.name
         )));
     };
@@ -132,7 +133,7 @@ async fn rewrite(
     }
     if range.base != name.end {
         return Err(Refused(format!(
-            "its last offsets have no rows. Run `lipno lake rebuild {}`",
+            "its last offsets have no rows. Run `lipno lake repair {}`",
             topic.name
         )));
     }

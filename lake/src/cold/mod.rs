@@ -132,6 +132,11 @@ impl Cold {
             .clone())
     }
 
+    /// Forgets what was wrong with a table, because it was repaired.
+    pub(crate) fn forget(&self, topic: TopicId) {
+        self.troubles.lock().remove(&topic);
+    }
+
     fn forget_idle(&self, image: &Image, now_ms: i64) {
         self.indexes.lock().retain(|_, (used_ms, _)| now_ms - *used_ms < INDEX_KEPT_MS);
         self.troubles.lock().retain(|topic, _| image.topics.contains_key(topic));

@@ -156,7 +156,11 @@ impl Reader {
 
     /// Keeps a failure for the status, and logs it unless it is the same as before.
     fn failed(&self, id: TopicPartition, offset: i64, why: &LakeError) -> Failure {
-        let text = format!("partition {} cannot be read from offset {offset} on: {why}", id.partition.0);
+        let mut text = format!("partition {} cannot be read from offset {offset} on: {why}", id.partition.0);
+        if matches!(why, Damaged(_)) {
+            self.lake.lost.suspect(id.topic);
+            text = crate::repair::with_advice(&self.broker.metadata.image(), id.topic, &text);
+        }
         let before =
             self.lake.cold.trouble(id.topic, |t| t.read.replace((text.clone(), self.broker.clock.mono_ms())));
         if before.is_none_or(|(before, _)| before != text) {
@@ -223,7 +227,10 @@ impl Reader {
                 .as_ref()
                 .and_then(|c| c.partition(partition))
                 .is_some_and(|p| p.proven_from <= wanted.start);
-            is_proven && k.table.offsets.get(&partition).is_some_and(|end| wanted.end <= *end)
+            // A repair may have found the file of a gap.
+            is_proven
+                && k.table.repair.gaps.is_empty()
+                && k.table.offsets.get(&partition).is_some_and(|end| wanted.end <= *end)
         };
         let known =
             self.lake.cold.index(&store, (&self.broker.metadata.image(), id.topic), now_ms, has_it).await?;
@@ -322,7 +329,14 @@ impl Reader {
     ) -> Result<Option<Timed>, LakeError> {
         let (files, mut best) = (&self.lake.cold.files, None::<Timed>);
         let may_have = |entry: &Entry| entry.newest_ms >= since_ms.unwrap_or(0);
-        let mut pieces = known.index.pieces(&store, files, id.partition.0, &may_have).await?;
+        let (mut pieces, lost) = match known.index.pieces(&store, files, id.partition.0, &may_have).await {
+            // A lost shared file does not matter if the record comes before its offsets.
+            Err(Damaged(_)) if since_ms.is_some() => {
+                self.pieces_before_loss(&store, &known, id, &offsets).await?
+            }
+            pieces => (pieces?, None),
+        };
+        pieces.retain(|piece| may_have(&piece.entry));
         pieces.retain(|p| p.span.rows > 0 && p.span.base < offsets.end && offsets.start < p.span.end);
         if since_ms.is_none() {
             order::Order::order_by_key(&mut pieces[..], |piece| std::cmp::Reverse(piece.entry.newest_ms));
@@ -342,6 +356,32 @@ impl Reader {
                 .await
                 .map_err(|why| self.of_piece(id, piece, why))?;
         }
-        Ok(best)
+        lost.filter(|_| best.is_none()).map_or(Ok(best), Err)
+    }
+
+    /// The pieces of `offsets` up to the first offset whose file is lost, and the error of that one.
+    async fn pieces_before_loss(
+        &self,
+        store: &Store,
+        known: &Known,
+        id: TopicPartition,
+        offsets: &Range<i64>,
+    ) -> Result<(Vec<Piece>, Option<LakeError>), LakeError> {
+        let image = self.broker.metadata.image();
+        let mut pieces = Vec::new();
+        let mut at = offsets.start;
+        while at < offsets.end {
+            if let Place::Blank { to } = place::of(&image, id, at) {
+                at = to;
+                continue;
+            }
+            let piece = match known.index.find(store, &self.lake.cold.files, id.partition.0, at).await {
+                Err(lost @ Damaged(_)) => return Ok((pieces, Some(lost))),
+                found => found?.ok_or_else(|| Damaged(format!("no file of the table covers offset {at}")))?,
+            };
+            at = piece.span.end;
+            pieces.push(piece);
+        }
+        Ok((pieces, None))
     }
 }

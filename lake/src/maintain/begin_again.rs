@@ -108,8 +108,8 @@ async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<P
         logs.iter().find(|log| image.open_cold(log.id).is_some_and(|p| p.first < log.reach().log_start))
     {
         return Err(NoAnswer::Refused(format!(
-            "topic {} is cold, and only table {} has the records of partition {} below offset {}. Put its files back. To give those \
-             records up, set remote.storage.enable=false and remote.log.delete.on.disable=true first",
+            "topic {} is cold, and only table {} has the records of partition {} below offset {}. Put its files back, or run \
+             `lipno lake repair {0}`. To give all those records up, set remote.storage.enable=false and remote.log.delete.on.disable=true first",
             topic.name,
             table.table,
             log.partition(),

@@ -446,7 +446,8 @@ impl MergeJob<'_> {
                 },
             );
             let stored = stored.await?;
-            let (beside, Stored { base, metadata, bytes, dead_letters, .. }) = (stored.beside(), stored);
+            let (beside, Stored { base, metadata, bytes, dead_letters, next, .. }) =
+                (stored.beside(), stored);
             let (at, by) = (metadata.clone(), (self.topic, self.term));
             self.lake.held.mark_proposed(&self.attempts);
             let answer =
@@ -464,15 +465,11 @@ impl MergeJob<'_> {
                 Answer::Unknown => {}
             }
             if let Some(record) = record.filter(|r| r.metadata == metadata) {
-                version_hint::publish(
-                    self.broker,
-                    self.lake,
-                    &self.store,
-                    (self.topic, record),
-                    bytes,
-                    dead_letters,
-                )
-                .await;
+                let table = (self.topic, &**record);
+                version_hint::publish(self.broker, self.lake, &self.store, table, bytes, dead_letters).await;
+            }
+            if let Some(record) = record.filter(|_| !change.starts.is_empty()) {
+                super::expired::write(&self.store, &record.location, &next.table.starts()).await?;
             }
             return Ok(true);
         }

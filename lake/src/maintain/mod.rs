@@ -4,6 +4,7 @@
 //! files that nothing refers to and that are not `held`. `begin_again` replaces a lost table on request.
 
 pub mod begin_again;
+pub(crate) mod expired;
 mod expiry;
 pub(crate) mod held;
 pub(crate) mod merge;

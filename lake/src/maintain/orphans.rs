@@ -107,11 +107,12 @@ impl Sweeper<'_> {
         publish::kept(self.broker, &self.lake.outers, (self.topic, location), &self.ages)
     }
 
-    /// `held` plus the files that a rebuild has recorded in Raft, which it may no longer hold.
+    /// `held` plus the files that a rebuild has recorded in Raft, which it may no longer hold, and those that a repair keeps.
     async fn with_rebuild(&self, mut held: BTreeSet<String>) -> Result<BTreeSet<String>, LakeError> {
         let table = || self.broker.metadata.image().lake.get(&self.topic).cloned();
         let read = async |table: &LakeTable| rebuild::needed(self.store, table).await;
         held.extend(of_current_rebuild(table, read).await?);
+        held.extend(crate::repair::kept_files(self.store, &table().unwrap_or_default()).await?);
         Ok(held)
     }
 

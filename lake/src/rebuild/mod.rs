@@ -156,8 +156,9 @@ async fn rewrite(
                 let table = broker.metadata.image().lake.get(&topic.id).cloned().unwrap_or_default();
                 break Err(match crate::status::lost::of(&*lake.store()?, &table).await? {
                     Some(loss) => Damaged(format!(
-                        "{}, and the rebuild needs such a file. Restore it from a backup, or end the rebuild with --cancel",
-                        loss.why
+                        "{}, and the rebuild needs such a file. Restore it from a backup, run `lipno lake repair {}`, or end the \
+                         rebuild with --cancel",
+                        loss.why, topic.name
                     )),
                     None => Conflict(
                         "files were merged each time that it read them. Run it again to continue".into(),

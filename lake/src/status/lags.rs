@@ -102,8 +102,11 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, asked: &Asked) -> Lag {
     if !crate::wants(&entry) {
         return lag;
     }
-    let (failed, unread) =
-        (lake.failures.of(image, id).or_else(|| lake.lost.why(id)), || role::unread(image, id));
+    let failed = match (lake.failures.of(image, id), lake.lost.why(id)) {
+        (Some(why), Some(_)) => Some(crate::repair::with_advice(image, id, &why)),
+        (failure, loss) => failure.or(loss),
+    };
+    let unread = || role::unread(image, id);
     if lag.offsets == 0 {
         return Lag { why: failed.or_else(unread), ..lag };
     }

@@ -84,6 +84,11 @@ impl Lost {
         self.0.lock().entry(topic).or_default();
     }
 
+    /// Takes a finding back, because the table was repaired.
+    pub(crate) fn forget(&self, topic: TopicId) {
+        self.0.lock().remove(&topic);
+    }
+
     /// The topics whose tables are known to lack files.
     pub fn topics(&self) -> BTreeSet<TopicId> {
         self.0.lock().iter().filter(|(_, why)| why.is_some()).map(|(id, _)| *id).collect()
@@ -127,6 +132,7 @@ async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
             if table(broker, topic).is_some_and(|now| now.version == seen.version) =>
         {
             let image = broker.metadata.image();
+            let why = crate::repair::with_advice(&image, topic, &why);
             let is_given_up = !files.is_empty() && files.iter().all(|f| cold::is_given_up(&image, topic, f));
             if lake
                 .lost

@@ -75,7 +75,7 @@ pub struct Status {
     /// Only for a table that is or was to be partitioned or sorted, and once its owner has looked at it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub arranged: Option<crate::arrange::status::Status>,
-    /// Ranges of offsets that the log had lost before they were converted.
+    /// Ranges of offsets that the log had lost before they were converted, or that a repair gave up.
     pub gaps: usize,
     /// What keeps new records out of the table, and why its metadata could not be read.
     pub error: Option<String>,
@@ -255,25 +255,29 @@ async fn add_size(
     is_away: &mut bool,
 ) {
     let read = async |t: &LakeTable| record::metadata(&*lake.store()?, t).await;
+    let explained = |e: LakeError| match e {
+        LakeError::Damaged(why) => crate::repair::with_advice(&broker.metadata.image(), id, &why),
+        e => e.to_string(),
+    };
     s.metadata = Some(format!("{}/{}", lake.uri(), t.metadata));
     match soon(read(t), is_away).await {
         Ok(m) => add_metadata(s, &m),
         Err(e) => {
             s.size_unknown = true;
-            s.add_error(e.to_string());
+            s.add_error(explained(e));
         }
     }
     if let Some(latest) = &t.latest {
         let status = async { crate::latest::status(broker, &*lake.store()?, (id, t), latest).await };
         match soon(status, is_away).await {
             Ok(status) => s.latest = Some(status),
-            Err(e) => s.add_error(e.to_string()),
+            Err(e) => s.add_error(explained(e)),
         }
     }
     if let Some(d) = &t.dead_letters {
         match soon(read(&record::as_table(d)), is_away).await {
             Ok(m) => s.dead_letters = total(&m, "total-records"),
-            Err(e) => s.add_error(e.to_string()),
+            Err(e) => s.add_error(explained(e)),
         }
     }
 }

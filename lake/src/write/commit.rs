@@ -398,7 +398,7 @@ pub async fn write(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
 }
 
 /// The columns in the table's schema. A column that some files lack is included only if it was before, or with `shows_open`.
-fn shown(all: &Columns, before: &TableMetadata, shows_open: bool) -> Columns {
+pub(crate) fn shown(all: &Columns, before: &TableMetadata, shows_open: bool) -> Columns {
     let had: BTreeSet<i64> = before.current_schema().map(ids_in).into_iter().flatten().collect();
     all.only(|c| !c.is_retired && (!c.is_open || shows_open || had.contains(&c.id.into())))
 }

@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 /// The highest metadata level (version of the rules in `machine::apply`) that this release supports. Single-broker releases have
 /// 0.
-pub const LEVEL: u32 = ARRANGE_LEVEL;
+pub const LEVEL: u32 = REPAIR_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
@@ -49,6 +49,9 @@ pub const SCHEMAS_LEVEL: u32 = 7;
 pub const COLD_LEVEL: u32 = 8;
 /// Tables can be partitioned and sorted by their own columns. The first such table raises the level to this one.
 pub const ARRANGE_LEVEL: u32 = 9;
+/// Tables can be repaired, and deleted topics can come back. The first repair raises the level to this one, and so does the first
+/// deleted topic whose table must remember where its partitions began.
+pub const REPAIR_LEVEL: u32 = 10;
 /// The topic config that says whether a table goes to outer catalogs.
 pub const PUBLISH_CONFIG: &str = "lake.publish";
 /// The default replication factor, if there are enough brokers.

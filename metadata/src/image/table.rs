@@ -40,7 +40,7 @@ pub struct LakeTable {
     /// accumulate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passed: Vec<u64>,
-    /// Offsets [start, end) of each partition that the log had lost before they could be committed.
+    /// Offsets [start, end) of each partition that the log had lost before they could be committed, or that a repair gave up.
     #[serde(default)]
     pub gaps: BTreeMap<i32, Vec<(i64, i64)>>,
     /// Committed atomically with the table.
@@ -61,6 +61,12 @@ pub struct LakeTable {
     /// Set from the table's first layout on. It needs `ARRANGE_LEVEL`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub arranged: Option<LakeArranged>,
+    /// Like the next, it needs `REPAIR_LEVEL`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub repair: crate::LakeRepair,
+    /// Where consumers began in each partition when its topic was deleted. It may be empty if all had rows and began at 0.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub first_offsets: Vec<i64>,
 }
 
 /// What a table has that is or was partitioned or sorted by its own columns.

@@ -3,6 +3,7 @@
 pub mod cold;
 pub mod owners;
 pub(crate) mod rebuild;
+pub(crate) mod repair;
 pub mod restore;
 pub mod saved;
 pub mod saves;

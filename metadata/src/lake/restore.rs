@@ -165,6 +165,7 @@ pub fn other_version(saved: &LakeTable, other: Option<&LakeTable>) -> LakeTable 
         table: saved.table.clone(),
         topic: saved.topic.clone(),
         publish: saved.publish,
+        first_offsets: saved.first_offsets.clone(),
         location: saved.location.clone(),
         generation: saved.generation,
         ..other.cloned().unwrap_or_default()

@@ -17,7 +17,7 @@ use wrong::Rule;
 
 /// `name`, or with the first 8 digits of the topic's id if that is taken, or with more of them (somebody may have
 /// named a topic like that).
-fn free(name: &str, joint: &str, topic: TopicId, taken: impl Fn(&str) -> bool) -> String {
+pub(super) fn free(name: &str, joint: &str, topic: TopicId, taken: impl Fn(&str) -> bool) -> String {
     if taken(name) { apart(name, joint, topic, taken) } else { name.to_string() }
 }
 
@@ -126,6 +126,7 @@ pub(crate) fn begin_again(
         table: old.table.clone(),
         topic: old.topic.clone(),
         publish: old.publish,
+        first_offsets: old.first_offsets.clone(),
         location: free(location, "__", topic, |place| image.sums.has_place(place)),
         version: old.version + 1,
         columns: old.columns.clone(),
@@ -234,7 +235,12 @@ pub(crate) fn commit_table(
 }
 
 /// The next record of a table beside a topic's own. The first user of a name keeps it, because a topic may be named like that.
-fn named(image: &Image, topic: TopicId, old: Option<&DeadLetters>, new: &DeadLetters) -> DeadLetters {
+pub(super) fn named(
+    image: &Image,
+    topic: TopicId,
+    old: Option<&DeadLetters>,
+    new: &DeadLetters,
+) -> DeadLetters {
     let first = || free(&new.table, "_", topic, |name| image.sums.has_name(name));
     DeadLetters { table: old.map_or_else(first, |old| old.table.clone()), ..new.clone() }
 }

@@ -93,6 +93,7 @@ fn owned(command: &Command) -> Option<TopicId> {
         Command::CommitLakeTable { topic, moves, .. } => moves.is_empty().then_some(*topic),
         Command::CommitLakeRebuild { topic, .. }
         | Command::CommitLakeLatest { topic, .. }
+        | Command::RepairLakeTable { topic, .. }
         | Command::ForgetLakeTable { topic }
         | Command::SweepLakeTable { topic } => Some(*topic),
         _ => None,

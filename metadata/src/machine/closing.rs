@@ -11,7 +11,7 @@
 use super::{brokers, topics};
 use crate::command::{ClosedEnd, Outcome, Refusal};
 use crate::image::{CLOSING_LEVEL, Image, Resource, Topic};
-use crate::lake::tables;
+use crate::lake::{repair, tables};
 use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -42,7 +42,11 @@ pub(super) fn close(image: &mut Image, id: TopicId, at_ms: i64) -> Result<Outcom
     // Pinned, because nobody could alter this topic's config if a broker default switched the table off.
     configs.insert("lake.mode".into(), "copy".into());
     // No consumer reads it any more. The brokers' defaults did not count for it, and must not begin to.
-    if image.cold.contains_key(&id) {
+    if let Some(cold) = image.cold.get(&id).cloned() {
+        // Its logs do not tell where consumers began.
+        if cold.partitions.iter().any(|p| p.is_open) {
+            repair::remember_first(image, id, cold.partitions.iter().map(|p| p.first).collect());
+        }
         configs.remove(crate::COLD_CONFIG);
         for (name, value) in [("cleanup.policy", "delete"), ("retention.bytes", "-1")] {
             configs.insert(name.into(), value.into());
@@ -99,7 +103,19 @@ pub(crate) fn give_up(image: &mut Image, id: TopicId) -> Result<Outcome, Refusal
     Ok(Outcome::Done)
 }
 
+/// Where the logs of a closed topic begin; `None` if its table tells as much, so that the level need not rise.
+fn log_starts(image: &Image, id: TopicId) -> Option<Vec<i64>> {
+    let ends = &image.closed.get(&id)?.ends;
+    let count = image.topics.get(&id)?.partitions.len() as i32;
+    let starts: Vec<i64> = (0..count).map(|index| ends.get(&index).map_or(0, |(start, _)| *start)).collect();
+    let last_with_rows = *image.lake.get(&id)?.offsets.keys().next_back()?;
+    (last_with_rows + 1 < count || starts.iter().any(|start| *start > 0)).then_some(starts)
+}
+
 fn release(image: &mut Image, id: TopicId) {
+    if let Some(starts) = log_starts(image, id) {
+        repair::remember_first(image, id, starts);
+    }
     let gaps: Vec<_> = lacking(image, id).map(|(partition, from, to, _)| (partition, from, to)).collect();
     tables::add_gaps(image, id, &gaps);
     image.closed.remove(&id);

@@ -80,16 +80,15 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::CreateLakeTable { topic, table, location } => {
             lake::tables::create(image, *topic, table, location)
         }
-        Command::CommitLake { topic, partition, from, to } => {
-            lake::tables::commit(image, *topic, *partition, *from, *to)
-        }
-        Command::CommitLakeTable { .. } | Command::CommitLakeRebuild { .. } => commit(image, command),
-        Command::CommitLakeLatest { topic, generation, next } => {
-            lake::tables::commit_latest(image, *topic, *generation, next)
-        }
+        Command::CommitLake { .. }
+        | Command::CommitLakeTable { .. }
+        | Command::CommitLakeRebuild { .. }
+        | Command::CommitLakeLatest { .. } => commit(image, command),
         Command::BeginLakeTableAgain { topic, generation, location } => {
             lake::tables::begin_again(image, *topic, *generation, location)
         }
+        Command::RepairLakeTable { topic, next } => lake::repair::commit(image, *topic, next),
+        Command::ReviveTopic(new) => lake::repair::revive(image, new),
         Command::StartLakeRebuild { topic, location, format } => {
             lake::rebuild::start(image, *topic, location, format)
         }
@@ -101,7 +100,7 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
     }
 }
 
-/// The next version of a table, or of its rebuild.
+/// The next version of a table, of its rebuild or of its state table.
 fn commit(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
     match command {
         Command::CommitLakeTable {
@@ -130,6 +129,12 @@ fn commit(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::CommitLakeRebuild { topic, location, base, metadata, partition, to, from_log, more } => {
             let first = RebuildStep { partition: *partition, to: *to, from_log: *from_log };
             lake::rebuild::commit(image, *topic, (location, *base), metadata, first, more)
+        }
+        Command::CommitLake { topic, partition, from, to } => {
+            lake::tables::commit(image, *topic, *partition, *from, *to)
+        }
+        Command::CommitLakeLatest { topic, generation, next } => {
+            lake::tables::commit_latest(image, *topic, *generation, next)
         }
         other => change(image, other),
     }

@@ -20,7 +20,7 @@ fn partition(image: &Image, replicas: &[BrokerId]) -> Partition {
     p
 }
 
-pub(super) fn create(
+pub(crate) fn create(
     image: &mut Image,
     name: &str,
     id: TopicId,

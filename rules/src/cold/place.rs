@@ -26,12 +26,15 @@ pub fn of(image: &Image, id: TopicPartition, offset: i64) -> Place {
     let committed = table.and_then(|t| t.offsets.get(&partition).copied()).unwrap_or(0);
     let rows_end = table.and_then(|t| t.rows_end.get(&partition).copied()).unwrap_or(committed);
     let blank_to = image.open_cold(id).filter(|p| offset >= p.proven_from).map_or(0, |p| p.blank_to);
+    let past_gaps = table.map_or(offset, |t| t.repair.past_gaps(partition, offset));
     if offset >= committed {
         if wrong::is(Rule::IndexOlderThanLocalStart) { Place::Blank { to: offset + 1 } } else { Place::Later }
     } else if offset >= rows_end {
         Place::Blank { to: committed }
     } else if offset < blank_to {
         Place::Blank { to: blank_to }
+    } else if offset < past_gaps {
+        Place::Blank { to: past_gaps }
     } else {
         Place::File
     }

@@ -9,6 +9,7 @@
 
 mod arranged;
 mod cold;
+mod repair;
 
 use crate::cli;
 use crate::cli::client::{ANSWER_BYTES_MAX, Client, Remote, told, whole};
@@ -78,6 +79,8 @@ enum What {
         #[arg(long)]
         cancel: bool,
     },
+    /// Make a table again from its data files, or bring a deleted topic back; without --yes it only says what it finds
+    Repair(repair::RepairArgs),
     /// Begin a lost table again from the log; without --yes it only says which offsets would be missing
     BeginAgain {
         /// Name of the topic
@@ -182,6 +185,7 @@ impl Broker {
                 let method = if *yes { Method::POST } else { Method::GET };
                 whole(self.send(method, &format!("{}/begin-again", topic(t)?), &[]).await?).await.map(begun)
             }
+            What::Repair(args) => self.repair(args, &topic(&args.topic)?).await,
             What::History { topic: t } => self.history(t, &topic(t)?).await,
             What::Offsets { topic: t, snapshot } => {
                 let q = snapshot.map(|s| ("snapshot", s.to_string()));
@@ -412,7 +416,7 @@ fn remarks(t: &Value, of_all: Option<&str>) -> Vec<String> {
     }
     if number("gaps") > 0 {
         let gaps = number("gaps");
-        out.push(format!("{name}: gaps: {gaps}, where the log lost records before they were in the table\n"));
+        out.push(format!("{name}: gaps: {gaps}, where the log lost records before they were in the table, or a repair gave them up\n"));
     }
     if number("keys_without_column") > 0 {
         let (keys, max) = (number("keys_without_column"), number("columns_max"));
@@ -458,7 +462,7 @@ fn begun(value: Value) -> Answer {
         .filter(|_| value.get("location").is_none_or(Value::is_null))
     {
         text.push_str(&format!(
-            "its other files have {rows} rows, which a new table gets only where the log has them. Try lipno lake rebuild first: \
+            "its other files have {rows} rows, which a new table gets only where the log has them. Try lipno lake repair first: \
              it keeps them, and writes the lost files anew if the log has their records\n"
         ));
     }
@@ -466,7 +470,7 @@ fn begun(value: Value) -> Answer {
     text.push_str(&match value.get("location").and_then(Value::as_str) {
         Some(new) => format!("the table begins again at {new}. Nothing at {old} is deleted\nengines that have the table open must load it anew\n"),
         None => format!(
-            "nothing was changed. If the files at {old} cannot be mounted or restored, run this again with --yes\n"
+            "nothing was changed. If the files at {old} cannot be mounted, restored or saved by lipno lake repair, run this again with --yes\n"
         ),
     });
     Answer { value, text, code: 0 }
@@ -533,7 +537,7 @@ fn verdict(value: Value) -> Result<Answer, String> {
         text.extend(
             items(p, "gaps")
                 .iter()
-                .map(|g| format!("partition {at}: gap {g}: the log lost this before it was in the table\n")),
+                .map(|g| format!("partition {at}: gap {g}: the log lost this before it was in the table, or a repair gave it up\n")),
         );
         text.extend(
             items(p, "examples").iter().filter_map(Value::as_str).map(|e| format!("partition {at}: {e}\n")),

@@ -66,12 +66,12 @@ pub const STORE: Kind = kind("store", "the lake cannot be written by", "lipno la
 pub const TABLE: Kind = kind(
     "table",
     "tables stand still on",
-    "lipno lake status has the cause; for one whose files are lost, see lipno lake begin-again",
+    "lipno lake status has the cause; for one whose files are lost, see lipno lake repair",
 );
 pub const FILES: Kind = kind(
     "files",
     "tables lack files, as seen by",
-    "lipno lake status names one. Mount or restore them; otherwise lipno lake begin-again says what can be saved",
+    "lipno lake status names one. Mount or restore them; otherwise lipno lake repair says what can be saved",
 );
 pub const COLD: Kind =
     kind("cold", "tables of cold topics cannot be read or proven on", "lipno lake status has the cause");

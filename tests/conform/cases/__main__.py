@@ -145,6 +145,7 @@ def load_cases():
         registry_protobuf,
         registry_serializers,
         registry_verdicts,
+        repair,
         restores,
         schemas_figures,
         schemas_glue,

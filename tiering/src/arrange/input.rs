@@ -110,7 +110,7 @@ impl Footer {
         Ok(Footer { file: Arc::new(parsed), tail: (len - tail.len() as u64, tail) })
     }
 
-    fn pair(&self, key: &str) -> Option<&str> {
+    pub fn pair(&self, key: &str) -> Option<&str> {
         self.file.file_metadata().key_value_metadata()?.iter().find(|p| p.key == key)?.value.as_deref()
     }
 

@@ -12,13 +12,13 @@
 
 mod copy;
 mod frames;
-mod hash;
+pub(crate) mod hash;
 pub(crate) mod input;
 pub(crate) mod keys;
 pub(crate) mod output;
-mod partition;
+pub(crate) mod partition;
 pub mod plan;
-mod restore;
+pub(crate) mod restore;
 pub(crate) mod sort;
 pub mod wish;
 

@@ -104,7 +104,7 @@ async fn survey(work: Work<'_>, inputs: &[DataFile], target: &Target) -> Result<
 }
 
 /// The Kafka partition and the offset of each row.
-pub(super) fn places(batch: &RecordBatch) -> Result<impl Iterator<Item = (i32, i64)>, LakeError> {
+pub(crate) fn places(batch: &RecordBatch) -> Result<impl Iterator<Item = (i32, i64)>, LakeError> {
     let partitions =
         batch.column_by_name(schema::PARTITION).and_then(|all| all.as_primitive_opt::<Int32Type>());
     let offsets = batch.column_by_name(schema::OFFSET).and_then(|all| all.as_primitive_opt::<Int64Type>());

@@ -20,8 +20,8 @@ use futures::TryStreamExt;
 use order::Order;
 use std::sync::Arc;
 
-/// Splits files into lots whose ranges do not overlap.
-async fn lots(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<Lot>, LakeError> {
+/// Splits files into lots.
+pub(crate) async fn alike(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<Lot>, LakeError> {
     let (mut lots, mut footers) = (Vec::<Lot>::new(), std::pin::pin!(input::footers(work.store, inputs)));
     'files: while let Some((file, footer)) = footers.try_next().await.map_err(|failure| failure.why)? {
         for lot in &mut lots {
@@ -31,6 +31,12 @@ async fn lots(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<Lot>, LakeError
         }
         lots.push_mut(Lot::default()).add(file, &footer)?;
     }
+    Ok(lots)
+}
+
+/// Splits files into lots whose ranges do not overlap.
+async fn lots(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<Lot>, LakeError> {
+    let lots = alike(work, inputs).await?;
     let mut all = Vec::from_iter(lots.iter().flat_map(|lot| &lot.ranges));
     all.order();
     match all.iter().zip(all.iter().skip(1)).any(|(a, b)| a.partition == b.partition && a.end > b.base) {
@@ -78,12 +84,20 @@ fn close(
     Ok(())
 }
 
-async fn one(work: Work<'_>, lot: &Lot) -> Result<Vec<DataFile>, LakeError> {
+/// Orders the rows of a lot that `select` lets through.
+pub(crate) async fn one(
+    work: Work<'_>,
+    lot: &Lot,
+    select: &mut dyn FnMut(RecordBatch) -> Result<RecordBatch, LakeError>,
+) -> Result<Vec<DataFile>, LakeError> {
     let Some(first) = lot.files.first() else { return Ok(Vec::new()) };
     let (columns, day) = (work.columns.of_file(|id| first.value_counts.contains_key(&id)), Day(first.day));
     let (schema, mut sum) = (schema::with(&columns), Sum::default());
     let mut sorter = Sorter::new(Arc::new(Keyer::default()), work.spill, work.sizes.run, work.stop);
-    let mut each = |_: &DataFile, batch: RecordBatch| sum.add(&batch).and_then(|()| sorter.push(batch));
+    let mut each = |_: &DataFile, batch: RecordBatch| match select(batch)? {
+        rows if rows.num_rows() == 0 => Ok(()),
+        rows => sum.add(&rows).and_then(|()| sorter.push(rows)),
+    };
     input::read_all(work, &lot.files, &schema, &mut each).await.map_err(|failure| failure.why)?;
     let (mut sorted, mut open) = (sorter.finish()?, None::<Open>);
     let mut output = Output::proving(work, &schema, &[]);
@@ -133,7 +147,7 @@ async fn one(work: Work<'_>, lot: &Lot) -> Result<Vec<DataFile>, LakeError> {
 pub(super) async fn run(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
     let mut files = Vec::new();
     for lot in lots(work, inputs).await? {
-        files.extend(one(work, &lot).await?);
+        files.extend(one(work, &lot, &mut Ok).await?);
     }
     Ok(files)
 }

@@ -173,7 +173,7 @@ impl<'a> Stored<'a> {
     }
 
     #[inline]
-    fn hash(&self, row: usize, offset: i64) -> u64 {
+    pub fn hash(&self, row: usize, offset: i64) -> u64 {
         let seed = mix(mix(u64::from(self.batch(row).is_some()), offset), self.times.timestamp(row));
         let own = hash(hash(seed, self.key(row)), self.value(row));
         self.headers(row).fold(own, |seed, (key, value)| hash(hash(seed, Some(key)), value))

@@ -2,9 +2,11 @@
 //!
 //! Invariants:
 //! - Errors are `{"error": text}` with a matching status.
-//! - Only `seek`, `rebuild`, `history` and `begin-again` change anything, and a `verify` that marks a table as verified after a recovery.
+//! - Only `seek`, `rebuild`, `repair`, `history` and `begin-again` change anything, and a `verify` that marks a table as verified after a recovery.
 //!
 //! Mounted by the listener. Brokers without the lake redirect to one that has it.
+
+mod repair;
 
 use super::routes::{self, Doc, Route, route};
 use crate::http::auth::rights::{self, Caller, Need, Refusal};
@@ -73,7 +75,7 @@ const AGAIN: &str = "/lake/v1/topics/{topic}/begin-again";
 
 const HISTORY: &str = "/lake/v1/topics/{topic}/history";
 
-static ROUTES: [Route<Api>; 11] = [
+static ROUTES: [Route<Api>; 13] = [
     route("GET", "/lake/v1/topics", Need::Listing, "", "every table: lag, size, snapshots", || get(all)),
     route(
         "GET",
@@ -130,6 +132,22 @@ static ROUTES: [Route<Api>; 11] = [
         "",
         "cancels a rebuild and discards what it wrote",
         || delete(cancel_rebuild),
+    ),
+    route(
+        "GET",
+        repair::PATH,
+        Need::Repair,
+        repair::PARAMETERS,
+        "lines of JSON; the last says what a table's data files have, and what is missing",
+        || get(repair::handle),
+    ),
+    route(
+        "POST",
+        repair::PATH,
+        Need::Repair,
+        repair::PARAMETERS,
+        "the same, and repairs the table or brings a deleted topic back; `outcome` says if it did",
+        || post(repair::handle),
     ),
     route(
         "GET",

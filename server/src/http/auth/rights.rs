@@ -54,6 +54,8 @@ pub enum Need {
     Subject(Op),
     /// A login; the route checks Describe on the subjects that have the schema or refer to it.
     Schema,
+    /// A login; the route checks the rest, which depends on whether the topic is deleted.
+    Repair,
 }
 
 impl fmt::Display for Need {
@@ -70,6 +72,9 @@ impl fmt::Display for Need {
             Need::Groups => write!(f, "Describe on each group that is shown, or on the cluster"),
             Need::Subject(op) => write!(f, "{op:?} on the subject's topic"),
             Need::Schema => write!(f, "Describe on a subject that has the schema or refers to it"),
+            Need::Repair => {
+                write!(f, "Alter on the topic; for a new topic, Read on the old one and Create on the new")
+            }
             Need::Creation => write!(f, "Create on the topic or on the cluster"),
         }
     }
@@ -211,7 +216,7 @@ fn allows(caller: &Caller, route: &'static Doc, topic: &str, query: &str) -> Res
         groups.try_for_each(|(_, group)| access.group(op, &group))
     };
     match route.needs {
-        Need::Nothing | Need::Login | Need::Listing | Need::Groups | Need::Schema => Ok(()),
+        Need::Nothing | Need::Login | Need::Listing | Need::Groups | Need::Schema | Need::Repair => Ok(()),
         Need::Subject(op) => access.topic_name(op, ::registry::topic_of(registry::plain(topic))),
         Need::Creation => access.or_cluster(Op::Create).topic_name(Op::Create, topic),
         Need::Group(op) => on_groups(op),

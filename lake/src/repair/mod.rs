@@ -1,0 +1,184 @@
+//! `lipno lake repair`: makes a table's metadata again from its data files, or a topic from the table of a deleted one.
+//!
+//! 1. `survey` reads the files that `folder` finds, and the `remains` of the metadata.
+//! 2. `plan` lets `choose` pick one source for each range of offsets, and `report` tells the operator.
+//! 3. `files` and `cover` get the data files, and `version` stores metadata for them.
+//! 4. `mend` commits that to the same table, or `revive` to a new topic.
+//!
+//! Invariants:
+//! - Each committed offset has at most one row, and no row comes back that has expired.
+//! - No record is given up unless the operator accepts that.
+//! - Nothing is deleted, and later sweeps leave the files that may be the only copy of a row (`is_kept`).
+//!
+//! Called by the HTTP API on the table's owner, on the thread of rebuilds.
+
+mod choose;
+mod cover;
+mod files;
+mod folder;
+mod mend;
+mod plan;
+mod remains;
+mod report;
+mod revive;
+mod survey;
+mod version;
+
+pub use plan::OffsetRange;
+pub use report::{FileCounts, KeptFile, MissingRange, RepairOutcome, RepairReport};
+
+use crate::cluster::logs::Log;
+use crate::cluster::role;
+use crate::maintain::merge::MergeJob;
+use crate::{Lake, columns};
+use lipno_broker::broker::Broker;
+use metadata::{Image, LakeTable, REPAIR_LEVEL};
+use plan::RepairPlan;
+use protocol::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tiering::LakeError::{self, Refused, Stopped};
+use tiering::layout::{self, FileName};
+use tiering::repair::{InspectedFile, Position, RowTally};
+use tiering::store::Store;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// Repair the table of a topic that still has its logs.
+    Mend,
+    /// Make a new topic from the table of a deleted one.
+    Revive,
+    /// Make a new topic from the files that a restore has taken out of a table.
+    LostAndFound,
+}
+
+#[derive(Clone, Debug)]
+pub struct RepairRequest {
+    /// The topic whose table is read.
+    pub topic: TopicId,
+    pub purpose: Purpose,
+    /// The name of the topic that has the records afterwards.
+    pub name: String,
+    pub accepts_gaps: bool,
+    /// Otherwise the repair only reports.
+    pub acts: bool,
+}
+
+struct RepairJob<'a> {
+    job: &'a MergeJob<'a>,
+    purpose: Purpose,
+    is_stopped: &'a dyn Fn() -> bool,
+    logs: Vec<Log>,
+    /// By their paths, the data files that were read, or why they are damaged.
+    inspected: BTreeMap<String, Result<InspectedFile, String>>,
+    /// By the URIs of a source's files.
+    tallied: BTreeMap<Vec<String>, BTreeMap<Position, RowTally>>,
+    /// The URIs of the manifests and manifest lists that were read.
+    sound_metadata: BTreeSet<String>,
+}
+
+impl RepairJob<'_> {
+    fn may_go_on(&self) -> Result<(), LakeError> {
+        if (self.is_stopped)() { Err(Stopped) } else { self.job.check_charge() }
+    }
+}
+
+/// Surveys a table, and acts if the request says so and nothing stands against it.
+pub async fn run(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    request: &RepairRequest,
+    is_stopped: &dyn Fn() -> bool,
+) -> Result<RepairReport, LakeError> {
+    let image = broker.metadata.image();
+    let topic = request.topic;
+    let table = image.lake.get(&topic).ok_or_else(|| Refused("the topic has no table".into()))?;
+    if request.purpose != Purpose::Mend {
+        revive::place(broker, &request.name, 1)?;
+    }
+
+    // Ask for the namespace's marker again, because in a lake that is not mounted every file looks lost.
+    let store = lake.claim(&image, layout::namespace(&table.location)).await?;
+    // Not `JobFiles`, which removes its files after a failure: this job also holds files that it has not made.
+    let held = lake.held.job(topic);
+    let stop = lake.rebuilds.stop_flag();
+    let job = MergeJob {
+        broker,
+        lake,
+        store,
+        topic,
+        term: role::term(broker),
+        attempts: held.names.clone(),
+        stop: &stop,
+    };
+    let mut repair = RepairJob {
+        job: &job,
+        purpose: request.purpose,
+        is_stopped,
+        logs: Vec::new(),
+        inspected: BTreeMap::new(),
+        tallied: BTreeMap::new(),
+        sound_metadata: BTreeSet::new(),
+    };
+
+    repair.hold_files(table).await?;
+    let survey = repair.survey().await?;
+    let plan = RepairPlan::of(&survey);
+    let report = RepairReport::of(&job.store, request, &survey, &plan);
+    if request.purpose != Purpose::Mend && report.rows == 0 {
+        return Err(Refused(format!(
+            "no such file of table {} has the bytes of a record, so there is nothing to bring back",
+            table.table
+        )));
+    }
+    if !report.faults.is_empty() {
+        lake.lost.suspect(topic);
+    }
+    if !request.acts || report.outcome != RepairOutcome::Planned {
+        return Ok(report);
+    }
+
+    // First, because an older broker could not read the command.
+    columns::raise(broker, REPAIR_LEVEL).await?;
+    if request.purpose == Purpose::Mend {
+        return repair.mend(request).await;
+    }
+    repair.revive(&request.name, &survey, &plan).await?;
+    tracing::info!(
+        "lake: topic {} was made from {} rows of table {}",
+        request.name,
+        report.rows,
+        report.table
+    );
+    Ok(RepairReport { outcome: RepairOutcome::Done, ..report })
+}
+
+/// Whether a file that the table does not use must stay: a repair has said so, or it may fill a gap that was accepted.
+pub(crate) fn is_kept(table: &LakeTable, path: &str) -> bool {
+    // A file that reaches past the gap is one that a rebuild has stretched over it.
+    let fills_gap = |name: FileName| {
+        table.repair.gaps_of(name.partition).iter().any(|&(start, end)| start < name.end && name.end <= end)
+    };
+    table.repair.kept.contains(path) || FileName::parse(path).is_some_and(fills_gap)
+}
+
+/// The paths of all files for which `is_kept` holds.
+pub(crate) async fn kept_files(store: &Store, table: &LakeTable) -> Result<BTreeSet<String>, LakeError> {
+    let mut kept = table.repair.kept.clone();
+    if !table.repair.gaps.is_empty() {
+        let objects = store.list_all(&layout::data_prefix(&table.location)).await?;
+        kept.extend(objects.into_iter().map(|object| object.path).filter(|path| is_kept(table, path)));
+    }
+    Ok(kept)
+}
+
+/// Adds the way out to a message about a table that lacks files.
+pub(crate) fn with_advice(image: &Image, topic: TopicId, why: &str) -> String {
+    let name = image.topics.get(&topic).filter(|topic| !topic.is_closed()).map(|topic| &topic.name);
+    match name.or_else(|| Some(&image.lake.get(&topic)?.table)) {
+        Some(name) if !why.contains("lipno lake") => {
+            format!("{why}. If it cannot be put back, run `lipno lake repair {name}`")
+        }
+        _ => why.to_string(),
+    }
+}

@@ -1,0 +1,142 @@
+//! The route of `lipno lake repair`: finds the table that a name means, and checks the rights, which depend on that.
+//!
+//! Invariant: a caller without rights gets the same refusal whether a name exists or not.
+
+use super::{Api, Failure, Parameters, bad, lines_of};
+use crate::http::api::redirect;
+use crate::http::auth::rights::{self, Caller, Need};
+use axum::Extension;
+use axum::extract::{Path, State};
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use lake::repair::{self, Purpose, RepairOutcome, RepairReport, RepairRequest};
+use lipno_broker::log_text::logged;
+use lipno_broker::security::{Kind, Op};
+use lipno_broker::topic_admin;
+use metadata::Image;
+use protocol::ErrorCode;
+use protocol::ids::TopicId;
+use serde_json::json;
+use tiering::LakeError;
+
+pub const PATH: &str = "/lake/v1/topics/{topic}/repair";
+pub const PARAMETERS: &str =
+    "`as` (the name of a new topic), `accept-gaps`, `lost-and-found` (true or false)";
+
+fn flag(query: &Parameters, name: &str) -> Result<bool, Failure> {
+    query
+        .get(name)
+        .map_or(Ok(false), |text| text.parse().map_err(|_| bad(format!("{name} must be true or false"))))
+}
+
+/// The topics whose tables a name may mean. A topic's name comes before a table's.
+fn topics_named(image: &Image, name: &str, prefers_deleted: bool) -> Vec<TopicId> {
+    let live = image.topic(name).map(|topic| topic.id);
+    let tables = || image.lake.iter().filter(|(_, table)| !table.dropped);
+    let had_name =
+        |id: &TopicId| Some(*id) != live && rights::topic_name(image, *id).is_some_and(|own| own == name);
+    let deleted: Vec<TopicId> = tables().map(|(id, _)| *id).filter(had_name).collect();
+
+    match live {
+        Some(live) if !prefers_deleted || deleted.is_empty() => vec![live],
+        _ if !deleted.is_empty() => deleted,
+        _ => tables().filter(|(_, table)| table.table == name).map(|(id, _)| *id).collect(),
+    }
+}
+
+fn check_rights(caller: &Caller, image: &Image, request: &RepairRequest) -> Result<(), ErrorCode> {
+    let access = caller.access(PATH);
+    if request.purpose == Purpose::Mend {
+        return rights::allows_table(access, Op::Alter, image, request.topic);
+    }
+    rights::allows_table(access, Op::Read, image, request.topic)?;
+    access.or_cluster(Op::Create).topic_name(Op::Create, &request.name)
+}
+
+/// Why a request that is allowed cannot be served. `topics` are all that its name may mean.
+fn conflict(image: &Image, name: &str, topics: &[TopicId], request: &RepairRequest) -> Option<String> {
+    let tables: Vec<&str> = topics.iter().filter_map(|id| Some(image.lake.get(id)?.table.as_str())).collect();
+    match tables[..] {
+        [] => Some(format!("topic {name} has no table")),
+        [_, _, ..] => Some(format!(
+            "several deleted topics had this name. Name one of their tables: {}",
+            tables.join(", ")
+        )),
+        _ if request.purpose != Purpose::Revive || !image.topics.contains_key(&request.topic) => None,
+        [table] if image.closed.contains_key(&request.topic) => Some(format!(
+            "table {table} still waits for the last records of its topic. If it lacks files, first run `lipno lake repair {table}`"
+        )),
+        _ => Some(format!("topic {name} is not deleted. To repair its table, leave out --as")),
+    }
+}
+
+fn audit(caller: &Caller, source: &str, request: &RepairRequest, done: &Result<RepairReport, LakeError>) {
+    let code = match done {
+        Ok(report) if report.outcome != RepairOutcome::Done => return,
+        done => super::outcome(done),
+    };
+    let (op, mut detail) = match request.purpose {
+        Purpose::Mend => (Op::Alter, "repair the table".to_string()),
+        Purpose::Revive => (Op::Create, format!("repair: bring back {source}")),
+        Purpose::LostAndFound => (Op::Create, format!("repair: bring back lost+found of {source}")),
+    };
+    if let Some(report) = done.as_ref().ok().filter(|report| report.missing_offsets > 0) {
+        detail.push_str(&format!(", without {} offsets", report.missing_offsets));
+    }
+    caller.access(PATH).changed(op, Kind::Topic, &request.name, &detail, code);
+}
+
+pub async fn handle(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+    method: Method,
+    query: Parameters,
+) -> Result<Response, Failure> {
+    let new_name = query.get("as");
+    let accepts_gaps = flag(&query, "accept-gaps")?;
+    let is_lost_and_found = flag(&query, "lost-and-found")?;
+    new_name.map_or(Ok(()), |name| topic_admin::check_name(name)).map_err(|(_, why)| bad(why))?;
+    let refusal = |code| Ok(caller.refusal(Need::Repair, code).answer(PATH));
+
+    let image = api.broker.metadata.image();
+    let mut topics = topics_named(&image, &name, new_name.is_some() && !is_lost_and_found);
+    topics.retain(|id| caller.sees(&image, *id) || rights::topic_name(&image, *id) == Some(&name));
+    let Some(&topic) = topics.first() else {
+        let unknown = format!("there is no topic {}, nor a table that it has left", logged(&name));
+        return caller
+            .access(PATH)
+            .topic_name(Op::Describe, &name)
+            .map_or_else(refusal, |()| Err(Failure(StatusCode::NOT_FOUND, unknown)));
+    };
+
+    let purpose = match new_name {
+        _ if is_lost_and_found => Purpose::LostAndFound,
+        None if image.topics.contains_key(&topic) => Purpose::Mend,
+        _ => Purpose::Revive,
+    };
+    let target = new_name.or(rights::topic_name(&image, topic)).unwrap_or(&name).clone();
+    let request = RepairRequest { topic, purpose, name: target, accepts_gaps, acts: method == Method::POST };
+    if let Err(code) = check_rights(&caller, &image, &request) {
+        return refusal(code);
+    }
+    if let Some(why) = conflict(&image, &name, &topics, &request) {
+        return Err(Failure(StatusCode::CONFLICT, why));
+    }
+
+    let own = query.iter().filter(|(key, _)| ["as", "accept-gaps", "lost-and-found"].contains(&key.as_str()));
+    let own = form_urlencoded::Serializer::new(String::new()).extend_pairs(own).finish();
+    let url = format!("{}?{own}", PATH.replace("{topic}", &name));
+    if let Some(answer) = redirect::to_owner(&api.broker, topic, url.trim_end_matches('?')) {
+        return Ok(answer);
+    }
+
+    api.broker.audit.room().await;
+    Ok(lines_of(api.rebuilds.clone(), caller.sender(), move |job| async move {
+        let done = repair::run(&api.broker, &api.lake, &request, &|| job.is_stopped()).await;
+        if request.acts {
+            audit(&caller, &name, &request, &done);
+        }
+        Ok(json!(done?))
+    }))
+}

@@ -1,0 +1,59 @@
+//! Checks a data file, and describes it by its own footer.
+
+use crate::LakeError::{self, Damaged};
+use crate::arrange::Work;
+use crate::arrange::input::{self, Footer};
+use crate::cold::seal;
+use crate::iceberg::manifest::DataFile;
+use crate::iceberg::stats;
+use crate::layout::{ArrangedName, FileName};
+use crate::schema;
+use crate::store::Found;
+use crate::write::parquet::{DROPPED, TOPIC_ID};
+use crate::write::shared::Span;
+
+/// A data file that is sound.
+#[derive(Clone, Debug)]
+pub struct InspectedFile {
+    /// Its manifest entry, without the partition values and the sort order of an arranged file.
+    pub entry: DataFile,
+    pub spans: Vec<Span>,
+    /// The id of the topic that it was written for.
+    pub topic: Option<String>,
+    /// `lake.bad.records=drop` has left records of its ranges out.
+    pub has_dropped: bool,
+}
+
+pub(super) async fn run(work: Work<'_>, object: &Found) -> Result<InspectedFile, LakeError> {
+    let uri = work.store.uri(&object.path);
+    let name = FileName::parse(&uri);
+    let day = name.map(|name| name.day).or_else(|| Some(ArrangedName::parse(&uri)?.day));
+    let day = day.ok_or_else(|| Damaged(format!("{uri} is no data file")))?;
+
+    let unread = DataFile { path: uri.clone(), bytes: object.bytes as i64, ..DataFile::default() };
+    let footer = Footer::read(work.store, &unread).await?;
+    let entry = stats::data_file(uri, day.0, unread.bytes, &footer.file);
+    let spans = footer.ranges(&entry)?;
+
+    // Readers find a file by its name.
+    if let Some(name) = name.filter(|name| !name.is_shared())
+        && spans.iter().any(|s| (s.partition, s.base, s.end) != (name.partition, name.base, name.end))
+    {
+        return Err(input::damaged(&entry, "its footer has other offsets than its name"));
+    }
+    if spans.iter().any(|span| span.partition < 0 || span.base < 0 || span.end < span.base) {
+        return Err(input::damaged(&entry, "its footer has impossible offsets"));
+    }
+
+    if footer.pair(seal::KEY).is_some() {
+        input::open(work.store, work.spill, &entry, work.stop).await?;
+    } else {
+        // Without checksums, only decoding shows damage.
+        let columns = schema::with(&Default::default());
+        let read = input::read_all(work, std::slice::from_ref(&entry), &columns, &mut |_, _| Ok(())).await;
+        read.map_err(|failure| failure.why)?;
+    }
+
+    let topic = footer.pair(TOPIC_ID).map(str::to_string);
+    Ok(InspectedFile { entry, spans, topic, has_dropped: footer.pair(DROPPED).is_some() })
+}
