@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 /// While the bucket has accepted neither identity, it is asked again after this long.
 const AGAIN: Duration = Duration::from_secs(10);
+const AGAIN_WITHOUT_KEY: Duration = Duration::from_secs(300);
 const MANUAL: &str = "docs/operate/lake-storage.md, \"Keys\"";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,9 +111,11 @@ impl ContestedKeys {
                 Decision { rules: KeyRules::Earlier, until: None }
             }
             Access::Unknown => for_now(KeyRules::Earlier),
-            _ if self.aws.access(&self.bucket).await == Access::Granted => {
+            earlier if self.aws.access(&self.bucket).await == Access::Granted => {
                 tell(&self.aws.source);
-                Decision { rules: KeyRules::Aws, until: None }
+                // The source of the earlier key may only have failed for a moment.
+                let until = (earlier == Access::NoKey).then(|| Instant::now() + AGAIN_WITHOUT_KEY);
+                Decision { rules: KeyRules::Aws, until }
             }
             Access::Refused => for_now(KeyRules::Earlier),
             Access::NoKey => for_now(KeyRules::Aws),

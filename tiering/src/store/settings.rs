@@ -140,8 +140,10 @@ impl Settings {
         }
         let of_env =
             || env.first(&["AWS_REGION", "AWS_DEFAULT_REGION"]).map(|(_, region)| region.to_string());
-        let region =
-            config.region.clone().or_else(of_env).or_else(|| profiles.get("region").map(str::to_string));
+        // A setup that keeps its identity keeps the region of that profile, too.
+        let earlier = Profiles::read(env, KeyRules::Earlier);
+        let of_profile = || earlier.get("region").or(profiles.get("region")).map(str::to_string);
+        let region = config.region.clone().or_else(of_env).or_else(of_profile);
         let region = region.unwrap_or_else(|| REGION.to_string());
         if !region.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b)) {
             return Err(StoreError::Setting(format!(
