@@ -188,6 +188,14 @@ impl<'a> Session<'a> {
             Ok(url) => {
                 let base = format!("{url}/v1{prefix}");
                 match list(&base).await.and_then(|answer| answer.unless(403)) {
+                    Ok(None)
+                        if matches!(
+                            list(&configured).await.and_then(|answer| answer.unless(403)),
+                            Ok(Some(_))
+                        ) =>
+                    {
+                        "the catalog's overrides.uri forbids what lake.rest.url allows".into()
+                    }
                     Ok(_) => return Ok(base),
                     Err(why) => format!("the catalog's overrides.uri does not serve: {why}"),
                 }
