@@ -196,7 +196,9 @@ impl MetadataWriter<'_> {
         let mut table = self.found.table.clone();
         table.snapshots = at_once(snapshots).await?.into_iter().flatten().collect();
         let kept: BTreeSet<i64> = table.snapshots.iter().map(|snapshot| snapshot.snapshot_id).collect();
-        table.snapshot_log.retain(|entry| kept.contains(&entry.snapshot_id));
+        // With a hole in the log, a query for a time in it would get the snapshot before.
+        let last_lost = table.snapshot_log.iter().rposition(|entry| !kept.contains(&entry.snapshot_id));
+        table.snapshot_log.drain(..last_lost.map_or(0, |at| at + 1));
         table.metadata_log.clear();
         table.location = self.store.uri(self.location);
 
