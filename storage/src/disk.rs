@@ -60,6 +60,10 @@ pub trait Disk: Send + Sync + 'static {
         self.open(path)?.len()
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
+    /// Gives a file a second name, which must be free. A disk without hard links copies it.
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        crate::set_aside::copy_file(self, from, to)
+    }
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// The same for a file that may be large. Its space may come back some seconds later.
     fn remove_large_file(&self, path: &Path) -> io::Result<()> {
@@ -431,6 +435,9 @@ impl Disk for RealDisk {
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         std::fs::rename(from, to)
+    }
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        std::fs::hard_link(from, to).or_else(|_| crate::set_aside::copy_file(self, from, to))
     }
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         std::fs::remove_file(path)

@@ -26,6 +26,7 @@ pub mod read;
 mod rig;
 pub mod seed;
 pub mod segment;
+pub mod set_aside;
 
 pub use disk::{Disk, DiskFile, RealDisk, Slice};
 pub use error::LogError;

@@ -700,6 +700,17 @@ impl Disk for SimDisk {
         Ok(())
     }
 
+    /// A copy that takes no space, because a node has only one name here.
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let copy = self.create(to)?;
+        let mut w = self.world.lock();
+        let original = w.find(from).ok_or(io::ErrorKind::NotFound)?;
+        let bytes = w.file(original)?.now.clone();
+        w.file(copy.node)?.synced.clone_from(&bytes);
+        w.file(copy.node)?.now = bytes;
+        Ok(())
+    }
+
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         self.enter(Op::RemoveFile, path)?;
         let mut w = self.world.lock();
