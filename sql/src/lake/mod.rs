@@ -31,6 +31,8 @@ struct Place {
     namespace: String,
     live_namespace: String,
     warehouse: String,
+    #[serde(default)]
+    is_drill: bool,
     /// How a store in S3 is reached, by Iceberg's names.
     settings: BTreeMap<String, String>,
 }

@@ -91,19 +91,20 @@ impl Stores {
         config: &BTreeMap<String, String>,
     ) -> Result<Root> {
         let table = location.to_string();
-        if let Some(folder) = location.strip_prefix("file://") {
-            if let Err(e) = std::fs::read_dir(folder) {
+        // A table is at <root>/<namespace>/<name>. In a drill on a copy of a lake, that root is the original's, which is not read.
+        let named_root = location.rsplitn(3, '/').nth(2).unwrap_or_default();
+        if let Some(lake) = place.warehouse.strip_prefix("file://") {
+            let lake = named_root.strip_prefix("file://").filter(|_| !place.is_drill).unwrap_or(lake);
+            let folder = format!("{lake}{}", location.strip_prefix(named_root).unwrap_or_default());
+            if let Err(e) = std::fs::read_dir(&folder) {
                 fail!(
                     UNAVAILABLE,
                     "the table's folder {folder} cannot be read here: {e}. Run this on the machine that has the lake, as a user who may read it"
                 );
             }
-            return Ok(Root {
-                objects: Arc::new(LocalFileSystem::new()),
-                bucket: None,
-                store: "file://".into(),
-                table,
-            });
+            let objects =
+                LocalFileSystem::new_with_prefix(lake).map_err(|e| Error::internal(e.to_string()))?;
+            return Ok(Root { objects: Arc::new(objects), bucket: None, store: named_root.into(), table });
         }
         let settings = self.own.clone().map_or_else(
             || {
@@ -126,7 +127,7 @@ impl Stores {
             .clone();
         Ok(Root {
             objects: bucket.reader().await.map_err(failed)?,
-            store: bucket.uri(""),
+            store: named_root.into(),
             bucket: Some(bucket),
             table,
         })
