@@ -5,6 +5,7 @@
 //! - Every replica deletes by itself, below its own high watermark.
 //! - Every replica keeps what the lake needs, because it may be elected and become the only source of those rows.
 //! - A full disk lifts that rule, but not for a cold topic, whose table is the only copy.
+//! - No record is released here, because that needs a look at the lake: see `lake::cold::release`.
 
 use crate::broker::Broker;
 use crate::config::topic::LakeMode;
@@ -96,8 +97,6 @@ fn check_retention(broker: &Arc<Broker>) {
         tracing::warn!("{}: less than {hold} % free: retention no longer waits for the lake", dir.display());
     }
     for t in broker.topics.all() {
-        let is_lost =
-            t.config.load().is_cold && broker.cold.tables().is_some_and(|tables| tables.is_lost(t.id));
         let overdue = t.locals().filter(|p| p.cold_first().is_some());
         let overdue = overdue.filter_map(|p| {
             p.overdue(now, full.contains(&p.dir().path)).map(|(epoch, to)| (p.id.partition.0, epoch, to))
@@ -110,8 +109,6 @@ fn check_retention(broker: &Arc<Broker>) {
                 continue;
             }
             let below = match full.contains(&p.dir().path) {
-                // The disks may have the only sound copy.
-                _ if is_lost && p.cold_first().is_some() => 0,
                 true => i64::MAX,
                 false => needed_by_lake(broker, &t, p.id.partition.0),
             };
@@ -120,7 +117,6 @@ fn check_retention(broker: &Arc<Broker>) {
                 move |_| {
                     let n = p.enforce_retention(now, below)?;
                     if n > 0 {
-                        tiering::crash_points::reached(tiering::crash_points::RELEASE);
                         tracing::info!("{}-{}: {n} old segments deleted", p.topic, p.id.partition.0);
                     }
                     Ok(())

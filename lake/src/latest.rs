@@ -347,6 +347,7 @@ async fn advance(
     is_lost: bool,
     stop: &StopFlag,
 ) -> Result<Ran, LakeError> {
+    crate::evidence::check_before_write(broker, lake).await?;
     let (store, held, term, image) =
         (lake.store()?, JobFiles::new(broker, lake, topic), role::term(broker), broker.metadata.image());
     let Some(table) = image.lake.get(&topic).filter(|t| is_due(broker, &image, (topic, kept), t)) else {
@@ -407,7 +408,11 @@ async fn advance(
     if broker.metadata.image().saves.is_on {
         return Ok(ran);
     }
-    lake.copies.copy(&store, &latest.location, latest.version + 1, metadata.bytes).await.map(|()| ran)
+    let evidence = crate::evidence::recent(broker, lake);
+    lake.copies
+        .copy(&store, &latest.location, latest.version + 1, metadata.bytes, evidence)
+        .await
+        .map(|()| ran)
 }
 
 async fn addition(

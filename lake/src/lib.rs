@@ -8,6 +8,7 @@
 //! - `arrange` partitions and sorts a table by its user's columns.
 //! - `schemas` gets the schemas that records name, and `latest` keeps state tables.
 //! - `cold` serves consumers from tables, and `saves` keeps the cluster's metadata in the lake.
+//! - `evidence` finds out whether anything may be removed or released.
 //! - `cluster` says which broker does what.
 //! - `status`, `snapshots` and `verify` answer questions about tables.
 //!
@@ -20,6 +21,7 @@ pub mod arrange;
 pub mod cluster;
 pub mod cold;
 pub mod columns;
+pub mod evidence;
 pub mod keys;
 pub mod latest;
 pub mod live;
@@ -139,6 +141,9 @@ pub struct Lake {
     pub(crate) scans: Pool,
     pub cold: cold::Cold,
     pub saves: saves::Saves,
+    pub findings: evidence::LakeFindings,
+    /// The lake is another cluster's, and is only read.
+    pub is_drill: bool,
     pub(crate) tallies: columns::Tallies,
     pub schemas: schemas::Cache,
     pub live: live::Live,
@@ -180,12 +185,13 @@ impl Lake {
             return Ok(s.clone());
         }
         let opened = self.place.open().map_err(|e| LakeError::at("lake.url", e))?;
+        let opened = if self.is_drill { opened.read_only() } else { opened };
         Ok(self.store.get_or_init(|| Arc::new(opened)).clone())
     }
 
     /// The store, once the namespace in it is known to be this cluster's.
     pub(crate) async fn store_of(&self, image: &Image, namespace: &str) -> Result<Arc<Store>, LakeError> {
-        if self.claimed.lock().contains(namespace) {
+        if self.is_drill || self.claimed.lock().contains(namespace) {
             return self.store();
         }
         let store = self.failures.asked_store(self.claim(image, namespace).await)?;
@@ -198,6 +204,14 @@ impl Lake {
         self.probe(&store, namespace).await.map_err(|e| LakeError::at("lake.url", e))?;
         let is_here = |t: &&Arc<LakeTable>| layout::namespace(&t.location) == namespace;
         let has_rows = image.lake.values().filter(is_here).any(|t| !t.offsets.is_empty());
+        // A takeover knows only the namespaces that have tables or saves.
+        let former = &image.saves.former_clusters;
+        let may_inherit = !former.is_empty() && !has_rows && !image.is_replaced();
+        if may_inherit
+            && tiering::claim::owner(&store, namespace).await?.is_some_and(|id| former.contains(&id))
+        {
+            tiering::claim::take_over(&store, namespace, &image.cluster_id).await?;
+        }
         let claimed = claim(&store, namespace, &image.cluster_id, has_rows).await;
         claimed.map(|()| store).map_err(|e| LakeError::at("lake.url", e))
     }
@@ -229,7 +243,7 @@ impl Lake {
     /// The store failure or full disk that affects all tables, if any.
     pub fn trouble(&self) -> Option<String> {
         let full = || self.must_pause().then(|| FULL.to_string());
-        self.failures.of_store().or_else(full)
+        self.findings.doubt().or_else(|| self.failures.of_store()).or_else(full)
     }
 
     /// Checks that the store refuses to replace an object, which the lake relies on. A success is remembered.
@@ -356,6 +370,8 @@ pub async fn prepare(broker: &Arc<Broker>, secret: &Secret) -> Result<Arc<Lake>,
         proofs: pool.beside(),
         scans: pool.beside(),
         cold: Default::default(),
+        findings: Default::default(),
+        is_drill: broker.metadata.image().is_drill(),
         saves: saves::Saves::new(secret.clone()),
         pool,
         tallies: columns::Tallies::default(),
@@ -365,21 +381,56 @@ pub async fn prepare(broker: &Arc<Broker>, secret: &Secret) -> Result<Arc<Lake>,
         stopping: Notify::new(),
         running: tokio::sync::Mutex::new(()),
     });
-    match &lake.place {
-        Location::S3(..) => ask_bucket(broker, &lake).await?,
-        Location::Folder(folder) => {
-            let remarks = [without_bucket(&c.set, folder), odd_path(folder)];
-            remarks.iter().flatten().for_each(|remark| tracing::warn!("{remark}"));
-            look_into_folder(broker, &lake).await;
-        }
+    match lake.is_drill {
+        // Only an open store has the absolute path of a folder.
+        true => drop(lake.store()?),
+        false => first_look(broker, &lake).await?,
     }
     Ok(lake)
 }
 
+/// Checks the store, and whose lake it is, so that an old copy of a data folder takes no record.
+async fn first_look(broker: &Broker, lake: &Lake) -> Result<(), LakeError> {
+    match &lake.place {
+        Location::S3(..) => ask_bucket(broker, lake).await?,
+        Location::Folder(folder) => {
+            let remarks = [without_bucket(&broker.config.set, folder), odd_path(folder)];
+            remarks.iter().flatten().for_each(|remark| tracing::warn!("{remark}"));
+        }
+    }
+
+    // The writers of a shared lake look once they have joined it.
+    let image = broker.metadata.image();
+    if !metadata::lake::owners::may_remove_files(&image, broker.me)
+        || image.lake.is_empty()
+        || lake.failures.of_store().is_some()
+    {
+        return Ok(());
+    }
+    let look = tokio::time::timeout(PROBE_TIMEOUT, evidence::check_before_write(broker, lake)).await;
+    // With saves, cleaning waits for the first write, because it needs a save, and none is made before the broker is ready.
+    if look != Ok(Ok(())) || lake.is_in_s3() || image.saves.is_on {
+        return Ok(());
+    }
+
+    for (topic, table) in image.lake.iter() {
+        // A table that cannot be cleaned now is cleaned before the first write into it.
+        if let Err(e) = clean(broker, lake, &image, *topic, table).await {
+            lake.failed(broker, *topic, &format!("looking for files that were never committed failed: {e}"));
+        }
+    }
+    Ok(())
+}
+
 /// Starts the lake's loops on the current runtime. `Lake::stop` ends their work, and then the caller aborts them.
-pub fn start(broker: &Arc<Broker>, lake: &Arc<Lake>) -> [tokio::task::JoinHandle<()>; 10] {
+pub fn start(broker: &Arc<Broker>, lake: &Arc<Lake>) -> Vec<tokio::task::JoinHandle<()>> {
     cold::reads::listen(broker, lake);
-    [
+    if lake.is_drill {
+        return Vec::new();
+    }
+
+    vec![
+        tokio::spawn(cold::release::run(broker.clone(), lake.clone())),
         tokio::spawn(cold::task::run(broker.clone(), lake.clone())),
         tokio::spawn(saves::task::run(broker.clone(), lake.clone())),
         tokio::spawn(publish::task::run(broker.clone(), lake.clone())),
@@ -417,41 +468,17 @@ async fn ask_bucket(broker: &Broker, lake: &Lake) -> Result<(), LakeError> {
     Ok(())
 }
 
-/// Cleans the tables of a lake in a folder, and notices if it was moved.
-async fn look_into_folder(broker: &Broker, lake: &Lake) {
-    let image = broker.metadata.image();
-    if !metadata::lake::owners::may_remove_files(&image, broker.me) {
-        return;
-    }
-    // With saves that waits for the first write, because it needs a save, and none is made before the broker is ready.
-    for (topic, table) in image.lake.iter().filter(|_| !image.saves.is_on) {
-        // A table that cannot be cleaned now is cleaned before the first write into it.
-        if let Err(e) = clean(broker, lake, &image, table).await {
-            lake.failed(broker, *topic, &format!("looking for files that were never committed failed: {e}"));
-        }
-    }
-    find_moved(lake, &image).await.unwrap_or_else(|e| broker.metrics.lake.failed(&e.to_string()));
-}
-
-/// Fails if the folder was moved, because tables name their files by absolute URI. Checks one table per namespace.
-async fn find_moved(lake: &Lake, image: &Image) -> Result<(), LakeError> {
-    let mut seen = BTreeSet::new();
-    for table in image.lake.values().filter(|t| !t.metadata.is_empty() && !t.dropped) {
-        let store = lake.store()?;
-        if store.is_folder() && seen.insert(layout::namespace(&table.location)) {
-            record::metadata(&store, table)
-                .await
-                .map_err(|e| LakeError::at(format_args!("table {}", table.table), e))?;
-        }
-    }
-    Ok(())
-}
-
 /// Removes a table's files that reach past their partition's committed offset, and leftovers of interrupted puts.
 ///
 /// This is done only in a folder, where readers may use globs. In S3, listing all files would delay the first commit, and in a
 /// shared folder the files may be another broker's; there the sweep for orphan files removes them later.
-async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -> Result<(), LakeError> {
+async fn clean(
+    broker: &Broker,
+    lake: &Lake,
+    image: &Image,
+    topic: TopicId,
+    table: &LakeTable,
+) -> Result<(), LakeError> {
     let store = lake.store_of(image, layout::namespace(&table.location)).await?;
     if !store.is_folder() || table.is_unverified {
         return Ok(());
@@ -469,14 +496,15 @@ async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -
             }
         }
     }
-    if !beyond.is_empty() {
-        saves::fence(broker, &store, &table.location).await?;
+    if beyond.is_empty() {
+        return Ok(());
     }
-    for object in beyond {
-        tracing::info!("lake: removing {object}, which was never committed");
-        store.delete(&object).await?;
-    }
-    Ok(())
+
+    let Some(removal) = evidence::tables::TableRemoval::ask(broker, lake, topic, false).await? else {
+        return Ok(());
+    };
+    beyond.iter().for_each(|object| tracing::info!("lake: removing {object}, which was never committed"));
+    removal.remove(beyond, &Default::default()).await
 }
 
 /// Whether an object is a data file that reaches past a committed offset. One whose ranges cannot be read is not.
@@ -505,13 +533,14 @@ pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result
 }
 
 async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
+    evidence::check_before_write(broker, lake).await?;
     let image = broker.metadata.image();
     if image.shared_lake.is_some() {
         // Another broker may have removed a dropped table from the same place.
         lake.store()?.forget_folders();
     }
     if let Some(table) = image.lake.get(&topic) {
-        return clean(broker, lake, &image, table).await;
+        return clean(broker, lake, &image, topic, table).await;
     }
     let Some(state) = image.topics.get(&topic) else { return Err(Refused("the topic was deleted".into())) };
     let closed = image.closed.get(&topic);

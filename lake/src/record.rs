@@ -19,7 +19,8 @@ pub async fn metadata(store: &Store, t: &LakeTable) -> Result<TableMetadata, Lak
     let at = store.uri(&t.metadata);
     let bytes = fetch(store, &at).await?;
     let table: TableMetadata = serde_json::from_slice(&bytes).map_err(|e| Damaged(format!("{at}: {e}")))?;
-    if table.location != store.uri(&t.location) {
+    let root = table.location.strip_suffix(&t.location).and_then(|root| root.strip_suffix('/'));
+    if table.location != store.uri(&t.location) && !root.is_some_and(|root| store.stand_in_for(root)) {
         return Err(Refused(format!(
             "{at} says that its table is at {}: the lake was moved. Put it back there, or set lake.url to that place",
             table.location

@@ -24,5 +24,6 @@ mod restore;
 pub mod run;
 pub mod schema_text;
 mod service;
+pub mod set_aside;
 pub mod signals;
 pub mod sql;

@@ -3,7 +3,7 @@
 //! Invariants:
 //! - Nothing is served before every log is recovered.
 //! - A folder that is in use, or of another cluster or node, is refused before anything in it changes.
-//! - A stop hands partitions over and writes checkpoints.
+//! - A stop commits and saves, hands partitions over and writes checkpoints.
 
 use crate::admin::socket::Socket;
 use crate::admin::start::{Files, keep_closed};
@@ -219,7 +219,7 @@ fn background_tasks(
         housekeeping::start(broker.clone()),
         tokio::spawn(cluster::symptoms::run(broker.clone(), lake.clone(), sql.clone(), found.clone())),
         tokio::spawn(hanging::run(broker.clone(), found)),
-        tokio::spawn(crate::heal::run(broker.clone())),
+        tokio::spawn(crate::heal::run(broker.clone(), lake.clone())),
         tokio::spawn(cluster::mover::run(broker.clone())),
     ];
     if broker.config.lake.reads_table_always {
@@ -271,6 +271,7 @@ impl Running {
 
     /// Hands partitions over, takes no more connections and requests, answers those in flight, writes checkpoints, leaves Raft.
     pub async fn stop(self) {
+        let last_save = lake::saves::last::begin(&self.broker, &self.lake).await;
         let began = self.broker.clock.instant_now();
         drop(self.admin);
         sql::forget(&self.broker.config);
@@ -287,6 +288,9 @@ impl Running {
             tracing::warn!("{left} connections did not end in time and are cut off");
         }
         self.audit.stop().await;
+        if let Some(last_save) = last_save {
+            last_save.finish(&self.broker, &self.lake).await;
+        }
         drop(self.threads);
         if tokio::time::timeout(Duration::from_millis(limits::LAKE_STOP_MS_MAX), self.lake.stop())
             .await

@@ -24,6 +24,7 @@ mod links;
 mod members;
 mod moves;
 mod nearest;
+mod only_copy;
 mod restore;
 mod reuse;
 mod rig;

@@ -13,13 +13,13 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 /// Brokers with empty folders for the lake of `old`; none is started.
-fn successor(old: &Rig, brokers: i32) -> Rig {
+pub fn successor(old: &Rig, brokers: i32) -> Rig {
     let url = format!("lake.url={}", folder(old).display());
     Rig::planned(brokers, &[&QUICK[..], &[&url, "lake.shared=true"]].concat())
 }
 
 /// `lipno restore --json` into the folder of the first new broker.
-fn restore(old: &Rig, new: &Rig, flags: &[&str], env: &[(&str, &str)]) -> (Option<i32>, Value) {
+pub fn restore(old: &Rig, new: &Rig, flags: &[&str], env: &[(&str, &str)]) -> (Option<i32>, Value) {
     let (from, to) = (folder(old).display().to_string(), new[1].spec.data.display().to_string());
     let args = [&["restore", "--from", &from, "--data-dir", &to, "--json"], flags].concat();
     let (code, text) = lipno_with(&args, &[env, &[("LIPNO_CLUSTER_SECRET", SECRET)]].concat());
@@ -27,7 +27,7 @@ fn restore(old: &Rig, new: &Rig, flags: &[&str], env: &[(&str, &str)]) -> (Optio
 }
 
 #[track_caller]
-fn restored(old: &Rig, brokers: i32, flags: &[&str]) -> (Rig, Router) {
+pub fn restored(old: &Rig, brokers: i32, flags: &[&str]) -> (Rig, Router) {
     let new = successor(old, brokers);
     let (code, report) = restore(old, &new, &[&["--yes"], flags].concat(), &[]);
     assert!(code == Some(0) && report["is_done"] == true, "{report}");

@@ -433,6 +433,33 @@ fn links_and_runbooks_lead_somewhere() {
     assert!(links.is_empty(), "broken links: {links:#?}");
 }
 
+/// What destroys, or vouches for destroying, and the only files outside of tests that may call it.
+const DOORS: [(&str, &[&str]); 9] = [
+    (
+        "Evidence::attest(",
+        &["lake/src/evidence/mod.rs", "lake/src/saves/newest.rs", "tiering/src/store/removal.rs"],
+    ),
+    ("FilesSeen::attest(", &["lake/src/cold/release.rs"]),
+    (".delete_stream(", &["tiering/src/store/removal.rs"]),
+    ("objects().await?.delete(", &["tiering/src/store/removal.rs"]),
+    ("objects().await?.rename(", &["tiering/src/store/removal.rs"]),
+    ("log.detach(", &["replica/src/partition/retention.rs"]),
+    ("log.plan_truncation(", &["replica/src/partition/repair.rs", "storage/src/rig.rs"]),
+    ("log.plan_reset(", &["replica/src/partition/repair.rs"]),
+    ("dir.remove_served(", &["replica/src/partition/leave.rs"]),
+];
+
+#[test]
+fn whatever_destroys_goes_through_its_door() {
+    let sources = sources(false);
+    for (call, doors) in DOORS {
+        let has_call = |text: &str| text.lines().take(code_lines(text)).any(|line| line.contains(call));
+        let callers = sources.iter().filter(|(name, text)| !is_test_file(name) && has_call(text));
+
+        assert_eq!(Vec::from_iter(callers.map(|(name, _)| name.as_str())), doors, "{call}");
+    }
+}
+
 #[test]
 fn a_function_that_is_no_test_does_not_count() {
     let text = "fn helper() {}\n#[test]\nfn one_test() {}\nfn later() {}";

@@ -28,20 +28,22 @@ pub enum ClaimError {
     #[error("storing {0}: {1}")]
     Put(String, PutError),
     #[error(
-        "{path} belongs to cluster {theirs}, this is cluster {ours}: choose another lake.url or lake.namespace"
+        "{path} belongs to cluster {theirs}, this is cluster {ours}: choose another lake.url or lake.namespace. To get that \
+         cluster back instead, run `lipno restore` with an empty data folder"
     )]
     Foreign { path: String, theirs: String, ours: String },
     #[error(
         "{path} is missing, although this cluster has tables there: is the lake's file system mounted, and is lake.url \
-         still right? If the tables are lost for good, run `lipno lake begin-again TOPIC` for each. If only this file is lost, \
-         create it with the text {content}"
+         still right? If this is all that is left of the lake, create that file with the text {content} and run \
+         `lipno lake repair TOPIC` for each table that lacks files"
     )]
     Missing { path: String, content: String },
     #[error("{0} does not name a cluster: it is damaged, or another program wrote it")]
     Unreadable(String),
 }
 
-fn content(cluster_id: &str) -> String {
+/// The text of a cluster's marker.
+pub fn content(cluster_id: &str) -> String {
     format!("{{\"cluster.id\":\"{cluster_id}\"}}")
 }
 
@@ -62,6 +64,11 @@ pub async fn take_over(store: &Store, namespace: &str, cluster_id: &str) -> Resu
     let object = marker(namespace);
     store.put_over(&object, Bytes::from(content(cluster_id))).await?;
     store.settle(&[&object]).await.map_err(|e| ClaimError::Put(store.uri(&object), e))
+}
+
+/// The cluster that a namespace's marker names; `None` if the marker is missing or names none.
+pub async fn owner(store: &Store, namespace: &str) -> Result<Option<String>, StoreError> {
+    Ok(store.get(&marker(namespace), BYTES_MAX).await?.and_then(|found| read(&found)))
 }
 
 /// Whether any cluster has marked the namespace.

@@ -246,7 +246,18 @@ pub fn is_live_object(path: &str) -> bool {
 
 /// The folder of a namespace's saves. It is outside the namespace, where no engine reads.
 pub fn saves(namespace: &str) -> String {
-    format!("_lipno-saves/{namespace}")
+    format!("{SAVES}/{namespace}")
+}
+
+/// The name prefix of the test file that a broker stores in the namespace as its proof.
+pub const PROOF: &str = "_lipno-proof-";
+
+/// The folder with the saves of all namespaces.
+pub const SAVES: &str = "_lipno-saves";
+
+/// While this object exists, no file of the table is removed, because another copy of the cluster has written it.
+pub fn fork_marker(location: &str) -> String {
+    format!("{}/_lipno-keep-files", metadata_prefix(location))
 }
 
 /// Where a restore puts a data file that no table has.

@@ -234,6 +234,14 @@ pub enum Rule {
     LastEmptyBatchMissing,
     /// A loaded window wakes no fetch.
     WindowWakesNobody,
+    /// Objects are removed although a newer copy of the cluster has written the lake.
+    RemovalWithoutEvidence,
+    /// A replica releases records without a look at their files.
+    ReleaseWithoutFiles,
+    /// Records that a log loses to another history are deleted.
+    CutNotSetAside,
+    /// A copy of the lake, or an empty place, is taken for the lake.
+    AnyLakeWillDo,
     /// A stored save counts without a listing after it.
     SaveWithoutListing,
     /// Files are removed that were listed after the last save.

@@ -49,6 +49,7 @@ pub struct LakeConfig {
     pub saves: bool,
     pub save_interval_ms: u64,
     pub offsets_interval_ms: i64,
+    pub stop_wait_ms: u64,
 }
 
 impl LakeConfig {
@@ -77,6 +78,7 @@ impl LakeConfig {
             saves: r.flag("lake.saves")?,
             save_interval_ms: r.number("lake.saves.interval.ms")?,
             offsets_interval_ms: r.number("lake.saves.offsets.interval.ms")?,
+            stop_wait_ms: r.number("lake.saves.stop.wait.ms")?,
             upkeep_interval_ms: r.number("lake.upkeep.interval.ms")?,
         })
     }

@@ -17,7 +17,7 @@ use metadata::lake::cold;
 use metadata::lake::restore::has_values;
 use metadata::{COLD_CONFIG, COLD_LEVEL};
 use parking_lot::Mutex;
-use protocol::ids::{TopicId, TopicPartition};
+use protocol::ids::TopicPartition;
 use replica::partition::wake::Mailbox;
 use rules::cold::windows::{Ask, Failure, Load, Read, Window, Windows};
 use std::collections::BTreeMap;
@@ -155,8 +155,6 @@ pub trait Tables: Send + Sync {
         offsets: Range<i64>,
         since_ms: Option<i64>,
     ) -> BoxFuture<'static, Result<Option<Timed>, LakeError>>;
-    /// Whether files of the table are known to be missing or damaged, unless their records were deleted from the topic.
-    fn is_lost(&self, topic: TopicId) -> bool;
 }
 
 pub struct ColdReads {

@@ -77,6 +77,7 @@ async fn step(
     let (broker, of, stop, mut own) =
         (broker.clone(), lake.clone(), lake.pool.stop_flag(), std::mem::take(memory));
     let work = async move || {
+        crate::evidence::check_before_write(&broker, &of).await?;
         let (store, held, term) = (of.store()?, JobFiles::new(&broker, &of, topic), role::term(&broker));
         let job = MergeJob {
             broker: &broker,

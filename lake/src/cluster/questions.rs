@@ -46,6 +46,10 @@ pub enum Question {
     Cold(cold::reads::Question),
     /// The type that the `saves::gather::Question` names.
     Saves(saves::gather::Question),
+    /// `()`.
+    Stop(saves::last::StopQuestion),
+    /// A `cold::presence::Presence` for each range.
+    Files(TopicId, Vec<cold::presence::PartitionRange>),
 }
 
 /// What a broker is about to commit to a table.
@@ -106,6 +110,8 @@ pub async fn answer(
         Question::Live(topic, question) => live::writer::answer(broker, lake, topic, question).await,
         Question::Cold(question) => cold::reads::answer(broker, lake, question).await,
         Question::Saves(question) => saves::gather::answer(broker, question).await,
+        Question::Stop(question) => plain(saves::last::answer(broker, lake, question).await?),
+        Question::Files(topic, ranges) => plain(cold::presence::here(broker, lake, topic, &ranges).await?),
         Question::Fill { topic } => plain(widen::for_another(broker, lake, topic).await),
         Question::Pause { topic, id, is_over } => {
             lake.pauses.set(topic, id, is_over, broker.clock.now().mono_ms);

@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Refused};
+use tiering::layout::PROOF;
 use tiering::store::Store;
 
 /// The first and the longest wait before the next attempt.
@@ -29,8 +30,6 @@ const AGAIN_MIN: Duration = Duration::from_millis(100);
 const AGAIN_MAX: Duration = Duration::from_secs(10);
 /// Characters of a reason that go into the image.
 const WHY_CHARS_MAX: usize = 600;
-/// The name prefix of the test file that a broker stores in the namespace as its proof.
-const PROOF: &str = "_lipno-proof-";
 
 /// What a broker's configs say of the lake.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -213,7 +212,7 @@ impl Joiner<'_> {
         let question = Question::Sees { path: path.clone() };
         let seen =
             join_all(others.iter().map(|id| ask::one::<bool>(self.broker, *id, &question, 2 * SOON))).await;
-        if let Err(why) = store.delete(&path).await {
+        if let Err(why) = store.remove_test_file(&path).await {
             tracing::info!("lake: the test file {path} stays: {why}");
         }
         match (seen.contains(&Ok(true)), seen.contains(&Ok(false))) {

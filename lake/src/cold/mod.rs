@@ -2,6 +2,7 @@
 //!
 //! - `reads` serves consumers from tables, with the memory of `buffers`. `checks` proves files before they are committed.
 //! - `task` does the owner's work: `adopt` proves older files, and `mend` looks for damaged ones.
+//! - `release` takes records off the disks once `presence` has seen their files.
 //! - `status` says how far a topic is.
 //!
 //! `crate::saves` makes the saves without which no record is released.
@@ -10,7 +11,9 @@ mod adopt;
 mod buffers;
 pub(crate) mod checks;
 mod mend;
+pub mod presence;
 pub mod reads;
+pub mod release;
 pub mod status;
 pub(crate) mod task;
 
@@ -67,6 +70,8 @@ struct Troubles {
     read: Option<(String, i64)>,
     /// Why the owner's work stands still.
     work: Option<String>,
+    /// Why this broker keeps records that are due for release.
+    release: Option<String>,
     /// By their paths, the files that could not be written again.
     damaged: BTreeMap<String, Harm>,
     /// Paths that a read has failed on.
@@ -80,6 +85,8 @@ pub struct Cold {
     pub(crate) files: Files,
     troubles: Mutex<BTreeMap<TopicId, Troubles>>,
     buffers: buffers::Buffers,
+    /// The logs that are set aside on this broker, as of the last look.
+    pub set_aside: Mutex<Vec<storage::set_aside::KeptLog>>,
     /// The threads `lake-read`, started by the first read.
     readers: OnceLock<std::io::Result<Runtime>>,
 }

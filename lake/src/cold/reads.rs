@@ -90,17 +90,6 @@ impl Tables for Hook {
             found.inspect_err(|why| _ = reader.failed(id, from, why))
         })
     }
-
-    fn is_lost(&self, topic: TopicId) -> bool {
-        let is_damaged = |lake: &Lake| {
-            lake.cold
-                .troubles
-                .lock()
-                .get(&topic)
-                .is_some_and(|t| t.damaged.values().any(|harm| !harm.is_given_up))
-        };
-        self.1.upgrade().is_none_or(|lake| lake.lost.holds_logs(topic) || is_damaged(&lake))
-    }
 }
 
 impl super::Cold {
@@ -170,19 +159,6 @@ impl Reader {
             );
         }
         if matches!(why, Damaged(_)) { Failure::Damaged } else { Failure::Passing }
-    }
-
-    fn suspect(&self, topic: TopicId, entry: &Entry) {
-        self.lake.lost.suspect(topic);
-        let (broker, path) = (self.broker.clone(), entry.path.clone());
-        match owners::owner(&broker.metadata.image(), topic).filter(|owner| *owner != broker.me) {
-            None => self.lake.cold.trouble(topic, |t| t.suspects.extend([path])),
-            // The next failed read asks again.
-            Some(owner) => drop(self.lake.runtime.spawn(async move {
-                let question = questions::Question::Cold(Question::Suspect(topic, path));
-                drop(ask::one::<()>(&broker, owner, &question, ask::SOON).await);
-            })),
-        }
     }
 
     async fn ask_a_writer<T: DeserializeOwned + Send + 'static>(
@@ -298,7 +274,7 @@ impl Reader {
 
     fn of_piece(&self, id: TopicPartition, piece: &Piece, why: LakeError) -> LakeError {
         if matches!(why, Damaged(_)) {
-            self.suspect(id.topic, &piece.entry);
+            suspect(&self.broker, &self.lake, id.topic, &piece.entry);
         }
         why.map_text(|why| format!("{why} (offsets {} to {})", piece.span.base, piece.span.end - 1))
     }
@@ -383,5 +359,20 @@ impl Reader {
             pieces.push(piece);
         }
         Ok((pieces, None))
+    }
+}
+
+/// Has the table's owner check a file, and write it again if it can.
+pub(super) fn suspect(broker: &Arc<Broker>, lake: &Lake, topic: TopicId, entry: &Entry) {
+    lake.lost.suspect(topic);
+    let broker = broker.clone();
+    let path = entry.path.clone();
+    match owners::owner(&broker.metadata.image(), topic).filter(|owner| *owner != broker.me) {
+        None => lake.cold.trouble(topic, |t| t.suspects.extend([path])),
+        // The next failed read asks again.
+        Some(owner) => drop(lake.runtime.spawn(async move {
+            let question = questions::Question::Cold(Question::Suspect(topic, path));
+            drop(ask::one::<()>(&broker, owner, &question, ask::SOON).await);
+        })),
     }
 }

@@ -84,7 +84,15 @@ pub(crate) fn error(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<Stri
     let read = t.read.as_ref().filter(|(_, ms)| broker.clock.mono_ms() - ms < SHOWN_MS).map(|(why, _)| why);
     let is_owner =
         image.cold.contains_key(&topic) && metadata::lake::owners::owner(&image, topic) == Some(broker.me);
-    t.damaged.values().next().map(|harm| &harm.why).or(t.work.as_ref()).filter(|_| is_owner).or(read).cloned()
+    t.damaged
+        .values()
+        .next()
+        .map(|harm| &harm.why)
+        .or(t.work.as_ref())
+        .filter(|_| is_owner)
+        .or(read)
+        .or(t.release.as_ref())
+        .cloned()
 }
 
 /// The names of the topics for which `error` says something.

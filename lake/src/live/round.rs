@@ -226,6 +226,11 @@ impl Round {
         (record, mut plan): (Record, Plan<DataFile>),
         ends: &Ends,
     ) -> Result<State, LakeError> {
+        if self.lake.is_drill {
+            return Err(Refused(
+                "the topic has records that were written in this drill, and a drill writes no table".into(),
+            ));
+        }
         if self.broker.topics.by_id(self.topic).is_some_and(|t| !wants(&t)) {
             return Err(Refused("the table gets no new records, because lake.mode is off".into()));
         }
@@ -374,9 +379,16 @@ impl Round {
         files: writer::Unstored,
     ) -> Result<State, LakeError> {
         let (base, now) = (self.base(table, record).await?, self.broker.clock.now());
+        if let Some(location) =
+            base.at.clone().filter(|_| self.lake.is_drill && base.table.current().is_none())
+        {
+            // A snapshot would need a manifest list, which a drill cannot store.
+            let metadata = serde_json::to_vec(&base.table).map_err(|e| Damaged(e.to_string()))?.into();
+            return Ok(State { location, metadata, objects: Vec::new() });
+        }
         let offsets = match self.rows {
-            Rows::Records => plan.offsets.clone(),
-            Rows::DeadLetters | Rows::Latest | Rows::Log => base.table.offsets().unwrap_or_default(),
+            Rows::Records if !self.lake.is_drill => plan.offsets.clone(),
+            _ => base.table.offsets().unwrap_or_default(),
         };
         let of = (base.at.iter().chain(plan.files().map(|f| &f.path)).cloned().collect(), offsets.clone());
         if let Some(given) = table.given.as_ref().filter(|g| g.of == of && now.mono_ms - g.made_ms < REUSE_MS)

@@ -11,8 +11,9 @@
 
 use crate::cluster::questions::{Holding, Question};
 use crate::cluster::role;
+use crate::evidence::tables::TableRemoval;
 use crate::record::accepted;
-use crate::{Lake, publish, rebuild, saves};
+use crate::{Lake, publish, rebuild};
 use lipno_broker::broker::Broker;
 use lipno_broker::peer::ask::{self, SOON};
 use metadata::lake::owners::{keepers, signed};
@@ -22,7 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tiering::LakeError;
 use tiering::orphans::seen::Seen;
-use tiering::orphans::sweep::{Ages, Current, Swept, remove, sweep, unused};
+use tiering::orphans::sweep::{Ages, Current, Swept, unused};
 use tiering::pool::StopFlag;
 use tiering::store::{Found, Store};
 
@@ -125,27 +126,14 @@ impl Sweeper<'_> {
         }
         let mut seen = take_seen(self.lake, location);
         let done = match role::alone(self.broker, self.lake).await {
-            Some(_alone) if self.broker.metadata.image().saves.is_on => {
-                self.alone_with_saves(location, &mut seen).await.map(Some)
-            }
-            Some(_alone) => self.alone(location, &mut seen).await.map(Some),
+            Some(_alone) => self.alone(location, &mut seen).await,
             None => self.among_others(location, &mut seen).await,
         };
         self.lake.seen.lock().insert(location.to_string(), seen);
         done
     }
 
-    async fn alone(&self, location: &str, seen: &mut Seen) -> Result<Swept, LakeError> {
-        // Keep what is held now, because a rebuild may record and release those files before the sweep asks.
-        let kept = self.with_rebuild(self.lake.held.all()).await?;
-        let held = || self.lake.held.all().union(&kept).cloned().collect();
-        let (current, now_ms) = (|| self.current(location), self.broker.clock.now().wall_ms);
-        sweep(self.store, location, current, held, now_ms, &self.ages, (seen, self.stop))
-            .await
-            .map_err(LakeError::from)
-    }
-
-    async fn alone_with_saves(&self, location: &str, seen: &mut Seen) -> Result<Swept, LakeError> {
+    async fn alone(&self, location: &str, seen: &mut Seen) -> Result<Option<Swept>, LakeError> {
         let (store, when) = (self.store, (self.broker.clock.now().wall_ms, &self.ages));
         store
             .sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms.max(STAGING_MS_MIN)))
@@ -156,22 +144,34 @@ impl Sweeper<'_> {
         self.remove_once_saved(location, found, seen).await
     }
 
-    /// Removes unused files, once no save needs them.
+    /// Removes unused files, once no save needs them. `None` if they must stay for now.
     async fn remove_once_saved(
         &self,
         location: &str,
         mut found: Vec<Found>,
         seen: &mut Seen,
-    ) -> Result<Swept, LakeError> {
-        if !found.is_empty() {
-            saves::fence(self.broker, self.store, location).await?;
+    ) -> Result<Option<Swept>, LakeError> {
+        if found.is_empty() {
+            return Ok(Some(Swept::default()));
         }
-        if !found.is_empty() && self.broker.metadata.image().saves.is_on {
+
+        let has_rows = found
+            .iter()
+            .any(|file| file.path.ends_with(".parquet") && !tiering::layout::is_latest_file(&file.path));
+        let Some(removal) = TableRemoval::ask(self.broker, self.lake, self.topic, has_rows).await? else {
+            return Ok(None);
+        };
+        if self.broker.metadata.image().saves.is_on {
             // An outer catalog may have got the version that was saved until now.
-            let (when, held) = ((self.broker.clock.now().wall_ms, &self.ages), BTreeSet::new());
-            found = unused(self.store, found, &held, self.current(location), when, (seen, self.stop)).await?;
+            let when = (self.broker.clock.now().wall_ms, &self.ages);
+            found =
+                unused(self.store, found, &BTreeSet::new(), self.current(location), when, (seen, self.stop))
+                    .await?;
         }
-        Ok(remove(self.store, found, self.stop).await?)
+
+        let swept = Swept { objects: found.len() as u64, bytes: found.iter().map(|file| file.bytes).sum() };
+        removal.remove(found.into_iter().map(|file| file.path).collect(), self.stop).await?;
+        Ok(Some(swept))
     }
 
     async fn among_others(&self, location: &str, seen: &mut Seen) -> Result<Option<Swept>, LakeError> {
@@ -189,7 +189,7 @@ impl Sweeper<'_> {
         let Some(holding) = held_anywhere(self.broker, self.lake, self.topic).await else { return Ok(None) };
         let held = self.with_rebuild(holding.paths).await?;
         let found = unused(store, found, &held, self.current(location), when, (seen, self.stop)).await;
-        self.remove_once_saved(location, found?, seen).await.map(Some)
+        self.remove_once_saved(location, found?, seen).await
     }
 }
 
@@ -220,11 +220,10 @@ pub async fn table(
     Ok(Some(swept))
 }
 
-/// Empties a dropped table's location in a lake that is shared or has saves.
-/// Removes only files that were listed while the location was still that
+/// Empties a dropped table's location. Removes only files that were listed while the location was still that
 /// table's, because the next owner may free it for a new table before a slow broker removes them. `None` if some broker may still
 /// store files there.
-async fn empty_shared(
+async fn empty(
     broker: &Broker,
     lake: &Lake,
     topic: TopicId,
@@ -232,16 +231,20 @@ async fn empty_shared(
 ) -> Result<Option<usize>, LakeError> {
     let (store, mut removed) = (lake.store()?, 0);
     loop {
+        let alone = role::alone(broker, lake).await.filter(|_| !broker.metadata.image().saves.is_on);
         let found = store.list_all(location).await?;
-        if held_anywhere(broker, lake, topic).await.is_none_or(|h| h.is_busy) {
+        if alone.is_none() && held_anywhere(broker, lake, topic).await.is_none_or(|h| h.is_busy) {
             return Ok(None);
         }
-        saves::fence(broker, &store, location).await?;
+
+        let Some(removal) = TableRemoval::ask(broker, lake, topic, false).await? else { return Ok(None) };
         if found.is_empty() {
-            return store.remove_folders(location).await.map(|()| Some(removed)).map_err(LakeError::from);
+            store.remove_folders(location).await?;
+            store.forget_folders();
+            return Ok(Some(removed));
         }
         removed += found.len();
-        remove(&store, found, &StopFlag::default()).await?;
+        removal.remove(found.into_iter().map(|file| file.path).collect(), &StopFlag::default()).await?;
     }
 }
 
@@ -252,7 +255,7 @@ pub async fn dropped(
     topic: TopicId,
     table: &LakeTable,
 ) -> Result<(), LakeError> {
-    let (store, term) = (lake.store()?, role::term(broker));
+    let term = role::term(broker);
     // A state table may have files before its first commit, and so may `<table>_log`.
     let mut early = vec![tiering::layout::latest(&table.location, &topic.to_string())];
     early.extend(
@@ -260,11 +263,7 @@ pub async fn dropped(
     );
     let others = table.beside().map(|(_, location, _)| location).filter(|location| !early.contains(location));
     for location in others.chain(&early).chain([&table.location]) {
-        let removed = match role::alone(broker, lake).await.filter(|_| !broker.metadata.image().saves.is_on) {
-            Some(_alone) => Some(store.remove_all(location).await?),
-            None => empty_shared(broker, lake, topic, location).await?,
-        };
-        let Some(removed) = removed else { return Ok(()) };
+        let Some(removed) = empty(broker, lake, topic, location).await? else { return Ok(()) };
         if removed > 0 || !early.contains(location) {
             tracing::info!("lake: deleted {removed} files of the dropped table at {location}");
         }

@@ -255,6 +255,8 @@ async fn sweep_and_merge(
     stop: &StopFlag,
 ) -> Result<Look, LakeError> {
     let (store, term) = (lake.store()?, role::term(broker));
+    crate::evidence::check_before_write(broker, lake).await?;
+    crate::evidence::tables::note_fork(broker, lake, topic).await?;
     let swept = match orphans::table(broker, lake, topic, location, stop).await {
         Ok(swept) => swept,
         Err(Stopped) => return Err(Stopped),
@@ -273,7 +275,7 @@ async fn sweep_and_merge(
     let is_copied = version_hint::mend(broker, lake, &store, topic).await;
     let files = merge_and_expire(broker, lake, topic, apart, stop).await?;
     let is_done = swept.is_some() && is_copied && !files.is_unfinished;
-    let live_ms = live::expire::old_objects(&store, location, broker.clock.now().wall_ms).await;
+    let live_ms = live::expire::old_objects(broker, lake, location).await;
     let live_ms = live_ms.unwrap_or_else(|why| {
         failed(
             broker,

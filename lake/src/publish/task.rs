@@ -78,7 +78,7 @@ async fn serve(broker: &Broker, lake: &Lake, outer: &Outer) {
                 Publisher::run(broker, outer, &line, Glue::new(&line, glue)?).await
             }
             (Kind::Rest, _, Some(rest)) => {
-                Publisher::run(broker, outer, &line, Rest::new(&line, rest, &lake.namespace)).await
+                Publisher::run(broker, outer, &line, Rest::new(broker, lake, &line, rest)).await
             }
             _ => {}
         }

@@ -7,14 +7,14 @@
 //!
 //! Called after each commit, by the lake write task, maintenance and rebuilds.
 
-use crate::Lake;
+use crate::{Lake, evidence};
 use lipno_broker::broker::Broker;
 use metadata::{DeadLetters, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::LakeError;
-use tiering::store::Store;
+use tiering::store::{Evidence, Store};
 use tiering::{crash_points, layout, read};
 use tokio::sync::Mutex;
 
@@ -30,6 +30,12 @@ const MENDS_MAX: usize = 3;
 /// The version that was copied last, by the table's location.
 #[derive(Default)]
 pub struct Copies(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<u64>>>>);
+
+/// The version that a table's hint names.
+pub(crate) async fn read(store: &Store, location: &str) -> Result<Option<u64>, LakeError> {
+    let hint = store.get(&layout::version_hint(location), HINT_BYTES_MAX).await?;
+    Ok(hint.and_then(|hint| std::str::from_utf8(&hint).ok()?.trim().parse().ok()))
+}
 
 /// Whether a copy from before the start is incomplete. Copies are not synced, so after a power cut only the hint may survive.
 async fn is_torn(store: &Store, location: &str, version: u64) -> bool {
@@ -55,7 +61,9 @@ pub async fn publish(
     }
     let dead = dead.map(|(d, bytes)| (d.location, bytes));
     for (location, bytes) in dead.into_iter().chain([(record.location.clone(), bytes)]) {
-        if let Err(e) = lake.copies.copy(store, &location, record.version, bytes).await {
+        if let Err(e) =
+            lake.copies.copy(store, &location, record.version, bytes, evidence::recent(broker, lake)).await
+        {
             let table = &record.table;
             broker
                 .metrics
@@ -77,7 +85,8 @@ pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -
     let one = async |location: &str, metadata: &str, version: u64| {
         let uri = store.uri(metadata);
         let bytes = async || read::fetch(store, &uri).await;
-        let copied = lake.copies.catch_up(store, location, version, bytes).await;
+        let copied =
+            lake.copies.catch_up(store, location, version, bytes, evidence::recent(broker, lake)).await;
         if let Err(why) = &copied {
             broker.metrics.lake.failed(&format!("copying the metadata of the table at {location}: {why}"));
         }
@@ -108,13 +117,15 @@ impl Copies {
         table.beside().for_each(|(_, location, _)| drop(all.remove(location)));
     }
 
-    /// Copies a version, unless a later one has been. If it fails, the next commit or `catch_up` does it again.
+    /// Copies a version, unless a later one has been. If it fails, the next commit or `catch_up` does it again. `evidence` is
+    /// awaited only to remove old copies.
     pub async fn copy(
         &self,
         store: &Store,
         location: &str,
         version: u64,
         bytes: bytes::Bytes,
+        evidence: impl Future<Output = Result<Evidence, LakeError>>,
     ) -> Result<(), LakeError> {
         let of_table = self.0.lock().entry(location.to_string()).or_default().clone();
         let mut last = of_table.lock().await;
@@ -137,7 +148,7 @@ impl Copies {
         if copies.is_empty() {
             Ok(())
         } else {
-            store.unless_denied(store.delete_all(copies).await).map_err(LakeError::from)
+            store.unless_denied(store.delete_all(&evidence.await?, copies).await).map_err(LakeError::from)
         }
     }
 
@@ -148,12 +159,11 @@ impl Copies {
         location: &str,
         version: u64,
         bytes: impl AsyncFnOnce() -> Result<bytes::Bytes, LakeError>,
+        evidence: impl Future<Output = Result<Evidence, LakeError>>,
     ) -> Result<(), LakeError> {
         let of_table = self.0.lock().entry(location.to_string()).or_default().clone();
         let mut last = of_table.lock().await;
-        let hint = store.get(&layout::version_hint(location), HINT_BYTES_MAX).await;
-        let hint = hint?;
-        let copied = hint.and_then(|h| std::str::from_utf8(&h).ok()?.trim().parse::<u64>().ok());
+        let copied = read(store, location).await?;
         let copied = match copied {
             Some(v) if v == version && *last == 0 && is_torn(store, location, v).await => None,
             copied => copied,
@@ -166,7 +176,7 @@ impl Copies {
         // Continue from the hint, so that the copies of an earlier run are removed with the next batch.
         *last = copied.filter(|v| *v < version).unwrap_or_default();
         drop(last);
-        self.copy(store, location, version, bytes().await?).await
+        self.copy(store, location, version, bytes().await?, evidence).await
     }
 
     /// Forgets tables that no longer exist.
@@ -179,19 +189,23 @@ impl Copies {
 mod tests {
     use super::*;
 
+    async fn seen(store: &Store) -> Result<Evidence, LakeError> {
+        Ok(Evidence::attest(store))
+    }
+
     #[tokio::test]
     async fn the_hint_never_goes_back() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
         let copies = Copies::default();
         for version in [1, 3, 2] {
-            copies.copy(&store, "ns/t", version, "{}".into()).await.unwrap();
+            copies.copy(&store, "ns/t", version, "{}".into(), seen(&store)).await.unwrap();
         }
         let hint = || std::fs::read_to_string(dir.path().join(layout::version_hint("ns/t"))).unwrap();
         assert_eq!(hint(), "3");
-        copies.copy(&store, "ns/u", 2, "{}".into()).await.unwrap();
+        copies.copy(&store, "ns/u", 2, "{}".into(), seen(&store)).await.unwrap();
         for version in 4..=100 {
-            copies.copy(&store, "ns/t", version, "{}".into()).await.unwrap();
+            copies.copy(&store, "ns/t", version, "{}".into(), seen(&store)).await.unwrap();
         }
         let there = |v: u64| dir.path().join(layout::metadata_copy("ns/t", v)).exists();
         let oldest = (1..=100).find(|v| there(*v)).unwrap();
@@ -199,14 +213,14 @@ mod tests {
         // After a restart: a kill interrupted the copy of version 101.
         let again = Copies::default();
         let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
-        again.catch_up(&store, "ns/t", 101, bytes).await.unwrap();
+        again.catch_up(&store, "ns/t", 101, bytes, seen(&store)).await.unwrap();
         assert_eq!((hint().as_str(), there(101)), ("101", true));
         let never = async || Err(LakeError::Refused("it is copied already".into()));
-        Copies::default().catch_up(&store, "ns/t", 101, never).await.unwrap();
-        copies.copy(&store, "ns/t", 102, "{}".into()).await.unwrap();
+        Copies::default().catch_up(&store, "ns/t", 101, never, seen(&store)).await.unwrap();
+        copies.copy(&store, "ns/t", 102, "{}".into(), seen(&store)).await.unwrap();
         copies.retain(|location| location == "ns/u");
         assert_eq!(hint(), "102");
-        copies.copy(&store, "ns/t", 2, "{}".into()).await.unwrap();
+        copies.copy(&store, "ns/t", 2, "{}".into(), seen(&store)).await.unwrap();
         assert_eq!(hint(), "2", "a table made anew begins anew");
     }
 
@@ -217,18 +231,18 @@ mod tests {
         let path = dir.path().join(layout::version_hint("ns/t"));
         let hint = || std::fs::read_to_string(&path).unwrap();
         let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
-        copies.copy(&store, "ns/t", 4, "{}".into()).await.unwrap();
+        copies.copy(&store, "ns/t", 4, "{}".into(), seen(&store)).await.unwrap();
         // The copy of version 5 failed, and no commit follows.
-        copies.catch_up(&store, "ns/t", 5, bytes).await.unwrap();
+        copies.catch_up(&store, "ns/t", 5, bytes, seen(&store)).await.unwrap();
         assert_eq!(hint(), "5");
-        copies.catch_up(&store, "ns/t", 4, bytes).await.unwrap();
+        copies.catch_up(&store, "ns/t", 4, bytes, seen(&store)).await.unwrap();
         assert_eq!(hint(), "5", "a commit has overtaken the look");
         std::fs::remove_file(&path).unwrap();
-        copies.catch_up(&store, "ns/t", 2, bytes).await.unwrap();
+        copies.catch_up(&store, "ns/t", 2, bytes, seen(&store)).await.unwrap();
         assert_eq!(hint(), "2", "the table was dropped and made anew between two looks");
         let copy = dir.path().join(layout::metadata_copy("ns/t", 2));
         std::fs::write(&copy, "").unwrap();
-        Copies::default().catch_up(&store, "ns/t", 2, bytes).await.unwrap();
+        Copies::default().catch_up(&store, "ns/t", 2, bytes, seen(&store)).await.unwrap();
         assert_eq!(std::fs::read(&copy).unwrap(), b"{}", "a power cut had kept the hint alone");
     }
 
@@ -238,7 +252,7 @@ mod tests {
         let (store, copies) = (Store::open(dir.path()).unwrap(), Copies::default());
         // The versions of dead letters have gaps, because only some commits of a table add any.
         for version in (1..400).step_by(2) {
-            copies.copy(&store, "ns/t__dlq", version, "{}".into()).await.unwrap();
+            copies.copy(&store, "ns/t__dlq", version, "{}".into(), seen(&store)).await.unwrap();
         }
         let there =
             (1..400).filter(|v| dir.path().join(layout::metadata_copy("ns/t__dlq", *v)).exists()).count();

@@ -158,12 +158,24 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             version_hint::publish(self.broker, self.lake, &self.store, (topic, &record), bytes, dead_letters)
                 .await;
         }
-        if let Err(e) = self.store.remove_all(&self.shadow.location).await {
+        if let Err(e) = self.remove_shadow().await {
             self.broker
                 .metrics
                 .lake
                 .failed(&format!("cleaning up after the rebuild of table {}: {e}", record.table));
         }
         Ok(true)
+    }
+
+    /// Removes the metadata that the rebuild had for itself.
+    async fn remove_shadow(&self) -> Result<(), tiering::LakeError> {
+        let paths =
+            self.store.list_all(&self.shadow.location).await?.into_iter().map(|file| file.path).collect();
+        let evidence = crate::evidence::recent(self.broker, self.lake).await?;
+
+        self.store.delete_all(&evidence, paths).await?;
+        self.store.remove_folders(&self.shadow.location).await?;
+        self.store.forget_folders();
+        Ok(())
     }
 }

@@ -97,6 +97,7 @@ pub async fn run(
         revive::place(broker, &request.name, 1)?;
     }
 
+    crate::evidence::check_before_repair(broker, lake).await?;
     // Ask for the namespace's marker again, because in a lake that is not mounted every file looks lost.
     let store = lake.claim(&image, layout::namespace(&table.location)).await?;
     // Not `JobFiles`, which removes its files after a failure: this job also holds files that it has not made.
@@ -140,6 +141,7 @@ pub async fn run(
 
     // First, because an older broker could not read the command.
     columns::raise(broker, REPAIR_LEVEL).await?;
+    crate::evidence::tables::note_fork(broker, lake, topic).await?;
     if request.purpose == Purpose::Mend {
         return repair.mend(request).await;
     }

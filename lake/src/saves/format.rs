@@ -39,6 +39,9 @@ pub struct Notes {
     /// The root URI that the save was written for.
     #[serde(default)]
     pub lake: String,
+    /// The brokers' `lake.namespace`. After a change it differs from the one that has the saves.
+    #[serde(default)]
+    pub namespace: String,
     /// It is the last save of a clean stop of the last broker.
     #[serde(default)]
     pub is_stopped: bool,

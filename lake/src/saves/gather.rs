@@ -2,7 +2,7 @@
 //!
 //! Invariant: high watermarks are read after the group offsets, so that all that a group had produced by its commit is below them.
 
-use super::format::{BYTES_MAX, GroupOffset, Offsets};
+use super::format::{GroupOffset, Offsets};
 use crate::cluster::questions;
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::Arc;
-use tiering::LakeError::{self, Refused, Retry};
+use tiering::LakeError::{self, Retry};
 
 /// The topics without a table whose records are saved: the registry's schemas, and the views and scheduled tables of `lipno-sql`.
 pub const KEPT_TOPICS: [&str; 2] = [metadata::registry::TOPIC, SQL_TOPIC];
@@ -94,7 +94,7 @@ async fn records(broker: &Broker, topic: TopicId, from: i64) -> Result<(Value, B
     Ok((serde_json::json!([next, end]), bytes.into()))
 }
 
-async fn ask<T: DeserializeOwned>(
+pub(super) async fn ask<T: DeserializeOwned>(
     broker: &Arc<Broker>,
     to: BrokerId,
     question: Question,
@@ -129,43 +129,9 @@ pub(super) async fn offsets(broker: &Arc<Broker>) -> Result<Offsets, LakeError> 
     if before != leaders() || before.iter().flatten().any(|(leader, _)| leader.is_none()) {
         return Err(Retry("a group coordinator is missing or has moved".into()));
     }
-    Ok(Offsets { at_ms, groups, marks: of_all(broker, Question::Marks).await? })
+    Ok(Offsets { at_ms, groups, marks: marks(broker).await? })
 }
 
-/// The batches of a topic that were read so far.
-#[derive(Default)]
-pub(super) struct Records {
-    topic: Option<TopicId>,
-    next: i64,
-    pub bytes: Vec<u8>,
-    /// The part that has just these bytes.
-    pub part: Option<String>,
-}
-
-impl Records {
-    /// Reads on to the topic's end.
-    pub async fn follow(&mut self, broker: &Arc<Broker>, name: &str) -> Result<(), LakeError> {
-        let topic = broker.metadata.image().topic(name).cloned();
-        if self.topic != topic.as_ref().map(|t| t.id) {
-            *self = Records { topic: topic.as_ref().map(|t| t.id), ..Records::default() };
-        }
-        let Some(topic) = topic else { return Ok(()) };
-        let leader = topic
-            .partition(0)
-            .and_then(|p| p.led_by())
-            .ok_or_else(|| Retry(format!("the topic {name} has no leader")))?;
-        loop {
-            let asked = ask::<(i64, i64)>(broker, leader, Question::Records(topic.id, self.next)).await;
-            let ((next, end), bytes) =
-                asked.map_err(|e| LakeError::at(format_args!("reading the topic {name}"), e))?;
-            if self.bytes.len() + bytes.len() > BYTES_MAX / 2 {
-                return Err(Refused(format!("the topic {name} has more than {} MiB", BYTES_MAX >> 21)));
-            }
-            self.bytes.extend_from_slice(&bytes);
-            self.part.take_if(|_| !bytes.is_empty());
-            if std::mem::replace(&mut self.next, next) >= next || next >= end {
-                return Ok(());
-            }
-        }
-    }
+pub(super) async fn marks(broker: &Arc<Broker>) -> Result<Vec<Mark>, LakeError> {
+    of_all(broker, Question::Marks).await
 }

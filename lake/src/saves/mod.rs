@@ -2,12 +2,15 @@
 //!
 //! - `task` stores them as `rules::cold::saves` decides, with what `gather` collects from the brokers.
 //! - `format` has their bytes, and `newest` reads them for a restore.
+//! - `records` keeps what a save needs of the two topics without a table, and `last` saves at a clean stop.
 //!
 //! Invariant: where there are saves, a file is removed only if it was listed before a save that does not need it (`fence`).
 
 pub mod format;
 pub mod gather;
+pub mod last;
 pub mod newest;
+pub mod records;
 pub(crate) mod task;
 
 use crate::Lake;
@@ -20,10 +23,11 @@ use serde::Serialize;
 use std::sync::OnceLock;
 use std::time::Duration;
 use tiering::LakeError::{self, Refused, Retry};
-use tiering::layout;
-use tiering::store::Store;
 
 const FENCE_WAIT: Duration = Duration::from_secs(30);
+
+const DRILL: &str = "this cluster is a drill: it only reads the lake, and new records stay on its disk. It works until the live \
+                     cluster has removed the files of the save that it was made from";
 
 pub struct Saves {
     /// The cluster's secret.
@@ -32,11 +36,13 @@ pub struct Saves {
     failure: Mutex<Option<(String, i64)>>,
     /// When this broker first saw that saves are on, by the wall clock.
     on_since_ms: OnceLock<i64>,
+    /// What a clean stop has read for the next save.
+    of_stop: Mutex<Option<last::StopNotes>>,
 }
 
 impl Saves {
     pub(crate) fn new(secret: Secret) -> Saves {
-        Saves { secret, failure: Mutex::default(), on_since_ms: OnceLock::new() }
+        Saves { secret, failure: Mutex::default(), on_since_ms: OnceLock::new(), of_stop: Mutex::default() }
     }
 
     /// Why this broker's saves have been failing for at least `ms`.
@@ -58,7 +64,7 @@ pub struct Status {
 
 /// `None` without saves.
 pub fn status(broker: &Broker, lake: &Lake) -> Option<Status> {
-    let saves = Some(broker.metadata.image().saves.clone()).filter(|saves| saves.is_on)?;
+    let saves = Some(broker.metadata.image().saves.clone()).filter(|saves| saves.is_on && !lake.is_drill)?;
     let error = lake.saves.failure(broker.clock.mono_ms(), 0);
     Some(Status {
         number: saves.number,
@@ -70,6 +76,9 @@ pub fn status(broker: &Broker, lake: &Lake) -> Option<Status> {
 
 /// The notes of `lipno cluster status` on what a restore could give.
 pub fn notes(broker: &Broker, image: &Image) -> Vec<String> {
+    if image.is_drill() {
+        return vec![DRILL.into()];
+    }
     let (mut all, cluster) = (Vec::new(), &broker.config.cluster);
     // A lake in the data folder is lost with it.
     if !image.saves.is_on && !image.lake.is_empty() && broker.config.lake.url.is_some() {
@@ -95,8 +104,8 @@ pub fn notes(broker: &Broker, image: &Image) -> Vec<String> {
 pub fn replaced(by: &str) -> String {
     format!(
         "the lake has a save of cluster {by} that this cluster does not know, so it neither writes the lake nor takes records any \
-         more. Stop it; its disks have what it acknowledged last. If it was started from an old backup, or is to go on, run \
-         `lipno cluster recover`"
+         more. Stop it; its disks have what it acknowledged last. If cluster {by} runs elsewhere, leave it at that. If this one is to \
+         go on instead, stop both and run `lipno cluster recover`, which sets records aside that differ from the lake's"
     )
 }
 
@@ -107,33 +116,13 @@ pub(crate) fn age_ms(broker: &Broker, lake: &Lake) -> i64 {
         .max(0)
 }
 
-/// Whether the newest save may be of a cluster with this id. If that knows of no saves, its folder is an old backup.
-async fn has_own(store: &Store, namespace: &str, cluster_id: &str) -> Result<bool, LakeError> {
-    let newest = match format::numbers(store, namespace).await {
-        // Keys that reach only the tables cannot have stored a save.
-        Err(why) if why.is_denied() => None,
-        numbers => numbers?.into_iter().max(),
-    };
-    let Some(number) = newest else { return Ok(false) };
-    Ok(format::Save::load(store, namespace, number)
-        .await?
-        .is_none_or(|save| save.head.cluster_id == cluster_id))
-}
-
 /// Returns once a save counts that began after the call, or at once without saves. Call it between listing files and removing
 /// them: the newest save then does not need them, and no other cluster had taken the lake over when they were listed.
-pub(crate) async fn fence(broker: &Broker, store: &Store, location: &str) -> Result<(), LakeError> {
-    let image = broker.metadata.image();
-    if !image.saves.is_on && !has_own(store, layout::namespace(location), &image.cluster_id).await? {
+pub(crate) async fn fence(broker: &Broker) -> Result<(), LakeError> {
+    if !broker.metadata.image().saves.is_on {
         return Ok(());
     }
-    // This switches saves on, and the first of them finds out what has happened.
     accepted(broker.metadata.propose(Command::Save(SaveChange::Ask)).await)?;
-    if !image.saves.is_on {
-        return Err(Retry(
-            "no file is removed, because the lake has saves that this cluster does not know".into(),
-        ));
-    }
     let (asked, mut images) = (broker.metadata.image().saves.asked, broker.metadata.images());
     let answered = async {
         images.wait_for(|i| i.saves.answered >= asked || i.is_replaced()).await.map(|i| i.saves.clone())

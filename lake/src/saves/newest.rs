@@ -11,7 +11,7 @@ use protocol::ids::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Damaged};
-use tiering::store::{PutError, Store};
+use tiering::store::{Evidence, PutError, Store};
 use tiering::{claim, layout};
 
 /// Saves that are read at once.
@@ -145,6 +145,15 @@ impl Reader {
     pub async fn offsets(&self, name: &str) -> Result<Offsets, LakeError> {
         serde_json::from_slice(&format::part(&self.store, &self.namespace, name).await?)
             .map_err(|e| Damaged(format!("{name}: {e}")))
+    }
+
+    /// The evidence for moving files: the caller's own save, with the number `takeover`, is still the newest.
+    pub async fn evidence(&self, takeover: u64) -> Result<Evidence, LakeError> {
+        let evidence = Evidence::attest(&self.store);
+        if format::numbers(&self.store, &self.namespace).await?.into_iter().max() != Some(takeover) {
+            return Err(LakeError::Refused("another restore has taken the lake over meanwhile".into()));
+        }
+        Ok(evidence)
     }
 
     /// Stores `image` as the save after `top`, and notes that in it. `Conflict` if another save was faster.

@@ -7,9 +7,11 @@
 //! Spawned by `crate::start`.
 
 use super::format::{self, Notes, Offsets, Save};
-use super::gather::{self, KEPT_TOPICS, Records};
+use super::gather::{self, KEPT_TOPICS};
+use super::records::KeptRecords;
 use crate::Lake;
 use crate::cluster::role;
+use crate::evidence::{self, LakeStanding};
 use crate::publish::version_hint;
 use crate::record::accepted;
 use futures::StreamExt;
@@ -41,12 +43,18 @@ struct Task<'a> {
     broker: &'a Arc<Broker>,
     lake: &'a Lake,
     saver: Saver,
+    /// The namespace that has the cluster's saves.
+    line: String,
+    /// The save that the lake must still have when the next one is stored; 0 for none.
+    anchor: u64,
+    /// The lake has lost a save that the newest one needs.
+    is_chain_broken: bool,
     /// The image and the notes of the last save that counted, or else the notes of the newest one in the lake.
     last: Option<Arc<Image>>,
     notes: Notes,
     /// Number and monotonic time of the last whole save.
     whole: (u64, i64),
-    records: [Records; 2],
+    records: [KeptRecords; 2],
     /// The group offsets that were stored last, and when the next are due.
     offsets: Option<Offsets>,
     offsets_due_ms: i64,
@@ -54,7 +62,7 @@ struct Task<'a> {
 
 /// Runs until the broker stops.
 pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
-    tokio::join!(save(&broker, &lake), copy_hints(&broker, &lake));
+    tokio::join!(save(&broker, &lake), copy_hints(&broker, &lake), evidence::watch(&broker, &lake));
 }
 
 fn is_mine(broker: &Broker, image: &Image) -> bool {
@@ -74,8 +82,20 @@ async fn save(broker: &Arc<Broker>, lake: &Lake) {
             tokio::time::sleep(RETRY).await;
         }
         let (saver, last, notes, records, offsets) = Default::default();
-        let mut task =
-            Task { broker, lake, saver, last, notes, whole: (0, 0), records, offsets, offsets_due_ms: 0 };
+        let mut task = Task {
+            broker,
+            lake,
+            saver,
+            line: String::new(),
+            anchor: 0,
+            is_chain_broken: false,
+            last,
+            notes,
+            whole: (0, 0),
+            records,
+            offsets,
+            offsets_due_ms: 0,
+        };
         while is_mine(broker, &broker.metadata.image()) {
             let done = task.once().await;
             task.note(done.as_ref().err());
@@ -92,14 +112,35 @@ async fn save(broker: &Arc<Broker>, lake: &Lake) {
 }
 
 impl Task<'_> {
-    fn namespace(&self) -> String {
-        self.broker
-            .metadata
-            .image()
-            .shared_lake
-            .as_ref()
-            .map_or(&self.lake.namespace, |shared| &shared.namespace)
-            .clone()
+    /// Finds the cluster's line of saves. Fails if the lake is not the one that the cluster remembers.
+    async fn find_line(&mut self, image: &Image) -> Result<(), LakeError> {
+        let standing = tokio::time::timeout(STEP, evidence::standing(self.broker, self.lake)).await;
+        match standing.map_err(|_| Retry("the lake's store does not answer".into()))?? {
+            LakeStanding::InDoubt(why) => return Err(Refused(why)),
+            LakeStanding::Own { line } => {
+                self.line = line;
+                self.anchor = if wrong::is(wrong::Rule::AnyLakeWillDo) { 0 } else { image.saves.number };
+            }
+            LakeStanding::SavesLost { line } => {
+                self.line = line;
+                self.anchor = 0;
+                self.is_chain_broken = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// The numbers of the saves, unless the lake was swapped since `find_line`.
+    async fn list(&mut self, store: &Store) -> Result<Vec<u64>, LakeError> {
+        let numbers = format::numbers(store, &self.line).await?;
+        if self.anchor > 0 && !numbers.contains(&self.anchor) {
+            return Err(Conflict(format!("the lake has just lost save {}", self.anchor)));
+        }
+
+        let chain = self.whole.0..self.anchor;
+        let found = numbers.iter().filter(|number| chain.contains(*number)).count();
+        self.is_chain_broken |= found < chain.count();
+        Ok(numbers)
     }
 
     /// Keeps a failure for the status, and logs it unless it is the same as before.
@@ -115,11 +156,11 @@ impl Task<'_> {
         *failure = why.map(|why| (why, before.map_or(self.broker.clock.mono_ms(), |(_, since_ms)| since_ms)));
     }
 
-    async fn follow_records(&mut self) -> Result<bool, LakeError> {
+    async fn follow_records(&mut self, image: &Image) -> Result<bool, LakeError> {
         for (records, name) in self.records.iter_mut().zip(KEPT_TOPICS) {
-            records.follow(self.broker, name).await?;
+            records.follow(self.broker, image, name).await?;
         }
-        Ok(self.records.iter().any(|records| records.part.is_none() && !records.bytes.is_empty()))
+        Ok(self.records.iter().any(|records| records.part.is_none() && !records.is_empty()))
     }
 
     /// Makes a save if one is due.
@@ -128,19 +169,21 @@ impl Task<'_> {
         let is_due = self.last.as_ref().is_none_or(|last| saved::differs(&image, last))
             || metadata::lake::saves::has_unsaved_table(&image)
             || image.saves.pending.is_some()
+            || self.is_chain_broken
             || image.saves.asked > image.saves.answered
             || now_ms >= self.offsets_due_ms;
-        if !is_due && !self.follow_records().await? {
+        if !is_due && !self.follow_records(&image).await? {
             return Ok(());
         }
-        // After the first save, the saves themselves say whose the lake is.
-        let namespace = self.namespace();
-        let store = if image.saves.number == 0 {
-            self.lake.store_of(&image, &namespace).await?
-        } else {
-            self.lake.store()?
-        };
-        let is_whole = image.saves.number >= self.whole.0 + CHAIN_MAX || now_ms - self.whole.1 >= WHOLE_MS;
+        self.find_line(&image).await?;
+        // From the first save on, only the saves are asked whether a newer copy of the cluster has written the lake.
+        for topic in Vec::from_iter(image.lake.keys().copied().filter(|_| image.saves.number == 0)) {
+            evidence::tables::note_fork_once(self.broker, self.lake, topic).await?;
+        }
+        let store = self.lake.store()?;
+        let is_whole = self.is_chain_broken
+            || image.saves.number >= self.whole.0 + CHAIN_MAX
+            || now_ms - self.whole.1 >= WHOLE_MS;
         let (mut action, mut stored) = (self.saver.begin(&image, self.broker.fresh_uuid(), is_whole), None);
         loop {
             let event = match action {
@@ -164,7 +207,7 @@ impl Task<'_> {
         action: Action,
         stored: &mut Option<(Arc<Image>, Notes, bool)>,
     ) -> Result<Event, LakeError> {
-        let namespace = self.namespace();
+        let namespace = self.line.clone();
         match action {
             Action::Propose(change) => {
                 accepted(self.broker.metadata.propose(Command::Save(change)).await).map(|()| Event::Proposed)
@@ -180,17 +223,13 @@ impl Task<'_> {
                 *stored = Some(self.store(store, (id, number, follows), at_ms).await?);
                 Ok(Event::Stored { at_ms })
             }
-            Action::List | Action::Done(_) | Action::Again(_) => {
-                format::numbers(store, &namespace).await.map(Event::Listed)
-            }
+            Action::List | Action::Done(_) | Action::Again(_) => self.list(store).await.map(Event::Listed),
         }
     }
 
     async fn put_part(&self, store: &Store, bytes: &[u8]) -> Result<String, LakeError> {
         let name = crate::write::commit::uuid_text(self.broker);
-        store
-            .put(&format!("{}/{name}", format::parts(&self.namespace())), vec![format::pack(&[bytes])?])
-            .await?;
+        store.put(&format!("{}/{name}", format::parts(&self.line)), vec![format::pack(&[bytes])?]).await?;
         Ok(name)
     }
 
@@ -198,11 +237,18 @@ impl Task<'_> {
     async fn add_offsets(&mut self, store: &Store, notes: &mut Notes) -> Result<(), LakeError> {
         let (now_ms, interval_ms) =
             (self.broker.clock.mono_ms(), self.broker.config.lake.offsets_interval_ms);
-        if now_ms < self.offsets_due_ms {
+        let of_stop = self.lake.saves.of_stop.lock().clone();
+        notes.is_stopped = of_stop.as_ref().is_some_and(|stop| stop.is_last_broker);
+        let of_stop = of_stop.and_then(|stop| stop.offsets);
+        if now_ms < self.offsets_due_ms && of_stop.is_none() {
             return Ok(());
         }
         self.offsets_due_ms = now_ms + interval_ms.min(5_000);
-        let offsets = match gather::offsets(self.broker).await {
+        let offsets = match of_stop {
+            Some(offsets) => Ok(offsets),
+            None => gather::offsets(self.broker).await,
+        };
+        let offsets = match offsets {
             Ok(offsets) => offsets,
             Err(why) => {
                 tracing::info!("lake: group offsets are saved later: {why}");
@@ -231,27 +277,29 @@ impl Task<'_> {
     ) -> Result<(Arc<Image>, Notes, bool), LakeError> {
         let (before, mut notes) = (self.last.take().filter(|_| follows.is_some()), self.notes.clone());
         if before.is_none() {
-            self.lake.store_of(&self.broker.metadata.image(), &self.namespace()).await?;
+            self.lake.store_of(&self.broker.metadata.image(), &self.line).await?;
             // What an earlier attempt has stored may be named by no save.
             self.records.iter_mut().for_each(|records| records.part = None);
             (self.offsets, self.offsets_due_ms) = (None, 0);
         }
         self.add_offsets(store, &mut notes).await?;
         let image = self.broker.metadata.image();
-        self.follow_records().await?;
+        self.follow_records(&image).await?;
         notes.records.clear();
         for (at, name) in KEPT_TOPICS.into_iter().enumerate() {
-            let Some(records) = self.records.get(at).filter(|records| !records.bytes.is_empty()) else {
+            let Some(records) = self.records.get(at).filter(|records| !records.is_empty()) else {
                 continue;
             };
             let part = match &records.part {
                 Some(part) => part.clone(),
-                None => self.put_part(store, &records.bytes).await?,
+                None => self.put_part(store, &records.encode()?).await?,
             };
             self.records.get_mut(at).into_iter().for_each(|records| records.part = Some(part.clone()));
             notes.records.insert(name.into(), part);
         }
         notes.settings = Some(format::BrokerSettings::of(self.broker));
+        notes.lake = store.uri("");
+        notes.namespace.clone_from(&self.lake.namespace);
         notes.is_secured = *image.security != Default::default();
         let follows = follows.filter(|_| before.is_some());
         let head = SaveHead {
@@ -268,7 +316,7 @@ impl Task<'_> {
             tokio::task::spawn_blocking(move || Save::encode(&head, &said, &of, before.as_deref(), &secret));
         let object = encode.await.map_err(|e| Retry(e.to_string()))??;
         crash_points::reached(crash_points::SAVE);
-        store.put(&format::path(&self.namespace(), number), vec![object]).await?;
+        store.put(&format::path(&self.line, number), vec![object]).await?;
         crash_points::reached(crash_points::SAVED);
         Ok((image, notes, follows.is_none()))
     }
@@ -285,8 +333,9 @@ impl Task<'_> {
         if !is_whole {
             return Ok(());
         }
-        let (namespace, now) = (self.namespace(), self.broker.clock.now());
+        let (namespace, now) = (self.line.clone(), self.broker.clock.now());
         self.whole = (number, now.mono_ms);
+        self.is_chain_broken = false;
         let (parts, numbers) =
             (store.list_all(&format::parts(&namespace)).await?, format::numbers(store, &namespace).await?);
         // Otherwise another cluster may have stored some of the parts, or name them.
@@ -304,7 +353,11 @@ impl Task<'_> {
             .into_iter()
             .filter(|part| now.wall_ms - part.modified_ms >= PART_AGE_MS && !is_named(&part.path));
         let all: Vec<String> = old.chain(unused.map(|part| part.path)).collect();
-        if all.is_empty() { Ok(()) } else { Ok(store.unless_denied(store.delete_all(all).await)?) }
+        if all.is_empty() {
+            return Ok(());
+        }
+        let evidence = evidence::fresh(self.broker, self.lake).await?;
+        Ok(store.unless_denied(store.delete_all(&evidence, all).await)?)
     }
 }
 

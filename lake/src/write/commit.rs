@@ -13,6 +13,7 @@ use super::others::Others;
 use crate::cluster::pauses::{self, Pause};
 use crate::cluster::role;
 use crate::cold::checks;
+use crate::evidence;
 use crate::maintain::{begin_again, widen};
 use crate::{Lake, columns, record};
 use lipno_broker::broker::Broker;
@@ -35,6 +36,8 @@ use tokio::sync::{RwLock, Semaphore};
 
 /// Commits that a broker loses in a row before it asks the others to wait.
 const LOST_MAX: u32 = 3;
+/// Why a version is not stored whose data files went into a place that was not the lake. Its rows are converted again.
+pub(super) const FILES_GONE: &str = "its new data files are not in the lake";
 
 /// What a commit carries for a range besides its offsets.
 #[derive(Clone, Debug, Default)]
@@ -329,6 +332,31 @@ pub async fn write_rows(
 
 /// Builds and stores a version on top of the record as it is now.
 pub async fn write(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
+    let broker = w.broker.clone();
+    // A rebuild may be what ends a doubt.
+    let is_guarded = !w.is_overwrite;
+    if is_guarded {
+        evidence::check_before_write(&broker, lake).await?;
+    }
+    evidence::tables::note_fork_once(&broker, lake, w.topic).await?;
+
+    if !lake.is_in_s3() || lake.findings.has_doubted() {
+        for path in
+            Vec::from_iter(w.files.iter().chain(&w.dead).filter_map(|file| w.store.path_of(&file.path)))
+        {
+            w.store.size_of(&path).await?.ok_or_else(|| Conflict(FILES_GONE.into()))?;
+        }
+    }
+
+    let stored = store_version(lake, w).await?;
+    // A folder that was unmounted meanwhile takes the objects all the same.
+    if is_guarded && !lake.is_in_s3() {
+        evidence::check_before_write(&broker, lake).await?;
+    }
+    Ok(stored)
+}
+
+async fn store_version(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
     let image = w.broker.metadata.image();
     let table = image.lake.get(&w.topic).ok_or_else(|| Refused("the table was deleted".into()))?;
     let base = match w.known {

@@ -66,7 +66,12 @@ pub async fn discard(
     let is_current = |file: &str| image.lake.get(&id.topic).is_none_or(|t| file.starts_with(&t.location));
     let mut gone = true;
     for file in files.iter().filter(|file| is_alone && !lake.is_in_s3() && is_current(file)) {
-        let removed = async { lake.store()?.delete(file).await.map_err(LakeError::from) };
+        let removed = async {
+            lake.store()?
+                .delete(&crate::evidence::recent(&broker, &lake).await?, file)
+                .await
+                .map_err(LakeError::from)
+        };
         if let Err(e) = removed.await {
             broker.metrics.lake.failed(&format!("removing {file}, which was not committed: {e}"));
             gone = false;

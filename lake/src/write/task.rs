@@ -422,6 +422,9 @@ impl WriteTask {
                 }
                 self.commits.get_mut(&topic).into_iter().for_each(TableCommits::let_others_go_on);
                 self.on_commit(topic, commit::Event::WriteFailed);
+                if e == Conflict(super::commit::FILES_GONE.into()) {
+                    self.on_commit(topic, commit::Event::Replaced);
+                }
             }
             Report::Commit(topic, answer) => {
                 self.commits.get_mut(&topic).into_iter().for_each(|table| table.answered(answer));
@@ -447,7 +450,7 @@ impl WriteTask {
 
     /// Gives waiting ranges to the pool, in order, while it has free slots.
     fn start_conversions(&mut self) {
-        while !self.waiting.is_empty() {
+        while !self.waiting.is_empty() && self.lake.findings.doubt().is_none() {
             let Some(slot) = self.lake.pool.slot() else { return };
             let (is_full, image, mut job) = (self.is_full(), self.broker.metadata.image(), Job::default());
             while let Some(cut) = self.next_cut(&image, is_full) {

@@ -23,7 +23,12 @@ pub(crate) fn remove(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId, pat
     let lake = lake.clone();
 
     runtime.spawn(async move {
-        let removal = async { lake.store()?.delete_all(paths).await.map_err(LakeError::from) };
+        let removal = async {
+            lake.store()?
+                .delete_all(&crate::evidence::recent(&broker, &lake).await?, paths)
+                .await
+                .map_err(LakeError::from)
+        };
         if let Err(why) = removal.await {
             let table = crate::name_of(&broker.metadata.image(), topic);
             tracing::info!("lake: table of {table}: the files of a failed attempt stay for now: {why}");

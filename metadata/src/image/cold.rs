@@ -125,6 +125,14 @@ impl Image {
         (self.shared_lake.is_some() || self.registered().nth(1).is_none()) && !self.is_replaced()
     }
 
+    /// How the id of a cluster begins that `lipno restore --drill` has made.
+    pub const DRILL_PREFIX: &str = "drill-";
+
+    /// Whether the lake is another cluster's, and this one only reads it.
+    pub fn is_drill(&self) -> bool {
+        !self.saves.former_clusters.is_empty() && self.cluster_id.starts_with(Image::DRILL_PREFIX)
+    }
+
     pub fn is_replaced(&self) -> bool {
         self.saves.replaced_by.is_some()
     }

@@ -143,3 +143,8 @@ pub fn apply_secret(image: &mut Image, json: &[u8]) -> serde_json::Result<()> {
     image.security = new.security;
     Ok(())
 }
+
+/// The clusters that the cluster of a save was restored from. `json` is what `public` gave.
+pub fn former_clusters(json: &[u8]) -> serde_json::Result<Vec<String>> {
+    serde_json::from_slice::<Changes>(json).map(|changes| changes.image.saves.former_clusters.clone())
+}

@@ -10,6 +10,7 @@
 use super::yielding::Beginning;
 use super::{Partition, Wake};
 use parking_lot::MutexGuard;
+use rules::partition::LogLoss;
 use rules::partition::producer::Producers;
 use storage::{Disk, LogError};
 
@@ -46,6 +47,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if !s.is_leaving {
             return Ok(());
         }
+        let set_aside = self.before_loss(&s, LogLoss::Removal);
         s.log.forget()?;
         s.is_leaving = false;
         s.copy = super::Copying::new(0);
@@ -53,7 +55,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         s.machine.on_reset(0, Producers::default());
         s.machine.set_repairing(true);
         self.publish(&s.machine.ends());
-        let removed = MutexGuard::unlocked(&mut s, || self.dir.remove_served(&self.id));
+        let removed =
+            MutexGuard::unlocked(&mut s, || set_aside().and_then(|()| self.dir.remove_served(&self.id)));
         s.machine.set_repairing(false);
         if let Err(e) = &removed {
             // If it comes back, a reset empties what is left of the folder.

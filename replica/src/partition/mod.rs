@@ -22,6 +22,7 @@ mod produce;
 mod repair;
 mod rest;
 mod retention;
+mod set_aside;
 mod transactions;
 pub mod wake;
 mod yielding;

@@ -11,6 +11,7 @@ use super::yielding::Beginning;
 use super::{Partition, State, Wake};
 use parking_lot::MutexGuard;
 use rules::clock::Now;
+use rules::partition::LogLoss;
 use rules::partition::Repair;
 use rules::partition::producer::Aborted;
 use storage::flush::FlushTarget;
@@ -100,8 +101,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     fn cut(&self, s: &mut MutexGuard<'_, State<D, W>>, now: Now, to: i64) -> Result<(), LogError> {
         let Some(plan) = s.log.plan_truncation(to)? else { return Ok(()) };
         let (mut replayed, keep) = (Replayed::new(now), self.keep_released_producers(s));
+        let set_aside = self.before_loss(s, LogLoss::Truncation { to });
         let done = MutexGuard::unlocked(s, || {
             keep()?;
+            set_aside()?;
             plan.knowing(self.dir.checkpoint_of(&self.id)).run(&mut |r| replayed.take(r))
         });
         let end = s.log.finish_truncation(done)?;
@@ -119,10 +122,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     ) -> Result<(), LogError> {
         let mut plan = s.log.plan_reset(to, whole_from)?;
         let producers = std::mem::take(&mut s.copy.inherited);
-        let (is_untouched, done) = MutexGuard::unlocked(s, || match plan.begin() {
-            Ok(()) => (false, plan.run()),
-            Err(e) => (!e.is_fatal(), Err(e)),
-        });
+        let set_aside = self.before_loss(s, LogLoss::Reset);
+        let (is_untouched, done) =
+            MutexGuard::unlocked(s, || match set_aside().and_then(|()| plan.begin()) {
+                Ok(()) => (false, plan.run()),
+                Err(e) => (!e.is_fatal(), Err(e)),
+            });
         if let Err(e) = s.log.finish_reset(done) {
             // An untouched log stays, because an unclean election may yet need it.
             if !is_untouched {

@@ -1,12 +1,34 @@
 //! Moves a partition's log start: by DeleteRecords, by retention, and by the release of a cold partition's segments.
 
 use super::{Partition, State, Wake};
+use crate::config::PartitionConfig;
 use protocol::ids::LeaderEpoch;
+use rules::partition::FilesSeen;
 use rules::partition::producer::Aborted;
+use std::ops::Range;
 use storage::disk::Disk;
 use storage::error::LogError;
 use storage::log::retention::keep_producers;
 use storage::log::unlink;
+use storage::machine::retention::Plan;
+
+impl<D: Disk, W: Wake> State<D, W> {
+    /// What a cold partition's local retention deletes below `limit`. On a full disk that is all that it may.
+    fn plan_release(&self, config: &PartitionConfig, now_wall_ms: i64, is_full: bool, limit: i64) -> Plan {
+        let is_lifted = is_full && wrong::is(wrong::Rule::FullDiskReleases);
+        let releasable =
+            if is_lifted { i64::MAX } else { self.machine.cold().map_or(0, |cold| cold.releasable()) };
+        let floor = limit.min(releasable).min(self.machine.ends().high_watermark);
+        let bytes = if is_full { 0 } else { config.local_retention_bytes };
+
+        self.log.plan_release(now_wall_ms, config.local_retention_ms, bytes, floor)
+    }
+
+    /// The first offset of this log that consumers may read.
+    fn first_wanted(&self) -> i64 {
+        self.machine.first().max(self.log.log_start())
+    }
+}
 
 impl<D: Disk, W: Wake> Partition<D, W> {
     /// DeleteRecords: moves the log start up to `offset` (-1: the high watermark). `None` if that is out of range, or
@@ -49,12 +71,22 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         (to > cold.first.max(cold.committed)).then_some((LeaderEpoch(s.machine.leader_epoch()), to))
     }
 
+    /// The offsets that a cold partition would release now, if their files were seen.
+    pub fn due_for_release(&self, now_wall_ms: i64, is_full: bool) -> Option<Range<i64>> {
+        let state = self.state.lock();
+        state.machine.cold().filter(|_| !state.machine.is_offline())?;
+
+        let plan = state.plan_release(&self.config.load(), now_wall_ms, is_full, i64::MAX);
+        Some(state.first_wanted()..plan.log_start).filter(|due| !due.is_empty())
+    }
+
     /// Moves the log start up to `offset`, if the table may be the only copy of what is below. Returns whether it may.
-    pub fn release_to(&self, offset: i64) -> bool {
+    pub fn release_to(&self, offset: i64, seen: &FilesSeen) -> bool {
         let mut s = self.state.lock();
         let is_free =
             !s.machine.is_repairing() && s.copy.repair.is_none() && offset <= s.machine.ends().high_watermark;
-        let may = is_free && s.machine.cold().is_some_and(|c| offset <= c.releasable());
+        let is_seen = offset <= seen.reach_from(s.first_wanted());
+        let may = is_free && is_seen && s.machine.cold().is_some_and(|c| offset <= c.releasable());
         if may {
             s.log.advance_start(offset);
             let is_more = s.machine.set_log_start(offset);
@@ -63,10 +95,14 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         may
     }
 
-    /// Deletes whole segments that retention allows, or for a cold partition its local retention; `below` is what the lake still
-    /// needs, or `i64::MAX` on a full disk, where a cold partition releases all that it may. Runs on the dir's thread: the
-    /// new log start is on disk before anything is unlinked.
+    /// Deletes whole segments that retention allows; `below` is what the lake still needs, or `i64::MAX` on a full disk. Runs on
+    /// the dir's thread: the new log start is on disk before anything is unlinked.
     pub fn enforce_retention(&self, now_wall_ms: i64, below: i64) -> Result<usize, LogError> {
+        self.release(now_wall_ms, below, &FilesSeen::NONE)
+    }
+
+    /// The same, and a cold partition also releases the segments that are due and whose files were seen.
+    pub fn release(&self, now_wall_ms: i64, below: i64, seen: &FilesSeen) -> Result<usize, LogError> {
         let c = self.config.load();
         if self.state.lock().machine.is_offline() {
             return Ok(0);
@@ -82,12 +118,13 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             let plan = match s.machine.cold().filter(|_| !s.machine.is_yielding()) {
                 Some(cold) => {
                     let is_full = below == i64::MAX;
-                    let is_lifted = is_full && wrong::is(wrong::Rule::FullDiskReleases);
-                    let floor = if is_lifted { floor } else { floor.min(cold.releasable()) };
-                    let bytes = if is_full { 0 } else { c.local_retention_bytes };
                     let start = cold.first.min(s.machine.ends().high_watermark);
                     s.log.advance_start(start);
-                    s.log.plan_release(now_wall_ms, c.local_retention_ms, bytes, floor)
+
+                    // Closing a segment needs no evidence, and only a closed one becomes due.
+                    let roll = s.plan_release(&c, now_wall_ms, is_full, floor).roll;
+                    let limit = floor.min(seen.reach_from(s.first_wanted()));
+                    Plan { roll, ..s.plan_release(&c, now_wall_ms, is_full, limit) }
                 }
                 None if s.machine.is_yielding() => return Ok(0),
                 None => s.log.plan_retention(now_wall_ms, c.retention_ms, c.retention_bytes, floor),

@@ -14,7 +14,10 @@ use parking_lot::Mutex;
 use protocol::ids::{PartitionIndex, TopicPartition};
 use rules::clock::Now;
 use rules::cluster::boot::{self, Found};
+use rules::partition::Cold;
 use std::sync::Arc;
+use storage::dir::LogDir;
+use storage::set_aside::{self, KeptOffsets};
 use storage::{Disk, LogError};
 use wrong::Rule;
 
@@ -70,6 +73,21 @@ impl<D: Disk> Unopened<D> {
         }
         (p, if at.is_listed || at.has_folder { Found::Whole } else { Found::Nothing })
     }
+}
+
+/// What may be a last copy in a log that was moved away while this broker was down.
+fn to_set_aside<D: Disk>(image: &Image, id: TopicPartition, dir: &LogDir<D>) -> Option<KeptOffsets> {
+    // Without a readable record, more is kept.
+    let checkpoint = dir.checkpoint_of(&id).ok().flatten();
+    let start = checkpoint.as_ref().map_or(0, |log| log.log_start);
+    let newest_epoch = checkpoint.and_then(|log| log.epochs.last().map(|(epoch, _)| *epoch));
+    if newest_epoch < image.partition(id)?.unclean_epoch.map(|epoch| epoch.0) {
+        return Some(KeptOffsets { start, cut_from: start, end: set_aside::UNKNOWN_END });
+    }
+
+    // The new replicas of a cold partition have not copied what its table should have.
+    let end = Cold::of(image, id)?.committed;
+    (start < end).then_some(KeptOffsets { start, cut_from: end, end })
 }
 
 impl<D: Disk, W: Wake> Replicas<D, W> {
@@ -226,9 +244,11 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                 "{tp}: {}, removing the log",
                 if is_moved { "it was moved away" } else { "its topic is gone" }
             );
-            match dir.remove(&tp) {
+            let kept = to_set_aside(image, tp, &dir)
+                .map_or(Ok(()), |offsets| set_aside::keep(&*dir.disk, &dir.path, tp, offsets));
+            match kept.and_then(|()| dir.remove(&tp)) {
                 // It is tried again at the next start, and nobody is served from it.
-                Err(LogError::Io(e)) => {
+                Err(e @ (LogError::Io(_) | LogError::Full)) => {
                     tracing::error!("{}: the log is not needed any more, but stays: {e}", folder.display())
                 }
                 removed => removed?,

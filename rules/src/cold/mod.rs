@@ -2,9 +2,11 @@
 //!
 //! - `place` says where the table has an offset, `windows` keeps what was read for consumers, and `pace` limits those reads.
 //! - `saves` decides when a copy of the metadata in the lake counts, and what a restore takes from it.
+//! - `evidence` decides whether a lake is the one that the cluster remembers.
 //!
 //! What a replica of such a topic does is in `partition::Cold`.
 
+pub mod evidence;
 pub mod pace;
 pub mod place;
 pub mod saves;

@@ -99,6 +99,10 @@ impl Saver {
             (State::Reading { left, number }, Event::Read(None)) => self.read(left, number),
             (State::Reading { number, .. }, Event::Read(Some(head))) => match image.saves.knows(head.id) {
                 true if head.version <= image.version => self.store(number),
+                // The lake has lost the later saves, and this one is too old for Raft to remember.
+                false if head.number < image.saves.number && head.at_ms < image.saves.at_ms => {
+                    self.store(number)
+                }
                 // The same id with a later image: this broker has started from a copy of its folder.
                 _ => Action::Propose(SaveChange::Replaced { by: head.cluster_id }),
             },

@@ -1,17 +1,37 @@
 //! A replica of a cold partition: what it may release, where a new copy begins, and when the table wins over its log.
 //!
 //! Invariants:
-//! - A replica releases only records below `first`, or below an offset that its own image has as saved.
+//! - A replica releases only records below `first`, or those that its own image has as saved and whose files were just seen.
 //! - The log start between brokers is `first`, because with local starts one fresh leader would empty all other disks.
 //! - Nothing is appended to a log that differs from the table.
 
 use super::{PartitionMachine, Role};
 use metadata::Image;
 use protocol::ids::{BrokerId, TopicPartition};
+use std::ops::Range;
 use wrong::Rule;
 
 /// A follower that lacks this many bytes below the saved offset begins there instead of copying them.
 pub const FAR_BYTES: u64 = 256 << 20;
+
+/// The evidence for a release: a moment ago, this cluster's lake had the files of these offsets.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FilesSeen(Range<i64>);
+
+impl FilesSeen {
+    /// Allows no release.
+    pub const NONE: FilesSeen = FilesSeen(0..0);
+
+    /// Only for the code that has looked; a house rule names it.
+    pub fn attest(offsets: Range<i64>) -> FilesSeen {
+        FilesSeen(offsets)
+    }
+
+    /// How far a log may release whose wanted records begin at `start`.
+    pub fn reach_from(&self, start: i64) -> i64 {
+        if self.0.contains(&start) { self.0.end } else { start }
+    }
+}
 
 /// What an image says of an open cold partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +41,8 @@ pub struct Cold {
     /// Where the table ends, and the leader epoch of its last batch if that is known.
     pub committed: i64,
     pub last_epoch: Option<i32>,
+    /// Where its last file ends.
+    pub rows_end: Option<i64>,
     /// The records below it are proven, committed and saved.
     pub saved: i64,
     /// The lake may be the only copy.
@@ -38,6 +60,7 @@ impl Cold {
             first: p.first,
             committed: committed.unwrap_or(0),
             last_epoch: p.last_epoch,
+            rows_end: image.lake.get(&id.topic).and_then(|t| t.rows_end.get(&id.partition.0).copied()),
             saved: image.saved_offset(id),
             may_release: image.is_lake_a_safe_place(),
             unclean_epoch: image.partition(id)?.unclean_epoch.map(|e| e.0).filter(|e| *e > p.opened_in),
@@ -48,6 +71,11 @@ impl Cold {
     /// No disk needs the records below this offset.
     pub fn releasable(&self) -> i64 {
         if self.may_release { self.saved.max(self.first) } else { self.first }
+    }
+
+    /// The offsets at which the partition has begun anew without a log whose last batch has the epoch `newest`.
+    pub(super) fn breaks_after(&self, newest: Option<i32>) -> impl Iterator<Item = i64> {
+        self.breaks.iter().filter(move |(epoch, _)| Some(*epoch) > newest).map(|(_, offset)| *offset)
     }
 
     /// Where `epoch` ends if the log has released all of it: at the next break, or else at `next`, the log's first epoch.
@@ -94,9 +122,12 @@ impl<A, F> PartitionMachine<A, F> {
         // A log with a batch of that epoch or a later one has passed this test before.
         c.unclean_epoch.filter(|e| newest < Some(*e) && !wrong::is(Rule::UncleanLeaderKeepsLog))?;
         let (to, e) = (c.committed.max(c.first), self.ends);
+        // After `restore --skip-offsets` the table ends with offsets without rows, for which this log may have records.
+        let skipped = c.rows_end.unwrap_or(c.committed)..c.committed;
+        let has_skipped = c.breaks_after(newest).any(|offset| skipped.contains(&offset));
         let agrees = || {
             e.log_start >= c.committed
-                || (c.last_epoch.is_some() && epoch_at(c.committed - 1) == c.last_epoch)
+                || (c.last_epoch.is_some() && epoch_at(c.committed - 1) == c.last_epoch && !has_skipped)
         };
         (e.log_end < to || !agrees()).then_some(to)
     }

@@ -16,6 +16,7 @@ mod cold;
 mod follower;
 mod isr;
 mod late_markers;
+mod loss;
 mod nearest;
 pub mod producer;
 mod refusals;
@@ -24,9 +25,10 @@ mod unhealthy_disk;
 mod unverified_log;
 pub mod verification;
 
-pub use cold::{Cold, FAR_BYTES};
+pub use cold::{Cold, FAR_BYTES, FilesSeen};
 pub use follower::{Agreement, LeaderLacksRecords, Repair};
 pub use isr::{Fetched, FollowerState, Isr, REPEAT_MS};
+pub use loss::LogLoss;
 pub use role::{Peer, Role, View};
 pub use unhealthy_disk::Aside;
 

@@ -74,6 +74,8 @@ enum What {
         #[command(flatten)]
         configs: SameConfigs,
     },
+    /// List the records that a recovery or an unclean election has set aside on one broker, or give them back as a new topic
+    SetAside(cli::set_aside::SetAsideArgs),
     /// Make a stopped broker a cluster of its own, after most voters were lost for good; records may be lost
     Recover {
         /// Do it; without this, nothing is changed
@@ -122,6 +124,7 @@ impl ClusterArgs {
             }
             What::Decommission { node, how } => how.change(before, node, Goal::Decommission).await,
             What::GiveUp { topic, remote, configs } => give_up(&topic, remote, &configs.after(before)).await,
+            What::SetAside(args) => args.run(before).await,
             What::Recover { yes, lake_is_lost, configs } => {
                 recover(yes, lake_is_lost, &configs.after(before)).await
             }

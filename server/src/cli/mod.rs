@@ -9,6 +9,7 @@ pub(crate) mod moves;
 pub mod restore;
 pub mod schema;
 pub mod secure;
+mod set_aside;
 pub mod sql;
 pub mod user;
 

@@ -32,6 +32,9 @@ pub struct RestoreArgs {
     /// Do not fill this topic's log from its table, which keeps its rows; may be repeated
     #[arg(long, value_name = "TOPIC")]
     leave_empty: Vec<String>,
+    /// Make a cluster that serves consumers and SQL from the lake, but only reads it and leaves the live cluster alone
+    #[arg(long, conflicts_with = "list_saves")]
+    drill: bool,
     /// Do it. A cluster that still uses this lake stops taking records
     #[arg(long)]
     yes: bool,
@@ -63,7 +66,8 @@ impl RestoreArgs {
             }
 
             let options = Options {
-                is_confirmed: self.yes,
+                is_confirmed: self.yes && !self.drill,
+                is_drill: self.drill,
                 save: self.save,
                 skip_offsets: self.skip_offsets,
                 takes_newest_offsets: self.newest_offsets,
@@ -101,7 +105,7 @@ fn origin_lines(report: &Report) -> Vec<String> {
         let effect = if report.copy_of.is_some() {
             "A restore from a copy does not stop it"
         } else {
-            "A restore replaces it"
+            "A restore replaces it; --drill leaves it alone"
         };
         lines.push(format!("the old cluster seems alive, because its last save is recent and not that of a clean stop. {effect}"));
     }
@@ -151,7 +155,9 @@ fn text(r: &Report) -> String {
         r.lake,
         r.age_ms / 1000
     )];
-    lines.extend(origin_lines(r));
+    if !r.is_drill {
+        lines.extend(origin_lines(r));
+    }
     let kinds = [
         (Fate::Cold, "cold topics, read from their tables"),
         (Fate::Filled, "compacted topics and others that cannot be cold, filled from their tables"),
@@ -198,6 +204,7 @@ fn text(r: &Report) -> String {
         format!("{} data files beyond the tables' ends are now in {}/lost+found", r.moved_files, r.lake)
     }));
     lines.push(match &r.new_cluster_id {
+        Some(_) if r.is_drill => format!("The folder is now a drill, and the lake is unchanged. Start it with lake.url={}; it only reads there.", r.lake),
         Some(id) => format!("The folder is now the only broker of cluster {id}. Start it with lake.url={}, and let others join it.", r.lake),
         None if r.copy_of.is_some() => "Nothing was changed. To restore, stop all copying into this lake, and repeat with --yes.".into(),
         None => "Nothing was changed. To restore, repeat with --yes; the old cluster then stops taking records, if it still runs.".into(),

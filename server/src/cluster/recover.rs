@@ -16,13 +16,15 @@ use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
 use metadata::Image;
 use metadata::lake::restore;
-use protocol::ids::BrokerId;
+use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use raft::Survivor;
 use serde::Serialize;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::RealDisk;
 use storage::dir::Meta;
+use storage::set_aside::{self, KeptOffsets};
+use storage::{LogError, RealDisk};
 use tiering::LakeError;
 
 /// How long the saves may take to read, and how long a lake is asked for some that this broker has not heard of.
@@ -71,6 +73,9 @@ pub async fn run(config: &BrokerConfig, is_confirmed: bool, is_lake_lost: bool) 
         .await
         .map_err(|e| e.to_string())?;
     let (before, fresh) = (survivor.image().clone(), Secret::random());
+    if before.is_drill() {
+        return Err("this folder is a drill, which never writes the lake. To replace the live cluster, use `lipno restore --yes`".into());
+    }
     let mut after = before.clone();
     metadata::machine::recover(&mut after, me);
     let mut reader = if is_lake_lost { None } else { saves(config, &before).await? };
@@ -88,6 +93,7 @@ pub async fn run(config: &BrokerConfig, is_confirmed: bool, is_lake_lost: bool) 
             (saves.replaced_by, saves.pending) = (None, None);
         }
     }
+    warnings.extend(set_deleted_aside(config, &before, &after).map_err(|e| e.to_string())?);
     let removed = survivor.go_on_alone(me, after).await.map_err(|e| e.to_string())?;
     Ok(Report {
         node_id: me.0,
@@ -101,12 +107,37 @@ pub async fn run(config: &BrokerConfig, is_confirmed: bool, is_lake_lost: bool) 
     })
 }
 
+/// Sets the logs of topics aside that were deleted in the lake's history, because this broker may have taken records since.
+/// Returns a warning for each.
+fn set_deleted_aside(config: &BrokerConfig, before: &Image, after: &Image) -> Result<Vec<String>, LogError> {
+    let mut warnings = Vec::new();
+    for topic in before.topics.values().filter(|topic| !after.topics.contains_key(&topic.id)) {
+        for index in (0..).take(topic.partitions.len()) {
+            let id = TopicPartition { topic: topic.id, partition: PartitionIndex(index) };
+            let Some(dir) = config.log_dirs.iter().find(|dir| dir.join(id.to_string()).exists()) else {
+                continue;
+            };
+            let Some(Range { start, end }) = set_aside::read::offsets_in(&dir.join(id.to_string()))? else {
+                continue;
+            };
+
+            set_aside::keep(&RealDisk, dir, id, KeptOffsets { start, cut_from: start, end })?;
+            warnings.push(format!(
+                "The newest save has deleted topic {} ({}). The log of its partition {index} is set aside: see `lipno cluster set-aside`.",
+                topic.name, topic.id
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
 /// The saves of the lake in the configs; `None` if it has none. That is an error if the broker knows of some.
 async fn saves(config: &BrokerConfig, image: &Image) -> Result<Option<Reader>, String> {
     let namespace = image.shared_lake.as_ref().map_or(&config.lake.namespace, |shared| &shared.namespace);
     let look = async {
         let Some(store) = lake::open_store(config)? else { return Ok(None) };
-        let mut reader = Reader::new(Arc::new(store), namespace);
+        let line = lake::evidence::find_line(&store, image, namespace).await?;
+        let mut reader = Reader::new(Arc::new(store), &line.namespace);
         let newest = reader.newest().await?;
         // The saves of another cluster are none of this one's business, unless that was restored from this one.
         let is_ours = |i: &Image| {
@@ -159,10 +190,17 @@ async fn join(
         restore::doubt_tables(&mut image);
     }
     let stamp = (identity::random_uuid(), Clock::new().now().wall_ms);
+    newest.notes.is_stopped = false;
     reader.take_over(newest.top, &mut image, &newest.notes, new, stamp).await?;
-    if damage.is_some() {
-        move_beyond(reader, &image, newest.top + 1, newest.head.at_ms, &[]).await?;
+    if newest.image.cluster_id != before.cluster_id {
+        warnings.push(format!(
+            "Cluster {} had taken the lake over, and its records stay. Where this broker has others at the same offsets of a cold \
+             topic, its start sets them aside: see `lipno cluster set-aside`.",
+            newest.image.cluster_id
+        ));
     }
+    // They may have records that only the lost brokers had.
+    move_beyond(reader, &image, newest.top + 1, newest.head.at_ms, &[]).await?;
     Ok((image, newest.head.number))
 }
 

@@ -224,9 +224,16 @@ impl Status {
             format!("deleted topics keep their logs until their tables have their last records: {names}")
         }));
         for t in troubles::all(&image, &broker.metadata.liveness()) {
-            if [troubles::SUSPENDED, troubles::CATALOGS, troubles::SQL, troubles::SCHEDULED]
-                .into_iter()
-                .any(|kind| t.is(kind))
+            if [
+                troubles::SUSPENDED,
+                troubles::CATALOGS,
+                troubles::SQL,
+                troubles::SCHEDULED,
+                troubles::KEPT_FILES,
+                troubles::SET_ASIDE,
+            ]
+            .into_iter()
+            .any(|kind| t.is(kind))
             {
                 status.notes.push(t.sentence);
             } else if t.broker != broker.me

@@ -8,9 +8,10 @@
 //! Spawned by `run`. `troubles` turns the findings into sentences.
 
 use super::troubles::{
-    CATALOGS, COLD, COORDINATOR, DAMAGE, FILES, FULL, HANGING, KEYS, LOST, OFFLINE, PUBLISH, SAVES,
-    SCHEDULED, SLOW, SLOW_BROKER, SQL, STORE, SUSPENDED, TABLE, WRITES,
+    CATALOGS, COLD, COORDINATOR, DAMAGE, DOUBT, FILES, FULL, HANGING, KEPT_FILES, KEYS, LOST, OFFLINE,
+    PUBLISH, SAVES, SCHEDULED, SET_ASIDE, SLOW, SLOW_BROKER, SQL, STORE, SUSPENDED, TABLE, WRITES,
 };
+use crate::set_aside::SetAsideEntry;
 use crate::sql::{self, Sql};
 use lake::Lake;
 use lake::status::view::{committed, has_new};
@@ -96,6 +97,14 @@ impl Symptoms {
             SLOW_BROKER.of(broker.slowness.why_aside()),
             COLD.of(lake::cold::status::unwell(broker, lake)),
             SAVES.quoting(Vec::from_iter(lake.saves.failure(now_ms, STILL_MS))),
+            DOUBT.quoting(Vec::from_iter(lake.findings.doubt().filter(|_| !image.is_replaced()))),
+            KEPT_FILES.quoting(lake.findings.kept_files(broker)),
+            SET_ASIDE.of(lake
+                .cold
+                .set_aside
+                .lock()
+                .iter()
+                .map(|log| SetAsideEntry::of(&image, log).to_string())),
             PUBLISH.quoting(lake::publish::status::troubles(broker, lake)),
             CATALOGS.quoting(lake::publish::status::disagreements(lake)),
             SQL.quoting(if let sql::State::Down(why) = sql.state() { vec![why] } else { Vec::new() }),
@@ -112,7 +121,7 @@ impl Symptoms {
         image: &Image,
         replicas: &[Arc<Replica>],
     ) -> [Option<Finding>; 4] {
-        let writes = owners::writes(image, broker.me);
+        let writes = owners::writes(image, broker.me) && !image.is_drill();
         let behind = replicas.iter().filter(|_| writes).filter_map(|p| {
             let at = committed(image, p.id);
             owners::converts(image, broker.me, p.id).filter(|_| has_new(p, at))?;

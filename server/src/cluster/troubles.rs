@@ -16,7 +16,7 @@ const FRESH_MS: u64 = 2_000;
 const CLOCK_MS: u64 = 30_000;
 
 /// The most characters of a sentence that quotes another service, because each heartbeat carries it.
-const QUOTE_MAX: usize = 400;
+const QUOTE_MAX: usize = 600;
 
 /// A kind of trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +80,14 @@ pub const SAVES: Kind = kind(
     "the metadata is not saved in the lake by",
     "No record is released meanwhile, so disks fill up",
 );
+pub const DOUBT: Kind = kind("doubt", "the lake is not trusted by", "Records wait on the disks meanwhile");
+/// This and the next are notes and not problems, because they last until the operator has decided.
+pub const KEPT_FILES: Kind = kind("kept", "unused files of tables are kept by", "They only take space");
+pub const SET_ASIDE: Kind = kind(
+    "aside",
+    "records are set aside on",
+    "lipno cluster set-aside, at that broker, gives them back as a new topic",
+);
 pub const PUBLISH: Kind = kind("publish", "tables are not published by", "lipno lake status has all of them");
 /// A note and not a problem, because a rolling restart that changes these configs must be able to go on.
 pub const CATALOGS: Kind = kind(
@@ -117,6 +125,9 @@ pub const KINDS: &[Kind] = &[
     FILES,
     COLD,
     SAVES,
+    DOUBT,
+    KEPT_FILES,
+    SET_ASIDE,
     PUBLISH,
     CATALOGS,
     KEYS,

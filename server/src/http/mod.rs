@@ -90,6 +90,7 @@ pub fn routes() -> impl Iterator<Item = &'static Doc> {
         .iter()
         .map(|r| &r.doc)
         .chain(api::cluster::documented())
+        .chain(api::set_aside::documented())
         .chain(api::lake::documented())
         .chain(api::sql::documented())
 }
@@ -138,6 +139,7 @@ pub fn service(
             has_caught_up: catch_up(&broker),
         })
         .merge(api::cluster::router(broker.clone()))
+        .merge(api::set_aside::router())
         .merge(api::sql::router(broker.clone(), lake.clone()))
         .merge(tables)
         .merge(api)

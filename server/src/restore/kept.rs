@@ -5,25 +5,17 @@ use super::source::Source;
 use lake::saves::format;
 use lake::saves::gather::SQL_TOPIC;
 use lake::saves::newest::Reader;
+use lake::saves::records::{SavedRecord, decode};
 use metadata::{Image, Topic};
 use protocol::ids::TopicId;
-use protocol::records::codec::DECOMPRESSED_MAX;
-use protocol::records::{BatchHeader, Codec, HEADER_LEN, RecordIter};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use tiering::LakeError;
 
-pub struct Kept {
-    pub offset: i64,
-    pub timestamp: i64,
-    pub key: Option<Vec<u8>>,
-    pub value: Option<Vec<u8>>,
-}
-
 pub struct KeptTopic {
     /// The part that the records are from.
     pub part: String,
-    pub records: Vec<Kept>,
+    pub records: Vec<SavedRecord>,
     /// Set if the part is of an earlier save: the offset from which records are lost.
     pub lost_from: Option<i64>,
 }
@@ -45,7 +37,7 @@ pub async fn read(
     for save in saves.filter(|save| save.image.topics.contains_key(&topic.id)) {
         let Some(part) = save.notes.records.get(name).filter(|part| tried.insert(*part)) else { continue };
         let bytes = unless_lost(format::part(&reader.store, &reader.namespace, part).await)?;
-        let Some(mut records) = bytes.and_then(|bytes| kept(&bytes)) else { continue };
+        let Some(mut records) = bytes.and_then(|bytes| decode(&bytes)) else { continue };
 
         let number = save.head.number;
         if number != own.head.number {
@@ -66,7 +58,11 @@ pub async fn read(
 
 /// Leaves out the runs of scheduled tables whose rows are lost, so that they are repeated, and takes the positions of the
 /// others back to the ends of their sources, where new records get the offsets of lost ones.
-fn with_restored_runs(saved: &Image, mut all: Vec<Kept>, warnings: &mut Vec<String>) -> Vec<Kept> {
+fn with_restored_runs(
+    saved: &Image,
+    mut all: Vec<SavedRecord>,
+    warnings: &mut Vec<String>,
+) -> Vec<SavedRecord> {
     let mut repeated = BTreeSet::new();
     let end =
         |topic: Option<TopicId>, partition: i32| saved.lake.get(&topic?)?.offsets.get(&partition).copied();
@@ -97,31 +93,4 @@ fn with_restored_runs(saved: &Image, mut all: Vec<Kept>, warnings: &mut Vec<Stri
             .map(|name| format!("scheduled table {name} repeats its last runs, because their rows are lost")),
     );
     all
-}
-
-/// The records of batches, in the order of their offsets.
-fn kept(mut rest: &[u8]) -> Option<Vec<Kept>> {
-    let mut all: Vec<Kept> = Vec::new();
-    while let Some(h) = BatchHeader::read(rest) {
-        let (batch, more) = rest.split_at_checked(h.total_len()?)?;
-        let plain = Codec::from_bits(h.codec_bits())
-            .ok()?
-            .decompress(batch.get(HEADER_LEN..)?, DECOMPRESSED_MAX)
-            .ok()?;
-        for r in RecordIter::new(&plain, h.records_count) {
-            let r = r.ok()?;
-            let (offset, timestamp) =
-                (h.base_offset + i64::from(r.offset_delta), h.base_timestamp.wrapping_add(r.timestamp_delta));
-            if all.last().is_none_or(|last| last.offset < offset) {
-                all.push(Kept {
-                    offset,
-                    timestamp,
-                    key: r.key.map(<[u8]>::to_vec),
-                    value: r.value.map(<[u8]>::to_vec),
-                });
-            }
-        }
-        rest = more;
-    }
-    Some(all)
 }

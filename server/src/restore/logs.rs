@@ -146,7 +146,7 @@ impl Logs<'_> {
                 progress: &|what| (job.progress)(&format!("topic {name}: {what}")),
             };
             let mut census = fill.count().await?;
-            if job.options.is_confirmed {
+            if job.options.is_confirmed || job.options.is_drill {
                 let mut log = self.create(topic.id, partition.index, partition.start)?;
                 fill.write(&census, &mut log).await?;
                 log.finish(partition.next)?;

@@ -1,7 +1,7 @@
 //! `lipno restore`: makes the folder of one broker from a save in a lake, or in a copy of a lake.
 //!
 //! Invariants:
-//! - Nothing changes without `--yes`, or in a folder that has a broker's data.
+//! - Nothing changes without `--yes`, or in a folder that has a broker's data. A drill changes only its own folder.
 //! - The takeover is stored before the folder is written, so the old cluster removes no file that the new one needs.
 //! - A marker file keeps a broker from starting until the folder is complete. A restore that was killed is run again.
 //! - A rehearsal runs the same code without its writes, so it finds the same losses.
@@ -11,6 +11,7 @@
 //! gives tables new metadata, and `logs` writes the partitions, some with `fill`. Called by `cli::restore`.
 
 mod configs;
+mod drill;
 mod fill;
 mod groups;
 mod inventory;
@@ -29,7 +30,7 @@ use crate::cluster::entry::configured_secret;
 use crate::cluster::notes;
 use crate::identity::{self, random_uuid};
 use futures::{StreamExt, TryStreamExt};
-use lake::saves::format::{self, Notes, RestoreNote};
+use lake::saves::format::{Notes, RestoreNote};
 use lake::saves::newest::Reader;
 use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
@@ -66,6 +67,8 @@ pub type Progress<'a> = &'a dyn Fn(&str);
 pub struct Options {
     /// Without it, nothing is changed.
     pub is_confirmed: bool,
+    /// Write the folder of a cluster that only reads the lake. It does not go with `is_confirmed`.
+    pub is_drill: bool,
     /// The number of the save; `None` for the newest.
     pub save: Option<u64>,
     /// Offsets that each partition leaves unused.
@@ -130,15 +133,15 @@ fn at(path: &Path) -> impl Fn(std::io::Error) -> String {
 
 /// The saves that can be restored, oldest first.
 pub async fn list_saves(config: &BrokerConfig) -> Result<Vec<SaveSummary>, String> {
-    let mut reader = open(config)?;
+    let mut reader = open(config, false)?;
     until_won(async || source::list(&mut reader).await).await
 }
 
-fn open(config: &BrokerConfig) -> Result<Reader, String> {
+fn open(config: &BrokerConfig, may_write: bool) -> Result<Reader, String> {
     let namespace = &config.lake.namespace;
     let place = config.lake.url.as_deref().unwrap_or("the data folder's lake");
     let store = lake::open_store(config)?.ok_or_else(|| source::no_saves(place, namespace, &[]))?;
-    Ok(Reader::new(Arc::new(store), namespace))
+    Ok(Reader::new(Arc::new(if may_write { store } else { store.read_only() }), namespace))
 }
 
 /// Shows what a restore would give, and with `is_confirmed` does it.
@@ -153,7 +156,8 @@ pub async fn run(config: &BrokerConfig, options: &Options, progress: Progress<'_
         ));
     }
 
-    let mut reader = open(config)?;
+    let mut reader = open(config, options.is_confirmed)?;
+    let prefix = if options.is_drill { Image::DRILL_PREFIX } else { "" };
     let secret = configured_secret(config)?;
     let job = Job {
         config,
@@ -161,12 +165,17 @@ pub async fn run(config: &BrokerConfig, options: &Options, progress: Progress<'_
         progress,
         secret,
         fresh_secret: Secret::random(),
-        cluster_id: random_uuid().to_base64(),
+        cluster_id: prefix.chars().chain(random_uuid().to_base64().chars().skip(prefix.len())).collect(),
     };
-    let _locks =
-        options.is_confirmed.then(|| identity::hold(config)).transpose().map_err(|e| e.to_string())?;
+    let _locks = (options.is_confirmed || options.is_drill)
+        .then(|| identity::hold(config))
+        .transpose()
+        .map_err(|e| e.to_string())?;
 
     let mut plan = until_won(async || Plan::of(&job, &mut reader).await).await?;
+    if options.is_drill {
+        return drill::carry_out(&job, &reader.store, plan).await;
+    }
     if !options.is_confirmed {
         rewrite::tables(&job, &reader.store, &mut plan).await?;
         logs::rehearse(&job, &reader.store, &mut plan).await?;
@@ -239,7 +248,11 @@ async fn carry_out(job: &Job<'_>, reader: &mut Reader, mut plan: Plan, fence: u6
     plan.report.moved_files =
         move_beyond(reader, &sound, plan.note.takeover, plan.report.saved_ms, &rewritten.unused).await?;
     rewritten.write_hints(&reader.store).await?;
+    finish(job, plan)
+}
 
+/// Lets a broker start in the folder.
+fn finish(job: &Job<'_>, mut plan: Plan) -> Result<Report, String> {
     let dir = &job.config.metadata_log_dir;
     std::fs::remove_file(dir.join(MARKER))
         .and_then(|()| std::fs::File::open(dir)?.sync_all())
@@ -292,13 +305,18 @@ pub async fn move_beyond(
     let files: Vec<Vec<String>> =
         futures::stream::iter(each).buffer_unordered(TABLES_AT_ONCE).try_collect().await?;
     // After the listing, because the files of a cluster that took over later are beyond these ends, too.
-    if format::numbers(store, &reader.namespace).await?.into_iter().max() != Some(takeover) {
-        return Err(LakeError::Refused("another restore has taken the lake over meanwhile".into()));
-    }
+    let mut evidence = reader.evidence(takeover).await?;
 
     let paths: BTreeSet<&String> = files.iter().flatten().chain(unused).collect();
-    let moves = paths.iter().map(async |path| store.rename(path, &layout::lost_and_found(path)).await);
-    at_once(moves).await?;
+    for some in Vec::from_iter(&paths).chunks(REQUESTS_AT_ONCE) {
+        if !evidence.is_recent() {
+            evidence = reader.evidence(takeover).await?;
+        }
+        at_once(some.iter().map(async |path| {
+            store.unless_denied(store.rename(&evidence, path, &layout::lost_and_found(path)).await)
+        }))
+        .await?;
+    }
     Ok(paths.iter().filter(|path| path.ends_with(".parquet")).count())
 }
 

@@ -192,6 +192,9 @@ impl Plan {
     fn make_image(&mut self, job: &Job<'_>, source: &Source, topics: &[TopicPlan]) {
         let mut newly_cold = BTreeSet::new();
         for topic in topics.iter().filter(|topic| !topic.config.is_cold) {
+            if job.options.is_drill && !super::drill::can_serve_in_place(&topic.records) {
+                continue;
+            }
             if self.tables.get(&topic.id).is_some_and(|table| topic.records.suit_cold(table, &topic.config)) {
                 configs::prepare_for_cold(
                     &mut self.saved,

@@ -42,6 +42,8 @@ pub struct GroupReport {
 #[derive(Debug, Default, Serialize)]
 pub struct Report {
     pub is_done: bool,
+    /// The new cluster only reads the lake.
+    pub is_drill: bool,
     pub lake: String,
     /// The lake that this one was copied or moved from.
     pub copy_of: Option<String>,

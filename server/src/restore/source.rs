@@ -234,19 +234,29 @@ pub fn no_saves(place: &str, namespace: &str, others: &[String]) -> String {
 
 /// None are found with keys that reach only the own namespace.
 async fn other_namespaces(reader: &Reader) -> Result<Vec<String>, LakeError> {
-    let listing =
-        unless_lost(reader.store.list(layout::saves("").trim_end_matches('/')).await)?.unwrap_or_default();
+    let listing = unless_lost(reader.store.list(layout::SAVES).await)?.unwrap_or_default();
     let names = listing.folders.iter().filter_map(|folder| folder.rsplit('/').next());
     Ok(names.filter(|name| *name != reader.namespace).map(String::from).collect())
 }
 
+/// A cluster whose `lake.namespace` was changed has its saves in the former one, which the reader then goes to.
 pub async fn newest(reader: &mut Reader) -> Result<Newest, LakeError> {
-    match reader.newest().await? {
-        Some(newest) => Ok(newest),
-        None => {
-            Err(Refused(no_saves(&reader.store.uri(""), &reader.namespace, &other_namespaces(reader).await?)))
+    if let Some(newest) = reader.newest().await? {
+        return Ok(newest);
+    }
+
+    let others = other_namespaces(reader).await?;
+    for namespace in &others {
+        let mut other = Reader::new(reader.store.clone(), namespace);
+        // The error below names a namespace whose saves cannot be read.
+        if let Ok(Some(newest)) = other.newest().await
+            && newest.notes.namespace == reader.namespace
+        {
+            *reader = other;
+            return Ok(newest);
         }
     }
+    Err(Refused(no_saves(&reader.store.uri(""), &reader.namespace, &others)))
 }
 
 /// Why these saves must not be restored, if their cluster went on in another namespace. Its numbers went on there, too.

@@ -157,7 +157,7 @@ impl Process {
 
     async fn heal(&self, replica: &Replica, d: Damage) {
         let (w, id, m) = (&self.w, replica.id, self.machine);
-        if replica.release_to(d.to) {
+        if replica.release_to(d.to, &rules::partition::FilesSeen::attest(0..i64::MAX)) {
             return;
         }
         // As for a range that is too large for one answer.

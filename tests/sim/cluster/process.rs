@@ -349,7 +349,9 @@ impl Process {
                     } else {
                         i64::MAX
                     };
-                    self.dir.submit(move |_| replica.enforce_retention(now_ms, below).map(drop), |_| {});
+                    // The simulated lake loses no file.
+                    let seen = rules::partition::FilesSeen::attest(0..i64::MAX);
+                    self.dir.submit(move |_| replica.release(now_ms, below, &seen).map(drop), |_| {});
                 } else if topic.is_compacted {
                     self.between_turns().await;
                     let go_on = || {

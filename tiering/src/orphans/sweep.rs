@@ -1,4 +1,4 @@
-//! Removes orphan files: objects that no readable version of a table refers to.
+//! Finds orphan files: objects that no readable version of a table refers to.
 //!
 //! These are leftovers of lost or interrupted attempts, manifests and lists of expired snapshots, replaced data files, and old
 //! metadata files.
@@ -77,24 +77,6 @@ pub(crate) async fn read(store: &Store, uri: &str) -> Result<bytes::Bytes, Sweep
     store.get(&path, OBJECT_BYTES_MAX).await?.ok_or_else(|| missing("is missing"))
 }
 
-/// Sweeps a table that has a sole writer. If `current` gives `None`, nothing is removed. `held` gives
-/// the paths that this process is about to commit. `seen` caches what earlier sweeps read.
-pub async fn sweep(
-    store: &Store,
-    location: &str,
-    current: impl Fn() -> Option<Current>,
-    held: impl Fn() -> BTreeSet<String>,
-    now_ms: i64,
-    ages: &Ages,
-    (seen, stop): (&mut Seen, &StopFlag),
-) -> Result<Swept, SweepError> {
-    let found = store.list_all(location).await?;
-    // Ask before reading the version: a path that is no longer held was committed earlier, so that version names it.
-    let held = held();
-    let unused = unused(store, found, &held, current(), (now_ms, ages), (seen, stop)).await?;
-    remove(store, unused, stop).await
-}
-
 /// The `candidates` that are old enough, not held, and not needed by the version `current`. The caller must list them first,
 /// collect `held` next, and read the version last.
 pub async fn unused(
@@ -117,21 +99,6 @@ pub async fn unused(
     let live = seen.live(store, &table, stop).await?;
     candidates.retain(|f| f.path != metadata && !live.has(&store.uri(&f.path)) && !held.contains(&f.path));
     Ok(candidates)
-}
-
-/// Removes objects for good.
-pub async fn remove(store: &Store, unused: Vec<Found>, stop: &StopFlag) -> Result<Swept, SweepError> {
-    let mut swept = Swept::default();
-    for f in unused {
-        if stop.is_set() {
-            return Err(SweepError::Stopped);
-        }
-        tracing::debug!("lake: nothing refers to {}, removing it", f.path);
-        store.delete(&f.path).await?;
-        swept.objects += 1;
-        swept.bytes += f.bytes;
-    }
-    Ok(swept)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@ use crate::iceberg::commit::{Addition, Base, append, to_merge};
 use crate::iceberg::expire::Retention;
 use crate::iceberg::manifest::{self, DataFile};
 use crate::layout::Day;
+use crate::store::Evidence;
 use bytes::Bytes;
 use std::sync::Arc;
 
@@ -73,12 +74,17 @@ impl Lake {
     }
 
     async fn sweep(&mut self, now_ms: i64, held: &[&str]) -> Result<Swept, SweepError> {
-        let held = || held.iter().map(ToString::to_string).collect();
-        let (current, mut seen) = (self.current(), std::mem::take(&mut self.seen));
-        let reading = (&mut seen, &StopFlag::default());
-        let done = sweep(&self.store, "ns/t", || current.clone(), held, now_ms, &AGES, reading).await;
-        self.seen = seen;
-        done
+        let held = held.iter().map(ToString::to_string).collect();
+        let listed = self.store.list_all("ns/t").await?;
+        let current = self.current();
+        let reading = (&mut self.seen, &StopFlag::default());
+
+        let mut swept = Swept::default();
+        for file in unused(&self.store, listed, &held, current, (now_ms, &AGES), reading).await? {
+            self.store.delete(&Evidence::attest(&self.store), &file.path).await?;
+            swept = Swept { objects: swept.objects + 1, bytes: swept.bytes + file.bytes };
+        }
+        Ok(swept)
     }
 
     async fn paths(&self) -> BTreeSet<String> {
@@ -134,16 +140,14 @@ async fn what_is_committed_and_let_go_while_the_sweep_begins_stays() {
     let before = lake.current();
     let committed_now = lake.commit().await;
     let now_ms = lake.newest_ms().await + 2_000_000;
-    // The version is read, then the next one is committed, then its file is let go.
-    let is_held = std::cell::Cell::new(true);
-    let current = || {
-        is_held.set(false);
-        before.clone()
-    };
-    let held = || is_held.get().then(|| committed_now.clone()).into_iter().collect();
-    let reading = (&mut Seen::default(), &StopFlag::default());
-    sweep(&lake.store, "ns/t", current, held, now_ms, &AGES, reading).await.unwrap();
-    assert!(lake.paths().await.contains(&committed_now));
+
+    // The held names are collected before the version is read, so one of the two has the file.
+    for (held, current) in [([committed_now.clone()].into(), before), (BTreeSet::new(), lake.current())] {
+        let listed = lake.store.list_all("ns/t").await.unwrap();
+        let reading = (&mut Seen::default(), &StopFlag::default());
+        let found = unused(&lake.store, listed, &held, current, (now_ms, &AGES), reading).await.unwrap();
+        assert!(found.iter().all(|file| file.path != committed_now));
+    }
 }
 
 #[tokio::test]
@@ -153,7 +157,7 @@ async fn a_table_that_cannot_be_read_loses_nothing() {
     lake.commit().await;
     let now_ms = lake.newest_ms().await + 10_000_000;
     let list = lake.base.table.current().unwrap().manifest_list.clone();
-    lake.store.delete(&lake.store.path_of(&list).unwrap()).await.unwrap();
+    lake.store.delete(&Evidence::attest(&lake.store), &lake.store.path_of(&list).unwrap()).await.unwrap();
     let all = lake.paths().await;
     let e = lake.sweep(now_ms, &[]).await.unwrap_err();
     assert!(e.to_string().contains(&list), "{e}");
@@ -232,7 +236,7 @@ async fn a_version_that_an_outer_catalog_names_stays_readable() {
     let left = lake.paths().await;
     assert!(needed.iter().all(|path| left.contains(path)), "{left:?}");
     // Without its manifest the version is lost, and only its metadata file stays.
-    lake.store.delete(&needed[2]).await.unwrap();
+    lake.store.delete(&Evidence::attest(&lake.store), &needed[2]).await.unwrap();
     lake.seen = Seen::default();
     assert_eq!(lake.sweep(now_ms, &[]).await.unwrap().objects, 1);
     lake.kept.clear();

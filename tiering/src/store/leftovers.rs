@@ -83,7 +83,7 @@ mod tests {
         assert!(!staging.exists() && dir.path().join("t/b").exists());
         store.remove_folders("t").await.unwrap();
         assert_eq!(store.list("t").await.unwrap().folders, ["t/a"]);
-        store.delete("t/a/object").await.unwrap();
+        store.delete(&crate::store::Evidence::attest(&store), "t/a/object").await.unwrap();
         for _ in 0..2 {
             store.remove_folders("t").await.unwrap();
         }

@@ -21,6 +21,7 @@ mod leftovers;
 mod parts;
 mod profile;
 mod put;
+mod removal;
 mod s3;
 mod settings;
 mod sources;
@@ -30,7 +31,7 @@ mod wire;
 use crate::pool::StopFlag;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use futures::{FutureExt, TryStreamExt};
 use group::Syncs;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
@@ -45,6 +46,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 pub use calls::{Call, Calls, Reply, SessionKey};
+pub use removal::Evidence;
 pub use s3::{Bucket, S3Config, bucket_of};
 pub use settings::{Environment, ForClients, checked_url};
 
@@ -115,6 +117,9 @@ struct S3 {
 
 pub struct Store {
     place: Backend,
+    is_read_only: bool,
+    /// The root that the tables name, if a drill reads a copy of a lake.
+    original: std::sync::OnceLock<String>,
 }
 
 /// Tries of the probe while the store is busy, and the pause between them.
@@ -189,7 +194,11 @@ impl Store {
             );
         }
         let objects = LocalFileSystem::new_with_prefix(&root)?;
-        Ok(Store { place: Backend::Local(Local { objects, syncs: Arc::new(Syncs::new(root)) }) })
+        Ok(Store {
+            is_read_only: false,
+            original: Default::default(),
+            place: Backend::Local(Local { objects, syncs: Arc::new(Syncs::new(root)) }),
+        })
     }
 
     /// Opens a prefix of a bucket, without sending a request: see `probe`.
@@ -201,6 +210,8 @@ impl Store {
     pub fn open_s3_in(bucket: &Bucket, config: &S3Config, env: &Environment) -> Result<Store, StoreError> {
         let clients = s3::Clients::new(bucket, config, env)?;
         Ok(Store {
+            is_read_only: false,
+            original: Default::default(),
             place: Backend::S3(Box::new(S3 {
                 uri: bucket.uri(),
                 clients,
@@ -225,6 +236,24 @@ impl Store {
             Err(put::Refusal::Taken(_)) => Ok(()),
             Err(why) => Err(StoreError::Refused(why.to_string())),
             Ok(()) => Err(StoreError::NoConditionalPut(self.uri(""))),
+        }
+    }
+
+    /// The same store, which refuses every change before it sends a request.
+    pub fn read_only(self) -> Store {
+        Store { is_read_only: true, ..self }
+    }
+
+    /// Lets the URIs of the lake at `root` mean the same paths here. False unless this store is only read, because new files would
+    /// be missing there.
+    pub fn stand_in_for(&self, root: &str) -> bool {
+        self.is_read_only && self.original.get_or_init(|| root.into()) == root
+    }
+
+    fn check_writable(&self) -> Result<(), StoreError> {
+        match self.is_read_only {
+            true => Err(StoreError::Refused("a drill only reads the lake".into())),
+            false => Ok(()),
         }
     }
 
@@ -276,8 +305,8 @@ impl Store {
 
     /// The path below the root of a URI that `uri` made.
     pub fn path_of(&self, uri: &str) -> Option<String> {
-        let rest = uri.strip_prefix(&self.uri(""))?;
-        rest.strip_prefix('/').filter(|path| !path.is_empty()).map(str::to_string)
+        let below = |root: &str| uri.strip_prefix(root)?.strip_prefix('/').filter(|path| !path.is_empty());
+        self.original.get().and_then(|root| below(root)).or_else(|| below(&self.uri(""))).map(str::to_string)
     }
 
     /// The file that holds an object, in a local folder.
@@ -287,6 +316,7 @@ impl Store {
 
     /// Stores or replaces an object that nothing depends on. It is not synced, so the caller must tolerate its loss.
     pub async fn put_over(&self, path: &str, bytes: Bytes) -> Result<(), StoreError> {
+        self.check_writable()?;
         let name = ObjectPath::parse(path).map_err(Error::from)?;
         let objects = self.objects().await?;
         let Backend::S3(s3) = &self.place else {
@@ -319,6 +349,7 @@ impl Store {
 
     /// The first half of a put: the object is durable only after `settle`.
     pub async fn write(&self, path: &str, parts: Vec<Bytes>) -> Result<(), PutError> {
+        self.check_writable().map_err(|e| PutError::NotStored(e.to_string()))?;
         let name = ObjectPath::parse(path).map_err(|e| PutError::NotStored(e.to_string()))?;
         let payload = PutPayload::from_iter(parts);
         match &self.place {
@@ -333,6 +364,7 @@ impl Store {
     /// Like `write`, but blocks while it writes to a folder. For a job with a thread of its own, because a second thread would
     /// take a second core from the clients.
     pub async fn write_on_this_thread(&self, path: &str, parts: Vec<Bytes>) -> Result<(), PutError> {
+        self.check_writable().map_err(|e| PutError::NotStored(e.to_string()))?;
         let Backend::Local(local) = &self.place else { return self.write(path, parts).await };
         let name = ObjectPath::parse(path).map_err(|e| PutError::NotStored(e.to_string()))?;
         let file = local.objects.path_to_filesystem(&name).map_err(|e| PutError::NotStored(e.to_string()))?;
@@ -392,36 +424,6 @@ impl Store {
         Ok(Some(self.rest(found).await?))
     }
 
-    /// Removes an object for good; one that is not there is removed already.
-    pub async fn delete(&self, path: &str) -> Result<(), StoreError> {
-        let name = ObjectPath::parse(path).map_err(Error::from)?;
-        match self.objects().await?.delete(&name).await {
-            Ok(()) | Err(Error::NotFound { .. }) => {}
-            Err(e) => return Err(e.into()),
-        }
-        let Some(local) = self.folder() else { return Ok(()) };
-        let file = local.root.join(path);
-        blocking(move || match file.parent().filter(|p| p.exists()) {
-            Some(folder) => sync(folder),
-            None => Ok(()),
-        })
-        .await
-    }
-
-    /// Removes objects in as few requests as possible, without waiting until that is durable.
-    pub async fn delete_all(&self, paths: Vec<String>) -> Result<(), StoreError> {
-        let names: Result<Vec<ObjectPath>, _> = paths.iter().map(ObjectPath::parse).collect();
-        let names = names.map_err(Error::from)?;
-        let mut done = self.objects().await?.delete_stream(stream::iter(names.into_iter().map(Ok)).boxed());
-        while let Some(result) = done.next().await {
-            match result {
-                Ok(_) | Err(Error::NotFound { .. }) => {}
-                Err(e) => return Err(e.into()),
-            }
-        }
-        Ok(())
-    }
-
     /// Folders and objects directly below `prefix`; nothing if it does not exist.
     pub async fn list(&self, prefix: &str) -> Result<Listing, StoreError> {
         let name = ObjectPath::parse(prefix).map_err(Error::from)?;
@@ -450,25 +452,6 @@ impl Store {
             Err(Error::NotFound { .. }) => Ok(Vec::new()),
             found => Ok(found?),
         }
-    }
-
-    /// Removes everything below a prefix, for good.
-    pub async fn remove_all(&self, prefix: &str) -> Result<usize, StoreError> {
-        let found = self.list_all(prefix).await?;
-        let objects = self.objects().await?;
-        for f in &found {
-            objects.delete(&ObjectPath::parse(&f.path).map_err(Error::from)?).await?;
-        }
-        if let Some(local) = self.folder() {
-            let folder = local.root.join(prefix);
-            blocking(move || match std::fs::remove_dir_all(&folder) {
-                Err(e) if e.kind() != io::ErrorKind::NotFound => Err(at(&folder)(e)),
-                _ => folder.parent().filter(|p| p.exists()).map_or(Ok(()), sync),
-            })
-            .await?;
-            local.forget_folders();
-        }
-        Ok(found.len())
     }
 
     /// Removes the staging files (`<object>#<n>`) that a crash left in a folder. No listing shows them.

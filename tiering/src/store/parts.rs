@@ -1,16 +1,24 @@
-//! Reads a part of an object, and moves an object.
+//! Reads a part of an object.
 
 use super::{Backend, Store, StoreError, at, wire};
-use crate::LakeError;
+
 use bytes::Bytes;
 use object_store::path::Path as ObjectPath;
 use object_store::{Error, ObjectStoreExt};
 use std::io::{ErrorKind, Read, Seek, SeekFrom};
 use std::ops::Range;
 
-const MOVED_BYTES_MAX: u64 = 2 << 30;
-
 impl Store {
+    /// An object's length in bytes; `None` if it is not there. It takes one request.
+    pub async fn size_of(&self, path: &str) -> Result<Option<u64>, StoreError> {
+        let name = ObjectPath::parse(path).map_err(Error::from)?;
+        match self.objects().await?.head(&name).await {
+            Ok(found) => Ok(Some(found.size)),
+            Err(Error::NotFound { .. }) => Ok(None),
+            Err(e) => Err(e.into()),
+        }
+    }
+
     /// Some bytes of an object, fewer if it ends early; `None` if it is not there. A folder is read on the caller's thread.
     pub async fn get_range(&self, path: &str, range: Range<u64>) -> Result<Option<Bytes>, StoreError> {
         let (name, len) =
@@ -37,19 +45,5 @@ impl Store {
             Err(e) if e.to_string().contains("416 Range Not Satisfiable") => Ok(Some(Bytes::new())),
             Err(e) => Err(e.into()),
         }
-    }
-
-    /// Gives an object another name, and replaces one that has it. In S3 that is a copy and a delete. It is not synced.
-    pub async fn rename(&self, from: &str, to: &str) -> Result<(), LakeError> {
-        let parse = |path: &str| ObjectPath::parse(path).map_err(|e| StoreError::from(Error::from(e)));
-        match self.objects().await?.rename(&parse(from)?, &parse(to)?).await {
-            // A bucket that requires conditional writes takes no copy.
-            Err(Error::PermissionDenied { .. }) => {}
-            done => return Ok(done.map_err(StoreError::from)?),
-        }
-        if let Some(bytes) = self.get(from, MOVED_BYTES_MAX).await? {
-            self.put_over(to, bytes).await?;
-        }
-        Ok(self.delete(from).await?)
     }
 }

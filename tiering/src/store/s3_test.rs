@@ -241,7 +241,7 @@ async fn the_bucket_is_in_the_host_or_in_the_path() {
         put(&store, "a").await.unwrap();
         let seen = last(&mock);
         assert_eq!((seen.host.as_str(), seen.path.as_str()), (host, path), "{endpoint}");
-        store.delete("a").await.unwrap();
+        store.delete(&crate::store::Evidence::attest(&store), "a").await.unwrap();
         let told_to = ForClients::new(&bucket("x"), &config, &env(&proxy)).unwrap();
         assert_eq!(told_to.settings["s3.endpoint"], told, "{endpoint}");
         assert_eq!(told_to.settings["s3.path-style-access"], path_style.to_string());
@@ -378,7 +378,7 @@ async fn a_move_needs_no_copy_and_a_short_object_and_a_denial_are_told_from_an_o
     mock.needs_condition();
     let store = open("x", &config(&mock), &[]);
     store.put("a", vec!["rows".into()]).await.unwrap();
-    store.rename("a", "b").await.unwrap();
+    store.rename(&crate::store::Evidence::attest(&store), "a", "b").await.unwrap();
     assert_eq!(
         (store.get("a", 10).await.unwrap(), store.get("b", 10).await.unwrap()),
         (None, Some("rows".into()))

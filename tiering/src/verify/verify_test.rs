@@ -232,7 +232,7 @@ fn planted_faults_are_found() {
     assert!(w.verify(&all(&[&b]), &[(0, half)], 0).is_ok(), "a gap that is on record explains it");
     assert_eq!(n(&w.verify(&all(&[&a, &b, &b]), &[], 0)), (0, b.rows, 0));
     // A file that the table names and that is gone.
-    w.rt.block_on(w.store.delete(&b.files[0])).unwrap();
+    w.rt.block_on(w.store.delete(&crate::store::Evidence::attest(&w.store), &b.files[0])).unwrap();
     let lost = w.verify(&all(&[&a, &b]), &[], 0);
     assert!(lost.missing > 0 && lost.examples[0].contains(&b.files[0]), "{lost:?}");
     assert_eq!(lost.lost_files, 1);

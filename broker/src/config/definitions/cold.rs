@@ -36,6 +36,12 @@ pub(super) static COLD: &[Definition] = &[
         "How often group offsets are saved. A cluster that was replaced finds that out within this time.",
     ),
     long(
+        "lake.saves.stop.wait.ms",
+        "5000",
+        Range(0, 3_600_000),
+        "With saves, how long a clean stop waits for the last commits and the last save. With 0 it makes none.",
+    ),
+    long(
         "remote.log.manager.fetch.max.bytes.per.second",
         "9223372036854775807",
         Range(1, MAX),

@@ -11,6 +11,8 @@ mod commit;
 mod session;
 
 use super::catalog::{Catalog, Found, Line, PAGES_MAX, Stray, Target, items, text};
+use crate::{Lake, evidence};
+use lipno_broker::broker::Broker;
 use lipno_broker::config::catalogs::RestConfig;
 use serde_json::{Value, json};
 pub use session::escaped;
@@ -31,6 +33,8 @@ const HOUR_MS: i64 = 3_600_000;
 const REFUSAL_LASTS: Duration = Duration::from_secs(3_600);
 
 pub struct Rest<'a> {
+    broker: &'a Broker,
+    lake: &'a Lake,
     line: &'a Line,
     namespace: &'a [String],
     /// The URI of the folder that new tables are in.
@@ -43,12 +47,14 @@ pub struct Rest<'a> {
 }
 
 impl<'a> Rest<'a> {
-    pub fn new(line: &'a Line, config: &'a RestConfig, lake_namespace: &str) -> Rest<'a> {
+    pub fn new(broker: &'a Broker, lake: &'a Lake, line: &'a Line, config: &'a RestConfig) -> Rest<'a> {
         let (session, (needs_commits, others)) = (Session::new(line, config), Default::default());
         Rest {
+            broker,
+            lake,
             line,
             namespace: &config.namespace,
-            location: line.store.uri(lake_namespace),
+            location: line.store.uri(&lake.namespace),
             session,
             needs_commits,
             others,
@@ -154,7 +160,10 @@ impl<'a> Rest<'a> {
         if all.is_empty() {
             Ok(())
         } else {
-            Ok(store.unless_denied(store.delete_all(all.into_iter().map(|f| f.path).collect()).await)?)
+            let evidence = evidence::recent(self.broker, self.lake).await?;
+            Ok(store.unless_denied(
+                store.delete_all(&evidence, all.into_iter().map(|f| f.path).collect()).await,
+            )?)
         }
     }
 

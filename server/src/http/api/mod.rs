@@ -6,5 +6,6 @@ pub(crate) mod lake;
 pub(crate) mod redirect;
 pub(crate) mod routes;
 pub(crate) mod series;
+pub mod set_aside;
 pub mod sql;
 pub(crate) mod tables;

@@ -84,7 +84,7 @@ async fn about(State(api): State<Api>) -> Json<Value> {
 async fn place(State(Api { lake, settings, .. }): State<Api>) -> Json<Value> {
     let live = lake::live::namespace(&lake.namespace);
     Json(
-        json!({ "namespace": lake.namespace, "live_namespace": live, "warehouse": lake.uri(), "settings": *settings }),
+        json!({ "namespace": lake.namespace, "live_namespace": live, "warehouse": lake.uri(), "settings": *settings, "is_drill": lake.is_drill }),
     )
 }
 
@@ -221,6 +221,10 @@ async fn pass_on(
         if let Some(why) = why.or(is_off.then(|| "with console.enable=false, this needs a login".into())) {
             return Err(Failure(StatusCode::FORBIDDEN, why));
         }
+    }
+    // Their rows would reach no table, and so make the scheduled table unreadable.
+    if q.text("transaction").is_some() && api.broker.metadata.image().is_drill() {
+        return Err(Failure(StatusCode::FORBIDDEN, "a drill runs no scheduled tables".into()));
     }
     let large = |_| {
         Failure(StatusCode::PAYLOAD_TOO_LARGE, format!("a request has at most {HTTP_BODY_BYTES_MAX} bytes"))

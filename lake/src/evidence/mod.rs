@@ -1,0 +1,204 @@
+//! Gathers the evidence without which no object is removed and no record released.
+//!
+//! - `look` finds out whether this is the lake that the cluster remembers, and whether a newer copy of the cluster has written it.
+//! - `tables` adds what the removal of a table's files needs.
+//!
+//! Invariant: in doubt everything is kept, no table is written, and the status says why.
+
+mod look;
+pub(crate) mod tables;
+
+pub use look::{SaveLine, find_line};
+
+use crate::Lake;
+use crate::cluster::role;
+use crate::saves::format;
+use lipno_broker::broker::Broker;
+use parking_lot::Mutex;
+use protocol::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tiering::LakeError::{self, Refused, Retry};
+use tiering::claim;
+use tiering::store::Evidence;
+use tokio::time::Instant;
+
+/// The pause between two looks of `watch`.
+const WATCH_PAUSE: Duration = Duration::from_secs(2);
+/// A doubt stands for this many times as long as its look took, because that may have listed whole tables.
+const DOUBT_SLOWNESS: u32 = 10;
+const DOUBT_STANDS_MAX: Duration = Duration::from_secs(60);
+
+/// What the lake is to this cluster. `line` is the namespace that has its saves.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum LakeStanding {
+    Own {
+        line: String,
+    },
+    /// It lacks the last save, but has all files of the cold tables. A whole save makes it `Own` again.
+    SavesLost {
+        line: String,
+    },
+    /// The reason, with its cure.
+    InDoubt(String),
+}
+
+#[derive(Clone)]
+struct LastLook {
+    standing: LakeStanding,
+    evidence: Option<Evidence>,
+    doubt_ends: Instant,
+}
+
+/// What this broker has found out about its lake.
+#[derive(Default)]
+pub struct LakeFindings {
+    last: Mutex<Option<LastLook>>,
+    /// Makes the many commits after a start share one look.
+    looking: tokio::sync::Mutex<()>,
+    /// A table has named the configured place as its own, and that config does not change while the broker runs.
+    is_in_place: AtomicBool,
+    has_doubted: AtomicBool,
+    /// The tables that were checked for a fork before this broker's first commit to them.
+    checked_tables: Mutex<BTreeSet<TopicId>>,
+    /// Why the unused files of tables stay.
+    kept_files: Mutex<BTreeMap<TopicId, String>>,
+}
+
+impl LakeFindings {
+    /// Why this broker does not trust its lake, if it does not.
+    pub fn doubt(&self) -> Option<String> {
+        match &self.last.lock().as_ref()?.standing {
+            LakeStanding::InDoubt(why) => Some(why.clone()),
+            LakeStanding::Own { .. } | LakeStanding::SavesLost { .. } => None,
+        }
+    }
+
+    /// Why unused files stay, for the tables that this broker owns.
+    pub fn kept_files(&self, broker: &Broker) -> Vec<String> {
+        let image = broker.metadata.image();
+        let mut kept = self.kept_files.lock();
+        kept.retain(|topic, _| image.lake.contains_key(topic) && role::owns(broker, *topic));
+        kept.values().cloned().collect()
+    }
+
+    /// Whether the lake was in doubt at any time since the start.
+    pub(crate) fn has_doubted(&self) -> bool {
+        self.has_doubted.load(Ordering::Relaxed)
+    }
+
+    fn own_line(&self) -> Option<String> {
+        match &self.last.lock().as_ref()?.standing {
+            LakeStanding::Own { line } => Some(line.clone()),
+            LakeStanding::SavesLost { .. } | LakeStanding::InDoubt(_) => None,
+        }
+    }
+}
+
+/// Looks at the lake now, and logs a doubt that is new.
+async fn look_now(broker: &Broker, lake: &Lake) -> Result<LastLook, LakeError> {
+    let began = Instant::now();
+    let last = lake.findings.last.lock().clone();
+    if let Some(last) = last.filter(|last| began < last.doubt_ends) {
+        return Ok(last);
+    }
+
+    let store = lake.store()?;
+    let evidence = Evidence::attest(&store);
+    let standing = Box::pin(look::standing(broker, lake, &store)).await?;
+
+    let mut look = LastLook { standing, evidence: None, doubt_ends: began };
+    match &look.standing {
+        LakeStanding::Own { .. } => look.evidence = Some(evidence),
+        LakeStanding::SavesLost { .. } => {}
+        LakeStanding::InDoubt(why) => {
+            lake.findings.has_doubted.store(true, Ordering::Relaxed);
+            look.doubt_ends = Instant::now() + (DOUBT_SLOWNESS * began.elapsed()).min(DOUBT_STANDS_MAX);
+            if lake.findings.doubt().as_ref() != Some(why) {
+                broker.metrics.lake.failed(why);
+            }
+        }
+    }
+
+    *lake.findings.last.lock() = Some(look.clone());
+    Ok(look)
+}
+
+/// Evidence from a look that begins now. It takes two or three requests.
+pub(crate) async fn fresh(broker: &Broker, lake: &Lake) -> Result<Evidence, LakeError> {
+    let look = look_now(broker, lake).await?;
+    look.evidence.ok_or_else(|| match look.standing {
+        LakeStanding::InDoubt(why) => Refused(why),
+        _ => Retry("the lake has lost the last save, and the next one is not stored yet".into()),
+    })
+}
+
+/// Evidence of the last seconds, for objects that have no record's only copy, and to go on with long work.
+pub(crate) async fn recent(broker: &Broker, lake: &Lake) -> Result<Evidence, LakeError> {
+    let last = lake.findings.last.lock().as_ref().and_then(|last| last.evidence.clone());
+    match last.filter(|evidence| evidence.is_recent() && !broker.metadata.image().is_replaced()) {
+        Some(evidence) => Ok(evidence),
+        None => fresh(broker, lake).await,
+    }
+}
+
+/// The line of saves, if the lake was this cluster's and one request shows that it was not swapped since.
+async fn glance(broker: &Broker, lake: &Lake) -> Result<Option<String>, LakeError> {
+    let Some(line) = lake.findings.own_line() else { return Ok(None) };
+    let store = lake.store()?;
+
+    let is_there = match broker.metadata.image().saves.number {
+        0 => !store.is_gone(&claim::marker(&line)).await?,
+        last => store.size_of(&format::path(&line, last)).await?.is_some(),
+    };
+    Ok(is_there.then_some(line))
+}
+
+/// The standing for a write, which usually takes one request at most.
+pub(crate) async fn standing(broker: &Broker, lake: &Lake) -> Result<LakeStanding, LakeError> {
+    if let Some(line) = glance(broker, lake).await? {
+        return Ok(LakeStanding::Own { line });
+    }
+
+    let _only_one = lake.findings.looking.lock().await;
+    match glance(broker, lake).await? {
+        Some(line) => Ok(LakeStanding::Own { line }),
+        None => Ok(look_now(broker, lake).await?.standing),
+    }
+}
+
+/// Fails while the lake is in doubt, so that no rows go into a place that is given up later. A look that fails stops no write,
+/// because a write destroys nothing, and reports the store's trouble itself.
+pub(crate) async fn check_before_write(broker: &Broker, lake: &Lake) -> Result<(), LakeError> {
+    if let Err(why) = standing(broker, lake).await {
+        tracing::debug!("lake: it is not known whose lake this is: {why}");
+    }
+    lake.findings.doubt().map_or(Ok(()), |why| Err(Refused(why)))
+}
+
+/// A repair may be what ends a doubt, but it must not tie one table to a copy of the lake.
+pub(crate) async fn check_before_repair(broker: &Broker, lake: &Lake) -> Result<(), LakeError> {
+    if lake.is_drill {
+        return Err(Refused("a drill only reads the lake".into()));
+    }
+
+    let moved = look::other_place(lake, &*lake.store()?, &broker.metadata.image()).await?;
+    moved.map_or(Ok(()), |why| Err(Refused(why)))
+}
+
+/// Keeps the status current while nothing is written. A bucket that was found to be the cluster's costs no request here.
+pub(crate) async fn watch(broker: &Broker, lake: &Lake) {
+    while role::until_writer(broker).await {
+        let image = broker.metadata.image();
+        lake.findings.checked_tables.lock().retain(|topic| image.lake.contains_key(topic));
+        let is_used = !image.lake.is_empty() || lake.findings.doubt().is_some();
+        drop(image);
+
+        if is_used && (!lake.is_in_s3() || lake.findings.own_line().is_none()) {
+            // The look has logged a doubt, and keeps it for the status.
+            drop(check_before_write(broker, lake).await);
+        }
+        tokio::time::sleep(WATCH_PAUSE).await;
+    }
+}

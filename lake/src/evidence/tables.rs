@@ -1,0 +1,147 @@
+//! The evidence for removing files of one table.
+//!
+//! Without saves, only a table's version hint shows that a newer copy of the cluster has written it: a *fork*. The next commit
+//! overwrites the hint, so a marker beside it keeps the finding, for both copies and through restarts.
+
+use crate::record::accepted;
+use crate::status::lost;
+use crate::{Lake, cold, saves};
+use lipno_broker::broker::Broker;
+use metadata::Command;
+use protocol::ids::TopicId;
+use tiering::LakeError::{self, Refused, Stopped};
+use tiering::layout;
+use tiering::pool::StopFlag;
+use tiering::store::Store;
+use wrong::Rule;
+
+const FORK_MARKER_TEXT: &str = "Two copies of a Lipno cluster have written this table. While this file exists, no broker removes files here.\n";
+
+/// Whether the lake has a version of the table that the cluster has not committed.
+pub(super) async fn is_forked(broker: &Broker, store: &Store, topic: TopicId) -> Result<bool, LakeError> {
+    // A recovery takes tables back on purpose.
+    let table = broker.metadata.image().lake.get(&topic).filter(|table| !table.is_unverified).cloned();
+    let Some(table) = table else { return Ok(false) };
+
+    let hint = crate::publish::version_hint::read(store, &table.location).await?;
+    let is_ahead = || broker.metadata.image().lake.get(&topic).is_some_and(|now| hint > Some(now.version));
+    if !is_ahead() {
+        return Ok(false);
+    }
+
+    // This broker may not have heard of another one's commit yet.
+    accepted(broker.metadata.propose(Command::Many(Vec::new())).await)?;
+    Ok(is_ahead())
+}
+
+/// Marks a table that is forked. Call it before anything that writes its version hint.
+pub(crate) async fn note_fork(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
+    let image = broker.metadata.image();
+    let is_guarded = image.saves.number == 0 && !wrong::is(Rule::RemovalWithoutEvidence);
+    let Some(table) = image.lake.get(&topic).filter(|_| is_guarded) else { return Ok(()) };
+
+    let store = lake.store()?;
+    if is_forked(broker, &store, topic).await? {
+        // The newer copy may have switched saves on, which is a reason to write nothing at all.
+        super::fresh(broker, lake).await?;
+
+        let marker = layout::fork_marker(&table.location);
+        store.put_over(&marker, FORK_MARKER_TEXT.into()).await?;
+        store.settle(&[&marker]).await?;
+        lake.findings.kept_files.lock().insert(topic, forked(&store, &table.table, &marker));
+    }
+
+    lake.findings.checked_tables.lock().insert(topic);
+    Ok(())
+}
+
+/// `note_fork` before this broker's first commit to a table.
+pub(crate) async fn note_fork_once(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
+    let is_checked = lake.findings.checked_tables.lock().contains(&topic);
+    if is_checked { Ok(()) } else { note_fork(broker, lake, topic).await }
+}
+
+fn forked(store: &Store, table: &str, marker: &str) -> String {
+    format!(
+        "two copies of this cluster have written table {table}, as after a start from a backup. Once only one runs, and you do not \
+         need the other's rows, delete {}",
+        store.uri(marker)
+    )
+}
+
+/// The first file that a table lacks, unless its records were deleted from a cold topic anyway.
+pub(super) async fn lack(
+    broker: &Broker,
+    store: &Store,
+    topic: TopicId,
+) -> Result<Option<String>, LakeError> {
+    let image = broker.metadata.image();
+    let Some(table) = image.lake.get(&topic).filter(|table| !table.dropped) else { return Ok(None) };
+
+    let loss = lost::of(store, table).await?;
+    let matters = |loss: &lost::Loss| {
+        loss.files.is_empty() || !loss.files.iter().all(|file| cold::is_given_up(&image, topic, file))
+    };
+    Ok(loss.filter(matters).map(|loss| loss.why))
+}
+
+/// The leave to remove files of a table that were listed before it was given.
+pub(crate) struct TableRemoval<'a> {
+    broker: &'a Broker,
+    lake: &'a Lake,
+}
+
+impl<'a> TableRemoval<'a> {
+    /// `None` if the table's files must stay, which the status then says. `has_replaced_rows`: some of the files were replaced by
+    /// others, and are the last copy of their rows if those are lost.
+    pub async fn ask(
+        broker: &'a Broker,
+        lake: &'a Lake,
+        topic: TopicId,
+        has_replaced_rows: bool,
+    ) -> Result<Option<TableRemoval<'a>>, LakeError> {
+        super::check_before_write(broker, lake).await?;
+        saves::fence(broker).await?;
+        super::fresh(broker, lake).await?;
+        note_fork(broker, lake, topic).await?;
+
+        let store = lake.store()?;
+        let table = broker
+            .metadata
+            .image()
+            .lake
+            .get(&topic)
+            .cloned()
+            .ok_or_else(|| Refused("the table was deleted".into()))?;
+        let marker = layout::fork_marker(&table.location);
+        let mut why_kept = store.size_of(&marker).await?.map(|_| forked(&store, &table.table, &marker));
+        if has_replaced_rows && let Some(why) = lack(broker, &store, topic).await? {
+            lake.lost.suspect(topic);
+            why_kept = Some(format!(
+                "table {} lacks files, and `lipno lake repair` may need its replaced ones: {why}",
+                table.table
+            ));
+        }
+
+        let mut kept = lake.findings.kept_files.lock();
+        let Some(why) = why_kept else {
+            kept.remove(&topic);
+            return Ok(Some(TableRemoval { broker, lake }));
+        };
+        kept.insert(topic, why);
+        Ok(None)
+    }
+
+    /// Removes objects for good.
+    pub async fn remove(&self, paths: Vec<String>, stop: &StopFlag) -> Result<(), LakeError> {
+        let store = self.lake.store()?;
+        for path in paths {
+            if stop.is_set() {
+                return Err(Stopped);
+            }
+            tracing::debug!("lake: nothing refers to {path}, removing it");
+            store.delete(&super::recent(self.broker, self.lake).await?, &path).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,100 @@
+//! The one place that removes or moves objects of the lake. Each call takes fresh `Evidence`.
+
+use super::{Store, StoreError, blocking, sync};
+use crate::LakeError;
+use futures::{StreamExt, stream};
+use object_store::path::Path as ObjectPath;
+use object_store::{Error, ObjectStoreExt};
+use std::time::Duration;
+use tokio::time::Instant;
+
+const MOVED_BYTES_MAX: u64 = 2 << 30;
+/// Evidence is refused at this age. Long work renews it at `RENEWED_AFTER`, so that a slow request does not fail the next.
+const VALID_FOR: Duration = Duration::from_secs(300);
+const RENEWED_AFTER: Duration = Duration::from_secs(10);
+
+/// Says that the lake is the one that the cluster remembers, and that no newer copy of the cluster has written it.
+#[derive(Clone, Debug)]
+pub struct Evidence {
+    root: String,
+    seen_at: Instant,
+}
+
+impl Evidence {
+    /// Only for the code that has looked; a house rule names it.
+    pub fn attest(store: &Store) -> Evidence {
+        Evidence { root: store.uri(""), seen_at: Instant::now() }
+    }
+
+    pub fn is_recent(&self) -> bool {
+        self.seen_at.elapsed() < RENEWED_AFTER
+    }
+}
+
+impl Store {
+    fn admit(&self, evidence: &Evidence) -> Result<(), StoreError> {
+        self.check_writable()?;
+        if evidence.root != self.uri("") || evidence.seen_at.elapsed() >= VALID_FOR {
+            return Err(StoreError::Refused("nothing is removed before the lake is checked again".into()));
+        }
+        Ok(())
+    }
+
+    /// Removes an object for good; one that is not there is removed already.
+    pub async fn delete(&self, evidence: &Evidence, path: &str) -> Result<(), StoreError> {
+        self.admit(evidence)?;
+
+        let name = ObjectPath::parse(path).map_err(Error::from)?;
+        match self.objects().await?.delete(&name).await {
+            Ok(()) | Err(Error::NotFound { .. }) => {}
+            Err(e) => return Err(e.into()),
+        }
+        let Some(local) = self.folder() else { return Ok(()) };
+        let file = local.root.join(path);
+        blocking(move || match file.parent().filter(|p| p.exists()) {
+            Some(folder) => sync(folder),
+            None => Ok(()),
+        })
+        .await
+    }
+
+    /// Removes the object with which a broker has just tested the store. No other name is taken.
+    pub async fn remove_test_file(&self, path: &str) -> Result<(), StoreError> {
+        match path.rsplit('/').next().is_some_and(|name| name.starts_with(crate::layout::PROOF)) {
+            true => self.delete(&Evidence::attest(self), path).await,
+            false => Err(StoreError::NotOurs(path.into())),
+        }
+    }
+
+    /// Removes objects in as few requests as possible, without waiting until that is durable.
+    pub async fn delete_all(&self, evidence: &Evidence, paths: Vec<String>) -> Result<(), StoreError> {
+        self.admit(evidence)?;
+
+        let names: Result<Vec<ObjectPath>, _> = paths.iter().map(ObjectPath::parse).collect();
+        let names = names.map_err(Error::from)?;
+        let mut done = self.objects().await?.delete_stream(stream::iter(names.into_iter().map(Ok)).boxed());
+        while let Some(result) = done.next().await {
+            match result {
+                Ok(_) | Err(Error::NotFound { .. }) => {}
+                Err(e) => return Err(e.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives an object another name, and replaces one that has it. In S3 that is a copy and a delete. It is not synced.
+    pub async fn rename(&self, evidence: &Evidence, from: &str, to: &str) -> Result<(), LakeError> {
+        self.admit(evidence)?;
+
+        let parse = |path: &str| ObjectPath::parse(path).map_err(|e| StoreError::from(Error::from(e)));
+        match self.objects().await?.rename(&parse(from)?, &parse(to)?).await {
+            // A bucket that requires conditional writes takes no copy.
+            Err(Error::PermissionDenied { .. }) => {}
+            done => return Ok(done.map_err(StoreError::from)?),
+        }
+        if let Some(bytes) = self.get(from, MOVED_BYTES_MAX).await? {
+            self.put_over(to, bytes).await?;
+        }
+        Ok(self.delete(evidence, from).await?)
+    }
+}
