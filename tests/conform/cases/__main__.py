@@ -137,6 +137,7 @@ def load_cases():
         monitoring,
         nearest,
         network_faults,
+        only_copy,
         produce_consume,
         programs,
         refusals,

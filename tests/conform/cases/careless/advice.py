@@ -14,7 +14,7 @@ from .traffic import PATIENCE_S, read_topic, unserved
 
 RECOVER = "lipno cluster recover"
 REPAIR = "lipno lake repair"
-CREATE_MARKER = re.compile(r"(?P<key>[^/]+/_lipno-cluster\.json) is missing.*?with the text (?P<text>\{.*?\})")
+CREATE_MARKER = re.compile(r"(?P<key>\w+/_lipno-cluster\.json) .*?with the text (?P<text>\{.*?\})")
 
 
 def successor(day: Day, lake: Lake, brokers: int) -> Deployment:
