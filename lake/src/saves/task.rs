@@ -24,7 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Refused, Retry};
 use tiering::crash_points;
-use tiering::store::Store;
+use tiering::store::{PutError, Store};
 
 /// The least time between two saves that somebody waits for, and the pause after a failure.
 const ASKED_PAUSE: Duration = Duration::from_millis(20);
@@ -49,6 +49,8 @@ struct Task<'a> {
     anchor: u64,
     /// The lake has lost a save that the newest one needs.
     is_chain_broken: bool,
+    /// The paths of parts that no save can name, because their attempt has not stored one.
+    unnamed_parts: Vec<String>,
     /// The image and the notes of the last save that counted, or else the notes of the newest one in the lake.
     last: Option<Arc<Image>>,
     notes: Notes,
@@ -89,6 +91,7 @@ async fn save(broker: &Arc<Broker>, lake: &Lake) {
             line: String::new(),
             anchor: 0,
             is_chain_broken: false,
+            unnamed_parts: Vec::new(),
             last,
             notes,
             whole: (0, 0),
@@ -227,10 +230,38 @@ impl Task<'_> {
         }
     }
 
-    async fn put_part(&self, store: &Store, bytes: &[u8]) -> Result<String, LakeError> {
+    async fn put_part(&mut self, store: &Store, bytes: &[u8]) -> Result<String, LakeError> {
         let name = crate::write::commit::uuid_text(self.broker);
-        store.put(&format!("{}/{name}", format::parts(&self.line)), vec![format::pack(&[bytes])?]).await?;
+        let path = format!("{}/{name}", format::parts(&self.line));
+        store.put(&path, vec![format::pack(&[bytes])?]).await?;
+        self.unnamed_parts.push(path);
         Ok(name)
+    }
+
+    async fn put_save(&mut self, store: &Store, number: u64, object: bytes::Bytes) -> Result<(), LakeError> {
+        let parts = std::mem::take(&mut self.unnamed_parts);
+        let stored = store.put(&format::path(&self.line, number), vec![object]).await;
+        if let Err(PutError::NotStored(_)) = stored {
+            self.unnamed_parts = parts;
+        }
+        Ok(stored?)
+    }
+
+    /// Keeps saves that fail from leaving a pile. What stays is removed by its age after a whole save.
+    async fn remove_unnamed_parts(&mut self, store: &Store) {
+        let paths = std::mem::take(&mut self.unnamed_parts);
+        if paths.is_empty() {
+            return;
+        }
+
+        let removal = async {
+            Ok::<_, LakeError>(
+                store.delete_all(&evidence::recent(self.broker, self.lake).await?, paths).await?,
+            )
+        };
+        if let Err(why) = removal.await {
+            tracing::info!("lake: the parts of a failed save stay for now: {why}");
+        }
     }
 
     /// Adds the group offsets to `notes` if they are due. A save goes on without them, because releases wait for it.
@@ -279,6 +310,7 @@ impl Task<'_> {
         if before.is_none() {
             self.lake.store_of(&self.broker.metadata.image(), &self.line).await?;
             // What an earlier attempt has stored may be named by no save.
+            self.remove_unnamed_parts(store).await;
             self.records.iter_mut().for_each(|records| records.part = None);
             (self.offsets, self.offsets_due_ms) = (None, 0);
         }
@@ -292,7 +324,10 @@ impl Task<'_> {
             };
             let part = match &records.part {
                 Some(part) => part.clone(),
-                None => self.put_part(store, &records.encode()?).await?,
+                None => {
+                    let bytes = records.encode()?;
+                    self.put_part(store, &bytes).await?
+                }
             };
             self.records.get_mut(at).into_iter().for_each(|records| records.part = Some(part.clone()));
             notes.records.insert(name.into(), part);
@@ -316,7 +351,7 @@ impl Task<'_> {
             tokio::task::spawn_blocking(move || Save::encode(&head, &said, &of, before.as_deref(), &secret));
         let object = encode.await.map_err(|e| Retry(e.to_string()))??;
         crash_points::reached(crash_points::SAVE);
-        store.put(&format::path(&self.line, number), vec![object]).await?;
+        self.put_save(store, number, object).await?;
         crash_points::reached(crash_points::SAVED);
         Ok((image, notes, follows.is_none()))
     }

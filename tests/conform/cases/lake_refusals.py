@@ -166,3 +166,19 @@ def shared_without_deletes(context: Context) -> None:
                 assert "files cannot be removed" in broker.lake_command("status")["store_error"]
         finally:
             cluster.kill()
+
+
+@case("refusals: saves that keep failing leave no pile of parts", needs=["minio"])
+def failing_saves(context: Context) -> None:
+    refused = 0
+
+    def rule(request: Request) -> Answer:
+        nonlocal refused
+        is_save = request.method == "PUT" and bool(re.search(r"_lipno-saves/lipno/\d{20}$", request.path))
+        refused += is_save
+        return DENIED if is_save else None
+
+    with behind(context, rule, "lake.saves=true") as (broker, store):
+        wait_for("six attempts", lambda: refused >= 6)
+        broker.kill()
+        assert len([key for key in s3.keys(store.port) if "/parts/" in key]) <= 1
