@@ -343,11 +343,21 @@ fn shared(files: &[DataFile]) -> BTreeSet<String> {
 async fn advance(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
-    (topic, kept): (TopicId, &Kept),
+    table: (TopicId, &Kept),
     is_lost: bool,
     stop: &StopFlag,
 ) -> Result<Ran, LakeError> {
     crate::evidence::check_before_write(broker, lake).await?;
+    commit_next(broker, lake, table, is_lost, stop).await
+}
+
+async fn commit_next(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    (topic, kept): (TopicId, &Kept),
+    is_lost: bool,
+    stop: &StopFlag,
+) -> Result<Ran, LakeError> {
     let (store, held, term, image) =
         (lake.store()?, JobFiles::new(broker, lake, topic), role::term(broker), broker.metadata.image());
     let Some(table) = image.lake.get(&topic).filter(|t| is_due(broker, &image, (topic, kept), t)) else {

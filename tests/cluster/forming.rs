@@ -126,7 +126,8 @@ fn a_wrong_secret_and_a_folder_of_another_cluster_are_refused() {
 /// `tests/compat/README.md` says what is in the folder.
 #[test]
 fn others_join_the_folder_of_a_release() {
-    let mut rig = Rig::planned(3, &["offsets.retention.minutes=100000000"]);
+    // Its tables name the path at which it was made, so here they are a moved lake, which is not healthy.
+    let mut rig = Rig::planned(3, &["offsets.retention.minutes=100000000", "lake.mode=off"]);
     let packed = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/a93799e.tar.zst")).unwrap();
     let (tar, data) = (rig.dir.path().join("release.tar"), &rig[1].spec.data);
     std::fs::write(&tar, Codec::Zstd.decompress(&packed, 1 << 30).unwrap()).unwrap();

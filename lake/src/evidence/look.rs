@@ -72,6 +72,7 @@ pub async fn find_line(store: &Store, image: &Image, usual: &str) -> Result<Save
 
 /// Where the tables say that they are, if that is not here. The first table that can be read decides.
 pub(super) async fn other_place(
+    broker: &Broker,
     lake: &Lake,
     store: &Store,
     image: &Image,
@@ -80,9 +81,13 @@ pub(super) async fn other_place(
         return Ok(None);
     }
 
-    let tables = Vec::from_iter(
-        image.lake.values().filter(|table| !table.metadata.is_empty() && !table.dropped).cloned(),
-    );
+    // A table that gets no rows any more must not hold up those that have begun again here.
+    let written = image
+        .lake
+        .iter()
+        .filter(|(id, _)| broker.topics.by_id(**id).is_some_and(|topic| crate::wants(&topic)));
+    let tables =
+        Vec::from_iter(written.map(|(_, table)| table.clone()).filter(|table| !table.metadata.is_empty()));
     for table in tables {
         match record::metadata(store, &table).await {
             Err(Damaged(_)) => continue,
@@ -113,7 +118,7 @@ pub(super) async fn standing(
         return Ok(Own { line: usual.clone() });
     }
     // First, because the saves of a copy say nothing about who writes the original.
-    if let Some(why) = other_place(lake, store, &before).await? {
+    if let Some(why) = other_place(broker, lake, store, &before).await? {
         return Ok(InDoubt(format!(
             "{why}. To go on from a copy, make a cluster from it with `lipno restore`"
         )));

@@ -183,7 +183,7 @@ pub(crate) async fn check_before_repair(broker: &Broker, lake: &Lake) -> Result<
         return Err(Refused("a drill only reads the lake".into()));
     }
 
-    let moved = look::other_place(lake, &*lake.store()?, &broker.metadata.image()).await?;
+    let moved = look::other_place(broker, lake, &*lake.store()?, &broker.metadata.image()).await?;
     moved.map_or(Ok(()), |why| Err(Refused(why)))
 }
 

@@ -23,7 +23,11 @@ pub(super) async fn is_forked(broker: &Broker, store: &Store, topic: TopicId) ->
     let table = broker.metadata.image().lake.get(&topic).filter(|table| !table.is_unverified).cloned();
     let Some(table) = table else { return Ok(false) };
 
-    let hint = crate::publish::version_hint::read(store, &table.location).await?;
+    let hint = match crate::publish::version_hint::read(store, &table.location).await {
+        // No broker has written that, and the next commit replaces it.
+        Err(LakeError::Damaged(_)) => None,
+        hint => hint?,
+    };
     let is_ahead = || broker.metadata.image().lake.get(&topic).is_some_and(|now| hint > Some(now.version));
     if !is_ahead() {
         return Ok(false);
