@@ -415,14 +415,11 @@ async fn commit_next(
     // An earlier copy of the command may have been accepted. The next run sees that.
     record::accepted(answer).map_err(|why| LakeError::Conflict(why.to_string()))?;
     // With saves, a version is copied once it is saved.
-    if broker.metadata.image().saves.is_on {
-        return Ok(ran);
+    if !broker.metadata.image().saves.is_on {
+        let evidence = crate::evidence::recent(broker, lake);
+        lake.copies.copy(&store, &latest.location, latest.version + 1, metadata.bytes, evidence).await?;
     }
-    let evidence = crate::evidence::recent(broker, lake);
-    lake.copies
-        .copy(&store, &latest.location, latest.version + 1, metadata.bytes, evidence)
-        .await
-        .map(|()| ran)
+    Ok(ran)
 }
 
 async fn addition(
