@@ -76,9 +76,15 @@ def recover(day: Day) -> None:
     live.start()
 
 
+def create_marker_if_told(day: Day, message: str) -> None:
+    if marker := CREATE_MARKER.search(message):
+        day.live.lake.write(marker["key"], marker["text"].encode())
+
+
 def repair(day: Day, topic: str) -> bool:
     done = day.live.run("lake", "repair", topic, "--yes", "--accept-gaps")
     if done.returncode != 0:
+        create_marker_if_told(day, done.stderr)
         return False
 
     owed = {record for record in day.live.owed.records() if record.topic == topic}
@@ -109,8 +115,7 @@ def follow_messages(day: Day) -> bool:
     if RECOVER in problems:
         recover(day)
         return True
-    if marker := CREATE_MARKER.search(problems):
-        day.live.lake.write(marker["key"], marker["text"].encode())
+    create_marker_if_told(day, problems)
 
     for topic in day.live.partitions:
         if error := day.live.table(topic).get("error"):
