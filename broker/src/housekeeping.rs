@@ -117,6 +117,7 @@ fn check_retention(broker: &Arc<Broker>) {
                 move |_| {
                     let n = p.enforce_retention(now, below)?;
                     if n > 0 {
+                        tiering::crash_points::reached(tiering::crash_points::RELEASE);
                         tracing::info!("{}-{}: {n} old segments deleted", p.topic, p.id.partition.0);
                     }
                     Ok(())
