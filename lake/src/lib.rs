@@ -480,7 +480,12 @@ async fn clean(
     table: &LakeTable,
 ) -> Result<(), LakeError> {
     let store = lake.store_of(image, layout::namespace(&table.location)).await?;
-    if !store.is_folder() || table.is_unverified {
+    if table.is_unverified {
+        // A restore may have found it damaged, which the status must say before a reader meets it.
+        lake.lost.suspect(topic);
+        return Ok(());
+    }
+    if !store.is_folder() {
         return Ok(());
     }
     let Some(_alone) = cluster::role::alone(broker, lake).await else { return Ok(()) };

@@ -183,6 +183,7 @@ pub async fn prove(
     };
     let lag_offsets = logs.iter().zip(&reports).map(lag).sum();
     if seen.table.is_unverified && reports.iter().all(Report::is_ok) {
+        crate::evidence::tables::note_fork(broker, lake, topic.id).await?;
         let trusted = broker.metadata.propose(Command::TrustLakeTable { topic: topic.id }).await;
         trusted.map_err(|e| {
             Retry(format!("the table equals its log, but that could not be noted: {e}. Run it again"))

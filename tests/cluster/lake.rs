@@ -76,6 +76,12 @@ fn only_the_sole_writer_removes_files_and_after_a_recovery_only_of_verified_tabl
     assert!(gets_rows(&rig, 2, 30)["warning"].as_str().unwrap().contains("lipno lake verify"));
     assert!(file.exists(), "a commit that this broker missed may name it");
     assert_eq!(lake(&rig, 2, &["verify", "t"]).0, 0);
+
+    // It is there if broker 2 had not heard of the last commit.
+    let marker = shared.path().join("lipno/t/metadata/_lipno-keep-files");
+    if marker.exists() {
+        std::fs::remove_file(marker).unwrap();
+    }
     eventually("it is swept", || file.exists(), |exists| !exists);
 }
 

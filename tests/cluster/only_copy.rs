@@ -55,10 +55,10 @@ fn with_saved_records(brokers: i32) -> Rig {
     rig
 }
 
-fn recover(rig: &Rig) -> (i32, String) {
+fn recover(rig: &Rig, flags: &[&str]) -> (i32, String) {
     let data = rig[1].spec.data.display().to_string();
     let url = format!("lake.url={}", folder(rig).display());
-    lipno(&["cluster", "recover", "--data-dir", &data, "--yes", "--set", &url])
+    lipno(&[&["cluster", "recover", "--data-dir", &data, "--yes", "--set", &url], flags].concat())
 }
 
 #[track_caller]
@@ -228,6 +228,98 @@ fn an_old_folder_without_saves_keeps_the_files_of_the_newer_one() {
     eventually("the sweep", || newest.exists(), |exists| !exists);
 }
 
+/// Waits until the version hint of table t names a version with so many rows. With saves, that version is saved then.
+#[track_caller]
+fn is_hinted(writer: &Rig, lake_owner: &Rig, rows: i64) {
+    let version = gets_rows(writer, 1, rows)["version"].as_u64();
+    let hint = folder(lake_owner).join("lipno/t/metadata/version-hint.text");
+    let read = || fs::read_to_string(&hint).ok()?.parse::<u64>().ok();
+    eventually("the hint", read, |hinted| *hinted >= version);
+}
+
+/// Waits until a sweep has spared the files of table t, or has taken `file`.
+#[track_caller]
+fn outlasts_sweeps(rig: &mut Rig, file: &Path) {
+    restart_with(rig, "lake.upkeep.interval.ms=100");
+    rig.until(1, "a sweep", |status| status.to_string().contains("_lipno-keep-files") || !file.exists())
+        .unwrap();
+    assert!(file.exists());
+}
+
+#[test]
+fn an_old_folder_that_is_recovered_without_its_saves_keeps_the_later_files() {
+    let mut rig = with_saved_records(1);
+    let backup = rig.dir.path().join("backup");
+    rig.kill(&[1]).unwrap();
+    copy_folder(&rig[1].spec.data, &backup);
+
+    rig.start(&[1]).unwrap();
+    fill(&mut rig.router(), "t", 300..320);
+    is_hinted(&rig, &rig, 320);
+    rig.kill(&[1]).unwrap();
+    let newest = data_files(&folder(&rig)).into_iter().max().unwrap();
+
+    rig.wipe(1);
+    fs::rename(backup, &rig[1].spec.data).unwrap();
+    fs::remove_dir_all(folder(&rig).join("_lipno-saves")).unwrap();
+    assert_eq!(recover(&rig, &["--lake-is-lost"]).0, 0);
+    rig.start(&[1]).unwrap();
+    fill(&mut rig.router(), "t", 300..310);
+    is_saved(&rig, 1, "t", 310);
+    assert_eq!(lake(&rig, 1, &["verify", "t"]).0, 0);
+
+    outlasts_sweeps(&mut rig, &newest);
+}
+
+#[test]
+fn a_file_that_arrives_after_a_restore_is_kept() {
+    let mut old = with_saved_records(1);
+    fill(&mut old.router(), "t", 300..301);
+    is_saved(&old, 1, "t", 301);
+    old.kill(&[1]).unwrap();
+    let late = data_files(&folder(&old)).into_iter().max().unwrap();
+    let away = old.dir.path().join("away");
+    fs::rename(&late, &away).unwrap();
+
+    let (mut new, _) = restored(&old, 1, &[]);
+    gets_rows(&new, 1, 300);
+    fs::rename(away, &late).unwrap();
+
+    outlasts_sweeps(&mut new, &late);
+}
+
+#[test]
+fn a_rebuild_after_a_recovery_keeps_the_files_of_the_other_cluster() {
+    let one_snapshot =
+        ["lake.snapshot.retention.ms=1", "lake.snapshot.hourly.days=0", "lake.snapshots.min=1"];
+    let mut old =
+        started(planned(1, &[&QUICK[..], &one_snapshot, &[NO_MAINTENANCE, "lake.saves=true"]].concat()));
+    let mut router = old.router();
+    create(&mut router, "t", &[], &[("lake.format", "typed")]);
+    fill(&mut router, "t", 0..20);
+    is_hinted(&old, &old, 20);
+    set(&mut router, "t", RARE_COMMITS);
+    fill(&mut router, "t", 20..21);
+    old.kill(&[1]).unwrap();
+
+    let (mut new, mut router) = restored(&old, 1, &[]);
+    set(&mut router, "t", ("lake.commit.interval.ms", "100"));
+    fill(&mut router, "t", 20..21);
+    is_hinted(&new, &old, 21);
+    new.take(1).unwrap().terminate().unwrap();
+    let theirs = data_files(&folder(&old)).into_iter().max().unwrap();
+
+    let (code, told) = recover(&old, &[]);
+    assert!(code == 0 && told.contains("Table t has rows of another cluster"), "{told}");
+    old.start(&[1]).unwrap();
+    gets_rows(&old, 1, 21);
+    assert_eq!(lake(&old, 1, &["rebuild", "t"]).0, 0);
+    fill(&mut old.router(), "t", 21..22);
+    gets_rows(&old, 1, 22);
+
+    outlasts_sweeps(&mut old, &theirs);
+}
+
 /// The old cluster has 40 records that no table has when a restore takes its lake over. It is recovered afterwards.
 fn recovered_after_a_restore(flags: &[&str], meanwhile: impl FnOnce(&Rig, &mut Router)) -> Rig {
     let mut old = with_saved_records(1);
@@ -240,7 +332,7 @@ fn recovered_after_a_restore(flags: &[&str], meanwhile: impl FnOnce(&Rig, &mut R
     meanwhile(&new, &mut router);
     new.take(1).unwrap().terminate().unwrap();
 
-    assert_eq!(recover(&old).0, 0);
+    assert_eq!(recover(&old, &[]).0, 0);
     old.start(&[1]).unwrap();
     status_says(&old, "records are set aside");
     old
@@ -379,7 +471,7 @@ fn a_drill_serves_the_lake_and_changes_nothing_in_it() {
     status_says(&drill, "this cluster is a drill");
     router.insist(&To::Any, |client| client.delete_topic("t")).unwrap();
     drill.take(1).unwrap().terminate().unwrap();
-    assert!(recover(&drill).1.contains("is a drill"));
+    assert!(recover(&drill, &[]).1.contains("is a drill"));
     assert!(contents(&folder(&live)) == before);
 
     live.start(&[1]).unwrap();

@@ -210,7 +210,9 @@ async fn without_last_save(broker: &Broker, store: &Store, line: String) -> Resu
 
     let cold_topics = Vec::from_iter(image.cold.keys().filter_map(|id| image.topics.get(id)).cloned());
     for topic in cold_topics {
-        if tables::is_forked(broker, store, topic.id).await? {
+        // A recovery takes tables back on purpose.
+        let is_recovered = image.lake.get(&topic.id).is_some_and(|table| table.is_unverified);
+        if !is_recovered && tables::is_forked(broker, store, topic.id).await? {
             return give_way(broker, store, image.cluster_id.clone()).await;
         }
         if tables::lack(broker, store, topic.id).await?.is_some() {

@@ -9,6 +9,7 @@ mod look;
 pub(crate) mod tables;
 
 pub use look::{SaveLine, find_line};
+pub use tables::mark_fork;
 
 use crate::Lake;
 use crate::cluster::role;

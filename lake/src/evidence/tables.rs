@@ -7,7 +7,7 @@ use crate::record::accepted;
 use crate::status::lost;
 use crate::{Lake, cold, saves};
 use lipno_broker::broker::Broker;
-use metadata::Command;
+use metadata::{Command, Image, LakeTable};
 use protocol::ids::TopicId;
 use tiering::LakeError::{self, Refused, Stopped};
 use tiering::layout;
@@ -19,8 +19,7 @@ const FORK_MARKER_TEXT: &str = "Two copies of a Lipno cluster have written this 
 
 /// Whether the lake has a version of the table that the cluster has not committed.
 pub(super) async fn is_forked(broker: &Broker, store: &Store, topic: TopicId) -> Result<bool, LakeError> {
-    // A recovery takes tables back on purpose.
-    let table = broker.metadata.image().lake.get(&topic).filter(|table| !table.is_unverified).cloned();
+    let table = broker.metadata.image().lake.get(&topic).cloned();
     let Some(table) = table else { return Ok(false) };
 
     let hint = match crate::publish::version_hint::read(store, &table.location).await {
@@ -38,20 +37,40 @@ pub(super) async fn is_forked(broker: &Broker, store: &Store, topic: TopicId) ->
     Ok(is_ahead())
 }
 
+/// Keeps all files of the table at `location`, until an operator deletes the marker. Returns the marker's path.
+pub async fn mark_fork(store: &Store, location: &str) -> Result<String, LakeError> {
+    let marker = layout::fork_marker(location);
+    store.put_over(&marker, FORK_MARKER_TEXT.into()).await?;
+    store.settle(&[&marker]).await?;
+    Ok(marker)
+}
+
+/// Whether the lake may have versions of this table that no save tells of.
+fn may_be_forked(image: &Image, table: &LakeTable) -> bool {
+    let has_gone_back = table.is_unverified && !image.is_drill() && !image.is_replaced();
+    (image.saves.number == 0 || has_gone_back) && !wrong::is(Rule::RemovalWithoutEvidence)
+}
+
+/// The topics for which `note_fork` asks the lake.
+pub(crate) fn to_check(image: &Image) -> Vec<TopicId> {
+    image.lake.iter().filter(|(_, table)| may_be_forked(image, table)).map(|(topic, _)| *topic).collect()
+}
+
 /// Marks a table that is forked. Call it before anything that writes its version hint.
 pub(crate) async fn note_fork(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
     let image = broker.metadata.image();
-    let is_guarded = image.saves.number == 0 && !wrong::is(Rule::RemovalWithoutEvidence);
-    let Some(table) = image.lake.get(&topic).filter(|_| is_guarded) else { return Ok(()) };
+    let Some(table) = image.lake.get(&topic).filter(|table| may_be_forked(&image, table)) else {
+        return Ok(());
+    };
 
     let store = lake.store()?;
     if is_forked(broker, &store, topic).await? {
         // The newer copy may have switched saves on, which is a reason to write nothing at all.
-        super::fresh(broker, lake).await?;
+        if image.saves.number == 0 {
+            super::fresh(broker, lake).await?;
+        }
 
-        let marker = layout::fork_marker(&table.location);
-        store.put_over(&marker, FORK_MARKER_TEXT.into()).await?;
-        store.settle(&[&marker]).await?;
+        let marker = mark_fork(&store, &table.location).await?;
         lake.findings.kept_files.lock().insert(topic, forked(&store, &table.table, &marker));
     }
 
@@ -67,8 +86,8 @@ pub(crate) async fn note_fork_once(broker: &Broker, lake: &Lake, topic: TopicId)
 
 fn forked(store: &Store, table: &str, marker: &str) -> String {
     format!(
-        "two copies of this cluster have written table {table}, as after a start from a backup. Once only one runs, and you do not \
-         need the other's rows, delete {}",
+        "two copies of this cluster have written table {table}, as after a start from a backup, a recovery or a restore. Once only \
+         one runs, and you do not need the other's rows, delete {}",
         store.uri(marker)
     )
 }

@@ -179,8 +179,8 @@ impl Task<'_> {
             return Ok(());
         }
         self.find_line(&image).await?;
-        // From the first save on, only the saves are asked whether a newer copy of the cluster has written the lake.
-        for topic in Vec::from_iter(image.lake.keys().copied().filter(|_| image.saves.number == 0)) {
+        // A save is followed by version hints, which would hide that a newer copy of the cluster has written a table.
+        for topic in evidence::tables::to_check(&image) {
             evidence::tables::note_fork_once(self.broker, self.lake, topic).await?;
         }
         let store = self.lake.store()?;

@@ -205,8 +205,8 @@ fn report_text(r: &Report) -> String {
     lines.push(match r.save {
         Some(number) => format!("Tables go on from save {number}, so cold partitions keep all records that it has. Keep a copy of the new secret \
              elsewhere, because a restore needs it for users and ACLs."),
-        None => "Tables go back to what this broker last heard of. Copy the lake now if you want their later rows, because those files \
-         are deleted once `lipno lake verify` has passed.".into(),
+        None => "Tables go back to what this broker last heard of. Copy the lake now if you want their later versions. The files \
+         of later rows stay, and `lipno cluster status` names their tables.".into(),
     });
     lines.extend(r.warnings.iter().cloned());
     lines.push(

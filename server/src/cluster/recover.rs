@@ -26,6 +26,7 @@ use storage::dir::Meta;
 use storage::set_aside::{self, KeptOffsets};
 use storage::{LogError, RealDisk};
 use tiering::LakeError;
+use tiering::store::Store;
 
 /// How long the saves may take to read, and how long a lake is asked for some that this broker has not heard of.
 const READ_WAIT: Duration = Duration::from_secs(120);
@@ -189,6 +190,9 @@ async fn join(
     if damage.is_some() {
         restore::doubt_tables(&mut image);
     }
+    if newest.image.cluster_id != before.cluster_id {
+        warnings.extend(keep_other_rows(&reader.store, before, &image).await?);
+    }
     let stamp = (identity::random_uuid(), Clock::new().now().wall_ms);
     newest.notes.is_stopped = false;
     reader.take_over(newest.top, &mut image, &newest.notes, new, stamp).await?;
@@ -202,6 +206,29 @@ async fn join(
     // They may have records that only the lost brokers had.
     move_beyond(reader, &image, newest.top + 1, newest.head.at_ms, &[]).await?;
     Ok((image, newest.head.number))
+}
+
+/// Marks the tables to which another cluster has added rows, and returns a warning for each. The log of a topic that is not cold
+/// stays as it is, so a rebuild would replace those rows with this broker's records.
+async fn keep_other_rows(store: &Store, before: &Image, after: &Image) -> Result<Vec<String>, LakeError> {
+    let mut warnings = Vec::new();
+    for (topic, table) in &after.lake {
+        let has_grown =
+            table.offsets != before.lake.get(topic).map(|old| old.offsets.clone()).unwrap_or_default();
+        if !has_grown || table.dropped || after.cold.contains_key(topic) || !before.topics.contains_key(topic)
+        {
+            continue;
+        }
+
+        let marker = lake::evidence::mark_fork(store, &table.location).await?;
+        warnings.push(format!(
+            "Table {} has rows of another cluster, which consumers do not get, and `lipno lake rebuild` may replace. Their files stay \
+             until you delete {}.",
+            table.table,
+            store.uri(&marker)
+        ));
+    }
+    Ok(warnings)
 }
 
 fn names(image: &Image, is_meant: impl Fn(&metadata::Partition) -> bool) -> Vec<String> {

@@ -234,6 +234,9 @@ async fn carry_out(job: &Job<'_>, reader: &mut Reader, mut plan: Plan, fence: u6
     if plan.report.newer_saves > 0 {
         source::keep_saves(reader).await?;
     }
+    for location in plan.tables.values().filter_map(|table| table.awaits_files_at.as_ref()) {
+        lake::evidence::mark_fork(&reader.store, location).await?;
+    }
     let rewritten = rewrite::tables(job, &reader.store, &mut plan).await?;
 
     plan.notes.offsets = vec![groups::store(reader, &plan.offsets).await?];

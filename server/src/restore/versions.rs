@@ -113,6 +113,8 @@ pub struct TablePlan {
     pub original: Option<String>,
     /// Some save has a newer version, whose files no sweep may get.
     pub goes_back: bool,
+    /// Its location, if it has given up rows whose files may still arrive there.
+    pub awaits_files_at: Option<String>,
     /// Some of its objects are not where its metadata says.
     pub is_displaced: bool,
     /// The image of the other save whose version it gets.
@@ -248,6 +250,9 @@ impl<'a> Chooser<'a> {
                     "{damage}. It gets the version of save {}, which is whole and has {change}",
                     save.head.number
                 ));
+                if excess(&saved.offsets, &version.record.offsets) > 0 {
+                    plan.awaits_files_at = Some(saved.location.clone());
+                }
                 plan.version = version;
                 plan.other = Some(save.image.clone());
                 plan.goes_back = true;
