@@ -14,7 +14,7 @@ from .cluster import Cluster
 from .cold import COLD, QUICK, values, wait_released
 from .front import Answer, Request
 from .lake_cluster import wait_for_writers
-from .lake_engines import create, send
+from .lake_engines import create, delete, send, wait_for_lake
 from .lake_rebuild import alter
 from .published import numbers
 from .schemas import expect, settled, status
@@ -75,7 +75,12 @@ def no_deletes(context: Context) -> None:
         assert "cannot be saved" not in broker.log_text()
         expect(status(broker, "t")["error"], None)
 
+        # So few commits may leave nothing to remove, but a dropped table does.
         is_denied = False
+        create(broker.bootstrap, "gone", lake_on_topic_delete="drop")
+        send(broker.bootstrap, "gone", numbers(0))
+        wait_for_lake(broker.lake_command, "gone")
+        delete(broker.bootstrap, "gone")
         wait_for("a delete succeeds", lambda: not broker.lake_command("status")["store_error"])
 
 
