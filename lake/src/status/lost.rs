@@ -149,11 +149,24 @@ async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
     }
 }
 
+/// Sleeps for `pause`, or until a table that lacks files is repaired, which another broker may do.
+async fn rest(broker: &Broker, lake: &Lake, pause: Duration) {
+    let harmed = lake.lost.topics();
+    let repairs = || Vec::from_iter(harmed.iter().map(|topic| Some(table(broker, *topic)?.repair.clone())));
+    let before = repairs();
+
+    let mut left = pause;
+    while !left.is_zero() && repairs() == before {
+        tokio::time::sleep(left.min(PAUSE)).await;
+        left = left.saturating_sub(PAUSE);
+    }
+}
+
 /// Runs until the broker stops.
 pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
     let (mut last, mut pause) = (None, PAUSE);
     while role::until_writer(&broker).await {
-        tokio::time::sleep(pause).await;
+        rest(&broker, &lake, pause).await;
         let (b, l, began_ms) = (broker.clone(), lake.clone(), broker.clock.mono_ms());
         let look = async move {
             let store = l.store().ok()?;
