@@ -116,6 +116,9 @@ def follow_messages(day: Day) -> bool:
         recover(day)
         return True
     create_marker_if_told(day, problems)
+    if "the lake cannot be written" in problems:
+        status = json.loads(day.live.run("lake", "status").stdout)
+        create_marker_if_told(day, status.get("store_error") or "")
 
     for topic in day.live.partitions:
         if error := day.live.table(topic).get("error"):

@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -18,7 +19,7 @@ from typing import Any
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
 from ..broker import Broker
-from .judge import Acked, Judge, Ledger, among, on_disks
+from .judge import Acked, Judge, Ledger, among, in_segments
 from .lakes import Lake
 from .traffic import CLIENT, PATIENCE_S, Load
 
@@ -190,6 +191,10 @@ class Deployment:
     def ask(self, *words: str) -> Any:
         """What a command prints that must succeed."""
         done = self.run(*words)
+        if advised := re.search(r"These namespaces have saves: (\w+)\.", done.stderr):
+            self.configs["lake.namespace"] = advised[1]
+            done = self.run(*words)
+
         assert done.returncode == 0, f"lipno {' '.join(words)}: {done.stdout} {done.stderr}"
         return json.loads(done.stdout.splitlines()[-1])
 
@@ -243,7 +248,9 @@ class Deployment:
         return set(wait_until("each partition takes records", arrived))
 
     def has_released(self, records: set[Acked]) -> bool:
-        return not any(record.topic in self.cold_topics for record in among(records, on_disks(self.folders)))
+        """Only live logs count, because one that is set aside stays whole."""
+        logs = [log for data in self.folders for log in data.glob("logs/*") if log.name != "set-aside"]
+        return not any(record.topic in self.cold_topics for record in among(records, in_segments(logs)))
 
     def wait_released(self) -> None:
         records = self.next_records()
