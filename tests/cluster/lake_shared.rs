@@ -259,12 +259,15 @@ fn a_broker_with_another_lake_writes_nothing_and_says_so() {
     let claim = folder(&rig).join("lipno/_lipno-cluster.json");
     std::fs::rename(&claim, other.join("claim")).unwrap();
     rig[3].spec = right;
-    rig.heal();
-    told(&rig, "is not the same folder as that of the other brokers");
+    // The others may miss the claim as well, so the cluster need not be healthy.
+    rig.start(&[3]).unwrap();
+    for words in ["is not the same folder as that of the other brokers", "If no broker has"] {
+        rig.until(3, words, |status| status.to_string().contains(words)).unwrap();
+    }
     assert!(!claim.exists());
     std::fs::rename(other.join("claim"), &claim).unwrap();
     written_by(&rig, &ALL);
-    assert_eq!(lake(&rig, 3, &["status"]).1["store_error"], Value::Null);
+    eventually("no error", || lake(&rig, 3, &["status"]).1, |s| s.get("store_error") == Some(&Value::Null));
 }
 
 #[test]

@@ -197,7 +197,12 @@ impl Joiner<'_> {
         let store = self.lake.store().map_err(|e| Hindrance::Trouble(e.into()))?;
         let is_claimed = tiering::claim::is_claimed(&store, &shared.namespace).await;
         if !is_claimed.map_err(|e| Hindrance::Trouble(format!("lake.url: {e}")))? {
-            return Err(not_the_same(&store, "it lacks the files that they wrote"));
+            return Err(Hindrance::Trouble(format!(
+                "{}. If no broker has {} and this is all that is left of the lake, create that file with the text {}",
+                not_the_same(&store, "it lacks the files that they wrote"),
+                tiering::claim::marker(&shared.namespace),
+                tiering::claim::content(&image.cluster_id)
+            )));
         }
         self.lake.store_of(image, &shared.namespace).await.map_err(|e| Hindrance::Trouble(e.into()))?;
         let me = self.broker.me;
@@ -217,7 +222,10 @@ impl Joiner<'_> {
         }
         match (seen.contains(&Ok(true)), seen.contains(&Ok(false))) {
             (true, _) => Ok(()),
-            (false, true) => Err(not_the_same(&store, "they do not find a file that it has just written")),
+            (false, true) => Err(Hindrance::Trouble(not_the_same(
+                &store,
+                "they do not find a file that it has just written",
+            ))),
             (false, false) => {
                 let seen = Vec::from_iter(seen.iter().map(|said| said.as_ref().map_err(ToString::to_string)));
                 Err(Hindrance::Passing(format!("no other writer answers: {seen:?}")))
@@ -226,15 +234,13 @@ impl Joiner<'_> {
     }
 }
 
-fn not_the_same(store: &Store, because: &str) -> Hindrance {
+fn not_the_same(store: &Store, because: &str) -> String {
     let (what, advice) = match store.is_folder() {
         true => ("folder", "Mount the same file system at this path on all brokers"),
         false => ("bucket", "Give all brokers the same lake.s3.endpoint"),
     };
     let uri = store.uri("");
-    Hindrance::Trouble(format!(
-        "its {uri} is not the same {what} as that of the other brokers: {because}. {advice}"
-    ))
+    format!("its {uri} is not the same {what} as that of the other brokers: {because}. {advice}")
 }
 
 /// Whether this broker finds the proof that another one has just stored.
