@@ -164,6 +164,14 @@ async fn rest(broker: &Broker, lake: &Lake, pause: Duration) {
 
 /// Runs until the broker stops.
 pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
+    if !role::until_writer(&broker).await {
+        return;
+    }
+    // A restore may have found these damaged, which the status must say even if no record or reader comes.
+    for (topic, _) in broker.metadata.image().lake.iter().filter(|(_, table)| table.is_unverified) {
+        lake.lost.suspect(*topic);
+    }
+
     let (mut last, mut pause) = (None, PAUSE);
     while role::until_writer(&broker).await {
         rest(&broker, &lake, pause).await;
