@@ -480,12 +480,7 @@ async fn clean(
     table: &LakeTable,
 ) -> Result<(), LakeError> {
     let store = lake.store_of(image, layout::namespace(&table.location)).await?;
-    if table.is_unverified {
-        // A restore may have found it damaged, which the status must say before a reader meets it.
-        lake.lost.suspect(topic);
-        return Ok(());
-    }
-    if !store.is_folder() {
+    if table.is_unverified || !store.is_folder() {
         return Ok(());
     }
     let Some(_alone) = cluster::role::alone(broker, lake).await else { return Ok(()) };
@@ -496,8 +491,8 @@ async fn clean(
             if !image.saves.is_on {
                 store.sweep_staging(&folder).await?;
             }
-            for object in store.list(&folder).await?.objects {
-                beyond.extend(is_beyond(&store, table, &object).await.then_some(object));
+            for object in store.list_all(&folder).await? {
+                beyond.extend(is_beyond(&store, table, &object.path).await.then_some(object));
             }
         }
     }
@@ -508,7 +503,9 @@ async fn clean(
     let Some(removal) = evidence::tables::TableRemoval::ask(broker, lake, topic, false).await? else {
         return Ok(());
     };
-    beyond.iter().for_each(|object| tracing::info!("lake: removing {object}, which was never committed"));
+    beyond
+        .iter()
+        .for_each(|object| tracing::info!("lake: removing {}, which was never committed", object.path));
     removal.remove(beyond, &Default::default()).await
 }
 
@@ -554,7 +551,10 @@ async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(
     // If the location has files that belong to no known table, use another one so that they are never mixed in.
     let store = lake.store_of(&image, &lake.namespace).await?;
     let found = store.list(&location).await?;
-    if closed.is_some() || !found.folders.is_empty() || !found.objects.is_empty() {
+    if closed.is_some()
+        || !found.folders.is_empty()
+        || found.objects.iter().any(|path| *path != layout::restore_note(&location))
+    {
         location = layout::location_apart(&location, &topic.to_string());
     }
     record::accepted(broker.metadata.propose(Command::CreateLakeTable { topic, table, location }).await)

@@ -177,6 +177,11 @@ pub fn expired_note(location: &str) -> String {
     format!("{location}/expired-offsets.text")
 }
 
+/// The note of where restores have given a table's offsets to new records.
+pub fn restore_note(location: &str) -> String {
+    format!("{location}/restore-points.json")
+}
+
 /// True for manifests and manifest lists of ours.
 pub fn is_manifest(path: &str) -> bool {
     let Some(name) = path.rsplit_once("/metadata/").and_then(|(_, name)| name.strip_suffix(".avro")) else {

@@ -65,6 +65,8 @@ pub struct LakeFindings {
     checked_tables: Mutex<BTreeSet<TopicId>>,
     /// Why the unused files of tables stay.
     kept_files: Mutex<BTreeMap<TopicId, String>>,
+    /// The tables whose late files this broker has moved to `lost+found/`, until an operator asks for them.
+    pub(crate) late_files: Mutex<BTreeSet<TopicId>>,
 }
 
 impl LakeFindings {
@@ -81,7 +83,17 @@ impl LakeFindings {
         let image = broker.metadata.image();
         let mut kept = self.kept_files.lock();
         kept.retain(|topic, _| image.lake.contains_key(topic) && role::owns(broker, *topic));
-        kept.values().cloned().collect()
+
+        let mut late = self.late_files.lock();
+        late.retain(|topic| image.lake.contains_key(topic) && role::owns(broker, *topic));
+        let late = late.iter().filter_map(|topic| image.lake.get(topic)).map(|table| {
+            format!(
+                "files of table {0} that a restore left out are now in lost+found/. `lipno lake repair {0} --lost-and-found --as \
+                 NEW` shows them, and ends this message",
+                table.table
+            )
+        });
+        kept.values().cloned().chain(late).collect()
     }
 
     /// Whether the lake was in doubt at any time since the start.

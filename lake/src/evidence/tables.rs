@@ -11,8 +11,9 @@ use metadata::{Command, Image, LakeTable};
 use protocol::ids::TopicId;
 use tiering::LakeError::{self, Refused, Stopped};
 use tiering::layout;
+use tiering::orphans::abandoned::{RestorePoints, TableHistory};
 use tiering::pool::StopFlag;
-use tiering::store::Store;
+use tiering::store::{Found, Store};
 use wrong::Rule;
 
 const FORK_MARKER_TEXT: &str = "Two copies of a Lipno cluster have written this table. While this file exists, no broker removes files here.\n";
@@ -108,10 +109,30 @@ pub(super) async fn lack(
     Ok(loss.filter(matters).map(|loss| loss.why))
 }
 
+/// `None` unless the cluster was restored, and the table is still wanted.
+pub(crate) async fn restored_history(
+    image: &Image,
+    store: &Store,
+    topic: TopicId,
+) -> Result<Option<TableHistory>, LakeError> {
+    let is_restored = !image.saves.former_clusters.is_empty();
+    let Some(table) = image.lake.get(&topic).filter(|table| is_restored && !table.dropped) else {
+        return Ok(None);
+    };
+
+    Ok(Some(TableHistory {
+        restores: RestorePoints::read(store, &table.location, topic).await?,
+        topics: table.repair.former_topics.iter().chain([&topic]).map(ToString::to_string).collect(),
+        partitions: image.topics.get(&topic).map(|topic| topic.partitions.len() as i32),
+    }))
+}
+
 /// The leave to remove files of a table that were listed before it was given.
 pub(crate) struct TableRemoval<'a> {
     broker: &'a Broker,
     lake: &'a Lake,
+    topic: TopicId,
+    history: Option<TableHistory>,
 }
 
 impl<'a> TableRemoval<'a> {
@@ -146,25 +167,58 @@ impl<'a> TableRemoval<'a> {
             ));
         }
 
+        let history = match restored_history(&broker.metadata.image(), &store, topic).await {
+            Err(LakeError::Damaged(why)) => {
+                why_kept = Some(why);
+                None
+            }
+            history => history?,
+        };
+
         let mut kept = lake.findings.kept_files.lock();
         let Some(why) = why_kept else {
             kept.remove(&topic);
-            return Ok(Some(TableRemoval { broker, lake }));
+            return Ok(Some(TableRemoval { broker, lake, topic, history }));
         };
         kept.insert(topic, why);
         Ok(None)
     }
 
-    /// Removes objects for good.
-    pub async fn remove(&self, paths: Vec<String>, stop: &StopFlag) -> Result<(), LakeError> {
+    /// Removes objects for good, but moves those to `lost+found/` whose rows a restore has abandoned.
+    pub async fn remove(&self, objects: Vec<Found>, stop: &StopFlag) -> Result<(), LakeError> {
         let store = self.lake.store()?;
-        for path in paths {
+        let mut denial = None;
+        for object in objects {
             if stop.is_set() {
                 return Err(Stopped);
             }
-            tracing::debug!("lake: nothing refers to {path}, removing it");
-            store.delete(&super::recent(self.broker, self.lake).await?, &path).await?;
+
+            match self.is_last_copy(&store, &object).await {
+                // An archived file stays, and does not keep the others.
+                Err(why) if why.is_denied() => denial = Some(why),
+                is_last_copy => self.remove_one(&store, &object.path, is_last_copy?).await?,
+            }
         }
-        Ok(())
+        denial.map_or(Ok(()), Err)
+    }
+
+    async fn is_last_copy(&self, store: &Store, object: &Found) -> Result<bool, LakeError> {
+        let Some(history) = &self.history else { return Ok(false) };
+
+        // The result of an interrupted copy must not replace the whole file.
+        Ok(history.abandons(store, object).await?
+            && store.size_of(&layout::lost_and_found(&object.path)).await? < Some(object.bytes))
+    }
+
+    async fn remove_one(&self, store: &Store, path: &str, is_last_copy: bool) -> Result<(), LakeError> {
+        let evidence = super::recent(self.broker, self.lake).await?;
+        if is_last_copy {
+            tracing::warn!("lake: {path} may have rows that a restore left out, so it goes to lost+found/");
+            self.lake.findings.late_files.lock().insert(self.topic);
+            return store.rename(&evidence, path, &layout::lost_and_found(path)).await;
+        }
+
+        tracing::debug!("lake: nothing refers to {path}, removing it");
+        Ok(store.delete(&evidence, path).await?)
     }
 }

@@ -170,7 +170,7 @@ impl Sweeper<'_> {
         }
 
         let swept = Swept { objects: found.len() as u64, bytes: found.iter().map(|file| file.bytes).sum() };
-        removal.remove(found.into_iter().map(|file| file.path).collect(), self.stop).await?;
+        removal.remove(found, self.stop).await?;
         Ok(Some(swept))
     }
 
@@ -244,7 +244,7 @@ async fn empty(
             return Ok(Some(removed));
         }
         removed += found.len();
-        removal.remove(found.into_iter().map(|file| file.path).collect(), &StopFlag::default()).await?;
+        removal.remove(found, &StopFlag::default()).await?;
     }
 }
 

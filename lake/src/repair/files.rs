@@ -71,11 +71,7 @@ impl FileMaker<'_> {
     fn columns(&self) -> Columns {
         let image = self.job.broker.metadata.image();
         let table = image.lake.get(&self.job.topic).unwrap_or(&self.survey.table);
-        if self.survey.purpose == Purpose::LostAndFound {
-            Columns::default()
-        } else {
-            columns::of_table(table)
-        }
+        if self.survey.purpose.has_only_files() { Columns::default() } else { columns::of_table(table) }
     }
 
     fn dead_location(&self) -> String {
@@ -129,7 +125,7 @@ impl FileMaker<'_> {
             let may_stay = match self.survey.purpose {
                 Purpose::Mend => layout::location_of(&file.path) == self.job.store.uri(location),
                 Purpose::Revive => !forgets_dropped,
-                Purpose::LostAndFound => false,
+                Purpose::LostAndFound | Purpose::Stray => false,
             };
             if may_stay && parts == spans {
                 trimmed.push(file.clone());

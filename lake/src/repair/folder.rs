@@ -2,10 +2,11 @@
 
 use super::choose::Standing;
 use super::remains::Remains;
-use super::{Purpose, RepairJob};
+use super::{Purpose, RepairJob, stray};
+use crate::evidence::tables::restored_history;
 use futures::{StreamExt, stream};
 use metadata::{COLUMN_ID_FIRST, LakeTable};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{self, Damaged};
 use tiering::iceberg::manifest::DataFile;
 use tiering::layout::{self, ArrangedName, FileName};
@@ -71,20 +72,26 @@ impl RepairJob<'_> {
     ) -> Result<TableFolder, LakeError> {
         let store = self.job.store.clone();
         let mut folder = TableFolder::default();
-        let mut objects = Vec::new();
-        if self.purpose != Purpose::LostAndFound {
-            objects = store.list_all(&own.location).await?;
+        let mut objects = store.list_all(&own.location).await?;
+        if self.purpose == Purpose::LostAndFound {
+            objects = self.late_files(own, objects).await?;
+        }
+        if !self.purpose.has_only_files() {
             folder.remains = Remains::read(&store, own, &objects).await?;
             folder.remains.check_history(&store, &mut self.sound_metadata).await?;
         }
         objects.extend(store.list_all(&layout::lost_and_found(&own.location)).await?);
         objects.retain(is_data_file);
         self.inspect_all(&objects).await?;
+        let topics = self.topics_of_files(table, &objects);
 
         let mut lost = folder.remains.listed.clone();
         for object in objects {
             let uri = store.uri(&object.path);
-            match self.candidate(table, own, &folder.remains, &object) {
+            match self
+                .of_topics(&topics, &object)
+                .and_then(|file| self.candidate(table, own, &folder.remains, &object, file))
+            {
                 Ok(candidate) => {
                     lost.remove(&uri);
                     folder.candidates.push(candidate);
@@ -99,6 +106,22 @@ impl RepairJob<'_> {
             folder.lost.push(file);
         }
         Ok(folder)
+    }
+
+    /// Those of a table's `objects` that have arrived after a restore left their rows out, and that no sweep has moved yet.
+    async fn late_files(&self, table: &LakeTable, objects: Vec<Found>) -> Result<Vec<Found>, LakeError> {
+        let store = &self.job.store;
+        let history = restored_history(&self.job.broker.metadata.image(), store, self.job.topic).await?;
+        let Some(history) = history else { return Ok(Vec::new()) };
+        let listed = Remains::read(store, table, &objects).await?.listed;
+
+        let mut late = Vec::new();
+        for object in objects {
+            if !listed.contains_key(&store.uri(&object.path)) && history.abandons(store, &object).await? {
+                late.push(object);
+            }
+        }
+        Ok(late)
     }
 
     /// Reads the objects that no earlier survey has read. No sweep that begins from now on removes them.
@@ -122,6 +145,36 @@ impl RepairJob<'_> {
         Ok(())
     }
 
+    /// The ids of the topics whose files belong to the table.
+    fn topics_of_files(&self, table: &LakeTable, objects: &[Found]) -> BTreeSet<String> {
+        if self.purpose != Purpose::Stray {
+            return table
+                .repair
+                .former_topics
+                .iter()
+                .chain([&self.job.topic])
+                .map(ToString::to_string)
+                .collect();
+        }
+
+        // `lost+found/` may also have files of an earlier table at this place.
+        let at_home = objects.iter().filter(|object| layout::location_of(&object.path) == table.location);
+        at_home.filter_map(|object| self.inspected.get(&object.path)?.as_ref().ok()?.topic.clone()).collect()
+    }
+
+    /// The error says why the object is not a sound file of one of `topics`.
+    fn of_topics(&self, topics: &BTreeSet<String>, object: &Found) -> Result<InspectedFile, String> {
+        let file = self.inspected.get(&object.path).ok_or("it was not read")?.clone()?;
+        match file.topic.as_ref().filter(|id| !topics.is_empty() && !topics.contains(*id)) {
+            Some(_) if self.purpose == Purpose::LostAndFound => Err(format!(
+                "it is of another topic; see `lipno lake repair NEW --from-folder {}`",
+                layout::lost_and_found(stray::home(layout::location_of(&object.path)))
+            )),
+            Some(theirs) => Err(format!("it is of another topic, whose id is {theirs}")),
+            None => Ok(file),
+        }
+    }
+
     /// The error says why the object cannot be used.
     fn candidate(
         &self,
@@ -129,13 +182,8 @@ impl RepairJob<'_> {
         own: &LakeTable,
         remains: &Remains,
         object: &Found,
+        mut file: InspectedFile,
     ) -> Result<Candidate, String> {
-        let mut file = self.inspected.get(&object.path).ok_or("it was not read")?.clone()?;
-        let mut topics = table.repair.former_topics.iter().chain([&self.job.topic]);
-        if let Some(theirs) = file.topic.as_ref().filter(|id| topics.all(|own| own.to_string() != **id)) {
-            return Err(format!("it is of another topic, whose id is {theirs}"));
-        }
-
         let home = object.path.strip_prefix(&layout::lost_and_found("")).unwrap_or(&object.path);
         let is_aside = layout::location_of(&object.path) != own.location || table.repair.kept.contains(home);
         let standing = match remains.listed.get(&self.job.store.uri(home)) {
@@ -146,16 +194,17 @@ impl RepairJob<'_> {
                 file.entry = DataFile { path: file.entry.path, ..listed.clone() };
                 Standing::Listed
             }
-            None if is_aside || is_uncommitted(table, &file) => Standing::Doubtful,
+            None if is_aside || self.purpose == Purpose::LostAndFound => Standing::Doubtful,
+            None if self.purpose != Purpose::Stray && is_uncommitted(table, &file) => Standing::Doubtful,
             None => Standing::Unlisted,
         };
 
-        // Columns are committed before the first file has them. Of `lost+found/` alone, no typed column is taken.
+        // Columns are committed before the first file has them. From files alone, no typed column is taken.
         let now = self.job.broker.metadata.image();
         let columns = now.lake.get(&self.job.topic).map_or(&table.columns, |newest| &newest.columns);
         let next_id = columns.last().map_or(COLUMN_ID_FIRST, |column| column.id + 1);
         let has_unknown = file.entry.value_counts.keys().any(|id| *id >= next_id);
-        if has_unknown && standing != Standing::Listed && self.purpose != Purpose::LostAndFound {
+        if has_unknown && standing != Standing::Listed && !self.purpose.has_only_files() {
             return Err("it has columns that the table never had".into());
         }
         Ok(Candidate { file, standing, modified_ms: object.modified_ms })

@@ -1,6 +1,6 @@
-//! `lipno lake repair`: makes a table's metadata again from its data files, or a topic from the table of a deleted one.
+//! `lipno lake repair`: makes a table's metadata again from its data files, or a topic from a table's files.
 //!
-//! 1. `survey` reads the files that `folder` finds, and the `remains` of the metadata.
+//! 1. `survey` reads the files that `folder` finds, and the `remains` of the metadata. `stray` stands in for a table's record.
 //! 2. `plan` lets `choose` pick one source for each range of offsets, and `report` tells the operator.
 //! 3. `files` and `cover` get the data files, and `version` stores metadata for them.
 //! 4. `mend` commits that to the same table, or `revive` to a new topic.
@@ -21,6 +21,7 @@ mod plan;
 mod remains;
 mod report;
 mod revive;
+mod stray;
 mod survey;
 mod version;
 
@@ -46,16 +47,27 @@ use tiering::store::Store;
 pub enum Purpose {
     /// Repair the table of a topic that still has its logs.
     Mend,
-    /// Make a new topic from the table of a deleted one.
+    /// Make a new topic from the table of another one, which may be deleted.
     Revive,
     /// Make a new topic from the files that a restore has taken out of a table.
     LostAndFound,
+    /// Make a new topic from a folder that the cluster has no record of.
+    Stray,
+}
+
+impl Purpose {
+    /// Whether the cluster knows neither the offsets nor the columns of the files.
+    fn has_only_files(self) -> bool {
+        matches!(self, Purpose::LostAndFound | Purpose::Stray)
+    }
 }
 
 #[derive(Clone, Debug)]
 pub struct RepairRequest {
-    /// The topic whose table is read.
+    /// The topic whose table is read. With a `folder` it is an id that no topic has.
     pub topic: TopicId,
+    /// For `Purpose::Stray`, the table's path below the lake's root.
+    pub folder: Option<String>,
     pub purpose: Purpose,
     /// The name of the topic that has the records afterwards.
     pub name: String,
@@ -67,6 +79,8 @@ pub struct RepairRequest {
 struct RepairJob<'a> {
     job: &'a MergeJob<'a>,
     purpose: Purpose,
+    /// Stands in for the table's record, with `Purpose::Stray`.
+    stray: Option<Arc<LakeTable>>,
     is_stopped: &'a dyn Fn() -> bool,
     logs: Vec<Log>,
     /// By their paths, the data files that were read, or why they are damaged.
@@ -92,14 +106,17 @@ pub async fn run(
 ) -> Result<RepairReport, LakeError> {
     let image = broker.metadata.image();
     let topic = request.topic;
-    let table = image.lake.get(&topic).ok_or_else(|| Refused("the topic has no table".into()))?;
+    let stray =
+        request.folder.as_ref().map(|folder| stray::record(lake, &image, folder)).transpose()?.map(Arc::new);
+    let table =
+        stray.as_ref().or(image.lake.get(&topic)).ok_or_else(|| Refused("the topic has no table".into()))?;
     if request.purpose != Purpose::Mend {
         revive::place(broker, &request.name, 1)?;
     }
 
     crate::evidence::check_before_repair(broker, lake).await?;
     // Ask for the namespace's marker again, because in a lake that is not mounted every file looks lost.
-    let store = lake.claim(&image, layout::namespace(&table.location)).await?;
+    let store = lake.claim(&image, layout::namespace(stray::home(&table.location))).await?;
     // Not `JobFiles`, which removes its files after a failure: this job also holds files that it has not made.
     let held = lake.held.job(topic);
     let stop = lake.rebuilds.stop_flag();
@@ -115,6 +132,7 @@ pub async fn run(
     let mut repair = RepairJob {
         job: &job,
         purpose: request.purpose,
+        stray: stray.clone(),
         is_stopped,
         logs: Vec::new(),
         inspected: BTreeMap::new(),
@@ -126,11 +144,11 @@ pub async fn run(
     let survey = repair.survey().await?;
     let plan = RepairPlan::of(&survey);
     let report = RepairReport::of(&job.store, request, &survey, &plan);
+    if request.purpose == Purpose::LostAndFound {
+        lake.findings.late_files.lock().remove(&topic);
+    }
     if request.purpose != Purpose::Mend && report.rows == 0 {
-        return Err(Refused(format!(
-            "no such file of table {} has the bytes of a record, so there is nothing to bring back",
-            table.table
-        )));
+        return Err(nothing_to_bring_back(&report));
     }
     if !report.faults.is_empty() {
         lake.lost.suspect(topic);
@@ -146,13 +164,16 @@ pub async fn run(
         return repair.mend(request).await;
     }
     repair.revive(&request.name, &survey, &plan).await?;
-    tracing::info!(
-        "lake: topic {} was made from {} rows of table {}",
-        request.name,
-        report.rows,
-        report.table
-    );
+    tracing::info!("lake: topic {} has got {} rows of table {}", request.name, report.rows, report.table);
     Ok(RepairReport { outcome: RepairOutcome::Done, ..report })
+}
+
+fn nothing_to_bring_back(report: &RepairReport) -> LakeError {
+    let unused = report.kept.first().map(|kept| format!(". {}: {}", kept.file, kept.why)).unwrap_or_default();
+    Refused(format!(
+        "no such file of table {} has the bytes of a record, so there is nothing to bring back{unused}",
+        report.table
+    ))
 }
 
 /// Whether a file that the table does not use must stay: a repair has said so, or it may fill a gap that was accepted.

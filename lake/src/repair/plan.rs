@@ -166,7 +166,7 @@ impl RepairPlan {
         let is_committed = Some(&range.end) <= survey.table.offsets.get(&range.partition);
         let is_tail = is_committed && range.start >= facts.wanted.end.max(facts.wanted.start);
         if !is_wanted && !is_tail && !is_listed_in(&covering) {
-            if range.start >= facts.in_log.end.max(facts.wanted.end) && facts.leader_epoch.is_some() {
+            if range.start >= facts.in_log.end.max(facts.wanted.end) && survey.purpose == Purpose::Mend {
                 for (index, _) in covering {
                     self.keep(index, format!("it has {range}, which neither the table nor the log has"));
                 }
@@ -238,8 +238,7 @@ impl RepairPlan {
         for &(index, source) in covering {
             let tally = source.tallies.get(&range.position()).copied().unwrap_or_default();
             let standing = source.standing();
-            if survey.purpose != Purpose::LostAndFound
-                && is_of_another_history(facts, standing, range.start, &tally)
+            if !survey.purpose.has_only_files() && is_of_another_history(facts, standing, range.start, &tally)
             {
                 self.keep(index, format!("it disagrees with the topic's history at {range}"));
                 continue;

@@ -132,7 +132,7 @@ fn count_files(survey: &Survey, plan: &RepairPlan) -> FileCounts {
         for file in source.files.iter().map(|candidate| &candidate.file) {
             if taken.contains_key(&index) {
                 counts.used += 1;
-            } else if is_uncommitted(&survey.table, file) {
+            } else if !survey.purpose.has_only_files() && is_uncommitted(&survey.table, file) {
                 counts.uncommitted += 1;
             } else if file.spans.iter().all(|span| Some(&span.end) <= survey.starts.get(&span.partition)) {
                 counts.expired += 1;
@@ -204,10 +204,26 @@ fn notes_on_new_topic(name: &str, survey: &Survey, plan: &RepairPlan) -> Vec<Str
     let table = &survey.table;
     let mut notes =
         vec![format!("{name} is a cold topic with retention.ms=-1, and has none of the old topic's configs")];
-    if survey.purpose == Purpose::Revive && table.first_offsets.iter().any(|first| *first > 0) {
+    if survey.purpose == Purpose::Revive && survey.first_offsets.iter().any(|first| *first > 0) {
         notes.push(format!(
-            "consumers begin where they did when the topic was deleted. `lipno lake history {name}` opens older rows, also deleted ones"
+            "consumers begin where those of the old topic did. `lipno lake history {name}` opens older rows, also deleted ones"
         ));
+    }
+    if survey.lag > 0 {
+        notes.push(format!(
+            "{name} lacks the newest {} offsets, which are not in the table yet. For a whole copy, stop the producers, and wait until \
+             `lipno lake status` shows no lag",
+            survey.lag
+        ));
+    }
+    if survey.purpose.has_only_files() {
+        notes.push(
+            "its last partition is the last one that had rows: add the others before producers use keys"
+                .into(),
+        );
+    }
+    if survey.purpose == Purpose::Stray {
+        notes.push("a folder does not tell where consumers began, so they also get rows that DeleteRecords or retention.ms had hidden".into());
     }
     if let Some(dead) =
         table.dead_letters.as_ref().filter(|_| plan.ranges.iter().any(|planned| planned.dead.rows() > 0))
@@ -229,7 +245,7 @@ fn notes_on_new_topic(name: &str, survey: &Survey, plan: &RepairPlan) -> Vec<Str
     }
     let columns = columns::of_table(table);
     let is_bare =
-        survey.purpose == Purpose::LostAndFound || taken.iter().any(|source| source.shape == Shape::LogCopy);
+        survey.purpose.has_only_files() || taken.iter().any(|source| source.shape == Shape::LogCopy);
     if is_bare
         || taken
             .iter()

@@ -51,6 +51,10 @@ fn extents(plan: &RepairPlan) -> BTreeMap<i32, OffsetRange> {
 fn record_of(survey: &Survey, extents: &BTreeMap<i32, OffsetRange>) -> LakeTable {
     let ends = extents.values().map(|extent| (extent.partition, extent.end));
     let mut table = match survey.purpose {
+        Purpose::Stray => {
+            let offsets = survey.partitions.iter().map(|(partition, facts)| (*partition, facts.wanted.end));
+            LakeTable { offsets: offsets.collect(), ..LakeTable::default() }
+        }
         Purpose::LostAndFound => LakeTable { offsets: ends.clone().collect(), ..LakeTable::default() },
         _ => LakeTable {
             offsets: survey.table.offsets.clone(),
@@ -84,7 +88,7 @@ impl RepairJob<'_> {
             table.location = layout::location_apart(&table.location, &id.to_string());
         }
 
-        let remembered = if self.purpose == Purpose::Revive { &survey.table.first_offsets[..] } else { &[] };
+        let remembered = &survey.first_offsets;
         let count =
             table.offsets.keys().next_back().map_or(1, |last| *last as usize + 1).max(remembered.len());
         let assignment = place(broker, name, count)?;

@@ -5,7 +5,7 @@
 use super::choose::{Shape, Standing};
 use super::folder::{Candidate, TableFolder};
 use super::remains::Remains;
-use super::{Purpose, RepairJob};
+use super::{Purpose, RepairJob, stray};
 use crate::arrange::bound;
 use crate::cluster::logs::{self, Log};
 use crate::maintain::expired;
@@ -97,6 +97,10 @@ pub(super) struct Survey {
     pub lost_state: Option<LostState>,
     /// Below these offsets, rows have expired.
     pub starts: BTreeMap<i32, i64>,
+    /// For `Purpose::Revive`, where consumers of the old topic begin in each partition.
+    pub first_offsets: Vec<i64>,
+    /// For `Purpose::Revive`, the offsets of the old topic that its table does not have yet.
+    pub lag: i64,
     pub partitions: BTreeMap<i32, PartitionFacts>,
     pub sources: Vec<Source>,
     /// Where ranges begin and end.
@@ -124,7 +128,7 @@ impl Survey {
     }
 
     fn find_partitions(&mut self, image: &Image, job: &RepairJob<'_>) {
-        if self.purpose == Purpose::LostAndFound {
+        if self.purpose.has_only_files() {
             for span in self.sources.iter().flat_map(Source::spans) {
                 let first = || PartitionFacts { wanted: span.base..span.end, ..PartitionFacts::default() };
                 let wanted = &mut self.partitions.entry(span.partition).or_insert_with(first).wanted;
@@ -146,6 +150,18 @@ impl Survey {
             };
             self.partitions.insert(index, facts);
         }
+    }
+
+    /// Wants all offsets that a stray table had, so that its lost files are reported and its expired rows stay away.
+    fn want_stray(&mut self, known: stray::StrayOffsets) {
+        for (partition, end) in known.ends {
+            let wanted = &mut self.partitions.entry(partition).or_default().wanted;
+            wanted.end = wanted.end.max(end);
+        }
+        for (partition, facts) in &mut self.partitions {
+            facts.wanted.start = known.starts.get(partition).copied().unwrap_or(0);
+        }
+        self.starts = known.starts;
     }
 
     fn find_bounds(&self) -> BTreeSet<Position> {
@@ -200,7 +216,7 @@ impl RepairJob<'_> {
     pub(super) async fn survey(&mut self) -> Result<Survey, LakeError> {
         let image = self.job.broker.metadata.image();
         let table = image.lake.get(&self.job.topic).filter(|table| !table.dropped).cloned();
-        let table = table.ok_or_else(|| Refused("the table was dropped".into()))?;
+        let table = self.stray.clone().or(table).ok_or_else(|| Refused("the table was dropped".into()))?;
 
         let own = self.folder(&table, &table).await?;
         let copies = self.folder_beside(&table, table.log()).await?;
@@ -211,6 +227,8 @@ impl RepairJob<'_> {
             purpose: self.purpose,
             lost_state: self.lost_state(&table).await?,
             starts: self.starts(&image, &table, &own.remains).await?,
+            first_offsets: Vec::new(),
+            lag: 0,
             table,
             own,
             copies,
@@ -221,6 +239,12 @@ impl RepairJob<'_> {
         };
         survey.sources = self.sources(&survey).await?;
         survey.find_partitions(&image, self);
+        if self.purpose == Purpose::Revive {
+            self.find_live_offsets(&image, &mut survey).await?;
+        }
+        if self.purpose == Purpose::Stray {
+            survey.want_stray(stray::offsets(&self.job.store, &survey.table.location).await?);
+        }
         survey.bounds = survey.find_bounds();
         for source in &mut survey.sources {
             source.tallies = self.tally(source, &survey.bounds).await?;
@@ -233,7 +257,7 @@ impl RepairJob<'_> {
         table: &LakeTable,
         beside: Option<&metadata::DeadLetters>,
     ) -> Result<TableFolder, LakeError> {
-        match beside.filter(|_| self.purpose != Purpose::LostAndFound) {
+        match beside.filter(|_| !self.purpose.has_only_files()) {
             Some(beside) => self.folder(table, &record::as_table(beside)).await,
             None => Ok(TableFolder {
                 remains: Remains { lists_all: true, ..Remains::default() },
@@ -253,6 +277,26 @@ impl RepairJob<'_> {
         Ok(())
     }
 
+    /// Asks the logs of a topic that is copied where its consumers begin, so that deleted records stay away, and where they end.
+    async fn find_live_offsets(&self, image: &Image, survey: &mut Survey) -> Result<(), LakeError> {
+        let Some(topic) = self.job.broker.topics.by_id(self.job.topic) else {
+            survey.first_offsets.clone_from(&survey.table.first_offsets);
+            return Ok(());
+        };
+        let mut logs = logs::all(self.job.broker, self.job.lake, &topic).await?;
+        logs.sort_by_key(Log::partition);
+
+        for log in logs {
+            let cold = image.cold.get(&topic.id).and_then(|cold| cold.partition(log.partition()));
+            let first = cold.filter(|cold| cold.is_open).map_or(log.reach().log_start, |cold| cold.first);
+            let committed = survey.table.offsets.get(&log.partition()).copied().unwrap_or(0);
+
+            survey.first_offsets.push(first);
+            survey.lag += (log.reach().end - committed.max(first)).max(0);
+        }
+        Ok(())
+    }
+
     async fn starts(
         &self,
         image: &Image,
@@ -260,7 +304,7 @@ impl RepairJob<'_> {
         remains: &Remains,
     ) -> Result<BTreeMap<i32, i64>, LakeError> {
         let mut starts = remains.metadata.as_ref().map(|metadata| metadata.starts()).unwrap_or_default();
-        if remains.is_current || self.purpose == Purpose::LostAndFound {
+        if remains.is_current || self.purpose.has_only_files() {
             return Ok(starts);
         }
 
@@ -307,10 +351,8 @@ impl RepairJob<'_> {
     /// In the order that `Offer::source` asks for.
     async fn sources(&self, survey: &Survey) -> Result<Vec<Source>, LakeError> {
         let columns = columns::of_table(&survey.table);
-        let rest_id = columns.rest().map(|(_, rest)| rest.id);
         let source = |files: Vec<Candidate>, shape, is_dead_letters| Source {
-            has_values: rest_id
-                .is_none_or(|id| files.iter().all(|c| !c.file.entry.value_counts.contains_key(&id))),
+            has_values: files.iter().all(|candidate| candidate.file.has_values),
             files,
             shape,
             is_dead_letters,

@@ -14,6 +14,7 @@ use crate::restore::{move_beyond, until_won};
 use lake::saves::newest::Reader;
 use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
+use lipno_broker::topics::is_internal;
 use metadata::Image;
 use metadata::lake::restore;
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
@@ -95,6 +96,7 @@ pub async fn run(config: &BrokerConfig, is_confirmed: bool, is_lake_lost: bool) 
         }
     }
     warnings.extend(set_deleted_aside(config, &before, &after).map_err(|e| e.to_string())?);
+    warnings.extend(rows_beyond_logs(config, &after));
     let removed = survivor.go_on_alone(me, after).await.map_err(|e| e.to_string())?;
     Ok(Report {
         node_id: me.0,
@@ -130,6 +132,36 @@ fn set_deleted_aside(config: &BrokerConfig, before: &Image, after: &Image) -> Re
         }
     }
     Ok(warnings)
+}
+
+/// A warning for each topic that is not cold and whose table reaches further than this broker's logs.
+fn rows_beyond_logs(config: &BrokerConfig, image: &Image) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for topic in image.topics.values().filter(|topic| !topic.is_closed()) {
+        let Some(table) = image.lake.get(&topic.id) else { continue };
+
+        let mut skipped = 0;
+        for (&index, committed) in &table.offsets {
+            let id = TopicPartition { topic: topic.id, partition: PartitionIndex(index) };
+            if image.open_cold(id).is_none() {
+                // A log that is missing or unreadable has nothing for consumers.
+                let ends = config
+                    .log_dirs
+                    .iter()
+                    .filter_map(|dir| set_aside::read::end_of(&dir.join(id.to_string())).ok());
+                skipped += (committed - ends.max().unwrap_or(0)).max(0);
+            }
+        }
+
+        if skipped > 0 {
+            warnings.push(format!(
+                "Consumers of {0} skip up to {skipped} offsets that only its table has. `lipno lake repair {0} --live --as NEW` makes a \
+                 topic that has them.",
+                topic.name
+            ));
+        }
+    }
+    warnings
 }
 
 /// The saves of the lake in the configs; `None` if it has none. That is an error if the broker knows of some.
@@ -222,18 +254,22 @@ async fn keep_other_rows(store: &Store, before: &Image, after: &Image) -> Result
 
         let marker = lake::evidence::mark_fork(store, &table.location).await?;
         warnings.push(format!(
-            "Table {} has rows of another cluster, which consumers do not get, and `lipno lake rebuild` may replace. Their files stay \
-             until you delete {}.",
+            "Table {0} has rows of another cluster, which consumers do not get, and `lipno lake rebuild` may replace. Their files stay \
+             until you delete {1}. Before a rebuild, `lipno lake repair {2} --live --as NEW` makes a topic that has them.",
             table.table,
-            store.uri(&marker)
+            store.uri(&marker),
+            after.topics.get(topic).map_or(&table.table, |topic| &topic.name)
         ));
     }
     Ok(warnings)
 }
 
 fn names(image: &Image, is_meant: impl Fn(&metadata::Partition) -> bool) -> Vec<String> {
+    let mut topics = Vec::from_iter(image.names.values().filter_map(|id| image.topics.get(id)));
+    topics.sort_by_key(|topic| is_internal(&topic.name));
+
     let mut out = Vec::new();
-    for topic in image.names.values().filter_map(|id| image.topics.get(id)) {
+    for topic in topics {
         let meant = topic.partitions.iter().enumerate().filter(|(_, p)| is_meant(p));
         out.extend(meant.map(|(index, _)| format!("{}-{index}", topic.name)));
     }

@@ -167,8 +167,10 @@ impl Logs<'_> {
             };
             let keys =
                 if topic.config.clean.is_some() { ". Keys may be missing, or have older values" } else { "" };
-            self.warnings
-                .push(format!("topic {name} gets no records for {lost} offsets, because {why}{keys}"));
+            self.warnings.push(format!(
+                "topic {name} gets no records for {lost} offsets, because {why}{keys}. Its log is filled only once; later, \
+                 `lipno lake repair {name} --live --as NEW` makes a topic of what its table has then"
+            ));
             topic.report.lost_offsets += lost;
         }
         Ok(())

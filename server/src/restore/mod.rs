@@ -5,10 +5,11 @@
 //! - The takeover is stored before the folder is written, so the old cluster removes no file that the new one needs.
 //! - A marker file keeps a broker from starting until the folder is complete. A restore that was killed is run again.
 //! - A rehearsal runs the same code without its writes, so it finds the same losses.
-//! - No object of the lake is deleted, and only `move_beyond` moves any.
+//! - No object of the lake is deleted, and only `move_all` moves any.
 //!
 //! `plan` decides, from the save that `source` chooses, with `versions`, `configs`, `records`, `kept` and `groups`. Then `rewrite`
-//! gives tables new metadata, and `logs` writes the partitions, some with `fill`. Called by `cli::restore`.
+//! gives tables new metadata, `points` notes where they go on, and `logs` writes the partitions, some with `fill`.
+//! Called by `cli::restore`.
 
 mod configs;
 mod drill;
@@ -18,6 +19,7 @@ mod inventory;
 mod kept;
 mod logs;
 mod plan;
+mod points;
 mod records;
 mod report;
 mod rewrite;
@@ -244,12 +246,15 @@ async fn carry_out(job: &Job<'_>, reader: &mut Reader, mut plan: Plan, fence: u6
     store_save(job, reader, &mut plan.image, &plan.notes, plan.note).await?;
     crash_points::reached(crash_points::TAKEOVER);
 
+    points::write(job, &reader.store, &plan).await?;
     write_folder(job, &reader.store, &mut plan).await?;
 
     (job.progress)("looking for files beyond the tables' ends");
     let sound = plan.sound_tables();
     plan.report.moved_files =
         move_beyond(reader, &sound, plan.note.takeover, plan.report.saved_ms, &rewritten.unused).await?;
+    // Their copies are in place already. This leaves only those files in `lost+found/` that the tables lack.
+    move_all(reader, plan.note.takeover, &rewritten.taken_back).await?;
     rewritten.write_hints(&reader.store).await?;
     finish(job, plan)
 }
@@ -307,20 +312,35 @@ pub async fn move_beyond(
     let each = image.lake.values().filter(|table| !table.dropped).map(|table| beyond(store, table, saved_ms));
     let files: Vec<Vec<String>> =
         futures::stream::iter(each).buffer_unordered(TABLES_AT_ONCE).try_collect().await?;
-    // After the listing, because the files of a cluster that took over later are beyond these ends, too.
-    let mut evidence = reader.evidence(takeover).await?;
 
     let paths: BTreeSet<&String> = files.iter().flatten().chain(unused).collect();
-    for some in Vec::from_iter(&paths).chunks(REQUESTS_AT_ONCE) {
+    let moves = Vec::from_iter(
+        paths.iter().map(|path| ObjectMove { from: path.to_string(), to: layout::lost_and_found(path) }),
+    );
+    move_all(reader, takeover, &moves).await?;
+    Ok(paths.iter().filter(|path| path.ends_with(".parquet")).count())
+}
+
+struct ObjectMove {
+    from: String,
+    to: String,
+}
+
+async fn move_all(reader: &Reader, takeover: u64, moves: &[ObjectMove]) -> Result<(), LakeError> {
+    let store = &*reader.store;
+    // After the caller's listing, which may have found the files of a cluster that took over later.
+    let mut evidence = reader.evidence(takeover).await?;
+
+    for some in moves.chunks(REQUESTS_AT_ONCE) {
         if !evidence.is_recent() {
             evidence = reader.evidence(takeover).await?;
         }
-        at_once(some.iter().map(async |path| {
-            store.unless_denied(store.rename(&evidence, path, &layout::lost_and_found(path)).await)
+        at_once(some.iter().map(async |ObjectMove { from, to }| {
+            store.unless_denied(store.rename(&evidence, from, to).await)
         }))
         .await?;
     }
-    Ok(paths.iter().filter(|path| path.ends_with(".parquet")).count())
+    Ok(())
 }
 
 /// Runs several of these at a time, and gives the results in their order.

@@ -296,7 +296,7 @@ impl Plan {
 
         let partitions = topic.partitions.len() as i32;
         let of_later_partitions: i64 = table.known_ends.range(partitions..).map(|(_, end)| end).sum();
-        topic.report.lost_offsets = oldest + newest + of_later_partitions;
+        topic.report.lost_offsets = oldest + newest + of_later_partitions + table.undone_offsets;
         if topic.report.fate == Fate::Cold {
             let starts =
                 topic.partitions.iter().map(|partition| (partition.index, partition.start)).collect();

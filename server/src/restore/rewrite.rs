@@ -8,7 +8,7 @@
 use super::inventory::{FoundMetadata, Inventory, copy};
 use super::plan::Plan;
 use super::versions::TablePlan;
-use super::{Job, at_once};
+use super::{Job, ObjectMove, at_once};
 use crate::identity::random_uuid;
 use metadata::LakeTable;
 use std::cell::RefCell;
@@ -26,6 +26,8 @@ use tiering::store::Store;
 pub struct Rewritten {
     /// The objects of newer versions, which a sweep would delete.
     pub unused: Vec<String>,
+    /// The objects in `lost+found/` that the tables have again.
+    pub(super) taken_back: Vec<ObjectMove>,
     hints: Vec<Hint>,
     lost_snapshots: usize,
 }
@@ -74,6 +76,7 @@ pub async fn tables(job: &Job<'_>, store: &Store, plan: &mut Plan) -> Result<Rew
             *table = Arc::new(record);
         }
         all.unused.extend(rewritten.unused);
+        all.taken_back.extend(rewritten.taken_back);
         all.hints.extend(rewritten.hints);
     }
     Ok(all)
@@ -124,6 +127,7 @@ async fn of_topic(
     let needed = needed.into_inner();
     for (path, now) in needed.iter().filter(|(path, now)| path != now && job.options.is_confirmed) {
         copy(store, now, path).await?;
+        done.taken_back.push(ObjectMove { from: now.clone(), to: path.clone() });
     }
     if plan.goes_back && plan.version.is_whole() {
         done.unused = inventory

@@ -119,9 +119,10 @@ impl Source {
         for (name, table) in newer {
             let files = table.map(|table| {
                 format!(
-                    ". The files of its {} offsets stay at {}",
+                    ". The files of its {} offsets stay at {}. {}",
                     table.offsets.values().sum::<i64>(),
-                    table.location
+                    table.location,
+                    way_back(&table.location)
                 )
             });
             report.warnings.push(format!(
@@ -147,8 +148,9 @@ impl Source {
                 objects.iter().filter_map(|object| FileName::parse(&object.path)).collect();
             if names.iter().any(|name| name.day >= Day::of_ms(self.save.head.at_ms)) {
                 report.warnings.push(format!(
-                    "no save names the table at {folder}, so it is left out. Its {} data files stay there",
-                    names.len()
+                    "no save names the table at {folder}, so it is left out. Its {} data files stay there. {}",
+                    names.len(),
+                    way_back(folder)
                 ));
             }
         }
@@ -193,6 +195,10 @@ impl Source {
         };
         report.warnings.push(format!("{why}, so {what}"));
     }
+}
+
+fn way_back(folder: &str) -> String {
+    format!("After the restore, `lipno lake repair NEW --from-folder {folder}` makes a topic of them")
 }
 
 /// The whole saves before `save`, newest first, without those that a restore has passed over.

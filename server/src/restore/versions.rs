@@ -109,6 +109,8 @@ pub struct TablePlan {
     pub version: Version,
     /// The highest offsets that any save or data file tells of.
     pub known_ends: Ends,
+    /// The offsets below the table's ends at which a cluster whose restore is undone had other records.
+    pub undone_offsets: i64,
     /// The lake that this table was copied from.
     pub original: Option<String>,
     /// Some save has a newer version, whose files no sweep may get.
@@ -190,10 +192,36 @@ impl<'a> Chooser<'a> {
         if !plan.version.is_whole() {
             self.replace_version(&mut plan, &saved, &reach).await?;
         }
+        plan.undone_offsets = self.undone_offsets(&plan.version.record.offsets);
         self.choose_state_table(&mut plan, &saved).await?;
         plan.is_displaced |=
             plan.version.surveys().any(|survey| survey.is_displaced || survey.original.is_some());
         Ok(plan)
+    }
+
+    fn undone_offsets(self, ends: &Ends) -> i64 {
+        let ends_in = |save| self.table_in(save).map(|table| table.offsets.clone()).unwrap_or_default();
+        let others =
+            self.source.later.iter().filter(|save| save.head.cluster_id != self.source.save.head.cluster_id);
+        let last_saves: BTreeMap<_, _> = others.map(|save| (&save.head.cluster_id, save)).collect();
+
+        let mut undone = 0;
+        for last in last_saves.into_values() {
+            let Some(restore) = last.notes.restore else { continue };
+            // If it began on another branch, the next older save is where the two have parted.
+            let mut saves =
+                self.source.later.iter().rev().chain([&self.source.save]).chain(&self.source.earlier);
+            let Some(origin) = saves.find(|save| save.head.number <= restore.source) else { continue };
+
+            // What lies beyond `ends` is counted by `known_ends`.
+            let origin_ends = ends_in(origin);
+            for (partition, their_end) in ends_in(last) {
+                let start = origin_ends.get(&partition).unwrap_or(&0).saturating_add(restore.skipped_offsets);
+                let end = their_end.min(ends.get(&partition).copied().unwrap_or(0));
+                undone += (end - start).max(0);
+            }
+        }
+        undone
     }
 
     /// How far the ordered data files in the table's folders reach, at least where that is beyond a whole version.

@@ -90,3 +90,15 @@ pub fn offsets_in(folder: &Path) -> Result<Option<Range<i64>>, LogError> {
     }
     Ok(found)
 }
+
+/// The offset after the last sound batch of a folder. It reads only the last segment.
+pub fn end_of(folder: &Path) -> Result<i64, LogError> {
+    let all = FolderBatches::open(folder, 0..i64::MAX)?;
+    let mut end = all.names.filter_map(|name| parse_name(&name)).map(|(base, _)| base).max().unwrap_or(0);
+
+    let mut batches = FolderBatches::open(folder, end..i64::MAX)?;
+    while let Some(batch) = batches.next_batch()? {
+        end = batch.header.next_offset();
+    }
+    Ok(end)
+}

@@ -137,6 +137,7 @@ def load_cases():
         monitoring,
         nearest,
         network_faults,
+        left_out,
         only_copy,
         produce_consume,
         programs,

@@ -375,6 +375,7 @@ def restored_copy(context: Context) -> None:
             b.settings.append(f"lake.url={copy}")
             restore(b)
 
+        wait_for("the status names the loss", lambda: "is missing" in str(status(b, "plain").get("error")))
         repair(b, "t")
         has(b, "t", range(70))
         repair(b, "plain", "--accept-gaps")
@@ -394,9 +395,15 @@ def deleted_topic(context: Context) -> None:
             (producer.abort_transaction if n % 2 else producer.commit_transaction)(30)
             wait_for_lake(b.lake_command, "t")
         delete_below(b, "t", 1)
-        assert "not deleted" in b.lake_command("repair", "t", "--as", "back", code=2)["error"]
+        repair(b, "t", "--as", "twin")
+        expect(consumed(b, "twin", 3), [2, 4])
         delete_topic(b, "t")
         create(b.bootstrap, "t")
+        write(b, "t", [9])
+        alter(b.bootstrap, "t", lake_commit_interval_ms="3600000")
+        send(b.bootstrap, "t", [b'{"n": 10}'])
+        assert "lacks the newest 1 offsets" in str(repair(b, "t", "--live", "--as", "newer")["notes"])
+        expect(consumed(b, "newer"), [9])
 
         for name in ("t", "__consumer_offsets", "a/b"):
             b.lake_command("repair", "t", "--as", name, "--yes", code=2)
@@ -456,6 +463,8 @@ def rights(context: Context) -> None:
             return ask(url(s.brokers[0], f"/lake/v1/topics/{old}/repair?as={new}"), s.both, "alice", s.passwords["alice"])
 
         wait_for("the end of its log", lambda: answer("open", "mine")[0] == 200)
+        by_folder = answer("mine", "mine&from-folder=lipno/secret")
+        expect(by_folder[0], 403)
         ((code, _),) = {answer("secret", "mine"), answer("open", "theirs"), answer("absent", "mine")}
         expect(code, 403)
 

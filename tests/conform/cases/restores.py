@@ -248,7 +248,11 @@ def older_save(context: Context) -> None:
         expect(consumed(b, "t"), numbers(1, 9))
         b.kill()
 
-        restore_as_rehearsed(b, "--save", str(newer))
+        report = restore_as_rehearsed(b, "--save", str(newer))
+        expect(by_topic(report, "lost_offsets"), {"t": 1, "later": 0})
+        expect(len(list(context.work.glob("lake/lost+found/lipno/t/data/*/*/*.parquet"))), 1)
+        b.lake_command("repair", "t", "--lost-and-found", "--as", "undone", "--yes")
+        expect(consumed(b, "undone"), numbers(9))
         expect((consumed(b, "t"), consumed(b, "later")), (numbers(1, 2), numbers(2)))
         expect(select(b, "t", "n"), [(1,), (2,)])
 

@@ -125,7 +125,7 @@ impl Footer {
         store: &Store,
         file: &DataFile,
         ids: &[i32],
-        each: &mut dyn FnMut(&RecordBatch) -> Result<(), LakeError>,
+        each: &mut impl FnMut(&RecordBatch) -> Result<(), LakeError>,
     ) -> Result<(), LakeError> {
         let all = self.file.file_metadata().schema_descr();
         let is_wanted = |leaf: &usize| {

@@ -4,6 +4,7 @@ use crate::LakeError::{self, Damaged};
 use crate::arrange::Work;
 use crate::arrange::input::{self, Footer};
 use crate::cold::seal;
+use crate::columns::VALUE_REST;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
 use crate::layout::{ArrangedName, FileName};
@@ -22,6 +23,8 @@ pub struct InspectedFile {
     pub topic: Option<String>,
     /// `lake.bad.records=drop` has left records of its ranges out.
     pub has_dropped: bool,
+    /// Its rows have their records' values, which those of `lake.format=typed` do not.
+    pub has_values: bool,
 }
 
 pub(super) async fn run(work: Work<'_>, object: &Found) -> Result<InspectedFile, LakeError> {
@@ -55,5 +58,9 @@ pub(super) async fn run(work: Work<'_>, object: &Found) -> Result<InspectedFile,
     }
 
     let topic = footer.pair(TOPIC_ID).map(str::to_string);
-    Ok(InspectedFile { entry, spans, topic, has_dropped: footer.pair(DROPPED).is_some() })
+    // No field of a record gets this name.
+    let columns = footer.file.file_metadata().schema().get_fields();
+    let has_values = columns.iter().all(|column| column.name() != VALUE_REST);
+
+    Ok(InspectedFile { entry, spans, topic, has_values, has_dropped: footer.pair(DROPPED).is_some() })
 }

@@ -12,9 +12,9 @@ const LINES_MAX: usize = 50;
 
 #[derive(Debug, Args)]
 pub struct RepairArgs {
-    /// Name of the topic, which may be deleted, or of its table
+    /// Name of the topic, which may be deleted, or of its table. With --from-folder, that of the new topic
     pub topic: String,
-    /// Bring a deleted topic back under this name [default: its own]
+    /// Make a topic of this name from the table [default for a deleted topic: its own]
     #[arg(long = "as", value_name = "NEW")]
     new_name: Option<String>,
     /// Give up the records that neither a file nor the log has; consumers skip their offsets
@@ -23,6 +23,12 @@ pub struct RepairArgs {
     /// Make the new topic from the table's files that a restore has moved to lost+found/
     #[arg(long, requires = "new_name")]
     lost_and_found: bool,
+    /// Copy the topic that has the name now, also if a deleted one had it before
+    #[arg(long, requires = "new_name")]
+    live: bool,
+    /// Make the topic from a folder of the lake that the cluster does not know, such as lipno/orders
+    #[arg(long, value_name = "FOLDER", conflicts_with = "new_name")]
+    from_folder: Option<String>,
     /// Do it
     #[arg(long)]
     yes: bool,
@@ -35,6 +41,8 @@ impl Broker {
         let query = form_urlencoded::Serializer::new(String::new())
             .append_pair("accept-gaps", &args.accept_gaps.to_string())
             .extend_pairs(args.new_name.iter().map(|name| ("as", name)))
+            .extend_pairs(args.from_folder.iter().map(|folder| ("from-folder", folder)))
+            .extend_pairs(args.live.then_some(("live", "true")))
             .append_pair("lost-and-found", &args.lost_and_found.to_string())
             .finish();
         let method = if args.yes { Method::POST } else { Method::GET };

@@ -20,8 +20,7 @@ use serde_json::json;
 use tiering::LakeError;
 
 pub const PATH: &str = "/lake/v1/topics/{topic}/repair";
-pub const PARAMETERS: &str =
-    "`as` (the name of a new topic), `accept-gaps`, `lost-and-found` (true or false)";
+pub const PARAMETERS: &str = "`as` (the name of a new topic), `from-folder` (a folder that no table has), `accept-gaps`, `live`, `lost-and-found` (true or false)";
 
 fn flag(query: &Parameters, name: &str) -> Result<bool, Failure> {
     query
@@ -50,6 +49,15 @@ fn check_rights(caller: &Caller, image: &Image, request: &RepairRequest) -> Resu
         return rights::allows_table(access, Op::Alter, image, request.topic);
     }
     rights::allows_table(access, Op::Read, image, request.topic)?;
+
+    // Files in `lost+found/` may be those of the table that has their place.
+    let folder = request.folder.as_deref().map(|folder| folder.trim_end_matches('/'));
+    let is_aside = |location: &String| folder == Some(&tiering::layout::lost_and_found(location));
+    for (topic, table) in &image.lake {
+        if is_aside(&table.location) || table.beside().any(|(_, location, _)| is_aside(location)) {
+            rights::allows_table(access, Op::Read, image, *topic)?;
+        }
+    }
     access.or_cluster(Op::Create).topic_name(Op::Create, &request.name)
 }
 
@@ -57,16 +65,18 @@ fn check_rights(caller: &Caller, image: &Image, request: &RepairRequest) -> Resu
 fn conflict(image: &Image, name: &str, topics: &[TopicId], request: &RepairRequest) -> Option<String> {
     let tables: Vec<&str> = topics.iter().filter_map(|id| Some(image.lake.get(id)?.table.as_str())).collect();
     match tables[..] {
+        [] if request.purpose == Purpose::Stray => None,
         [] => Some(format!("topic {name} has no table")),
         [_, _, ..] => Some(format!(
             "several deleted topics had this name. Name one of their tables: {}",
             tables.join(", ")
         )),
-        _ if request.purpose != Purpose::Revive || !image.topics.contains_key(&request.topic) => None,
-        [table] if image.closed.contains_key(&request.topic) => Some(format!(
-            "table {table} still waits for the last records of its topic. If it lacks files, first run `lipno lake repair {table}`"
-        )),
-        _ => Some(format!("topic {name} is not deleted. To repair its table, leave out --as")),
+        [table] if request.purpose == Purpose::Revive && image.closed.contains_key(&request.topic) => {
+            Some(format!(
+                "table {table} still waits for the last records of its topic. If it lacks files, first run `lipno lake repair {table}`"
+            ))
+        }
+        _ => None,
     }
 }
 
@@ -78,6 +88,7 @@ fn audit(caller: &Caller, source: &str, request: &RepairRequest, done: &Result<R
     let (op, mut detail) = match request.purpose {
         Purpose::Mend => (Op::Alter, "repair the table".to_string()),
         Purpose::Revive => (Op::Create, format!("repair: bring back {source}")),
+        Purpose::Stray => (Op::Create, format!("repair: bring back folder {}", logged(source))),
         Purpose::LostAndFound => (Op::Create, format!("repair: bring back lost+found of {source}")),
     };
     if let Some(report) = done.as_ref().ok().filter(|report| report.missing_offsets > 0) {
@@ -93,17 +104,26 @@ pub async fn handle(
     method: Method,
     query: Parameters,
 ) -> Result<Response, Failure> {
-    let new_name = query.get("as");
+    let folder = query.get("from-folder").cloned();
+    let new_name = query.get("as").or(folder.as_ref().and(Some(&name)));
     let accepts_gaps = flag(&query, "accept-gaps")?;
     let is_lost_and_found = flag(&query, "lost-and-found")?;
     new_name.map_or(Ok(()), |name| topic_admin::check_name(name)).map_err(|(_, why)| bad(why))?;
     let refusal = |code| Ok(caller.refusal(Need::Repair, code).answer(PATH));
 
     let image = api.broker.metadata.image();
-    let mut topics = topics_named(&image, &name, new_name.is_some() && !is_lost_and_found);
+    let mut topics =
+        topics_named(&image, &name, new_name.is_some() && !is_lost_and_found && !flag(&query, "live")?);
     topics.retain(|id| caller.sees(&image, *id) || rights::topic_name(&image, *id) == Some(&name));
+    if folder.is_some() {
+        // An id without a name gives the table only to those who manage ACLs.
+        topics = vec![TopicId(api.broker.fresh_uuid())];
+    }
     let Some(&topic) = topics.first() else {
-        let unknown = format!("there is no topic {}, nor a table that it has left", logged(&name));
+        let unknown = format!(
+            "there is no topic {}, nor a table that it has left. For a folder that the cluster does not know, see --from-folder",
+            logged(&name)
+        );
         return caller
             .access(PATH)
             .topic_name(Op::Describe, &name)
@@ -111,12 +131,14 @@ pub async fn handle(
     };
 
     let purpose = match new_name {
+        _ if folder.is_some() => Purpose::Stray,
         _ if is_lost_and_found => Purpose::LostAndFound,
         None if image.topics.contains_key(&topic) => Purpose::Mend,
         _ => Purpose::Revive,
     };
     let target = new_name.or(rights::topic_name(&image, topic)).unwrap_or(&name).clone();
-    let request = RepairRequest { topic, purpose, name: target, accepts_gaps, acts: method == Method::POST };
+    let request =
+        RepairRequest { topic, folder, purpose, name: target, accepts_gaps, acts: method == Method::POST };
     if let Err(code) = check_rights(&caller, &image, &request) {
         return refusal(code);
     }
@@ -124,7 +146,9 @@ pub async fn handle(
         return Err(Failure(StatusCode::CONFLICT, why));
     }
 
-    let own = query.iter().filter(|(key, _)| ["as", "accept-gaps", "lost-and-found"].contains(&key.as_str()));
+    let own = query.iter().filter(|(key, _)| {
+        ["as", "accept-gaps", "from-folder", "live", "lost-and-found"].contains(&key.as_str())
+    });
     let own = form_urlencoded::Serializer::new(String::new()).extend_pairs(own).finish();
     let url = format!("{}?{own}", PATH.replace("{topic}", &name));
     if let Some(answer) = redirect::to_owner(&api.broker, topic, url.trim_end_matches('?')) {
@@ -135,7 +159,7 @@ pub async fn handle(
     Ok(lines_of(api.rebuilds.clone(), caller.sender(), move |job| async move {
         let done = repair::run(&api.broker, &api.lake, &request, &|| job.is_stopped()).await;
         if request.acts {
-            audit(&caller, &name, &request, &done);
+            audit(&caller, request.folder.as_ref().unwrap_or(&name), &request, &done);
         }
         Ok(json!(done?))
     }))
