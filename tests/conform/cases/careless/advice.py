@@ -7,7 +7,7 @@ import signal
 import time
 
 from .day import Day
-from .deployment import Deployment, wait_until
+from .deployment import Deployment, Node, wait_until
 from .judge import Acked, among, in_segments, on_disks, require_none
 from .lakes import Lake
 from .traffic import PATIENCE_S, read_topic, unserved
@@ -95,16 +95,33 @@ def repair(day: Day, topic: str) -> bool:
 
 def take_back(day: Day) -> None:
     """Records that were set aside count as served once a consumer has them from a new topic."""
-    live = day.live
-    waiting = among(live.owed.records(), in_segments(data / "logs/set-aside" for data in live.folders))
-    for topic in sorted({record.topic for record in waiting}):
-        wait_until(f"{topic} is listed as set aside", lambda: f'"{topic}"' in live.run("cluster", "set-aside").stdout)
-        name = day.name("aside")
-        live.ask("cluster", "set-aside", topic, "--as", name)
-        live.wait_known()
+    for node in day.live.nodes:
+        waiting = among(day.live.owed.records(), in_segments([node.data / "logs/set-aside"]))
+        for topic in sorted({record.topic for record in waiting}):
+            take_back_from(day, node, topic)
 
-        back = {record.value for record in read_topic(live.bootstrap, name)}
-        live.owed.write_off(among(waiting, back))
+
+def take_back_from(day: Day, node: Node, topic: str) -> None:
+    live = day.live
+
+    def waiting() -> set[Acked]:
+        aside = among(live.owed.records(), in_segments([node.data / "logs/set-aside"]))
+        return {record for record in aside if record.topic == topic}
+
+    def is_settled() -> bool:
+        # A log whose files were seen goes by itself, and its topic then owes the records as before.
+        if not (records := waiting()):
+            return True
+
+        name = day.name("aside")
+        if live.run("cluster", "set-aside", topic, "--as", name, at=node).returncode != 0:
+            return False
+
+        live.wait_known()
+        live.owed.write_off(among(records, {record.value for record in read_topic(live.bootstrap, name)}))
+        return True
+
+    wait_until(f"what {node.folder.name} has set aside of {topic} comes back", is_settled)
 
 
 def follow_messages(day: Day) -> bool:

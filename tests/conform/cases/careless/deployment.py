@@ -177,23 +177,24 @@ class Deployment:
         finally:
             self.send_signal(signal.SIGCONT)
 
-    def run(self, *words: str) -> subprocess.CompletedProcess[str]:
-        """A command of `lipno`: at the first broker if that runs, else on its folder."""
+    def run(self, *words: str, at: Node | None = None) -> subprocess.CompletedProcess[str]:
+        """A command of `lipno`: at a broker, by default the first, if that runs, else on its folder."""
         self.configure()
-        where = ["--http", self.first.http] if self.first.is_running else self.first.command()[1:]
-        env = {key: value for key, value in os.environ.items() if not key.startswith("LIPNO_")} | self.first.env
-        command = [self.first.binary, *words, "--json", *where]
+        node = at or self.first
+        where = ["--http", node.http] if node.is_running else node.command()[1:]
+        env = {key: value for key, value in os.environ.items() if not key.startswith("LIPNO_")} | node.env
+        command = [node.binary, *words, "--json", *where]
         done = subprocess.run(command, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=2 * PATIENCE_S)
 
         self.say(f"lipno {' '.join(words)}: exit {done.returncode} {done.stdout.strip()} {done.stderr.strip()}")
         return done
 
-    def ask(self, *words: str) -> Any:
+    def ask(self, *words: str, at: Node | None = None) -> Any:
         """What a command prints that must succeed."""
-        done = self.run(*words)
+        done = self.run(*words, at=at)
         if advised := re.search(r"These namespaces have saves: (\w+)\.", done.stderr):
             self.configs["lake.namespace"] = advised[1]
-            done = self.run(*words)
+            done = self.run(*words, at=at)
 
         assert done.returncode == 0, f"lipno {' '.join(words)}: {done.stdout} {done.stderr}"
         return json.loads(done.stdout.splitlines()[-1])

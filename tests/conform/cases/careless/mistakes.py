@@ -245,6 +245,39 @@ def moves_to_copy(day: Day) -> None:
     advice.restore(day, copy, is_whole=arrived == len(keys))
 
 
+def restores_during_replication(day: Day) -> None:
+    """The replica of the lake gets more data files after it was restored, and then the original is gone."""
+    old = day.live
+    copy = day.new_lake()
+    day.end_live()
+    copied = old.lake.keys()
+    old.lake.copy_to(copy, copied)
+
+    old.start()
+    old.wait_released()
+    day.end_live()
+    advice.restore(day, copy, is_whole=False)
+    if day.random.random() < 0.5:
+        day.live.wait_committed()
+
+    keys = old.lake.keys()
+    with day.live.frozen():
+        old.lake.copy_to(copy, (key for key in keys if key.endswith(".parquet") and key not in copied))
+    old.lake.remove(keys)
+    day.look_away()
+
+
+def rebuilds_after_takeover(day: Day) -> None:
+    """The operator then runs the commands that let sweeps go on, and that write tables again from the logs."""
+    restores_beside_live(day)
+    advice.settle(day)
+
+    for topic in day.live.partitions:
+        day.live.run("lake", "verify", topic)
+        day.live.run("lake", "rebuild", topic)
+    day.look_away()
+
+
 MISTAKES: list[Callable[[Day], None]] = [
     starts_old_copy,
     starts_second_cluster,
@@ -260,4 +293,6 @@ MISTAKES: list[Callable[[Day], None]] = [
     restores_twice,
     moves_to_copy,
     restores_older_save,
+    restores_during_replication,
+    rebuilds_after_takeover,
 ]

@@ -27,7 +27,7 @@ from .mistakes import MISTAKES
 Mistake = Callable[[Day], None]
 
 # Each planted bug, with a seed whose first mistake it makes harmful. With b4b8c98a, these seeds lose records.
-PLANTED = {"RemovalWithoutEvidence": 70, "ReleaseWithoutFiles": 7, "CutNotSetAside": 2, "AnyLakeWillDo": 32}
+PLANTED = {"RemovalWithoutEvidence": 128, "ReleaseWithoutFiles": 7, "CutNotSetAside": 2, "AnyLakeWillDo": 84}
 # The last one has three brokers.
 GATE_SEEDS = (*PLANTED.values(), 12)
 COUNT = int(os.environ.get("CARELESS_COUNT", "0"))
