@@ -11,7 +11,6 @@ mod gate;
 mod rates;
 
 pub use gate::Gate;
-use order::Gather;
 
 use crate::config::dynamic::Live;
 use crate::config::{ClusterConfig, TopicConfig, topic};
@@ -209,7 +208,7 @@ impl Replicas {
             self.topics.all()
         } else {
             let both = image.configs.unshared(&old.configs).chain(old.configs.unshared(&image.configs));
-            let names: BTreeSet<&str> = both.filter_map(|(r, _)| r.topic()).gather();
+            let names: BTreeSet<&str> = both.filter_map(|(r, _)| r.topic()).collect();
             let names = names.into_iter().filter(|n| old.topic_configs(n) != image.topic_configs(n));
             names.filter_map(|name| self.topics.by_name(name)).collect()
         };

@@ -6,7 +6,6 @@ use crate::error_of::{of_metadata, of_refusal};
 use crate::limits;
 use crate::request::leader_hint::NEWS_WAIT;
 use metadata::{Command, Image, Outcome, Resource};
-use order::Gather;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str};
 use rules::cluster::placement;
@@ -128,7 +127,7 @@ pub fn take_partitions(broker: &Broker, n: usize, left: &mut usize) -> Result<()
 /// Names that appear more than once in a request.
 pub fn repeated<'a>(names: impl Iterator<Item = &'a Str>) -> BTreeSet<&'a Str> {
     let mut seen = BTreeSet::new();
-    names.filter(|n| !seen.insert(*n)).gather()
+    names.filter(|n| !seen.insert(*n)).collect()
 }
 
 /// Waits until this broker knows every change that another one has confirmed. In Kafka the controller handles admin requests, so

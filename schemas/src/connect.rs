@@ -10,7 +10,6 @@ use crate::tape::{Cell, Children, Fault, Tape};
 use crate::types::{Field, Type, Types};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use order::Gathered;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -96,14 +95,15 @@ impl Connect {
             (Type::Struct(fields), Json::Object(members)) => {
                 let (first, mut by_name, mut found) = (tape.reserve(fields.len())?, None, 0);
                 for (n, field) in fields.iter().enumerate() {
-                    let value =
-                        members.get(n).filter(|(key, _)| *key == field.name).map(|(_, value)| value).or_else(
-                            || {
-                                let all =
-                                    || BTreeMap::gathered(members.iter().map(|(key, value)| (&**key, value)));
-                                by_name.get_or_insert_with(all).get(&*field.name).copied()
-                            },
-                        );
+                    let value = members
+                        .get(n)
+                        .filter(|(key, _)| *key == field.name)
+                        .map(|(_, value)| value)
+                        .or_else(|| {
+                            let all =
+                                || BTreeMap::from_iter(members.iter().map(|(key, value)| (&**key, value)));
+                            by_name.get_or_insert_with(all).get(&*field.name).copied()
+                        });
                     found += usize::from(value.is_some());
                     let cell = self.cell(field.ty, value.unwrap_or(&Json::Null), tape, depth + 1)?;
                     tape.set(first + n as u32, cell);

@@ -1,7 +1,6 @@
 //! JSON that keeps the order of its keys and the digits of its numbers, and may have comments, as Avro's schemas do.
 //! `serde_json` has none of these without features that would change every other use of it.
 
-use order::Order;
 use std::borrow::Cow;
 use std::fmt::{self, Write};
 
@@ -79,7 +78,7 @@ impl<'a> Json<'a> {
                 let mut members =
                     Vec::from_iter(members.iter().map(|(key, value)| (own(key), value.copy(sorts))));
                 if sorts {
-                    members.order_by(|a, b| a.0.cmp(&b.0));
+                    members.sort_by(|a, b| a.0.cmp(&b.0));
                 }
                 Json::Object(members)
             }

@@ -12,7 +12,6 @@ use crate::iceberg::manifest::DataFile;
 use crate::store::Store;
 use object_store::ObjectStoreExt;
 use object_store::path::Path as ObjectPath;
-use order::Gather;
 use parquet::basic::ConvertedType;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
@@ -66,7 +65,7 @@ fn ruled(file: &ParquetMetaData, asked: &BTreeSet<i32>) -> BTreeSet<i32> {
     let is_time = |t| matches!(t, ConvertedType::DATE | ConvertedType::TIMESTAMP_MICROS);
     let fields = file.file_metadata().schema_descr().root_schema().get_fields();
     let typed = fields.iter().map(|f| f.get_basic_info()).filter(|f| f.has_id() && f.id() >= 100);
-    typed.filter(|f| asked.contains(&f.id()) || is_time(f.converted_type())).map(|f| f.id()).gather()
+    typed.filter(|f| asked.contains(&f.id()) || is_time(f.converted_type())).map(|f| f.id()).collect()
 }
 
 impl Provenance {

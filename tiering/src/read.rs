@@ -14,7 +14,6 @@ use crate::iceberg::root::{Last, Root, Then, offsets_of};
 use crate::layout::FileName;
 use crate::store::Store;
 use futures::{StreamExt, TryStreamExt, stream};
-use order::Gather;
 use std::collections::BTreeMap;
 
 /// The size limit for any object of a table's metadata. A metadata file is normally below 1 MiB.
@@ -74,7 +73,7 @@ async fn last_as_it_is(
         let parsed = store.path_of(&f.path).and_then(|path| FileName::parse(&path));
         parsed.map_or_else(|| f.path.clone(), |n| FileName { random: 0, ..n }.path(""))
     };
-    let today: BTreeMap<String, &DataFile> = files.iter().map(|f| (name(f), f)).gather();
+    let today: BTreeMap<String, &DataFile> = files.iter().map(|f| (name(f), f)).collect();
     // Shared files of the same millisecond differ only in the random part, so they cannot be told apart.
     if today.len() < files.len() {
         return Ok(None);

@@ -18,7 +18,6 @@ use super::topic::{DEFINITIONS, TopicDefaults, words};
 use super::{
     ClusterConfig, ConfigError, LakeConfig, ListenerAddress, NetConfig, TransactionConfig, listeners,
 };
-use order::Order;
 use rules::groups::GroupConfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -81,7 +80,7 @@ pub fn known_keys() -> impl Iterator<Item = &'static str> {
     let topic = DEFINITIONS.iter().flat_map(|d| [d.name, d.broker_name]);
     let coarser = COARSER.iter().map(|(key, ..)| *key);
     let mut all: Vec<&str> = own.chain(topic).chain(coarser).collect();
-    all.order();
+    all.sort();
     all.dedup();
     all.into_iter()
 }
@@ -293,7 +292,7 @@ fn folders(r: &Reader<'_>) -> Result<(PathBuf, Vec<PathBuf>, PathBuf), ConfigErr
         None => data_dir.join("raft"),
     };
     let mut folders: Vec<&PathBuf> = log_dirs.iter().chain([&metadata_log_dir]).collect();
-    folders.order();
+    folders.sort();
     if let Some([twice, _]) = folders.windows(2).find(|w| w.first() == w.last()) {
         let why = "each log dir and the metadata need a folder of their own";
         return Err(ConfigError::invalid("log.dirs", &twice.display().to_string(), why));

@@ -10,7 +10,6 @@ use super::listeners::{self, is_unspecified};
 use super::source::Values;
 use super::topic::words;
 use super::{ConfigError, ListenerAddress, Secret};
-use order::Order;
 use std::path::PathBuf;
 
 const VOTERS: &str = "controller.quorum.voters";
@@ -106,7 +105,7 @@ fn voters(text: &str) -> Result<Vec<(i32, ListenerAddress)>, ConfigError> {
         Ok((id, reachable(VOTERS, address)?))
     };
     let mut all: Vec<(i32, ListenerAddress)> = words(text).map(one).collect::<Result<_, ConfigError>>()?;
-    all.order_by_key(|(id, _)| *id);
+    all.sort_by_key(|(id, _)| *id);
     let is_twice = |a: &(i32, ListenerAddress)| all.iter().filter(|b| a.0 == b.0 || a.1 == b.1).count() > 1;
     match all.iter().any(is_twice) {
         true => Err(ConfigError::invalid(VOTERS, text, "names an id or an address twice")),

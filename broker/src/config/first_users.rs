@@ -11,7 +11,6 @@ use super::Secret;
 use super::source::java_options::JavaOptions;
 use crate::log_text::logged;
 use crate::security::login::jaas::{self, Entry, Jaas};
-use order::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
@@ -210,7 +209,7 @@ impl Choice {
             let own = format!("{}.{SERVER}", listener.to_lowercase());
             if of(&own).is_empty() { SERVER.to_string() } else { own }
         };
-        let used: BTreeSet<String> = first.file_listeners.iter().map(section_of).gather();
+        let used: BTreeSet<String> = first.file_listeners.iter().map(section_of).collect();
         for entry in
             jaas.entries.iter().filter(|entry| !entry.section.as_ref().is_some_and(|s| used.contains(s)))
         {

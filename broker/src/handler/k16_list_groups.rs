@@ -8,7 +8,6 @@ use crate::groups::{Reply, Request};
 use crate::request::Head;
 use crate::room::{Items, Report};
 use crate::security::Op;
-use order::Gather;
 use protocol::Str;
 use protocol::message::k16_list_groups::response::ListedGroup;
 use protocol::message::k16_list_groups::{ListGroupsRequest, ListGroupsResponse};
@@ -16,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: ListGroupsRequest) -> Report<ListGroupsResponse> {
-    let folded = |f: &[Str]| f.iter().map(|s| s.to_ascii_lowercase()).gather::<BTreeSet<String>>();
+    let folded = |f: &[Str]| f.iter().map(|s| s.to_ascii_lowercase()).collect::<BTreeSet<String>>();
     let (states, types) = (folded(&q.states_filter), folded(&q.types_filter));
     let passes = |filter: &BTreeSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())

@@ -10,7 +10,6 @@ use crate::request::Head;
 use crate::security::{Kind, Op};
 use crate::topics::{TopicEntry, is_internal};
 use metadata::{COLD_LEVEL, ColdChange, Command};
-use order::Gather;
 use protocol::ErrorCode;
 use protocol::ids::LeaderEpoch;
 use protocol::message::k21_delete_records::request::DeleteRecordsPartition;
@@ -61,7 +60,7 @@ fn advance(broker: &Broker, topic: &TopicEntry, p: &DeleteRecordsPartition) -> R
 async fn save(dir: &Arc<Dir>, all: &mut [Result<Moved, ErrorCode>]) {
     let is_here = |m: &Moved| Arc::ptr_eq(m.replica.dir(), dir);
     let here = all.iter().flatten().filter(|m| is_here(m));
-    let once: BTreeMap<_, _> = here.map(|m| (m.replica.id, storage::dir::target(&m.replica))).gather();
+    let once: BTreeMap<_, _> = here.map(|m| (m.replica.id, storage::dir::target(&m.replica))).collect();
     if once.is_empty() {
         return;
     }

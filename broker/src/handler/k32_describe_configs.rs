@@ -12,7 +12,6 @@ use crate::security::{Access, Op};
 use crate::topic_admin::{Failed, check_name, refused};
 use crate::topics::TopicEntry;
 use metadata::{Image, Policy, Resource};
-use order::Gather;
 use protocol::message::k32_describe_configs::request::DescribeConfigsResource;
 use protocol::message::k32_describe_configs::response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -222,7 +221,7 @@ fn describe(
             return DescribeConfigsResult { error_code: e.0, error_message: Some(Str::from(why)), ..a };
         }
     };
-    let keys: BTreeSet<&[u8]> = r.configuration_keys.iter().flatten().map(Str::as_bytes).gather();
+    let keys: BTreeSet<&[u8]> = r.configuration_keys.iter().flatten().map(Str::as_bytes).collect();
     a.configs = entries
         .into_iter()
         .filter(|e| keys.is_empty() || keys.contains(e.name.as_bytes()))

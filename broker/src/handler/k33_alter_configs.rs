@@ -9,7 +9,6 @@ use crate::config::group::GROUP_DEFINITIONS;
 use crate::config::topic::DEFINITIONS;
 use crate::request::Head;
 use crate::security::Op;
-use order::Gather;
 use protocol::Str;
 use protocol::message::k33_alter_configs::request::AlterConfigsResource;
 use protocol::message::k33_alter_configs::response::AlterConfigsResourceResponse;
@@ -38,7 +37,7 @@ fn completed(r: &incremental::AlterConfigsResource) -> Cow<'_, incremental::Alte
         GROUP => GROUP_DEFINITIONS.iter().map(|d| d.name).collect(),
         _ => Vec::new(),
     };
-    let named: BTreeSet<&[u8]> = r.configs.iter().map(|c| c.name.as_bytes()).gather();
+    let named: BTreeSet<&[u8]> = r.configs.iter().map(|c| c.name.as_bytes()).collect();
     let reset = names.into_iter().filter(|n| !named.contains(n.as_bytes())).map(|name| {
         incremental::AlterableConfig { name: Str::from_static(name), config_operation: DELETE, value: None }
     });

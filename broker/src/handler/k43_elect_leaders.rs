@@ -10,7 +10,6 @@ use crate::topic_admin::{self, Failed};
 use crate::topics::TopicEntry;
 use metadata::machine::{NoElection, candidate};
 use metadata::{Command, Image};
-use order::Gather;
 use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
 use protocol::message::k43_elect_leaders::response::{PartitionResult, ReplicaElectionResult};
 use protocol::message::k43_elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
@@ -88,7 +87,7 @@ async fn elect(
             plans.push((Str::from(&*t.name), needed.collect()));
         }
     }
-    let due: BTreeSet<Election> = plans.iter().flat_map(|(_, all)| all).filter_map(|(_, p)| p.ok()).gather();
+    let due: BTreeSet<Election> = plans.iter().flat_map(|(_, all)| all).filter_map(|(_, p)| p.ok()).collect();
     for some in Vec::from_iter(due).chunks(ELECTIONS_MAX) {
         let command = Command::ElectLeaders { unclean, partitions: some.to_vec() };
         let result = topic_admin::propose(broker, command).await;

@@ -9,7 +9,6 @@ use crate::request::Head;
 use crate::security::{Access, Kind, Op};
 use crate::topic_admin::{self, Failed};
 use metadata::{Duty, Image, Reassignment};
-use order::Gather;
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use protocol::message::k45_alter_partition_reassignments::request::ReassignablePartition;
 use protocol::message::k45_alter_partition_reassignments::response::{
@@ -76,7 +75,7 @@ async fn reassign(
     let plans: Vec<_> =
         asked.map(|one| plan(&image, access, one, q.allow_replication_factor_change)).collect();
     // If a partition is named twice, the last entry wins.
-    let due: BTreeMap<_, _> = plans.iter().flatten().flatten().map(|m| (m.partition, m.clone())).gather();
+    let due: BTreeMap<_, _> = plans.iter().flatten().flatten().map(|m| (m.partition, m.clone())).collect();
     let mut missed = BTreeSet::new();
     if !due.is_empty() {
         let detail = format!("{} reassignments", due.len());

@@ -11,7 +11,6 @@ use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use metadata::Command;
-use order::Gather;
 use replica::replicas::TICK_MS;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -49,7 +48,7 @@ pub async fn run(broker: &Broker) {
 /// The partitions of a topic whose leader is here and cut off.
 fn cut_off(broker: &Broker, topic: &str) -> BTreeSet<i32> {
     let topic = old_metadata::is_old(broker).then(|| broker.topics.by_name(topic)).flatten();
-    topic.iter().flat_map(|t| t.locals()).filter(|r| r.is_cut_off()).map(|r| r.id.partition.0).gather()
+    topic.iter().flat_map(|t| t.locals()).filter(|r| r.is_cut_off()).map(|r| r.id.partition.0).collect()
 }
 
 async fn propose(broker: &Broker, command: Command) {

@@ -7,7 +7,6 @@
 use super::ask;
 use crate::broker::Broker;
 use crate::topics::TopicEntry;
-use order::Order;
 use parking_lot::Mutex;
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::validate::{Effort, FAULTS_MAX};
@@ -171,7 +170,7 @@ pub async fn judge(broker: Arc<Broker>) {
     let all = &broker.registry.verdicts;
     let _turn = all.judging.lock().await;
     let mut open = std::mem::take(&mut *all.open.lock());
-    open.order();
+    open.sort();
     open.dedup();
     let verdicts = futures::future::join_all(open.iter().map(|question| verdict(&broker, question))).await;
     let (mut known, now_ms) = (all.known.lock(), broker.clock.mono_ms());

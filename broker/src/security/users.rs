@@ -10,7 +10,6 @@ use crate::topic_admin::Failed;
 use crate::topic_admin::catch_up;
 use metadata::SecurityChange;
 use metadata::machine::users::{AlterUsers, Credential, Hash, Key, UserChange, Users};
-use order::Gather;
 use protocol::ErrorCode;
 use ring::digest::{SHA256, digest};
 use rules::security::login::{NAME_BYTES_MAX, scram};
@@ -73,7 +72,7 @@ fn are_too_many(users: &Users, changes: &[UserChange]) -> bool {
         UserChange::Set { name, .. } | UserChange::Import { name, .. } => Some(name),
         UserChange::Remove { .. } => None,
     });
-    let new: BTreeSet<&String> = names.filter(|name| users.get(name).is_none()).gather();
+    let new: BTreeSet<&String> = names.filter(|name| users.get(name).is_none()).collect();
     !new.is_empty() && users.len() + new.len() > USERS_MAX
 }
 

@@ -15,7 +15,6 @@ use crate::topics::TRANSACTIONS_TOPIC;
 use crate::transactions::{self, MOVES_EPOCH, Part, TxnFilter, TxnState, markers};
 use bytes::Bytes;
 use futures::future::join_all;
-use order::Gather;
 use parking_lot::Mutex;
 use protocol::ids::BrokerId;
 use rules::partition::producer::ProducerView;
@@ -143,7 +142,7 @@ async fn ask<T: DeserializeOwned>(broker: &Broker, to: BrokerId, question: Quest
 async fn ask_all(broker: &Broker, due: Vec<(i64, Part)>) -> Option<Vec<Option<(BrokerId, Producer)>>> {
     let image = broker.metadata.image();
     let partitions = image.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|t| &t.partitions);
-    let coordinators: BTreeSet<BrokerId> = partitions.filter_map(metadata::Partition::led_by).gather();
+    let coordinators: BTreeSet<BrokerId> = partitions.filter_map(metadata::Partition::led_by).collect();
     let question = Question::About(due.clone());
     let answers = join_all(coordinators.iter().map(|id| ask::<Told>(broker, *id, question.clone()))).await;
     let (mut served, mut producers) = (Vec::new(), vec![None; due.len()]);

@@ -13,7 +13,6 @@ use crate::coordinator::{self, Caller, Handle, Twin, mismatch};
 use crate::limits;
 use crate::metrics::Full;
 use crate::replicas::Replica;
-use order::Gather;
 use protocol::{ErrorCode, Str};
 pub use rules::coordinator::Part;
 use rules::coordinator::{Asker, Unread};
@@ -165,6 +164,6 @@ fn codes_of<'a>(
     missing: ErrorCode,
 ) -> Vec<ErrorCode> {
     let told: BTreeMap<Part, i16> =
-        told.map(|(topic, partition, code)| ((topic.to_string(), partition), code)).gather();
+        told.map(|(topic, partition, code)| ((topic.to_string(), partition), code)).collect();
     parts.iter().map(|part| told.get(part).map_or(missing, |code| ErrorCode(*code))).collect()
 }

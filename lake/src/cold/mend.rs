@@ -45,9 +45,7 @@ pub(super) async fn look(
         .cold
         .trouble(job.topic, |t| t.damaged.retain(|path, _| all.iter().any(|(entry, _)| entry.path == *path)));
     all.retain(|(entry, _)| paths.as_ref().is_none_or(|paths| paths.contains(&entry.path)));
-    order::Order::order_by_key(&mut all[..], |(entry, _)| {
-        std::cmp::Reverse((entry.name.day, entry.name.base))
-    });
+    all.sort_by_key(|(entry, _)| std::cmp::Reverse((entry.name.day, entry.name.base)));
     let rate = paths.is_none().then_some(job.broker.config.cluster.scan_bytes_per_second);
     for (entry, file) in all {
         let why = match scan(job, &entry, rate).await {

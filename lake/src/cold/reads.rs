@@ -315,7 +315,7 @@ impl Reader {
         pieces.retain(|piece| may_have(&piece.entry));
         pieces.retain(|p| p.span.rows > 0 && p.span.base < offsets.end && offsets.start < p.span.end);
         if since_ms.is_none() {
-            order::Order::order_by_key(&mut pieces[..], |piece| std::cmp::Reverse(piece.entry.newest_ms));
+            pieces.sort_by_key(|piece| std::cmp::Reverse(piece.entry.newest_ms));
         }
         for piece in &pieces {
             if best.is_some_and(|best| since_ms.is_some() || piece.entry.newest_ms < best.timestamp) {

@@ -10,7 +10,6 @@
 //! Called wherever topics or partitions are created.
 
 use metadata::{Duty, Image};
-use order::Order;
 use protocol::ids::BrokerId;
 
 /// Why partitions cannot be placed.
@@ -86,10 +85,10 @@ fn place_one(all: &mut [Candidate<'_>], factor: usize, writer: Option<BrokerId>)
         let next = free.min_by_key(|c| (in_rack(c), !c.is_live, load(c))).copied();
         chosen.extend(next);
     }
-    chosen.order_by_key(|c| (c.leaders, c.id));
+    chosen.sort_by_key(|c| (c.leaders, c.id));
     // The second replica rotates, so that the partitions of a dead leader do not all move to one broker.
     if let Some((leader, others)) = chosen.split_first_mut() {
-        others.order_by_key(|c| (c.id < leader.id, c.id));
+        others.sort_by_key(|c| (c.id < leader.id, c.id));
         let turns = (leader.leaders.0 + leader.leaders.1).checked_rem(others.len());
         others.rotate_left(turns.unwrap_or(0));
     }

@@ -22,7 +22,6 @@ pub use calls::{
 };
 pub use markers::{Marking, Part};
 use metadata::Image;
-use order::Gather;
 pub use outcome::{Outcome, outcome_of};
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicId};
@@ -236,7 +235,7 @@ impl<M: Machine<T>, T> Runtime<M, T> {
         let (topic, me) = (M::topic(a.image), self.me);
         let shape = topic.map(|t| (t.id, t.partitions.len()));
         let all = (0..).zip(topic.into_iter().flat_map(|t| &t.partitions));
-        let mine: BTreeMap<i32, &metadata::Partition> = all.filter(|(_, p)| p.leader == me).gather();
+        let mine: BTreeMap<i32, &metadata::Partition> = all.filter(|(_, p)| p.leader == me).collect();
         let stays = |t: &Term| {
             shape == self.topic && mine.get(&t.partition).is_some_and(|p| p.leader_epoch.0 == t.epoch)
         };

@@ -11,7 +11,6 @@ use super::state::TxnState;
 use crate::coordinator::route::TRANSACTIONS_TOPIC;
 use crate::partition::producer::{MarkerOf, ProducerView};
 use metadata::Image;
-use order::{Gather, Order};
 use protocol::ids::{BrokerId, TopicPartition};
 use protocol::records::Marker;
 use std::collections::BTreeMap;
@@ -112,9 +111,10 @@ impl Hanging {
     ) -> Vec<Open> {
         let mut before = std::mem::take(&mut self.0);
         let since_ms = if wrong::is(Rule::HangingAgeByTimestamp) { now_ms - interval_ms } else { now_ms };
-        self.0 = open.map(|o| (o, before.remove(&o).unwrap_or(Watched { since_ms, verdict: None }))).gather();
+        self.0 =
+            open.map(|o| (o, before.remove(&o).unwrap_or(Watched { since_ms, verdict: None }))).collect();
         let mut due: Vec<_> = self.0.iter().filter(|(_, w)| now_ms - w.since_ms >= interval_ms).collect();
-        due.order_by_key(|(_, w)| w.since_ms);
+        due.sort_by_key(|(_, w)| w.since_ms);
         due.into_iter().take(most).map(|(o, _)| *o).collect()
     }
 

@@ -6,7 +6,6 @@
 
 use super::state::{Txn, TxnState};
 use bytes::{BufMut, Bytes, BytesMut};
-use order::Gather;
 use protocol::message::transaction_log::transaction_log_value::PartitionsSchema;
 use protocol::message::transaction_log::{TransactionLogKey, TransactionLogValue};
 use protocol::primitive::{DecodeError, Reader, Writer};
@@ -98,7 +97,7 @@ pub fn parse(key: &Bytes, value: Option<&Bytes>) -> Result<Option<(String, Optio
         .iter()
         .flatten()
         .flat_map(|p| p.partition_ids.iter().map(|i| (p.topic.to_string(), *i)))
-        .gather();
+        .collect();
     let txn = Txn {
         producer_id: v.producer_id,
         previous_producer_id: v.previous_producer_id,

@@ -2,7 +2,6 @@
 
 use super::{Avro, Field, Kind, Node};
 use crate::{DEPTH_MAX, PROBLEMS_MAX};
-use order::Gathered;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Bounds the time of a comparison, because two unions have a pair of types for each pair of their branches.
@@ -81,7 +80,7 @@ impl<'a> Comparison<'a> {
             }
             (Enum(own, has_default), Enum(written, _)) => {
                 self.spend(own.len() + written.len(), depth);
-                let own = BTreeSet::gathered(own);
+                let own = BTreeSet::from_iter(own);
                 let missing = written.iter().find(|symbol| !has_default && !own.contains(symbol));
                 missing.is_none_or(|s| {
                     self.fails("MISSING_ENUM_SYMBOLS", || format!("the reader lacks {s} and has no default"))
@@ -113,7 +112,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn fields(&mut self, own: &'a [Field], written: &[Field], depth: usize) -> bool {
-        let (written, mut fits) = (BTreeMap::gathered(written.iter().map(|f| (&f.name, f.node))), true);
+        let (written, mut fits) = (BTreeMap::from_iter(written.iter().map(|f| (&f.name, f.node))), true);
         for field in own {
             self.path.push(&field.name);
             fits &= match [&field.name].into_iter().chain(&field.aliases).find_map(|name| written.get(name)) {

@@ -2,7 +2,6 @@
 
 use super::{full, name_of, primitive, space_of};
 use crate::json::Json;
-use order::Order;
 use std::borrow::Cow;
 
 type Members = Vec<(Cow<'static, str>, Json<'static>)>;
@@ -30,7 +29,7 @@ fn properties(json: &Json<'_>, known: &[&str], sorts: bool) -> Members {
     let others = json.members().iter().filter(|(key, _)| !known.contains(&&**key));
     let mut all = Vec::from_iter(others.map(|(key, value)| (Cow::Owned(key.to_string()), value.copy(sorts))));
     if sorts {
-        all.order();
+        all.sort();
     }
     all
 }
@@ -40,7 +39,7 @@ fn aliases(json: &Json<'_>, space: &str, sorts: bool) -> Option<(Cow<'static, st
         json.get("aliases")?.items().iter().filter_map(Json::text).map(|a| relative(a, space)),
     );
     if sorts {
-        all.order();
+        all.sort();
     }
     (!all.is_empty()).then(|| ("aliases".into(), Json::Array(all)))
 }

@@ -4,7 +4,6 @@
 use super::{At, JsonSchema, STEPS_MAX, TYPE_NAMES};
 use crate::json::Json;
 use crate::{DEPTH_MAX, PROBLEMS_MAX};
-use order::{Gather, Gathered};
 use std::collections::{BTreeMap, BTreeSet};
 
 static ANY: Json<'static> = Json::Bool(true);
@@ -99,7 +98,7 @@ fn types<'a>(json: &'a Json<'static>) -> Vec<&'a str> {
         (Some(named), _) => {
             named.text().into_iter().chain(named.items().iter().filter_map(Json::text)).collect()
         }
-        (None, Some(all)) => all.iter().map(of_value).gather::<BTreeSet<_>>().into_iter().collect(),
+        (None, Some(all)) => all.iter().map(of_value).collect::<BTreeSet<_>>().into_iter().collect(),
         (None, None) if json.get("properties").is_some() => vec!["object"],
         (None, None) => TYPE_NAMES.to_vec(),
     }
@@ -110,11 +109,11 @@ fn branches<'a>((json, document): At<'a>, keys: &[&str]) -> Option<Vec<At<'a>>> 
 }
 
 fn names<'a>(json: Option<&'a Json<'static>>) -> BTreeSet<&'a str> {
-    json.into_iter().flat_map(Json::items).filter_map(Json::text).gather()
+    json.into_iter().flat_map(Json::items).filter_map(Json::text).collect()
 }
 
 fn members<'a>(json: &'a Json<'static>, key: &str) -> BTreeMap<&'a str, &'a Json<'static>> {
-    json.get(key).into_iter().flat_map(Json::members).map(|(name, value)| (&**name, value)).gather()
+    json.get(key).into_iter().flat_map(Json::members).map(|(name, value)| (&**name, value)).collect()
 }
 
 /// The first of these keywords that the schema has; without one, anything is allowed.
@@ -231,7 +230,7 @@ impl<'a> Comparison<'a> {
         }
         if let Some(own) = values(r.0) {
             self.steps += 100 * own.len();
-            let own = BTreeSet::gathered(own);
+            let own = BTreeSet::from_iter(own);
             fits &= values(w.0).is_some_and(|all| all.iter().all(|value| own.contains(value)))
                 || self.fails("ENUM_ARRAY_NARROWED", "the reader lacks some of the writer's values");
         }
@@ -298,7 +297,7 @@ impl<'a> Comparison<'a> {
 
     fn properties(&mut self, r: At<'a>, w: At<'a>) -> bool {
         let (own, written, mut fits) = (members(r.0, "properties"), members(w.0, "properties"), true);
-        for key in BTreeSet::gathered(own.keys().chain(written.keys()).copied()) {
+        for key in BTreeSet::from_iter(own.keys().chain(written.keys()).copied()) {
             let is = own.get(key).copied().unwrap_or_else(|| self.unnamed(r.0, key));
             let was = written.get(key).copied().unwrap_or_else(|| self.unnamed(w.0, key));
             fits &= self.below(key, |c| match () {
@@ -335,7 +334,7 @@ impl<'a> Comparison<'a> {
                     c.fails("REQUIRED_ATTRIBUTE_ADDED", "the writer may lack it, and it has no default")
                 });
         }
-        let all = |at: At<'a>| BTreeMap::gathered(DEPENDENCIES.iter().flat_map(|key| members(at.0, key)));
+        let all = |at: At<'a>| BTreeMap::from_iter(DEPENDENCIES.iter().flat_map(|key| members(at.0, key)));
         let written = all(w);
         for (key, is) in all(r) {
             fits &= match (is, written.get(key).copied()) {

@@ -2,7 +2,6 @@
 
 use super::Protobuf;
 use crate::PROBLEMS_MAX;
-use order::{Gather, Gathered};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,7 +52,7 @@ pub fn problems(reader: &Protobuf, writer: &Protobuf) -> Vec<String> {
     }
     let messages = |p: &Protobuf| {
         let all = p.by_name.iter().filter_map(|(name, _)| p.file.parent_pool().get_message_by_name(name));
-        BTreeMap::gathered(all.filter(|m| !m.is_map_entry()).map(|m| (local_name(&m).to_string(), m)))
+        BTreeMap::from_iter(all.filter(|m| !m.is_map_entry()).map(|m| (local_name(&m).to_string(), m)))
     };
     let own = messages(reader);
     for (name, written) in messages(writer) {
@@ -80,7 +79,7 @@ impl Comparison {
     fn messages(&mut self, own: &MessageDescriptor, written: &MessageDescriptor) {
         let living =
             written.fields().filter(|f| own.get_field(f.number()).is_some()).filter_map(|f| oneof(&f));
-        let living = BTreeSet::gathered(living.chain(own.oneofs().map(|o| o.name().to_string())));
+        let living = BTreeSet::from_iter(living.chain(own.oneofs().map(|o| o.name().to_string())));
         for f in written.fields().filter(|f| own.get_field(f.number()).is_none()) {
             if f.is_required() {
                 self.note("REQUIRED_FIELD_REMOVED", f.full_name(), "the reader lacks this field");
@@ -100,7 +99,7 @@ impl Comparison {
         for o in own.oneofs() {
             let origins =
                 o.fields().filter_map(|f| written.get_field(f.number())).map(|f| oneof(&f).ok_or(f.number()));
-            if origins.gather::<BTreeSet<_>>().len() > 1 {
+            if origins.collect::<BTreeSet<_>>().len() > 1 {
                 self.note(
                     "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
                     o.full_name(),

@@ -12,7 +12,6 @@ use crate::frame::{varint, zigzag};
 use crate::schema::{Body, Root, Schema, Source};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use order::Order;
 use plan::Plan;
 use print::Form;
 use prost_reflect::prost::Message;
@@ -268,7 +267,7 @@ pub fn parse(source: &Source) -> Result<Schema, String> {
         // own descriptor, or with `normalize` all but the entries of maps; a place that only they give is understood, too.
         let ways: [&dyn Fn(&str) -> bool; 3] = [&|name| entries.contains(name), &|_| true, &|_| false];
         ways.into_iter().for_each(|counts| protobuf.index(&[], file.messages().collect(), counts));
-        protobuf.by_name.order_by(|a, b| a.0.cmp(&b.0));
+        protobuf.by_name.sort_by(|a, b| a.0.cmp(&b.0));
         // A descriptor can say what no text can, and only the text is stored.
         if BASE64.decode(source.text.trim()).is_ok() {
             compile(&Source { text: protobuf.text(false), ..source.clone() })?;

@@ -4,7 +4,6 @@
 
 use crate::schema::Root;
 use crate::types::{self, Type, TypeId, Types};
-use order::{Gather, Order};
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 use std::collections::BTreeMap;
 
@@ -116,7 +115,7 @@ impl Message {
                 m.simple.get_mut(number).into_iter().for_each(|place| *place = Some(simple));
             }
         }
-        m.by_number.order();
+        m.by_number.sort();
         Message { fields, ..m }
     }
 }
@@ -131,7 +130,7 @@ pub struct Plan {
 
 fn declared(m: &MessageDescriptor) -> Vec<FieldDescriptor> {
     let mut fields = Vec::from_iter(m.fields());
-    fields.order_by_key(|f| f.path().last().copied());
+    fields.sort_by_key(|f| f.path().last().copied());
     fields
 }
 
@@ -163,7 +162,7 @@ impl Plan {
             plan.numbers.insert(e.full_name().into(), n);
             // Of several names for a number, the first counts.
             let values = e.enum_descriptor_proto().value.iter().rev();
-            plan.enums.push(values.map(|v| (v.number(), v.name().to_string())).gather());
+            plan.enums.push(values.map(|v| (v.number(), v.name().to_string())).collect());
         }
         plan.numbers.extend(pool.all_messages().zip(0..).map(|(m, n)| (m.full_name().to_string(), n)));
         let mut types = vec![Type::Json; pool.all_messages().len()];

@@ -4,7 +4,6 @@
 //! - Compiling the text in its given form gives the descriptor again, with its messages in their order, because values name them by place.
 //! - Types of other messages have their full names.
 
-use order::{Gather, Gathered, Order};
 use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::{
@@ -61,7 +60,7 @@ fn values(kind: &Kind, value: &Value) -> Vec<String> {
                     values(&inner, value).concat()
                 )
             };
-            return Vec::from_iter(all.iter().map(entry).gather::<BTreeSet<_>>());
+            return Vec::from_iter(all.iter().map(entry).collect::<BTreeSet<_>>());
         }
         Value::Message(m) => format!(
             "{{ {}}}",
@@ -199,15 +198,15 @@ impl Printer<'_> {
         m.extension_ranges().for_each(|r| self.line(&format!("extensions {};", ranged(r))));
         let mut fields = Vec::from_iter(m.fields());
         match self.form {
-            Form::Given(_) => fields.order_by_key(|f| f.path().last().copied()),
+            Form::Given(_) => fields.sort_by_key(|f| f.path().last().copied()),
             Form::Normal => {}
             // Confluent writes the plain fields first, and then each `oneof`.
-            Form::Identity => fields.order_by_key(|f| {
+            Form::Identity => fields.sort_by_key(|f| {
                 (f.containing_oneof().is_some_and(|o| !o.is_synthetic()), f.path().last().copied())
             }),
         }
         let (groups, mut done) = (groups(m.child_extensions()), BTreeSet::new());
-        let of_fields = BTreeSet::gathered(
+        let of_fields = BTreeSet::from_iter(
             fields.iter().filter_map(|f| self.implied(f)).map(|m| m.full_name().to_string()),
         );
         let own = m
@@ -221,7 +220,7 @@ impl Printer<'_> {
             }
             let mut all = oneof.as_ref().map_or_else(|| vec![f.clone()], |o| o.fields().collect());
             if self.form == Form::Normal {
-                all.order_by_key(FieldDescriptor::number);
+                all.sort_by_key(FieldDescriptor::number);
             }
             // Only the given form keeps the entries of maps in their places among the other messages.
             let placed = all.iter().filter(|f| f.is_group() || matches!(self.form, Form::Given(_)));
@@ -255,7 +254,7 @@ impl Printer<'_> {
                 e.reserved_ranges().map(|r| range((*r.start()).into(), (*r.end()).into(), i32::MAX.into())),
                 e.reserved_names(),
             );
-            for v in BTreeMap::gathered(e.values().map(|v| (v.path().to_vec(), v))).values() {
+            for v in BTreeMap::from_iter(e.values().map(|v| (v.path().to_vec(), v))).values() {
                 p.line(&format!("{} = {}{};", v.name(), v.number(), brackets(Vec::new(), &v.options())));
             }
         });
@@ -273,7 +272,7 @@ impl Printer<'_> {
 fn groups(all: impl Iterator<Item = ExtensionDescriptor>) -> BTreeSet<String> {
     all.filter(ExtensionDescriptor::is_group)
         .filter_map(|e| Some(e.kind().as_message()?.full_name().to_string()))
-        .gather()
+        .collect()
 }
 
 pub fn file(file: &FileDescriptor, form: Form<'_>) -> String {
@@ -283,7 +282,7 @@ pub fn file(file: &FileDescriptor, form: Form<'_>) -> String {
     proto.package.iter().filter(|name| !name.is_empty()).for_each(|name| p.line(&format!("package {name};")));
     let mut imports = Vec::from_iter(proto.dependency.iter().zip(0..));
     if form == Form::Normal {
-        imports.order();
+        imports.sort();
     }
     for (name, n) in imports {
         let how = if proto.public_dependency.contains(&n) { "public " } else { "" };

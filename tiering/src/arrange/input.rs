@@ -23,7 +23,6 @@ use arrow_schema::SchemaRef;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use order::Order;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ParquetRecordBatchReaderBuilder};
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
@@ -171,7 +170,7 @@ pub fn footers<'a>(
 
 /// Sorts ranges, and joins those that touch or overlap. Their row counts then only tell whether they have any rows.
 pub fn united(mut spans: Vec<Span>) -> Vec<Span> {
-    spans.order();
+    spans.sort();
     spans.dedup_by(|next, last| {
         let touches = last.partition == next.partition && next.base <= last.end;
         if touches {

@@ -25,7 +25,6 @@ use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};
 use futures::TryStreamExt;
-use order::Order;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -97,7 +96,7 @@ async fn survey(work: Work<'_>, inputs: &[DataFile], target: &Target) -> Result<
         footer.columns(work.store, file, &sources, &mut count).await.map_err(|why| blame(file, why))?;
     }
     let mut new = Vec::from_iter(counter.counts.into_iter().filter(|(value, _)| !own.contains(value)));
-    new.order_by(|(a, m), (b, n)| (Reverse(m), a).cmp(&(Reverse(n), b)));
+    new.sort_by(|(a, m), (b, n)| (Reverse(m), a).cmp(&(Reverse(n), b)));
     own.extend(new.into_iter().take(target.room).map(|(value, _)| value));
     let slots = own.into_iter().zip(0..REST).collect();
     Ok((lot, Keyer { spec: target.spec.clone(), slots, keys: target.order.keys.clone() }))

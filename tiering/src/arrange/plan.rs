@@ -7,7 +7,6 @@ use crate::iceberg::schema::id_by_name;
 use crate::layout::{ArrangedName, Day, FileName};
 use crate::rewrite::compact::{MERGE_AT, class};
 use crate::schema;
-use order::Order;
 use std::collections::{BTreeMap, BTreeSet};
 use wrong::Rule;
 
@@ -73,7 +72,7 @@ impl Files {
         let mut all = Vec::from_iter(
             self.ordered.iter().filter(|f| !apart.contains(&f.path)).map(|f| (f.day, oldest_ms(f), f)),
         );
-        all.order_by_key(|(day, oldest_ms, _)| (*day, *oldest_ms));
+        all.sort_by_key(|(day, oldest_ms, _)| (*day, *oldest_ms));
         let mut due_ms = None;
         for day in all.chunk_by(|a, b| a.0 == b.0) {
             let Some((_, oldest_ms, oldest)) = day.first() else { continue };

@@ -17,7 +17,6 @@ use crate::write::parquet::{DROPPED, FileBuilder, Finished};
 use crate::write::shared::{self, Span};
 use arrow_array::RecordBatch;
 use futures::TryStreamExt;
-use order::Order;
 use std::sync::Arc;
 
 /// Splits files into lots.
@@ -38,7 +37,7 @@ pub(crate) async fn alike(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<Lot
 async fn lots(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<Lot>, LakeError> {
     let lots = alike(work, inputs).await?;
     let mut all = Vec::from_iter(lots.iter().flat_map(|lot| &lot.ranges));
-    all.order();
+    all.sort();
     match all.iter().zip(all.iter().skip(1)).any(|(a, b)| a.partition == b.partition && a.end > b.base) {
         true => Err(Retry("some arranged files of a day have got columns that the others still lack".into())),
         false => Ok(lots),

@@ -139,7 +139,7 @@ impl Sorted {
                 runs.push(Box::new(Run { reader, held: Held::of(batch, keyer)?, row: 0, source: 0 }));
             }
         }
-        order::Order::order_by(&mut runs[..], |a, b| b.key().cmp(a.key()));
+        runs.sort_by(|a, b| b.key().cmp(a.key()));
         Ok(Sorted(Source::Merge(runs, keyer.clone())))
     }
 
@@ -214,7 +214,7 @@ impl<'a> Sorter<'a> {
 
     /// Makes one run of the smallest ones.
     fn merge(&mut self, count: usize) -> Result<(), LakeError> {
-        order::Order::order_by_key(&mut self.runs[..], |(_, merges)| *merges);
+        self.runs.sort_by_key(|(_, merges)| *merges);
         let (files, merges): (Vec<_>, Vec<_>) = self.runs.drain(..count).unzip();
         self.spill(Sorted::of_runs(files, &self.keyer)?, merges.last().map_or(1, |most| most + 1))
     }

@@ -17,7 +17,6 @@ use arrow_array::cast::AsArray;
 use arrow_array::types::Int64Type;
 use bytes::{Buf, Bytes};
 use futures::future::try_join_all;
-use order::Order;
 use parking_lot::Mutex;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{
@@ -252,7 +251,7 @@ impl File {
             all.push((start, at(0)));
             all.push((at(before(rows.start).saturating_sub(1)), at(before(rows.end.saturating_sub(1)))));
         }
-        all.order();
+        all.sort();
         let mut joined: Vec<Range<u64>> = Vec::new();
         for (start, end) in all.into_iter().filter(|(start, end)| (0..*end).contains(start)) {
             match joined.last_mut().filter(|last| start as u64 <= last.end.saturating_add(GAP_BYTES)) {

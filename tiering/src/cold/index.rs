@@ -12,7 +12,6 @@ use crate::schema;
 use crate::store::Store;
 use crate::write::shared::Span;
 use bytes::Bytes;
-use order::{Gather, Order};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::ops::Range;
@@ -107,7 +106,7 @@ impl Index {
     /// `rest` is as for `Entry::of`. What `before` has learnt of shared files is kept.
     pub fn of(store: &Store, files: &[DataFile], rest: Option<i32>, before: Option<&Index>) -> Index {
         let known: BTreeMap<&str, &Arc<Shared>> =
-            before.iter().flat_map(|index| &index.shared).map(|s| (s.entry.path.as_str(), s)).gather();
+            before.iter().flat_map(|index| &index.shared).map(|s| (s.entry.path.as_str(), s)).collect();
         let mut index = Index::default();
         for entry in files.iter().filter_map(|file| Entry::of(store, file, rest)).map(Arc::new) {
             let FileName { partition, base, end, .. } = entry.name;
@@ -121,8 +120,8 @@ impl Index {
                 }
             }
         }
-        index.own.order_by_key(|piece| piece.span);
-        index.shared.order_by_key(|s| (s.entry.name.day, s.entry.name.base));
+        index.own.sort_by_key(|piece| piece.span);
+        index.shared.sort_by_key(|s| (s.entry.name.day, s.entry.name.base));
         index
     }
 
@@ -192,7 +191,7 @@ impl Index {
                 all.extend(shared.pieces(store, files, partition).await?);
             }
         }
-        all.order_by_key(|piece| piece.span);
+        all.sort_by_key(|piece| piece.span);
         Ok(all)
     }
 }

@@ -11,7 +11,6 @@ use super::list::{Column, Columns, NewColumn};
 use super::names::Names;
 use super::path;
 use arrow_schema::{DataType, Field, Fields};
-use order::Gather;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -131,7 +130,7 @@ impl Columns {
 
     /// The living columns of the roots that these columns are in, because a file gets a container only as a whole.
     pub fn trees_of(&self, some: &[Column]) -> Columns {
-        let roots: BTreeSet<i32> = some.iter().map(|c| self.root(c).id).gather();
+        let roots: BTreeSet<i32> = some.iter().map(|c| self.root(c).id).collect();
         self.only(|c| !c.is_retired && (c.parent.is_some() || roots.contains(&c.id)))
     }
 

@@ -11,7 +11,6 @@ use super::kind::{Kind, Nesting, Reading};
 use super::list::{COLUMNS_USUAL, Column, Columns, EVERY_KEY, NewColumn, Role};
 use super::names::{Names, sanitise};
 use super::observed::Sorts;
-use order::Gather;
 use std::collections::BTreeSet;
 
 /// `lake.value.format`.
@@ -244,7 +243,7 @@ impl Format {
     /// The table's columns, with `is_asked` set on those whose type the user named.
     pub fn marked(&self, all: &Columns) -> Columns {
         let pinned = self.pinned(all);
-        let asked: BTreeSet<i32> = all.roots().filter(|c| names(&pinned, all, c)).map(|c| c.id).gather();
+        let asked: BTreeSet<i32> = all.roots().filter(|c| names(&pinned, all, c)).map(|c| c.id).collect();
         let one = |c: &Column| Column {
             is_asked: asked.contains(&all.root(c).id),
             is_inexact: self.is_held_back,

@@ -5,7 +5,6 @@
 
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, BinaryArray, ListArray};
-use order::Order;
 use schemas::frame::{Framed, KEY_HEADER, Tag, VALUE_HEADER, uuid_bytes};
 use schemas::{Schema, Source};
 use serde::{Deserialize, Serialize};
@@ -134,7 +133,7 @@ impl Plain {
         };
         let mut schemas: Vec<_> =
             earlier.split(',').filter(|entry| !entry.trim().is_empty()).map(one).collect::<Option<_>>()?;
-        schemas.order_by_key(|(_, until_ms)| *until_ms);
+        schemas.sort_by_key(|(_, until_ms)| *until_ms);
         schemas.push((Name::subject(current), i64::MAX));
         Some(if current.is_empty() { Plain::default() } else { Plain { schemas, message: message.into() } })
     }

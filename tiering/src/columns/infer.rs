@@ -23,7 +23,6 @@ use super::path::{entered, is_inner, joined};
 pub use super::revise::Inferred;
 use super::revise::{Reviser, after, container_of};
 use super::tally::Tally;
-use order::Order;
 use std::collections::BTreeSet;
 
 /// Keys that at least half of all rows have may exceed the column limit by this factor. So may the columns in containers.
@@ -147,7 +146,7 @@ impl<'a> Evidence<'a> {
     /// The new paths that fit beside `had` existing columns, the most frequent first.
     fn admitted(&self, mut new: Vec<&'a Seen>, had: usize, o: Options) -> Maps<'a> {
         let ever = |s: &Seen| self.tally.of(&s.path).values();
-        new.order_by_key(|s| std::cmp::Reverse(s.counts.values().max(ever(s))));
+        new.sort_by_key(|s| std::cmp::Reverse(s.counts.values().max(ever(s))));
         let has_room = |(n, s): &(usize, &Seen)| {
             let is_frequent = ever(s) * 2 >= self.tally.objects && self.tally.objects >= JUDGED_ROWS;
             let room = if is_frequent { o.columns_max.saturating_mul(FREQUENT_ROOM) } else { o.columns_max };

@@ -14,7 +14,6 @@ use super::list::NewColumn;
 use super::names::Names;
 use super::observed::{Counts, Observed, Sort};
 use super::path::{ELEMENT, IN_ARRAY, IN_OBJECT, KEY, VALUE};
-use order::Order;
 use std::collections::BTreeMap;
 
 /// What was seen at a path and below it.
@@ -127,7 +126,7 @@ impl Inferrer {
 
     fn fields(&mut self, members: &BTreeMap<String, (usize, Survey)>) -> Vec<NewColumn> {
         let mut members: Vec<_> = members.iter().collect();
-        members.order_by_key(|(_, (order, _))| *order);
+        members.sort_by_key(|(_, (order, _))| *order);
         // Within a rare container, a field is rare only if few of its objects have it.
         let most = members.iter().map(|(_, (_, s))| s.counts.total()).max().unwrap_or(0);
         let (mut names, mut out) = (Names::new(std::iter::empty()), Vec::new());

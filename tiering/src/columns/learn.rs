@@ -11,7 +11,6 @@ use super::format::{Format, ValueFormat};
 use super::framing::{Framing, KeyFormat, Known, Name, Records, Side};
 use crate::LakeError;
 use futures::future::BoxFuture;
-use order::Order;
 use schemas::frame::Tag;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -127,7 +126,7 @@ impl Learner {
         renews: impl Fn(&Name) -> bool,
     ) -> Result<(), LakeError> {
         let mut all = Vec::from_iter(needs.0);
-        all.order_by_key(|(_, need)| std::cmp::Reverse(need.rows));
+        all.sort_by_key(|(_, need)| std::cmp::Reverse(need.rows));
         for (n, ((side, name), need)) in all.into_iter().enumerate() {
             let is_doubted = framing.side(side).known.contains_key(&name);
             if is_doubted && !renews(&name) {

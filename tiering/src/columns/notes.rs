@@ -5,7 +5,6 @@
 use super::kind::{Kind, Mark};
 use super::list::{Column, Columns, Role};
 use super::observed::{Sort, Sorts};
-use order::Gather;
 use std::collections::BTreeMap;
 
 /// CSV fields whose meaning depends on the column's decimal mark.
@@ -136,7 +135,7 @@ impl Columns {
             let parts: Vec<String> = [source, decision(c), self.missing(c)].into_iter().flatten().collect();
             (!parts.is_empty()).then(|| (c.id, parts.join("; ")))
         };
-        self.living().filter_map(one).gather()
+        self.living().filter_map(one).collect()
     }
 
     /// The guesses, and the columns that look wrong. The columns must be marked (`Format::marked`).

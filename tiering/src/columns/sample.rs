@@ -11,7 +11,6 @@ use super::tree::{CHILDREN_MAX, ROOT};
 use crate::write::rows::Rows;
 use arrow_array::Array;
 use arrow_schema::ArrowError;
-use order::{Gather, Order};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Positions sampled in a batch. `NEIGHBOURS` rows are read at each, because kinds of records may alternate.
@@ -41,9 +40,9 @@ pub fn decode(decoder: &mut Decoder, rows: &Rows, infers: bool) -> Result<Decode
         return Ok(decoded);
     }
     let mut frequent: Vec<_> = paths(decoder, rows)?.into_iter().filter(|(_, n)| *n >= FREQUENT).collect();
-    frequent.order_by_key(|(_, n)| std::cmp::Reverse(*n));
+    frequent.sort_by_key(|(_, n)| std::cmp::Reverse(*n));
     frequent.truncate(CHILDREN_MAX);
-    let seen: BTreeSet<_> = decoded.unfit.seen.iter().map(|s| &s.path).gather();
+    let seen: BTreeSet<_> = decoded.unfit.seen.iter().map(|s| &s.path).collect();
     if frequent.iter().all(|(path, _)| seen.contains(path)) {
         return Ok(decoded);
     }

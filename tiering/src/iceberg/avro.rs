@@ -12,7 +12,6 @@
 
 use flate2::Compression;
 use flate2::read::{DeflateDecoder, DeflateEncoder};
-use order::Gather;
 use std::collections::BTreeMap;
 use std::io::Read;
 
@@ -206,7 +205,7 @@ pub fn read_file(bytes: &[u8]) -> Result<File, AvroError> {
     if pairs.len() > META_MAX {
         return bad("it has too much metadata");
     }
-    let meta: BTreeMap<String, Vec<u8>> = pairs.into_iter().gather();
+    let meta: BTreeMap<String, Vec<u8>> = pairs.into_iter().collect();
     let packed = match meta.get("avro.codec").map(Vec::as_slice) {
         None | Some(b"null") => false,
         Some(b"deflate") => true,

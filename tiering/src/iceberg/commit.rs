@@ -16,7 +16,6 @@ use super::root::Root;
 use crate::columns::Columns;
 use crate::layout;
 use bytes::Bytes;
-use order::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Small manifests after which they are merged.
@@ -152,7 +151,7 @@ impl Building<'_> {
 
     /// Adds as many manifests of a snapshot as the entries need: by their specs, and otherwise in their order.
     pub(super) fn manifests(&mut self, entries: &[Entry], id: i64, sequence: i64) -> Vec<ManifestFile> {
-        let specs: BTreeSet<i32> = entries.iter().map(|e| e.file.spec_id()).gather();
+        let specs: BTreeSet<i32> = entries.iter().map(|e| e.file.spec_id()).collect();
         if specs.len() < 2 {
             return self.of_one_spec(entries, id, sequence);
         }
@@ -243,7 +242,7 @@ fn says(table: &TableMetadata, a: &Addition) -> BTreeMap<String, String> {
     let mut starts = table.starts();
     starts.extend(&a.starts);
     let starts = (!starts.is_empty()).then(|| (STARTS.to_string(), offsets_text(&starts)));
-    [(OFFSETS.to_string(), offsets_text(&a.offsets))].into_iter().chain(starts).gather()
+    [(OFFSETS.to_string(), offsets_text(&a.offsets))].into_iter().chain(starts).collect()
 }
 
 #[cfg(test)]

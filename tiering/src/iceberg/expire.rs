@@ -27,7 +27,6 @@
 //! Called by every commit.
 
 use super::metadata::{BEFORE, COMPLETED, Snapshot, SnapshotLog, TableMetadata};
-use order::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A metadata file of more bytes than this is not written: every commit writes one and every reader reads one.
@@ -94,7 +93,7 @@ pub struct Begin {
 impl TableMetadata {
     /// The current snapshot and its ancestors as far as they are there, the oldest first.
     pub fn chain(&self) -> Vec<&Snapshot> {
-        let by_id: BTreeMap<i64, &Snapshot> = self.snapshots.iter().map(|s| (s.snapshot_id, s)).gather();
+        let by_id: BTreeMap<i64, &Snapshot> = self.snapshots.iter().map(|s| (s.snapshot_id, s)).collect();
         let parent = |s: &&Snapshot| by_id.get(&s.parent_snapshot_id?).copied();
         // No chain is longer than the list: a damaged one that runs in a circle ends.
         let mut out: Vec<&Snapshot> =
@@ -105,7 +104,7 @@ impl TableMetadata {
 
     /// Snapshots that lie before the chain's root because the files there were not complete, the newest first.
     fn before_root(&self) -> Vec<&Snapshot> {
-        let by_id: BTreeMap<i64, &Snapshot> = self.snapshots.iter().map(|s| (s.snapshot_id, s)).gather();
+        let by_id: BTreeMap<i64, &Snapshot> = self.snapshots.iter().map(|s| (s.snapshot_id, s)).collect();
         let before = |s: &&Snapshot| {
             let told = s.summary.get(BEFORE).and_then(|id| id.parse().ok());
             by_id.get(&s.parent_snapshot_id.or(told)?).copied()
@@ -150,7 +149,7 @@ impl TableMetadata {
             .map(|s| s.schema_id)
             .chain([self.current_schema_id])
             .map(i64::from)
-            .gather();
+            .collect();
         self.schemas.retain(|s| s["schema-id"].as_i64().is_some_and(|id| used.contains(&id)));
         let entry = |s: &Snapshot| SnapshotLog { snapshot_id: s.snapshot_id, timestamp_ms: s.timestamp_ms };
         self.snapshot_log = self.snapshots.iter().filter(|s| !s.is_root()).map(entry).collect();

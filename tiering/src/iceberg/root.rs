@@ -15,7 +15,6 @@ use super::expire::{Begin, Cut};
 use super::manifest::{self, DataFile, Entry, ManifestFile};
 use super::metadata::{OFFSETS, ROOT, STARTS, Snapshot};
 use crate::layout;
-use order::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Where a chain is to end, and what the table had there.
@@ -94,7 +93,7 @@ impl Building<'_> {
         let find = |id: i64| base.table.snapshots.iter().find(|s| s.snapshot_id == id).cloned();
         let (old, id) = (find(root.cut.at)?, id_of(&self.a.uuid));
         let last = then.last.as_ref().zip(root.cut.last.and_then(find).filter(|s| may_stay(base, &old, s)));
-        let own: BTreeSet<&str> = last.iter().flat_map(|(l, _)| &l.files).map(|f| f.path.as_str()).gather();
+        let own: BTreeSet<&str> = last.iter().flat_map(|(l, _)| &l.files).map(|f| f.path.as_str()).collect();
         let files: Vec<&DataFile> = then.files.iter().filter(|f| !own.contains(f.path.as_str())).collect();
         let rows: i64 = files.iter().map(|f| f.rows).sum();
         let counts = [

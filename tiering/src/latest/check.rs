@@ -11,7 +11,6 @@ use super::{Position, Rank, Row, Saved, files, rank};
 use crate::LakeError;
 use crate::iceberg::manifest::DataFile;
 use crate::write::cast::as_type;
-use order::Order;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -145,7 +144,7 @@ pub async fn check(source: &Source<'_>, state: &State<'_>) -> Result<Report, Lak
         Vec::from_iter(state.listed.iter().map(|file| file.path.clone())),
     );
     let mut own = Vec::from_iter(state.saved.paths(state.location).map(|path| source.store.uri(&path)));
-    [&mut listed, &mut own].into_iter().for_each(|paths| paths.order());
+    [&mut listed, &mut own].into_iter().for_each(|paths| paths.sort());
     if listed != own {
         report.differs(|| "its snapshot lists other files than its ranges of keys".into());
     }

@@ -19,7 +19,6 @@ use crate::{LakeError, schema};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, ListArray, RecordBatch};
-use order::Order;
 use parquet::arrow::ProjectionMask;
 use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::statistics::Statistics;
@@ -100,7 +99,7 @@ impl<'a> Feed<'a> {
                 .into_iter()
                 .for_each(|span| ranges.entry(span.partition).or_default().push((span, path.clone())));
         }
-        ranges.values_mut().for_each(|all| all.order_by_key(|(span, _)| (span.base, span.end)));
+        ranges.values_mut().for_each(|all| all.sort_by_key(|(span, _)| (span.base, span.end)));
         let key =
             if source.format.key == KeyFormat::Registry { KeyFormat::Registry } else { KeyFormat::Auto };
         let format = Format { typed: true, pinned: None, key, ..(*source.format).clone() };

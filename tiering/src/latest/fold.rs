@@ -8,7 +8,6 @@
 use super::event::{Event, Op};
 use super::placeholder::Placeholders;
 use super::{Memory, Position, Rank, Row};
-use order::{Gather, Gathered};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 use wrong::Rule;
@@ -28,7 +27,7 @@ pub(super) struct Next {
 pub(super) type Touched = BTreeMap<Rank, Option<Row>>;
 
 fn halves<'a>(events: impl Iterator<Item = &'a Event>) -> BTreeSet<(i64, bool)> {
-    events.filter_map(|e| Some((e.pair?, e.op == Op::Delete))).gather()
+    events.filter_map(|e| Some((e.pair?, e.op == Op::Delete))).collect()
 }
 
 /// How many events of each partition can be applied now. `seen` has when each half without its other was first read.
@@ -81,8 +80,9 @@ pub(super) fn ready(all: &[Next], memory: &Memory, seen: &mut BTreeMap<i64, i64>
 
 /// The events of all partitions in the order of their positions, with each changed key's delete before its create.
 fn in_order(all: Vec<Vec<Event>>) -> impl Iterator<Item = Event> {
-    let mut deletes =
-        BTreeSet::gathered(halves(all.iter().flatten()).into_iter().filter(|half| half.1).map(|half| half.0));
+    let mut deletes = BTreeSet::from_iter(
+        halves(all.iter().flatten()).into_iter().filter(|half| half.1).map(|half| half.0),
+    );
     let mut queues = Vec::from_iter(all.into_iter().map(VecDeque::from));
     let head =
         |queues: &[VecDeque<Event>], at: usize| Some(Reverse((queues.get(at)?.front()?.row.position, at)));

@@ -11,7 +11,6 @@
 //! Times are in milliseconds. Driven by the committer of the crate `lake`; one instance per table that has work to do.
 
 use super::upload::Proposal;
-use order::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// First and longest wait after a failure.
@@ -237,7 +236,8 @@ impl CommitMachine {
                 // Answer the ranges whose offset in the record has moved, and build the rest again.
                 let at = |p: &Piece| record.offsets.get(&p.partition).copied();
                 let pieces = std::mem::take(&mut self.pieces);
-                let moved: BTreeSet<i32> = pieces.iter().filter(|p| at(p) != p.from).map(|p| p.with).gather();
+                let moved: BTreeSet<i32> =
+                    pieces.iter().filter(|p| at(p) != p.from).map(|p| p.with).collect();
                 for piece in pieces {
                     let committed = at(&piece);
                     if !moved.contains(&piece.with) {

@@ -9,7 +9,6 @@
 //! Times are in milliseconds on one monotonic clock. Driven by the loads of the crate `lake`; one instance per table.
 
 use crate::columns::Columns;
-use order::Gather;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use wrong::Rule;
@@ -94,7 +93,7 @@ pub struct Plan<F> {
 impl<F> Plan<F> {
     /// Takes the result of a conversion of missing spans that began at `began_ms`.
     pub fn add(&mut self, began_ms: i64, part: Part<F>) {
-        let done: BTreeMap<i32, &Span> = part.spans.iter().map(|s| (s.partition, s)).gather();
+        let done: BTreeMap<i32, &Span> = part.spans.iter().map(|s| (s.partition, s)).collect();
         let is_done = |m: &Span| done.get(&m.partition).is_some_and(|s| (s.start, s.end) == (m.start, m.end));
         self.missing.retain(|m| !is_done(m));
         self.parts.push((began_ms, part));
@@ -142,7 +141,7 @@ impl<F: Clone> LiveMachine<F> {
             let start = first(p, r);
             (*p, Span { partition: *p, epoch: r.epoch, start, end: r.end, append_ms: None })
         };
-        let mut rest: BTreeMap<i32, Span> = ends.iter().map(empty).gather();
+        let mut rest: BTreeMap<i32, Span> = ends.iter().map(empty).collect();
         let mut plan = Plan { parts: Vec::new(), missing: Vec::new(), offsets: version.offsets.clone() };
         let is_usable = are_alike(&self.columns, version.columns) && self.parts.len() <= FILES_MAX;
         for (made_ms, part) in self.parts.iter().filter(|(ms, _)| is_usable && read_ms - ms < REUSE_MS) {

@@ -16,7 +16,6 @@ use crate::orphans::sweep::{SweepError, read};
 use crate::pool::StopFlag;
 use crate::store::Store;
 use futures::{StreamExt, stream};
-use order::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -95,8 +94,8 @@ impl Seen {
             let (s, manifests) = found?;
             self.add(store, s, manifests, stop).await?;
         }
-        let there: BTreeSet<u64> = table.snapshots.iter().map(|s| hash(&s.manifest_list)).gather();
-        let sequences: BTreeSet<i64> = table.snapshots.iter().map(|s| s.sequence_number).gather();
+        let there: BTreeSet<u64> = table.snapshots.iter().map(|s| hash(&s.manifest_list)).collect();
+        let sequences: BTreeSet<i64> = table.snapshots.iter().map(|s| s.sequence_number).collect();
         self.lists.retain(|list| there.contains(list));
         self.manifests.retain(|_, m| sequences.range(m.first..=m.last).next().is_some());
         let lists = table.snapshots.iter().map(|s| s.manifest_list.as_str());

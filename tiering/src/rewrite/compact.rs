@@ -22,7 +22,6 @@ use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use ::parquet::errors::ParquetError;
 use ::parquet::file::reader::ChunkReader;
 use arrow_schema::ArrowError;
-use order::Order;
 use protocol::ids::TopicId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -99,7 +98,7 @@ pub fn plan_dead(
     apart: &BTreeSet<String>,
 ) -> Option<Vec<Named>> {
     let mut ranges: Vec<_> = files.iter().map(|(n, _)| (n.partition, n.base, n.end)).collect();
-    ranges.order();
+    ranges.sort();
     let place = |n: &FileName| {
         let before = ranges.partition_point(|(p, base, _)| (*p, *base) <= (n.partition, n.base));
         let last = before.checked_sub(1).and_then(|at| ranges.get(at)).filter(|(p, ..)| *p == n.partition);
@@ -120,7 +119,7 @@ fn choose(
     follows: impl Fn(&FileName, &FileName) -> bool,
 ) -> Option<Vec<Named>> {
     let mut sorted: Vec<&Named> = files.iter().collect();
-    sorted.order_by_key(|(n, _)| (n.partition, n.base));
+    sorted.sort_by_key(|(n, _)| (n.partition, n.base));
     let ids = |f: &DataFile| f.value_counts.keys().copied().collect::<Vec<i32>>();
     let is_next = |a: &Named, b: &Named| {
         let (x, y) = (&a.0, &b.0);

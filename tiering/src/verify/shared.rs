@@ -16,7 +16,6 @@ use crate::store::{Store, StoreError};
 use crate::write::shared::{Span, of_footer, rows_of};
 use arrow_array::RecordBatch;
 use arrow_select::concat::concat_batches;
-use order::Order;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -162,7 +161,7 @@ impl SharedFiles {
                 Err(why) => shelf.lost.push(why.into()),
             }
         }
-        shelf.parts.values_mut().for_each(|parts| parts.order_by_key(|p| p.base));
+        shelf.parts.values_mut().for_each(|parts| parts.sort_by_key(|p| p.base));
         shelf.partitions = partitions;
         Ok(())
     }

@@ -13,7 +13,6 @@ use crate::config::broker::{definition, known_keys};
 use crate::config::definitions::{Allowed, unsupported};
 use crate::config::dynamic::COLD_READ_RATE;
 use crate::config::topic::words;
-use order::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What becomes of a config.
@@ -291,7 +290,7 @@ pub struct Taken {
 /// Takes everything out of `values` that is not Lipno's. A name that neither Lipno nor Kafka knows is refused, unless it comes
 /// from Kafka's own files and variables (`of_kafka`), because Kafka ignores such names.
 pub fn take(values: &mut Values, of_kafka: &BTreeSet<String>) -> Taken {
-    let known: BTreeSet<&str> = known_keys().gather();
+    let known: BTreeSet<&str> = known_keys().collect();
     let foreign: Vec<String> = values.keys().filter(|k| !known.contains(k.as_str())).cloned().collect();
     let mut out = Taken::default();
     let (mut idle, mut unknown) = (Vec::new(), Vec::new());

@@ -9,7 +9,6 @@
 use super::der::{BITS, Der, FIELD, OCTETS, OID, PLAIN_FIELD, SEQUENCE};
 use super::x509::{ALTERNATIVE_NAMES, BASIC_CONSTRAINTS, Certificate, Extension};
 use super::{constraints, policies};
-use order::Gather;
 use rustls::{CertificateError, OtherError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -100,7 +99,7 @@ fn check_form(certificate: &Certificate<'_>) -> Result<(), &'static str> {
     if certificate.version > 3 || (certificate.version < 3 && !all.is_empty()) {
         return Err("has an unknown version, or extensions without being of version 3");
     }
-    if all.iter().map(|extension| extension.id).gather::<BTreeSet<_>>().len() < all.len() {
+    if all.iter().map(|extension| extension.id).collect::<BTreeSet<_>>().len() < all.len() {
         return Err("has an extension twice");
     }
     if all.iter().any(|extension| extension.is_critical && !MAY_BE_CRITICAL.contains(&extension.id)) {

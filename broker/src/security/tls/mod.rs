@@ -29,7 +29,6 @@ mod x509;
 pub use config::{ClientAuth, KEYS, TlsConfig};
 pub use explain::{explain, is_about_certificate};
 pub use locked::Password;
-use order::Order;
 pub use pem::certificates;
 pub use signatures::verify_signature;
 pub use trust::Trust;
@@ -61,7 +60,7 @@ pub fn provider() -> CryptoProvider {
         TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
     ];
     let mut provider = ring::default_provider();
-    provider.cipher_suites.order_by_key(|suite| !first.contains(&suite.suite()));
+    provider.cipher_suites.sort_by_key(|suite| !first.contains(&suite.suite()));
     provider
 }
 

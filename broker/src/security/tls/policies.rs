@@ -9,7 +9,6 @@
 
 use super::der::{Der, INTEGER, OID, PLAIN_FIELD, SEQUENCE};
 use super::x509::Certificate;
-use order::Gather;
 use std::collections::BTreeSet;
 
 /// Identifiers of extensions.
@@ -52,7 +51,8 @@ impl<'a> State<'a> {
         let counts = is_own || !certificate.is_self_issued();
         let named = policies(certificate)?;
         let is_expected = |policy: &&[u8]| self.expected.contains(policy) || self.expected.contains(ANY);
-        let mut valid: BTreeSet<_> = named.iter().copied().filter(|p| *p != ANY).filter(is_expected).gather();
+        let mut valid: BTreeSet<_> =
+            named.iter().copied().filter(|p| *p != ANY).filter(is_expected).collect();
         if named.contains(&ANY) && (self.until_no_any > 0 || !counts) {
             valid.extend(&self.expected);
         }

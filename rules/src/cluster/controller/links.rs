@@ -11,7 +11,6 @@
 
 use super::REPEAT_MS;
 use metadata::{Command, Image, IsrChange, Partition};
-use order::Gather;
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use wrong::Rule;
@@ -53,9 +52,9 @@ impl Links {
         reported: impl Iterator<Item = Link>,
     ) -> Vec<Command> {
         let since = |l: Link| (l, self.since_ms.get(&l).copied().unwrap_or(now_ms));
-        self.since_ms = reported.filter(|(a, b)| a != b).map(|(a, b)| since(link(a, b))).gather();
+        self.since_ms = reported.filter(|(a, b)| a != b).map(|(a, b)| since(link(a, b))).collect();
         let broken = self.since_ms.iter().filter(|(_, ms)| now_ms - **ms >= BROKEN_MS);
-        let broken: BTreeMap<Link, i64> = broken.map(|(l, ms)| (*l, now_ms - ms - BROKEN_MS)).gather();
+        let broken: BTreeMap<Link, i64> = broken.map(|(l, ms)| (*l, now_ms - ms - BROKEN_MS)).collect();
         self.choose(me, image, broken.keys().copied().collect());
         if self.aside.is_empty()
             || wrong::is(Rule::BrokenLinkIgnored)

@@ -8,7 +8,6 @@
 //! Times are monotonic. Called by the controller; `partition::unhealthy_disk` has the consequences.
 
 use metadata::Latencies;
-use order::{Gather, Order};
 use protocol::ids::BrokerId;
 use std::collections::{BTreeMap, VecDeque};
 use wrong::Rule;
@@ -43,7 +42,7 @@ impl Recent {
 /// For an even number of values, the upper median.
 fn median(all: impl Iterator<Item = u32>) -> Option<u32> {
     let mut all: Vec<u32> = all.collect();
-    all.order();
+    all.sort();
     all.get(all.len() / 2).copied()
 }
 
@@ -76,7 +75,7 @@ impl Slow {
     /// after half as long.
     pub(super) fn tick(&mut self, now_ms: i64, patience_ms: i64, latencies: &BTreeMap<BrokerId, Latencies>) {
         let since = |id: &BrokerId| (*id, self.since_ms.get(id).copied().unwrap_or(now_ms));
-        self.since_ms = latencies.keys().filter(|id| is_slow(**id, latencies)).map(since).gather();
+        self.since_ms = latencies.keys().filter(|id| is_slow(**id, latencies)).map(since).collect();
         self.records.retain(|_, (_, slow_ms)| now_ms - *slow_ms < FORGIVEN_MS);
         if let Some((id, (before, slow_ms))) =
             self.aside.and_then(|id| Some((id, self.records.get_mut(&id)?)))

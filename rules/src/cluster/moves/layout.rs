@@ -11,7 +11,6 @@ use super::HasTable;
 use metadata::lake::owners;
 use metadata::machine::candidate;
 use metadata::{Duty, Image, Partition, Reassignment, Topic, USUAL_REPLICAS};
-use order::Order;
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use std::collections::BTreeMap;
 
@@ -134,7 +133,7 @@ impl<'a> Layout<'a> {
                 // The fullest first, because a broker gets only one replica of a partition.
                 let mut givers: Vec<BrokerId> =
                     replicas.iter().copied().filter(|id| Some(*id) != t.pinned).collect();
-                givers.order_by_key(|id| std::cmp::Reverse(self.loads.replicas.get(*id)));
+                givers.sort_by_key(|id| std::cmp::Reverse(self.loads.replicas.get(*id)));
                 for from in givers {
                     let best = self.loads.best(replicas, Some(from), &in_topic);
                     if let Some(to) = best.filter(|to| is_better(&self.loads, &in_topic, replicas, from, *to))

@@ -6,7 +6,6 @@
 //!
 //! Times are monotonic. Held by a broker's replicas, for all its connections together.
 
-use order::Gather;
 use protocol::ids::BrokerId;
 use std::collections::BTreeSet;
 
@@ -196,7 +195,7 @@ impl Throttled {
             let (partition, broker) = word.split_once(':')?;
             Some((partition.trim().parse().ok()?, broker.trim().parse().ok()?))
         };
-        Throttled { has_all: text.trim() == "*", some: text.split(',').filter_map(pair).gather() }
+        Throttled { has_all: text.trim() == "*", some: text.split(',').filter_map(pair).collect() }
     }
 
     pub fn has(&self, partition: i32, broker: BrokerId) -> bool {

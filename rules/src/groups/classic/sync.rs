@@ -7,7 +7,6 @@
 use super::{Action, Group, GroupState, Pending, Persist, SyncAnswer};
 use crate::clock::Now;
 use bytes::Bytes;
-use order::Gather;
 use protocol::ErrorCode;
 
 impl<T> Group<T> {
@@ -68,7 +67,7 @@ impl<T> Group<T> {
             .values()
             .any(|p| matches!(p, Pending::Assignment { generation } if *generation == self.generation));
         if self.leader.as_deref() == Some(member_id) && !storing {
-            self.next_assignment = assignments.into_iter().gather();
+            self.next_assignment = assignments.into_iter().collect();
             let generation = self.generation;
             let record = self.record(true);
             out.push(Action::Persist(Persist {

@@ -8,7 +8,6 @@ use super::ConsumerGroup;
 use crate::security::access::Rules;
 use core::net::IpAddr;
 use metadata::{Kind, Op};
-use order::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -76,7 +75,7 @@ impl ConsumerGroup {
     pub(super) fn keep_visible(&self, pattern: &str, has_acls: bool, topics: &mut Vec<String>) {
         let has_it = |m: &String| self.facts.get(m).is_some_and(|f| f.regex.as_deref() == Some(pattern));
         let all: BTreeSet<_> =
-            self.visible_topics.members.iter().filter(|(m, _)| has_it(m)).map(|(_, who)| who).gather();
+            self.visible_topics.members.iter().filter(|(m, _)| has_it(m)).map(|(_, who)| who).collect();
         match self.visible_topics.rules.as_ref().filter(|_| !all.is_empty()) {
             Some(rules) if rules.is_dry_run() => {}
             Some(rules) => topics.retain(|t| {

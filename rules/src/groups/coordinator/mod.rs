@@ -31,7 +31,6 @@ pub use calls::{
     CommitItem, CommitRequest, Effect, Entry, GroupView, OffsetList, Reply, Request, SyncRequest,
 };
 use consumer::Modern;
-use order::Gather;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub use txn::{EndedTxn, Loaded};
@@ -142,7 +141,7 @@ impl<T> Coordinator<T> {
         let all = self.groups.keys().chain(self.appends.keys()).chain(self.modern.keys());
         let all = all.chain(self.pending.groups());
         let names: BTreeSet<String> =
-            all.filter(|g| partition_of(g, self.partitions) == partition).cloned().gather();
+            all.filter(|g| partition_of(g, self.partitions) == partition).cloned().collect();
         for name in names {
             if let Some(mut g) = self.groups.remove(&name) {
                 let mut actions = Vec::new();

@@ -11,7 +11,6 @@ use crate::clock::Now;
 use crate::groups::consumer::embedded;
 use crate::groups::in_flight::Key;
 use crate::groups::{Group, GroupState};
-use order::{Gather, Order};
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
 
@@ -34,7 +33,7 @@ impl<T> Coordinator<T> {
         // A commit under way ends before the tombstones do, and goes with the group.
         let mut gone = self.in_flight.with(group, gone, |_| true);
         gone.extend(self.pending.keys(group));
-        gone.order();
+        gone.sort();
         gone.dedup();
         self.forget(group, gone, true, Some((token, Reply::Code(ErrorCode::NONE))), out);
     }
@@ -68,7 +67,7 @@ impl<T> Coordinator<T> {
             .iter()
             .map(|(t, _)| if is_read(t) { ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC } else { ErrorCode::NONE })
             .collect();
-        let pending: BTreeSet<Key> = self.pending.keys(group).into_iter().gather();
+        let pending: BTreeSet<Key> = self.pending.keys(group).into_iter().collect();
         let is_there = |k: &Key| g.is_some_and(|g| g.offsets.get(&k.0, k.1).is_some()) || pending.contains(k);
         let free = keys.into_iter().zip(&codes).filter(|(_, code)| code.is_ok()).map(|(k, _)| k);
         let gone: Vec<Key> = free.filter(is_there).collect();
@@ -141,16 +140,16 @@ impl<T> Coordinator<T> {
     /// Topics that some group has offsets of, also in an open transaction.
     pub fn topics(&self) -> BTreeSet<String> {
         let shown: BTreeSet<&str> =
-            self.groups.values().flat_map(|g| g.offsets.all()).map(|(t, _, _)| t).gather();
+            self.groups.values().flat_map(|g| g.offsets.all()).map(|(t, _, _)| t).collect();
         let pending = self.pending.groups().flat_map(|g| self.pending.keys(g)).map(|(t, _)| t);
-        shown.into_iter().map(str::to_string).chain(pending).gather()
+        shown.into_iter().map(str::to_string).chain(pending).collect()
     }
 
     /// Removes the offsets of a deleted topic, including those in flight and those of open transactions, because a new topic of
     /// the same name must not inherit them.
     pub fn topic_deleted(&mut self, topic: &str, out: &mut Effects<T>) {
         let of_topic = |k: &Key| k.0 == topic;
-        let names: BTreeSet<&String> = self.groups.keys().chain(self.pending.groups()).gather();
+        let names: BTreeSet<&String> = self.groups.keys().chain(self.pending.groups()).collect();
         let due: Vec<(String, Vec<Key>)> = names
             .into_iter()
             .map(|name| {

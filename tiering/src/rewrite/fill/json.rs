@@ -11,7 +11,6 @@ use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, StringArray};
 use arrow_buffer::OffsetBuffer;
 use arrow_schema::ArrowError;
-use order::Order;
 use std::collections::BTreeSet;
 
 fn quoted(text: &str) -> String {
@@ -36,7 +35,7 @@ pub fn texts(table: &Columns, c: &Column, array: &ArrayRef) -> Result<StringArra
         parts.push((child, texts(table, child, array)?));
     }
     if c.kind == Kind::Struct {
-        parts.order_by_key(|(c, _)| (c.kind == Kind::String, -c.id));
+        parts.sort_by_key(|(c, _)| (c.kind == Kind::String, -c.id));
     }
     let child = |at: i32| {
         let texts =

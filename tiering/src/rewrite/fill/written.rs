@@ -13,7 +13,6 @@ use crate::write::cast::as_text;
 use arrow_array::builder::BinaryBuilder;
 use arrow_array::{Array, ArrayRef, BinaryArray, StringArray};
 use arrow_schema::ArrowError;
-use order::Order;
 use std::collections::BTreeSet;
 
 /// A key on the way to columns; the first one stands for the outermost object.
@@ -96,7 +95,7 @@ impl Written {
         for key in &mut out.keys {
             // String columns first, because they keep the original text; then the newest, because it holds the most.
             let order = |s: &Source| if s.kind == Kind::String { (false, s.id) } else { (true, -s.id) };
-            key.sources.order_by_key(order);
+            key.sources.sort_by_key(order);
         }
         out
     }

@@ -23,7 +23,6 @@ use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use ::parquet::errors::ParquetError;
 use ::parquet::file::reader::ChunkReader;
 use arrow_array::RecordBatch;
-use order::{Gather, Order};
 use protocol::ids::TopicId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,17 +47,17 @@ pub fn plan(files: &[Named], today: Day, apart: &BTreeSet<String>, may_share: bo
         .filter(|f| is_small(f) && !apart.contains(&f.1.path))
         .map(|f| (f.0.day, ids(&f.1), f))
         .collect();
-    all.order_by(|(a, x, (n, _)), (b, y, (m, _))| {
+    all.sort_by(|(a, x, (n, _)), (b, y, (m, _))| {
         (a, x, n.base, n.partition).cmp(&(b, y, m.base, m.partition))
     });
     for alike in all.chunk_by(|(a, x, _), (b, y, _)| (a, x) == (b, y)) {
         let own: BTreeSet<i32> =
-            alike.iter().filter(|(.., f)| !f.0.is_shared()).map(|(.., f)| f.0.partition).gather();
+            alike.iter().filter(|(.., f)| !f.0.is_shared()).map(|(.., f)| f.0.partition).collect();
         let is_over = alike.first().is_some_and(|(day, ..)| *day < today);
         let takes_own = may_share && own.len() >= PARTITIONS_MIN;
         let may: Vec<&Named> =
             alike.iter().map(|(.., f)| *f).filter(|f| takes_own || f.0.is_shared()).collect();
-        let classes: BTreeSet<u32> = may.iter().map(|f| class(f.1.bytes)).gather();
+        let classes: BTreeSet<u32> = may.iter().map(|f| class(f.1.bytes)).collect();
         // For a past day all sizes merge together; otherwise a file is rewritten once per size class.
         let groups = match is_over {
             true => vec![may],

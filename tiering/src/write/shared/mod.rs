@@ -13,7 +13,6 @@ mod merge;
 
 pub use convert::{Many, RANGE_BYTES_MAX, RANGES_MIN, convert_many};
 pub use merge::{extract, merge, plan};
-use order::Order;
 
 use crate::store::{Store, StoreError};
 use crate::write::parquet::{OFFSET_END, OFFSET_START, PARTITION};
@@ -115,7 +114,7 @@ pub fn rows_of(spans: &[Span], wanted: impl Fn(&Span) -> bool) -> RowSelection {
 
 /// Sorts ranges and joins adjacent ones.
 pub(crate) fn joined(mut spans: Vec<Span>) -> Vec<Span> {
-    spans.order();
+    spans.sort();
     let mut out: Vec<Span> = Vec::with_capacity(spans.len());
     for s in spans {
         match out.last_mut().filter(|last| (last.partition, last.end) == (s.partition, s.base)) {
