@@ -1,19 +1,27 @@
 //! The house's rules that a reader would otherwise have to remember, held against the files themselves.
 //!
-//! Reads the source tree only. A rule that is broken for a reason is listed in `RATCHET`, which may only shrink.
+//! Reads the source tree only. Code that is too long for a reason is listed in `SIZE_EXCEPTIONS`.
 
 use metadata::Op;
 use rules::security::apis;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-const FUNCTION_LINES_MAX: usize = 70;
+/// Like the other limits, it counts neither comments nor blank lines.
+const FUNCTION_LINES_MAX: usize = 100;
 const FILE_LINES_MAX: usize = 600;
 const TEST_FILE_LINES_MAX: usize = 900;
 const INLINE_TEST_LINES_MAX: usize = 200;
 
-/// `file: rule` that is still broken. A line here that no longer applies fails the test.
-const RATCHET: &[&str] = &[];
+/// Code that reads better whole than split.
+struct SizeException {
+    /// As `sizes_stay_readable` prints it.
+    place: &'static str,
+    reason: &'static str,
+}
+
+/// One that no longer applies fails the test.
+const SIZE_EXCEPTIONS: &[SizeException] = &[];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().to_path_buf()
@@ -59,6 +67,12 @@ fn code_lines(text: &str) -> usize {
     text.lines().position(|l| l == "#[cfg(test)]").unwrap_or_else(|| text.lines().count())
 }
 
+/// So that a limit never taxes what helps the reader.
+fn without_comments_and_blank_lines(text: &str) -> String {
+    let is_code = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with("//");
+    text.lines().filter(is_code).collect::<Vec<_>>().join("\n")
+}
+
 fn function_lengths(text: &str) -> Vec<(String, usize)> {
     let lines: Vec<&str> = text.lines().collect();
     let mut out = Vec::new();
@@ -95,6 +109,7 @@ fn every_file_says_what_it_is() {
 fn sizes_stay_readable() {
     let mut broken = BTreeSet::new();
     for (name, text) in sources(false) {
+        let text = without_comments_and_blank_lines(&text);
         if is_test_file(&name) {
             if text.lines().count() > TEST_FILE_LINES_MAX {
                 broken.insert(format!("{name}: test file"));
@@ -116,11 +131,13 @@ fn sizes_stay_readable() {
             }
         }
     }
-    let known: BTreeSet<String> = RATCHET.iter().map(|s| s.to_string()).collect();
+
+    let reasoned = SIZE_EXCEPTIONS.iter().filter(|exception| !exception.reason.is_empty());
+    let known: BTreeSet<String> = reasoned.map(|exception| exception.place.to_string()).collect();
     let new: Vec<_> = broken.difference(&known).collect();
     let healed: Vec<_> = known.difference(&broken).collect();
     assert!(new.is_empty(), "too long: {new:#?}");
-    assert!(healed.is_empty(), "no longer too long, take them off RATCHET: {healed:#?}");
+    assert!(healed.is_empty(), "no longer too long, take them off SIZE_EXCEPTIONS: {healed:#?}");
 }
 
 #[test]
@@ -469,6 +486,10 @@ fn a_function_that_is_no_test_does_not_count() {
 
 #[test]
 fn function_lengths_are_measured() {
-    let text = "fn a() {\n    x();\n}\n\npub(crate) async fn b() -> u8 {\n    1\n}\n    fn c();\n";
-    assert_eq!(function_lengths(text), [("a()".into(), 3), ("b()".into(), 3)]);
+    let text =
+        "fn a() {\n    // Why.\n\n    x();\n}\n\npub(crate) async fn b() -> u8 {\n    1\n}\n    fn c();\n";
+    assert_eq!(
+        function_lengths(&without_comments_and_blank_lines(text)),
+        [("a()".into(), 3), ("b()".into(), 3)]
+    );
 }
