@@ -49,7 +49,7 @@ table! {
     REQUEST_MEMORY_WAITS: Counter "lipno_request_memory_waits_total" []
         "Large requests that waited, because their client or all clients held their share of queued.max.request.bytes";
     REQUEST_MEMORY_CUT_OFF: Counter "lipno_request_memory_cut_off_total" []
-        "Connections that were closed because they held too much of that memory, or held it too long while others waited";
+        "Connections that were closed because they held too much of queued.max.request.bytes, or held it too long while others waited";
     STATE_REFUSED: Counter "lipno_state_refused_total" ["kind"]
         "Requests that were refused because the memory for groups, transactions or producers is full";
     HTTP_REFUSED: Counter "lipno_http_refused_total" ["limit"]
@@ -109,7 +109,7 @@ table! {
     ISR_EXPANDS: Counter "lipno_isr_expands_total" []
         "Replicas that joined the in-sync replicas of partitions that this broker leads";
     ELECTIONS: Counter "lipno_leader_elections_total" []
-        "Partitions whose leader this broker of a cluster became";
+        "Times that this broker became the leader of a partition in a cluster";
     UNCLEAN_ELECTIONS: Counter "lipno_unclean_leader_elections_total" []
         "Partitions whose leader this broker became although it may lack acknowledged records";
     CONTROLLER: Gauge "lipno_controller" []
@@ -119,11 +119,11 @@ table! {
     BROKERS_MISSING: Gauge "lipno_brokers_missing" []
         "Brokers of the cluster that are stopped, starting or not heard";
     METADATA_QUORUM: Gauge "lipno_metadata_quorum" []
-        "1 while this broker is in contact with a majority's leader, 0 while its metadata may be old";
+        "1 while this broker is in contact with the leader of the metadata quorum, 0 while its metadata may be old";
     VOTERS: Gauge "lipno_voters" []
         "Brokers that vote on the metadata; a majority of them is needed";
     VOTERS_HEARD: Gauge "lipno_voters_heard" []
-        "Voters that this broker hears, itself included";
+        "Voters of the metadata quorum that this broker hears, itself included";
     METADATA_TERM: Gauge "lipno_metadata_term" []
         "Raft's term; it grows with each election of a controller";
     METADATA_VERSION: Gauge "lipno_metadata_version" []
@@ -143,11 +143,11 @@ table! {
     LAKE_LIVE_LOADS: Counter "lipno_lake_live_loads_total" ["result"]
         "Loads of live tables that this broker was asked for; the result is ok or failed";
     LAKE_LIVE_SECONDS: Histogram "lipno_lake_live_load_seconds" []
-        "Time from the arrival of such a load to its answer";
+        "Time from a request to load a live table to its answer";
     LAKE_LIVE_OBJECTS: Counter "lipno_lake_live_objects_total" []
         "Objects that this broker wrote for live tables; in S3, each is a PUT request";
     LAKE_LIVE_BYTES: Counter "lipno_lake_live_bytes_total" []
-        "Bytes of those objects";
+        "Bytes that this broker wrote for live tables";
     LAKE_PUBLISH_LAG: Gauge "lipno_lake_publish_lag_seconds" ["catalog"]
         "Age of the oldest commit of this broker's tables that `glue` or the `rest` catalog lacks; 0 without such a catalog";
     LAKE_LATEST_LAG: Gauge "lipno_lake_latest_lag_seconds" ["topic"]
@@ -155,17 +155,17 @@ table! {
     COLD_READ_BYTES: Counter "lipno_cold_read_bytes_total" []
         "Bytes of record batches that this broker made from tables for consumers";
     COLD_READ_ERRORS: Counter "lipno_cold_read_errors_total" []
-        "Such reads that failed; each is retried while a consumer waits for it";
+        "Failed reads of cold records from tables; each is retried while a consumer waits for it";
     COLD_READ_WAIT: Gauge "lipno_cold_read_wait_seconds" []
-        "For how long the oldest read from a table that a consumer waits for has been wanted";
+        "Age of the oldest unfinished read of cold records that a consumer waits for";
     COLD_READS_THROTTLED: Gauge "lipno_cold_reads_throttled" []
         "Reads from tables that wait because of remote.log.manager.fetch.max.bytes.per.second";
     COLD_CACHE_BYTES: Gauge "lipno_cold_cache_bytes" []
-        "Memory of those batches, up to lake.read.cache.bytes";
+        "Memory of record batches that were read from tables for consumers, up to lake.read.cache.bytes";
     COLD_DISK_BYTES: Gauge "lipno_cold_disk_bytes" []
         "Bytes that this broker's replicas of cold topics have on disk";
     COLD_UNSAVED_BYTES: Gauge "lipno_cold_unsaved_bytes" []
-        "Of those, the bytes that no save has yet: they cannot be released, and a restore would lose them";
+        "Bytes of cold topics on this broker that no save in the lake covers yet: they cannot leave the disk, and a restore would lose them";
     UNARRANGED_BYTES: Gauge "lipno_lake_unarranged_bytes" []
         "Bytes of data files that wait to be partitioned and sorted, in the tables that this broker owns";
     ARRANGING_WAITS: Gauge "lipno_lake_arranging_stalled_tables" []
@@ -181,13 +181,13 @@ table! {
     LAKE_FOREIGN_COMMITS: Counter "lipno_lake_foreign_commits_total" []
         "Commits that somebody made through Glue or the REST catalog, and that this broker has undone";
     LAKE_KEYS: Counter "lipno_lake_vended_keys_total" ["result"]
-        "Keys for single tables that this broker has asked STS for; the result is ok or failed";
+        "Temporary S3 credentials for single tables that this broker has asked STS for; the result is ok or failed";
     LAKE_COLUMNS: Gauge "lipno_lake_columns" ["topic"]
         "Typed columns of a topic's table";
     LAKE_COLUMNS_INCOMPLETE: Gauge "lipno_lake_columns_incomplete" ["topic"]
         "Columns of a topic's table in which older rows still lack values";
     LAKE_KEYS_WITHOUT_COLUMN: Gauge "lipno_lake_keys_without_column" ["topic"]
-        "Keys of a topic's records that got no column because of lake.columns.max";
+        "Fields of a topic's records that got no column because of lake.columns.max";
     LAKE_COMPACTED_FILES: Counter "lipno_lake_compacted_files_total" []
         "Data files that were merged into larger ones";
     LAKE_EXPIRED_FILES: Counter "lipno_lake_expired_files_total" []
@@ -199,7 +199,7 @@ table! {
     LAKE_SAMPLED_ROWS: Counter "lipno_lake_sampled_rows_total" []
         "Rows of tables that were compared with the log during maintenance";
     LAKE_SAMPLED_FAULTS: Gauge "lipno_lake_sampled_faults" []
-        "Rows since the start that were missing, duplicated or different in such a comparison; anything but 0 is a defect";
+        "Rows since the start that were missing, duplicated or different when maintenance compared tables with the log; anything but 0 is a defect";
     ACL_DENIALS: Counter "lipno_acl_denials_total" []
         "Times that ACLs refused a right, or would have in a dry run; the audit log says which and to whom";
     METADATA_AGE: Gauge "lipno_metadata_age_seconds" []
@@ -217,7 +217,7 @@ table! {
     AUDIT_DROPPED: Counter "lipno_audit_dropped_total" ["place"]
         "Events that are missing in the audit log's `file` or in its `topic`, or that both only count, because their sender had used up its `share` or the `queue` was full";
     AUDIT_USES: Counter "lipno_audit_crowded_uses_total" ["fate"]
-        "First reads and writes of a topic beyond a share or a full queue: their row was `shortened`, or they were `refused` for want of one";
+        "First reads and writes of a topic while their sender's share of the audit log or its queue was full: their audit row was `shortened`, or they were `refused`";
 }
 
 /// Escapes a label's value for use between quotes.

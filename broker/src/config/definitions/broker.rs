@@ -258,7 +258,7 @@ static GENERAL: &[Definition] = &[
     text("lake.s3.region", "", "Region of the bucket. Empty: AWS_REGION, or us-east-1."),
     password(
         "lake.s3.secret.access.key",
-        "Secret of the access key. Empty: AWS_SECRET_ACCESS_KEY, a profile or a role.",
+        "Secret of lake.s3.access.key.id. Empty: AWS_SECRET_ACCESS_KEY, a profile or a role.",
     ),
     flag(
         "lake.shared",
@@ -277,7 +277,7 @@ static GENERAL: &[Definition] = &[
         "lake.verify.sample.rows",
         "100000",
         Range(0, limits::SAMPLE_ROWS_MAX as i64),
-        "Rows that each maintenance compares with the log. 0: none.",
+        "Rows that each maintenance of a table compares with the log. 0: none.",
     ),
     text(
         "lake.url",
@@ -288,8 +288,8 @@ static GENERAL: &[Definition] = &[
         "level.max",
         "",
         Range(2, INT),
-        "Keeps the cluster's metadata at this level or below, so that an upgrade can be taken back. Replicas move from level 3 on, \
-         and deleted topics keep their logs for their tables from level 4 on. Empty: the newest.",
+        "Keeps the cluster's metadata at this level or below, so that an upgrade can be taken back. Features that need a higher \
+         level are unavailable meanwhile. Empty: the newest.",
     ),
     long(
         "leader.imbalance.check.interval.seconds",

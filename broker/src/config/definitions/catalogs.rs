@@ -41,7 +41,7 @@ pub(super) static CATALOGS: &[Definition] = &[
         "",
         "URL that gives tokens for lake.rest.credential. Empty: /v1/oauth/tokens of the catalog.",
     ),
-    text("lake.rest.scope", "catalog", "OAuth scope of those tokens."),
+    text("lake.rest.scope", "catalog", "OAuth scope of the tokens for lake.rest.credential."),
     password("lake.rest.token", "A bearer token for the REST catalog, in place of lake.rest.credential."),
     text(
         "lake.rest.url",
@@ -57,14 +57,15 @@ pub(super) static CATALOGS: &[Definition] = &[
     text(
         "lake.s3.sts.endpoint",
         "",
-        "URL of the STS that makes those keys. Empty: AWS_ENDPOINT_URL_STS, AWS_ENDPOINT_URL, the store's endpoint, or AWS \
+        "URL of the STS that makes temporary keys for single tables. Empty: AWS_ENDPOINT_URL_STS, \
+         AWS_ENDPOINT_URL, the store's endpoint, or AWS \
          itself.",
     ),
     int(
         "lake.s3.vended.seconds",
         "3600",
         Range(900, 43_200),
-        "How long such a key lasts, and so how long a removed ACL still opens files. AWS gives a broker that has a role itself \
+        "How long a temporary key for one table lasts, and so how long a removed ACL still opens files. AWS gives a broker that has a role itself \
          3600 at most.",
     ),
 ];

@@ -28,18 +28,23 @@ pub(super) static COLD: &[Definition] = &[
         "Save the cluster's metadata and group offsets in the lake, for `lipno restore`. The first cold topic switches saves on, \
          too. Once on, they stay on.",
     ),
-    long("lake.saves.interval.ms", "2000", Range(1, 60_000), "The least time between two saves."),
+    long(
+        "lake.saves.interval.ms",
+        "2000",
+        Range(1, 60_000),
+        "The least time between two saves of the cluster's metadata in the lake.",
+    ),
     long(
         "lake.saves.offsets.interval.ms",
         "60000",
         Range(1, 3_600_000),
-        "How often group offsets are saved. A cluster that was replaced finds that out within this time.",
+        "How often group offsets are saved in the lake. A cluster that was replaced finds that out within this time.",
     ),
     long(
         "lake.saves.stop.wait.ms",
         "5000",
         Range(0, 3_600_000),
-        "With saves, how long a clean stop waits for the last commits and the last save. With 0 it makes none.",
+        "With lake.saves or cold topics, how long a clean stop waits for the last commits and the last save. With 0 it makes none.",
     ),
     long(
         "remote.log.manager.fetch.max.bytes.per.second",

@@ -53,7 +53,7 @@ pub(super) static SECURITY: &[Definition] = &[
     list(
         "listeners.insecure.allow",
         "",
-        "Names of listeners to which listeners.insecure does not apply. HTTP and PEER name the other two ports.",
+        "Names of listeners to which listeners.insecure does not apply. HTTP names the HTTP port, and PEER the port between brokers.",
     ),
     flag(
         "peer.tls",
@@ -105,7 +105,7 @@ pub(super) static SECURITY: &[Definition] = &[
          the listener's prefix.",
     ),
     text("ssl.crl.location", "", "File with lists of revoked client certificates."),
-    list("ssl.enabled.protocols", "TLSv1.2,TLSv1.3", "Versions of TLS: one of these two, or both."),
+    list("ssl.enabled.protocols", "TLSv1.2,TLSv1.3", "Versions of TLS: TLSv1.2, TLSv1.3, or both."),
     text(
         "ssl.endpoint.identification.algorithm",
         "https",

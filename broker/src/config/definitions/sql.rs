@@ -19,15 +19,20 @@ pub(super) static SQL: &[Definition] = &[
     text(
         "sql.spill.dir",
         "",
-        "Folder for what does not fit into that memory. Empty: the system's for temporary files.",
+        "Folder to which SQL queries spill beyond sql.memory.bytes. Empty: the system's for temporary files.",
     ),
     long(
         "sql.spill.bytes",
         "10737418240",
         Allowed::Range(0, i64::MAX),
-        "The most that queries write to that folder.",
+        "The most bytes that SQL queries spill to sql.spill.dir.",
     ),
-    int("sql.queries.max", "4", Allowed::Range(1, 1024), "Queries of tables that run at once; 64 more wait."),
+    int(
+        "sql.queries.max",
+        "4",
+        Allowed::Range(1, 1024),
+        "SQL queries of tables that run at once; 64 more wait.",
+    ),
     long(
         "sql.statement.timeout.ms",
         "600000",

@@ -460,7 +460,7 @@ static GENERAL: &[Definition] = &[
         Kind::Bool,
         "false",
         Allowed::Bool,
-        "Refused for a cold topic, and without effect on others.",
+        "Kafka's switch to stop tiering. A cold topic refuses true, and other topics ignore it.",
     ),
     own(
         "remote.log.delete.on.disable",
@@ -474,7 +474,7 @@ static GENERAL: &[Definition] = &[
         Kind::Bool,
         "false",
         Allowed::Bool,
-        "Make the topic cold: records older than local.retention.ms leave the disks, and consumers get them from the table. \
+        "Tiered storage, which makes the topic cold: records older than local.retention.ms leave the disks, and consumers get them from the table. \
          As a broker's config it means lake.cold.default.",
     ),
     hint(
