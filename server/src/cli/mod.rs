@@ -37,7 +37,7 @@ Configs have Kafka's names where Kafka has them. Flags override the environment,
                LIPNO_DEFAULTS=FILE has values for what nobody sets
   Environment  LIPNO_ and the key in upper case, dots to _: LIPNO_LOG_RETENTION_MS=5
                KAFKA_LOG_RETENTION_MS=5, as for Kafka's container images, overrides server.properties only
-  RUST_LOG     log level on stderr: error, warn, info (default), debug, trace; or by module: lipno::net=debug,info
+  RUST_LOG     log level on stderr: error, warn, info (default), debug, trace; or by module: lipno_broker::connection=debug,info
 
 SIGTERM, SIGINT and SIGHUP finish requests in flight, write checkpoints and exit with code 0; a second signal exits at once.
 With certificates in the configs, SIGHUP reads them again instead.";
