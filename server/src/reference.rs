@@ -193,14 +193,48 @@ The requests that Lipno answers, with their versions. ApiVersions tells clients 
     out
 }
 
-/// `--help` of a command and of all below it.
-fn help(out: &mut String, command: &mut clap::Command) {
-    let name = command.get_bin_name().unwrap_or("lipno").to_string();
-    let text = command.render_help().to_string();
+/// Options that many commands take. The page describes them once, and each command only names those that it has.
+const SHARED_OPTIONS: [&str; 11] = [
+    "http",
+    "user",
+    "password-file",
+    "ca-file",
+    "ca-password-file",
+    "cert-file",
+    "cert-password-file",
+    "config",
+    "data-dir",
+    "join",
+    "set",
+];
+
+/// The shared options that the page has described so far, each with its help text.
+type DescribedOptions = std::collections::BTreeSet<(String, String)>;
+
+/// `--help` of a command and of all below it, without the shared options that are already `described`.
+fn help(out: &mut String, command: &clap::Command, described: &mut DescribedOptions) {
+    let mut repeated = Vec::new();
+    let mut shortened = command.clone().mut_args(|arg| {
+        let long = arg.get_long().unwrap_or_default().to_string();
+        let text = arg.get_help().map(ToString::to_string).unwrap_or_default();
+        let is_shared = SHARED_OPTIONS.contains(&long.as_str()) && !arg.is_hide_set();
+        if is_shared && !described.insert((long.clone(), text)) {
+            repeated.push(format!("`--{long}`"));
+            return arg.hide(true);
+        }
+        if long == "help" { arg.hide(true) } else { arg }
+    });
+
+    let name = command.get_bin_name().unwrap_or("lipno");
+    let text = shortened.render_help().to_string();
     let lines: Vec<&str> = text.lines().map(str::trim_end).collect();
     let _ = write!(out, "\n## {name}\n```text\n{}\n```\n", lines.join("\n").trim_end());
-    for below in command.get_subcommands_mut().filter(|c| !c.is_hide_set() && c.get_name() != "help") {
-        help(out, below);
+    if !repeated.is_empty() {
+        let _ = writeln!(out, "Also {}.", repeated.join(", "));
+    }
+
+    for below in command.get_subcommands().filter(|c| !c.is_hide_set() && c.get_name() != "help") {
+        help(out, below, described);
     }
 }
 
@@ -208,7 +242,8 @@ fn cli() -> String {
     let mut out = String::from(
         "# Command line
 
-What `--help` prints for each command.
+What `--help` prints for each command. Options that many commands share are described once, under [`lipno`](#lipno),
+[`lipno sql`](#lipno-sql) and [`lipno lake`](#lipno-lake); later commands only name them.
 
 | exit code | `lipno` | `lipno lake` | `lipno cluster` |
 |---|---|---|---|
@@ -221,7 +256,7 @@ What `--help` prints for each command.
     );
     let mut command = Args::command();
     command.build();
-    help(&mut out, &mut command);
+    help(&mut out, &command, &mut DescribedOptions::new());
     out
 }
 
