@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A page shows figures of one commit and one machine.
-//! - Every figure of a suite is in its table, and one in which Lipno is behind is marked.
+//! - Every figure of a broker is in its suite's table, and one in which Lipno is behind is marked. Pages omit the machine's probes.
 
 use crate::results::{Figure, Results, median};
 use crate::suites;
@@ -17,11 +17,11 @@ const LIPNO: &str = "Lipno";
 const HEADLINES: &[[&str; 4]] = &[
     ["broker", "produce-1mb-p6", "relaxed", "CPU"],
     ["broker", "produce-1mb-p6", "relaxed", "p99"],
+    ["broker", "produce-1mb-p1", "relaxed", "p99"],
     ["broker", "produce-1mb-p6", "durable", "CPU"],
     ["broker", "fetch-1mib", "", "CPU"],
     ["broker", "ack", "durable", "p50"],
     ["broker", "ack", "durable", "p99"],
-    ["broker", "ack", "durable", crate::probe::P99],
     ["scale", "idle", "", "RSS"],
     ["scale", "start", "", "restart"],
 ];
@@ -60,6 +60,11 @@ fn ratio(peer: Option<&Figure>, ours: Option<&Figure>) -> Option<String> {
     let (theirs, value) = (median(&peer.passes)?, median(&ours.passes)?);
     let is_behind = if ours.unit.ends_with("/s") { value < theirs } else { value > theirs };
     let ratio = value / theirs;
+    // Such a ratio would be printed as zero. It comes from an overloaded peer, and measures only its queue.
+    if ratio < 0.0005 && !is_behind {
+        return None;
+    }
+
     let text = if ratio < 0.1 { format!("{ratio:.3}") } else { format!("{ratio:.2}") };
     match (ratio.is_finite(), is_behind) {
         (true, true) => Some(format!("**{text}, behind**")),
@@ -130,7 +135,11 @@ fn part(name: &str, all: &[(&str, Results)]) -> Result<String, String> {
             }
             Ok(table(&figures, true))
         }
-        _ => Ok(suite(name)?.shown()),
+        _ => {
+            let results = suite(name)?;
+            let figures: Vec<&Figure> = results.figures.iter().filter(|f| !f.is_of_machine).collect();
+            Ok(table(&figures, false) + &results.failed_passes())
+        }
     }
 }
 

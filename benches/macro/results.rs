@@ -102,8 +102,13 @@ impl Results {
 
     /// The table, and below it the passes that failed.
     pub fn shown(&self) -> String {
+        report::table(&self.figures.iter().collect::<Vec<_>>(), false) + &self.failed_passes()
+    }
+
+    /// A paragraph for each pass that gave no figures.
+    pub fn failed_passes(&self) -> String {
         let failures = self.failures.iter().map(|why| format!("\nA pass failed: {why}\n"));
-        report::table(&self.figures.iter().collect::<Vec<_>>(), false) + &failures.collect::<String>()
+        failures.collect()
     }
 
     /// Prints the table and writes the file. It is an error if a pass failed.
