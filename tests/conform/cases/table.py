@@ -28,8 +28,17 @@ KCAT = {
     **{column: f"{SECURED}kcat: {column}" for column in LOGINS},
 }
 NOT_KCAT = "kcat is a command-line program, without transactions and administration; a group of it has one member here"
-HEAD = """# Clients
+HEAD = """# Connect a Kafka client
 
+Point any Kafka client's `bootstrap.servers` at the broker. Nothing else changes:
+
+```console
+$ echo hello | kcat -b 127.0.0.1:9092 -P -t greetings
+$ kcat -b 127.0.0.1:9092 -C -t greetings -e -q
+hello
+```
+
+## Tested libraries
 Written by `cargo xtask conform --clients-table` from the results of a run: unmodified client libraries against one broker
 ([matrix.py](../../tests/conform/cases/matrix.py) says what each scenario asks), and in the last two columns against three,
 of which each is killed in turn ([failover.py](../../tests/conform/cases/failover.py)). "Gap" is what is not possible
