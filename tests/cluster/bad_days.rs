@@ -6,7 +6,6 @@ use crate::clients::{batch, create, holds, leader, write};
 use crate::rig::{ALL, Rig, eventually, member};
 use lipno_tests::client::{Client, Membership, by_topic, fetch_request, produce_request, refusal, requests};
 use lipno_tests::harness::cluster::get;
-use lipno_tests::harness::process::has;
 use lipno_tests::harness::proxy::{Proxy, Trouble};
 use lipno_tests::harness::router::{PATIENCE, To};
 use lipno_tests::harness::wait;
@@ -27,9 +26,7 @@ const BRISK: [&str; 4] = [
 
 /// Three brokers under `faults.c`; `None` where there is no C compiler.
 fn faulty(sets: &[&str]) -> Option<Rig> {
-    if !has("cc") {
-        assert!(std::env::var_os("CI").is_none(), "cc is not installed");
-        println!("SKIPPED, not installed: cc");
+    if lipno_tests::skip::lacks(&["cc"]) {
         return None;
     }
     let mut rig = Rig::planned(3, sets);

@@ -4,6 +4,7 @@ use crate::tls_files::{Folder, assert_refused};
 use lipno_broker::security::names::Mapping;
 use lipno_broker::security::tls::{self, Password};
 use lipno_tests::secure::{Authority, Secured};
+use lipno_tests::skip::lacks;
 use lipno_tests::wait::until;
 use rcgen::{CertificateParams, DistinguishedName, DnType};
 use rustls::sign::CertifiedKey;
@@ -48,6 +49,10 @@ fn showing(f: &Folder, name: &str, files: &[&str]) -> Option<Arc<CertifiedKey>> 
 
 #[test]
 fn a_chain_is_judged_at_least_as_strictly_as_by_java() {
+    if lacks(&["openssl", "java"]) {
+        return;
+    }
+
     let f = Folder::with(include_str!("chains/make.sh"));
     let each = |rows: &[(&'static str, &'static str)], by_java: bool| -> Vec<_> {
         rows.iter()
@@ -79,6 +84,10 @@ fn a_chain_is_judged_at_least_as_strictly_as_by_java() {
 /// webpki is shown both without their constraints, and must not take the signature of the real one for that of the copy.
 #[test]
 fn a_copy_of_an_authority_without_its_constraints_lends_nothing() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(
         "(cat authority.ext; echo 'nameConstraints=permitted;DNS:shop.test') > bound.ext
         issue bound ca -extfile bound.ext; echo subjectAltName=DNS:bank.test > app.ext; issue app bound -extfile app.ext
@@ -100,6 +109,10 @@ fn a_copy_of_an_authority_without_its_constraints_lends_nothing() {
 
 #[test]
 fn the_marks_of_a_trusted_certificate_count_for_it_and_for_all_below() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(
         "issue middle ca -extfile authority.ext; issue app middle; cat middle.crt >> app.crt
         mark() { n=$1; of=$2; shift 2; openssl x509 -in $of.crt -trustout -out $n $*; }
@@ -119,6 +132,10 @@ fn the_marks_of_a_trusted_certificate_count_for_it_and_for_all_below() {
 
 #[test]
 fn a_server_needs_its_key_usage_and_an_address_needs_an_alternative_name() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(
         "issue 10.0.0.1 ca; with() { echo $2 > $1.ext; issue $1 ca -extfile $1.ext; }
         with as-name subjectAltName=DNS:10.0.0.1; with as-address subjectAltName=IP:10.0.0.1
@@ -149,6 +166,10 @@ fn no_certificate_gets_the_empty_name() {
 /// ring cannot sign with P-521, and rustls does not tell the number of an alert, so openssl is the client.
 #[test]
 fn openssl_gets_in_with_a_key_on_p521_and_gets_alert_116_without_a_certificate() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(
         r"issue app ca -sha512; printf '\377\377\377\377' > bad-frame
         new wide -pkeyopt ec_paramgen_curve:P-521 -x509 -CA ca.crt -CAkey ca.key -out wide.crt",

@@ -2,6 +2,7 @@
 
 use crate::tls_files::Folder;
 use lipno_tests::secure::{Authority, Secured};
+use lipno_tests::skip::lacks;
 use lipno_tests::wait::until;
 
 /// `revoke AUTHORITY NAME [FLAGS]` writes NAME.crl, a list of version 1.
@@ -26,6 +27,10 @@ fn revoked(f: &Folder, trusted: &str, lists: &str, clients: &str) -> String {
 
 #[test]
 fn a_revoked_authority_takes_all_below_it_along() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(&format!(
         "{TOOLS}issue middle ca -extfile authority.ext; issue lower middle -extfile authority.ext
         issue app lower; issue pinned lower; issue beside ca; revoke ca middle
@@ -39,6 +44,10 @@ fn a_revoked_authority_takes_all_below_it_along() {
 
 #[test]
 fn a_root_is_not_revoked_with_a_client_of_its_serial_number() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(&format!(
         "{TOOLS}root top -set_serial 1; issue one top -set_serial 1; issue two top -set_serial 2; revoke top one
         cp two.key whole.key; cat two.crt top.crt > whole.crt; root own; revoke own own"
@@ -48,6 +57,10 @@ fn a_root_is_not_revoked_with_a_client_of_its_serial_number() {
 
 #[test]
 fn a_list_counts_only_for_the_key_that_signed_it_if_that_can_be_checked() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(&format!(
         "{TOOLS}root next -subj /CN=ca; openssl req -x509 -newkey ed25519 -nodes -subj /CN=ca -keyout last.key -out last.crt
         issue a ca -set_serial 2; issue b next -set_serial 2; issue c last -set_serial 2
@@ -61,6 +74,10 @@ fn a_list_counts_only_for_the_key_that_signed_it_if_that_can_be_checked() {
 
 #[test]
 fn the_list_of_an_authoritys_new_key_covers_its_old_one() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(&format!(
         "{TOOLS}issue middle ca -extfile authority.ext; issue app middle; issue other middle
         openssl req -new -newkey rsa:2048 -nodes -keyout next.key -subj /CN=middle > request

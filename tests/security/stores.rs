@@ -6,6 +6,7 @@ use lipno_broker::config::Secret;
 use lipno_broker::security::tls::{self, Password, Tls};
 use lipno_tests::client::Client;
 use lipno_tests::secure::{Authority, Identity, Secured, program};
+use lipno_tests::skip::lacks;
 use lipno_tests::wait::until;
 use std::io::Write;
 use std::path::Path;
@@ -39,6 +40,10 @@ fn assert_serves(f: &Folder, keys: &str, trusted: &str, more: &[(&str, &str)]) {
 
 #[test]
 fn the_stores_of_keytool_serve_and_a_wrong_password_names_its_config() {
+    if lacks(&["openssl", "keytool"]) {
+        return;
+    }
+
     let f = Folder::with(&format!(
         r#"{TOOLS}OLD=-J-Dkeystore.pkcs12.legacy
         trust() {{ tool "$@" -importcert -alias ca -file ca.crt; }}
@@ -84,6 +89,10 @@ fn the_stores_of_keytool_serve_and_a_wrong_password_names_its_config() {
 
 #[test]
 fn the_stores_of_openssl_serve() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(&format!(
         "{TOOLS}p12 new; p12 old -legacy; p12 rc2 -legacy -certpbe PBE-SHA1-RC2-128; p12 sha384 -macalg sha384
         p12 sha512 -macalg sha512 -keypbe aes-128-cbc; p12 once -nomaciter -noiter; p12 no-mac -nomac -certpbe aes-256-cbc
@@ -141,6 +150,10 @@ fn pack(path: &Path, pem: &str) {
 /// The variables are those of the SSL example of Kafka's image, whose stores are PKCS12, too, though they are named `.jks`.
 #[test]
 fn a_broker_with_stores_starts_as_in_kafkas_example_and_reloads_them() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let mut s = Secured::planned(&[
         "http.listeners=https://127.0.0.1:0",
         "listener.name.http.ssl.client.auth=required",
@@ -193,6 +206,10 @@ fn a_broker_with_stores_starts_as_in_kafkas_example_and_reloads_them() {
 
 #[test]
 fn brokers_with_stores_on_the_peer_port_form_a_cluster() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let (mut b, ca) = (Brokers::planned(2, &[]), Authority::new("peers"));
     for id in [1, 2] {
         let me = ca.server(&[&b.cluster[id].ports.peer.ip().to_string()]);

@@ -2,6 +2,7 @@
 
 use lipno_broker::clock::Clock;
 use lipno_broker::security::tls::{self, Password, Tls, TlsConfig, Trust};
+use lipno_tests::skip::lacks;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConnection};
 use std::sync::Arc;
@@ -97,6 +98,10 @@ pub fn assert_refused<T>(result: Result<T, String>, words: &str) {
 
 #[test]
 fn a_key_works_in_every_usual_form() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(
         r#"lock() { n=$1; shift; openssl pkcs8 -topk8 -in localhost.key -passout 'pass:sésame 1' -out $n "$@"; }
         lock aes256; lock aes128 -v2 aes128 -v2prf hmacWithSHA1; lock aes192 -v2 aes192 -v2prf hmacWithSHA512
@@ -128,6 +133,10 @@ fn a_key_works_in_every_usual_form() {
 
 #[test]
 fn a_store_that_cannot_be_used_is_refused_with_its_cause() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(
         "openssl ec -in localhost.key -aes256 -passout pass:sesame -out old
         lock() { n=$1; shift; openssl pkcs8 -topk8 -in localhost.key -passout pass:sesame -out $n $*; }
@@ -157,6 +166,10 @@ fn a_store_that_cannot_be_used_is_refused_with_its_cause() {
 
 #[test]
 fn the_host_that_is_dialled_chooses_among_certificates() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(
         "issue middle ca -extfile authority.ext; echo 'subjectAltName=DNS:*.b.test' > b.ext; issue b middle -extfile b.ext",
     );
@@ -169,6 +182,10 @@ fn the_host_that_is_dialled_chooses_among_certificates() {
 
 #[test]
 fn only_who_the_trust_store_vouches_for_gets_in() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(
         "issue plain ca; issue middle ca -extfile authority.ext; issue below middle; cat middle.crt >> below.crt
         root own; root other; issue foreign other; issue pinned other; issue child pinned; issue minor plain
@@ -201,6 +218,10 @@ fn only_who_the_trust_store_vouches_for_gets_in() {
 
 #[test]
 fn every_revocation_list_counts_also_for_an_authority() {
+    if lacks(&["openssl"]) {
+        return;
+    }
+
     let f = Folder::with(
         r"issue good ca; issue bad ca; issue middle ca -extfile authority.ext; issue below middle
         cp below.key full.key; cat below.crt middle.crt > full.crt

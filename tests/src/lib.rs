@@ -6,5 +6,6 @@ pub mod harness;
 pub mod history;
 pub mod rights;
 pub mod secure;
+pub mod skip;
 pub mod wait;
 pub mod wire;

@@ -26,6 +26,11 @@ fn holding(before: u64) -> Option<(RealFile, PathBuf, tempfile::TempDir)> {
     write_all_at(&f, &[&content(0, before as usize)], 0).unwrap();
     let is_held = f.hold(placed(before, LEN), before, Steps::of_writes(1));
     assert_eq!(is_held, FILE_SYSTEMS.contains(&(sys::statfs(&path).unwrap().f_type as u32)));
+    if !is_held {
+        // Not `eprintln!`, whose output is hidden when a test passes.
+        let line = format!("SKIPPED {}: no ext4 or XFS\n", std::thread::current().name().unwrap());
+        std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).unwrap();
+    }
     assert_eq!(RealDisk.file_len(&path).unwrap(), before);
     is_held.then_some((f, path, dir))
 }
