@@ -3,14 +3,19 @@
 use crate::process::{output, root};
 use std::collections::BTreeSet;
 
-/// The names of the changed packages that have a library.
-pub fn packages() -> Result<BTreeSet<String>, String> {
+/// The changed files, one on each line.
+pub fn files() -> Result<String, String> {
     let mut files = output("git", &["diff", "--name-only", "HEAD"])?;
     files += &output("git", &["ls-files", "--others", "--exclude-standard"])?;
     if files.is_empty() {
         files = output("git", &["show", "--name-only", "--format="])?;
     }
-    Ok(files.lines().filter_map(package_of).collect())
+    Ok(files)
+}
+
+/// The names of the packages that have a library with one of `files`.
+pub fn packages(files: &str) -> BTreeSet<String> {
+    files.lines().filter_map(package_of).collect()
 }
 
 /// The package whose library has this file, which is given from the project's root.

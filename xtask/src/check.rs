@@ -5,12 +5,14 @@
 //! - After the build, steps that mostly wait run two at a time, and steps that only compute take the processor time that is left.
 //!   The real clients come last and have only the latter beside them, because they fill both cores.
 //! - `lipno-sql` is built in the time that is left from the start, because only the real clients need it.
-//! - `--full` adds what takes hours, with new seeds, and goes on where it was stopped.
+//! - `--release` runs the steps of `release` instead. `--full` runs the gate, those and `soak`. Both go on where they were stopped.
 //! - `--quick` is for the desk: format, house rules, and the unit tests of the crates that changed.
 
 use crate::gate::{Gate, Job, Step};
 use crate::kept::Kept;
-use crate::{changed, conform, crash, generated, lint, process, programs, sim, sql, times};
+use crate::{
+    changed, conform, crash, generated, licences, lint, process, programs, release, soak, sql, times, tools,
+};
 use std::panic::resume_unwind;
 use std::process::Command;
 use std::thread::JoinHandle;
@@ -25,13 +27,14 @@ pub fn fix() -> Result<(), String> {
     generated::run(false)
 }
 
-const USAGE: &str = "usage: cargo xtask check [--quick | --full [--seed S]] [--only STEP]";
+const USAGE: &str = "usage: cargo xtask check [--quick | --release | --full [--seed S]] [--only STEP]";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Extent {
     Quick,
     #[default]
     Usual,
+    Release,
     Full,
 }
 
@@ -40,7 +43,7 @@ struct Options {
     extent: Extent,
     /// Only the steps whose names contain this run.
     only: String,
-    /// Repeats a run of `--full`.
+    /// For the random suites of `--full`.
     seed: Option<u64>,
 }
 
@@ -50,6 +53,7 @@ impl Options {
         while let Some(word) = words.next() {
             match (word.as_str(), o.extent) {
                 ("--quick", Extent::Usual) => o.extent = Extent::Quick,
+                ("--release", Extent::Usual) => o.extent = Extent::Release,
                 ("--full", Extent::Usual) => o.extent = Extent::Full,
                 ("--only", _) => o.only = words.next()?.clone(),
                 ("--seed", _) => o.seed = Some(words.next()?.parse::<u32>().ok()?.into()),
@@ -96,15 +100,11 @@ fn cargo(args: &[&str]) -> Result<(), String> {
 type Tools = Option<JoinHandle<()>>;
 
 /// The suite of real clients, with the time of each case. It says itself what could not be installed.
-fn real_clients(step: &mut Step, tools: Tools, args: &[String]) -> Result<(), String> {
+fn real_clients(step: &mut Step, tools: Tools) -> Result<(), String> {
     let _ = tools.map(JoinHandle::join);
-    let result = conform::run_built(args);
+    let result = conform::run_built(&[], &[]);
     step.parts = times::read(&conform::times());
     result
-}
-
-fn crashes(args: &[&str], resume: Vec<String>) -> Result<(), String> {
-    crash::run(&args.iter().map(ToString::to_string).chain(resume).collect::<Vec<_>>())
 }
 
 /// The short forms of the crash tests: name and arguments.
@@ -134,7 +134,7 @@ fn clippy() -> Job {
 fn build(gate: &Gate) -> (Vec<Job>, Vec<Job>) {
     let mut tests = (Vec::new(), Vec::new());
     // The names of the test programs are known only after the build, so any other text may mean one.
-    if !["format", "lint", "clippy"].contains(&gate.only()) {
+    if !["format", "lint", "licences", "clippy"].contains(&gate.only()) {
         gate.needed_step("build", &[], |_| programs::build().map(|built| tests = built));
     }
     tests
@@ -151,124 +151,88 @@ fn build_sql(gate: &Gate) -> Option<Job> {
     tests
 }
 
-/// The builds and the test programs. Without `full`, also the short forms of the crash tests and of the real clients.
-fn usual_parts(gate: &Gate, tools: &mut Tools, full: bool) {
+/// The builds, the test programs, and the short forms of the crash tests and of the real clients.
+fn usual_parts(gate: &Gate, tools: Tools) {
     std::thread::scope(|s| {
         let building_sql = s.spawn(|| build_sql(gate));
         let (mut waiting, computing) = build(gate);
         gate.step("generated code is up to date", &["rustfmt"], |_| generated::run(true));
-        if !full {
-            let crashes = CRASHES.map(|(name, args)| Job {
-                name: name.into(),
-                needs: &[],
-                command: crash::beside_others(args),
-            });
-            // After the longest test program, so that the two lanes end together.
-            waiting.splice(waiting.len().min(1)..waiting.len().min(1), crashes);
-        }
+        let crashes = CRASHES.map(|(name, args)| Job {
+            name: name.into(),
+            needs: &[],
+            command: crash::beside_others(args),
+        });
+        // After the longest test program, so that the two lanes end together.
+        waiting.splice(waiting.len().min(1)..waiting.len().min(1), crashes);
         let testing = s.spawn(|| gate.jobs(2, waiting));
         let of_sql = building_sql.join().unwrap_or_else(|panic| resume_unwind(panic));
         s.spawn(|| gate.jobs(1, computing.into_iter().chain(of_sql).chain([clippy()]).collect()));
         testing.join().unwrap_or_else(|panic| resume_unwind(panic));
-        if !full {
-            gate.step("real clients", &["python3"], |step| real_clients(step, tools.take(), &[]));
-        }
+        gate.step("real clients", &["python3"], |step| real_clients(step, tools));
     });
 }
 
 pub fn run(args: &[String]) -> Result<(), String> {
     let options = Options::parse(args).ok_or(USAGE)?;
-    let full = options.extent == Extent::Full;
-    let is_resumed = full && options.only.is_empty() && options.seed.is_none();
+    let is_long = matches!(options.extent, Extent::Release | Extent::Full);
+    let is_resumed = is_long && options.only.is_empty() && options.seed.is_none();
     let kept = if is_resumed { Kept::open()? } else { Kept::nothing() };
-    let seed = options.seed.map_or_else(|| kept.seed(), Ok)?;
     let gate = Gate::new(kept, options.only);
-    gate.step("format", &["rustfmt"], |_| {
-        cargo(&["fmt", "--all", "--check"]).and(cargo(&["fmt", "--check", "--manifest-path", sql::MANIFEST]))
-    });
-    if options.extent == Extent::Quick {
-        quick_parts(&gate)?;
-        return gate.end();
+
+    if options.extent != Extent::Quick {
+        tools::announce()?;
     }
-    if gate.only().is_empty() {
-        process::build_for_one_run();
-    }
-    let mut tools = gate.only().is_empty().then(|| std::thread::spawn(move || drop(conform::prepare(full))));
-    gate.step("lint: Python, shell, Go, JavaScript", &["python3"], |_| lint::run());
-    gate.step("one copy of arrow, parquet, object_store, rustls", &[], |_| single_copies());
-    usual_parts(&gate, &mut tools, full);
-    if full {
-        let again =
-            format!("the seeds begin at {seed}; `cargo xtask check --full --seed {seed}` repeats them");
-        println!("\n{again}");
-        long_parts(&gate, tools, seed);
-        println!("\n{again}");
+    match options.extent {
+        Extent::Quick => quick_parts(&gate)?,
+        Extent::Usual => whole_gate(&gate)?,
+        Extent::Release => release::steps(&gate),
+        Extent::Full => {
+            whole_gate(&gate)?;
+            release::steps(&gate);
+            soak::steps(&gate, soak::USUAL_MINUTES, options.seed)?;
+        }
     }
     gate.end()
 }
 
+fn format(gate: &Gate) {
+    gate.step("format", &["rustfmt"], |_| {
+        cargo(&["fmt", "--all", "--check"]).and(cargo(&["fmt", "--check", "--manifest-path", sql::MANIFEST]))
+    });
+}
+
+fn whole_gate(gate: &Gate) -> Result<(), String> {
+    format(gate);
+    // Before the other tools are installed, because two runs of micromamba would wait for each other's locks.
+    gate.step("licences", &["micromamba"], |_| licences::check());
+    if gate.only().is_empty() {
+        process::build_for_one_run();
+    }
+
+    let tools = gate.only().is_empty().then(|| std::thread::spawn(|| drop(conform::prepare())));
+    gate.step("lint: Python, shell, Go, JavaScript", &["python3"], |_| lint::run());
+    gate.step("one copy of arrow, parquet, object_store, rustls", &[], |_| single_copies());
+    usual_parts(gate, tools);
+    soak::repeat_failed(gate)
+}
+
 /// One package at a time, because cargo builds the dependencies again for each new set of packages.
 fn quick_parts(gate: &Gate) -> Result<(), String> {
+    format(gate);
     gate.step("house rules", &[], |_| cargo(&["test", "--quiet", "--package", "lipno-tidy"]));
-    for package in changed::packages()? {
+
+    let files = changed::files()?;
+    if files.lines().any(|file| file.starts_with("sql/")) {
+        gate.step("unit tests of lipno-sql", &[], |_| {
+            process::check(&mut sql::build(Command::new("cargo"))?.command)
+        });
+    }
+    for package in changed::packages(&files) {
         gate.step(&format!("unit tests of {package}"), &[], |_| {
             cargo(&["test", "--quiet", "--lib", "--package", &package])
         });
     }
     Ok(())
-}
-
-/// What takes hours, the shorter parts first: each part goes on where an earlier run of the same commit was stopped.
-fn long_parts(gate: &Gate, tools: Tools, seed: u64) {
-    let first = seed.to_string();
-    let seeded = |step: &Step, part| [vec!["--seed".to_string(), first.clone()], step.resume(part)].concat();
-    gate.step("storage suite: new cases", &[], |_| {
-        process::check(
-            Command::new("cargo")
-                .args(["test", "--workspace", "--locked", "--test", "storage"])
-                .env("LIPNO_SEED", &first),
-        )
-    });
-    gate.step("the writers of a table: 3,000 more schedules", &[], |_| {
-        cargo(&["test", "--workspace", "--locked", "--lib", "more_schedules", "--", "--ignored"])
-    });
-    gate.step("crashes: 200 kills, 50 power cuts", &[], |step| {
-        crashes(&["--kills", "200", "--power-cuts", "50"], seeded(step, "crashes"))
-    });
-    gate.step("bounds: the worst requests of every API, and the limits that take minutes", &[], |_| {
-        cargo(&["test", "--workspace", "--locked", "--test", "bounds", "--", "--ignored", "--nocapture"])
-    });
-    gate.step("histories find brokers that are wrong", &[], |_| crashes(&["--wrong"], Vec::new()));
-    gate.step("simulator of one broker: 1,000 seeds", &[], |_| {
-        sim::run(&["--world", "single", "--seeds", "1000", "--from", &first].map(String::from))
-    });
-    // In parts, so that a run that is stopped loses little.
-    for from in (seed..seed + 20_000).step_by(5_000).map(|from| from.to_string()) {
-        gate.step(&format!("simulator of clusters: 5,000 seeds from {from}"), &[], |_| {
-            sim::run(&["--seeds", "5000", "--from", &from].map(String::from))
-        });
-        gate.step(&format!("simulators of cold topics and saves: 5,000 seeds from {from}"), &[], |_| {
-            let run =
-                |world| sim::run(&["--world", world, "--seeds", "5000", "--from", &from].map(String::from));
-            ["cold", "saves"].into_iter().try_for_each(run)
-        });
-    }
-    gate.step("real clients that read from tables", &["python3"], |_| {
-        conform::build()?;
-        conform::run_built(&["--cold".into()])
-    });
-    gate.step("real clients, everything", &["python3"], |step| {
-        let resume = step.resume("real-clients");
-        conform::build()?;
-        real_clients(step, tools, &[vec!["--full".to_string()], resume].concat())
-    });
-    gate.step("three brokers: 1,000 kills", &[], |step| {
-        crashes(&["--cluster", "1000"], seeded(step, "cluster"))
-    });
-    gate.step("clusters that change: 1,000 kills", &[], |step| {
-        crashes(&["--changes", "1000"], seeded(step, "changes"))
-    });
-    gate.step("histories: an hour", &[], |step| crashes(&["--history", "3600"], seeded(step, "histories")));
 }
 
 #[cfg(test)]

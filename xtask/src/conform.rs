@@ -7,15 +7,17 @@
 //! `--clients-table` runs the client libraries alone and writes docs/use/clients.md. `--resume FILE` leaves out the cases that
 //! passed in an earlier run with this file.
 
-use crate::process::{self, cache, check, has, is_ci, root};
-use crate::sql;
+use crate::process::{self, cache, check, has, root};
+use crate::tools::{self, lacks};
+use crate::{skips, sql};
 use std::collections::hash_map::DefaultHasher;
+use std::ffi::OsStr;
 use std::hash::{Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// A folder of the cache that is complete once its marker stands in it; its name follows what it is made of.
-fn prepared(
+pub fn prepared(
     name: &str,
     inputs: &[PathBuf],
     make: impl FnOnce(&Path) -> Result<(), String>,
@@ -135,8 +137,8 @@ fn of_npm(name: &str, source: &Path, files: &[&str]) -> Result<PathBuf, String> 
 }
 
 /// A program as conda-forge builds it. `<program>.txt` pins its package.
-fn of_conda(conform: &Path, program: &str) -> Result<PathBuf, String> {
-    let pinned = conform.join(format!("{program}.txt"));
+pub fn of_conda(folder: &Path, program: &str) -> Result<PathBuf, String> {
+    let pinned = folder.join(format!("{program}.txt"));
     let dir = prepared(program, std::slice::from_ref(&pinned), |dir| {
         let mut mamba = Command::new("micromamba");
         mamba.args(["create", "--quiet", "--yes", "--channel", "conda-forge", "--file"]).arg(&pinned);
@@ -164,47 +166,7 @@ pub fn has_python() -> bool {
     has("python3") && process::output("python3", &["-c", is_new]).is_ok()
 }
 
-/// Toolchains that are not here, each with what it is for.
-fn missing() -> Vec<(&'static str, String)> {
-    let mut out = Vec::new();
-    if !has_python() {
-        out.push(("python", "python3 (3.11 or newer, with venv): the client suite itself".to_string()));
-    }
-    let absent: Vec<&str> = ["java", "javac", "mvn"].into_iter().filter(|p| !has(p)).collect();
-    if !absent.is_empty() {
-        out.push(("java", format!("{} (Java 17 and Maven): Java clients and tools", absent.join(", "))));
-    }
-    if !has("python3.11") {
-        out.push(("python3.11", "python3.11: librdkafka 2.0.2, whose packages end there".to_string()));
-    }
-    if !has("go") {
-        out.push(("go", "go: franz-go and sarama".to_string()));
-    }
-    if !has("node") || !has("npm") {
-        out.push(("node", "node and npm: kafkajs and the console".to_string()));
-    }
-    if !has("chromium") {
-        out.push(("chromium", "chromium (Debian's package of that name): the console".to_string()));
-    }
-    if !has("kcat") {
-        out.push(("kcat", "kcat (Debian's package of that name)".to_string()));
-    }
-    if !has("openssl") {
-        out.push(("openssl", "openssl: the certificates of secured brokers".to_string()));
-    }
-    if !has("promtool") {
-        out.push((
-            "promtool",
-            "promtool (in Debian's package prometheus): the tests of the alerts".to_string(),
-        ));
-    }
-    if !has("cc") {
-        out.push(("cc", "cc: the clock of lake_days.py".to_string()));
-    }
-    out
-}
-
-const KNOWN: &str = "[--full] [--cold] [--only TEXT] [--clients-table] [--resume FILE]";
+const KNOWN: &str = "[--full] [--cold] [--only TEXT] [--part NAME] [--clients-table] [--resume FILE]";
 
 /// The client suite's own arguments.
 fn passed_on(args: &[String]) -> Result<Vec<String>, String> {
@@ -217,7 +179,7 @@ fn passed_on(args: &[String]) -> Result<Vec<String>, String> {
                 let table = root().join("docs/use/clients.md");
                 out.extend([word.clone(), table.to_string_lossy().into_owned()]);
             }
-            "--only" | "--resume" => {
+            "--only" | "--resume" | "--part" | "--soaked" => {
                 let missing = || format!("conform: {word} needs a value: {KNOWN}");
                 out.extend([word.clone(), words.next().ok_or_else(missing)?.clone()]);
             }
@@ -230,12 +192,7 @@ fn passed_on(args: &[String]) -> Result<Vec<String>, String> {
 }
 
 /// Prepares what is not missing and tells the client suite where it is.
-fn equip(
-    runner: &mut Command,
-    conform: &Path,
-    lacks: impl Fn(&str) -> bool,
-    full: bool,
-) -> Result<(), String> {
+fn equip(runner: &mut Command, conform: &Path, full: bool) -> Result<(), String> {
     if !lacks("java") {
         let (jars, classes) = java(conform)?;
         runner.args(["--java", "java", "--jars"]).arg(jars).arg("--classes").arg(classes);
@@ -259,9 +216,7 @@ fn equip(
                         .arg(java)
                         .arg(self::jars("trino-jars", &conform.join("trino.xml"))?);
                 }
-                None => println!(
-                    "conform: Trino SKIPPED, not installed: Java 25 (JAVA_HOME, PATH or /usr/lib/jvm)"
-                ),
+                None => println!("conform: Trino needs Java 25 (JAVA_HOME, PATH or /usr/lib/jvm)"),
             }
         }
     }
@@ -269,8 +224,6 @@ fn equip(
         runner.arg("--prometheus").arg(of_conda(conform, "prometheus")?);
         runner.arg("--minio").arg(of_conda(conform, "minio")?);
         runner.arg("--postgres").arg(of_conda(conform, "postgres")?);
-    } else {
-        println!("conform: Prometheus, MinIO and PostgreSQL SKIPPED, not installed: micromamba");
     }
     if !lacks("python3.11") {
         let old = conform.join("requirements-librdkafka-2.0.2.txt");
@@ -291,25 +244,29 @@ fn equip(
 }
 
 /// Installs what the client suite needs and what is not there yet. `check` does it while cargo builds: it waits for registries.
-pub fn prepare(full: bool) -> Result<(), String> {
-    let missing = missing();
-    let lacks = |name: &str| missing.iter().any(|(n, _)| *n == name);
-    if lacks("python") {
+pub fn prepare() -> Result<(), String> {
+    if lacks("python3") {
         return Ok(());
     }
     let conform = root().join("tests/conform");
-    equip(&mut Command::new(python(&conform)?), &conform, lacks, full)
+    equip(&mut Command::new(python(&conform)?), &conform, false)
 }
 
 pub fn build() -> Result<(), String> {
     check(Command::new("cargo").args(["build", "--quiet", "--workspace", "--bins"]))
 }
 
+/// Builds the broker and `lipno-sql`.
+pub fn build_all() -> Result<(), String> {
+    build()?;
+    sql::build(Command::new("cargo")).map(drop)
+}
+
 pub fn run(args: &[String]) -> Result<(), String> {
     passed_on(args)?;
-    build()?;
-    sql::build(Command::new("cargo"))?;
-    run_built(args)
+    tools::announce()?;
+    build_all()?;
+    run_built(args, &[])
 }
 
 /// `xtask screenshot`: makes the README's picture of the console anew.
@@ -327,33 +284,29 @@ struct Brokers<'a> {
     optimised: Option<&'a Path>,
 }
 
-/// Runs the suite without building the broker.
-pub fn run_built(args: &[String]) -> Result<(), String> {
+/// Runs the suite without building the broker. `env` are further variables for the cases.
+pub fn run_built(args: &[String], env: &[(&str, &OsStr)]) -> Result<(), String> {
     let only = args.iter().skip_while(|word| *word != "--only").nth(1).map_or("", String::as_str);
+    let has_flag = |flag: &str| args.iter().any(|word| word == flag);
     let has_figures =
-        args.iter().any(|word| word == "--full") && (only.is_empty() || only.contains("figures"));
+        has_flag("--full") && !has_flag("--part") && (only.is_empty() || only.contains("figures"));
     let optimised = has_figures.then(sql::released_broker).transpose()?;
     let with_sql = sql::broker_beside(&broker())?;
-    run_with(&Brokers { plain: &broker(), with_sql: &with_sql, optimised: optimised.as_deref() }, args, &[])
+    run_with(&Brokers { plain: &broker(), with_sql: &with_sql, optimised: optimised.as_deref() }, args, env)
 }
 
 /// Runs the cases whose names have the text `only` with this one broker, and builds nothing. `env` are further variables for
 /// them.
 pub fn measure(broker: &Path, only: &str, env: &[(&str, &Path)]) -> Result<(), String> {
     let brokers = Brokers { plain: broker, with_sql: broker, optimised: Some(broker) };
-    run_with(&brokers, &["--full", "--only", only].map(String::from), env)
+    let env = Vec::from_iter(env.iter().map(|(name, path)| (*name, path.as_os_str())));
+    run_with(&brokers, &["--full", "--only", only].map(String::from), &env)
 }
 
-fn run_with(brokers: &Brokers, args: &[String], env: &[(&str, &Path)]) -> Result<(), String> {
+fn run_with(brokers: &Brokers, args: &[String], env: &[(&str, &OsStr)]) -> Result<(), String> {
     let passed_on = passed_on(args)?;
-    let missing = missing();
-    let lacks = |name: &str| missing.iter().any(|(n, _)| *n == name);
-    let named: Vec<&str> = missing.iter().map(|(_, what)| what.as_str()).collect();
-    if is_ci() && !missing.is_empty() {
-        return Err(format!("conform: not installed: {}", named.join("; ")));
-    }
-    if lacks("python") {
-        println!("conform: SKIPPED, not installed: {}", named.join("; "));
+    if lacks("python3") {
+        skips::note("real clients: no Python 3.11");
         return Ok(());
     }
     let conform = root().join("tests/conform");
@@ -368,11 +321,12 @@ fn run_with(brokers: &Brokers, args: &[String], env: &[(&str, &Path)]) -> Result
         runner.arg("--released-broker").arg(optimised);
     }
     runner.envs(env.iter().copied());
-    equip(&mut runner, &conform, lacks, passed_on.iter().any(|a| a == "--full"))?;
-    for what in named {
-        runner.args(["--missing", what]);
-    }
-    check(&mut runner).map_err(|e| format!("{e}\nthe logs of this run are in {}", logs.display()))
+    equip(&mut runner, &conform, passed_on.iter().any(|a| a == "--full"))?;
+
+    let result = check(&mut runner);
+    // The file is missing only if the suite has failed at its start.
+    std::fs::read_to_string(logs.join("skipped")).unwrap_or_default().lines().for_each(skips::note);
+    result.map_err(|e| format!("{e}\nthe logs of this run are in {}", logs.display()))
 }
 
 /// The folder of the last run's logs.

@@ -37,6 +37,8 @@ pub struct Release {
     /// As Debian and container engines call it.
     architecture: &'static str,
     binary: Binary,
+    /// The licences of the libraries in the programs.
+    notices: String,
     /// The commit, and its time in both spellings.
     revision: String,
     seconds: u64,
@@ -109,7 +111,15 @@ fn release(version: String, binary: Binary) -> Result<Release, String> {
     let seconds: u64 = git("--format=%ct")?.parse().map_err(|e| format!("git's time of the commit: {e}"))?;
     let created = process::output("date", &["--utc", "+%FT%TZ", &format!("--date=@{seconds}")])?;
     let (revision, created) = (git("--format=%H")?, created.trim().to_string());
-    Ok(Release { version, architecture, binary, revision, seconds, created })
+    Ok(Release {
+        version,
+        architecture,
+        binary,
+        notices: crate::licences::notices()?,
+        revision,
+        seconds,
+        created,
+    })
 }
 
 /// What people read, and the examples for containers and monitoring, laid out as in the project, so that links lead somewhere.
@@ -186,6 +196,7 @@ mod tests {
                 libraries: Vec::new(),
                 glibc: "2.34".into(),
             },
+            notices: "zstd".into(),
             revision: "abc".into(),
             seconds: 1_000_000_000,
             created: "2001-09-09T01:46:40Z".into(),

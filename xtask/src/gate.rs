@@ -1,9 +1,10 @@
 //! Runs the steps of `check`, alone or side by side, and keeps their results and times.
 //!
-//! A step whose toolchain is missing is skipped by name on a person's machine, and fails when `CI=true`.
+//! Whatever is skipped is named and counted at the end, and closes the gate when `CI=true`.
 
 use crate::kept::Kept;
 use crate::process::{self, has, is_ci};
+use crate::skips;
 use crate::times::{Processors, Times};
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -47,7 +48,6 @@ struct State {
     passed: u32,
     /// Name and reason.
     failed: Vec<(String, String)>,
-    skipped: Vec<String>,
 }
 
 pub struct Gate {
@@ -79,12 +79,25 @@ impl Gate {
         name.contains(&self.only)
     }
 
+    pub fn seconds(&self) -> u64 {
+        self.began.elapsed().as_secs()
+    }
+
+    /// Like `wants`, and remembers the other names for the message that nothing has matched.
+    pub fn choose(&self, name: &str) -> bool {
+        if !self.wants(name) {
+            lock(&self.state).left_out.push(name.to_string());
+        }
+        self.wants(name)
+    }
+
     /// Runs a step, unless it is not chosen or passed in an earlier run of `--full`.
     pub fn step(&self, name: &str, needs: &[&str], run: impl FnOnce(&mut Step) -> Result<(), String>) {
-        let mut state = lock(&self.state);
-        if !self.wants(name) {
-            return state.left_out.push(name.to_string());
+        if !self.choose(name) {
+            return;
         }
+
+        let mut state = lock(&self.state);
         if let Some(seconds) = state.kept.seconds(name) {
             println!("== {name}: passed in an earlier run, {seconds} s");
             state.times.add(name, seconds as f64);
@@ -99,22 +112,25 @@ impl Gate {
     pub fn needed_step(&self, name: &str, needs: &[&str], run: impl FnOnce(&mut Step) -> Result<(), String>) {
         lock(&self.state).has_chosen |= self.wants(name);
         let absent: Vec<&str> = needs.iter().copied().filter(|program| !has(program)).collect();
-        let why_not = format!("not installed: {}", absent.join(", "));
-        if !absent.is_empty() && !is_ci() {
-            println!("SKIPPED {name}: {why_not}");
-            return lock(&self.state).skipped.push(format!("{name}: {why_not}"));
+        if !absent.is_empty() {
+            return skips::note(&format!("{name}: no {}", absent.join(", ")));
         }
+
+        let skips_before = skips::all().len();
         println!("\n== {name}");
         let (began, processors) = (now(), Processors::read());
         let mut step = Step { kept: lock(&self.state).kept.clone(), parts: Vec::new() };
-        let result = if absent.is_empty() { run(&mut step) } else { Err(why_not) };
+        let result = run(&mut step);
         let (took, busy) = (began.elapsed(), Processors::read().busy_since(&processors));
         let (seconds, mut state) = (took.as_secs(), lock(&self.state));
         if step.parts.is_empty() {
             state.times.add(name, took.as_secs_f64());
         }
         step.parts.iter().for_each(|(part, s)| state.times.add(&format!("{name}: {part}"), *s));
-        match result.and_then(|()| state.kept.add(name, seconds)) {
+
+        // A resumed run must not forget a skip, so it repeats the step.
+        let is_whole = skips::all().len() == skips_before;
+        match result.and_then(|()| if is_whole { state.kept.add(name, seconds) } else { Ok(()) }) {
             Ok(()) => {
                 println!("== {name}: ok, {seconds} s, processors {busy} % busy");
                 state.passed += 1;
@@ -145,11 +161,16 @@ impl Gate {
             return Err(format!("no step has '{}' in its name:\n{}", self.only, state.left_out.join("\n")));
         }
         state.failed.iter().for_each(|(name, why)| println!("\n{name}: {why}"));
-        let seconds = self.began.elapsed().as_secs();
+        let seconds = self.seconds();
         println!("\n{} min {} s; the slowest parts:\n{}", seconds / 60, seconds % 60, state.times.slowest());
-        state.skipped.iter().for_each(|s| println!("skipped: {s}"));
+        let skipped = skips::all();
+        skipped.iter().for_each(|s| println!("skipped: {s}"));
         state.failed.iter().for_each(|(name, _)| println!("failed: {name}"));
-        println!("{} passed, {} failed, {} skipped", state.passed, state.failed.len(), state.skipped.len());
+        println!("{} passed, {} failed, {} skipped", state.passed, state.failed.len(), skipped.len());
+
+        if is_ci() && !skipped.is_empty() {
+            return Err("the gate is closed, because nothing may be skipped in CI".into());
+        }
         if state.failed.is_empty() { state.kept.forget() } else { Err("the gate is closed".into()) }
     }
 }
@@ -160,6 +181,7 @@ fn run_job(name: &str, command: Command) -> Result<(), String> {
     let output = std::fs::read(&log).map_err(|e| format!("{}: {e}", log.display()))?;
     let output = String::from_utf8_lossy(&output);
     print!("\n-- output of {name}\n{output}");
+    skips::note_from(&output);
     let lines: Vec<&str> = output.lines().collect();
     let last = &lines[lines.len().saturating_sub(LINES_REPEATED)..];
     result.map_err(|why| format!("{why}\n{}", last.join("\n")))

@@ -1,8 +1,7 @@
-//! Records which parts of `check --full` have passed for one commit, so that a stopped run resumes where it was.
+//! Records which parts of `check --release` or `--full` have passed for one commit, so that a stopped run resumes where it was.
 //!
 //! ```text
 //!  target/check-full/passed        commit 1f0c..., then a line for each part: seconds, a tab, its name
-//!  target/check-full/seed          the first seed of the run
 //!  target/check-full/<part>        the progress that a long part keeps itself (--resume)
 //! ```
 //!
@@ -12,7 +11,6 @@
 //! - Nothing is kept while there are uncommitted changes, because nobody could say what was tested.
 
 use crate::process::{output, target};
-use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug, Default)]
@@ -58,15 +56,7 @@ impl Kept {
         self.save()
     }
 
-    /// The first seed of this run: that of the run which it continues, or a new one.
-    pub fn seed(&self) -> Result<u64, String> {
-        let new = RandomState::new().hash_one(()) % 1_000_000_000;
-        let Some(file) = self.folder.as_ref().map(|f| f.join("seed")) else { return Ok(new) };
-        let seed = std::fs::read_to_string(&file).ok().and_then(|text| text.parse().ok()).unwrap_or(new);
-        std::fs::write(&file, seed.to_string()).map(|()| seed).map_err(|e| format!("{}: {e}", file.display()))
-    }
-
-    /// After a run that passed whole, so that the next one begins anew with other seeds.
+    /// After a run that passed whole, so that the next one begins anew.
     pub fn forget(&self) -> Result<(), String> {
         let Some(folder) = &self.folder else { return Ok(()) };
         std::fs::remove_dir_all(folder).map_err(|e| format!("{}: {e}", folder.display()))
@@ -124,8 +114,6 @@ mod tests {
         assert_eq!(kept.seconds("format"), Some(3));
         assert_eq!(kept.seconds("build"), None);
         assert_eq!(Kept::nothing().resume("crashes"), Vec::<String>::new());
-        assert_eq!(kept.seed(), kept.seed());
-        assert_ne!(Kept::nothing().seed(), Kept::nothing().seed());
         kept.forget().unwrap();
         assert!(!folder.exists());
     }

@@ -99,7 +99,7 @@ fn is_here(is_here: bool, what: &str) -> Result<bool, String> {
         return Err(format!("not installed: {what}"));
     }
     if !is_here {
-        println!("SKIPPED, not installed: {what}");
+        crate::skips::note(&format!("lint: no {what}"));
     }
     Ok(is_here)
 }

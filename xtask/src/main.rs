@@ -9,12 +9,17 @@ mod dist;
 mod gate;
 mod generated;
 mod kept;
+mod licences;
 mod lint;
 mod process;
 mod programs;
+mod release;
 mod sim;
+mod skips;
+mod soak;
 mod sql;
 mod times;
+mod tools;
 
 use std::process::ExitCode;
 
@@ -22,8 +27,11 @@ const USAGE: &str = "usage: cargo xtask <task>
   check               everything that CI runs; changes nothing
   check --quick       format, house rules, and the unit tests of the crates that changed
   check --only STEP   the steps whose names contain STEP
+  check --release     the long tests that have a fixed answer; after a stop it goes on where it was
+  soak [--minutes N] [--only SUITE] [--seed S]
+                      the random suites with new seeds, for an hour by default
   check --full [--seed S]
-                      also what takes hours, with new seeds; after a stop it goes on where it was
+                      check, check --release and an hour of soak
   fix                 formats, regenerates
   lint                linters of Python, shell, Go and JavaScript
   gen [--check]       writes the generated messages and docs/reference, or compares them
@@ -51,6 +59,7 @@ fn main() -> ExitCode {
     let (task, rest) = args.split_first().map_or(("help", &[][..]), |(t, r)| (t.as_str(), r));
     let result = match task {
         "check" => check::run(rest),
+        "soak" => soak::run(rest),
         "fix" => check::fix(),
         "lint" => lint::run(),
         "gen" => generated::run(rest.first().is_some_and(|a| a == "--check")),

@@ -19,7 +19,7 @@ import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from . import case, hosts, private_tmp, table
+from . import case, hosts, parts, private_tmp, table
 from .broker import COLD, Broker
 from .java import Java, java_command, rest_catalog_command, spark_command, trino_command
 
@@ -66,7 +66,8 @@ def arguments():
     p.add_argument("--rest-catalog-jars", help="folder of the jars of Iceberg's REST servlet")
     p.add_argument("--kcat", action="store_true")
     p.add_argument("--cc", action="store_true", help="cc is installed")
-    p.add_argument("--missing", action="append", default=[], help="a toolchain that is not here, and why")
+    p.add_argument("--part", help="only the cases of this part of `check --release`")
+    p.add_argument("--soaked", action="append", default=[], help="a text in the names of cases that no part has")
     p.add_argument("--full", action="store_true")
     p.add_argument("--cold", action="store_true", help="the cases of clients, with every read served from a table")
     p.add_argument("--only", default="", help="only cases whose name has this text")
@@ -131,13 +132,13 @@ def load_cases():
         lake_types,
         lake_widening,
         latest,
+        left_out,
         logins,
         matrix,
         mirror,
         monitoring,
         nearest,
         network_faults,
-        left_out,
         only_copy,
         produce_consume,
         programs,
@@ -168,6 +169,7 @@ def load_cases():
         tools,
         topic_configs,
         transactions,
+        tutorial,
         uis,
         vs_kafka,
     )
@@ -271,6 +273,7 @@ def main():
     if args.cold:
         os.environ[COLD] = "yes"
         cases = {name: c for name, c in cases.items() if c.module.removeprefix("cases.") in OF_CLIENTS}
+    in_part = {name for name, c in cases.items() if not args.part or parts.part_of(c, args.soaked) == args.part}
     here = {"java"} if args.java else set()
     here |= {"kcat"} if args.kcat else set()
     here |= {"cc"} if args.cc else set()
@@ -290,6 +293,7 @@ def main():
     here |= {hosts.NEEDS} if hosts.is_possible() else set()
     chosen, results = [], []
     behind = set(args.resume.read_text().splitlines()) if args.resume and args.resume.exists() else set()
+    behind |= cases.keys() - in_part
     ahead = [c for c in cases.values() if args.only in c.name and (args.full or not c.full) and c.name not in behind]
     corpora = any(c.corpora for c in ahead)
     for c in cases.values():
@@ -303,6 +307,7 @@ def main():
             results.append(Result(c.name, "skipped", note=f"no {', '.join(absent)}"))
         else:
             chosen.append(c)
+    (logs / "skipped").write_text("".join(f"{r.name}: {r.note}\n" for r in results))
 
     def show(r):
         r = gapped(r, gaps)
@@ -365,7 +370,7 @@ def main():
                 jvm.stop()
             if broker.process.poll() is None:
                 broker.stop()
-    code = report(results, args.missing, time.monotonic() - started)
+    code = report(results, time.monotonic() - started)
     if args.clients_table:
         table.write(Path(args.clients_table), results, gaps)
     raise SystemExit(code)
@@ -376,12 +381,10 @@ def verdict(complaints):
     return ("FAILED" if complaints else "passed", 0.0, "", shown)
 
 
-def report(results, missing, seconds):
+def report(results, seconds):
     print("\n| case | result | s | what |\n| --- | --- | --- | --- |")
     for r in results:
         print(f"| {r.name} | {r.state} | {r.seconds:.1f} | {r.note.replace('|', '/')} |")
-    for m in missing:
-        print(f"missing: {m}")
     failed = [r for r in results if r.state == "FAILED"]
     for r in failed:
         print(f"\nFAILED {r.name}\n{r.detail}", file=sys.stderr)
@@ -391,7 +394,8 @@ def report(results, missing, seconds):
     count = {s: sum(r.state == s for r in results) for s in ("passed", "FAILED", "skipped", "gap")}
     print(f"\ncases: {count['gap']} known gaps, {seconds:.0f} s")
     print(f"{count['passed']} passed, {count['FAILED']} failed, {count['skipped']} skipped", flush=True)
-    return 1 if failed or not count["passed"] else 0
+    may_skip = os.environ.get("CI") not in ("true", "1")
+    return 1 if failed or (count["skipped"] and not may_skip) or not count["passed"] else 0
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ needless retries and odd answers show there first.
 import inspect
 import json
 import logging
+import os
 import re
 import socket
 import subprocess
@@ -105,6 +106,10 @@ class Context:
 
     def note(self, text):
         self.notes.append(text)
+
+    def seed(self, usual: int) -> int:
+        """`cargo xtask soak` gives random cases new seeds."""
+        return int(os.environ.get("LIPNO_SEED", usual))
 
     def version(self, text):
         self.versions.append(text)

@@ -124,7 +124,7 @@ def kills(context: Context) -> None:
     hosts.ip("link set lo up\n")
     context.allow_lost_connections()
     context.allow_warning("REQTMOUT|GETPID|METADATA|CLUSTERID", "brokers are killed, and the restored cluster has another id")
-    wanted, done, r = KILLS or (500 if context.full else 12), 0, random.Random(7)
+    wanted, done, r = KILLS or (500 if context.full else 12), 0, random.Random(context.seed(7))
     with s3.minio(context) as store:
         # Only this case's own network has this address.
         proxy = s3.Proxy(store.port, host="0.0.0.0")

@@ -152,7 +152,7 @@ def one_round(context, on, replicas, kills, r):
 
 
 def campaign(context, on, replicas):
-    kills, r = KILLS or (500 if context.full else len(STEPS)), random.Random(7)
+    kills, r = KILLS or (500 if context.full else len(STEPS)), random.Random(context.seed(7))
     rows = sum(one_round(context, on, replicas, min(ROUND, kills - done), r) for done in range(0, kills, ROUND))
     context.note(f"{kills} kills at steps, {rows:,} rows")
 

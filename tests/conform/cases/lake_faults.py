@@ -158,7 +158,7 @@ def die_at(broker, step, n):
 
 def kills(context, on):
     rounds = 25 if context.full else 2
-    r = random.Random(7)
+    r = random.Random(context.seed(7))
     with world(context, on) as (broker, _):
         load = Load(broker.bootstrap, 4_000)
         died = 0

@@ -267,7 +267,7 @@ def killed(context: Context) -> None:
     with stand_ins(context) as (glue, port, own), world(context, "given", own=[*QUICK, *SWEEPS, *own]) as (cluster, _):
         admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "logger": logger("admin")})
         admin.create_topics([NewTopic("busy", 1, 3)])["busy"].result(30)
-        glue.trouble = unreliable(random.Random(1))
+        glue.trouble = unreliable(random.Random(context.seed(1)))
 
         def produce() -> None:
             producer = Producer(

@@ -392,7 +392,8 @@ def seeds(context, on, kill=False):
     if kill:
         context.allow_lost_connections()
     rows = reads = died = 0
-    for seed in range(1, 11 if context.full else 2):
+    first = context.seed(1)
+    for seed in range(first, first + (10 if context.full else 1)):
         with world(context.binary, on, context.values["minio"]) as broker:
             run = Run(broker, seed, kill=kill)
             try:

@@ -245,7 +245,7 @@ def names(broker: Broker) -> list[tuple[str, ...]]:
 
 @case("latest: random Avro and Protobuf keep their types and values", limit=180, full_limit=900)
 def random_values(context: Context) -> None:
-    seed = random.randrange(2**32) if context.full else 2
+    seed = context.seed(random.randrange(2**32) if context.full else 2)
     context.note(f"seed {seed}")
     r = random.Random(seed)
     with sql.sql_broker(context, *FAST) as b:
@@ -352,7 +352,7 @@ def differences(broker: Broker, port: int) -> list[tuple[Any, ...]]:
 
 @case("latest: equals PostgreSQL under random changes and kills", needs=["java", "postgres"], limit=300, full_limit=1500)
 def debezium(context: Context) -> None:
-    seed, port = random.randrange(2**32) if context.full else 1, free_port()
+    seed, port = context.seed(random.randrange(2**32) if context.full else 1), free_port()
     r, programs, turns = random.Random(seed), Path(context.values["postgres"]).parent, 20 if context.full else 2
     context.note(f"seed {seed}, {turns} kills")
     with (

@@ -133,6 +133,7 @@ def judge(cluster: Cluster, acknowledged: list[Registered]) -> None:
 @case("registry: kills give no id twice and lose no schema", limit=240, full_limit=7200)
 def kills(context: Context) -> None:
     context.allow_lost_connections()
+    random.seed(context.seed(random.randrange(2**32)))
     count = 500 if context.full else 4
     with Cluster(context.binary, context.work) as cluster:
         Api(cluster.brokers[0]).register("first", '"int"')

@@ -183,7 +183,7 @@ class Maker:
 
 @case("registry: verdicts on random pairs of Avro schemas are those of Confluent's client", needs=["java"], full_limit=900)
 def verdicts(context: Context) -> None:
-    seed = int(os.environ.get("REGISTRY_SEED") or random.randrange(2**32))
+    seed = int(os.environ.get("REGISTRY_SEED") or context.seed(random.randrange(2**32)))
     context.note(f"seed {seed}")
     r, count = random.Random(seed), 5_000 if context.full else 300
     pairs, wrong = [Maker(r).pair() for _ in range(count)], []

@@ -284,7 +284,7 @@ def compare_leaves(who: str, table: str, sample: Sample, rows: Callable[[str], l
 
 
 def samples(context: Context, broker: Broker, count: int) -> dict[str, Sample]:
-    seed = random.randrange(2**32) if context.full else 1
+    seed = context.seed(random.randrange(2**32) if context.full else 1)
     context.note(f"seed {seed}, {2 * count} schemas")
     r, made = Random(seed), {}
     for n in range(count):

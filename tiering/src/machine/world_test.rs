@@ -730,7 +730,7 @@ fn every_schedule_ends_with_each_row_once() {
 }
 
 #[test]
-#[ignore = "takes minutes; `cargo xtask check --full` runs it"]
+#[ignore = "takes minutes; `cargo xtask check --release` runs it"]
 fn more_schedules_end_with_each_row_once() {
     for seed in 1_000..4_000 {
         assert_eq!(run(seed, None), Ok(()), "seed {seed}");

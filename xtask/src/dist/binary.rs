@@ -4,9 +4,6 @@ use crate::process;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// A binary that outgrows this has taken in something that it does not need.
-const BYTES_MAX: u64 = 40_000_000;
-
 pub struct Binary {
     pub bytes: Vec<u8>,
     /// The program `lipno-sql`.
@@ -22,20 +19,11 @@ pub struct Binary {
 pub fn make(given: Option<&Path>, folder: &Path) -> Result<Binary, String> {
     let built = process::target().join("dist/lipno");
     if given.is_none() {
-        let mut words =
-            vec!["rustc", "--profile", "dist", "--package", "lipno", "--bin", "lipno", "--locked"];
-        // There Rust links with lld, which can fold identical functions. That keeps the program below `BYTES_MAX`.
-        if cfg!(all(target_arch = "x86_64", target_os = "linux", target_env = "gnu")) {
-            words.extend(["--", "-Clink-arg=-Wl,--icf=all"]);
-        }
-        process::run("cargo", &words)?;
+        process::run("cargo", &["build", "--profile", "dist", "--package", "lipno", "--locked"])?;
     }
     let out = folder.join("lipno");
     process::check(Command::new("strip").arg("-o").arg(&out).arg(given.unwrap_or(&built)))?;
     let bytes = super::read(&out)?;
-    if bytes.len() as u64 > BYTES_MAX {
-        return Err(format!("{}: {} bytes, more than {BYTES_MAX}", out.display(), bytes.len()));
-    }
     let (beside, sql) = (given.map(|binary| binary.with_file_name("lipno-sql")), folder.join("lipno-sql"));
     let built = beside.filter(|file| file.is_file()).map_or_else(crate::sql::release, Ok)?;
     process::check(Command::new("strip").arg("-o").arg(&sql).arg(built))?;

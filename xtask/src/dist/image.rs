@@ -74,6 +74,7 @@ fn root(r: &Release) -> Result<Tree, String> {
             root.file(&path, 0o644, text);
         }
     }
+    root.file("usr/share/doc/lipno/THIRD-PARTY-NOTICES", 0o644, r.notices.as_str());
     root.file("usr/share/doc/lipno/LICENSE", 0o644, super::LICENSE);
     root.file("etc/lipno/server.properties", 0o644, include_str!("../../dist/image/server.properties"));
     let user = format!("lipno:x:{USER}:{USER}:Lipno:/var/lib/lipno:/sbin/nologin\n");

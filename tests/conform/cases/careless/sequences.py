@@ -26,7 +26,7 @@ from .mistakes import MISTAKES
 
 Mistake = Callable[[Day], None]
 
-# Each planted bug, with a seed whose first mistake it makes harmful. With b4b8c98a, these seeds lose records.
+# Each planted bug, with a seed whose first mistake it makes harmful.
 PLANTED = {"RemovalWithoutEvidence": 128, "ReleaseWithoutFiles": 7, "CutNotSetAside": 2, "AnyLakeWillDo": 84}
 # The last one has three brokers.
 GATE_SEEDS = (*PLANTED.values(), 12)
@@ -85,6 +85,9 @@ def run_sequence(setup: Setup, seed: int, chosen: Sequence[Mistake], logs: Path)
 
 
 def seeds_of(context: Context) -> Sequence[int]:
+    if soaked := context.seed(0):
+        return range(soaked, soaked + len(MISTAKES) // 2)
+
     first = os.environ.get("CARELESS_SEED")
     if not (first or COUNT or context.full):
         return GATE_SEEDS

@@ -1,0 +1,70 @@
+//! `xtask check --release`: all tests that have a fixed answer and take too long for every change.
+//!
+//! Each step builds what it needs, so that `--only` can run it alone. The random suites are in `soak`.
+
+use crate::gate::{Gate, Step};
+use crate::process::check;
+use crate::{conform, crash, dist, licences, soak};
+use std::path::PathBuf;
+use std::process::Command;
+
+/// The commit of the release that upgrades begin with.
+const LAST_RELEASE: &str = "b4b8c98a";
+/// `cases/parts.py` gives each case to one of these, or to `upgrade`.
+const CLIENT_PARTS: [&str; 8] =
+    ["spark", "trino", "superset", "libraries", "hosts", "outage", "lake", "rest"];
+
+pub fn steps(gate: &Gate) {
+    gate.step("release: advisories", &["micromamba"], |_| licences::advisories());
+    gate.step("release: upgrade", &["python3", "git"], upgrade);
+    gate.step("release: schedules of a table's writers", &[], |_| {
+        check(&mut ignored_tests(&["--lib", "more_schedules"]))
+    });
+    gate.step("release: bounds", &[], |_| check(&mut ignored_tests(&["--test", "bounds"])));
+    gate.step("release: histories find planted bugs", &[], |_| crash::run(&["--wrong".into()]));
+    gate.step("release: cold reads", &["python3"], |_| conform::run(&["--cold".into()]));
+
+    for part in CLIENT_PARTS {
+        gate.step(&format!("release: {part}"), &["python3"], |step| {
+            conform::run(&part_arguments(step, part))
+        });
+    }
+    gate.step("release: packages", &["systemctl"], |_| dist::run(&["--try".into()]));
+}
+
+fn ignored_tests(selection: &[&str]) -> Command {
+    let mut cargo = Command::new("cargo");
+    cargo.args(["test", "--workspace", "--locked"]).args(selection).args(["--", "--ignored", "--nocapture"]);
+    cargo
+}
+
+fn part_arguments(step: &Step, part: &str) -> Vec<String> {
+    let soaked = soak::client_cases().flat_map(|text| ["--soaked", text]);
+    let words = ["--full", "--part", part].into_iter().chain(soaked);
+    words.map(String::from).chain(step.resume(part)).collect()
+}
+
+fn upgrade(step: &mut Step) -> Result<(), String> {
+    let older = older_program()?;
+
+    conform::build_all()?;
+    conform::run_built(&part_arguments(step, "upgrade"), &[("OLDER_LIPNO", older.as_os_str())])?;
+    check(ignored_tests(&["--test", "security", "older_and_newer"]).env("OLDER_LIPNO", &older))
+}
+
+/// The program that `OLDER_LIPNO` names, or else a build of the last release from git's history.
+fn older_program() -> Result<PathBuf, String> {
+    if let Some(given) = std::env::var_os("OLDER_LIPNO") {
+        return std::path::absolute(given).map_err(|e| format!("OLDER_LIPNO: {e}"));
+    }
+
+    let folder = conform::prepared(&format!("lipno-{LAST_RELEASE}"), &[], |folder| {
+        let archive = folder.join("source.tar");
+        check(Command::new("git").args(["archive", LAST_RELEASE, "--output"]).arg(&archive))
+            .map_err(|why| format!("{why}. A shallow clone needs `git fetch --unshallow`"))?;
+        check(Command::new("tar").arg("-xf").arg(&archive).current_dir(folder))?;
+
+        check(Command::new("cargo").args(["build", "--locked", "--target-dir", "target"]).current_dir(folder))
+    })?;
+    Ok(folder.join("target/debug/lipno"))
+}
