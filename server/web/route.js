@@ -1,4 +1,5 @@
-// The address of the view, which is the part of the URL after "#". It has everything that another person needs to see the same.
+// The address of the view, which is the part of the URL after "#". It has everything that another person needs to see
+// the same.
 
 import { query } from "./api.js";
 
@@ -13,20 +14,35 @@ function decoded(part) {
 
 /** @returns {{ parts: string[], params: Record<string, string | undefined> }} */
 export function here() {
-  const [, path = "", rest = ""] = /^#?\/?([^?]*)\??(.*)$/s.exec(location.hash) ?? [];
-  return { parts: path.split("/").filter(Boolean).map(decoded), params: Object.fromEntries(new URLSearchParams(rest)) };
+  const [, path = "", search = ""] = /^#?\/?([^?]*)\??(.*)$/s.exec(location.hash) ?? [];
+  return {
+    parts: path.split("/").filter(Boolean).map(decoded),
+    params: Object.fromEntries(new URLSearchParams(search)),
+  };
 }
 
-/** A path of the interface or of a view. @param {string[]} parts */
+/**
+ * A path of the interface or of a view.
+ * @param {string[]} parts
+ */
 export const path = (...parts) => parts.map(encodeURIComponent).join("/");
 
-/** @param {string[]} parts @param {Params} [params] */
+/**
+ * @param {string[]} parts
+ * @param {Params} [params]
+ */
 export const link = (parts, params = {}) => `#/${path(...parts)}${query(params)}`;
 
-/** The address of this view with other parameters. @param {Params} params */
+/**
+ * The address of this view with other parameters.
+ * @param {Params} params
+ */
 export const linkWith = (params) => link(here().parts, { ...here().params, ...params });
 
-/** @param {string} address @param {boolean} [replaces] The browser's history gets no new entry. */
+/**
+ * @param {string} address
+ * @param {boolean} [replaces] The browser's history gets no new entry.
+ */
 export function go(address, replaces = false) {
   history[replaces ? "replaceState" : "pushState"](null, "", address);
   dispatchEvent(new Event("hashchange"));

@@ -4,6 +4,8 @@ type View = import("preact").ComponentChildren;
 type Params = Record<string, string | number | boolean | string[] | null | undefined>;
 /** A time in milliseconds since 1970, and the values at that time. */
 type Point = number[];
+/** A figure with its name. */
+type Fact = { title: string; value: View };
 type Paged<T> = { items: T[]; page: number; pages: number; total: number };
 type Loaded<T> = { data?: T; error?: string };
 
@@ -23,7 +25,16 @@ type Session = {
   may: { describe_cluster: boolean; alter_cluster: boolean; create_topics: boolean; read_audit_log: boolean };
 };
 
-type Broker = { id: number; state: string; role: string; duty: string; kafka: string; rack: string | null; replicas: number; leaders: number };
+type Broker = {
+  id: number;
+  state: string;
+  role: string;
+  duty: string;
+  kafka: string;
+  rack: string | null;
+  replicas: number;
+  leaders: number;
+};
 type Status = {
   cluster_id: string;
   node_id: number;
@@ -35,8 +46,18 @@ type Status = {
 };
 type Disk = { path: string; bytes: number | null; free_bytes: number | null; trouble: string | null };
 type Move = { topic: string; partition: number; from: number[]; to: number[] };
-type Brokers = { status: Status; moves: { moving: number; moves: Move[] }; disks: Record<string, Disk[]>; gaps: string[] };
-type Plan = { id: string; partitions: number; copies: number; plan: { moves: Move[]; brokers: { id: number; replicas: number; leaders: number }[]; notes: string[] } };
+type Brokers = {
+  status: Status;
+  moves: { moving: number; moves: Move[] };
+  disks: Record<string, Disk[]>;
+  gaps: string[];
+};
+type Plan = {
+  id: string;
+  partitions: number;
+  copies: number;
+  plan: { moves: Move[]; brokers: { id: number; replicas: number; leaders: number }[]; notes: string[] };
+};
 
 type TopicRow = {
   name: string;
@@ -54,7 +75,16 @@ type TopicRow = {
   table: string | null;
   table_lag: number | null;
 };
-type Partition = { partition: number; leader: number | null; replicas: number[]; isr: number[]; start: number | null; end: number | null; bytes: number | null; table_end: number | null };
+type Partition = {
+  partition: number;
+  leader: number | null;
+  replicas: number[];
+  isr: number[];
+  start: number | null;
+  end: number | null;
+  bytes: number | null;
+  table_end: number | null;
+};
 type Topic = {
   topic: TopicRow;
   partitions: Paged<Partition>;
@@ -65,7 +95,13 @@ type Topic = {
 type Config = { name: string; value: string | null; is_set: boolean; meaning: string | null };
 
 type SchemaFormat = "AVRO" | "PROTOBUF" | "JSON";
-type SubjectRow = { name: string; version: number; topic: string | null; id: number | null; format: SchemaFormat | null };
+type SubjectRow = {
+  name: string;
+  version: number;
+  topic: string | null;
+  id: number | null;
+  format: SchemaFormat | null;
+};
 type SchemaVersion = {
   version: number;
   id: number;
@@ -78,7 +114,13 @@ type SchemaVersion = {
   text: string;
 };
 
-type Content = { text?: string; base64?: string; bytes: number; is_cut: boolean; decoded?: { schema: string; format: string; json?: string; error?: string } };
+type Content = {
+  text?: string;
+  base64?: string;
+  bytes: number;
+  is_cut: boolean;
+  decoded?: { schema: string; format: string; json?: string; error?: string };
+};
 type Message = {
   partition: number;
   offset: number;
@@ -89,10 +131,40 @@ type Message = {
   header_count: number;
   transaction: string | null;
 };
-type Messages = { messages: Message[]; next: string; newer: string; offsets_read: number; offsets_left: number; bytes_read: number; errors: string[]; notes: string[]; used_sql: boolean };
+type Messages = {
+  messages: Message[];
+  next: string;
+  newer: string;
+  offsets_read: number;
+  offsets_left: number;
+  bytes_read: number;
+  errors: string[];
+  notes: string[];
+  used_sql: boolean;
+};
 
-type GroupRow = { name: string; state: string; kind: string; topics: string[]; topic_count: number; lag: number | null; lag_ms: number | null; is_partial: boolean; is_outside: boolean; trend: number | null };
-type Committed = { topic: string; partition: number; committed: number | null; start: number | null; end: number | null; lag: number | null; lag_ms: number | null; client_id: string | null };
+type GroupRow = {
+  name: string;
+  state: string;
+  kind: string;
+  topics: string[];
+  topic_count: number;
+  lag: number | null;
+  lag_ms: number | null;
+  is_partial: boolean;
+  is_outside: boolean;
+  trend: number | null;
+};
+type Committed = {
+  topic: string;
+  partition: number;
+  committed: number | null;
+  start: number | null;
+  end: number | null;
+  lag: number | null;
+  lag_ms: number | null;
+  client_id: string | null;
+};
 type Member = { id: string; client_id: string; host: string; partitions: number };
 type Group = {
   state: string;
@@ -136,18 +208,35 @@ type TableStatus = {
   warning: string | null;
   snapshots: number;
   last_commit_ms: number | null;
-  dead_letters: number; latest?: { rows: number };
+  dead_letters: number;
+  latest?: { rows: number };
   cold?: { state: string; cold_offsets: number; disk_offsets: number; disk_bytes: number; unsaved_offsets: number };
-  arranged?: { waiting_files: number; waiting_bytes: number; waits_because: string | null; log_bytes: number; warnings: string[] };
+  arranged?: {
+    waiting_files: number;
+    waiting_bytes: number;
+    waits_because: string | null;
+    log_bytes: number;
+    warnings: string[];
+  };
   gaps: number;
   error: string | null;
   live_error: string | null;
   published: { catalog: string; name: string; lag_ms: number; error: string | null }[];
   size_unknown: boolean;
 };
-type IcebergType = string | { type: "struct"; fields: Field[] } | { type: "list"; element: IcebergType } | { type: "map"; key: IcebergType; value: IcebergType };
+type IcebergType =
+  | string
+  | { type: "struct"; fields: Field[] }
+  | { type: "list"; element: IcebergType }
+  | { type: "map"; key: IcebergType; value: IcebergType };
 type Field = { name: string; type: IcebergType; doc?: string };
-type Snapshot = { id: string; timestamp_ms: number; operation: string | null; added_rows: number | null; rows: number | null };
+type Snapshot = {
+  id: string;
+  timestamp_ms: number;
+  operation: string | null;
+  added_rows: number | null;
+  rows: number | null;
+};
 type LakeTable = {
   status: TableStatus;
   store_error: string | null;
@@ -155,15 +244,47 @@ type LakeTable = {
   live_namespace: string | null;
   is_in_s3: boolean;
   may_read: boolean;
-  contents: { columns: Field[]; snapshots: Snapshot[]; error_rows: number | null; partitions: Partitions | null } | null;
+  contents: {
+    columns: Field[];
+    snapshots: Snapshot[];
+    error_rows: number | null;
+    partitions: Partitions | null;
+  } | null;
 };
-type Partitions = { total: number; largest: { fields: { name: string; value: string | null }[]; files: number; rows: number; bytes: number }[] };
-type Compared = { partition: number; rows: number; before_log: number; proven: number; missing: number; duplicated: number; different: number; lost_files: number; examples: string[] };
+type Partitions = {
+  total: number;
+  largest: { fields: { name: string; value: string | null }[]; files: number; rows: number; bytes: number }[];
+};
+type Compared = {
+  partition: number;
+  rows: number;
+  before_log: number;
+  proven: number;
+  missing: number;
+  duplicated: number;
+  different: number;
+  lost_files: number;
+  examples: string[];
+};
 /** A line of a verification: progress, the verdict, or why there is none. */
-type Proof = { progress?: { partition: number; partitions: number; rows: number }; ok?: boolean; partitions?: Compared[]; lag_offsets?: number; error?: string };
+type Proof = {
+  progress?: { partition: number; partitions: number; rows: number };
+  ok?: boolean;
+  partitions?: Compared[];
+  lag_offsets?: number;
+  error?: string;
+};
 
 type User = { name: string; mechanisms: string[]; is_super_user: boolean };
-type Acl = { kind: string; name: string; is_prefix: boolean; principal: string; host: string; op: string; allows: boolean };
+type Acl = {
+  kind: string;
+  name: string;
+  is_prefix: boolean;
+  principal: string;
+  host: string;
+  op: string;
+  allows: boolean;
+};
 
 type SqlColumn = { name: string; type: string };
 type SqlRows = { columns: SqlColumn[]; rows: (string | null)[][]; is_cut: boolean };

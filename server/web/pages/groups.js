@@ -9,34 +9,58 @@ import { go, here, link } from "../route.js";
 import { Reset } from "./reset.js";
 
 /** @param {string} text */
-const state = (text) => badge(text === "Stable" ? "good" : ["Empty", "Dead"].includes(text) ? "plain" : "warn", text);
+const stateBadge = (text) =>
+  badge(text === "Stable" ? "good" : ["Empty", "Dead"].includes(text) ? "plain" : "warn", text);
 
-/** A change of under 5 % a minute is the ordinary ripple between two commits. @param {GroupRow} g */
-function trend({ trend: perSecond, lag, lag_ms, is_partial, is_outside, state: now }) {
+/**
+ * A change of under 5 % a minute is the ordinary ripple between two commits.
+ * @param {GroupRow} group
+ */
+function trend({ trend: perSecond, lag, lag_ms, is_partial, is_outside, state }) {
   if (is_outside) return badge("bad", "offset outside the log");
   if (is_partial) return badge("warn", "unknown");
   if (lag_ms === 0) return badge("good", "caught up");
+
   // Consumers that assign partitions themselves are no members, but their lag does not stand still.
-  if (now === "Empty" && (lag_ms ?? 0) >= 10000 && (perSecond ?? -1) >= 0) return badge("warn", "no members");
+  if (state === "Empty" && (lag_ms ?? 0) >= 10000 && (perSecond ?? -1) >= 0) return badge("warn", "no members");
   if (perSecond === null || lag === null) return UNKNOWN;
   if ((lag_ms ?? 0) < 10000) return badge("good", "keeping up");
+
   if (Math.abs(perSecond) * 60 < lag * 0.05) return badge("plain", "→ steady");
-  return perSecond > 0 ? badge("warn", `↗ growing by ${rate(perSecond)}`) : badge("good", `↘ shrinking by ${rate(-perSecond)}`);
+  return perSecond > 0
+    ? badge("warn", `↗ growing by ${rate(perSecond)}`)
+    : badge("good", `↘ shrinking by ${rate(-perSecond)}`);
 }
 
-/** A partition without a leader may add to a lag. @param {GroupRow} g @param {string} text */
-const atLeast = (g, text) => (g.is_partial ? `≥ ${text}` : text);
+/**
+ * A partition without a leader may add to a lag.
+ * @param {GroupRow} group
+ * @param {string} text
+ */
+const atLeast = (group, text) => (group.is_partial ? `≥ ${text}` : text);
 
 /** @param {string} topic */
 const topicLink = (topic) => html`<a href=${link(["topics", topic])}>${topic}</a>`;
 
 /** @type {Record<string, import("../parts.js").Column<GroupRow>>} */
 export const GROUP_COLUMNS = {
-  name: { title: "Group", key: (g) => g.name, sort: "name", kind: "name", cell: (g) => html`<a href=${link(["groups"], { group: g.name })}>${name(g.name)}</a>` },
-  state: { title: "State", cell: (g) => state(g.state) },
-  topics: { title: "Topics", kind: "clip", cell: (g) => html`${g.topics.map((t, n) => [n > 0 && ", ", topicLink(t)])}${g.topic_count > g.topics.length && ", …"}` },
-  time: { title: "Behind", sort: "time", kind: "number", cell: (g) => atLeast(g, duration(g.lag_ms)) },
-  lag: { title: "Lag in messages", sort: "lag", kind: "number", cell: (g) => atLeast(g, count(g.lag)) },
+  name: {
+    title: "Group",
+    key: (group) => group.name,
+    sort: "name",
+    kind: "name",
+    cell: (group) => html`<a href=${link(["groups"], { group: group.name })}>${name(group.name)}</a>`,
+  },
+  state: { title: "State", cell: (group) => stateBadge(group.state) },
+  topics: {
+    title: "Topics",
+    kind: "clip",
+    cell: (group) => html`
+      ${group.topics.map((topic, n) => [n > 0 && ", ", topicLink(topic)])}
+      ${group.topic_count > group.topics.length && ", …"}`,
+  },
+  time: { title: "Behind", sort: "time", kind: "number", cell: (group) => atLeast(group, duration(group.lag_ms)) },
+  lag: { title: "Lag in messages", sort: "lag", kind: "number", cell: (group) => atLeast(group, count(group.lag)) },
   trend: { title: "Trend", cell: trend },
 };
 
@@ -45,58 +69,109 @@ export function GroupList({ topic }) {
   const { params } = here();
   /** @type {Loaded<{ groups: Paged<GroupRow>, gaps: string[] }>} */
   const loading = useData("groups", { ...params, topic });
-  const none = params.search ? empty("No group has this in its name") : empty("No groups", topic ? "No group has committed an offset in this topic." : "A group appears when its first consumer joins.");
-  return html`<div class="row">${search("Search groups")}</div>
-    ${loaded(loading, ({ groups, gaps }) => html`${!topic && notice("warn", gaps)}<div class="card">
-      ${groups.total ? table("Groups", groups.items, Object.values(GROUP_COLUMNS), "time") : none}${pager(groups)}</div>`)}`;
+
+  const hint = topic
+    ? "No group has committed an offset in this topic."
+    : "A group appears when its first consumer joins.";
+  const none = params.search ? empty("No group has this in its name") : empty("No groups", hint);
+  const body = loaded(
+    loading,
+    ({ groups, gaps }) => html`
+      ${!topic && notice("warn", gaps)}
+      <div class="card">
+        ${groups.total ? table("Groups", groups.items, Object.values(GROUP_COLUMNS), "time") : none}
+        ${pager(groups)}
+      </div>`,
+  );
+
+  return html`<div class="row">${search("Search groups")}</div>${body}`;
 }
 
 export const Groups = () => html`<${Head} title="Groups" /><${GroupList} />`;
 
-/** @param {string} group @param {Group} g */
-function actions(group, g) {
+/**
+ * @param {string} group
+ * @param {Group} details
+ */
+function actions(group, { member_count, topics, may }) {
+  const hasMembers = member_count > 0;
+
   const remove = action("Delete", "", {
     title: "Delete the group",
     confirm: group,
-    isBlocked: g.member_count > 0,
+    isBlocked: hasMembers,
     children: html`<p>This deletes the group's offsets. Its consumers then begin where their auto.offset.reset says.</p>
-      ${notice("warn", [g.member_count > 0 && "the group has members: stop its consumers first"])}`,
+      ${notice("warn", [hasMembers && "the group has members: stop its consumers first"])}`,
     run: () => send("DELETE", "group", { group, confirm: group }).then(() => go(link(["groups"]))),
   });
-  const reset = (/** @type {() => void} */ close) => html`<${Reset} group=${group} topics=${g.topics} hasMembers=${g.member_count > 0} onClose=${close} />`;
-  return html`${g.may.delete && remove}${g.may.reset && g.topics.length > 0 && html`<${Opener} text="Reset offsets" kind="primary" open=${reset} />`}`;
+  const reset = (/** @type {() => void} */ close) =>
+    html`<${Reset} group=${group} topics=${topics} hasMembers=${hasMembers} onClose=${close} />`;
+
+  return html`
+    ${may.delete && remove}
+    ${may.reset && topics.length > 0 && html`<${Opener} text="Reset offsets" kind="primary" open=${reset} />`}`;
 }
 
-/** @param {Committed} p */
-function outside({ committed, start, end }) {
+/** @param {Committed} row */
+function outsideBadge({ committed, start, end }) {
   if (committed === null || start === null || end === null) return null;
-  return committed < start ? badge("bad", `${count(start - committed)} deleted unread`) : committed > end && badge("bad", "past the end");
+  return committed < start
+    ? badge("bad", `${count(start - committed)} deleted unread`)
+    : committed > end && badge("bad", "past the end");
 }
 
-/** @param {Group} g */
-function details(g) {
-  const kind = "number";
-  const offsets = table("Offsets", g.partitions.items, [
-    { title: "Topic", kind: "name", cell: (p) => topicLink(p.topic) },
-    { title: "Partition", kind, cell: (p) => p.partition },
-    { title: "Committed", kind, cell: (p) => html`${outside(p)}${count(p.committed)}` },
-    { title: "Next offset", kind, cell: (p) => count(p.end) },
-    { title: "Lag", kind, cell: (p) => count(p.lag) },
-    { title: "Behind", kind, cell: (p) => duration(p.lag_ms) },
-    { title: "Consumer", kind: "clip", cell: (p) => (p.client_id === null ? UNKNOWN : name(p.client_id)) },
+/** @param {Paged<Committed>} partitions */
+function offsetsCard(partitions) {
+  const list = table("Offsets", partitions.items, [
+    { title: "Topic", kind: "name", cell: (row) => topicLink(row.topic) },
+    { title: "Partition", kind: "number", cell: (row) => row.partition },
+    { title: "Committed", kind: "number", cell: (row) => html`${outsideBadge(row)}${count(row.committed)}` },
+    { title: "Next offset", kind: "number", cell: (row) => count(row.end) },
+    { title: "Lag", kind: "number", cell: (row) => count(row.lag) },
+    { title: "Behind", kind: "number", cell: (row) => duration(row.lag_ms) },
+    { title: "Consumer", kind: "clip", cell: (row) => (row.client_id === null ? UNKNOWN : name(row.client_id)) },
   ]);
-  const members = table("Members", g.members, [
-    { title: "Client id", kind: "prose", cell: (m) => name(m.client_id) },
-    { title: "Host", cell: (m) => m.host.replace(/^\//, "") },
-    { title: "Partitions", kind, cell: (m) => count(m.partitions) },
-    { title: "Member id", kind: "mono prose", cell: (m) => name(m.id) },
+  const none = empty("No offsets", "The group has committed none in a topic that you may see.");
+
+  return card("Offsets", html`${partitions.total ? list : none}${pager(partitions)}`);
+}
+
+/** @param {Group} group */
+function membersCard({ members, assignor }) {
+  const list = table("Members", members, [
+    { title: "Client id", kind: "prose", cell: (member) => name(member.client_id) },
+    { title: "Host", cell: (member) => member.host.replace(/^\//, "") },
+    { title: "Partitions", kind: "number", cell: (member) => count(member.partitions) },
+    { title: "Member id", kind: "mono prose", cell: (member) => name(member.id) },
   ]);
-  const { time, lag } = GROUP_COLUMNS;
-  return html`${facts([["Behind", g.sums ? time.cell(g.sums) : UNKNOWN], ["Lag in messages", g.sums ? lag.cell(g.sums) : UNKNOWN], ["Trend", g.sums ? trend(g.sums) : UNKNOWN], ["Members", count(g.member_count)], ["Coordinator", `Broker ${g.coordinator}`]], "tiles")}
-    <div class="pair">${card("Lag as time", html`<${Chart} points=${g.history} lines=${[["Oldest unread message, since its arrival", 2]]} unit=${duration} isDuration />`)}
-      ${card("Lag in messages", html`<${Chart} points=${g.history} lines=${[["Offsets not committed", 1]]} unit=${short} />`)}</div>
-    ${card("Offsets", html`${g.partitions.total ? offsets : empty("No offsets", "The group has committed none in a topic that you may see.")}${pager(g.partitions)}`)}
-    ${card("Members", g.members.length ? members : empty("No members", "No consumer of this group is running."), g.assignor && html`<span class="faint">Assignor: ${name(g.assignor)}</span>`)}`;
+  const body = members.length ? list : empty("No members", "No consumer of this group is running.");
+
+  return card("Members", body, assignor && html`<span class="faint">Assignor: ${name(assignor)}</span>`);
+}
+
+/** @param {Point[]} history */
+function lagCharts(history) {
+  const asTime = [{ title: "Oldest unread message, since its arrival", index: 2 }];
+  const inMessages = [{ title: "Offsets not committed", index: 1 }];
+
+  return html`<div class="pair">
+    ${card("Lag as time", html`<${Chart} points=${history} lines=${asTime} unit=${duration} isDuration />`)}
+    ${card("Lag in messages", html`<${Chart} points=${history} lines=${inMessages} unit=${short} />`)}
+  </div>`;
+}
+
+/** @param {Group} group */
+function details(group) {
+  const { sums } = group;
+  const tiles = [
+    { title: "Behind", value: sums ? GROUP_COLUMNS.time.cell(sums) : UNKNOWN },
+    { title: "Lag in messages", value: sums ? GROUP_COLUMNS.lag.cell(sums) : UNKNOWN },
+    { title: "Trend", value: sums ? trend(sums) : UNKNOWN },
+    { title: "Members", value: count(group.member_count) },
+    { title: "Coordinator", value: `Broker ${group.coordinator}` },
+  ];
+
+  return html`${facts(tiles, "tiles")}${lagCharts(group.history)}${offsetsCard(group.partitions)}${membersCard(group)}`;
 }
 
 /** @param {{ group: string }} props */
@@ -104,5 +179,11 @@ export function Group({ group }) {
   /** @type {Loaded<Group>} */
   const loading = useData("group", { group, page: here().params.page });
   const { data } = loading;
-  return html`<${Head} title=${group} above=${["Groups", link(["groups"])]} beside=${data && state(data.state)}>${data && canChange() && actions(group, data)}<//>${loaded(loading, details)}`;
+  const above = { title: "Groups", href: link(["groups"]) };
+
+  return html`
+    <${Head} title=${group} above=${above} beside=${data && stateBadge(data.state)}>
+      ${data && canChange() && actions(group, data)}
+    <//>
+    ${loaded(loading, details)}`;
 }

@@ -12,28 +12,48 @@ const PAGE = 50;
 /** The most messages in the list, so that it stays quick. */
 const SHOWN_MAX = 1000;
 const LIVE_MS = 1000;
-const NOTHING = { messages: /** @type {Message[]} */ ([]), next: "", newer: "", read: 0, left: 0, bytes: 0, errors: /** @type {string[]} */ ([]), notes: /** @type {string[]} */ ([]) };
+const EMPTY_LIST = {
+  messages: /** @type {Message[]} */ ([]),
+  next: "",
+  newer: "",
+  read: 0,
+  left: 0,
+  bytes: 0,
+  errors: /** @type {string[]} */ ([]),
+  notes: /** @type {string[]} */ ([]),
+};
 
 /**
- * Reads a topic page by page. The broker reads its log for a quarter of a second at most, so a search is many requests, and stops
- * when no further one is sent.
- * @param {string} topic @param {Params} params @param {boolean} isLive
+ * Reads a topic page by page. The broker reads its log for a quarter of a second at most, so a search is many requests,
+ * and stops when no further one is sent.
+ * @param {string} topic
+ * @param {Params} params
+ * @param {boolean} isLive
  */
 export function useMessages(topic, params, isLive) {
-  const [state, setState] = useState({ ...NOTHING, isReading: true, error: "" });
+  const [state, setState] = useState({ ...EMPTY_LIST, isReading: true, error: "" });
   /** Counts the reads, so that one that was stopped or replaced notices it. */
   const turn = useRef(0);
   /** @type {(more: Params) => Promise<Messages>} */
   const ask = (more) => get(path("topics", topic, "messages"), { ...params, ...more });
 
-  /** Adds a page to a list. @param {typeof NOTHING} list @param {number} own */
-  async function readPage(list, own) {
-    const wanted = list.messages.length + PAGE;
+  /**
+   * Adds a page to a list.
+   * @param {typeof EMPTY_LIST} list
+   * @param {number} ownTurn
+   */
+  async function readPage(list, ownTurn) {
+    const wantedCount = list.messages.length + PAGE;
     // If SQL was not used once, it is not tried again, because each try may take its whole timeout.
-    let log = false;
+    let skipsSql = false;
+
     do {
-      const page = await ask({ cursor: list.next, limit: wanted - list.messages.length, log: log ? "true" : null });
-      log = list.next !== "" && !page.used_sql;
+      const page = await ask({
+        cursor: list.next,
+        limit: wantedCount - list.messages.length,
+        log: skipsSql ? "true" : null,
+      });
+      skipsSql = list.next !== "" && !page.used_sql;
       list = {
         messages: [...list.messages, ...page.messages],
         next: page.next,
@@ -44,121 +64,273 @@ export function useMessages(topic, params, isLive) {
         errors: page.errors,
         notes: [...new Set([...list.notes, ...page.notes])],
       };
+
       // A partition that cannot be read keeps its offsets left.
-      const goesOn = list.messages.length < wanted && list.left > 0 && page.offsets_read > 0 && !isLive;
-      if (own === turn.current) setState({ ...list, isReading: goesOn, error: "" });
+      const goesOn = list.messages.length < wantedCount && list.left > 0 && page.offsets_read > 0 && !isLive;
+      if (ownTurn === turn.current) setState({ ...list, isReading: goesOn, error: "" });
       if (!goesOn) break;
-    } while (own === turn.current);
+    } while (ownTurn === turn.current);
     return list;
   }
 
   /**
-   * Puts new messages on top. If more come than can be shown, it skips to the newest, unless it searches. It also does after
-   * a partition could not be read, whose position may be unknown.
-   * @param {typeof NOTHING} list @param {number} own @returns {Promise<typeof NOTHING>}
+   * Puts new messages on top. If more come than can be shown, it skips to the newest, unless it searches. It also does
+   * after a partition could not be read, whose position may be unknown.
+   * @param {typeof EMPTY_LIST} list
+   * @param {number} ownTurn
+   * @returns {Promise<typeof EMPTY_LIST>}
    */
-  async function follow(list, own) {
+  async function follow(list, ownTurn) {
     const page = list.newer && !list.errors.length ? await ask({ cursor: list.newer }) : null;
-    if (!page || (page.offsets_left > 0 && !params.search)) return readPage(NOTHING, own);
+    if (!page || (page.offsets_left > 0 && !params.search)) return readPage(EMPTY_LIST, ownTurn);
+
     const messages = [...page.messages.toReversed(), ...list.messages].slice(0, 2 * PAGE);
-    list = { ...list, messages, newer: page.next, read: list.read + page.offsets_read, bytes: list.bytes + page.bytes_read, errors: page.errors };
-    if (own === turn.current) setState({ ...list, isReading: false, error: "" });
-    return page.offsets_left > 0 && page.offsets_read > 0 && own === turn.current ? follow(list, own) : list;
+    list = {
+      ...list,
+      messages,
+      newer: page.next,
+      read: list.read + page.offsets_read,
+      bytes: list.bytes + page.bytes_read,
+      errors: page.errors,
+    };
+    if (ownTurn === turn.current) setState({ ...list, isReading: false, error: "" });
+
+    return page.offsets_left > 0 && page.offsets_read > 0 && ownTurn === turn.current ? follow(list, ownTurn) : list;
   }
 
-  /** @param {typeof NOTHING} list */
+  /** @param {typeof EMPTY_LIST} list */
   async function read(list) {
-    const own = ++turn.current;
+    const ownTurn = ++turn.current;
     setState({ ...list, isReading: true, error: "" });
+
     do {
       try {
-        list = await (isLive ? follow(list, own) : readPage(list, own));
+        list = await (isLive ? follow(list, ownTurn) : readPage(list, ownTurn));
       } catch (error) {
-        if (own === turn.current) setState((old) => ({ ...old, isReading: false, error: reason(error) }));
+        if (ownTurn === turn.current) setState((old) => ({ ...old, isReading: false, error: reason(error) }));
       }
+
       if (!isLive) break;
       await sleep(LIVE_MS);
-    } while (own === turn.current);
+    } while (ownTurn === turn.current);
   }
 
   useEffect(() => {
-    read(NOTHING);
+    read(EMPTY_LIST);
     return () => {
       turn.current += 1;
     };
   }, [topic, query(params), isLive]);
+
   const stop = () => {
     turn.current += 1;
     setState((old) => ({ ...old, isReading: false }));
   };
-  return { ...state, more: () => read(state.messages.length < SHOWN_MAX ? state : { ...state, messages: [] }), again: () => read(NOTHING), stop };
+
+  return {
+    ...state,
+    more: () => read(state.messages.length < SHOWN_MAX ? state : { ...state, messages: [] }),
+    again: () => read(EMPTY_LIST),
+    stop,
+  };
 }
+
+const STARTS = [
+  { value: "newest", text: "Newest first" },
+  { value: "oldest", text: "Oldest first" },
+  { value: "offset", text: "An offset" },
+  { value: "time", text: "A time" },
+  { value: "live", text: "Live" },
+];
 
 /** @param {{ topic: TopicRow, again: () => void }} props */
 function Controls({ topic, again }) {
   const { params } = here();
   const [from, setFrom] = useState(params.from ?? "newest");
+
   /** @param {SubmitEvent} event */
   const submit = (event) => {
     event.preventDefault();
-    const f = /** @type {Record<string, string>} */ (Object.fromEntries(new FormData(/** @type {HTMLFormElement} */ (event.currentTarget))));
-    const address = link(here().parts, { ...f, from: from === "newest" ? null : from, time: f.time && new Date(f.time).getTime() });
+    const form = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget));
+    const fields = /** @type {Record<string, string>} */ (Object.fromEntries(form));
+    const address = link(here().parts, {
+      ...fields,
+      from: from === "newest" ? null : from,
+      time: fields.time && new Date(fields.time).getTime(),
+    });
+
+    // Going to the same address would read nothing anew.
     if (address === location.hash) again();
     else go(address);
   };
+
+  const startTime = seconds(Number(params.time ?? Date.now() - 600000)).replace(" ", "T");
+  const inputs = {
+    offset: { name: "offset", type: "number", min: 0, required: true, defaultValue: params.offset },
+    time: { name: "time", type: "datetime-local", step: 1, required: true, defaultValue: startTime },
+    partition: {
+      name: "partition",
+      type: "number",
+      min: 0,
+      max: topic.partitions - 1,
+      placeholder: "all",
+      defaultValue: params.partition,
+    },
+    search: {
+      name: "search",
+      type: "search",
+      placeholder: "Text in a key, value or header",
+      defaultValue: params.search,
+    },
+  };
+
   return html`<form class="row controls" onSubmit=${submit}>
-    ${choice("From", { value: from, onChange: (/** @type {Event} */ e) => setFrom(valueOf(e)) }, [["newest", "Newest first"], ["oldest", "Oldest first"], ["offset", "An offset"], ["time", "A time"], ["live", "Live"]])}
-    ${from === "offset" && field("Offset", { name: "offset", type: "number", min: 0, required: true, defaultValue: params.offset })}
-    ${from === "time" && field("Time", { name: "time", type: "datetime-local", step: 1, required: true, defaultValue: seconds(Number(params.time ?? Date.now() - 600000)).replace(" ", "T") })}
-    ${field("Partition", { name: "partition", type: "number", min: 0, max: topic.partitions - 1, placeholder: "all", defaultValue: params.partition })}
-    ${field("Search", { name: "search", type: "search", placeholder: "Text in a key, value or header", defaultValue: params.search })}
+    ${choice("From", { value: from, onChange: (/** @type {Event} */ event) => setFrom(valueOf(event)) }, STARTS)}
+    ${from === "offset" && field("Offset", inputs.offset)}
+    ${from === "time" && field("Time", inputs.time)}
+    ${field("Partition", inputs.partition)}
+    ${field("Search", inputs.search)}
     <button class="primary">Show</button>
   </form>`;
 }
 
-/** @param {string} topic @param {Message[]} messages */
-const list = (topic, messages) =>
+/**
+ * @param {string} topic
+ * @param {Message[]} messages
+ */
+const messageTable = (topic, messages) =>
   table(`Messages of ${topic}`, messages, [
-    { title: "Timestamp", key: (m) => `${m.partition}:${m.offset}`, cell: (m) => html`<a href=${linkWith({ message: `${m.partition}:${m.offset}` })}>${time(m.timestamp)}</a>` },
-    { title: "Partition", kind: "number spare", cell: (m) => m.partition },
-    { title: "Offset", kind: "number spare", cell: (m) => count(m.offset) },
-    { title: "Key", kind: "mono clip spare", cell: (m) => preview(m.key) },
-    { title: "Value", kind: "mono clip rest", cell: (m) => html`${m.transaction && m.transaction !== "committed" && badge("warn", m.transaction)}${preview(m.value)}` },
+    {
+      title: "Timestamp",
+      key: (message) => `${message.partition}:${message.offset}`,
+      cell: (message) =>
+        html`<a href=${linkWith({ message: `${message.partition}:${message.offset}` })}>${time(message.timestamp)}</a>`,
+    },
+    { title: "Partition", kind: "number spare", cell: (message) => message.partition },
+    { title: "Offset", kind: "number spare", cell: (message) => count(message.offset) },
+    { title: "Key", kind: "mono clip spare", cell: (message) => preview(message.key) },
+    {
+      title: "Value",
+      kind: "mono clip rest",
+      cell: (message) => html`
+        ${message.transaction && message.transaction !== "committed" && badge("warn", message.transaction)}
+        ${preview(message.value)}`,
+    },
   ]);
 
-/** Many programs write JSON in ASCII, so "Ž" is stored as "\u017d". @param {string} text */
+/**
+ * Many programs write JSON in ASCII, so "Ž" is stored as "\u017d".
+ * @param {string} text
+ */
 function spellings(text) {
-  const escaped = (/** @type {string} */ s) => s.replace(/[\u0080-\uffff]/g, (c) => `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);
+  const escaped = (/** @type {string} */ spelling) =>
+    spelling.replace(/[\u0080-\uffff]/g, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`);
   const cases = [text, text.toLowerCase(), text.toUpperCase(), text[0].toUpperCase() + text.slice(1)];
   return [...new Set([text, ...(escaped(text) === text || text.length > 30 ? [] : cases.map(escaped))])];
+}
+
+/** @typedef {ReturnType<typeof useMessages>} Reading */
+/** @typedef {{ search?: string, isLive: boolean }} ReadMode */
+
+/**
+ * @param {Reading} reading
+ * @param {ReadMode} mode
+ */
+function progressText({ messages, read, left, bytes: bytesRead }, { search, isLive }) {
+  if (!search) return `${some(messages.length, "message")}${left > 0 && !isLive ? ` · ${count(left)} more` : ""}`;
+
+  const ofAll = isLive ? "" : ` of ${count(read + left)}`;
+  return `${count(messages.length)} found in ${count(read)}${ofAll} messages · ${bytes(bytesRead)} read`;
+}
+
+/**
+ * @param {Reading} reading
+ * @param {ReadMode} mode
+ */
+function progressRow(reading, mode) {
+  const searching = html`
+    ${bar("Searched", reading.read / (reading.read + reading.left))}
+    <button class="small" onClick=${reading.stop}>Stop</button>`;
+
+  return html`<div class="row">
+    ${mode.isLive && badge("good", "live")}
+    <span role=${mode.isLive ? undefined : "status"}>${progressText(reading, mode)}</span>
+    ${mode.search && reading.isReading && searching}
+  </div>`;
+}
+
+/**
+ * @param {Reading} reading
+ * @param {ReadMode} mode
+ */
+function noMessages(reading, { search, isLive }) {
+  if (reading.isReading) return loaded({}, () => null);
+  if (reading.error) return null;
+
+  const hint = isLive
+    ? "New ones appear as they arrive."
+    : search && "The text must be as it is stored, with its spaces and quotes.";
+  return empty(search ? "Nothing found" : "No messages here", hint);
+}
+
+/**
+ * @param {Reading} reading
+ * @param {ReadMode} mode
+ */
+function moreButton(reading, { search, isLive }) {
+  const hasFailed = reading.error || reading.errors.length > 0;
+  const hasMore = reading.left > 0 || hasFailed;
+  if (isLive || reading.isReading || !hasMore) return null;
+
+  const text = search ? "Search further" : "Show more";
+  return html`<footer><button onClick=${reading.more}>${hasFailed ? "Try again" : text}</button></footer>`;
+}
+
+/**
+ * @param {string} topic
+ * @param {string} position As the address has it: `partition:offset`.
+ */
+function openedMessage(topic, position) {
+  const [partition, offset] = position.split(":").map(Number);
+  return html`<${MessageDialog} key=${position} topic=${topic} partition=${partition} offset=${offset}
+    onClose=${() => go(linkWith({ message: null }), true)} />`;
 }
 
 /** @param {{ topic: TopicRow }} props */
 function Reader({ topic }) {
   const { from, offset, time: ms, partition, search, message, sent } = here().params;
   const isLive = from === "live";
+  const mode = { search, isLive };
+
   // `sent` changes nothing for the broker, but makes the list read again.
-  const m = useMessages(topic.name, { from: isLive ? null : from, offset, time: ms, partition, search: search && spellings(search), sent }, isLive);
-  const [failure, setFailure] = useState("");
-  const [shownPartition, shownOffset] = (message ?? "").split(":").map(Number);
-  const save = (/** @type {"csv" | "jsonl"} */ format, /** @type {string} */ text) =>
-    html`<button class="small" disabled=${!m.messages.length} onClick=${() => download(topic.name, m.messages, format).then(() => setFailure(""), (e) => setFailure(reason(e)))}>${text}</button>`;
-  const progress = search
-    ? `${count(m.messages.length)} found in ${count(m.read)}${isLive ? "" : ` of ${count(m.read + m.left)}`} messages · ${bytes(m.bytes)} read`
-    : `${some(m.messages.length, "message")}${m.left > 0 && !isLive ? ` · ${count(m.left)} more` : ""}`;
-  const hasFailed = m.error || m.errors.length > 0;
-  const none = m.isReading ? loaded({}, () => null) : !m.error && empty(search ? "Nothing found" : "No messages here", isLive ? "New ones appear as they arrive." : search && "The text must be as it is stored, with its spaces and quotes.");
-  return html`<${Controls} key=${query({ from, offset, ms, partition, search })} topic=${topic} again=${m.again} />
-    ${notice("info", [sent && `the message is in partition ${sent.replace(":", " at offset ")}`, ...m.notes])}${notice("bad", [m.error, failure, ...m.errors])}
+  const params = { from: isLive ? null : from, offset, time: ms, partition, search: search && spellings(search), sent };
+  const reading = useMessages(topic.name, params, isLive);
+  const [downloadError, setDownloadError] = useState("");
+
+  const downloadButton = (/** @type {"csv" | "jsonl"} */ format, /** @type {string} */ text) => {
+    const save = () =>
+      download(topic.name, reading.messages, format).then(
+        () => setDownloadError(""),
+        (error) => setDownloadError(reason(error)),
+      );
+    return html`<button class="small" disabled=${!reading.messages.length} onClick=${save}>${text}</button>`;
+  };
+
+  return html`
+    <${Controls} key=${query({ from, offset, ms, partition, search })} topic=${topic} again=${reading.again} />
+    ${notice("info", [sent && `the message is in partition ${sent.replace(":", " at offset ")}`, ...reading.notes])}
+    ${notice("bad", [reading.error, downloadError, ...reading.errors])}
     <div class="card">
-      <header><div class="row">${isLive && badge("good", "live")}<span role=${isLive ? undefined : "status"}>${progress}</span>
-        ${search && m.isReading && html`${bar("Searched", m.read / (m.read + m.left))}<button class="small" onClick=${m.stop}>Stop</button>`}</div>
-        <div class="row">${save("csv", "Download CSV")}${save("jsonl", "Download JSON")}</div></header>
-      ${m.messages.length ? list(topic.name, m.messages) : none}
-      ${!isLive && !m.isReading && (m.left > 0 || hasFailed) && html`<footer><button onClick=${m.more}>${hasFailed ? "Try again" : search ? "Search further" : "Show more"}</button></footer>`}
+      <header>
+        ${progressRow(reading, mode)}
+        <div class="row">${downloadButton("csv", "Download CSV")}${downloadButton("jsonl", "Download JSON")}</div>
+      </header>
+      ${reading.messages.length ? messageTable(topic.name, reading.messages) : noMessages(reading, mode)}
+      ${moreButton(reading, mode)}
     </div>
-    ${message && html`<${MessageDialog} key=${message} topic=${topic.name} partition=${shownPartition} offset=${shownOffset} onClose=${() => go(linkWith({ message: null }), true)} />`}`;
+    ${message && openedMessage(topic.name, message)}`;
 }
 
 /** @param {{ topic: TopicRow }} props */
-export const Messages = ({ topic }) => (current.session.shut ? empty("Messages are not shown here") : html`<${Reader} topic=${topic} />`);
+export const Messages = ({ topic }) =>
+  current.session.shut ? empty("Messages are not shown here") : html`<${Reader} topic=${topic} />`;

@@ -7,60 +7,131 @@ import { html, loaded, notice, table, valueOf } from "../parts.js";
 import { path } from "../route.js";
 import { useState } from "../vendor/hooks.js";
 
+const DESTINATIONS = [
+  { value: "oldest", text: "The oldest message" },
+  { value: "newest", text: "The end" },
+  { value: "offset", text: "An offset" },
+  { value: "time", text: "A time" },
+  { value: "snapshot", text: "A snapshot of the table" },
+];
+
 const ONCE = { everyMs: 0 };
 const ROWS_MAX = 100;
 
-/** @param {Target} p */
+/** @param {Target} row */
 function effect({ committed, target }) {
   if (committed === null) return UNKNOWN;
   if (committed === target) return "no change";
   return target < committed ? `reads ${count(committed - target)} again` : `skips ${count(target - committed)}`;
 }
 
-/** @typedef {{ group: string, topic: string, to: string, offset: string, time: string, snapshot: string, partition: string }} Wish */
+/**
+ * @typedef {object} ResetForm
+ * @property {string} group
+ * @property {string} topic
+ * @property {string} to
+ * @property {string} offset
+ * @property {string} time
+ * @property {string} snapshot
+ * @property {string} partition
+ */
 
-/** The offsets for a wish. @param {Wish} wish @param {boolean} isComplete @returns {Loaded<Target[]>} */
+/**
+ * The offsets that the form asks for.
+ * @param {ResetForm} form
+ * @param {boolean} isComplete
+ * @returns {Loaded<Target[]>}
+ */
 function useTargets({ group, topic, to, offset, time, snapshot, partition }, isComplete) {
   const isSnapshot = to === "snapshot";
-  const params = { group, partition, to: isSnapshot ? "oldest" : to, offset: to === "offset" ? offset : null, time: to === "time" ? new Date(time).getTime() : null };
+  const params = {
+    group,
+    partition,
+    to: isSnapshot ? "oldest" : to,
+    offset: to === "offset" ? offset : null,
+    time: to === "time" ? new Date(time).getTime() : null,
+  };
   /** @type {Loaded<{ partitions: Target[] }>} */
   const preview = useData(isComplete ? path("topics", topic, "reset") : null, params, { ...ONCE, isStrict: true });
+
   /** @type {Loaded<{ offsets: Record<string, number> }>} */
-  const end = useData(isComplete && isSnapshot ? path("tables", topic, "offsets") : null, { snapshot }, { ...ONCE, isStrict: true });
+  const snapshotEnd = useData(
+    isComplete && isSnapshot ? path("tables", topic, "offsets") : null,
+    { snapshot },
+    { ...ONCE, isStrict: true },
+  );
+
   const rows = preview.data?.partitions;
   // A partition without rows in the snapshot is read from its start.
-  const data = isSnapshot ? end.data && rows?.map((p) => ({ ...p, target: end.data?.offsets[p.partition] ?? p.start })) : rows;
-  return { data, error: preview.error ?? end.error };
+  const data = isSnapshot
+    ? snapshotEnd.data &&
+      rows?.map((row) => ({ ...row, target: snapshotEnd.data?.offsets[row.partition] ?? row.start }))
+    : rows;
+  return { data, error: preview.error ?? snapshotEnd.error };
+}
+
+/** @param {Target[]} rows */
+function previewTable(rows) {
+  const list = table("Preview", rows.slice(0, ROWS_MAX), [
+    { title: "Partition", kind: "number", cell: (row) => row.partition },
+    { title: "Committed", kind: "number", cell: (row) => count(row.committed) },
+    { title: "New offset", kind: "number", cell: (row) => html`<b>${count(row.target)}</b>` },
+    { title: "New lag", kind: "number", cell: (row) => count(row.end - row.target) },
+    { title: "Effect", cell: effect },
+  ]);
+
+  const leftOut = rows.length - ROWS_MAX;
+  return html`${list}${leftOut > 0 && html`<p class="faint">And ${some(leftOut, "more partition")}.</p>`}`;
 }
 
 /** @param {{ group: string, topics: string[], hasMembers: boolean, onClose: () => void }} props */
 export function Reset({ group, topics, hasMembers, onClose }) {
-  const [wish, setWish] = useState({ group, topic: topics[0], to: "oldest", offset: "", time: seconds(Date.now() - 3600000).replace(" ", "T"), snapshot: "", partition: "" });
+  const [form, setResetForm] = useState({
+    group,
+    topic: topics[0],
+    to: "oldest",
+    offset: "",
+    time: seconds(Date.now() - 3600000).replace(" ", "T"),
+    snapshot: "",
+    partition: "",
+  });
+
   /** @type {Loaded<LakeTable>} */
-  const lake = useData(wish.to === "snapshot" ? path("tables", wish.topic) : null, {}, ONCE);
+  const lake = useData(form.to === "snapshot" ? path("tables", form.topic) : null, {}, ONCE);
   const snapshots = lake.data?.contents?.snapshots ?? [];
-  const snapshot = (snapshots.find((s) => s.id === wish.snapshot) ?? snapshots[0])?.id ?? "";
-  const needed = { offset: wish.offset, time: wish.time, snapshot }[wish.to];
-  const targets = useTargets({ ...wish, snapshot }, needed !== "");
-  /** @param {keyof Wish} key */
-  const bound = (key) => ({ value: key === "snapshot" ? snapshot : wish[key], onInput: (/** @type {Event} */ e) => setWish({ ...wish, [key]: valueOf(e) }) });
-  const run = () => send("POST", path("topics", wish.topic, "reset"), { group, confirm: group }, { offsets: Object.fromEntries((targets.data ?? []).map((p) => [p.partition, p.target])) });
-  const kind = "number";
-  return html`<${Form} title="Reset offsets" verb="Reset" confirm=${group} isWide isBlocked=${hasMembers || !targets.data} run=${run} onClose=${onClose}>
+  const snapshot = (snapshots.find(({ id }) => id === form.snapshot) ?? snapshots[0])?.id ?? "";
+  const snapshotOptions = snapshots.map(({ id, timestamp_ms, rows }) => ({
+    value: id,
+    text: `${seconds(timestamp_ms)} · ${count(rows)} rows`,
+  }));
+
+  // "oldest" and "newest" need no further field, so they are always complete.
+  const isComplete = { offset: form.offset, time: form.time, snapshot }[form.to] !== "";
+  const targets = useTargets({ ...form, snapshot }, isComplete);
+
+  /** @param {keyof ResetForm} key */
+  const bound = (key) => ({
+    value: key === "snapshot" ? snapshot : form[key],
+    onInput: (/** @type {Event} */ event) => setResetForm({ ...form, [key]: valueOf(event) }),
+  });
+
+  const run = () => {
+    const offsets = Object.fromEntries((targets.data ?? []).map((row) => [row.partition, row.target]));
+    return send("POST", path("topics", form.topic, "reset"), { group, confirm: group }, { offsets });
+  };
+
+  return html`<${Form} title="Reset offsets" verb="Reset" confirm=${group} isWide
+    isBlocked=${hasMembers || !targets.data} run=${run} onClose=${onClose}>
     ${notice("warn", [hasMembers && "the group has members: stop its consumers first"])}
-    <div class="row fields">${choice("Topic", bound("topic"), topics)}
-      ${choice("To", bound("to"), [["oldest", "The oldest message"], ["newest", "The end"], ["offset", "An offset"], ["time", "A time"], ["snapshot", "A snapshot of the table"]])}
-      ${wish.to === "offset" && field("Offset", { type: "number", min: 0, required: true, ...bound("offset") })}
-      ${wish.to === "time" && field("Time", { type: "datetime-local", step: 1, required: true, ...bound("time") })}
-      ${wish.to === "snapshot" && choice("Snapshot", bound("snapshot"), snapshots.map((s) => [s.id, `${seconds(s.timestamp_ms)} · ${count(s.rows)} rows`]))}
-      ${field("Partition", { type: "number", min: 0, placeholder: "all", ...bound("partition") })}</div>
+    <div class="row fields">
+      ${choice("Topic", bound("topic"), topics)}
+      ${choice("To", bound("to"), DESTINATIONS)}
+      ${form.to === "offset" && field("Offset", { type: "number", min: 0, required: true, ...bound("offset") })}
+      ${form.to === "time" && field("Time", { type: "datetime-local", step: 1, required: true, ...bound("time") })}
+      ${form.to === "snapshot" && choice("Snapshot", bound("snapshot"), snapshotOptions)}
+      ${field("Partition", { type: "number", min: 0, placeholder: "all", ...bound("partition") })}
+    </div>
     ${notice("warn", [lake.error, lake.data && !snapshot && "the table has no snapshot that you may read"])}
-    ${needed !== "" && loaded(targets, (rows) => html`${table("Preview", rows.slice(0, ROWS_MAX), [
-      { title: "Partition", kind, cell: (p) => p.partition },
-      { title: "Committed", kind, cell: (p) => count(p.committed) },
-      { title: "New offset", kind, cell: (p) => html`<b>${count(p.target)}</b>` },
-      { title: "New lag", kind, cell: (p) => count(p.end - p.target) },
-      { title: "Effect", cell: effect },
-    ])}${rows.length > ROWS_MAX && html`<p class="faint">And ${some(rows.length - ROWS_MAX, "more partition")}.</p>`}`)}
+    ${isComplete && loaded(targets, previewTable)}
   <//>`;
 }

@@ -11,125 +11,256 @@ import { SqlChart, isNumber } from "./sql_chart.js";
 const DOWNLOAD_ROWS = 100000;
 const CELL_CHARS_MAX = 300;
 const TABLES_MAX = 200;
-const NAMES = "SELECT table_name FROM information_schema.tables WHERE table_schema = 'public' ORDER BY 1";
+const TABLE_NAMES_SQL = "SELECT table_name FROM information_schema.tables WHERE table_schema = 'public' ORDER BY 1";
 /** The code of a statement that would change a view, when it is sent by GET. */
 const READ_ONLY = "25006";
 
 const quoted = (/** @type {string} */ text) => `"${text.replaceAll('"', '""')}"`;
 
-/** A query of the catalog, whose failure is an error. @param {string | null} sql @returns {Loaded<(string | null)[][]>} */
+/**
+ * A query of the catalog, whose failure is an error.
+ * @param {string | null} sql
+ * @returns {Loaded<(string | null)[][]>}
+ */
 function useRows(sql) {
   /** @type {Loaded<SqlResult>} */
   const { data, error } = useData(sql && "sql", { sql, limit: DOWNLOAD_ROWS }, { everyMs: 10000 });
   return { data: data?.rows, error: error ?? data?.failure?.message };
 }
 
+/**
+ * A record's own columns come last, because people look for the typed ones.
+ * @param {string} tableName
+ */
+function columnsSql(tableName) {
+  const where = `attrelid = '${quoted(tableName).replaceAll("'", "''")}'::regclass AND attnum > 0`;
+  const order = "attname LIKE 'kafka\\_%', attnum";
+  return `SELECT attname, atttypid::regtype::text FROM pg_attribute WHERE ${where} ORDER BY ${order}`;
+}
+
+/** @param {string | null} type */
+const shortType = (type) =>
+  type?.replace("timestamp with time zone", "timestamptz").replace(" without time zone", "").replace(" precision", "");
+
+/** @param {(string | null)[][]} rows */
+function columnList(rows) {
+  const items = rows.map(
+    ([column, type]) => html`<div><dt>${name(column ?? "")}</dt><dd>${shortType(type)}</dd></div>`,
+  );
+  return items.length > 0 && html`<dl>${items}</dl>`;
+}
+
 /** @param {{ table: string, show: (sql: string) => void }} props */
-function Columns({ table: own, show }) {
+function Columns({ table: tableName, show }) {
   const [isOpen, setOpen] = useState(false);
-  const where = `attrelid = '${quoted(own).replaceAll("'", "''")}'::regclass AND attnum > 0`;
-  // A record's own columns come last, because people look for the typed ones.
-  const columns = useRows(isOpen ? `SELECT attname, atttypid::regtype::text FROM pg_attribute WHERE ${where} ORDER BY attname LIKE 'kafka\\_%', attnum` : null);
-  const short = (/** @type {string | null} */ type) => type?.replace("timestamp with time zone", "timestamptz").replace(" without time zone", "").replace(" precision", "");
-  return html`<details onToggle=${(/** @type {ToggleEvent} */ e) => setOpen(e.newState === "open")}><summary>${name(own)}</summary>
-    ${isOpen && html`<button class="small" onClick=${() => show(`SELECT * FROM ${quoted(own)} LIMIT 100`)}>Show rows</button>
-      ${loaded(columns, (all) => all.length > 0 && html`<dl>${all.map(([column, type]) => html`<div><dt>${name(column ?? "")}</dt><dd>${short(type)}</dd></div>`)}</dl>`)}`}
+  const columns = useRows(isOpen ? columnsSql(tableName) : null);
+  const showRows = () => show(`SELECT * FROM ${quoted(tableName)} LIMIT 100`);
+
+  return html`<details onToggle=${(/** @type {ToggleEvent} */ event) => setOpen(event.newState === "open")}>
+    <summary>${name(tableName)}</summary>
+    ${isOpen && html`<button class="small" onClick=${showRows}>Show rows</button>${loaded(columns, columnList)}`}
   </details>`;
 }
 
 /** @param {{ show: (sql: string) => void }} props */
-function Schema({ show }) {
+function TableList({ show }) {
   const [search, setSearch] = useState("");
+  const searchBox = html`<input type="search" class="search" aria-label="Search tables" placeholder="Search tables"
+    onInput=${(/** @type {Event} */ event) => setSearch(valueOf(event))} />`;
+
   const list = (/** @type {(string | null)[][]} */ rows) => {
-    const found = rows.map(([own]) => own ?? "").filter((own) => own.includes(search.toLowerCase()));
     if (!rows.length) return empty("No tables yet", "Each topic becomes one.");
+
+    const names = rows.map(([tableName]) => tableName ?? "");
+    const found = names.filter((tableName) => tableName.includes(search.toLowerCase()));
+    const entries = found
+      .slice(0, TABLES_MAX)
+      .map((tableName) => html`<${Columns} key=${tableName} table=${tableName} show=${show} />`);
     return html`<div class="schema">
-      ${rows.length > 15 && html`<input type="search" class="search" aria-label="Search tables" placeholder="Search tables" onInput=${(/** @type {Event} */ e) => setSearch(valueOf(e))} />`}
-      ${found.slice(0, TABLES_MAX).map((own) => html`<${Columns} key=${own} table=${own} show=${show} />`)}
-      ${found.length > TABLES_MAX && html`<small>and ${count(found.length - TABLES_MAX)} more</small>`}</div>`;
+      ${rows.length > 15 && searchBox}
+      ${entries}
+      ${found.length > TABLES_MAX && html`<small>and ${count(found.length - TABLES_MAX)} more</small>`}
+    </div>`;
   };
-  return card("Tables and views", loaded(useRows(NAMES), list));
+
+  return card("Tables and views", loaded(useRows(TABLE_NAMES_SQL), list));
 }
 
-/** @param {SqlFailure} failure @param {string} sql */
-function failed({ message, hint, position }, sql) {
-  const lines = [...sql].slice(0, (position ?? 1) - 1).join("").split("\n");
-  const [line, at] = [[...sql.split("\n")[lines.length - 1]], [...(lines.at(-1) ?? "")].length];
-  const from = Math.max(at - 40, 0);
-  const marked = `${line.slice(from, at + 40).join("").replaceAll("\t", " ")}\n${" ".repeat(at - from)}^`;
+/**
+ * @param {SqlFailure} failure
+ * @param {string} sql
+ */
+function failureView({ message, hint, position }, sql) {
+  // The position counts characters from 1, not UTF-16 units, so the text is spread into characters.
+  const before = [...sql].slice(0, (position ?? 1) - 1);
+  const linesBefore = before.join("").split("\n");
+  const line = [...sql.split("\n")[linesBefore.length - 1]];
+  const column = [...(linesBefore.at(-1) ?? "")].length;
+
+  const from = Math.max(column - 40, 0);
+  const excerpt = line.slice(from, column + 40).join("");
+  const marked = `${excerpt.replaceAll("\t", " ")}\n${" ".repeat(column - from)}^`;
   return html`${notice("bad", [message, hint])}${position && html`<${Code} label="Where it fails" text=${marked} />`}`;
 }
 
-/** Numbers stay numbers, although they may begin with a minus. @param {SqlRows} result */
+/**
+ * Numbers stay numbers, although they may begin with a minus.
+ * @param {SqlRows} result
+ */
 function csv({ columns, rows }) {
-  const field = (/** @type {string | null} */ text, /** @type {number} */ n) => (text === null || isNumber(columns[n]) ? (text ?? "") : cell(text));
-  return `\ufeff${[columns.map((c) => cell(c.name)), ...rows.map((row) => row.map(field))].map((row) => `${row.join(",")}\r\n`).join("")}`;
+  const field = (/** @type {string | null} */ text, /** @type {number} */ n) =>
+    text === null || isNumber(columns[n]) ? (text ?? "") : cell(text);
+  const lines = [columns.map((column) => cell(column.name)), ...rows.map((row) => row.map(field))];
+
+  // The byte order mark tells Excel that this is UTF-8.
+  return `\ufeff${lines.map((cells) => `${cells.join(",")}\r\n`).join("")}`;
+}
+
+/** @param {string | null} value */
+function valueView(value) {
+  if (value === null) return html`<i class="faint">null</i>`;
+  return html`<bdi>${visible(value.slice(0, CELL_CHARS_MAX))}</bdi>${value.length > CELL_CHARS_MAX && "…"}`;
+}
+
+/**
+ * @param {SqlRows} result
+ * @param {boolean} isChart
+ */
+function resultBody(result, isChart) {
+  if (result.rows.length === 0) return empty("No rows");
+  if (isChart) return html`<${SqlChart} result=${result} />`;
+
+  const columns = result.columns.map((column, n) => ({
+    title: visible(column.name) || " ",
+    kind: isNumber(column) ? "number" : "clip",
+    cell: (/** @type {(string | null)[]} */ row) => valueView(row[n]),
+  }));
+  return table("Result", result.rows, columns);
 }
 
 /** @param {{ result: SqlRows & { ms: number }, sql: string }} props */
 function Result({ result, sql }) {
-  const [said, setSaid] = useState("");
+  const [warning, setWarning] = useState("");
   const isChart = here().params.view === "chart";
+  const views = [
+    { title: "Rows", href: linkWith({ view: null }), isShown: !isChart },
+    { title: "Chart", href: linkWith({ view: "chart" }), isShown: isChart },
+  ];
+
   const download = async () => {
     const all = result.is_cut ? await get("sql", { sql, limit: DOWNLOAD_ROWS }) : result;
     if (all.failure) throw new Error(all.failure.message);
+
     save("result.csv", csv(all));
-    setSaid(all.is_cut ? `the file has only the first ${some(all.rows.length, "row")}; lipno sql --format csv gives all` : "");
+    setWarning(
+      all.is_cut ? `the file has only the first ${some(all.rows.length, "row")}; lipno sql --format csv gives all` : "",
+    );
   };
-  const text = (/** @type {string | null} */ value) => (value === null ? html`<i class="faint">null</i>` : html`<bdi>${visible(value.slice(0, CELL_CHARS_MAX))}</bdi>${value.length > CELL_CHARS_MAX && "…"}`);
-  const columns = result.columns.map((c, n) => ({ title: visible(c.name) || " ", kind: isNumber(c) ? "number" : "clip", cell: (/** @type {(string | null)[]} */ row) => text(row[n]) }));
-  return html`${tabs("Views of the result", [["Rows", linkWith({ view: null }), !isChart], ["Chart", linkWith({ view: "chart" }), isChart]])}${notice("warn", [said])}
+
+  return html`
+    ${tabs("Views of the result", views)}
+    ${notice("warn", [warning])}
     <div class="card">
-      <header><span role="status">${result.is_cut && "The first "}${some(result.rows.length, "row")} · ${count(result.ms)} ms</span>
-        <button class="small" onClick=${() => download().catch((e) => setSaid(reason(e)))}>Download CSV</button></header>
-      ${result.rows.length === 0 ? empty("No rows") : isChart ? html`<${SqlChart} result=${result} />` : table("Result", result.rows, columns)}
+      <header>
+        <span role="status">
+          ${result.is_cut && "The first "}${some(result.rows.length, "row")} · ${count(result.ms)} ms
+        </span>
+        <button class="small" onClick=${() => download().catch((error) => setWarning(reason(error)))}>
+          Download CSV
+        </button>
+      </header>
+      ${resultBody(result, isChart)}
     </div>`;
 }
 
-function Desk() {
-  const given = here().params.q ?? "";
-  const [text, setText] = useState(given);
+function QueryDesk() {
+  const sqlOfAddress = here().params.q ?? "";
+  const [text, setText] = useState(sqlOfAddress);
   const [state, setState] = useState(/** @type {Loaded<SqlResult> & { sql?: string, stop?: AbortController }} */ ({}));
-  const last = useRef({ sql: "", stop: new AbortController() });
+  const lastRun = useRef({ sql: "", stop: new AbortController() });
 
-  /** An address may come from anybody, so only a click can change a view. @param {string} sql @param {boolean} isClicked */
+  /**
+   * An address may come from anybody, so only a click can change a view.
+   * @param {string} sql
+   * @param {boolean} isClicked
+   */
   async function run(sql, isClicked) {
-    last.current.stop.abort();
+    lastRun.current.stop.abort();
     const stop = new AbortController();
-    last.current = { sql, stop };
+    lastRun.current = { sql, stop };
+
     setText(sql);
     setState(sql.trim() ? { stop } : {});
     if (!sql.trim()) return;
+
+    // Only the broker knows whether a statement changes something, so each is first tried as a read.
     const ask = async () => {
       const read = await get("sql", { sql }, stop.signal);
       return read.failure?.code === READ_ONLY && isClicked && canChange() ? send("POST", "sql", {}, { sql }) : read;
     };
-    const news = await ask().then((data) => ({ data }), (error) => ({ error: stop.signal.aborted ? "the query was stopped" : reason(error) }));
-    if (last.current.stop === stop) setState({ ...news, sql });
+    const outcome = await ask().then(
+      (data) => ({ data }),
+      (error) => ({ error: stop.signal.aborted ? "the query was stopped" : reason(error) }),
+    );
+
+    // A later run may have replaced this one meanwhile.
+    if (lastRun.current.stop === stop) setState({ ...outcome, sql });
   }
 
-  useEffect(() => void (given !== last.current.sql && run(given, false)), [given]);
-  useEffect(() => () => last.current.stop.abort(), []);
+  useEffect(() => {
+    if (sqlOfAddress !== lastRun.current.sql) run(sqlOfAddress, false);
+  }, [sqlOfAddress]);
+  useEffect(() => () => lastRun.current.stop.abort(), []);
+
   const submit = (/** @type {string} */ sql) => {
     run(sql, true);
-    go(linkWith({ q: sql }), sql === given);
+    go(linkWith({ q: sql }), sql === sqlOfAddress);
   };
-  const onKeyDown = (/** @type {KeyboardEvent} */ e) => e.key === "Enter" && (e.ctrlKey || e.metaKey) && submit(text);
-  const shown = (/** @type {SqlResult} */ data) => {
-    if (data.failure) return failed(data.failure, state.sql ?? "");
-    return data.columns ? html`<${Result} result=${data} sql=${state.sql} />` : notice("info", [`done: ${data.tag || "no statement"}`]);
+  const onKeyDown = (/** @type {KeyboardEvent} */ event) =>
+    event.key === "Enter" && (event.ctrlKey || event.metaKey) && submit(text);
+
+  const showAnswer = (/** @type {SqlResult} */ data) => {
+    if (data.failure) return failureView(data.failure, state.sql ?? "");
+    return data.columns
+      ? html`<${Result} result=${data} sql=${state.sql} />`
+      : notice("info", [`done: ${data.tag || "no statement"}`]);
   };
-  return html`<div class="desk"><div>
-    <label><span>Statement</span><textarea rows="7" spellcheck=${false} placeholder="SELECT count(*) FROM orders" value=${text}
-      onInput=${(/** @type {Event} */ e) => setText(valueOf(e))} onKeyDown=${onKeyDown} /></label>
-    <div class="row"><button class="primary" onClick=${() => submit(text)}>Run</button>
-      ${state.stop ? html`<button onClick=${() => state.stop?.abort()}>Stop</button>` : html`<span class="faint">or Ctrl+Enter</span>`}</div>
-    ${state.stop || state.data || state.error ? loaded(state, shown) : html`<div class="card">${empty("Ask the live tables", "They have every record up to this moment. The SQL is PostgreSQL's.")}</div>`}
-  </div><${Schema} show=${submit} /></div>`;
+
+  const hasRun = state.stop || state.data || state.error;
+  const introduction = empty(
+    "Ask the live tables",
+    "They have every record up to this moment. The SQL is PostgreSQL's.",
+  );
+  const stopOrHint = state.stop
+    ? html`<button onClick=${() => state.stop?.abort()}>Stop</button>`
+    : html`<span class="faint">or Ctrl+Enter</span>`;
+
+  return html`<div class="desk">
+    <div>
+      <label>
+        <span>Statement</span>
+        <textarea rows="7" spellcheck=${false} placeholder="SELECT count(*) FROM orders" value=${text}
+          onInput=${(/** @type {Event} */ event) => setText(valueOf(event))} onKeyDown=${onKeyDown} />
+      </label>
+      <div class="row"><button class="primary" onClick=${() => submit(text)}>Run</button>${stopOrHint}</div>
+      ${hasRun ? loaded(state, showAnswer) : html`<div class="card">${introduction}</div>`}
+    </div>
+    <${TableList} show=${submit} />
+  </div>`;
+}
+
+/** @param {Session} session */
+function deskOrRefusal({ shut, why_no_sql }) {
+  if (shut) return empty("SQL is not served here");
+  if (why_no_sql) return html`${notice("info", [why_no_sql])}${empty("This broker runs no SQL")}`;
+  return html`<${QueryDesk} />`;
 }
 
 export function Sql() {
-  const { why_no_sql: why, sql_port: port, shut } = current.session;
-  const body = shut ? empty("SQL is not served here") : why ? html`${notice("info", [why])}${empty("This broker runs no SQL")}` : html`<${Desk} />`;
-  return html`<${Head} title="SQL">${port && html`<span class="faint">BI tools connect as to PostgreSQL, at port ${port}</span>`}<//>${body}`;
+  const port = current.session.sql_port;
+  return html`
+    <${Head} title="SQL">
+      ${port && html`<span class="faint">BI tools connect as to PostgreSQL, at port ${port}</span>`}
+    <//>
+    ${deskOrRefusal(current.session)}`;
 }

@@ -13,68 +13,139 @@ import { flow } from "./overview.js";
 import { Table, tableFacts, tableNotices } from "./tables.js";
 import { marks } from "./topics.js";
 
-/** @param {Topic} data */
-function actions({ topic: t, may }) {
-  const grow = action("Add partitions", "", {
+/** @param {TopicRow} topic */
+function addPartitionsButton(topic) {
+  const least = topic.partitions + 1;
+  const warning =
+    "Partitions cannot be removed again. " +
+    "Messages with a key may go to another partition afterwards, so their order can change.";
+
+  return action("Add partitions", "", {
     title: "Add partitions",
-    children: html`<p>Partitions cannot be removed again. Messages with a key may go to another partition afterwards, so their order can change.</p>
-      ${field("Partitions in all", { name: "count", type: "number", min: t.partitions + 1, defaultValue: t.partitions + 1, required: true })}`,
-    run: (f) => send("POST", path("topics", t.name, "partitions"), {}, { count: Number(f.count) }),
+    children: html`
+      <p>${warning}</p>
+      ${field("Partitions in all", { name: "count", type: "number", min: least, defaultValue: least, required: true })}
+    `,
+    run: (fields) => send("POST", path("topics", topic.name, "partitions"), {}, { count: Number(fields.count) }),
   });
-  const purge = action("Delete messages", "", {
-    title: "Delete all messages",
-    confirm: t.name,
-    children: html`<p>This deletes all messages from the log. ${t.table && "The table keeps the rows that it has."}</p>`,
-    run: () => send("DELETE", path("topics", t.name, "messages"), { confirm: t.name }),
-  });
-  const remove = action("Delete topic", "", {
-    title: "Delete the topic",
-    confirm: t.name,
-    children: html`<p>This deletes the topic with its messages and the groups' offsets in it. ${t.table && "Its table stays under another name, unless lake.on.topic.delete is drop."}</p>`,
-    run: () => send("DELETE", path("topics", t.name), { confirm: t.name }).then(() => go(link(["topics"]))),
-  });
-  return html`${may.alter && !t.is_internal && grow}${may.delete && !t.is_compacted && purge}${may.delete && remove}${may.write && sendButton(t)}`;
 }
 
-/** @param {TopicRow} t */
-const noTable = (t) => (t.table_lag === null ? empty("No table", "Set lake.mode=copy in the configs to get one.") : empty("The table is being created"));
+/** @param {TopicRow} topic */
+function deleteMessagesButton(topic) {
+  const aboutTable = topic.table && "The table keeps the rows that it has.";
+
+  return action("Delete messages", "", {
+    title: "Delete all messages",
+    confirm: topic.name,
+    children: html`<p>This deletes all messages from the log. ${aboutTable}</p>`,
+    run: () => send("DELETE", path("topics", topic.name, "messages"), { confirm: topic.name }),
+  });
+}
+
+/** @param {TopicRow} topic */
+function deleteTopicButton(topic) {
+  const aboutTable = topic.table && "Its table stays under another name, unless lake.on.topic.delete is drop.";
+
+  return action("Delete topic", "", {
+    title: "Delete the topic",
+    confirm: topic.name,
+    children: html`<p>This deletes the topic with its messages and the groups' offsets in it. ${aboutTable}</p>`,
+    run: () => send("DELETE", path("topics", topic.name), { confirm: topic.name }).then(() => go(link(["topics"]))),
+  });
+}
+
+/** @param {Topic} data */
+const actions = ({ topic, may }) => html`
+  ${may.alter && !topic.is_internal && addPartitionsButton(topic)}
+  ${may.delete && !topic.is_compacted && deleteMessagesButton(topic)}
+  ${may.delete && deleteTopicButton(topic)}
+  ${may.write && sendButton(topic)}`;
+
+/** @param {TopicRow} topic */
+const noTable = (topic) =>
+  topic.table_lag === null
+    ? empty("No table", "Set lake.mode=copy in the configs to get one.")
+    : empty("The table is being created");
 
 /** @param {{ topic: TopicRow }} props */
 function TableBeside({ topic }) {
   /** @type {Loaded<LakeTable>} */
   const state = useData(topic.table && path("tables", topic.name));
-  const content = topic.table ? loaded(state, (t) => html`${tableNotices(t)}${facts(tableFacts(t).slice(0, 6))}`) : noTable(topic);
-  return card("Table", content, topic.table && html`<a href=${link(["topics", topic.name, "table"])}><code>${topic.table}</code></a>`);
+  const content = topic.table
+    ? loaded(state, (lake) => html`${tableNotices(lake)}${facts(tableFacts(lake).slice(0, 6))}`)
+    : noTable(topic);
+
+  return card(
+    "Table",
+    content,
+    topic.table && html`<a href=${link(["topics", topic.name, "table"])}><code>${topic.table}</code></a>`,
+  );
 }
 
 /** @param {Topic} data */
-function summary({ topic: t, partitions, history, may }) {
-  const number = "number";
-  /** @param {Partition} p */
-  const replicas = (p) => p.replicas.map((id) => (p.isr.includes(id) ? badge("plain", id) : badge("warn", `${id} not in sync`)));
-  /** @param {Partition} p */
-  const title = (p) => (may.read ? html`<a href=${link(["topics", t.name, "messages"], { partition: p.partition })}>${p.partition}</a>` : p.partition);
-  const own = facts([["Messages", count(t.offsets)], ["Size", bytes(t.bytes)], ["Rate", rate(t.records_in)], ["Partitions", count(t.partitions)], ["Replicas", t.replicas], ["Cleanup", t.is_compacted ? "by key" : "by age or size"]]);
-  return html`<div class="pair">${card("Topic", own, html`<small>Counted by offsets, so with transaction markers</small>`)}<${TableBeside} topic=${t} /></div>${flow(history)}
-    ${card("Partitions", html`${table("Partitions", partitions.items, [
-      { title: "Partition", cell: title },
-      { title: "Leader", cell: (p) => p.leader ?? badge("bad", "offline") },
-      { title: "Replicas", cell: replicas },
-      { title: "First offset", kind: number, cell: (p) => count(p.start) },
-      { title: "Next offset", kind: number, cell: (p) => count(p.end) },
-      t.table !== null && { title: "Table up to", kind: number, cell: (p) => (p.table_end === null ? UNKNOWN : count(p.table_end)) },
-      t.bytes !== null && { title: "Size", kind: number, cell: (p) => bytes(p.bytes) },
-    ])}${pager(partitions)}`)}`;
+function partitionsCard({ topic, partitions, may }) {
+  /** @param {Partition} row */
+  const replicas = (row) =>
+    row.replicas.map((id) => (row.isr.includes(id) ? badge("plain", id) : badge("warn", `${id} not in sync`)));
+  /** @param {Partition} row */
+  const title = (row) =>
+    may.read
+      ? html`<a href=${link(["topics", topic.name, "messages"], { partition: row.partition })}>${row.partition}</a>`
+      : row.partition;
+
+  const list = table("Partitions", partitions.items, [
+    { title: "Partition", cell: title },
+    { title: "Leader", cell: (row) => row.leader ?? badge("bad", "offline") },
+    { title: "Replicas", cell: replicas },
+    { title: "First offset", kind: "number", cell: (row) => count(row.start) },
+    { title: "Next offset", kind: "number", cell: (row) => count(row.end) },
+    topic.table !== null && {
+      title: "Table up to",
+      kind: "number",
+      cell: (row) => (row.table_end === null ? UNKNOWN : count(row.table_end)),
+    },
+    topic.bytes !== null && { title: "Size", kind: "number", cell: (row) => bytes(row.bytes) },
+  ]);
+  return card("Partitions", html`${list}${pager(partitions)}`);
 }
 
-/** @param {Topic} data @param {string} tab */
-function body(data, tab) {
-  const { topic: t, may } = data;
+/** @param {Topic} data */
+function summary(data) {
+  const { topic, history } = data;
+  const figures = facts([
+    { title: "Messages", value: count(topic.offsets) },
+    { title: "Size", value: bytes(topic.bytes) },
+    { title: "Rate", value: rate(topic.records_in) },
+    { title: "Partitions", value: count(topic.partitions) },
+    { title: "Replicas", value: topic.replicas },
+    { title: "Cleanup", value: topic.is_compacted ? "by key" : "by age or size" },
+  ]);
+
+  return html`
+    <div class="pair">
+      ${card("Topic", figures, html`<small>Counted by offsets, so with transaction markers</small>`)}
+      <${TableBeside} topic=${topic} />
+    </div>
+    ${flow(history)}
+    ${partitionsCard(data)}`;
+}
+
+/**
+ * @param {Topic} data
+ * @param {string} tab
+ */
+function tabBody(data, tab) {
+  const { topic, may } = data;
   const lacks = (/** @type {string} */ right) => empty(`This needs the right ${right} on the topic`);
-  if (tab === "messages") return may.read ? html`<${Messages} topic=${t} />` : lacks("Read");
-  if (tab === "table") return t.table ? html`<${Table} table=${t.name} />` : noTable(t);
-  if (tab === "groups") return html`<${GroupList} topic=${t.name} />`;
-  if (tab === "configs") return may.describe_configs ? html`<${Configs} topic=${t.name} mayAlter=${may.alter_configs} />` : lacks("DescribeConfigs");
+
+  if (tab === "messages") return may.read ? html`<${Messages} topic=${topic} />` : lacks("Read");
+  if (tab === "table") return topic.table ? html`<${Table} table=${topic.name} />` : noTable(topic);
+  if (tab === "groups") return html`<${GroupList} topic=${topic.name} />`;
+  if (tab === "configs") {
+    return may.describe_configs
+      ? html`<${Configs} topic=${topic.name} mayAlter=${may.alter_configs} />`
+      : lacks("DescribeConfigs");
+  }
   return summary(data);
 }
 
@@ -82,9 +153,29 @@ function body(data, tab) {
 export function Topic({ topic, tab }) {
   /** @type {Loaded<Topic>} */
   const state = useData(path("topics", topic), { page: tab ? null : here().params.page });
-  /** @param {string} title @param {string} part @returns {[string, string, boolean]} */
-  const to = (title, part) => [title, link(part ? ["topics", topic, part] : ["topics", topic]), part === tab];
-  return html`<${Head} title=${topic} above=${["Topics", link(["topics"])]} beside=${state.data && marks(state.data.topic)}>${state.data && canChange() && actions(state.data)}<//>
-    ${tabs("Views of the topic", [to("Summary", ""), to("Messages", "messages"), to("Table", "table"), to("Groups", "groups"), to("Configs", "configs")])}
-    ${loaded(state, (data) => html`${notice("warn", data.gaps)}${body(data, tab)}`)}`;
+
+  /**
+   * @param {string} title
+   * @param {string} part
+   */
+  const tabTo = (title, part) => ({
+    title,
+    href: link(part ? ["topics", topic, part] : ["topics", topic]),
+    isShown: part === tab,
+  });
+  const views = [
+    tabTo("Summary", ""),
+    tabTo("Messages", "messages"),
+    tabTo("Table", "table"),
+    tabTo("Groups", "groups"),
+    tabTo("Configs", "configs"),
+  ];
+  const above = { title: "Topics", href: link(["topics"]) };
+
+  return html`
+    <${Head} title=${topic} above=${above} beside=${state.data && marks(state.data.topic)}>
+      ${state.data && canChange() && actions(state.data)}
+    <//>
+    ${tabs("Views of the topic", views)}
+    ${loaded(state, (data) => html`${notice("warn", data.gaps)}${tabBody(data, tab)}`)}`;
 }
