@@ -41,6 +41,7 @@ impl Failure {
         Failure { error_code, message: message.into() }
     }
 
+    /// The HTTP status: the first three digits of the code.
     pub fn status(&self) -> u16 {
         (if self.error_code < 1_000 { self.error_code } else { self.error_code / 100 }) as u16
     }
@@ -52,18 +53,21 @@ impl Failure {
 }
 
 /// Clients and other registries write null for what they do not say.
-fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(d: D) -> Result<T, D::Error> {
-    Option::deserialize(d).map(Option::unwrap_or_default)
+fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
-fn format<'de, D: Deserializer<'de>>(d: D) -> Result<Format, D::Error> {
-    let name: String = or_default(d)?;
+/// A schema without a `schemaType` is Avro.
+fn format_or_avro<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Format, D::Error> {
+    let name: String = or_default(deserializer)?;
     let known = Format::from_name(&name).or(name.is_empty().then_some(Format::Avro));
     known.ok_or_else(|| serde::de::Error::custom("schemaType must be AVRO, PROTOBUF or JSON"))
 }
 
-fn is_default<T: Default + PartialEq>(v: &T) -> bool {
-    *v == T::default()
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,7 +88,7 @@ pub struct Draft {
     pub version: i32,
     #[serde(deserialize_with = "or_default")]
     pub id: i32,
-    #[serde(deserialize_with = "format", skip_serializing_if = "is_default")]
+    #[serde(deserialize_with = "format_or_avro", skip_serializing_if = "is_default")]
     pub schema_type: Format,
     #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
     pub references: Vec<Reference>,
@@ -104,37 +108,42 @@ pub struct Version {
     pub subject: String,
     #[serde(default, deserialize_with = "or_default")]
     pub guid: String,
+    /// The schema, with the id and the version number that it was given.
     #[serde(flatten)]
-    pub of: Draft,
+    pub content: Draft,
     /// Soft-deleted: it is hidden, but its id still gives its schema.
     #[serde(default, deserialize_with = "or_default")]
     pub deleted: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Id {
+pub enum SchemaId {
     /// With the context to look in first.
     Number(i32, String),
     Guid(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Which {
+pub enum VersionSelector {
     Latest,
     Number(i32),
 }
 
-/// Which versions count.
+/// Which versions count, by whether they are soft-deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Shown {
+pub enum VersionFilter {
     Living,
     All,
     Deleted,
 }
 
-impl Shown {
-    pub fn has(self, deleted: bool) -> bool {
-        self == Shown::All || deleted == (self == Shown::Deleted)
+impl VersionFilter {
+    pub fn includes(self, deleted: bool) -> bool {
+        match self {
+            VersionFilter::Living => !deleted,
+            VersionFilter::All => true,
+            VersionFilter::Deleted => deleted,
+        }
     }
 }
 
@@ -148,33 +157,33 @@ pub enum Setting {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Call {
     /// `Subjects`.
-    Subjects(Shown),
+    Subjects(VersionFilter),
     /// `Numbers`: the versions.
-    Versions(String, Shown),
+    Versions(String, VersionFilter),
     /// `Versions`: one.
-    Version(String, Which, Shown),
+    Version(String, VersionSelector, VersionFilter),
     /// `Versions`: those of the subjects with this prefix.
-    All { prefix: String, shown: Shown, latest_only: bool },
+    All { prefix: String, shown: VersionFilter, latest_only: bool },
     /// `Versions`: those that refer to this one, without their texts.
-    Referrers(String, Which),
+    Referrers(String, VersionSelector),
     /// `Found`.
-    Schema(Id),
+    Schema(SchemaId),
     /// `Source`.
-    Source(Id),
+    Source(SchemaId),
     /// `Source`.
-    SourceOf(String, Which),
+    SourceOf(String, VersionSelector),
     /// `Numbers`: the highest id.
     HighestId,
     /// `Versions`: the one that is this schema.
-    Lookup { subject: String, draft: Draft, normalize: bool, shown: Shown },
+    Lookup { subject: String, draft: Draft, normalize: bool, shown: VersionFilter },
     /// `Problems`. Without a version, the draft is checked as if it were registered.
-    Check { subject: String, against: Option<Which>, draft: Draft },
+    Check { subject: String, against: Option<VersionSelector>, draft: Draft },
     /// `Setting`. With `inherited`, that of the registry stands in for the subject's own.
     Setting { which: Setting, subject: String, inherited: bool },
     /// `Versions`: the new one, or the one that is this schema already.
     Register { subject: String, draft: Draft, normalize: bool },
     /// `Numbers`: the deleted versions. Without a version, the whole subject is deleted.
-    Delete { subject: String, version: Option<Which>, permanent: bool },
+    Delete { subject: String, version: Option<VersionSelector>, permanent: bool },
     /// `Setting`: the given members, or without any the deleted setting.
     Set { which: Setting, subject: String, to: Option<Map<String, Value>>, force: bool },
 }
@@ -190,12 +199,32 @@ impl Call {
     }
 }
 
+/// A version that has a certain schema. Brokers exchange it as an array.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "(String, i32, bool)", into = "(String, i32, bool)")]
+pub struct SchemaUse {
+    pub subject: String,
+    pub version: i32,
+    pub deleted: bool,
+}
+
+impl From<(String, i32, bool)> for SchemaUse {
+    fn from((subject, version, deleted): (String, i32, bool)) -> SchemaUse {
+        SchemaUse { subject, version, deleted }
+    }
+}
+
+impl From<SchemaUse> for (String, i32, bool) {
+    fn from(used: SchemaUse) -> Self {
+        (used.subject, used.version, used.deleted)
+    }
+}
+
 /// A schema with the places where it is used.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Found {
+pub struct FoundSchema {
     pub schema: Arc<Version>,
-    /// Subject, version, and whether that is soft-deleted.
-    pub uses: Vec<(String, i32, bool)>,
+    pub uses: Vec<SchemaUse>,
     /// The subjects that refer to it, directly or not.
     pub referrers: Vec<String>,
 }
@@ -206,7 +235,7 @@ pub enum Answer {
     Subjects(Vec<(String, i32)>),
     Numbers(Vec<i32>),
     Versions(Vec<Arc<Version>>),
-    Found(Found),
+    Found(FoundSchema),
     Source(Source),
     /// Why a schema is not compatible; empty if it is.
     Problems(Vec<String>),

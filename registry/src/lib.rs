@@ -16,7 +16,10 @@ mod registry_test;
 mod sim_test;
 mod state;
 
-pub use calls::{Answer, Call, Draft, Failure, Found, Id, Reference, Setting, Shown, Version, Which, code};
+pub use calls::{
+    Answer, Call, Draft, Failure, FoundSchema, Reference, SchemaId, SchemaUse, Setting, Version,
+    VersionFilter, VersionSelector, code,
+};
 pub use machine::{Registry, Reply, Request};
 pub use metadata::registry::TOPIC;
 pub use state::{State, context_of, qualified, topic_of};

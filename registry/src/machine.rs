@@ -5,8 +5,8 @@
 //! - No answer shows a change before its records are below the high watermark.
 
 use crate::calls::{Answer, Call, Failure};
-use crate::change::Decision;
-use crate::records::{self, Key, Record};
+use crate::change::{Decision, ReservedIds};
+use crate::records::{self, Record, RecordKey};
 use crate::state::State;
 use metadata::{Image, Topic};
 use protocol::ids::BrokerId;
@@ -36,12 +36,30 @@ impl From<Call> for Request {
 
 pub type Reply = Result<Answer, Failure>;
 
+/// A change whose records are being appended.
+struct PendingChange<T> {
+    records: Vec<Record>,
+    /// Only a planted bug, which has answered already, leaves it out.
+    reply: Option<HeldReply<T>>,
+}
+
+/// An answer that is given once the records of its change are stored.
+struct HeldReply<T> {
+    answer: Answer,
+    asker: Asker<T>,
+}
+
+/// A change that is not decided until the pending one has ended.
+struct WaitingChange<T> {
+    request: Request,
+    asker: Asker<T>,
+}
+
 /// `T` is the token of a request.
 pub struct Registry<T> {
     state: State,
-    /// The change whose records are being appended.
-    pending: Option<(Vec<Record>, Option<(Answer, Asker<T>)>)>,
-    waiting: VecDeque<(Request, Asker<T>)>,
+    pending: Option<PendingChange<T>>,
+    waiting: VecDeque<WaitingChange<T>>,
     partitions: usize,
 }
 
@@ -52,19 +70,52 @@ impl<T> Default for Registry<T> {
 }
 
 impl<T> Registry<T> {
-    fn serve(&mut self, a: &Around<'_>, request: Request, asker: Asker<T>, out: &mut Vec<Output<Self, T>>) {
-        out.push(match self.state.decide(&request.call, (request.fresh, a.image.registry.last_id)) {
-            Err(failure) => Output::Reply(asker, Some(Err(failure))),
-            Ok(Decision::Answer(answer)) => Output::Reply(asker, Some(Ok(answer))),
-            Ok(Decision::NeedId(above)) => Output::NeedId(Request { above, ..request }, asker),
+    /// Answers a request, asks Raft for an id, or makes the request the pending change.
+    fn serve(
+        &mut self,
+        around: &Around<'_>,
+        request: Request,
+        asker: Asker<T>,
+        out: &mut Vec<Output<Self, T>>,
+    ) {
+        let ids = ReservedIds { fresh: request.fresh, highest: around.image.registry.last_id };
+
+        match self.state.decide(&request.call, ids) {
+            Err(failure) => out.push(Output::Reply(asker, Some(Err(failure)))),
+            Ok(Decision::Answer(answer)) => out.push(Output::Reply(asker, Some(Ok(answer)))),
+            Ok(Decision::NeedId(above)) => out.push(Output::NeedId(Request { above, ..request }, asker)),
             Ok(Decision::Write(records, answer)) if wrong::is(Rule::SchemaBeforeHighWatermark) => {
-                self.pending = Some((records, None));
-                Output::Reply(asker, Some(Ok(answer)))
+                self.pending = Some(PendingChange { records, reply: None });
+                out.push(Output::Reply(asker, Some(Ok(answer))));
             }
             Ok(Decision::Write(records, answer)) => {
-                return self.pending = Some((records, Some((answer, asker))));
+                self.pending = Some(PendingChange { records, reply: Some(HeldReply { answer, asker }) });
             }
-        });
+        }
+    }
+
+    /// Forgets everything when this broker no longer leads. All who wait get a reply without an answer.
+    fn unload(&mut self, out: &mut Vec<Output<Self, T>>) {
+        let Registry { pending, waiting, .. } = std::mem::take(self);
+
+        if let Some(reply) = pending.and_then(|change| change.reply) {
+            out.push(Output::Reply(reply.asker, None));
+        }
+        out.extend(waiting.into_iter().map(|change| Output::Reply(change.asker, None)));
+    }
+
+    /// Ends the pending change. Its records enter the state only now, so that no read sees what an election could undo.
+    fn finish_pending(&mut self, is_stored: bool, out: &mut Vec<Output<Self, T>>) {
+        let Some(change) = self.pending.take() else { return };
+
+        if is_stored {
+            for record in &change.records {
+                self.state.apply(&record.key, record.value.as_deref());
+            }
+        }
+        if let Some(HeldReply { answer, asker }) = change.reply {
+            out.push(Output::Reply(asker, is_stored.then_some(Ok(answer))));
+        }
     }
 }
 
@@ -89,7 +140,7 @@ impl<T> Machine<T> for Registry<T> {
     }
 
     fn proof(now: Now) -> Batch {
-        records::batch(&[Record { key: Key::Noop.bytes(), value: None }], now.wall_ms)
+        records::batch(&[Record { key: RecordKey::Noop.bytes(), value: None }], now.wall_ms)
     }
 
     fn partitions(&mut self) -> &mut usize {
@@ -100,47 +151,33 @@ impl<T> Machine<T> for Registry<T> {
         None
     }
 
-    fn step(&mut self, _me: BrokerId, a: &Around<'_>, input: Input<Self, T>) -> Vec<Output<Self, T>> {
+    fn step(&mut self, _me: BrokerId, around: &Around<'_>, input: Input<Self, T>) -> Vec<Output<Self, T>> {
         let mut out = Vec::new();
         match input {
             Input::Request(request, asker) if !request.call.changes() => {
-                self.serve(a, request, asker, &mut out)
+                self.serve(around, request, asker, &mut out)
             }
             Input::Request(_, asker) if self.waiting.len() >= WAITING_MAX => {
                 out.push(Output::Reply(asker, None))
             }
-            Input::Request(request, asker) => self.waiting.push_back((request, asker)),
+            Input::Request(request, asker) => self.waiting.push_back(WaitingChange { request, asker }),
             Input::Load(_, state) => self.state = state,
-            Input::Unload(_) => {
-                let Registry { pending, waiting, .. } = std::mem::take(self);
-                let askers = pending.and_then(|(_, told)| told).map(|(_, asker)| asker).into_iter();
-                out.extend(
-                    askers
-                        .chain(waiting.into_iter().map(|(_, asker)| asker))
-                        .map(|asker| Output::Reply(asker, None)),
-                );
-            }
+            Input::Unload(_) => self.unload(&mut out),
             Input::Appended(_, outcome) => {
-                let ((records, told), is_stored) =
-                    (self.pending.take().unwrap_or_default(), matches!(outcome, Outcome::Stored { .. }));
-                records
-                    .iter()
-                    .filter(|_| is_stored)
-                    .for_each(|r| self.state.apply(&r.key, r.value.as_deref()));
-                out.extend(told.map(|(answer, asker)| Output::Reply(asker, is_stored.then_some(Ok(answer)))));
+                self.finish_pending(matches!(outcome, Outcome::Stored { .. }), &mut out)
             }
             Input::Image(_) | Input::Marked { .. } | Input::Tick | Input::Expire | Input::Drain => {}
         }
+
+        // A change that is refused or made already writes nothing, so the next one can follow at once.
         while self.pending.is_none()
-            && let Some((request, asker)) = self.waiting.pop_front()
+            && let Some(WaitingChange { request, asker }) = self.waiting.pop_front()
         {
-            self.serve(a, request, asker, &mut out);
-            let append = |(records, _): &(Vec<Record>, _)| Output::Append {
-                partition: 0,
-                number: 0,
-                batch: records::batch(records, a.now.wall_ms),
-            };
-            out.extend(self.pending.as_ref().map(append));
+            self.serve(around, request, asker, &mut out);
+            if let Some(change) = &self.pending {
+                let batch = records::batch(&change.records, around.now.wall_ms);
+                out.push(Output::Append { partition: 0, number: 0, batch });
+            }
         }
         out
     }

@@ -1,7 +1,10 @@
 //! Answers the calls that change nothing. Messages are worded as Confluent's, because some clients match them.
 
-use crate::calls::{Answer, Call, Draft, Failure, Found, Id, Setting, Shown, Version, Which, code};
-use crate::state::{State, context_of};
+use crate::calls::{
+    Answer, Call, Draft, Failure, FoundSchema, SchemaId, SchemaUse, Setting, Version, VersionFilter,
+    VersionSelector, code,
+};
+use crate::state::{State, VersionKey, context_name};
 use schemas::{IMPORTS_MAX, SOURCE_BYTES_MAX, Source};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
@@ -9,6 +12,10 @@ use std::sync::Arc;
 
 /// The most bytes of schemas in one answer.
 const ANSWER_BYTES_MAX: usize = 24 << 20;
+/// About what a version adds to an answer beside its schema and its subject.
+const VERSION_OVERHEAD_BYTES: usize = 200;
+
+// The names of members in stored settings.
 pub(crate) const LEVEL: &str = "compatibilityLevel";
 pub(crate) const POLICY: &str = "compatibilityPolicy";
 pub(crate) const MODE: &str = "mode";
@@ -17,70 +24,64 @@ pub(crate) fn no_schema() -> Failure {
     Failure::new(code::NO_SCHEMA, "Schema not found")
 }
 
-pub(crate) fn invalid(why: impl std::fmt::Display) -> Failure {
+pub(crate) fn invalid_schema(why: impl std::fmt::Display) -> Failure {
     Failure::new(code::INVALID_SCHEMA, format!("Invalid schema: {why}"))
+}
+
+pub(crate) fn no_subject(subject: &str) -> Failure {
+    Failure::new(code::NO_SUBJECT, format!("Subject '{subject}' not found."))
+}
+
+pub(crate) fn no_version(number: i32) -> Failure {
+    Failure::new(code::NO_VERSION, format!("Version {number} not found."))
+}
+
+pub(crate) fn one_version(version: Arc<Version>) -> Answer {
+    Answer::Versions(vec![version])
 }
 
 impl State {
     /// A call that would change something is refused, because this state is not the leader's own.
     pub fn read(&mut self, call: &Call) -> Result<Answer, Failure> {
-        let one = |v: &Arc<Version>| Answer::Versions(vec![v.clone()]);
         match call {
-            Call::Subjects(shown) => {
-                let latest = |subject: &String| {
-                    let has_living = self.versions(subject, Shown::Living).next().is_some();
-                    let last = self
-                        .versions(subject, if has_living { Shown::Living } else { Shown::All })
-                        .next_back();
-                    last.filter(|_| shown.has(!has_living)).map(|v| (subject.clone(), v.of.version))
-                };
-                Ok(Answer::Subjects(self.subjects.keys().filter_map(latest).collect()))
+            Call::Subjects(filter) => Ok(self.list_subjects(*filter)),
+            Call::Versions(subject, filter) => self.list_version_numbers(subject, *filter),
+            Call::Version(subject, selector, filter) => {
+                self.version(subject, *selector, *filter).cloned().map(one_version)
             }
-            Call::Versions(subject, shown) => {
-                self.version(
-                    subject,
-                    Which::Latest,
-                    if *shown == Shown::Living { *shown } else { Shown::All },
-                )?;
-                Ok(Answer::Numbers(self.versions(subject, *shown).map(|v| v.of.version).collect()))
-            }
-            Call::Version(subject, which, shown) => self.version(subject, *which, *shown).map(one),
-            Call::All { prefix, shown, latest_only } => self.all(prefix, *shown, *latest_only),
-            Call::Referrers(subject, which) => {
-                let bare = |v: &Arc<Version>| Version {
-                    subject: v.subject.clone(),
-                    of: Draft { id: v.of.id, ..Draft::default() },
-                    ..Version::default()
-                };
-                let all = self.referring(self.version(subject, *which, Shown::All)?).filter(|v| !v.deleted);
-                Ok(Answer::Versions(all.map(bare).map(Arc::new).collect()))
-            }
-            Call::Schema(id) => self.found(id).map(Answer::Found),
+            Call::All { prefix, shown, latest_only } => self.list_versions(prefix, *shown, *latest_only),
+            Call::Referrers(subject, selector) => self.list_referrers(subject, *selector),
+            Call::Schema(id) => self.find_schema(id).map(Answer::Found),
             Call::Source(id) => {
-                let v = *self.uses(id).first().ok_or_else(no_schema)?;
-                self.source(&v.subject, &v.of).map(Answer::Source)
+                let version = *self.versions_with_id(id).first().ok_or_else(no_schema)?;
+                self.source(&version.subject, &version.content).map(Answer::Source)
             }
-            Call::SourceOf(subject, which) => {
-                let shown = if *which == Which::Latest { Shown::Living } else { Shown::All };
-                self.source(subject, &self.version(subject, *which, shown)?.of).map(Answer::Source)
+            Call::SourceOf(subject, selector) => {
+                let filter = match selector {
+                    VersionSelector::Latest => VersionFilter::Living,
+                    VersionSelector::Number(_) => VersionFilter::All,
+                };
+                let version = self.version(subject, *selector, filter)?;
+                self.source(subject, &version.content).map(Answer::Source)
             }
             Call::HighestId => Ok(Answer::Numbers(vec![self.highest_id])),
             Call::Lookup { subject, draft, normalize, shown } => {
-                self.lookup(subject, draft, *normalize, *shown).map(|v| one(&v))
+                self.lookup(subject, draft, *normalize, *shown).map(one_version)
             }
             Call::Check { subject, against, draft } => {
-                self.check(subject, *against, draft).map(Answer::Problems)
+                self.check_compatibility(subject, *against, draft).map(Answer::Problems)
             }
             Call::Setting { which, subject, inherited } => {
                 self.setting(*which, subject, *inherited).map(Answer::Setting)
             }
+            // Registering a schema that the subject has already changes nothing, so it can be answered.
             Call::Register { subject, draft, normalize } => {
-                let draft = self.completed(subject, draft);
-                self.lookup(subject, &draft, *normalize, Shown::Living)
-                    .map(|v| one(&v))
-                    .map_err(|_| foreign())
+                let draft = self.complete_from_latest(subject, draft);
+                self.lookup(subject, &draft, *normalize, VersionFilter::Living)
+                    .map(one_version)
+                    .map_err(|_| foreign_topic())
             }
-            Call::Delete { .. } | Call::Set { .. } => Err(foreign()),
+            Call::Delete { .. } | Call::Set { .. } => Err(foreign_topic()),
         }
     }
 
@@ -88,7 +89,7 @@ impl State {
     pub fn answer_of_none(call: &Call) -> Result<Answer, Failure> {
         match call {
             Call::Delete { subject, .. } => {
-                State::default().read(&Call::Versions(subject.clone(), Shown::All))
+                State::default().read(&Call::Versions(subject.clone(), VersionFilter::All))
             }
             _ => State::default().read(call),
         }
@@ -98,150 +99,225 @@ impl State {
     pub(crate) fn versions(
         &self,
         subject: &str,
-        shown: Shown,
+        filter: VersionFilter,
     ) -> impl DoubleEndedIterator<Item = &Arc<Version>> {
         self.subjects
             .get(subject)
             .into_iter()
-            .flat_map(|all| all.values())
-            .filter(move |v| shown.has(v.deleted))
+            .flat_map(|versions| versions.values())
+            .filter(move |version| filter.includes(version.deleted))
     }
 
+    pub(crate) fn latest(&self, subject: &str, filter: VersionFilter) -> Option<&Arc<Version>> {
+        self.versions(subject, filter).next_back()
+    }
+
+    /// A subject counts as missing if the filter leaves none of its versions.
     pub(crate) fn version(
         &self,
         subject: &str,
-        which: Which,
-        shown: Shown,
+        selector: VersionSelector,
+        filter: VersionFilter,
     ) -> Result<&Arc<Version>, Failure> {
-        let latest = self.versions(subject, shown).next_back();
-        let latest = latest
-            .ok_or_else(|| Failure::new(code::NO_SUBJECT, format!("Subject '{subject}' not found.")))?;
-        let Which::Number(n) = which else { return Ok(latest) };
-        let found = self.at(&(subject.into(), n)).filter(|v| shown.has(v.deleted));
-        found.ok_or_else(|| Failure::new(code::NO_VERSION, format!("Version {n} not found.")))
+        let latest = self.latest(subject, filter).ok_or_else(|| no_subject(subject))?;
+        let VersionSelector::Number(number) = selector else { return Ok(latest) };
+
+        self.version_at(&VersionKey::new(subject, number))
+            .filter(|version| filter.includes(version.deleted))
+            .ok_or_else(|| no_version(number))
     }
 
-    fn all(&self, prefix: &str, shown: Shown, latest_only: bool) -> Result<Answer, Failure> {
-        let mut all = Vec::new();
+    /// A subject counts as deleted once all of its versions are.
+    fn list_subjects(&self, filter: VersionFilter) -> Answer {
+        let with_latest = |subject: &String| {
+            let latest = self
+                .latest(subject, VersionFilter::Living)
+                .or_else(|| self.latest(subject, VersionFilter::All))?;
+            filter.includes(latest.deleted).then(|| (subject.clone(), latest.content.version))
+        };
+        Answer::Subjects(self.subjects.keys().filter_map(with_latest).collect())
+    }
+
+    fn list_version_numbers(&self, subject: &str, filter: VersionFilter) -> Result<Answer, Failure> {
+        // Who asks for the deleted versions of a subject that has none gets an empty list, not an error.
+        let existing = if filter == VersionFilter::Living { filter } else { VersionFilter::All };
+        self.latest(subject, existing).ok_or_else(|| no_subject(subject))?;
+
+        Ok(Answer::Numbers(self.versions(subject, filter).map(|version| version.content.version).collect()))
+    }
+
+    fn list_versions(
+        &self,
+        prefix: &str,
+        filter: VersionFilter,
+        latest_only: bool,
+    ) -> Result<Answer, Failure> {
+        let mut versions = Vec::new();
         for subject in self.subjects.keys().filter(|subject| subject.starts_with(prefix)) {
-            let older = if latest_only { self.versions(subject, shown).count().saturating_sub(1) } else { 0 };
-            all.extend(self.versions(subject, shown).skip(older).cloned());
+            if latest_only {
+                versions.extend(self.latest(subject, filter).cloned());
+            } else {
+                versions.extend(self.versions(subject, filter).cloned());
+            }
         }
-        match all.iter().map(|v| v.of.schema.len() + v.subject.len() + 200).sum::<usize>() {
-            ..=ANSWER_BYTES_MAX => Ok(Answer::Versions(all)),
-            _ => Err(Failure::new(
+
+        let bytes: usize = versions
+            .iter()
+            .map(|version| version.content.schema.len() + version.subject.len() + VERSION_OVERHEAD_BYTES)
+            .sum();
+        if bytes > ANSWER_BYTES_MAX {
+            return Err(Failure::new(
                 code::TOO_LARGE,
                 "The schemas are too many for one answer: give a subjectPrefix",
-            )),
+            ));
         }
+        Ok(Answer::Versions(versions))
     }
 
-    pub(crate) fn referring(&self, v: &Version) -> impl Iterator<Item = &Arc<Version>> {
-        self.referrers
-            .get(&(v.subject.clone(), v.of.version))
-            .into_iter()
-            .flatten()
-            .filter_map(|place| self.at(place))
-    }
+    fn list_referrers(&self, subject: &str, selector: VersionSelector) -> Result<Answer, Failure> {
+        let target = self.version(subject, selector, VersionFilter::All)?;
+        let living = self.referrers_of(target).filter(|referrer| !referrer.deleted);
 
-    /// The versions with this id: in its context if it is there, or else in the first that has it.
-    pub(crate) fn uses(&self, id: &Id) -> Vec<&Arc<Version>> {
-        let (places, wanted) = match id {
-            Id::Number(id, context) => (self.by_id.get(id), Some(context.as_str())),
-            Id::Guid(guid) => (self.by_guid.get(guid), None),
+        let subject_and_id = |referrer: &Arc<Version>| Version {
+            subject: referrer.subject.clone(),
+            content: Draft { id: referrer.content.id, ..Draft::default() },
+            ..Version::default()
         };
-        let contexts = || places.into_iter().flatten().map(|(subject, _)| context_of(subject).0);
-        let context = contexts().find(|c| Some(*c) == wanted).or_else(|| contexts().min());
-        let own = places
-            .into_iter()
-            .flatten()
-            .filter(|(subject, _)| wanted.is_none() || Some(context_of(subject).0) == context);
-        own.filter_map(|place| self.at(place)).collect()
+        Ok(Answer::Versions(living.map(subject_and_id).map(Arc::new).collect()))
     }
 
-    fn found(&self, id: &Id) -> Result<Found, Failure> {
-        let (uses, mut seen) = (self.uses(id), BTreeSet::new());
-        let mut open = uses.clone();
-        while let Some(v) = open.pop() {
-            open.extend(self.referring(v).filter(|r| seen.insert((&r.subject, r.of.version))));
+    /// The versions that refer to this one directly, soft-deleted ones too.
+    pub(crate) fn referrers_of(&self, version: &Version) -> impl Iterator<Item = &Arc<Version>> {
+        self.referrers.get(&version.key()).into_iter().flatten().filter_map(|key| self.version_at(key))
+    }
+
+    /// A number is looked up in its context if it is there, or else in the first that has it. A GUID is the same in all contexts.
+    pub(crate) fn versions_with_id(&self, id: &SchemaId) -> Vec<&Arc<Version>> {
+        match id {
+            SchemaId::Guid(guid) => {
+                self.by_guid.get(guid).into_iter().flatten().filter_map(|key| self.version_at(key)).collect()
+            }
+            SchemaId::Number(number, preferred) => {
+                let Some(keys) = self.by_id.get(number) else { return Vec::new() };
+                let contexts = || keys.iter().map(|key| context_name(&key.subject));
+                let chosen = contexts().find(|context| context == preferred).or_else(|| contexts().min());
+
+                keys.iter()
+                    .filter(|key| Some(context_name(&key.subject)) == chosen)
+                    .filter_map(|key| self.version_at(key))
+                    .collect()
+            }
         }
-        let schema = uses.first().ok_or_else(no_schema)?;
-        Ok(Found {
+    }
+
+    fn find_schema(&self, id: &SchemaId) -> Result<FoundSchema, Failure> {
+        let versions = self.versions_with_id(id);
+        let schema = versions.first().ok_or_else(no_schema)?;
+
+        // References are followed backwards to their end, because indirect referrers count too.
+        let mut seen = BTreeSet::new();
+        let mut to_visit = versions.clone();
+        while let Some(version) = to_visit.pop() {
+            for referrer in self.referrers_of(version) {
+                if seen.insert((&referrer.subject, referrer.content.version)) {
+                    to_visit.push(referrer);
+                }
+            }
+        }
+        let referrers = BTreeSet::from_iter(seen.into_iter().map(|(subject, _)| subject.clone()));
+
+        let uses = versions.iter().map(|version| SchemaUse {
+            subject: version.subject.clone(),
+            version: version.content.version,
+            deleted: version.deleted,
+        });
+        Ok(FoundSchema {
             schema: Arc::clone(schema),
-            uses: uses.iter().map(|v| (v.subject.clone(), v.of.version, v.deleted)).collect(),
-            referrers: BTreeSet::from_iter(seen.into_iter().map(|(subject, _)| subject.clone()))
-                .into_iter()
-                .collect(),
+            uses: uses.collect(),
+            referrers: referrers.into_iter().collect(),
         })
     }
 
     /// The texts of a schema and of all that it refers to.
-    pub(crate) fn source(&self, subject: &str, of: &Draft) -> Result<Source, Failure> {
-        let mut source = Source::new(of.schema_type, &of.schema);
-        self.import(subject, of, &mut BTreeSet::new(), &mut source).map(|()| source)
+    pub(crate) fn source(&self, subject: &str, draft: &Draft) -> Result<Source, Failure> {
+        let mut source = Source::new(draft.schema_type, &draft.schema);
+        self.add_imports(subject, draft, &mut BTreeSet::new(), &mut source)?;
+        Ok(source)
     }
 
-    fn import<'a>(
+    /// Goes depth first, because parsers need each import after those that it refers to.
+    fn add_imports<'a>(
         &'a self,
         subject: &str,
-        of: &'a Draft,
-        seen: &mut BTreeSet<&'a str>,
-        into: &mut Source,
+        draft: &'a Draft,
+        seen_names: &mut BTreeSet<&'a str>,
+        source: &mut Source,
     ) -> Result<(), Failure> {
-        for r in &of.references {
-            let place = r.place(subject);
-            let missing = || {
-                invalid(format!(
+        for reference in &draft.references {
+            let key = reference.target(subject);
+            let target = self.version_at(&key).filter(|target| target.content.schema_type == source.format);
+            let Some(target) = target else {
+                return Err(invalid_schema(format!(
                     "the reference {} names version {} of '{}', which does not exist",
-                    r.name, r.version, place.0
-                ))
+                    reference.name, reference.version, key.subject
+                )));
             };
-            let v = self.at(&place).filter(|v| v.of.schema_type == into.format).ok_or_else(missing)?;
-            if seen.len() >= IMPORTS_MAX || into.bytes() > SOURCE_BYTES_MAX {
-                return Err(invalid(format!(
+            if seen_names.len() >= IMPORTS_MAX || source.bytes() > SOURCE_BYTES_MAX {
+                return Err(invalid_schema(format!(
                     "it refers to more than {IMPORTS_MAX} schemas or {SOURCE_BYTES_MAX} bytes"
                 )));
             }
-            if seen.insert(&r.name) {
-                self.import(&v.subject, &v.of, seen, into)?;
-                into.imports.push((r.name.clone(), v.of.schema.clone()));
+
+            if seen_names.insert(&reference.name) {
+                self.add_imports(&target.subject, &target.content, seen_names, source)?;
+                source.imports.push((reference.name.clone(), target.content.schema.clone()));
             }
         }
         Ok(())
     }
 
+    /// A subject's own config or mode, or with `inherited` the one in effect. An empty subject means the whole registry.
     pub(crate) fn setting(
         &self,
-        which: Setting,
+        setting: Setting,
         subject: &str,
         inherited: bool,
     ) -> Result<Map<String, Value>, Failure> {
-        let (own, (key, usual), missing) = match which {
-            Setting::Config => ("compatibility", (LEVEL, "BACKWARD"), code::NO_CONFIG),
-            Setting::Mode => (MODE, (MODE, "READWRITE"), code::NO_MODE),
-        };
-        let of = |subject: &str| self.settings.get(&(which, subject.into())).cloned();
+        let stored_for = |subject: &str| self.settings.get(&(setting, subject.into())).cloned();
+
         if !inherited && !subject.is_empty() {
-            let why = || format!("Subject '{subject}' does not have subject-level {own} configured");
-            return of(subject).ok_or_else(|| Failure::new(missing, why()));
+            let (name, error_code) = match setting {
+                Setting::Config => ("compatibility", code::NO_CONFIG),
+                Setting::Mode => (MODE, code::NO_MODE),
+            };
+            let why = || format!("Subject '{subject}' does not have subject-level {name} configured");
+            return stored_for(subject).ok_or_else(|| Failure::new(error_code, why()));
         }
-        let mut all = Map::from_iter([(key.into(), usual.into())]);
-        all.extend(of("").unwrap_or_default());
-        if all.get(MODE).is_none_or(|mode| mode != "READONLY_OVERRIDE") {
-            all.extend(
-                [of(&format!(":{}:", context_of(subject).0)), of(subject)].into_iter().flatten().flatten(),
-            );
+
+        // Each layer overrides those before it: the default, the registry, the context, the subject.
+        let (key, default) = match setting {
+            Setting::Config => (LEVEL, "BACKWARD"),
+            Setting::Mode => (MODE, "READWRITE"),
+        };
+        let mut members = Map::from_iter([(key.into(), default.into())]);
+        members.extend(stored_for("").unwrap_or_default());
+        if members.get(MODE).is_none_or(|mode| mode != "READONLY_OVERRIDE") {
+            members.extend(stored_for(&format!(":{}:", context_name(subject))).unwrap_or_default());
+            members.extend(stored_for(subject).unwrap_or_default());
         }
-        Ok(all)
+        Ok(members)
     }
 
     /// One member of the setting that counts for a subject; null if it is not set.
-    pub(crate) fn member(&self, which: Setting, subject: &str, key: &str) -> Value {
-        self.setting(which, subject, true).ok().and_then(|mut all| all.remove(key)).unwrap_or_default()
+    pub(crate) fn effective_setting(&self, setting: Setting, subject: &str, key: &str) -> Value {
+        self.setting(setting, subject, true)
+            .ok()
+            .and_then(|mut members| members.remove(key))
+            .unwrap_or_default()
     }
 }
 
-fn foreign() -> Failure {
+fn foreign_topic() -> Failure {
     let why = "The topic _schemas belongs to another registry, so Lipno only reads it. Stop that one and run `lipno schema adopt`";
     Failure::new(code::NOT_PERMITTED, why)
 }

@@ -4,11 +4,11 @@
 //! - An id stands for one schema. A new one comes from Raft.
 //! - A schema that its subject has gets its version again, in any mode and at any level.
 
-use crate::calls::{Answer, Draft, Failure, Id, Setting, Shown, Version, Which, code};
-use crate::change::{Decision, check_subject};
-use crate::read::{LEVEL, MODE, POLICY, invalid, no_schema};
+use crate::calls::{Draft, Failure, SchemaId, Setting, Version, VersionFilter, VersionSelector, code};
+use crate::change::{Decision, ReservedIds, check_subject};
+use crate::read::{LEVEL, MODE, POLICY, invalid_schema, no_schema, no_subject, no_version, one_version};
 use crate::records::Record;
-use crate::state::{State, context_of, guid};
+use crate::state::{State, VersionKey, context_name, guid};
 use md5::{Digest, Md5};
 use schemas::{Format, Schema, TEXT_BYTES_MAX};
 use serde_json::Value;
@@ -20,91 +20,137 @@ use wrong::Rule;
 /// The most bytes of earlier versions that a transitive check parses.
 const CHECKED_BYTES_MAX: usize = 64 << 20;
 /// The most bytes of what a schema has beside its text.
-const MORE_BYTES_MAX: usize = 128 << 10;
+const EXTRA_BYTES_MAX: usize = 128 << 10;
+/// The version number by which a request means the latest one.
+const LATEST: i32 = -1;
 
 /// A draft that has parsed, in the form in which it would be stored.
-struct Parsed {
-    of: Draft,
+struct ParsedDraft {
+    content: Draft,
     schema: Schema,
     normalize: bool,
-    /// Its identity and the digest of that, once they were needed.
-    identity: OnceCell<(String, [u8; 16])>,
+    identity: OnceCell<SchemaIdentity>,
 }
 
-fn one(v: Arc<Version>) -> Answer {
-    Answer::Versions(vec![v])
+/// A text that is equal for all spellings of a schema.
+struct SchemaIdentity {
+    text: String,
+    digest: [u8; 16],
+}
+
+impl SchemaIdentity {
+    fn of(schema: &Schema, normalize: bool) -> SchemaIdentity {
+        let text = schema.identity(normalize);
+        let digest = Md5::digest(&text).into();
+        SchemaIdentity { text, digest }
+    }
+}
+
+fn check_size(draft: &Draft) -> Result<(), Failure> {
+    let extra_bytes = serde_json::to_vec(&(&draft.references, &draft.metadata, &draft.rule_set))
+        .map_or(0, |json| json.len());
+    if draft.schema.len() > TEXT_BYTES_MAX || extra_bytes > EXTRA_BYTES_MAX {
+        let why = format!(
+            "A schema has at most {TEXT_BYTES_MAX} bytes, and {EXTRA_BYTES_MAX} of references, metadata and rules"
+        );
+        return Err(Failure::new(code::TOO_LARGE, why));
+    }
+
+    if draft.schema.trim().is_empty() {
+        return Err(invalid_schema("it is empty"));
+    }
+    Ok(())
 }
 
 impl State {
-    fn parse(&self, subject: &str, draft: &Draft, normalize: bool) -> Result<Parsed, Failure> {
-        let (mut of, normalize) =
-            (draft.clone(), normalize || self.member(Setting::Config, subject, "normalize") == true);
-        let more =
-            serde_json::to_vec(&(&of.references, &of.metadata, &of.rule_set)).map_or(0, |json| json.len());
-        if of.schema.len() > TEXT_BYTES_MAX || more > MORE_BYTES_MAX {
-            let why = format!(
-                "A schema has at most {TEXT_BYTES_MAX} bytes, and {MORE_BYTES_MAX} of references, metadata and rules"
-            );
-            return Err(Failure::new(code::TOO_LARGE, why));
+    fn parse_draft(&self, subject: &str, draft: &Draft, normalize: bool) -> Result<ParsedDraft, Failure> {
+        check_size(draft)?;
+        let normalize = normalize || self.effective_setting(Setting::Config, subject, "normalize") == true;
+
+        // References to "latest" are pinned, so that a stored schema never changes its meaning.
+        let mut content = draft.clone();
+        for reference in content.references.iter_mut().filter(|reference| reference.version == LATEST) {
+            if let Some(latest) = self.latest(&reference.target(subject).subject, VersionFilter::Living) {
+                reference.version = latest.content.version;
+            }
         }
-        if of.schema.trim().is_empty() {
-            return Err(invalid("it is empty"));
+
+        let schema = Schema::parse(&self.source(subject, &content)?).map_err(invalid_schema)?;
+        content.schema = schema.text(normalize);
+        if content.schema.len() > TEXT_BYTES_MAX {
+            return Err(invalid_schema("it is too long"));
         }
-        for r in of.references.iter_mut().filter(|r| r.version == -1) {
-            r.version =
-                self.version(&r.place(subject).0, Which::Latest, Shown::Living).map_or(-1, |v| v.of.version);
-        }
-        let schema = Schema::parse(&self.source(subject, &of)?).map_err(invalid)?;
-        of.schema = Some(schema.text(normalize))
-            .filter(|text| text.len() <= TEXT_BYTES_MAX)
-            .ok_or_else(|| invalid("it is too long"))?;
-        Ok(Parsed { of, schema, normalize, identity: OnceCell::new() })
+        Ok(ParsedDraft { content, schema, normalize, identity: OnceCell::new() })
     }
 
-    fn stored(&self, v: &Version) -> Result<Schema, String> {
-        Schema::parse(&self.source(&v.subject, &v.of).map_err(|e| e.message)?)
+    fn parse_stored(&self, version: &Version) -> Result<Schema, String> {
+        let source = self.source(&version.subject, &version.content).map_err(|failure| failure.message)?;
+        Schema::parse(&source)
     }
 
     /// Whether a version is this schema. Another registry may have spelled it differently.
-    fn is(&mut self, v: &Version, p: &Parsed) -> bool {
-        let agrees = |given: &Value, had: &Value| given.is_null() || given == had;
-        let references = |of: &Draft| {
-            BTreeSet::from_iter(of.references.iter().map(|r| (r.name.clone(), r.place(&v.subject))))
+    fn is_same_schema(&mut self, version: &Version, parsed: &ParsedDraft) -> bool {
+        let stored = &version.content;
+        let given = &parsed.content;
+
+        let references = |draft: &Draft| -> BTreeSet<_> {
+            draft
+                .references
+                .iter()
+                .map(|reference| (reference.name.clone(), reference.target(&version.subject)))
+                .collect()
         };
-        let has_references = references(&v.of) == references(&p.of);
+        let has_same_references = references(stored) == references(given);
         // Avro's serializers send a class's schema with all that it refers to in its text.
-        let may_be_inlined = p.of.schema_type == Format::Avro && p.of.references.is_empty();
-        if v.of.schema_type != p.of.schema_type
-            || !(has_references || may_be_inlined)
-            || !agrees(&p.of.metadata, &v.of.metadata)
-            || !agrees(&p.of.rule_set, &v.of.rule_set)
+        let may_be_inlined = given.schema_type == Format::Avro && given.references.is_empty();
+        let agrees = |given: &Value, stored: &Value| given.is_null() || given == stored;
+        if stored.schema_type != given.schema_type
+            || !(has_same_references || may_be_inlined)
+            || !agrees(&given.metadata, &stored.metadata)
+            || !agrees(&given.rule_set, &stored.rule_set)
         {
             return false;
         }
-        if has_references && v.of.schema == p.of.schema {
-            return true;
-        }
-        let (digest, place) =
-            (|text: &str| <[u8; 16]>::from(Md5::digest(text)), (v.subject.clone(), v.of.version));
-        if !self.digests.contains_key(&place) {
-            let both = self.stored(v).map(|s| [false, true].map(|normalize| digest(&s.identity(normalize))));
-            self.digests.insert(place.clone(), both.unwrap_or_default());
-        }
-        let (identity, own) = p.identity.get_or_init(|| {
-            let identity = p.schema.identity(p.normalize);
-            let own = digest(&identity);
-            (identity, own)
-        });
-        self.digests.get(&place).is_some_and(|both| both.contains(own))
-            && self.stored(v).is_ok_and(|s| s.identity(p.normalize) == *identity)
+
+        (has_same_references && stored.schema == given.schema) || self.has_same_identity(version, parsed)
     }
 
-    fn find(&mut self, subject: &str, p: &Parsed, shown: Shown) -> Option<Arc<Version>> {
-        let is_asked = |v: &&Arc<Version>| p.of.version < 1 || p.of.version == v.of.version;
-        let mut all = Vec::from_iter(self.versions(subject, shown).rev().filter(is_asked).cloned());
+    fn has_same_identity(&mut self, version: &Version, parsed: &ParsedDraft) -> bool {
+        // The digests are kept, so that a search does not parse every version again.
+        let key = version.key();
+        if !self.digests.contains_key(&key) {
+            let digests = self
+                .parse_stored(version)
+                .map(|schema| [false, true].map(|normalize| SchemaIdentity::of(&schema, normalize).digest));
+            self.digests.insert(key.clone(), digests.unwrap_or_default());
+        }
+
+        // Digests can collide, so the texts have the last word.
+        let identity = parsed.identity.get_or_init(|| SchemaIdentity::of(&parsed.schema, parsed.normalize));
+        self.digests.get(&key).is_some_and(|digests| digests.contains(&identity.digest))
+            && self
+                .parse_stored(version)
+                .is_ok_and(|schema| schema.identity(parsed.normalize) == identity.text)
+    }
+
+    /// The subject's version that is this schema. If the draft has a version number, no other is looked at.
+    fn find_version(
+        &mut self,
+        subject: &str,
+        parsed: &ParsedDraft,
+        filter: VersionFilter,
+    ) -> Option<Arc<Version>> {
+        let number = parsed.content.version;
+        let mut candidates: Vec<_> = self
+            .versions(subject, filter)
+            .rev()
+            .filter(|version| number < 1 || number == version.content.version)
+            .cloned()
+            .collect();
+
         // Those with the very text first, so that nothing is parsed for the usual question.
-        all.sort_by_key(|v| v.of.schema != p.of.schema);
-        all.into_iter().find(|v| self.is(v, p))
+        candidates.sort_by_key(|version| version.content.schema != parsed.content.schema);
+        candidates.into_iter().find(|version| self.is_same_schema(version, parsed))
     }
 
     pub(crate) fn lookup(
@@ -112,106 +158,148 @@ impl State {
         subject: &str,
         draft: &Draft,
         normalize: bool,
-        shown: Shown,
+        filter: VersionFilter,
     ) -> Result<Arc<Version>, Failure> {
-        self.version(subject, Which::Latest, shown)?;
-        let p = self.parse(subject, draft, normalize)?;
-        self.find(subject, &p, shown).ok_or_else(no_schema)
+        self.latest(subject, filter).ok_or_else(|| no_subject(subject))?;
+
+        let parsed = self.parse_draft(subject, draft, normalize)?;
+        self.find_version(subject, &parsed, filter).ok_or_else(no_schema)
     }
 
-    pub(crate) fn check(
+    /// Why a draft does not go with one version, or without `against` with those that the subject's level names.
+    pub(crate) fn check_compatibility(
         &self,
         subject: &str,
-        against: Option<Which>,
+        against: Option<VersionSelector>,
         draft: &Draft,
     ) -> Result<Vec<String>, Failure> {
-        let only = match against.map(|which| (which, self.version(subject, which, Shown::Living))) {
+        let only_version = match against {
+            None => None,
             // A subject without versions takes any schema.
-            None | Some((Which::Latest, Err(_))) => None,
-            Some((Which::Number(n), Err(_))) => {
-                return Err(Failure::new(code::NO_VERSION, format!("Version {n} not found.")));
+            Some(VersionSelector::Latest) => {
+                self.latest(subject, VersionFilter::Living).map(|latest| latest.content.version)
             }
-            Some((_, Ok(v))) => Some(v.of.version),
+            Some(selector @ VersionSelector::Number(number)) => {
+                self.version(subject, selector, VersionFilter::Living).map_err(|_| no_version(number))?;
+                Some(number)
+            }
         };
-        Ok(self.problems(subject, only, &self.parse(subject, draft, false)?))
+
+        let parsed = self.parse_draft(subject, draft, false)?;
+        Ok(self.incompatibilities(subject, only_version, &parsed))
     }
 
-    /// Why a schema breaks the subject's level. With `only`, that version alone counts.
-    fn problems(&self, subject: &str, only: Option<i32>, p: &Parsed) -> Vec<String> {
-        let [level, group, policy] =
-            [LEVEL, "compatibilityGroup", POLICY].map(|key| self.member(Setting::Config, subject, key));
+    /// Why a schema breaks the subject's level: its problems with the newest version with which it has any.
+    fn incompatibilities(
+        &self,
+        subject: &str,
+        only_version: Option<i32>,
+        parsed: &ParsedDraft,
+    ) -> Vec<String> {
+        let config = |key| self.effective_setting(Setting::Config, subject, key);
+        let level = config(LEVEL);
         let level = level.as_str().unwrap_or_default();
-        let compare =
-            if policy == "LENIENT" { Schema::problems_reading_leniently } else { Schema::problems_reading };
-        let group_of = |of: &Draft| of.metadata.get("properties")?.get(group.as_str()?).cloned();
-        let counts = |v: &&Arc<Version>| match only {
-            Some(only) => v.of.version == only,
-            None => group_of(&p.of).is_none_or(|own| group_of(&v.of) == Some(own)),
+        let problems_reading = if config(POLICY) == "LENIENT" {
+            Schema::problems_reading_leniently
+        } else {
+            Schema::problems_reading
         };
-        let most = if level.ends_with("_TRANSITIVE") { usize::MAX } else { usize::from(level != "NONE") };
-        let mut bytes = 0;
-        for v in self.versions(subject, Shown::Living).rev().filter(counts).take(most) {
-            let n = v.of.version;
-            bytes += self.source(&v.subject, &v.of).map_or(0, |source| source.bytes()) + p.of.schema.len();
-            let old = match self.stored(v) {
-                _ if bytes > CHECKED_BYTES_MAX => {
-                    return vec![format!("the versions are too many for the level {level}: delete old ones")];
-                }
+
+        // The config may name a property of the metadata. A schema that has it is compared only with those of the same value.
+        let group_property = config("compatibilityGroup");
+        let group_of =
+            |draft: &Draft| draft.metadata.get("properties")?.get(group_property.as_str()?).cloned();
+        let is_relevant = |version: &&Arc<Version>| match only_version {
+            Some(number) => version.content.version == number,
+            None => group_of(&parsed.content).is_none_or(|group| group_of(&version.content) == Some(group)),
+        };
+        let versions_max = match level {
+            "NONE" => 0,
+            _ if level.ends_with("_TRANSITIVE") => usize::MAX,
+            _ => 1,
+        };
+
+        let mut checked_bytes = 0;
+        for version in
+            self.versions(subject, VersionFilter::Living).rev().filter(is_relevant).take(versions_max)
+        {
+            checked_bytes +=
+                self.source(&version.subject, &version.content).map_or(0, |source| source.bytes());
+            checked_bytes += parsed.content.schema.len();
+            if checked_bytes > CHECKED_BYTES_MAX {
+                return vec![format!("the versions are too many for the level {level}: delete old ones")];
+            }
+
+            let number = version.content.version;
+            let old = match self.parse_stored(version) {
                 Ok(old) => old,
-                Err(why) => return vec![format!("version {n} cannot be compared: {why}")],
+                Err(why) => return vec![format!("version {number} cannot be compared: {why}")],
             };
-            let ways = [
-                ("FORWARD", &p.schema, &old, format!("the new schema cannot read version {n}")),
-                ("BACKWARD", &old, &p.schema, format!("version {n} cannot read the new schema")),
-            ];
-            let ways = ways.into_iter().filter(|(without, ..)| !level.starts_with(without));
-            let all = Vec::from_iter(ways.flat_map(|(_, reader, writer, what)| {
-                compare(reader, writer).into_iter().map(move |why| format!("{what}: {why}"))
-            }));
-            if !all.is_empty() {
-                return all;
+
+            // `FULL` checks both directions.
+            let mut problems = Vec::new();
+            if !level.starts_with("FORWARD") {
+                for why in problems_reading(&parsed.schema, &old) {
+                    problems.push(format!("the new schema cannot read version {number}: {why}"));
+                }
+            }
+            if !level.starts_with("BACKWARD") {
+                for why in problems_reading(&old, &parsed.schema) {
+                    problems.push(format!("version {number} cannot read the new schema: {why}"));
+                }
+            }
+            if !problems.is_empty() {
+                return problems;
             }
         }
         Vec::new()
     }
 
     /// A draft to register, with what it takes from the latest version. Version -1 asks for that one alone to be matched.
-    pub(crate) fn completed(&self, subject: &str, draft: &Draft) -> Draft {
+    pub(crate) fn complete_from_latest(&self, subject: &str, draft: &Draft) -> Draft {
         let mut draft = draft.clone();
-        let Some(latest) = self.versions(subject, Shown::Living).next_back() else { return draft };
-        if draft.schema.trim().is_empty() && !(draft.metadata.is_null() && draft.rule_set.is_null()) {
-            let Draft { schema, schema_type, references, .. } = latest.of.clone();
+        let Some(latest) = self.latest(subject, VersionFilter::Living) else { return draft };
+
+        let has_metadata_or_rules = !draft.metadata.is_null() || !draft.rule_set.is_null();
+        if draft.schema.trim().is_empty() && has_metadata_or_rules {
+            let Draft { schema, schema_type, references, .. } = latest.content.clone();
             draft = Draft { schema, schema_type, references, ..draft };
         }
-        if draft.version == -1 {
-            draft.version = latest.of.version;
+        if draft.version == LATEST {
+            draft.version = latest.content.version;
         }
         draft
     }
 
-    /// `fresh` is an id that Raft has reserved for this request, and `reserved` the highest that it has reserved at all.
+    /// A schema that needs a new id passes twice: the first time ends in `NeedId`, and the second has `ids.fresh`.
     pub(crate) fn register(
         &mut self,
         subject: &str,
         draft: &Draft,
         normalize: bool,
-        (fresh, reserved): (Option<i32>, i32),
+        ids: ReservedIds,
     ) -> Result<Decision, Failure> {
         check_subject(subject)?;
-        let mut p = self.parse(subject, &self.completed(subject, draft), normalize)?;
-        let imports = self.member(Setting::Mode, subject, MODE) == "IMPORT";
-        match self.find(subject, &p, Shown::Living) {
-            Some(v) if draft.id < 1 || draft.id == v.of.id => return Ok(Decision::Answer(one(v))),
-            Some(v) if !imports => {
-                return Err(Failure::new(
-                    code::OTHER_ID,
-                    format!("Schema already registered with id {} instead of input id {}", v.of.id, draft.id),
-                ));
+        let mut parsed = self.parse_draft(subject, &self.complete_from_latest(subject, draft), normalize)?;
+        let is_import = self.effective_setting(Setting::Mode, subject, MODE) == "IMPORT";
+        let has_id = draft.id >= 1;
+
+        if let Some(existing) = self.find_version(subject, &parsed, VersionFilter::Living) {
+            if !has_id || draft.id == existing.content.id {
+                return Ok(Decision::Answer(one_version(existing)));
             }
-            _ => self.check_writable(subject)?,
+            if !is_import {
+                let why = format!(
+                    "Schema already registered with id {} instead of input id {}",
+                    existing.content.id, draft.id
+                );
+                return Err(Failure::new(code::OTHER_ID, why));
+            }
         }
-        if imports != (draft.id >= 1) {
-            let why = if imports {
+
+        self.check_writable(subject)?;
+        if is_import != has_id {
+            let why = if is_import {
                 "is not in read-write mode, so a schema needs an id"
             } else {
                 "is not in import mode"
@@ -219,82 +307,114 @@ impl State {
             return Err(Failure::new(code::NOT_PERMITTED, format!("Subject {subject} {why}")));
         }
         self.check_room()?;
-        let next =
-            self.versions(subject, Shown::All).next_back().map_or(Some(1), |v| v.of.version.checked_add(1));
-        p.of.version = Some(draft.version)
-            .filter(|n| *n >= 1)
-            .or(next)
-            .ok_or_else(|| invalid("the subject has no version left"))?;
-        if imports {
-            self.import_as(subject, &mut p, draft)?
+
+        // Soft-deleted versions keep their numbers.
+        let next_number = self
+            .latest(subject, VersionFilter::All)
+            .map_or(Some(1), |latest| latest.content.version.checked_add(1));
+        let number = if draft.version >= 1 { Some(draft.version) } else { next_number };
+        parsed.content.version = number.ok_or_else(|| invalid_schema("the subject has no version left"))?;
+        if is_import {
+            self.prepare_import(subject, &mut parsed, draft.id)?;
         } else {
-            self.succeed(subject, &mut p, next)?
+            self.prepare_next_version(subject, &mut parsed, next_number)?;
         }
-        let (guid, context) = (guid(&p.of), context_of(subject).0);
-        let is_twin = |v: &&&Arc<Version>| {
-            context_of(&v.subject).0 == context
-                && Draft { id: p.of.id, version: p.of.version, ..v.of.clone() } == p.of
-        };
-        let twin = self.uses(&Id::Guid(guid.clone())).iter().find(is_twin).map(|v| v.of.id);
-        p.of.id = match (twin, fresh.filter(|id| !self.by_id.contains_key(id))) {
-            _ if imports && draft.id > reserved && fresh.is_none() => {
+
+        let guid = guid(&parsed.content);
+        // An import may have taken the fresh id while this request waited for it.
+        let unused_id = ids.fresh.filter(|id| !self.by_id.contains_key(id));
+        parsed.content.id = if is_import {
+            // Raft must get past an imported id, or it would give it out again.
+            if draft.id > ids.highest && ids.fresh.is_none() {
                 return Ok(Decision::NeedId(draft.id - 1));
             }
-            _ if imports => draft.id,
-            (Some(id), _) | (_, Some(id)) => id,
-            _ if wrong::is(Rule::SchemaIdWithoutRaft) => self.highest_id + 1,
-            (None, None) => return Ok(Decision::NeedId(self.highest_id)),
+            draft.id
+        } else if let Some(id) = self.id_of_equal_schema(subject, &guid, &parsed.content).or(unused_id) {
+            id
+        } else if wrong::is(Rule::SchemaIdWithoutRaft) {
+            self.highest_id + 1
+        } else {
+            return Ok(Decision::NeedId(self.highest_id));
         };
-        let version = Version { subject: subject.into(), guid, of: p.of, deleted: false };
-        Ok(Decision::Write(vec![Record::of(&version)], one(Arc::new(version))))
+
+        let version = Version { subject: subject.into(), guid, content: parsed.content, deleted: false };
+        Ok(Decision::Write(vec![Record::of_version(&version)], one_version(Arc::new(version))))
+    }
+
+    /// Equal schemas share their id among all subjects of a context.
+    fn id_of_equal_schema(&self, subject: &str, guid: &str, content: &Draft) -> Option<i32> {
+        self.versions_with_id(&SchemaId::Guid(guid.into()))
+            .into_iter()
+            .filter(|other| context_name(&other.subject) == context_name(subject))
+            .find(|other| {
+                Draft { id: content.id, version: content.version, ..other.content.clone() } == *content
+            })
+            .map(|other| other.content.id)
     }
 
     /// Checks a schema as the subject's next version, and gives it the metadata and rules of the last one unless it has its own.
-    fn succeed(&self, subject: &str, p: &mut Parsed, next: Option<i32>) -> Result<(), Failure> {
-        if Some(p.of.version) != next {
-            return Err(invalid(format!("version {} is not the subject's next one", p.of.version)));
+    fn prepare_next_version(
+        &self,
+        subject: &str,
+        parsed: &mut ParsedDraft,
+        next_number: Option<i32>,
+    ) -> Result<(), Failure> {
+        let content = &mut parsed.content;
+        if Some(content.version) != next_number {
+            return Err(invalid_schema(format!("version {} is not the subject's next one", content.version)));
         }
-        if let Some(r) =
-            p.of.references.iter().find(|r| self.at(&r.place(subject)).is_some_and(|v| v.deleted))
-        {
-            return Err(invalid(format!("the reference {} names a deleted version", r.name)));
-        }
-        if let Some(last) = self.versions(subject, Shown::Living).next_back() {
-            for (own, had) in
-                [(&mut p.of.metadata, &last.of.metadata), (&mut p.of.rule_set, &last.of.rule_set)]
-            {
-                *own = if own.is_null() { had.clone() } else { own.take() };
+        for reference in &content.references {
+            if self.version_at(&reference.target(subject)).is_some_and(|target| target.deleted) {
+                return Err(invalid_schema(format!(
+                    "the reference {} names a deleted version",
+                    reference.name
+                )));
             }
         }
-        match self.problems(subject, None, p).join("; ") {
-            none if none.is_empty() => Ok(()),
-            all => Err(Failure::new(
-                code::INCOMPATIBLE,
-                format!(
-                    "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{all}]"
-                ),
-            )),
+
+        if let Some(latest) = self.latest(subject, VersionFilter::Living) {
+            if content.metadata.is_null() {
+                content.metadata = latest.content.metadata.clone();
+            }
+            if content.rule_set.is_null() {
+                content.rule_set = latest.content.rule_set.clone();
+            }
         }
+
+        let details = self.incompatibilities(subject, None, parsed).join("; ");
+        if !details.is_empty() {
+            let why = format!(
+                "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{details}]"
+            );
+            return Err(Failure::new(code::INCOMPATIBLE, why));
+        }
+        Ok(())
     }
 
     /// Checks that the id and the version of an imported schema are no other's.
-    fn import_as(&mut self, subject: &str, p: &mut Parsed, draft: &Draft) -> Result<(), Failure> {
-        let same_id = self.holder(draft.id, subject).cloned();
-        let same_version = self.at(&(subject.into(), p.of.version)).filter(|v| v.of.id != draft.id).cloned();
-        match (same_id, same_version) {
-            (Some(v), _) if !self.is(&v, p) => {
-                Err(format!("Overwrite new schema with id {} is not permitted.", draft.id))
-            }
-            (_, Some(v)) => {
-                Err(format!("Version {} of subject {subject} has the id {} already.", v.of.version, v.of.id))
-            }
-            // A record that spells the id's schema in another way would be skipped.
-            (Some(v), None) => {
-                (p.of.schema, p.of.references) = (v.of.schema.clone(), v.of.references.clone());
-                Ok(())
-            }
-            (None, None) => Ok(()),
+    fn prepare_import(&mut self, subject: &str, parsed: &mut ParsedDraft, id: i32) -> Result<(), Failure> {
+        let holder = self.holder_of_id(id, subject).cloned();
+        if let Some(holder) = &holder
+            && !self.is_same_schema(holder, parsed)
+        {
+            let why = format!("Overwrite new schema with id {id} is not permitted.");
+            return Err(Failure::new(code::NOT_PERMITTED, why));
         }
-        .map_err(|why| Failure::new(code::NOT_PERMITTED, why))
+
+        let number = parsed.content.version;
+        if let Some(existing) = self.version_at(&VersionKey::new(subject, number))
+            && existing.content.id != id
+        {
+            let why =
+                format!("Version {number} of subject {subject} has the id {} already.", existing.content.id);
+            return Err(Failure::new(code::NOT_PERMITTED, why));
+        }
+
+        // A record that spells the id's schema in another way would be skipped.
+        if let Some(holder) = holder {
+            parsed.content.schema = holder.content.schema.clone();
+            parsed.content.references = holder.content.references.clone();
+        }
+        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! The rules of subjects and versions, on a state whose records are stored at once.
 
-use crate::change::Decision;
-use crate::{Answer, Call, Draft, Id, Reference, Setting, Shown, State, Which, code};
+use crate::change::{Decision, ReservedIds};
+use crate::{Answer, Call, Draft, Reference, SchemaId, Setting, State, VersionFilter, VersionSelector, code};
 use schemas::Format;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -30,7 +30,11 @@ impl Rig {
     fn call(&mut self, call: &Call) -> Result<Answer, u32> {
         let mut fresh = None;
         loop {
-            match self.state.decide(call, (fresh, self.reserved)).map_err(|e| e.error_code)? {
+            match self
+                .state
+                .decide(call, ReservedIds { fresh, highest: self.reserved })
+                .map_err(|e| e.error_code)?
+            {
                 Decision::Answer(answer) => return Ok(answer),
                 Decision::Write(records, answer) => {
                     records.into_iter().for_each(|r| self.put(r.key, r.value));
@@ -51,11 +55,15 @@ impl Rig {
         else {
             panic!()
         };
-        Ok((v[0].of.id, v[0].of.version))
+        Ok((v[0].content.id, v[0].content.version))
     }
 
     fn delete(&mut self, subject: &str, version: Option<i32>, permanent: bool) -> Result<Answer, u32> {
-        self.call(&Call::Delete { subject: subject.into(), version: version.map(Which::Number), permanent })
+        self.call(&Call::Delete {
+            subject: subject.into(),
+            version: version.map(VersionSelector::Number),
+            permanent,
+        })
     }
 
     fn set(&mut self, which: Setting, subject: &str, word: &str) -> Result<(), u32> {
@@ -119,13 +127,13 @@ fn deletion_is_soft_first_and_spares_what_is_referred_to() {
     assert_eq!(r.delete("list", None, false), Ok(Answer::Numbers(vec![1])));
     r.restart();
     assert_eq!(r.delete("list", None, false), Err(code::SUBJECT_SOFT_DELETED));
-    assert!(r.call(&Call::Source(Id::Number(2, ".".into()))).is_ok(), "old records stay readable");
+    assert!(r.call(&Call::Source(SchemaId::Number(2, ".".into()))).is_ok(), "old records stay readable");
     assert!(
         r.delete("base", Some(1), false).is_ok() && r.delete("base", Some(1), true) == Err(code::REFERENCED)
     );
     r.delete("list", None, true).unwrap();
     r.restart();
-    assert_eq!(r.call(&Call::Schema(Id::Number(2, ".".into()))), Err(code::NO_SCHEMA));
+    assert_eq!(r.call(&Call::Schema(SchemaId::Number(2, ".".into()))), Err(code::NO_SCHEMA));
     assert_eq!(r.register("base", record(&[])), Ok((1, 2)));
     assert_eq!(r.register("new", record(&["n"])), Ok((3, 1)), "the deleted id is not given again");
 }
@@ -143,7 +151,7 @@ fn a_schema_whose_key_was_spelled_otherwise_stays_deleted() {
     assert_eq!(r.register("s", Draft { schema: "\"string\"".into(), ..Draft::default() }), Ok((70, 1)));
     r.delete("s", Some(1), false).and_then(|_| r.delete("s", Some(1), true)).unwrap();
     r.restart();
-    assert_eq!(r.call(&Call::Subjects(Shown::All)), Ok(Answer::Subjects(Vec::new())));
+    assert_eq!(r.call(&Call::Subjects(VersionFilter::All)), Ok(Answer::Subjects(Vec::new())));
 }
 
 #[test]
@@ -207,7 +215,7 @@ fn a_reference_is_in_the_context_of_its_schema() {
         [r.register(":.eu:list", list("base")), r.register(":.eu:list", list(":.eu:base"))],
         [Ok((3, 1)); 2]
     );
-    let source = r.call(&Call::Source(Id::Number(3, ".eu".into())));
+    let source = r.call(&Call::Source(SchemaId::Number(3, ".eu".into())));
     assert!(matches!(source, Ok(Answer::Source(source)) if source.imports[0].1.contains("inside")));
     assert_eq!(r.delete(":.eu:base", None, false), Err(code::REFERENCED));
     r.delete("base", None, false).unwrap();
@@ -223,7 +231,7 @@ fn the_first_schema_of_an_id_stays() {
     r.set(Setting::Mode, "c", "IMPORT").unwrap();
     assert_eq!(r.register("c", Draft { id: 5, ..draft(Format::Avro, "'int'") }), Ok((5, 1)));
     let subjects = [":.eu:a", "b", "c"].map(|subject| (subject.to_string(), 1));
-    assert_eq!(r.call(&Call::Subjects(Shown::All)), Ok(Answer::Subjects(subjects.into())));
+    assert_eq!(r.call(&Call::Subjects(VersionFilter::All)), Ok(Answer::Subjects(subjects.into())));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! leader learns of that late, answers are delayed, and the log is compacted.
 
 use crate::registry_test::record;
-use crate::{Answer, Call, Id, Registry, Reply, Request, State};
+use crate::{Answer, Call, Registry, Reply, Request, SchemaId, State};
 use metadata::machine::apply;
 use metadata::{Command, Image, Outcome as Applied};
 use protocol::ids::{BrokerId, TopicId};
@@ -122,9 +122,9 @@ impl World {
     fn check(&mut self, asked: Asked, reply: Reply) -> Result<(), String> {
         match (asked, reply) {
             (Asked::Register(n), Ok(Answer::Versions(v)))
-                if self.acknowledged.entry(v[0].of.id).or_insert((n, false)).0 != n =>
+                if self.acknowledged.entry(v[0].content.id).or_insert((n, false)).0 != n =>
             {
-                Err(format!("id {} is given twice", v[0].of.id))
+                Err(format!("id {} is given twice", v[0].content.id))
             }
             (Asked::Schema(id), Err(_)) if !self.acknowledged[&id].1 => Err(format!("id {id} is lost")),
             _ => Ok(()),
@@ -169,7 +169,7 @@ impl World {
                 self.tell(at, ask(call, Asked::Register(n)))?;
             }
             (9..12, Some((id, _))) => {
-                self.tell(at, ask(Call::Schema(Id::Number(id, ".".into())), Asked::Schema(id)))?
+                self.tell(at, ask(Call::Schema(SchemaId::Number(id, ".".into())), Asked::Schema(id)))?
             }
             (12, Some((id, n))) => {
                 self.acknowledged.insert(id, (n, true));

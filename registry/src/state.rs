@@ -3,7 +3,7 @@
 //! Invariant: compaction of the records does not change their sum, unless another registry gave an id to two schemas.
 
 use crate::calls::{Draft, Reference, Setting, Version};
-use crate::records::{Key, Record};
+use crate::records::{Record, RecordKey};
 use md5::{Digest, Md5};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,21 +12,39 @@ use std::sync::Arc;
 /// The memory that a version takes apart from its record.
 const ENTRY_BYTES: usize = 1_024;
 
-/// A subject and a version.
-pub(crate) type Place = (String, i32);
+/// Names one version of one subject.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct VersionKey {
+    pub subject: String,
+    pub number: i32,
+}
+
+impl VersionKey {
+    pub fn new(subject: &str, number: i32) -> VersionKey {
+        VersionKey { subject: subject.into(), number }
+    }
+}
+
+impl Version {
+    pub(crate) fn key(&self) -> VersionKey {
+        VersionKey::new(&self.subject, self.content.version)
+    }
+}
 
 #[derive(Default)]
 pub struct State {
     pub(crate) subjects: BTreeMap<String, BTreeMap<i32, Arc<Version>>>,
     pub(crate) settings: BTreeMap<(Setting, String), Map<String, Value>>,
-    pub(crate) by_id: BTreeMap<i32, BTreeSet<Place>>,
-    pub(crate) by_guid: BTreeMap<String, BTreeSet<Place>>,
-    pub(crate) referrers: BTreeMap<Place, BTreeSet<Place>>,
+    pub(crate) by_id: BTreeMap<i32, BTreeSet<VersionKey>>,
+    pub(crate) by_guid: BTreeMap<String, BTreeSet<VersionKey>>,
+    /// For each version, those that refer to it directly.
+    pub(crate) referrers: BTreeMap<VersionKey, BTreeSet<VersionKey>>,
     /// The digests of a version's usual and normalised identity, once they were needed.
-    pub(crate) digests: BTreeMap<Place, [[u8; 16]; 2]>,
+    pub(crate) digests: BTreeMap<VersionKey, [[u8; 16]; 2]>,
     /// The other ways in which keys were written. Each needs its own tombstone, or its record would come back.
-    spellings: BTreeMap<Key, BTreeSet<Vec<u8>>>,
-    sizes: BTreeMap<Key, usize>,
+    spellings: BTreeMap<RecordKey, BTreeSet<Vec<u8>>>,
+    /// What each key adds to `bytes`.
+    sizes: BTreeMap<RecordKey, usize>,
     /// About how much memory it takes.
     pub bytes: usize,
     /// The highest id of any record, also of a deleted one.
@@ -41,9 +59,15 @@ pub fn context_of(subject: &str) -> (&str, &str) {
     qualified.map_or((".", subject), |rest| rest.split_once(':').unwrap_or((rest, "")))
 }
 
+/// The context alone, which is `.` unless the subject names one.
+pub(crate) fn context_name(subject: &str) -> &str {
+    let (context, _) = context_of(subject);
+    context
+}
+
 /// The subject that a reference names in a schema of `parent`. Without a context of its own, it has that of `parent`.
 pub fn qualified(subject: &str, parent: &str) -> String {
-    match (context_of(subject), context_of(parent).0) {
+    match (context_of(subject), context_name(parent)) {
         ((".", name), ".") => name.into(),
         ((".", name), context) => format!(":{context}:{name}"),
         _ => subject.into(),
@@ -51,8 +75,9 @@ pub fn qualified(subject: &str, parent: &str) -> String {
 }
 
 impl Reference {
-    pub(crate) fn place(&self, parent: &str) -> Place {
-        (qualified(&self.subject, parent), self.version)
+    /// The version that it names in a schema of the subject `parent`.
+    pub(crate) fn target(&self, parent: &str) -> VersionKey {
+        VersionKey { subject: qualified(&self.subject, parent), number: self.version }
     }
 }
 
@@ -62,130 +87,189 @@ pub fn topic_of(subject: &str) -> &str {
 }
 
 /// Confluent's GUID for a schema without metadata and rules.
-pub(crate) fn guid(of: &Draft) -> String {
-    let mut md5 = Md5::new_with_prefix(&of.schema);
-    for r in &of.references {
-        [r.name.as_bytes(), r.subject.as_bytes(), &r.version.to_be_bytes()]
-            .iter()
-            .for_each(|part| md5.update(part));
+pub(crate) fn guid(draft: &Draft) -> String {
+    let mut md5 = Md5::new_with_prefix(&draft.schema);
+    for reference in &draft.references {
+        md5.update(&reference.name);
+        md5.update(&reference.subject);
+        md5.update(reference.version.to_be_bytes());
     }
-    [&of.metadata, &of.rule_set]
-        .iter()
-        .filter(|more| !more.is_null())
-        .for_each(|more| md5.update(more.to_string()));
+    for extra in [&draft.metadata, &draft.rule_set] {
+        if !extra.is_null() {
+            md5.update(extra.to_string());
+        }
+    }
+
     schemas::frame::uuid_text(md5.finalize().into())
 }
 
-fn index<K: Ord>(all: &mut BTreeMap<K, BTreeSet<Place>>, key: K, place: &Place, is_in: bool) {
-    if is_in {
-        all.entry(key).or_default().insert(place.clone());
-    } else if all.get_mut(&key).is_some_and(|places| places.remove(place) && places.is_empty()) {
-        all.remove(&key);
+#[derive(Clone, Copy)]
+enum IndexChange {
+    Add,
+    Remove,
+}
+
+impl IndexChange {
+    /// No empty set stays behind, so a key is in an index only while a version has it.
+    fn apply<K: Ord>(self, index: &mut BTreeMap<K, BTreeSet<VersionKey>>, key: K, version: &VersionKey) {
+        match self {
+            IndexChange::Add => {
+                index.entry(key).or_default().insert(version.clone());
+            }
+            IndexChange::Remove => {
+                let Some(versions) = index.get_mut(&key) else { return };
+                if versions.remove(version) && versions.is_empty() {
+                    index.remove(&key);
+                }
+            }
+        }
     }
+}
+
+fn json_object(bytes: &[u8]) -> Option<Map<String, Value>> {
+    serde_json::from_slice(bytes).ok()
 }
 
 impl State {
     /// Adds the next record.
     pub fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
-        self.skipped += usize::from(self.try_apply(key, value).is_none());
+        if self.try_apply(key, value).is_none() {
+            self.skipped += 1;
+        }
     }
 
-    fn try_apply(&mut self, spelled: &[u8], value: Option<&[u8]>) -> Option<()> {
-        let (key, object) =
-            (Key::parse(spelled)?, || serde_json::from_slice::<Map<String, Value>>(value?).ok());
+    /// `None` if the record is skipped.
+    fn try_apply(&mut self, key_bytes: &[u8], value: Option<&[u8]>) -> Option<()> {
+        let key = RecordKey::parse(key_bytes)?;
+
         match (&key, value) {
-            (Key::Schema(subject, number), Some(value)) => {
-                let mut v: Version = serde_json::from_slice(value).ok()?;
-                (v.subject, v.of.version) = (subject.clone(), *number);
-                // Two writers gave out one id. As in Confluent's registry the first stays, because records were written with it.
-                if self.holder(v.of.id, subject).is_some_and(|first| first.of.schema != v.of.schema) {
-                    return None;
+            (RecordKey::Schema(subject, number), Some(value)) => {
+                self.insert_version(subject, *number, value)?
+            }
+            (RecordKey::Schema(subject, number), None) => self.remove_version(subject, *number),
+            (RecordKey::Setting(setting, subject), Some(value)) => {
+                let mut members = json_object(value)?;
+                // These three describe the record, not the setting.
+                members.retain(|name, member| {
+                    !member.is_null() && !["subject", "offset", "ts"].contains(&name.as_str())
+                });
+                self.settings.insert((*setting, subject.clone()), members);
+            }
+            (RecordKey::Setting(setting, subject), None) => {
+                self.settings.remove(&(*setting, subject.clone()));
+            }
+            (RecordKey::DeleteSubject(subject), Some(value)) => {
+                let last_deleted = json_object(value)?.get("version")?.as_i64()?;
+                for version in self.subjects.get_mut(subject).into_iter().flat_map(BTreeMap::values_mut) {
+                    if i64::from(version.content.version) <= last_deleted {
+                        Arc::make_mut(version).deleted = true;
+                    }
                 }
-                if v.guid.is_empty() {
-                    v.guid = guid(&v.of);
-                }
-                self.remove(subject, *number);
-                self.index(&v, true);
-                self.highest_id = self.highest_id.max(v.of.id);
-                self.subjects.entry(subject.clone()).or_default().insert(*number, Arc::new(v));
             }
-            (Key::Schema(subject, number), None) => self.remove(subject, *number),
-            (Key::Setting(which, subject), Some(_)) => {
-                let members = object()?
-                    .into_iter()
-                    .filter(|(name, v)| !v.is_null() && !["subject", "offset", "ts"].contains(&&**name));
-                self.settings.insert((*which, subject.clone()), members.collect());
-            }
-            (Key::Setting(which, subject), None) => drop(self.settings.remove(&(*which, subject.clone()))),
-            (Key::DeleteSubject(subject), Some(_)) => {
-                let last = object()?.get("version")?.as_i64()?;
-                let versions = self.subjects.get_mut(subject).into_iter().flat_map(BTreeMap::values_mut);
-                versions
-                    .filter(|v| i64::from(v.of.version) <= last)
-                    .for_each(|v| Arc::make_mut(v).deleted = true);
-            }
-            (Key::ClearSubject(subject), Some(_)) => {
-                let all = self.subjects.values().flat_map(BTreeMap::values);
-                let gone = all.filter(|v| v.deleted && (subject.is_empty() || v.subject == *subject));
-                gone.cloned().collect::<Vec<_>>().iter().for_each(|v| self.remove(&v.subject, v.of.version));
-            }
+            (RecordKey::ClearSubject(subject), Some(_)) => self.forget_soft_deleted(subject),
             _ => {}
         }
-        if matches!(key, Key::Schema(..) | Key::Setting(..)) {
-            self.count(key, spelled, value.map(<[u8]>::len));
+
+        if matches!(key, RecordKey::Schema(..) | RecordKey::Setting(..)) {
+            self.track_key(key, key_bytes, value.map(<[u8]>::len));
         }
         Some(())
     }
 
-    fn count(&mut self, key: Key, spelled: &[u8], size: Option<usize>) {
+    /// `None` if the value is malformed, or its id belongs to another schema.
+    fn insert_version(&mut self, subject: &str, number: i32, value: &[u8]) -> Option<()> {
+        let mut version: Version = serde_json::from_slice(value).ok()?;
+        version.subject = subject.into();
+        version.content.version = number;
+
+        // Two writers gave out one id. As in Confluent's registry the first stays, because records were written with it.
+        let holder = self.holder_of_id(version.content.id, subject);
+        if holder.is_some_and(|first| first.content.schema != version.content.schema) {
+            return None;
+        }
+        if version.guid.is_empty() {
+            version.guid = guid(&version.content);
+        }
+
+        self.remove_version(subject, number);
+        self.update_indexes(&version, IndexChange::Add);
+        self.highest_id = self.highest_id.max(version.content.id);
+        self.subjects.entry(subject.into()).or_default().insert(number, Arc::new(version));
+        Some(())
+    }
+
+    /// An empty subject means all subjects.
+    fn forget_soft_deleted(&mut self, subject: &str) {
+        let deleted: Vec<_> = self
+            .subjects
+            .values()
+            .flat_map(BTreeMap::values)
+            .filter(|version| version.deleted && (subject.is_empty() || version.subject == subject))
+            .cloned()
+            .collect();
+
+        for version in deleted {
+            self.remove_version(&version.subject, version.content.version);
+        }
+    }
+
+    /// Keeps `bytes`, `sizes` and `spellings` up to date after a record. A tombstone has no `value_len`.
+    fn track_key(&mut self, key: RecordKey, key_bytes: &[u8], value_len: Option<usize>) {
         self.bytes -= self.sizes.remove(&key).unwrap_or(0);
-        let Some(size) = size.map(|size| size + 8 * spelled.len() + ENTRY_BYTES) else {
-            if let Some(all) = self.spellings.get_mut(&key) {
-                all.remove(spelled);
+
+        let Some(value_len) = value_len else {
+            if let Some(spellings) = self.spellings.get_mut(&key) {
+                spellings.remove(key_bytes);
             }
             return;
         };
-        if key.bytes() != spelled && self.spellings.entry(key.clone()).or_default().insert(spelled.into()) {
-            self.bytes += spelled.len();
+        if key.bytes() != key_bytes && self.spellings.entry(key.clone()).or_default().insert(key_bytes.into())
+        {
+            self.bytes += key_bytes.len();
         }
+
+        // The key counts several times, because each index has a copy of its subject.
+        let size = value_len + 8 * key_bytes.len() + ENTRY_BYTES;
         self.bytes += size;
         self.sizes.insert(key, size);
     }
 
-    fn index(&mut self, v: &Version, is_in: bool) {
-        let place = (v.subject.clone(), v.of.version);
-        index(&mut self.by_id, v.of.id, &place, is_in);
-        index(&mut self.by_guid, v.guid.clone(), &place, is_in);
-        v.of.references.iter().for_each(|r| index(&mut self.referrers, r.place(&v.subject), &place, is_in));
+    fn update_indexes(&mut self, version: &Version, change: IndexChange) {
+        let key = version.key();
+        change.apply(&mut self.by_id, version.content.id, &key);
+        change.apply(&mut self.by_guid, version.guid.clone(), &key);
+        for reference in &version.content.references {
+            change.apply(&mut self.referrers, reference.target(&version.subject), &key);
+        }
     }
 
-    fn remove(&mut self, subject: &str, number: i32) {
-        let Some(v) = self.subjects.get_mut(subject).and_then(|versions| versions.remove(&number)) else {
+    fn remove_version(&mut self, subject: &str, number: i32) {
+        let Some(version) = self.subjects.get_mut(subject).and_then(|versions| versions.remove(&number))
+        else {
             return;
         };
-        self.index(&v, false);
-        self.digests.remove(&(subject.into(), number));
+
+        self.update_indexes(&version, IndexChange::Remove);
+        self.digests.remove(&VersionKey::new(subject, number));
         if self.subjects.get(subject).is_some_and(BTreeMap::is_empty) {
             self.subjects.remove(subject);
         }
     }
 
     /// The records that delete a key for good.
-    pub(crate) fn tombstones(&self, key: &Key) -> Vec<Record> {
-        let others = self.spellings.get(key).into_iter().flatten().cloned();
-        others.chain([key.bytes()]).map(|key| Record { key, value: None }).collect()
+    pub(crate) fn tombstones(&self, key: &RecordKey) -> Vec<Record> {
+        let other_spellings = self.spellings.get(key).into_iter().flatten().cloned();
+        other_spellings.chain([key.bytes()]).map(|key| Record { key, value: None }).collect()
     }
 
     /// A version that has this id in the context of `subject`.
-    pub(crate) fn holder(&self, id: i32, subject: &str) -> Option<&Arc<Version>> {
-        self.at(self
-            .by_id
-            .get(&id)?
-            .iter()
-            .find(|(other, _)| context_of(other).0 == context_of(subject).0)?)
+    pub(crate) fn holder_of_id(&self, id: i32, subject: &str) -> Option<&Arc<Version>> {
+        let context = context_name(subject);
+        let key = self.by_id.get(&id)?.iter().find(|key| context_name(&key.subject) == context)?;
+        self.version_at(key)
     }
 
-    pub(crate) fn at(&self, (subject, number): &Place) -> Option<&Arc<Version>> {
-        self.subjects.get(subject)?.get(number)
+    pub(crate) fn version_at(&self, key: &VersionKey) -> Option<&Arc<Version>> {
+        self.subjects.get(&key.subject)?.get(&key.number)
     }
 }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::validate::{Effort, FAULTS_MAX};
 use protocol::records::{BatchHeader, Codec, HEADER_LEN, Record, RecordIter};
-use registry::{Answer, Call, Id};
+use registry::{Answer, Call, SchemaId};
 use schemas::Schema;
 use schemas::frame::{Framed, KEY_HEADER, Tag, VALUE_HEADER};
 use std::borrow::Cow;
@@ -137,8 +137,8 @@ pub fn check(
 
 async fn verdict(broker: &Broker, (topic, side, strategy, tag): &Question) -> Verdict {
     let id = match tag {
-        Tag::Id(id) => Id::Number(id.cast_signed(), ".".into()),
-        Tag::Guid(_) | Tag::Glue(_) => Id::Guid(tag.to_string()),
+        Tag::Id(id) => SchemaId::Number(id.cast_signed(), ".".into()),
+        Tag::Guid(_) | Tag::Glue(_) => SchemaId::Guid(tag.to_string()),
     };
     let uses = match ask(broker, &Call::Schema(id.clone())).await {
         Ok(Answer::Found(found)) => found.uses,
@@ -158,7 +158,7 @@ async fn verdict(broker: &Broker, (topic, side, strategy, tag): &Question) -> Ve
             names.into_iter().flatten().flatten().map(subject).collect()
         }
     };
-    if uses.iter().any(|(subject, _, deleted)| !deleted && subjects.contains(subject)) {
+    if uses.iter().any(|used| !used.deleted && subjects.contains(&used.subject)) {
         Verdict::Approved
     } else {
         Verdict::Refused

@@ -16,7 +16,7 @@ use lipno_broker::registry::{self as own, Outage};
 use metadata::SCHEMAS_LEVEL;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
-use registry::{Answer, Call, Id, Shown, Which};
+use registry::{Answer, Call, SchemaId, VersionFilter, VersionSelector};
 use schemas::frame::Tag;
 use schemas::{Format, Source};
 use std::collections::{BTreeMap, BTreeSet};
@@ -196,10 +196,10 @@ impl Lookup {
             _ if self.has_outside() => {
                 return outside::Outside::of(&self.broker, &self.lake.schemas)?.source(&name).await;
             }
-            Name::Tag(Tag::Id(id)) => Call::Source(Id::Number(id.cast_signed(), ".".into())),
-            Name::Tag(tag) => Call::Source(Id::Guid(tag.to_string())),
+            Name::Tag(Tag::Id(id)) => Call::Source(SchemaId::Number(id.cast_signed(), ".".into())),
+            Name::Tag(tag) => Call::Source(SchemaId::Guid(tag.to_string())),
             Name::Subject(subject, version) => {
-                Call::SourceOf(subject, version.map_or(Which::Latest, Which::Number))
+                Call::SourceOf(subject, version.map_or(VersionSelector::Latest, VersionSelector::Number))
             }
         };
         Ok(if let Some(Answer::Source(source)) = self.ask_own(call).await? { Some(source) } else { None })
@@ -208,7 +208,9 @@ impl Lookup {
     async fn fetch_subject(self, subject: String) -> Result<bool, String> {
         match self.has_outside() {
             true => outside::Outside::of(&self.broker, &self.lake.schemas)?.has_subject(&subject).await,
-            false => self.ask_own(Call::Versions(subject, Shown::All)).await.map(|found| found.is_some()),
+            false => {
+                self.ask_own(Call::Versions(subject, VersionFilter::All)).await.map(|found| found.is_some())
+            }
         }
     }
 

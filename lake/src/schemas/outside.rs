@@ -120,7 +120,7 @@ impl<'a> Outside<'a> {
             Name::Subject(subject, None) => format!("subjects/{}/versions/latest", escaped(subject)),
         };
         match (self.get::<Version>(&path).await?, name) {
-            (Some(v), _) if v.of.schema.is_empty() => Err("the answer is not a registry's".into()),
+            (Some(v), _) if v.content.schema.is_empty() => Err("the answer is not a registry's".into()),
             (Some(v), Name::Subject(subject, _)) => Ok(Some(Version { subject: subject.clone(), ..v })),
             (found, _) => Ok(found),
         }
@@ -134,20 +134,21 @@ impl<'a> Outside<'a> {
 
     pub async fn source(&self, name: &Name) -> Result<Option<Source>, String> {
         let Some(root) = self.version(name).await? else { return Ok(None) };
-        let (mut source, mut seen) = (Source::new(root.of.schema_type, &root.of.schema), BTreeSet::new());
+        let (mut source, mut seen) =
+            (Source::new(root.content.schema_type, &root.content.schema), BTreeSet::new());
         // Each schema with the references that were not followed yet. It is added after all of them.
         let mut open = vec![(String::new(), root)];
         while let Some((own, mut v)) = open.pop() {
-            if v.of.references.is_empty() {
-                source.imports.extend((!open.is_empty()).then_some((own, v.of.schema)));
+            if v.content.references.is_empty() {
+                source.imports.extend((!open.is_empty()).then_some((own, v.content.schema)));
                 continue;
             }
-            let r = v.of.references.remove(0);
+            let r = v.content.references.remove(0);
             let subject = qualified(&r.subject, &v.subject);
             open.push((own, v));
             // Parsing refuses a source that is too large, and says so in the rows.
             if seen.len() <= IMPORTS_MAX
-                && source.bytes() + open.iter().map(|(_, v)| v.of.schema.len()).sum::<usize>()
+                && source.bytes() + open.iter().map(|(_, v)| v.content.schema.len()).sum::<usize>()
                     <= 2 * SOURCE_BYTES_MAX
                 && seen.insert(r.name.clone())
             {

@@ -106,7 +106,13 @@ async fn list(client: &Client, subject: Option<String>) -> Result<String, String
     all.retain(|v| subject.as_ref().is_none_or(|subject| v.subject == *subject));
     let width = all.iter().map(|v| v.subject.chars().count()).fold("SUBJECT".len(), usize::max);
     let line = |v: &Version| {
-        format!("{:width$}  {:>7}  {:>6}  {}\n", v.subject, v.of.version, v.of.id, v.of.schema_type.name())
+        format!(
+            "{:width$}  {:>7}  {:>6}  {}\n",
+            v.subject,
+            v.content.version,
+            v.content.id,
+            v.content.schema_type.name()
+        )
     };
     Ok(match all.is_empty() {
         true => "no subjects\n".into(),
@@ -124,8 +130,8 @@ async fn diff(client: &Client, subject: &str, from: Option<i32>, to: Option<i32>
         .or(all.into_iter().rfind(|n| *n < to))
         .ok_or_else(|| format!("{subject} has no version before {to}"))?;
     let (old, new) = (
-        readable(&version(client, subject, from).await?.of),
-        readable(&version(client, subject, to).await?.of),
+        readable(&version(client, subject, from).await?.content),
+        readable(&version(client, subject, to).await?.content),
     );
     let lines: String =
         differences(&old, &new).iter().map(|(mark, line)| format!("{mark} {line}\n")).collect();
@@ -175,7 +181,7 @@ impl SchemaArgs {
                 list(&remote.client(&configs.after(before)).await?, subject).await
             }
             What::Show { subject, version: which, configs } => Ok(readable(
-                &version(&remote.client(&configs.after(before)).await?, &subject, which).await?.of,
+                &version(&remote.client(&configs.after(before)).await?, &subject, which).await?.content,
             ) + "\n"),
             What::Diff { subject, from, to, configs } => {
                 diff(&remote.client(&configs.after(before)).await?, &subject, from, to).await

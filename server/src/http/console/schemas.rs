@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use lipno_broker::browse::{Content, Message};
 use lipno_broker::topics::TopicEntry;
-use registry::{Answer as Told, Call, Setting, Shown, Version, Which};
+use registry::{Answer as Told, Call, Setting, Version, VersionFilter, VersionSelector};
 use schemas::frame::{Framed, KEY_HEADER, VALUE_HEADER};
 use schemas::tape::Tape;
 use serde_json::{Value, json};
@@ -35,8 +35,8 @@ async fn ask(caller: &Caller, call: Call) -> Result<Told, Failure> {
     lipno_broker::registry::ask(&caller.broker, &call).await.map_err(failed)
 }
 
-async fn version(caller: &Caller, subject: &str, which: Which) -> Result<Arc<Version>, Failure> {
-    match ask(caller, Call::Version(subject.into(), which, Shown::Living)).await? {
+async fn version(caller: &Caller, subject: &str, which: VersionSelector) -> Result<Arc<Version>, Failure> {
+    match ask(caller, Call::Version(subject.into(), which, VersionFilter::Living)).await? {
         Told::Versions(mut all) => all.pop(),
         _ => None,
     }
@@ -44,7 +44,7 @@ async fn version(caller: &Caller, subject: &str, which: Which) -> Result<Arc<Ver
 }
 
 pub(super) async fn list(Extension(caller): Extension<Caller>, q: Params) -> Answer {
-    let mut all = if let Told::Subjects(all) = ask(&caller, Call::Subjects(Shown::Living)).await? {
+    let mut all = if let Told::Subjects(all) = ask(&caller, Call::Subjects(VersionFilter::Living)).await? {
         all
     } else {
         Vec::new()
@@ -54,10 +54,10 @@ pub(super) async fn list(Extension(caller): Extension<Caller>, q: Params) -> Ans
     let page = q.page(&all)?;
     let one = async |(subject, n): &(String, i32)| {
         let (v, topic) = (
-            version(&caller, subject, Which::Number(*n)).await.ok(),
+            version(&caller, subject, VersionSelector::Number(*n)).await.ok(),
             Some(registry::topic_of(subject)).filter(|name| image.topic(name).is_some()),
         );
-        json!({ "name": subject, "version": n, "topic": topic, "id": v.as_ref().map(|v| v.of.id), "format": v.map(|v| v.of.schema_type) })
+        json!({ "name": subject, "version": n, "topic": topic, "id": v.as_ref().map(|v| v.content.id), "format": v.map(|v| v.content.schema_type) })
     };
     let subjects = page.with(futures::future::join_all(page.items.iter().map(one)).await.into_iter());
     Ok(Json(json!({
@@ -73,25 +73,35 @@ pub(super) async fn one(
     q: Params,
 ) -> Answer {
     let subject = plain(&subject);
-    let v = version(&caller, subject, q.number("version")?.map_or(Which::Latest, Which::Number)).await?;
-    let all = if let Told::Numbers(all) = ask(&caller, Call::Versions(subject.into(), Shown::Living)).await? {
+    let v = version(
+        &caller,
+        subject,
+        q.number("version")?.map_or(VersionSelector::Latest, VersionSelector::Number),
+    )
+    .await?;
+    let all = if let Told::Numbers(all) =
+        ask(&caller, Call::Versions(subject.into(), VersionFilter::Living)).await?
+    {
         all
     } else {
         Vec::new()
     };
-    let against = q.number("against")?.or(all.iter().copied().rfind(|n| *n < v.of.version));
+    let against = q.number("against")?.or(all.iter().copied().rfind(|n| *n < v.content.version));
     let (text, old) = match against {
-        Some(n) => (readable(&v.of), readable(&version(&caller, subject, Which::Number(n)).await?.of)),
-        None => (readable(&v.of), String::new()),
+        Some(n) => (
+            readable(&v.content),
+            readable(&version(&caller, subject, VersionSelector::Number(n)).await?.content),
+        ),
+        None => (readable(&v.content), String::new()),
     };
     let config =
         ask(&caller, Call::Setting { which: Setting::Config, subject: subject.into(), inherited: true })
             .await?;
     Ok(Json(json!({
-        "version": v.of.version,
-        "id": v.of.id,
-        "format": v.of.schema_type,
-        "references": v.of.references,
+        "version": v.content.version,
+        "id": v.content.id,
+        "format": v.content.schema_type,
+        "references": v.content.references,
         "versions": all,
         "compatibility": if let Told::Setting(config) = &config { config.get("compatibilityLevel") } else { None },
         "against": against,

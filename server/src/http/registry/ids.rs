@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use lipno_broker::security::Op;
 use parking_lot::Mutex;
-use registry::{Answer, Call, Failure, Found, Id, code, context_of, topic_of};
+use registry::{Answer, Call, Failure, FoundSchema, SchemaId, code, context_of, topic_of};
 use schemas::Format;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -21,15 +21,15 @@ const WAIT: Duration = Duration::from_millis(500);
 
 /// The answers, and their bytes.
 #[derive(Default)]
-pub struct Cache(Mutex<(BTreeMap<Id, Arc<Found>>, usize)>);
+pub struct Cache(Mutex<(BTreeMap<SchemaId, Arc<FoundSchema>>, usize)>);
 
-fn bytes(found: &Found) -> usize {
-    let subjects = found.uses.iter().map(|(subject, ..)| subject).chain(&found.referrers);
-    1_024 + found.schema.of.schema.len() + subjects.map(|subject| subject.len() + 64).sum::<usize>()
+fn bytes(found: &FoundSchema) -> usize {
+    let subjects = found.uses.iter().map(|used| &used.subject).chain(&found.referrers);
+    1_024 + found.schema.content.schema.len() + subjects.map(|subject| subject.len() + 64).sum::<usize>()
 }
 
 impl Cache {
-    fn set(&self, id: Id, found: Option<&Arc<Found>>) {
+    fn set(&self, id: SchemaId, found: Option<&Arc<FoundSchema>>) {
         let (all, size) = &mut *self.0.lock();
         *size -= all.remove(&id).map_or(0, |had| bytes(&had));
         *size += found.map_or(0, |found| bytes(found));
@@ -43,11 +43,11 @@ impl Cache {
 }
 
 /// The schema that the path names, if the caller may see a subject that has it or refers to it.
-async fn find(cache: &Cache, a: &Asked) -> Result<Arc<Found>, Refused> {
+async fn find(cache: &Cache, a: &Asked) -> Result<Arc<FoundSchema>, Refused> {
     let context = context_of(plain(a.q.text("subject").unwrap_or_default())).0.into();
     let (id, name) = match a.other.as_ref().ok_or_else(mismatch)? {
-        (key, guid) if key == "guid" => (Some(Id::Guid(guid.to_ascii_lowercase())), guid),
-        (_, number) => (number.parse().ok().map(|number| Id::Number(number, context)), number),
+        (key, guid) if key == "guid" => (Some(SchemaId::Guid(guid.to_ascii_lowercase())), guid),
+        (_, number) => (number.parse().ok().map(|number| SchemaId::Number(number, context)), number),
     };
     let missing = || Failure::new(code::NO_SCHEMA, format!("Schema {name} not found"));
     let id = id.ok_or_else(missing)?;
@@ -67,7 +67,7 @@ async fn find(cache: &Cache, a: &Asked) -> Result<Arc<Found>, Refused> {
     if !found
         .uses
         .iter()
-        .map(|(subject, ..)| subject)
+        .map(|used| &used.subject)
         .chain(&found.referrers)
         .any(|subject| sees(&a.caller, subject))
     {
@@ -94,15 +94,15 @@ pub async fn schema(State(cache): State<Arc<Cache>>, a: Asked) -> Reply {
 pub async fn text(State(cache): State<Arc<Cache>>, a: Asked) -> Reply {
     Ok(super::text(
         StatusCode::OK,
-        formatted(&a.caller, &a.q, &find(&cache, &a).await?.schema).await?.of.schema,
+        formatted(&a.caller, &a.q, &find(&cache, &a).await?.schema).await?.content.schema,
     ))
 }
 
 async fn uses(cache: &Cache, a: &Asked) -> Result<Vec<(String, i32)>, Refused> {
     let all = find(cache, a).await?.uses.clone().into_iter();
     Ok(all
-        .filter(|(subject, _, deleted)| shown(&a.q).has(*deleted) && sees(&a.caller, subject))
-        .map(|(subject, n, _)| (subject, n))
+        .filter(|used| shown(&a.q).includes(used.deleted) && sees(&a.caller, &used.subject))
+        .map(|used| (used.subject, used.version))
         .collect())
 }
 

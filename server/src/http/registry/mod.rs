@@ -25,7 +25,7 @@ use lipno_broker::broker::Broker;
 use lipno_broker::limits::HTTP_BODY_BYTES_MAX;
 use lipno_broker::security::{Kind, Op};
 use protocol::ErrorCode;
-use registry::{Answer, Call, Failure, Shown, Version, code, topic_of};
+use registry::{Answer, Call, Failure, Version, VersionFilter, code, topic_of};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -158,11 +158,11 @@ fn flag(q: &Params, name: &'static str) -> bool {
     q.text(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
 }
 
-fn shown(q: &Params) -> Shown {
+fn shown(q: &Params) -> VersionFilter {
     match () {
-        () if flag(q, "deletedOnly") => Shown::Deleted,
-        () if flag(q, "deleted") => Shown::All,
-        () => Shown::Living,
+        () if flag(q, "deletedOnly") => VersionFilter::Deleted,
+        () if flag(q, "deleted") => VersionFilter::All,
+        () => VersionFilter::Living,
     }
 }
 
@@ -182,15 +182,16 @@ fn version(v: &Version) -> Value {
 /// The version with its schema in the `format` that is asked for.
 async fn formatted(caller: &Caller, q: &Params, v: &Version) -> Result<Version, Refused> {
     let mut v = v.clone();
-    if q.text("format") == Some("serialized") && v.of.schema_type == schemas::Format::Protobuf {
-        let Answer::Source(source) = ask(caller, &Call::Source(registry::Id::Guid(v.guid.clone()))).await?
+    if q.text("format") == Some("serialized") && v.content.schema_type == schemas::Format::Protobuf {
+        let Answer::Source(source) =
+            ask(caller, &Call::Source(registry::SchemaId::Guid(v.guid.clone()))).await?
         else {
             return Err(mismatch());
         };
         let parsed =
             tokio::task::spawn_blocking(move || schemas::Schema::parse(&source).map(|s| s.descriptor()))
                 .await;
-        v.of.schema = parsed
+        v.content.schema = parsed
             .map_err(|_| mismatch())?
             .map_err(|why| Failure::new(code::INVALID_SCHEMA, why))?
             .unwrap_or_default();

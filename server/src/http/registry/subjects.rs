@@ -13,7 +13,10 @@ use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use lipno_broker::security::Op;
-use registry::{Answer, Call, Draft, Failure, Shown, Version, Which, code, context_of, qualified, topic_of};
+use registry::{
+    Answer, Call, Draft, Failure, Version, VersionFilter, VersionSelector, code, context_of, qualified,
+    topic_of,
+};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,7 +25,7 @@ use std::sync::Arc;
 pub struct Asked {
     pub caller: Caller,
     pub subject: String,
-    version: Option<Which>,
+    version: Option<VersionSelector>,
     /// The path's other part: an id or a GUID.
     pub other: Option<(String, String)>,
     pub q: Params,
@@ -45,8 +48,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Asked {
                     return Err(Failure::new(code::INVALID_SUBJECT, "The subject is empty").into());
                 }
                 ("subject", ..) => asked.subject = plain(value).into(),
-                ("version", "latest" | "-1", _) => asked.version = Some(Which::Latest),
-                ("version", _, Ok(n @ 1..)) => asked.version = Some(Which::Number(n)),
+                ("version", "latest" | "-1", _) => asked.version = Some(VersionSelector::Latest),
+                ("version", _, Ok(n @ 1..)) => asked.version = Some(VersionSelector::Number(n)),
                 ("version", ..) => {
                     let why = format!(
                         "The specified version '{value}' is not a valid version id. Allowed values are between [1, 2^31-1] and the string \"latest\""
@@ -71,7 +74,11 @@ impl Asked {
     }
 
     async fn named(&self) -> Result<Version, Refused> {
-        let call = Call::Version(self.subject.clone(), self.version.unwrap_or(Which::Latest), shown(&self.q));
+        let call = Call::Version(
+            self.subject.clone(),
+            self.version.unwrap_or(VersionSelector::Latest),
+            shown(&self.q),
+        );
         self.only(ask(&self.caller, &call).await?).await
     }
 
@@ -141,7 +148,7 @@ pub async fn one(a: Asked) -> Reply {
 }
 
 pub async fn text(a: Asked) -> Reply {
-    Ok(super::text(StatusCode::OK, a.named().await?.of.schema))
+    Ok(super::text(StatusCode::OK, a.named().await?.content.schema))
 }
 
 pub async fn with_metadata(a: Asked) -> Reply {
@@ -150,7 +157,7 @@ pub async fn with_metadata(a: Asked) -> Reply {
             .await?,
     )?;
     let has = |v: &Version, (key, value)| {
-        v.of.metadata.get("properties").and_then(|all| all.get(key)).is_some_and(|own| own == value)
+        v.content.metadata.get("properties").and_then(|all| all.get(key)).is_some_and(|own| own == value)
     };
     let found = all
         .iter()
@@ -161,16 +168,17 @@ pub async fn with_metadata(a: Asked) -> Reply {
 
 pub async fn referrers(a: Asked) -> Reply {
     let all = versions_of(
-        ask(&a.caller, &Call::Referrers(a.subject.clone(), a.version.unwrap_or(Which::Latest))).await?,
+        ask(&a.caller, &Call::Referrers(a.subject.clone(), a.version.unwrap_or(VersionSelector::Latest)))
+            .await?,
     )?;
-    ok(json!(BTreeSet::from_iter(all.iter().filter(|v| sees(&a.caller, &v.subject)).map(|v| v.of.id))))
+    ok(json!(BTreeSet::from_iter(all.iter().filter(|v| sees(&a.caller, &v.subject)).map(|v| v.content.id))))
 }
 
 pub async fn lookup(a: Asked, sent: Body) -> Reply {
     let (subject, normalize, shown) = (
         a.subject.clone(),
         flag(&a.q, "normalize"),
-        if flag(&a.q, "deleted") { Shown::All } else { Shown::Living },
+        if flag(&a.q, "deleted") { VersionFilter::All } else { VersionFilter::Living },
     );
     let call = Call::Lookup { subject, draft: a.draft(sent).await?, normalize, shown };
     ok(version(&a.only(ask(&a.caller, &call).await?).await?))
