@@ -3,191 +3,317 @@
 //! Invariant: a node and the type of its values have the same number, and the whole value has number 0.
 
 use crate::DEPTH_MAX;
-use crate::json::{Json, Parser};
-use crate::logical::{Base, Logical};
-use crate::schema::{Body, Schema, TEXT_BYTES_MAX};
-use crate::tape::{Cell, Children, Fault, Tape};
-use crate::types::{Field, Type, Types};
+use crate::json::{Json, JsonParser};
+use crate::logical::{BaseType, LogicalType};
+use crate::schema::{ParsedSchema, Schema, TEXT_BYTES_MAX};
+use crate::tape::{Cell, Children, DecodeError, Tape};
+use crate::types::{Field, Type, TypeId, Types};
+use crate::wire::TOO_DEEP;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The most schemas that are remembered.
-const KEPT_MAX: usize = 16;
-const NO_FIT: Fault = "the payload does not fit its schema";
+const CACHED_MAX: usize = 16;
+const MISMATCH: DecodeError = "the payload does not fit its schema";
 
-/// How each node is written in JSON, and what that means.
-pub struct Connect(Vec<(Type, Logical)>);
+/// One type in a schema.
+struct Node {
+    /// How its values are written in JSON.
+    encoding: Type,
+    logical: LogicalType,
+}
 
-impl Connect {
-    fn add(&mut self, ty: Type, logical: Logical) -> u32 {
-        self.0.push((ty, logical));
-        self.0.len() as u32 - 1
+impl Node {
+    fn plain(encoding: Type) -> Node {
+        Node { encoding, logical: LogicalType::Plain }
     }
 
-    fn node(&mut self, json: &Json<'_>) -> Result<u32, Fault> {
-        let (id, name) = (self.add(Type::Json, Logical::Plain), json.text_of("name").unwrap_or_default());
-        let mut inner = |key| self.node(json.get(key).unwrap_or(&Json::Null));
-        let (ty, base) = match json.text_of("type").ok_or("its schema has no type")? {
-            "boolean" => (Type::Boolean, None),
-            "int8" | "int16" | "int32" => (Type::Int, Some(Base::Integer)),
-            "int64" => (Type::Long, Some(Base::Integer)),
-            "float" | "float32" => (Type::Float, None),
-            "double" | "float64" => (Type::Double, None),
-            "string" => (Type::String, Some(Base::Text)),
-            "bytes" => (Type::Binary, Some(Base::Bytes)),
-            "array" => (Type::List(inner("items")?), None),
-            "map" => (Type::Map(inner("values")?), None),
-            "struct" => {
-                let (mut fields, mut names) = (Vec::new(), BTreeSet::new());
-                for field in json.get("fields").map_or(&[][..], Json::items) {
-                    let name = field.text_of("field").filter(|name| names.insert(*name));
-                    fields.push(Field {
-                        name: name.ok_or("a field has no name of its own")?.into(),
-                        ty: self.node(field)?,
-                    });
-                }
-                let base = fields.iter().map(|f| &f.name).eq(["scale", "value"]).then_some(Base::Struct);
-                (Type::Struct(fields), base)
-            }
-            _ => return Err("its schema has an unknown type"),
-        };
-        let number = |key| json.get("parameters")?.get(key)?.number();
-        let logical =
-            base.map(|base| Logical::named(name, base, number("connect.decimal.precision"), number("scale")));
-        self.0
-            .get_mut(id as usize)
-            .into_iter()
-            .for_each(|node| *node = (ty.clone(), logical.unwrap_or_default()));
-        Ok(id)
-    }
-
-    fn schema(self) -> Schema {
-        let of = |(ty, logical): &(Type, Logical)| match ty {
+    fn value_type(&self) -> Type {
+        match &self.encoding {
+            // Parquet has no struct without fields, so such a value is `true`.
             Type::Struct(fields) if fields.is_empty() => Type::Boolean,
-            ty => logical.ty(ty.clone()),
-        };
-        Schema { types: Types::new(self.0.iter().map(of).collect()), body: Body::Connect(self) }
-    }
-
-    fn cell(&self, id: u32, json: &Json<'_>, tape: &mut Tape, depth: usize) -> Result<Cell, Fault> {
-        let (ty, logical) =
-            self.0.get(id as usize).filter(|_| depth <= DEPTH_MAX).ok_or("it is nested too deeply")?;
-        let mut children = Children::default();
-        match (ty, json) {
-            (_, Json::Null) => Ok(Cell::Null),
-            (Type::Boolean, Json::Bool(v)) => Ok(Cell::Bool(*v)),
-            (Type::Int, Json::Number(_)) => {
-                tape.integer(*logical, json.number::<i32>().ok_or(NO_FIT)?.into())
-            }
-            (Type::Long, Json::Number(_)) => tape.integer(*logical, json.number().ok_or(NO_FIT)?),
-            // Numbers that are not finite come as strings.
-            (Type::Float, _) => json.number().map(Cell::Float).ok_or(NO_FIT),
-            (Type::Double, _) => json.number().map(Cell::Double).ok_or(NO_FIT),
-            (Type::String, Json::Text(text)) => tape.string(*logical, text.as_bytes()),
-            (Type::String, _) if *logical == Logical::Plain => tape.keep_text(&json.to_string()),
-            (Type::Binary, Json::Text(text)) => {
-                tape.binary(*logical, &BASE64.decode(&**text).map_err(|_| NO_FIT)?)
-            }
-            (Type::Binary, Json::Number(digits)) => numeric(*logical, digits, tape),
-            (Type::Struct(fields), Json::Object(_)) if fields.is_empty() => Ok(Cell::Bool(true)),
-            (Type::Struct(fields), Json::Object(members)) => {
-                let (first, mut by_name, mut found) = (tape.reserve(fields.len())?, None, 0);
-                for (n, field) in fields.iter().enumerate() {
-                    let value = members
-                        .get(n)
-                        .filter(|(key, _)| *key == field.name)
-                        .map(|(_, value)| value)
-                        .or_else(|| {
-                            let all =
-                                || BTreeMap::from_iter(members.iter().map(|(key, value)| (&**key, value)));
-                            by_name.get_or_insert_with(all).get(&*field.name).copied()
-                        });
-                    found += usize::from(value.is_some());
-                    let cell = self.cell(field.ty, value.unwrap_or(&Json::Null), tape, depth + 1)?;
-                    tape.set(first + n as u32, cell);
-                }
-                tape.is_lossy |= found < members.len();
-                match logical {
-                    Logical::VariableDecimal => tape.variable_decimal(tape.get(first), tape.get(first + 1)),
-                    _ => Ok(Cell::Struct(id, first)),
-                }
-            }
-            (Type::List(node), Json::Array(items)) => {
-                for item in items {
-                    self.cell(*node, item, tape, depth + 1)
-                        .and_then(|cell| tape.append(&mut children, cell))?;
-                }
-                Ok(Cell::List(children))
-            }
-            // A map whose keys are no strings is an array of pairs.
-            (Type::Map(node), Json::Object(_) | Json::Array(_)) => {
-                let pairs = json.items().iter().map(|pair| match pair.items() {
-                    [key, value] => {
-                        Ok((key.text().map_or_else(|| key.to_string(), String::from).into(), value))
-                    }
-                    _ => Err(NO_FIT),
-                });
-                for entry in json.members().iter().map(|(key, value)| Ok((key.clone(), value))).chain(pairs) {
-                    let (key, value) = entry?;
-                    tape.keep_text(&key).and_then(|key| tape.append(&mut children, key))?;
-                    self.cell(*node, value, tape, depth + 1)
-                        .and_then(|cell| tape.append(&mut children, cell))?;
-                }
-                tape.map(children)
-            }
-            _ => Err(NO_FIT),
+            encoding => self.logical.value_type(encoding.clone()),
         }
     }
 }
 
+#[derive(Default)]
+pub struct ConnectSchema {
+    nodes: Vec<Node>,
+}
+
+impl ConnectSchema {
+    /// The schema of an object with these keys and types. Of equal keys the first counts.
+    fn of_members(members: &[(&str, Type)]) -> ConnectSchema {
+        let mut names = BTreeSet::new();
+        let distinct = Vec::from_iter(members.iter().filter(|(name, _)| names.insert(*name)));
+
+        let fields = (1..).zip(&distinct).map(|(ty, (name, _))| Field { name: name.to_string(), ty });
+        let field_types = distinct.iter().map(|(_, ty)| ty.clone());
+        let types = [Type::Struct(fields.collect())].into_iter().chain(field_types);
+        ConnectSchema { nodes: types.map(Node::plain).collect() }
+    }
+
+    fn parse_node(&mut self, json: &Json<'_>) -> Result<TypeId, DecodeError> {
+        // A node takes its number before its children do, so that the whole value has 0.
+        let id = self.nodes.len();
+        self.nodes.push(Node::plain(Type::Json));
+
+        let child = |key| json.get(key).unwrap_or(&Json::Null);
+        let encoding = match json.text_of("type").ok_or("its schema has no type")? {
+            "boolean" => Type::Boolean,
+            "int8" | "int16" | "int32" => Type::Int,
+            "int64" => Type::Long,
+            "float" | "float32" => Type::Float,
+            "double" | "float64" => Type::Double,
+            "string" => Type::String,
+            "bytes" => Type::Binary,
+            "array" => Type::List(self.parse_node(child("items"))?),
+            "map" => Type::Map(self.parse_node(child("values"))?),
+            "struct" => Type::Struct(self.parse_fields(child("fields").items())?),
+            _ => return Err("its schema has an unknown type"),
+        };
+
+        if let Some(node) = self.nodes.get_mut(id) {
+            *node = Node { logical: logical_type(json, &encoding), encoding };
+        }
+        Ok(id as TypeId)
+    }
+
+    fn parse_fields(&mut self, declarations: &[Json<'_>]) -> Result<Vec<Field>, DecodeError> {
+        let mut fields = Vec::new();
+        let mut names = BTreeSet::new();
+        for json in declarations {
+            let name = json
+                .text_of("field")
+                .filter(|name| names.insert(*name))
+                .ok_or("a field has no name of its own")?;
+            fields.push(Field { name: name.into(), ty: self.parse_node(json)? });
+        }
+        Ok(fields)
+    }
+
+    fn into_schema(self) -> Schema {
+        let types = Types::new(self.nodes.iter().map(Node::value_type).collect());
+        Schema { types, parsed: ParsedSchema::Connect(self) }
+    }
+
+    fn read_cell(
+        &self,
+        id: TypeId,
+        json: &Json<'_>,
+        tape: &mut Tape,
+        depth: usize,
+    ) -> Result<Cell, DecodeError> {
+        if depth > DEPTH_MAX {
+            return Err(TOO_DEEP);
+        }
+        let node = self.nodes.get(id as usize).ok_or(TOO_DEEP)?;
+        let logical = node.logical;
+
+        match (&node.encoding, json) {
+            (_, Json::Null) => Ok(Cell::Null),
+            (Type::Boolean, Json::Bool(value)) => Ok(Cell::Bool(*value)),
+            (Type::Int, Json::Number(_)) => {
+                tape.integer_cell(logical, json.number::<i32>().ok_or(MISMATCH)?.into())
+            }
+            (Type::Long, Json::Number(_)) => tape.integer_cell(logical, json.number().ok_or(MISMATCH)?),
+            // Numbers that are not finite come as strings.
+            (Type::Float, _) => json.number().map(Cell::Float).ok_or(MISMATCH),
+            (Type::Double, _) => json.number().map(Cell::Double).ok_or(MISMATCH),
+            (Type::String, Json::Text(text)) => tape.string_cell(logical, text.as_bytes()),
+            (Type::String, _) if logical == LogicalType::Plain => tape.store_text(&json.to_string()),
+            (Type::Binary, Json::Text(text)) => {
+                tape.binary_cell(logical, &BASE64.decode(&**text).map_err(|_| MISMATCH)?)
+            }
+            (Type::Binary, Json::Number(digits)) => numeric_decimal_cell(logical, digits, tape),
+            (Type::Struct(fields), Json::Object(_)) if fields.is_empty() => Ok(Cell::Bool(true)),
+            (Type::Struct(fields), Json::Object(members)) => {
+                let first_place = self.read_fields(fields, members, tape, depth)?;
+                match logical {
+                    LogicalType::VariableDecimal => {
+                        let scale = tape.get(first_place);
+                        let unscaled = tape.get(first_place + 1);
+                        tape.variable_decimal_cell(scale, unscaled)
+                    }
+                    _ => Ok(Cell::Struct(id, first_place)),
+                }
+            }
+            (Type::List(item_type), Json::Array(items)) => {
+                let mut children = Children::default();
+                for item in items {
+                    let cell = self.read_cell(*item_type, item, tape, depth + 1)?;
+                    tape.append_child(&mut children, cell)?;
+                }
+                Ok(Cell::List(children))
+            }
+            (Type::Map(value_type), Json::Object(_) | Json::Array(_)) => {
+                self.read_map(*value_type, json, tape, depth)
+            }
+            _ => Err(MISMATCH),
+        }
+    }
+
+    /// Reads the fields of a struct into neighbouring places, and returns the first of those.
+    fn read_fields(
+        &self,
+        fields: &[Field],
+        members: &[(Cow<'_, str>, Json<'_>)],
+        tape: &mut Tape,
+        depth: usize,
+    ) -> Result<u32, DecodeError> {
+        let first_place = tape.reserve(fields.len())?;
+        let index_members = || BTreeMap::from_iter(members.iter().map(|(key, value)| (&**key, value)));
+        let mut by_name = None;
+        let mut matched = 0;
+
+        for (index, field) in fields.iter().enumerate() {
+            // Connect writes members in the order of the fields, so the map is seldom built.
+            let value = match members.get(index) {
+                Some((key, value)) if *key == field.name => Some(value),
+                _ => by_name.get_or_insert_with(index_members).get(&*field.name).copied(),
+            };
+            matched += usize::from(value.is_some());
+
+            let cell = self.read_cell(field.ty, value.unwrap_or(&Json::Null), tape, depth + 1)?;
+            tape.set(first_place + index as u32, cell);
+        }
+
+        tape.is_lossy |= matched < members.len();
+        Ok(first_place)
+    }
+
+    /// A map is an object, or an array of pairs if its keys are no strings.
+    fn read_map(
+        &self,
+        value_type: TypeId,
+        json: &Json<'_>,
+        tape: &mut Tape,
+        depth: usize,
+    ) -> Result<Cell, DecodeError> {
+        let mut children = Children::default();
+        let mut add_entry = |key: &str, value: &Json<'_>| {
+            let key = tape.store_text(key)?;
+            tape.append_child(&mut children, key)?;
+            let value = self.read_cell(value_type, value, tape, depth + 1)?;
+            tape.append_child(&mut children, value)
+        };
+
+        for (key, value) in json.members() {
+            add_entry(key, value)?;
+        }
+        for pair in json.items() {
+            match pair.items() {
+                [Json::Text(key), value] => add_entry(key, value)?,
+                [key, value] => add_entry(&key.to_string(), value)?,
+                _ => return Err(MISMATCH),
+            }
+        }
+
+        tape.finish_map(children)
+    }
+}
+
+/// What the `name` and the `parameters` of a schema make of its encoding.
+fn logical_type(json: &Json<'_>, encoding: &Type) -> LogicalType {
+    let base = match encoding {
+        Type::Int | Type::Long => BaseType::Integer,
+        Type::String => BaseType::Text,
+        Type::Binary => BaseType::Bytes,
+        Type::Struct(fields) if fields.iter().map(|field| &field.name).eq(["scale", "value"]) => {
+            BaseType::Struct
+        }
+        _ => return LogicalType::Plain,
+    };
+
+    let name = json.text_of("name").unwrap_or_default();
+    let parameter = |key| json.get("parameters")?.get(key)?.number();
+    LogicalType::named(name, base, parameter("connect.decimal.precision"), parameter("scale"))
+}
+
 /// A decimal that is written as a number (`decimal.format=NUMERIC`).
-fn numeric(logical: Logical, text: &str, tape: &mut Tape) -> Result<Cell, Fault> {
-    let scale = match (logical, logical.ty(Type::Binary)) {
-        (_, Type::Decimal(_, scale)) => i64::from(scale),
-        (Logical::Decimal(..), _) => return tape.keep_text(text),
-        _ => return Err(NO_FIT),
-    };
-    let unscaled = || {
-        let (digits, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-        let power = scale + i64::from(exponent.parse::<i32>().ok()?) - fraction.len() as i64;
-        let (v, ten) = (
-            format!("{whole}{fraction}").parse::<i128>().ok()?,
-            10_i128.checked_pow(power.abs().try_into().ok()?)?,
-        );
-        if power < 0 { (v % ten == 0).then_some(v / ten) } else { v.checked_mul(ten) }
-    };
-    unscaled().map_or(Ok(Cell::Unfit("it has more digits than its schema")), |v| {
-        tape.binary(logical, &v.to_be_bytes())
-    })
+fn numeric_decimal_cell(logical: LogicalType, text: &str, tape: &mut Tape) -> Result<Cell, DecodeError> {
+    if !matches!(logical, LogicalType::Decimal { .. }) {
+        return Err(MISMATCH);
+    }
+    // A decimal that no column can hold stays text.
+    let Type::Decimal(_, scale) = logical.value_type(Type::Binary) else { return tape.store_text(text) };
+
+    match parse_unscaled(text, scale.into()) {
+        Some(unscaled) => tape.binary_cell(logical, &unscaled.to_be_bytes()),
+        None => Ok(Cell::Unfit("it has more digits than its schema")),
+    }
+}
+
+/// A JSON number times 10 to the `scale`, if that is a whole number of 128 bits.
+fn parse_unscaled(text: &str, scale: i64) -> Option<i128> {
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let power = scale + i64::from(exponent.parse::<i32>().ok()?) - fraction.len() as i64;
+
+    let digits = format!("{whole}{fraction}").parse::<i128>().ok()?;
+    let factor = 10_i128.checked_pow(power.abs().try_into().ok()?)?;
+    if power < 0 { (digits % factor == 0).then_some(digits / factor) } else { digits.checked_mul(factor) }
+}
+
+/// The type of a member of a flat object. Null says nothing about it.
+fn infer_type(json: &Json<'_>) -> Option<Type> {
+    match json {
+        Json::Null => None,
+        Json::Bool(_) => Some(Type::Boolean),
+        Json::Number(_) if json.number::<i64>().is_some() => Some(Type::Long),
+        // A double could lose digits of a longer number.
+        Json::Number(digits) if digits.len() <= 15 => Some(Type::Double),
+        _ => Some(Type::String),
+    }
+}
+
+struct CachedSchema {
+    /// The schema's JSON, which begins with `{`, or the keys and types of a flat object, which begin with `[`.
+    text: String,
+    schema: Arc<Schema>,
 }
 
 /// Decodes values that bring their own types. It remembers the last schemas, because one is often ten times as long as its
 /// payload. Values with equal types get the same `Arc` meanwhile.
 #[derive(Default)]
-pub struct Inline(Vec<(String, Arc<Schema>)>);
+pub struct InlineDecoder {
+    /// The newest first.
+    cache: Vec<CachedSchema>,
+}
 
-impl Inline {
-    fn keep(&mut self, text: &str, connect: Connect) -> Arc<Schema> {
-        let schema = Arc::new(connect.schema());
-        self.0.truncate(KEPT_MAX - 1);
-        self.0.insert(0, (text.into(), schema.clone()));
+impl InlineDecoder {
+    fn remember(&mut self, text: &str, connect: ConnectSchema) -> Arc<Schema> {
+        let schema = Arc::new(connect.into_schema());
+        self.cache.truncate(CACHED_MAX - 1);
+        self.cache.insert(0, CachedSchema { text: text.into(), schema: schema.clone() });
         schema
     }
 
-    fn schema(&mut self, p: &mut Parser<'_>) -> Result<Arc<Schema>, Fault> {
-        p.peek();
-        let known = self.0.iter().find_map(|(text, schema)| Some((p.0.strip_prefix(text.as_str())?, schema)));
-        if let Some((rest, schema)) = known.filter(|_| p.0.starts_with('{')) {
-            p.0 = rest;
-            return Ok(schema.clone());
+    /// Reads the schema that the parser stands at.
+    fn read_schema(&mut self, parser: &mut JsonParser<'_>) -> Result<Arc<Schema>, DecodeError> {
+        // An object ends at its own bracket, so a known text at the start is the whole schema.
+        if parser.peek() == Some(b'{') {
+            for cached in &self.cache {
+                if let Some(rest) = parser.rest.strip_prefix(cached.text.as_str()) {
+                    parser.rest = rest;
+                    return Ok(cached.schema.clone());
+                }
+            }
         }
-        let (from, mut connect) = (p.0, Connect(Vec::new()));
-        connect.node(&p.value(0)?)?;
-        let text = from.get(..from.len() - p.0.len()).filter(|text| text.len() <= TEXT_BYTES_MAX);
-        Ok(self.keep(text.ok_or("its schema is too long")?, connect))
+
+        let start = parser.rest;
+        let mut connect = ConnectSchema::default();
+        connect.parse_node(&parser.parse_value(0)?)?;
+
+        let text = start
+            .get(..start.len() - parser.rest.len())
+            .filter(|text| text.len() <= TEXT_BYTES_MAX)
+            .ok_or("its schema is too long")?;
+        Ok(self.remember(text, connect))
     }
 
     /// The payload of an envelope whose schema is null, as Connect writes it for a record that has none.
@@ -196,53 +322,63 @@ impl Inline {
     }
 
     /// Decodes the payload of Connect's envelope into `tape`, and returns its schema.
-    pub fn envelope(&mut self, value: &[u8], tape: &mut Tape) -> Result<Arc<Schema>, Fault> {
-        let mut p = Parser(std::str::from_utf8(value).map_err(|_| "it is not UTF-8")?);
-        let (mut schema, mut payload) = (None, None);
-        if !p.passes("{") {
+    pub fn envelope(&mut self, value: &[u8], tape: &mut Tape) -> Result<Arc<Schema>, DecodeError> {
+        let mut parser = JsonParser { rest: std::str::from_utf8(value).map_err(|_| "it is not UTF-8")? };
+        if !parser.consume("{") {
             return Err("it does not begin with '{'");
         }
-        p.each("}", |p| match &*p.key()? {
-            "schema" => self.schema(p).map(|found| schema = Some(found)),
-            "payload" => p.value(0).map(|found| payload = Some(found)),
-            _ => Err("it has other keys than schema and payload"),
+
+        let mut schema = None;
+        let mut payload = None;
+        parser.parse_children("}", |parser| {
+            match &*parser.parse_key()? {
+                "schema" => schema = Some(self.read_schema(parser)?),
+                "payload" => payload = Some(parser.parse_value(0)?),
+                _ => return Err("it has other keys than schema and payload"),
+            }
+            Ok(())
         })?;
-        let (schema, payload) =
-            schema.zip(payload).filter(|_| p.peek().is_none()).ok_or("it lacks schema or payload")?;
-        fill(&schema, &payload, value.len(), tape).map(|()| schema)
+
+        match (schema, payload) {
+            (Some(schema), Some(payload)) if parser.peek().is_none() => {
+                read_payload(&schema, &payload, value.len(), tape)?;
+                Ok(schema)
+            }
+            _ => Err("it lacks schema or payload"),
+        }
     }
 
     /// Decodes a JSON object into `tape`, and returns a schema of its members. Arrays and objects in it are text.
-    pub fn object(&mut self, value: &[u8], tape: &mut Tape) -> Result<Arc<Schema>, Fault> {
+    pub fn object(&mut self, value: &[u8], tape: &mut Tape) -> Result<Arc<Schema>, DecodeError> {
         let json = std::str::from_utf8(value).ok().and_then(|text| Json::parse(text).ok());
-        let json = json.filter(|json| matches!(json, Json::Object(_))).ok_or("it is not a JSON object")?;
-        let type_of = |json: &Json<'_>| match json {
-            Json::Null => None,
-            Json::Bool(_) => Some(Type::Boolean),
-            Json::Number(_) if json.number::<i64>().is_some() => Some(Type::Long),
-            Json::Number(digits) if digits.len() <= 15 => Some(Type::Double),
-            _ => Some(Type::String),
+        let Some(json @ Json::Object(_)) = json else { return Err("it is not a JSON object") };
+
+        let member_types: Vec<_> =
+            json.members().iter().filter_map(|(key, value)| Some((&**key, infer_type(value)?))).collect();
+        let text = format!("{member_types:?}");
+        let schema = match self.cache.iter().find(|cached| cached.text == text) {
+            Some(cached) => cached.schema.clone(),
+            None => self.remember(&text, ConnectSchema::of_members(&member_types)),
         };
-        let types =
-            Vec::from_iter(json.members().iter().filter_map(|(key, value)| Some((key, type_of(value)?))));
-        let text = format!("{types:?}");
-        let schema = self.0.iter().find(|(known, _)| *known == text).map(|(_, schema)| schema.clone());
-        let schema = schema.unwrap_or_else(|| {
-            let mut names = BTreeSet::new();
-            let distinct = Vec::from_iter(types.iter().filter(|(key, _)| names.insert(*key)));
-            let fields =
-                (1..).zip(&distinct).map(|(ty, (key, _))| Field { name: key.to_string(), ty }).collect();
-            let nodes = [Type::Struct(fields)].into_iter().chain(distinct.iter().map(|(_, ty)| ty.clone()));
-            self.keep(&text, Connect(nodes.map(|ty| (ty, Logical::Plain)).collect()))
-        });
-        fill(&schema, &json, value.len(), tape).map(|()| schema)
+
+        read_payload(&schema, &json, value.len(), tape)?;
+        Ok(schema)
     }
 }
 
-fn fill(schema: &Schema, json: &Json<'_>, size: usize, tape: &mut Tape) -> Result<(), Fault> {
-    let Body::Connect(connect) = &schema.body else { return Err(NO_FIT) };
+/// `size` is that of the whole value in bytes, which bounds what the payload may unpack to.
+fn read_payload(
+    schema: &Schema,
+    payload: &Json<'_>,
+    size: usize,
+    tape: &mut Tape,
+) -> Result<(), DecodeError> {
+    let ParsedSchema::Connect(connect) = &schema.parsed else { return Err(MISMATCH) };
+
     tape.begin(&schema.types, size);
-    connect.cell(0, json, tape, 0).map(|cell| tape.set(0, cell))
+    let cell = connect.read_cell(0, payload, tape, 0)?;
+    tape.set(0, cell);
+    Ok(())
 }
 
 #[cfg(test)]
@@ -259,7 +395,7 @@ mod tests {
 
     #[test]
     fn an_envelope_is_read_by_its_schema() {
-        let (mut inline, mut tape) = (Inline::default(), Tape::default());
+        let (mut inline, mut tape) = (InlineDecoder::default(), Tape::default());
         let mut read = |payload: &str| {
             let schema = inline
                 .envelope(format!(r#"{{"schema":{SCHEMA},"payload":{payload}}}"#).as_bytes(), &mut tape)?;
@@ -275,6 +411,6 @@ mod tests {
         let (json, again) = read(r#"{"price":1.5e1}"#).unwrap();
         assert!(json.starts_with(r#"{"price":15.00,"any":null"#) && Arc::ptr_eq(&schema, &again));
         assert_eq!(read(r#"{"at":"infinity"}"#).err(), Some("it is not in the years 1 to 9999"));
-        assert_eq!(read(r#"{"time":"noon"}"#).err(), Some(NO_FIT));
+        assert_eq!(read(r#"{"time":"noon"}"#).err(), Some(MISMATCH));
     }
 }

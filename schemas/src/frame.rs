@@ -9,8 +9,16 @@ use std::io::Read;
 pub const VALUE_HEADER: &str = "__value_schema_id";
 pub const KEY_HEADER: &str = "__key_schema_id";
 /// The most bytes of a value that Glue's serializer has compressed: for each of its bytes, and in all.
-const UNPACKED_A_BYTE: usize = 200;
+const UNPACKED_PER_BYTE: usize = 200;
 const UNPACKED_MAX: usize = 32 << 20;
+
+// The first byte of a prefix.
+const MAGIC_ID: u8 = 0;
+const MAGIC_GUID: u8 = 1;
+const MAGIC_GLUE: u8 = 3;
+// The second byte of Glue's prefix.
+const GLUE_PLAIN: u8 = 0;
+const GLUE_ZLIB: u8 = 5;
 
 /// The name of a schema in its registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,7 +37,10 @@ pub fn uuid_text(bytes: [u8; 16]) -> String {
 
 /// The inverse of `uuid_text`.
 pub fn uuid_bytes(text: &str) -> Option<[u8; 16]> {
-    let hex = Some(text.replace('-', "")).filter(|hex| hex.len() == 32)?;
+    let hex = text.replace('-', "");
+    if hex.len() != 32 {
+        return None;
+    }
     u128::from_str_radix(&hex, 16).ok().map(u128::to_be_bytes)
 }
 
@@ -50,34 +61,42 @@ pub struct Framed<'a> {
     /// What follows the tag in the header, if it is there.
     pub(crate) after_header: Option<&'a [u8]>,
     rest: &'a [u8],
-    is_packed: bool,
+    is_compressed: bool,
 }
 
 impl<'a> Framed<'a> {
     /// `header` is the value of the record's last `VALUE_HEADER` or `KEY_HEADER`.
     #[inline]
     pub fn of(bytes: &'a [u8], header: Option<&'a [u8]>) -> Option<Framed<'a>> {
-        if let Some((tag, after, _)) = header.and_then(split) {
-            return Some(Framed { tag, after_header: Some(after), rest: bytes, is_packed: false });
+        match header.and_then(split_prefix) {
+            Some(header) => Some(Framed {
+                tag: header.tag,
+                after_header: Some(header.rest),
+                rest: bytes,
+                is_compressed: false,
+            }),
+            None => split_prefix(bytes),
         }
-        split(bytes).map(|(tag, rest, is_packed)| Framed { tag, after_header: None, rest, is_packed })
     }
 
     /// The bytes after the prefix, decompressed.
     pub fn payload(&self) -> Result<Cow<'a, [u8]>, String> {
-        if !self.is_packed {
+        if !self.is_compressed {
             return Ok(Cow::Borrowed(self.rest));
         }
-        let (mut plain, most) = (Vec::new(), (self.rest.len() * UNPACKED_A_BYTE).min(UNPACKED_MAX));
+
+        // One byte past the limit shows that there is too much, without unpacking it all.
+        let limit = (self.rest.len() * UNPACKED_PER_BYTE).min(UNPACKED_MAX);
+        let mut plain = Vec::new();
         ZlibDecoder::new(self.rest)
-            .take(most as u64 + 1)
+            .take(limit as u64 + 1)
             .read_to_end(&mut plain)
-            .map_err(|e| format!("zlib: {e}"))?;
-        if plain.len() > most {
-            Err(format!("it unpacks to more than {most} bytes"))
-        } else {
-            Ok(Cow::Owned(plain))
+            .map_err(|error| format!("zlib: {error}"))?;
+
+        if plain.len() > limit {
+            return Err(format!("it unpacks to more than {limit} bytes"));
         }
+        Ok(Cow::Owned(plain))
     }
 
     /// Whether an uncompressed JSON object seems to follow the prefix.
@@ -87,45 +106,26 @@ impl<'a> Framed<'a> {
 }
 
 #[inline]
-fn split(bytes: &[u8]) -> Option<(Tag, &[u8], bool)> {
+fn split_prefix(bytes: &[u8]) -> Option<Framed<'_>> {
     match bytes {
-        [0, rest @ ..] => {
-            rest.split_first_chunk().map(|(id, rest)| (Tag::Id(u32::from_be_bytes(*id)), rest, false))
+        [MAGIC_ID, rest @ ..] => {
+            let (id, rest) = rest.split_first_chunk()?;
+            Some(Framed {
+                tag: Tag::Id(u32::from_be_bytes(*id)),
+                after_header: None,
+                rest,
+                is_compressed: false,
+            })
         }
-        [1, rest @ ..] => rest.split_first_chunk().map(|(guid, rest)| (Tag::Guid(*guid), rest, false)),
-        [3, packing @ (0 | 5), rest @ ..] => {
-            rest.split_first_chunk().map(|(id, rest)| (Tag::Glue(*id), rest, *packing == 5))
+        [MAGIC_GUID, rest @ ..] => {
+            let (guid, rest) = rest.split_first_chunk()?;
+            Some(Framed { tag: Tag::Guid(*guid), after_header: None, rest, is_compressed: false })
+        }
+        [MAGIC_GLUE, compression @ (GLUE_PLAIN | GLUE_ZLIB), rest @ ..] => {
+            let (id, rest) = rest.split_first_chunk()?;
+            let is_compressed = *compression == GLUE_ZLIB;
+            Some(Framed { tag: Tag::Glue(*id), after_header: None, rest, is_compressed })
         }
         _ => None,
     }
-}
-
-/// The next `count` bytes.
-#[inline]
-pub(crate) fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Result<&'a [u8], &'static str> {
-    bytes.split_off(..count).ok_or("it ends too early")
-}
-
-#[inline]
-pub(crate) fn array<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], &'static str> {
-    take(bytes, N)?.try_into().map_err(|_| "it ends too early")
-}
-
-/// A number of seven bits a byte, as Avro and Protobuf write it.
-#[inline]
-pub(crate) fn varint(bytes: &mut &[u8]) -> Result<u64, &'static str> {
-    let mut v = 0;
-    for shift in (0..64).step_by(7) {
-        let b = *bytes.split_off_first().ok_or("it ends too early")?;
-        v |= u64::from(b & 0x7f) << shift;
-        if b < 0x80 {
-            return Ok(v);
-        }
-    }
-    Err("a number is too long")
-}
-
-#[inline]
-pub(crate) fn zigzag(v: u64) -> i64 {
-    (v >> 1).cast_signed() ^ -(v & 1).cast_signed()
 }

@@ -1,7 +1,7 @@
 //! Schemas and values that are made to cost much, and random damage to good ones.
 
 use crate::tape::Tape;
-use crate::{Format, Inline, Schema, Source};
+use crate::{Format, InlineDecoder, Schema, Source};
 use proptest::prelude::*;
 
 const AVRO: &str = r#"{"type":"record","name":"R","fields":[{"name":"a","type":{"type":"array","items":["null","R","bytes"]}},
@@ -107,6 +107,6 @@ proptest! {
             }
         }
         let envelope = r#"{"schema":{"type":"struct","fields":[{"type":"map","values":{"type":"bytes"},"field":"m"}]},"payload":{"m":[[1,"AA=="]]}}"#;
-        drop(Inline::default().envelope(damaged(envelope, at, byte).as_bytes(), &mut Tape::default()));
+        drop(InlineDecoder::default().envelope(damaged(envelope, at, byte).as_bytes(), &mut Tape::default()));
     }
 }

@@ -21,22 +21,69 @@ pub enum Json<'a> {
 
 /// Appends a JSON string.
 pub fn quote(text: &str, out: &mut String) {
-    match text.bytes().any(|b| b < 0x20 || b == b'"' || b == b'\\') {
-        true => out.push_str(&serde_json::Value::from(text).to_string()),
-        false => out.extend(["\"", text, "\""]),
+    let needs_escapes = text.bytes().any(|byte| byte < 0x20 || byte == b'"' || byte == b'\\');
+    if needs_escapes {
+        out.push_str(&serde_json::Value::from(text).to_string());
+    } else {
+        out.extend(["\"", text, "\""]);
     }
 }
 
+fn start_line(level: usize, out: &mut String) {
+    out.push('\n');
+    out.extend(std::iter::repeat_n("  ", level));
+}
+
+/// Writes the members of an object, or the items of an array, which have no keys.
+fn write_children<'a>(
+    [open, close]: [char; 2],
+    children: impl Iterator<Item = (Option<&'a str>, &'a Json<'a>)> + Clone,
+    indent: Option<usize>,
+    out: &mut String,
+) {
+    // Even in indented text, what has no object in it stays on one line.
+    let has_members = |json: &Json<'_>| !json.members().is_empty();
+    let has_objects =
+        children.clone().any(|(_, child)| has_members(child) || child.items().iter().any(has_members));
+    let line_level = if has_objects { indent } else { None };
+    let comma = if indent.is_some() && !has_objects { ", " } else { "," };
+    let colon = if indent.is_some() { ": " } else { ":" };
+
+    out.push(open);
+    for (index, (key, child)) in children.enumerate() {
+        if index > 0 {
+            out.push_str(comma);
+        }
+        if let Some(level) = line_level {
+            start_line(level + 1, out);
+        }
+        if let Some(key) = key {
+            quote(key, out);
+            out.push_str(colon);
+        }
+        child.write(indent.map(|level| level + 1), out);
+    }
+
+    if let Some(level) = line_level {
+        start_line(level, out);
+    }
+    out.push(close);
+}
+
 impl<'a> Json<'a> {
+    /// Skips a byte order mark. An error names the line and the column.
     pub fn parse(text: &'a str) -> Result<Json<'a>, String> {
-        let mut p = Parser(text.strip_prefix('\u{feff}').unwrap_or(text));
-        let whole =
-            p.value(0).and_then(|json| if p.peek().is_none() { Ok(json) } else { Err("more text follows") });
-        whole.map_err(|why| {
-            let before = text.get(..text.len() - p.0.len()).unwrap_or_default();
-            let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
-            format!("it is not JSON: {why} at line {}, column {column}", before.matches('\n').count() + 1)
-        })
+        let mut parser = JsonParser { rest: text.strip_prefix('\u{feff}').unwrap_or(text) };
+        let why = match parser.parse_value(0) {
+            Ok(json) if parser.peek().is_none() => return Ok(json),
+            Ok(_) => "more text follows",
+            Err(why) => why,
+        };
+
+        let consumed = text.get(..text.len() - parser.rest.len()).unwrap_or_default();
+        let line = consumed.matches('\n').count() + 1;
+        let column = consumed.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
+        Err(format!("it is not JSON: {why} at line {line}, column {column}"))
     }
 
     /// Of equal keys the last counts.
@@ -44,10 +91,12 @@ impl<'a> Json<'a> {
         self.members().iter().rfind(|(name, _)| name == key).map(|(_, value)| value)
     }
 
+    /// Empty unless it is an object.
     pub fn members(&self) -> &[(Cow<'a, str>, Json<'a>)] {
         if let Json::Object(members) = self { members } else { &[] }
     }
 
+    /// Empty unless it is an array.
     pub fn items(&self) -> &[Json<'a>] {
         if let Json::Array(items) = self { items } else { &[] }
     }
@@ -65,20 +114,25 @@ impl<'a> Json<'a> {
         if let Json::Number(text) | Json::Text(text) = self { text.parse().ok() } else { None }
     }
 
-    /// A copy that borrows nothing; with `sorts`, the keys of its objects are sorted.
-    pub fn copy(&self, sorts: bool) -> Json<'static> {
-        let own = |text: &str| Cow::Owned(text.to_string());
+    /// The same value without the text that it was parsed from.
+    pub(crate) fn to_static(&self) -> Json<'static> {
+        self.copy(false)
+    }
+
+    /// A copy that borrows nothing; with `sort_keys`, the keys of its objects are sorted.
+    pub fn copy(&self, sort_keys: bool) -> Json<'static> {
+        let owned = |text: &str| Cow::Owned(text.to_string());
         match self {
             Json::Null => Json::Null,
-            Json::Bool(v) => Json::Bool(*v),
-            Json::Number(text) => Json::Number(own(text)),
-            Json::Text(text) => Json::Text(own(text)),
-            Json::Array(items) => Json::Array(items.iter().map(|item| item.copy(sorts)).collect()),
+            Json::Bool(value) => Json::Bool(*value),
+            Json::Number(text) => Json::Number(owned(text)),
+            Json::Text(text) => Json::Text(owned(text)),
+            Json::Array(items) => Json::Array(items.iter().map(|item| item.copy(sort_keys)).collect()),
             Json::Object(members) => {
                 let mut members =
-                    Vec::from_iter(members.iter().map(|(key, value)| (own(key), value.copy(sorts))));
-                if sorts {
-                    members.sort_by(|a, b| a.0.cmp(&b.0));
+                    Vec::from_iter(members.iter().map(|(key, value)| (owned(key), value.copy(sort_keys))));
+                if sort_keys {
+                    members.sort_by(|(left, _), (right, _)| left.cmp(right));
                 }
                 Json::Object(members)
             }
@@ -87,35 +141,19 @@ impl<'a> Json<'a> {
 
     /// With `indent`, each member has a line, at that level.
     fn write(&self, indent: Option<usize>, out: &mut String) {
-        let line = |level: Option<usize>, out: &mut String| {
-            out.extend(level.map(|n| format!("\n{}", "  ".repeat(n))))
-        };
-        let (ends, all): ([char; 2], Vec<_>) = match self {
-            Json::Null => return out.push_str("null"),
-            Json::Bool(v) => return out.push_str(if *v { "true" } else { "false" }),
-            Json::Number(text) => return out.push_str(text),
-            Json::Text(text) => return quote(text, out),
-            Json::Array(items) => (['[', ']'], items.iter().map(|item| (None, item)).collect()),
+        match self {
+            Json::Null => out.push_str("null"),
+            Json::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
+            Json::Number(text) => out.push_str(text),
+            Json::Text(text) => quote(text, out),
+            Json::Array(items) => {
+                write_children(['[', ']'], items.iter().map(|item| (None, item)), indent, out)
+            }
             Json::Object(members) => {
-                (['{', '}'], members.iter().map(|(key, value)| (Some(key), value)).collect())
+                let children = members.iter().map(|(key, value)| (Some(&**key), value));
+                write_children(['{', '}'], children, indent, out);
             }
-        };
-        let has_lines = all.iter().any(|(_, value)| {
-            !value.members().is_empty() || value.items().iter().any(|i| !i.members().is_empty())
-        });
-        let inner = indent.filter(|_| has_lines).map(|n| n + 1);
-        out.push(ends[0]);
-        for (n, (key, value)) in all.into_iter().enumerate() {
-            out.extend((n > 0).then_some(if indent.is_some() && !has_lines { ", " } else { "," }));
-            line(inner, out);
-            if let Some(key) = key {
-                quote(key, out);
-                out.push_str(if indent.is_some() { ": " } else { ":" });
-            }
-            value.write(indent.map(|n| n + 1), out);
         }
-        line(indent.filter(|_| has_lines), out);
-        out.push(ends[1]);
     }
 }
 
@@ -124,105 +162,131 @@ impl fmt::Display for Json<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = String::new();
         self.write(f.alternate().then_some(0), &mut out);
-        out.chars().try_for_each(|c| f.write_char(c))
+        out.chars().try_for_each(|character| f.write_char(character))
     }
 }
 
-/// The text that is left.
-pub(crate) struct Parser<'a>(pub &'a str);
+pub(crate) struct JsonParser<'a> {
+    pub rest: &'a str,
+}
 
-impl<'a> Parser<'a> {
-    /// The next byte after blanks and comments.
+impl<'a> JsonParser<'a> {
+    /// Skips blanks and comments, and returns the byte after them.
     pub fn peek(&mut self) -> Option<u8> {
         loop {
-            self.0 = self.0.trim_ascii_start();
-            let end = match self.0.as_bytes() {
+            self.rest = self.rest.trim_ascii_start();
+            let comment_end = match self.rest.as_bytes() {
                 [b'/', b'/', ..] => "\n",
                 [b'/', b'*', ..] => "*/",
                 bytes => return bytes.first().copied(),
             };
-            self.0 = self.0.split_once(end).map_or("", |(_, rest)| rest);
+            self.rest = self.rest.split_once(comment_end).map_or("", |(_, rest)| rest);
         }
     }
 
-    pub fn passes(&mut self, word: &str) -> bool {
+    /// Goes past `token` if that comes next, and says whether it did.
+    pub fn consume(&mut self, token: &str) -> bool {
         self.peek();
-        self.0.strip_prefix(word).map(|rest| self.0 = rest).is_some()
+        let Some(rest) = self.rest.strip_prefix(token) else { return false };
+        self.rest = rest;
+        true
     }
 
     fn take(&mut self, len: usize) -> &'a str {
-        let (taken, rest) = self.0.split_at_checked(len).unwrap_or((self.0, ""));
-        self.0 = rest;
+        let (taken, rest) = self.rest.split_at_checked(len).unwrap_or((self.rest, ""));
+        self.rest = rest;
         taken
     }
 
-    pub fn string(&mut self) -> Result<Cow<'a, str>, &'static str> {
+    /// Only a string with escapes is copied.
+    fn parse_string(&mut self) -> Result<Cow<'a, str>, &'static str> {
         if self.peek() != Some(b'"') {
             return Err("a string is missing");
         }
-        let (mut at, mut is_escaped) = (1, false);
+
+        let mut end = 1;
+        let mut has_escapes = false;
         loop {
-            match self.0.as_bytes().get(at).ok_or("a string has no end")? {
+            match self.rest.as_bytes().get(end).ok_or("a string has no end")? {
                 b'"' => break,
-                b'\\' => (at, is_escaped) = (at + 2, true),
-                _ => at += 1,
+                b'\\' => {
+                    end += 2;
+                    has_escapes = true;
+                }
+                _ => end += 1,
             }
         }
-        let quoted = self.take(at + 1);
-        match is_escaped {
-            true => serde_json::from_str::<String>(quoted)
-                .map(Cow::Owned)
-                .map_err(|_| "a string has a wrong escape"),
-            false => Ok(Cow::Borrowed(quoted.get(1..at).unwrap_or_default())),
+
+        let quoted = self.take(end + 1);
+        if has_escapes {
+            serde_json::from_str::<String>(quoted).map(Cow::Owned).map_err(|_| "a string has a wrong escape")
+        } else {
+            Ok(Cow::Borrowed(quoted.get(1..end).unwrap_or_default()))
         }
     }
 
-    /// Calls `each` at every member or item, from just after the opening bracket.
-    pub fn each(
+    /// Calls `parse_child` at every member or item, from just after the opening bracket.
+    pub fn parse_children(
         &mut self,
-        end: &str,
-        mut each: impl FnMut(&mut Self) -> Result<(), &'static str>,
+        closing_bracket: &str,
+        mut parse_child: impl FnMut(&mut Self) -> Result<(), &'static str>,
     ) -> Result<(), &'static str> {
         let mut is_first = true;
-        while !self.passes(end) {
-            if !std::mem::take(&mut is_first) && !self.passes(",") {
+        while !self.consume(closing_bracket) {
+            if !is_first && !self.consume(",") {
                 return Err("a comma is missing");
             }
-            each(self)?;
+            is_first = false;
+            parse_child(self)?;
         }
         Ok(())
     }
 
-    pub fn key(&mut self) -> Result<Cow<'a, str>, &'static str> {
-        let key = self.string()?;
-        if self.passes(":") { Ok(key) } else { Err("a colon is missing") }
+    pub fn parse_key(&mut self) -> Result<Cow<'a, str>, &'static str> {
+        let key = self.parse_string()?;
+        if self.consume(":") { Ok(key) } else { Err("a colon is missing") }
     }
 
-    pub fn value(&mut self, level: usize) -> Result<Json<'a>, &'static str> {
-        match self.peek() {
-            _ if level > LEVELS_MAX => Err("it is nested too deeply"),
-            Some(b'"') => self.string().map(Json::Text),
-            Some(b'[') if self.passes("[") => {
+    fn parse_number(&mut self) -> Result<Json<'a>, &'static str> {
+        let len =
+            self.rest.bytes().take_while(|byte| byte.is_ascii_digit() || b"+-.eE".contains(byte)).count();
+        let digits = self.take(len);
+
+        // The float only checks the syntax, because it would lose digits.
+        digits.parse::<f64>().map_err(|_| "a number is malformed")?;
+        Ok(Json::Number(digits.into()))
+    }
+
+    /// `level` is the number of arrays and objects around the value.
+    pub fn parse_value(&mut self, level: usize) -> Result<Json<'a>, &'static str> {
+        let first = self.peek();
+        if level > LEVELS_MAX {
+            return Err("it is nested too deeply");
+        }
+
+        match first {
+            Some(b'"') => self.parse_string().map(Json::Text),
+            Some(b'[') if self.consume("[") => {
                 let mut items = Vec::new();
-                self.each("]", |p| p.value(level + 1).map(|item| items.push(item)))?;
+                self.parse_children("]", |parser| {
+                    items.push(parser.parse_value(level + 1)?);
+                    Ok(())
+                })?;
                 Ok(Json::Array(items))
             }
-            Some(b'{') if self.passes("{") => {
+            Some(b'{') if self.consume("{") => {
                 let mut members = Vec::new();
-                self.each("}", |p| Ok((p.key()?, p.value(level + 1)?)).map(|member| members.push(member)))?;
+                self.parse_children("}", |parser| {
+                    let key = parser.parse_key()?;
+                    members.push((key, parser.parse_value(level + 1)?));
+                    Ok(())
+                })?;
                 Ok(Json::Object(members))
             }
-            Some(b'-' | b'0'..=b'9') => {
-                let len = self.0.bytes().take_while(|b| b.is_ascii_digit() || b"+-.eE".contains(b)).count();
-                let digits = self.take(len);
-                digits
-                    .parse::<f64>()
-                    .map(|_| Json::Number(digits.into()))
-                    .map_err(|_| "a number is malformed")
-            }
-            _ if self.passes("null") => Ok(Json::Null),
-            _ if self.passes("true") => Ok(Json::Bool(true)),
-            _ if self.passes("false") => Ok(Json::Bool(false)),
+            Some(b'-' | b'0'..=b'9') => self.parse_number(),
+            _ if self.consume("null") => Ok(Json::Null),
+            _ if self.consume("true") => Ok(Json::Bool(true)),
+            _ if self.consume("false") => Ok(Json::Bool(false)),
             _ => Err("a value is missing"),
         }
     }

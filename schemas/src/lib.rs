@@ -3,7 +3,7 @@
 //!
 //! - `Schema` is a parsed schema of any format, and `Source` its texts.
 //! - `types` says what the values of all formats are, and `tape` holds one decoded value.
-//! - `frame` finds out which schema a record names.
+//! - `frame` finds out which schema a record names, and `wire` reads the numbers that Avro and Protobuf share.
 //!
 //! Invariant: the time, memory and stack that a schema or a value can cost are bounded by its size.
 
@@ -20,8 +20,9 @@ mod schema;
 pub mod tape;
 mod text;
 pub mod types;
+mod wire;
 
-pub use connect::Inline;
+pub use connect::InlineDecoder;
 pub use schema::{Format, IMPORTS_MAX, Root, SOURCE_BYTES_MAX, Schema, Source, TEXT_BYTES_MAX};
 
 /// The most levels of a value or of a comparison. Each takes some stack.

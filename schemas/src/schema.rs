@@ -1,6 +1,7 @@
 //! A schema of any format, and the texts that it is parsed from.
 
 use crate::frame::{Framed, Tag};
+use crate::json_schema::compare::Policy;
 use crate::tape::Tape;
 use crate::types::{TypeId, Types};
 use crate::{avro, connect, json_schema, protobuf};
@@ -35,7 +36,7 @@ impl Format {
     }
 
     pub fn from_name(name: &str) -> Option<Format> {
-        Format::ALL.into_iter().find(|f| f.name().eq_ignore_ascii_case(name))
+        Format::ALL.into_iter().find(|format| format.name().eq_ignore_ascii_case(name))
     }
 }
 
@@ -60,15 +61,15 @@ impl Source {
     }
 }
 
-pub(crate) enum Body {
-    Avro(avro::Avro),
-    Protobuf(protobuf::Protobuf),
+pub(crate) enum ParsedSchema {
+    Avro(avro::AvroSchema),
+    Protobuf(protobuf::ProtobufSchema),
     Json(json_schema::JsonSchema),
-    Connect(connect::Connect),
+    Connect(connect::ConnectSchema),
 }
 
 pub struct Schema {
-    pub(crate) body: Body,
+    pub(crate) parsed: ParsedSchema,
     pub(crate) types: Types,
 }
 
@@ -76,15 +77,15 @@ pub struct Schema {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Root {
     pub ty: TypeId,
-    /// How it is encoded, in its format's own numbering.
-    pub(crate) wire: u32,
+    /// The number of the Avro node or Protobuf message by which it is decoded.
+    pub(crate) node: u32,
     /// The value is Avro's `bytes` without their length.
     pub(crate) is_bare: bool,
 }
 
 impl Root {
-    pub(crate) fn new(ty: TypeId, wire: u32) -> Root {
-        Root { ty, wire, is_bare: false }
+    pub(crate) fn new(ty: TypeId, node: u32) -> Root {
+        Root { ty, node, is_bare: false }
     }
 }
 
@@ -99,6 +100,7 @@ impl Schema {
         if source.imports.len() > IMPORTS_MAX {
             return Err(format!("a schema refers to at most {IMPORTS_MAX} others"));
         }
+
         match source.format {
             Format::Avro => avro::parse(source),
             Format::Protobuf => protobuf::parse(source),
@@ -112,100 +114,114 @@ impl Schema {
 
     /// Whether its values are JSON text, which `read` does not decode.
     pub fn is_json(&self) -> bool {
-        matches!(self.body, Body::Json(_))
+        matches!(self.parsed, ParsedSchema::Json(_))
     }
 
     /// The same text for all that differ only in blanks and spelling. With `normalize`, the order of attributes is fixed too.
     pub fn text(&self, normalize: bool) -> String {
-        match &self.body {
-            Body::Avro(avro) => avro.text(normalize),
-            Body::Protobuf(protobuf) => protobuf.text(normalize),
-            Body::Json(json) => json.text(normalize),
-            Body::Connect(_) => String::new(),
+        match &self.parsed {
+            ParsedSchema::Avro(avro) => avro.text(normalize),
+            ParsedSchema::Protobuf(protobuf) => protobuf.text(normalize),
+            ParsedSchema::Json(json) => json.text(normalize),
+            ParsedSchema::Connect(_) => String::new(),
         }
     }
 
     /// A text that is equal for schemas that a registry takes for one, although their `text` may differ. It is no schema.
     pub fn identity(&self, normalize: bool) -> String {
-        match &self.body {
-            Body::Avro(avro) => avro::identity::text(avro),
-            Body::Protobuf(protobuf) => protobuf.identity(normalize),
-            Body::Json(_) | Body::Connect(_) => self.text(normalize),
+        match &self.parsed {
+            ParsedSchema::Avro(avro) => avro::identity::text(avro),
+            ParsedSchema::Protobuf(protobuf) => protobuf.identity(normalize),
+            ParsedSchema::Json(_) | ParsedSchema::Connect(_) => self.text(normalize),
         }
     }
 
     /// A Protobuf schema as a `FileDescriptorProto` in Base64.
     pub fn descriptor(&self) -> Option<String> {
-        if let Body::Protobuf(protobuf) = &self.body { Some(protobuf.descriptor()) } else { None }
+        if let ParsedSchema::Protobuf(protobuf) = &self.parsed { Some(protobuf.descriptor()) } else { None }
     }
 
     /// The full names that its values can have, after which subjects may be named.
     pub fn names(&self) -> Vec<String> {
-        match &self.body {
-            Body::Avro(avro) => Vec::from_iter(avro.name()),
-            Body::Protobuf(protobuf) => protobuf.names(),
-            Body::Json(json) => Vec::from_iter(json.title()),
-            Body::Connect(_) => Vec::new(),
+        match &self.parsed {
+            ParsedSchema::Avro(avro) => Vec::from_iter(avro.name()),
+            ParsedSchema::Protobuf(protobuf) => protobuf.names(),
+            ParsedSchema::Json(json) => Vec::from_iter(json.title()),
+            ParsedSchema::Connect(_) => Vec::new(),
         }
     }
 
     /// Why this schema cannot read all values of `writer`; empty if it can.
     pub fn problems_reading(&self, writer: &Schema) -> Vec<String> {
-        match (&self.body, &writer.body) {
-            (Body::Avro(reader), Body::Avro(writer)) => avro::compare::problems(reader, writer),
-            (Body::Protobuf(reader), Body::Protobuf(writer)) => protobuf::compare::problems(reader, writer),
-            (Body::Json(reader), Body::Json(writer)) => json_schema::compare::problems(reader, writer, false),
+        match (&self.parsed, &writer.parsed) {
+            (ParsedSchema::Avro(reader), ParsedSchema::Avro(writer)) => {
+                avro::compare::problems(reader, writer)
+            }
+            (ParsedSchema::Protobuf(reader), ParsedSchema::Protobuf(writer)) => {
+                protobuf::compare::problems(reader, writer)
+            }
+            (ParsedSchema::Json(reader), ParsedSchema::Json(writer)) => {
+                json_schema::compare::problems(reader, writer, Policy::Strict)
+            }
             _ => vec!["the schemas are of different formats".into()],
         }
     }
 
     /// The same by Confluent's policy `LENIENT`, under which JSON objects may gain and lose properties, open or closed.
     pub fn problems_reading_leniently(&self, writer: &Schema) -> Vec<String> {
-        match (&self.body, &writer.body) {
-            (Body::Json(reader), Body::Json(writer)) => json_schema::compare::problems(reader, writer, true),
+        match (&self.parsed, &writer.parsed) {
+            (ParsedSchema::Json(reader), ParsedSchema::Json(writer)) => {
+                json_schema::compare::problems(reader, writer, Policy::Lenient)
+            }
             _ => self.problems_reading(writer),
         }
     }
 
     /// The type of values without a frame. `message` names one of a Protobuf schema; if it is empty, the first counts.
     pub fn root(&self, message: &str) -> Result<Root, String> {
-        match &self.body {
-            Body::Avro(avro) => Ok(avro.root),
-            Body::Protobuf(protobuf) => protobuf.named(message),
-            Body::Json(_) | Body::Connect(_) => Ok(Root::new(0, 0)),
+        match &self.parsed {
+            ParsedSchema::Avro(avro) => Ok(avro.root),
+            ParsedSchema::Protobuf(protobuf) => protobuf.root_named(message),
+            ParsedSchema::Json(_) | ParsedSchema::Connect(_) => Ok(Root::new(0, 0)),
         }
     }
 
     /// The type and the bytes of a value that names this schema.
     pub fn open<'a>(&self, framed: &Framed<'a>) -> Result<(Root, Cow<'a, [u8]>), String> {
         let payload = framed.payload()?;
-        let protobuf = match (&self.body, framed.tag) {
-            (Body::Protobuf(protobuf), _) => protobuf,
-            (Body::Avro(avro), Tag::Id(_) | Tag::Guid(_)) => return Ok((avro.framed_root(), payload)),
+        let protobuf = match (&self.parsed, framed.tag) {
+            (ParsedSchema::Protobuf(protobuf), _) => protobuf,
+            (ParsedSchema::Avro(avro), Tag::Id(_) | Tag::Guid(_)) => {
+                return Ok((avro.framed_root(), payload));
+            }
             _ => return Ok((self.root("")?, payload)),
         };
-        if let Some(mut path) = framed.after_header {
-            return Ok((protobuf.at_path(&mut path)?, payload));
+
+        // A Protobuf value also names its message, right after the schema's id: in the header, or before the payload.
+        if let Some(mut indexes) = framed.after_header {
+            return Ok((protobuf.read_message_indexes(&mut indexes)?, payload));
         }
         let mut rest = &*payload;
         let root = match framed.tag {
-            Tag::Glue(_) => protobuf.at_rank(&mut rest)?,
-            Tag::Id(_) | Tag::Guid(_) => protobuf.at_start(&mut rest)?,
+            Tag::Glue(_) => protobuf.read_glue_index(&mut rest)?,
+            Tag::Id(_) | Tag::Guid(_) => protobuf.read_optional_message_indexes(&mut rest)?,
         };
-        let from = payload.len() - rest.len();
-        Ok(match payload {
-            Cow::Borrowed(all) => (root, Cow::Borrowed(all.get(from..).unwrap_or_default())),
-            Cow::Owned(mut all) => (root, Cow::Owned(all.split_off(from))),
-        })
+
+        let start = payload.len() - rest.len();
+        let value = match payload {
+            Cow::Borrowed(bytes) => Cow::Borrowed(bytes.get(start..).unwrap_or_default()),
+            Cow::Owned(mut bytes) => Cow::Owned(bytes.split_off(start)),
+        };
+        Ok((root, value))
     }
 
     /// Decodes an Avro or Protobuf value into `tape`. It must end at its last byte.
     pub fn read(&self, root: Root, value: &[u8], tape: &mut Tape) -> Result<(), String> {
         tape.begin(&self.types, value.len());
-        match &self.body {
-            Body::Avro(avro) => avro::read::value(avro, root, value, tape),
-            Body::Protobuf(protobuf) => protobuf::read::value(&protobuf.plan, root.wire, value, tape),
-            Body::Json(_) | Body::Connect(_) => Err("its schema is for JSON"),
+        match &self.parsed {
+            ParsedSchema::Avro(avro) => avro::read::value(avro, root, value, tape),
+            ParsedSchema::Protobuf(protobuf) => protobuf::read::value(&protobuf.plan, root.node, value, tape),
+            ParsedSchema::Json(_) | ParsedSchema::Connect(_) => Err("its schema is for JSON"),
         }
         .map_err(String::from)
     }

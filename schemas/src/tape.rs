@@ -7,19 +7,26 @@
 use crate::types::{TypeId, Types};
 use std::collections::BTreeMap;
 
-const PLACES_A_BYTE: usize = 32;
+// The budget of a value: so many places and bytes of text for each of its bytes, and in all.
+const PLACES_PER_BYTE: usize = 32;
 const PLACES_MAX: usize = 2 << 20;
-const TEXT_A_BYTE: usize = 128;
-const TEXT_A_FIELD: usize = 64;
+const TEXT_PER_BYTE: usize = 128;
+const TEXT_PER_FIELD: usize = 64;
 const TEXT_MAX: usize = 128 << 20;
-const TOO_MUCH: Fault = "it unpacks to far more than its size";
+/// The most fields of a schema that raise the budget.
+const COUNTED_FIELDS_MAX: usize = 4096;
+
+const TOO_LARGE: DecodeError = "it unpacks to far more than its size";
 
 /// Why a value cannot be decoded.
-pub(crate) type Fault = &'static str;
+pub(crate) type DecodeError = &'static str;
 
 /// Bytes in a tape.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Span(u32, u32);
+pub struct Span {
+    start: u32,
+    end: u32,
+}
 
 /// The elements of a list, or the keys and values of a map in turn.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -60,10 +67,17 @@ pub enum Cell {
     Unfit(&'static str),
 }
 
+#[derive(Clone, Copy, Default)]
+struct Slot {
+    cell: Cell,
+    /// The place of the next child of the same list or map.
+    next_sibling: u32,
+}
+
+/// A value as a flat array of cells. A place is an index into that array.
 #[derive(Default)]
 pub struct Tape {
-    /// Each with the place of the next child of its list or map.
-    cells: Vec<(Cell, u32)>,
+    slots: Vec<Slot>,
     bytes: Vec<u8>,
     places_max: usize,
     pub(crate) text_max: usize,
@@ -76,26 +90,32 @@ pub struct Tape {
 impl Tape {
     /// Empties the tape for a value of `size` bytes.
     pub(crate) fn begin(&mut self, types: &Types, size: usize) {
-        self.cells.clear();
-        self.cells.push(Default::default());
+        self.slots.clear();
+        self.slots.push(Slot::default());
         self.bytes.clear();
-        // Two bytes can be a whole struct, whose other fields have their places, names and defaults nonetheless.
-        let unsent = types.widest.min(4096) / 2;
-        let (places_a_byte, text_a_byte) = (PLACES_A_BYTE + unsent, TEXT_A_BYTE + unsent * TEXT_A_FIELD);
-        self.places_max = (64 + 2 * types.fields.min(4096) + size * places_a_byte).min(PLACES_MAX);
-        self.text_max =
-            (1024 + (types.name_bytes + 16 * types.fields).min(1 << 16) + size * text_a_byte).min(TEXT_MAX);
         self.is_lossy = false;
+
+        // Two bytes can be a whole struct, whose other fields have their places, names and defaults nonetheless.
+        let unsent_per_byte = types.widest_struct.min(COUNTED_FIELDS_MAX) / 2;
+        let places_per_byte = PLACES_PER_BYTE + unsent_per_byte;
+        let text_per_byte = TEXT_PER_BYTE + unsent_per_byte * TEXT_PER_FIELD;
+
+        // Even a value of no bytes has all the fields of its schema.
+        let base_places = 64 + 2 * types.field_count.min(COUNTED_FIELDS_MAX);
+        let base_text = 1024 + (types.field_name_bytes + 16 * types.field_count).min(1 << 16);
+
+        self.places_max = (base_places + size * places_per_byte).min(PLACES_MAX);
+        self.text_max = (base_text + size * text_per_byte).min(TEXT_MAX);
     }
 
     #[inline]
-    pub fn get(&self, at: u32) -> Cell {
-        self.cells.get(at as usize).map_or(Cell::Null, |(cell, _)| *cell)
+    pub fn get(&self, place: u32) -> Cell {
+        self.slots.get(place as usize).map_or(Cell::Null, |slot| slot.cell)
     }
 
     #[inline]
-    pub fn bytes(&self, Span(from, to): Span) -> &[u8] {
-        self.bytes.get(from as usize..to as usize).unwrap_or_default()
+    pub fn bytes(&self, span: Span) -> &[u8] {
+        self.bytes.get(span.start as usize..span.end as usize).unwrap_or_default()
     }
 
     /// Empty unless the bytes are those of a `Cell::Text`.
@@ -105,99 +125,111 @@ impl Tape {
 
     /// About how many bytes it would give to columns of text.
     pub fn text_bytes(&self) -> usize {
-        self.bytes.len() + self.cells.len()
+        self.bytes.len() + self.slots.len()
     }
 
     /// Whether JSON has all of its numbers.
     pub fn is_finite(&self) -> bool {
-        self.cells.iter().all(|(cell, _)| match cell {
-            Cell::Float(v) => v.is_finite(),
-            Cell::Double(v) => v.is_finite(),
+        self.slots.iter().all(|slot| match slot.cell {
+            Cell::Float(number) => number.is_finite(),
+            Cell::Double(number) => number.is_finite(),
             _ => true,
         })
     }
 
     /// The places of the children.
     pub fn places(&self, children: Children) -> impl Iterator<Item = u32> + '_ {
-        std::iter::successors(Some(children.first), |at| Some(self.next(*at))).take(children.count as usize)
+        std::iter::successors(Some(children.first), |place| Some(self.next_sibling(*place)))
+            .take(children.count as usize)
     }
 
     /// The places of each key and its value.
     pub fn entries(&self, children: Children) -> impl Iterator<Item = (u32, u32)> + '_ {
-        self.places(children).step_by(2).map(|key| (key, self.next(key)))
+        self.places(children).step_by(2).map(|key| (key, self.next_sibling(key)))
     }
 
-    pub(crate) fn next(&self, at: u32) -> u32 {
-        self.cells.get(at as usize).map_or(0, |(_, next)| *next)
+    pub(crate) fn next_sibling(&self, place: u32) -> u32 {
+        self.slots.get(place as usize).map_or(0, |slot| slot.next_sibling)
     }
 
     #[inline]
-    pub(crate) fn set(&mut self, at: u32, cell: Cell) {
-        if let Some((place, _)) = self.cells.get_mut(at as usize) {
-            *place = cell;
+    pub(crate) fn set(&mut self, place: u32, cell: Cell) {
+        if let Some(slot) = self.slots.get_mut(place as usize) {
+            slot.cell = cell;
         }
     }
 
     /// The first of `count` new places, which are null.
     #[inline]
-    pub(crate) fn reserve(&mut self, count: usize) -> Result<u32, Fault> {
-        let first = self.cells.len();
+    pub(crate) fn reserve(&mut self, count: usize) -> Result<u32, DecodeError> {
+        let first = self.slots.len();
         if first + count > self.places_max {
-            return Err(TOO_MUCH);
+            return Err(TOO_LARGE);
         }
-        self.cells.resize(first + count, Default::default());
+
+        self.slots.resize(first + count, Slot::default());
         Ok(first as u32)
     }
 
-    pub(crate) fn append(&mut self, children: &mut Children, cell: Cell) -> Result<(), Fault> {
-        let at = self.reserve(1)?;
-        self.set(at, cell);
-        match self.cells.get_mut(children.last as usize).filter(|_| children.count > 0) {
-            Some((_, next)) => *next = at,
-            None => children.first = at,
+    /// Children are linked, because the cells inside one child lie between it and the next.
+    pub(crate) fn append_child(&mut self, children: &mut Children, cell: Cell) -> Result<(), DecodeError> {
+        let place = self.reserve(1)?;
+        self.set(place, cell);
+
+        match self.slots.get_mut(children.last as usize) {
+            Some(last) if children.count > 0 => last.next_sibling = place,
+            _ => children.first = place,
         }
-        (children.last, children.count) = (at, children.count + 1);
+        children.last = place;
+        children.count += 1;
         Ok(())
     }
 
     #[inline]
-    pub(crate) fn keep(&mut self, bytes: &[u8]) -> Result<Span, Fault> {
-        let from = self.bytes.len();
-        if from + bytes.len() > self.text_max {
-            return Err(TOO_MUCH);
+    pub(crate) fn store_bytes(&mut self, bytes: &[u8]) -> Result<Span, DecodeError> {
+        let start = self.bytes.len();
+        if start + bytes.len() > self.text_max {
+            return Err(TOO_LARGE);
         }
+
         self.bytes.extend_from_slice(bytes);
-        Ok(Span(from as u32, self.bytes.len() as u32))
+        Ok(Span { start: start as u32, end: self.bytes.len() as u32 })
     }
 
-    pub(crate) fn keep_text(&mut self, text: &str) -> Result<Cell, Fault> {
-        self.keep(text.as_bytes()).map(Cell::Text)
+    pub(crate) fn store_text(&mut self, text: &str) -> Result<Cell, DecodeError> {
+        self.store_bytes(text.as_bytes()).map(Cell::Text)
     }
 
-    /// For bytes that should be text.
+    /// For bytes that should be text. If they are not, only this cell is lost, not the whole value.
     #[inline]
-    pub(crate) fn keep_utf8(&mut self, bytes: &[u8]) -> Result<Cell, Fault> {
-        match bytes.is_ascii() || std::str::from_utf8(bytes).is_ok() {
-            true => self.keep(bytes).map(Cell::Text),
-            false => Ok(Cell::Unfit("it is not UTF-8")),
+    pub(crate) fn store_utf8(&mut self, bytes: &[u8]) -> Result<Cell, DecodeError> {
+        if bytes.is_ascii() || std::str::from_utf8(bytes).is_ok() {
+            self.store_bytes(bytes).map(Cell::Text)
+        } else {
+            Ok(Cell::Unfit("it is not UTF-8"))
         }
     }
 
     /// A map of these keys and values. Of equal keys the last wins, because engines refuse a map that has a key twice.
-    pub(crate) fn map(&mut self, children: Children) -> Result<Cell, Fault> {
-        let mut last = BTreeMap::new();
+    pub(crate) fn finish_map(&mut self, children: Children) -> Result<Cell, DecodeError> {
+        let mut last_by_key = BTreeMap::new();
         for (key, value) in self.entries(children) {
             let Cell::Text(span) = self.get(key) else { return Err("a key of a map is not text") };
-            last.insert(self.bytes(span), (key, value));
+            last_by_key.insert(self.bytes(span), (key, value));
         }
-        if last.len() * 2 == children.count as usize {
+        if last_by_key.len() * 2 == children.count as usize {
             return Ok(Cell::Map(children));
         }
-        let (mut kept, mut single) = (Vec::from_iter(last.into_values()), Children::default());
-        kept.sort_unstable();
-        for at in kept.into_iter().flat_map(<[u32; 2]>::from) {
-            self.append(&mut single, self.get(at))?;
+
+        // The order of their places is the one in which the entries were sent.
+        let mut winners = Vec::from_iter(last_by_key.into_values());
+        winners.sort_unstable();
+
+        let mut distinct = Children::default();
+        for (key, value) in winners {
+            self.append_child(&mut distinct, self.get(key))?;
+            self.append_child(&mut distinct, self.get(value))?;
         }
-        Ok(Cell::Map(single))
+        Ok(Cell::Map(distinct))
     }
 }

@@ -1,6 +1,7 @@
 //! Writes a decoded value as text and as JSON. Bytes are in Base64, and dates and times as in RFC 3339.
 
 use crate::json::quote;
+use crate::logical::MICROS_PER_DAY;
 use crate::tape::{Cell, Tape};
 use crate::types::Types;
 use base64::Engine;
@@ -10,11 +11,16 @@ use std::fmt::Write;
 
 /// A decimal from its sign and digits. Far from the point it gets an exponent, so that its text stays short.
 pub(crate) fn decimal(is_negative: bool, digits: &str, scale: i64) -> String {
-    let (sign, whole) = (if is_negative { "-" } else { "" }, digits.len() as i64 - scale);
-    match digits.split_at_checked(whole.max(0) as usize) {
-        _ if scale == 0 => format!("{sign}{digits}"),
-        Some(("", _)) if whole > -64 => format!("{sign}0.{}{digits}", "0".repeat(-whole as usize)),
-        Some((before, after)) if whole > 0 => format!("{sign}{before}.{after}"),
+    let sign = if is_negative { "-" } else { "" };
+    if scale == 0 {
+        return format!("{sign}{digits}");
+    }
+
+    // It is negative if zeros come between the point and the digits.
+    let whole_len = digits.len() as i64 - scale;
+    match digits.split_at_checked(whole_len.max(0) as usize) {
+        Some(("", _)) if whole_len > -64 => format!("{sign}0.{}{digits}", "0".repeat(-whole_len as usize)),
+        Some((whole, fraction)) if whole_len > 0 => format!("{sign}{whole}.{fraction}"),
         _ => format!("{sign}{digits}E{:+}", -scale),
     }
 }
@@ -22,86 +28,112 @@ pub(crate) fn decimal(is_negative: bool, digits: &str, scale: i64) -> String {
 impl Tape {
     /// Appends a value that is no container, without quotes. Nothing stands for null.
     pub fn write_text(&self, cell: Cell, out: &mut String) {
-        let time = |us| DateTime::from_timestamp_micros(us).unwrap_or_default().naive_utc();
+        let time = |micros| DateTime::from_timestamp_micros(micros).unwrap_or_default().naive_utc();
+
         // Writing to a string cannot fail.
         let _ = match cell {
-            Cell::Bool(v) => write!(out, "{v}"),
-            Cell::Int(v) => write!(out, "{v}"),
-            Cell::Float(v) if v.is_finite() => write!(out, "{v:?}"),
-            Cell::Float(v) => return self.write_text(Cell::Double(v.into()), out),
-            Cell::Double(v) if v.is_infinite() => write!(out, "{}Infinity", if v < 0.0 { "-" } else { "" }),
-            Cell::Double(v) => write!(out, "{v:?}"),
+            Cell::Bool(value) => write!(out, "{value}"),
+            Cell::Int(value) => write!(out, "{value}"),
+            Cell::Float(value) if value.is_finite() => write!(out, "{value:?}"),
+            Cell::Float(value) => return self.write_text(Cell::Double(value.into()), out),
+            Cell::Double(value) if value.is_infinite() => {
+                write!(out, "{}Infinity", if value < 0.0 { "-" } else { "" })
+            }
+            Cell::Double(value) => write!(out, "{value:?}"),
             Cell::Decimal(bytes, scale) => {
-                let v = i128::from_ne_bytes(bytes);
-                out.write_str(&decimal(v < 0, &v.unsigned_abs().to_string(), scale.into()))
+                let unscaled = i128::from_ne_bytes(bytes);
+                out.write_str(&decimal(unscaled < 0, &unscaled.unsigned_abs().to_string(), scale.into()))
             }
             Cell::Text(span) => out.write_str(self.text(span)),
             Cell::Bytes(span) => return BASE64.encode_string(self.bytes(span), out),
-            Cell::Date(days) => write!(out, "{:?}", time(i64::from(days) * 86_400_000_000).date()),
-            Cell::Time(us, is_utc) => write!(out, "{:?}{}", time(us), if is_utc { "Z" } else { "" }),
+            Cell::Date(days) => write!(out, "{:?}", time(i64::from(days) * MICROS_PER_DAY).date()),
+            Cell::Time(micros, is_utc) => write!(out, "{:?}{}", time(micros), if is_utc { "Z" } else { "" }),
             Cell::Null | Cell::Unfit(_) | Cell::Struct(..) | Cell::List(_) | Cell::Map(_) => Ok(()),
         };
     }
 
     /// Appends a value as JSON, in which a number that is not finite is a string. An error says why a part is null or missing.
     pub fn write_json(&self, types: &Types, cell: Cell, out: &mut String) -> Result<(), &'static str> {
-        let (mut unfit, from) = (None, out.len());
-        if self.json(types, cell, from + self.text_max, out, &mut unfit).is_none() {
-            out.truncate(from);
+        let start = out.len();
+        let mut writer = JsonWriter { tape: self, types, out, len_max: start + self.text_max, unfit: None };
+
+        if writer.write_cell(cell).is_none() {
+            out.truncate(start);
             out.push_str("null");
             return Err("its JSON is far longer than the value");
         }
-        unfit.map_or(Ok(()), Err)
+        writer.unfit.map_or(Ok(()), Err)
     }
+}
 
-    /// `None` once `out` has more than `most` bytes.
-    fn json(
-        &self,
-        types: &Types,
-        cell: Cell,
-        most: usize,
-        out: &mut String,
-        unfit: &mut Option<&'static str>,
-    ) -> Option<()> {
-        let mut members = |ends: [char; 2], all: &mut dyn Iterator<Item = (Option<&str>, u32)>| {
-            out.push(ends[0]);
-            for (n, (name, at)) in all.enumerate() {
-                out.extend((n > 0).then_some(','));
-                if let Some(name) = name {
-                    quote(name, out);
-                    out.push(':');
-                }
-                self.json(types, self.get(at), most, out, unfit)?;
-            }
-            out.push(ends[1]);
-            Some(())
-        };
-        let key = |at| if let Cell::Text(span) = self.get(at) { self.text(span) } else { "" };
+/// Its methods return `None` once the text is too long, which it can get because each struct repeats the names of its fields.
+struct JsonWriter<'a> {
+    tape: &'a Tape,
+    types: &'a Types,
+    out: &'a mut String,
+    len_max: usize,
+    /// Why the last unfit cell was written as null.
+    unfit: Option<&'static str>,
+}
+
+impl<'a> JsonWriter<'a> {
+    fn write_cell(&mut self, cell: Cell) -> Option<()> {
+        let tape = self.tape;
         match cell {
-            Cell::Struct(ty, first) => {
-                members(
-                    ['{', '}'],
-                    &mut types.fields(ty).iter().map(|f| Some(f.name.as_str())).zip(first..),
-                )?;
+            Cell::Struct(ty, first_place) => {
+                let names = self.types.fields(ty).iter().map(|field| field.name.as_str());
+                self.write_object(names.zip(first_place..))?;
             }
-            Cell::List(all) => members(['[', ']'], &mut self.places(all).map(|at| (None, at)))?,
-            Cell::Map(all) => members(['{', '}'], &mut self.entries(all).map(|(k, v)| (Some(key(k)), v)))?,
-            Cell::Text(span) => quote(self.text(span), out),
-            Cell::Null => out.push_str("null"),
+            Cell::List(children) => self.write_array(tape.places(children))?,
+            Cell::Map(children) => {
+                let text_at =
+                    |place| if let Cell::Text(span) = tape.get(place) { tape.text(span) } else { "" };
+                self.write_object(tape.entries(children).map(|(key, value)| (text_at(key), value)))?;
+            }
+            Cell::Text(span) => quote(tape.text(span), self.out),
+            Cell::Null => self.out.push_str("null"),
             Cell::Unfit(why) => {
-                *unfit = Some(why);
-                out.push_str("null");
+                self.unfit = Some(why);
+                self.out.push_str("null");
             }
-            Cell::Bool(_) | Cell::Int(_) | Cell::Decimal(..) => self.write_text(cell, out),
-            Cell::Float(v) if v.is_finite() => self.write_text(cell, out),
-            Cell::Double(v) if v.is_finite() => self.write_text(cell, out),
-            _ => {
-                out.push('"');
-                self.write_text(cell, out);
-                out.push('"');
+            Cell::Bool(_) | Cell::Int(_) | Cell::Decimal(..) => tape.write_text(cell, self.out),
+            Cell::Float(number) if number.is_finite() => tape.write_text(cell, self.out),
+            Cell::Double(number) if number.is_finite() => tape.write_text(cell, self.out),
+            // The text of these has nothing to escape.
+            Cell::Float(_) | Cell::Double(_) | Cell::Bytes(_) | Cell::Date(_) | Cell::Time(..) => {
+                self.out.push('"');
+                tape.write_text(cell, self.out);
+                self.out.push('"');
             }
         }
-        (out.len() <= most).then_some(())
+
+        (self.out.len() <= self.len_max).then_some(())
+    }
+
+    fn write_array(&mut self, places: impl Iterator<Item = u32>) -> Option<()> {
+        self.out.push('[');
+        for (index, place) in places.enumerate() {
+            if index > 0 {
+                self.out.push(',');
+            }
+            self.write_cell(self.tape.get(place))?;
+        }
+        self.out.push(']');
+        Some(())
+    }
+
+    fn write_object(&mut self, members: impl Iterator<Item = (&'a str, u32)>) -> Option<()> {
+        self.out.push('{');
+        for (index, (name, place)) in members.enumerate() {
+            if index > 0 {
+                self.out.push(',');
+            }
+            quote(name, self.out);
+            self.out.push(':');
+            self.write_cell(self.tape.get(place))?;
+        }
+        self.out.push('}');
+        Some(())
     }
 }
 

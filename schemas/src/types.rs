@@ -35,6 +35,10 @@ pub struct Field {
 }
 
 impl Type {
+    fn fields(&self) -> &[Field] {
+        if let Type::Struct(fields) = self { fields } else { &[] }
+    }
+
     /// Parquet has no struct without fields, so such a value is `true`.
     pub(crate) fn of_fields(fields: Vec<Field>) -> Type {
         if fields.is_empty() { Type::Boolean } else { Type::Struct(fields) }
@@ -44,21 +48,20 @@ impl Type {
 #[derive(Debug, Default)]
 pub struct Types {
     all: Vec<Type>,
-    /// The number of all fields, and the bytes of their names.
-    pub(crate) fields: usize,
-    pub(crate) name_bytes: usize,
+    // These three bound the size of a decoded value.
+    pub(crate) field_count: usize,
+    pub(crate) field_name_bytes: usize,
     /// The most fields of one struct.
-    pub(crate) widest: usize,
+    pub(crate) widest_struct: usize,
 }
 
 impl Types {
     pub(crate) fn new(all: Vec<Type>) -> Types {
-        let fields = || all.iter().flat_map(|t| if let Type::Struct(fields) = t { &fields[..] } else { &[] });
-        let widest = all.iter().map(|t| if let Type::Struct(fields) = t { fields.len() } else { 0 }).max();
+        let fields = || all.iter().flat_map(Type::fields);
         Types {
-            widest: widest.unwrap_or(0),
-            fields: fields().count(),
-            name_bytes: fields().map(|f| f.name.len()).sum(),
+            field_count: fields().count(),
+            field_name_bytes: fields().map(|field| field.name.len()).sum(),
+            widest_struct: all.iter().map(|ty| ty.fields().len()).max().unwrap_or(0),
             all,
         }
     }
@@ -69,6 +72,6 @@ impl Types {
 
     /// Empty unless the type is a struct.
     pub fn fields(&self, id: TypeId) -> &[Field] {
-        if let Type::Struct(fields) = self.get(id) { fields } else { &[] }
+        self.get(id).fields()
     }
 }

@@ -8,13 +8,16 @@ pub mod read;
 mod spell;
 
 use crate::json::Json;
-use crate::logical::{Base, Logical};
-use crate::schema::{Body, Root, Schema, Source};
+use crate::logical::{BaseType, LogicalType};
+use crate::schema::{ParsedSchema, Root, Schema, Source};
 use crate::types::{self, Type, TypeId, Types};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest full name, because its namespace is copied into each name and alias inside it.
 const NAME_BYTES_MAX: usize = 512;
+
+/// An index into the nodes of a schema, of which each type in its text has one.
+type NodeId = u32;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Name {
@@ -25,7 +28,7 @@ struct Name {
 
 impl Name {
     fn short(&self) -> &str {
-        self.full.rsplit('.').next().unwrap_or_default()
+        short_name(&self.full)
     }
 }
 
@@ -33,7 +36,7 @@ impl Name {
 struct Field {
     name: String,
     aliases: Vec<String>,
-    node: u32,
+    node: NodeId,
     has_default: bool,
 }
 
@@ -49,12 +52,15 @@ enum Kind {
     Bytes,
     String,
     Fixed(usize),
-    /// Its symbols, and whether one stands for all others.
-    Enum(Vec<String>, bool),
+    /// A default stands for all symbols that the enum lacks.
+    Enum {
+        symbols: Vec<String>,
+        has_default: bool,
+    },
     Record(Vec<Field>),
-    Array(u32),
-    Map(u32),
-    Union(Vec<u32>),
+    Array(NodeId),
+    Map(NodeId),
+    Union(Vec<NodeId>),
 }
 
 const PRIMITIVES: [(&str, Kind); 8] = [
@@ -77,25 +83,25 @@ struct Node {
     kind: Kind,
     /// Empty unless it is a record, an enum or a fixed.
     name: Name,
-    logical: Logical,
+    logical: LogicalType,
     /// Of a union: the index of its null.
-    null: Option<usize>,
+    null_branch: Option<usize>,
 }
 
 impl Node {
-    /// No two branches of a union have the same.
+    /// Its full name, or else that of its kind. No two branches of a union have the same.
     fn label(&self) -> &str {
         match &self.kind {
             Kind::Array(_) => "array",
             Kind::Map(_) => "map",
             Kind::Union(_) => "union",
-            Kind::Fixed(_) | Kind::Enum(..) | Kind::Record(_) => &self.name.full,
+            Kind::Fixed(_) | Kind::Enum { .. } | Kind::Record(_) => &self.name.full,
             kind => PRIMITIVES.iter().find(|(_, known)| known == kind).map_or("", |(name, _)| name),
         }
     }
 }
 
-pub struct Avro {
+pub struct AvroSchema {
     nodes: Vec<Node>,
     pub root: Root,
     json: Json<'static>,
@@ -105,13 +111,13 @@ pub struct Avro {
 static NULL: Node = Node {
     kind: Kind::Null,
     name: Name { full: String::new(), aliases: Vec::new() },
-    logical: Logical::Plain,
-    null: None,
+    logical: LogicalType::Plain,
+    null_branch: None,
 };
 
-impl Avro {
+impl AvroSchema {
     #[inline]
-    fn node(&self, id: u32) -> &Node {
+    fn node(&self, id: NodeId) -> &Node {
         self.nodes.get(id as usize).unwrap_or(&NULL)
     }
 
@@ -121,232 +127,322 @@ impl Avro {
 
     /// Confluent's serializers write a whole value of `bytes` as it is.
     pub fn framed_root(&self) -> Root {
-        Root { is_bare: matches!(self.node(self.root.wire).kind, Kind::Bytes), ..self.root }
+        let is_bare = matches!(self.node(self.root.node).kind, Kind::Bytes);
+        Root { is_bare, ..self.root }
     }
 
     pub fn name(&self) -> Option<String> {
-        Some(self.node(self.root.wire).name.full.clone()).filter(|name| !name.is_empty())
+        let name = &self.node(self.root.node).name.full;
+        (!name.is_empty()).then(|| name.clone())
     }
 
-    /// The branches of a union, without null.
-    fn others(&self, id: u32) -> Vec<u32> {
+    /// Empty unless the node is a union.
+    fn non_null_branches(&self, id: NodeId) -> Vec<NodeId> {
         let Kind::Union(branches) = &self.node(id).kind else { return Vec::new() };
-        branches.iter().copied().filter(|b| self.node(*b).kind != Kind::Null).collect()
+        branches.iter().copied().filter(|branch| self.node(*branch).kind != Kind::Null).collect()
     }
 
-    fn type_id(&self, id: u32) -> TypeId {
-        if let [only] = self.others(id)[..] { only } else { id }
+    /// Any value may be null, so a union of null and one type is just that type.
+    fn type_id(&self, id: NodeId) -> TypeId {
+        if let [only] = self.non_null_branches(id)[..] { only } else { id }
     }
 
-    fn type_of(&self, id: u32) -> Type {
-        let field = |name: &str, node| types::Field { name: name.into(), ty: self.type_id(node) };
-        self.node(id).logical.ty(match &self.node(id).kind {
-            Kind::Null | Kind::String | Kind::Enum(..) => Type::String,
+    fn typed_field(&self, name: &str, id: NodeId) -> types::Field {
+        types::Field { name: name.into(), ty: self.type_id(id) }
+    }
+
+    fn value_type(&self, id: NodeId) -> Type {
+        let node = self.node(id);
+        let plain = match &node.kind {
+            Kind::Null | Kind::String | Kind::Enum { .. } => Type::String,
             Kind::Boolean => Type::Boolean,
             Kind::Int => Type::Int,
             Kind::Long => Type::Long,
             Kind::Float => Type::Float,
             Kind::Double => Type::Double,
             Kind::Bytes | Kind::Fixed(_) => Type::Binary,
-            Kind::Record(fields) => Type::of_fields(fields.iter().map(|f| field(&f.name, f.node)).collect()),
+            Kind::Record(fields) => {
+                let fields = fields.iter().map(|field| self.typed_field(&field.name, field.node));
+                Type::of_fields(fields.collect())
+            }
             Kind::Array(items) => Type::List(self.type_id(*items)),
             Kind::Map(values) => Type::Map(self.type_id(*values)),
-            Kind::Union(_) => {
-                let (others, mut seen) = (self.others(id), BTreeSet::new());
-                let short = |b: &u32| self.node(*b).label().rsplit('.').next().unwrap_or_default();
-                let are_distinct = others.iter().all(|b| seen.insert(short(b)));
-                let name = |b: &u32| if are_distinct { short(b) } else { self.node(*b).label() };
-                Type::of_fields(others.iter().map(|b| field(name(b), *b)).collect())
-            }
-        })
+            Kind::Union(_) => self.union_type(id),
+        };
+        node.logical.value_type(plain)
+    }
+
+    /// A struct with a field for each branch. The names have their namespaces only if two would be equal without.
+    fn union_type(&self, id: NodeId) -> Type {
+        let branches = self.non_null_branches(id);
+        let mut short_names = BTreeSet::new();
+        for branch in &branches {
+            short_names.insert(short_name(self.node(*branch).label()));
+        }
+        let are_distinct = short_names.len() == branches.len();
+
+        let mut fields = Vec::new();
+        for branch in branches {
+            let label = self.node(branch).label();
+            let name = if are_distinct { short_name(label) } else { label };
+            fields.push(self.typed_field(name, branch));
+        }
+        Type::of_fields(fields)
     }
 }
 
-/// The full name of `name` in a namespace.
-fn full(name: &str, space: &str) -> String {
-    match name.contains('.') || space.is_empty() {
-        true => name.trim_start_matches('.').into(),
-        false => format!("{space}.{name}"),
-    }
-}
-
-fn space_of(full: &str) -> &str {
-    full.rsplit_once('.').map_or("", |(space, _)| space)
-}
-
-/// The full name that a definition has inside the namespace `space`.
-fn name_of(json: &Json<'_>, space: &str) -> Option<String> {
-    Some(full(json.text_of("name")?, json.text_of("namespace").unwrap_or(space)))
-}
-
-fn bounded(full: String) -> Result<String, String> {
-    match full.len() {
-        ..=NAME_BYTES_MAX => Ok(full),
-        _ => Err(format!("the full name '{full:.40}...' has more than {NAME_BYTES_MAX} bytes")),
-    }
-}
-
-fn checked(name: &str) -> Result<&str, String> {
-    let is_legal = name.starts_with(|c: char| c.is_alphabetic() || c == '_')
-        && name.chars().all(|c| c.is_alphanumeric() || c == '_');
-    if is_legal {
-        Ok(name)
+/// A name with a dot is full already. One that begins with a dot is in no namespace.
+fn full_name(name: &str, namespace: &str) -> String {
+    if name.contains('.') || namespace.is_empty() {
+        name.trim_start_matches('.').into()
     } else {
-        Err(format!("'{name}' is no name: it may have letters, digits and _, but no digit first"))
+        format!("{namespace}.{name}")
     }
 }
 
-fn texts(json: &Json<'_>, key: &str) -> Result<Vec<String>, String> {
-    let all = json.get(key).map_or(&[][..], Json::items).iter().map(|item| item.text().map(String::from));
-    all.collect::<Option<_>>().ok_or_else(|| format!("'{key}' must be strings"))
+fn short_name(full: &str) -> &str {
+    full.rsplit('.').next().unwrap_or_default()
 }
 
-#[derive(Default)]
-struct Parser {
-    nodes: Vec<Node>,
-    named: BTreeMap<String, u32>,
+fn namespace_of(full: &str) -> &str {
+    full.rsplit_once('.').map_or("", |(namespace, _)| namespace)
 }
 
-impl Parser {
-    fn add(&mut self, node: Node) -> u32 {
-        self.nodes.push(node);
-        self.nodes.len() as u32 - 1
-    }
-
-    fn schema(&mut self, json: &Json<'_>, space: &str) -> Result<u32, String> {
-        let name = match json {
-            Json::Array(branches) => return self.union(branches, space),
-            Json::Text(name) => name,
-            _ => json
-                .text_of("type")
-                .ok_or("a type must be a name, a union, or an object whose 'type' is a name")?,
-        };
-        let mut inner =
-            |key| self.schema(json.get(key).ok_or_else(|| format!("{name} has no '{key}'"))?, space);
-        let kind = match (name, json.text()) {
-            ("array", None) => Kind::Array(inner("items")?),
-            ("map", None) => Kind::Map(inner("values")?),
-            ("record" | "error" | "enum" | "fixed", None) => return self.definition(json, name, space),
-            _ => match (primitive(name), self.named.get(&full(name, space)).or(self.named.get(name))) {
-                (Some(kind), _) => kind,
-                (None, Some(id)) => return Ok(*id),
-                (None, None) => return Err(format!("the type '{}' is not defined", full(name, space))),
-            },
-        };
-        Ok(self.add(Node { logical: logical(json, &kind), kind, ..Node::default() }))
-    }
-
-    fn union(&mut self, branches: &[Json<'_>], space: &str) -> Result<u32, String> {
-        let ids = branches.iter().map(|b| self.schema(b, space)).collect::<Result<Vec<_>, _>>()?;
-        let labels =
-            Vec::from_iter(ids.iter().filter_map(|id| self.nodes.get(*id as usize)).map(Node::label));
-        let mut seen = BTreeSet::from(["union"]);
-        if let Some(label) = labels.iter().find(|label| !seen.insert(label)) {
-            return Err(format!("a union cannot have another '{label}'"));
-        }
-        let null = labels.iter().position(|label| *label == "null");
-        Ok(self.add(Node { kind: Kind::Union(ids), null, ..Node::default() }))
-    }
-
-    fn definition(&mut self, json: &Json<'_>, what: &str, space: &str) -> Result<u32, String> {
-        let own = bounded(name_of(json, space).ok_or_else(|| format!("a {what} has no name"))?)?;
-        let aliases = texts(json, "aliases")?.into_iter().map(|alias| bounded(full(&alias, space_of(&own))));
-        let aliases = aliases.collect::<Result<_, _>>()?;
-        let name = Name { full: own.clone(), aliases };
-        checked(name.short())?;
-        // It counts as a record until its fields are known, because they may refer to it.
-        let id = self.add(Node { kind: Kind::Record(Vec::new()), name, ..Node::default() });
-        if primitive(&own).is_some() || self.named.insert(own.clone(), id).is_some() {
-            return Err(format!("'{own}' is defined twice"));
-        }
-        let list = |key| {
-            json.get(key)
-                .filter(|all| matches!(all, Json::Array(_)))
-                .ok_or_else(|| format!("{own} has no '{key}'"))
-        };
-        let kind = match what {
-            "fixed" => Kind::Fixed(
-                json.get("size").and_then(Json::number).ok_or_else(|| format!("{own} has no 'size'"))?,
-            ),
-            "enum" => {
-                let (symbols, default) =
-                    (list("symbols").and_then(|_| texts(json, "symbols"))?, json.text_of("default"));
-                distinct(&own, symbols.iter())?;
-                if default.is_some_and(|default| !symbols.iter().any(|s| s == default)) {
-                    return Err(format!("the default of {own} is none of its symbols"));
-                }
-                Kind::Enum(symbols, default.is_some())
-            }
-            _ => {
-                let fields = list("fields")?
-                    .items()
-                    .iter()
-                    .map(|f| self.field(f, &own))
-                    .collect::<Result<Vec<_>, _>>()?;
-                distinct(&own, fields.iter().map(|f| &f.name))?;
-                Kind::Record(fields)
-            }
-        };
-        if let Some(node) = self.nodes.get_mut(id as usize) {
-            (node.logical, node.kind) = (logical(json, &kind), kind);
-        }
-        Ok(id)
-    }
-
-    fn field(&mut self, json: &Json<'_>, record: &str) -> Result<Field, String> {
-        let name = json.text_of("name").ok_or_else(|| format!("a field of {record} has no name"))?;
-        let ty = json.get("type").ok_or_else(|| format!("the field {name} of {record} has no type"))?;
-        let (node, has_default) = (self.schema(ty, space_of(record))?, json.get("default").is_some());
-        Ok(Field { name: name.into(), aliases: texts(json, "aliases")?, node, has_default })
-    }
+/// The full name that a definition has inside `namespace`.
+fn defined_name(json: &Json<'_>, namespace: &str) -> Option<String> {
+    Some(full_name(json.text_of("name")?, json.text_of("namespace").unwrap_or(namespace)))
 }
 
-fn distinct<'a>(of: &str, names: impl Iterator<Item = &'a String>) -> Result<(), String> {
+fn check_name_length(full: &str) -> Result<(), String> {
+    if full.len() > NAME_BYTES_MAX {
+        return Err(format!("the full name '{full:.40}...' has more than {NAME_BYTES_MAX} bytes"));
+    }
+    Ok(())
+}
+
+fn check_identifier(name: &str) -> Result<(), String> {
+    let is_legal = name.starts_with(|first: char| first.is_alphabetic() || first == '_')
+        && name.chars().all(|character| character.is_alphanumeric() || character == '_');
+    if !is_legal {
+        return Err(format!("'{name}' is no name: it may have letters, digits and _, but no digit first"));
+    }
+    Ok(())
+}
+
+/// Checks the names of a record's fields or of an enum's symbols.
+fn check_member_names<'a>(owner: &str, names: impl Iterator<Item = &'a String>) -> Result<(), String> {
     let mut seen = BTreeSet::new();
     for name in names {
-        if !seen.insert(checked(name)?) {
-            return Err(format!("{of} has '{name}' twice"));
+        check_identifier(name)?;
+        if !seen.insert(name) {
+            return Err(format!("{owner} has '{name}' twice"));
         }
     }
     Ok(())
 }
 
-fn logical(json: &Json<'_>, kind: &Kind) -> Logical {
+/// Empty if there is no array under `key`.
+fn string_array(json: &Json<'_>, key: &str) -> Result<Vec<String>, String> {
+    let items = json.get(key).map(Json::items).unwrap_or_default();
+    let strings: Option<_> = items.iter().map(|item| item.text().map(String::from)).collect();
+    strings.ok_or_else(|| format!("'{key}' must be strings"))
+}
+
+fn required_array<'a>(json: &'a Json<'a>, key: &str, owner: &str) -> Result<&'a [Json<'a>], String> {
+    match json.get(key) {
+        Some(Json::Array(items)) => Ok(items),
+        _ => Err(format!("{owner} has no '{key}'")),
+    }
+}
+
+fn parse_name(json: &Json<'_>, type_name: &str, namespace: &str) -> Result<Name, String> {
+    let full = defined_name(json, namespace).ok_or_else(|| format!("a {type_name} has no name"))?;
+    check_name_length(&full)?;
+
+    let mut aliases = Vec::new();
+    for alias in string_array(json, "aliases")? {
+        let alias = full_name(&alias, namespace_of(&full));
+        check_name_length(&alias)?;
+        aliases.push(alias);
+    }
+
+    check_identifier(short_name(&full))?;
+    Ok(Name { full, aliases })
+}
+
+fn parse_enum(json: &Json<'_>, name: &str) -> Result<Kind, String> {
+    required_array(json, "symbols", name)?;
+    let symbols = string_array(json, "symbols")?;
+    check_member_names(name, symbols.iter())?;
+
+    let default = json.text_of("default");
+    if default.is_some_and(|default| !symbols.iter().any(|symbol| symbol == default)) {
+        return Err(format!("the default of {name} is none of its symbols"));
+    }
+    Ok(Kind::Enum { symbols, has_default: default.is_some() })
+}
+
+#[derive(Default)]
+struct SchemaParser {
+    nodes: Vec<Node>,
+    by_full_name: BTreeMap<String, NodeId>,
+}
+
+impl SchemaParser {
+    fn add(&mut self, node: Node) -> NodeId {
+        self.nodes.push(node);
+        self.nodes.len() as NodeId - 1
+    }
+
+    /// `namespace` is that of the nearest definition around the type.
+    fn parse_type(&mut self, json: &Json<'_>, namespace: &str) -> Result<NodeId, String> {
+        let name = match json {
+            Json::Array(branches) => return self.parse_union(branches, namespace),
+            Json::Text(name) => name,
+            _ => json
+                .text_of("type")
+                .ok_or("a type must be a name, a union, or an object whose 'type' is a name")?,
+        };
+
+        // As a bare string, a word such as "record" is the name of a type like any other.
+        let is_object = json.text().is_none();
+        let child = |key| json.get(key).ok_or_else(|| format!("{name} has no '{key}'"));
+        let kind = match name {
+            "array" if is_object => Kind::Array(self.parse_type(child("items")?, namespace)?),
+            "map" if is_object => Kind::Map(self.parse_type(child("values")?, namespace)?),
+            "record" | "error" | "enum" | "fixed" if is_object => {
+                return self.parse_definition(json, name, namespace);
+            }
+            _ => match primitive(name) {
+                Some(kind) => kind,
+                None => return self.resolve(name, namespace),
+            },
+        };
+
+        Ok(self.add(Node { logical: logical_type(json, &kind), kind, ..Node::default() }))
+    }
+
+    /// An earlier definition: in `namespace`, or else in none.
+    fn resolve(&self, name: &str, namespace: &str) -> Result<NodeId, String> {
+        let full = full_name(name, namespace);
+        let id = self.by_full_name.get(&full).or(self.by_full_name.get(name));
+        id.copied().ok_or_else(|| format!("the type '{full}' is not defined"))
+    }
+
+    fn parse_union(&mut self, branches: &[Json<'_>], namespace: &str) -> Result<NodeId, String> {
+        let ids: Vec<_> =
+            branches.iter().map(|branch| self.parse_type(branch, namespace)).collect::<Result<_, _>>()?;
+        let labels =
+            Vec::from_iter(ids.iter().filter_map(|id| self.nodes.get(*id as usize)).map(Node::label));
+
+        // Starting with "union" also refuses a union directly inside this one.
+        let mut seen = BTreeSet::from(["union"]);
+        if let Some(label) = labels.iter().find(|label| !seen.insert(label)) {
+            return Err(format!("a union cannot have another '{label}'"));
+        }
+
+        let null_branch = labels.iter().position(|label| *label == "null");
+        Ok(self.add(Node { kind: Kind::Union(ids), null_branch, ..Node::default() }))
+    }
+
+    /// Parses a type that has a name: a record, an enum or a fixed.
+    fn parse_definition(
+        &mut self,
+        json: &Json<'_>,
+        type_name: &str,
+        namespace: &str,
+    ) -> Result<NodeId, String> {
+        let name = parse_name(json, type_name, namespace)?;
+        let full = name.full.clone();
+
+        // It counts as a record until its fields are known, because they may refer to it.
+        let id = self.add(Node { kind: Kind::Record(Vec::new()), name, ..Node::default() });
+        if primitive(&full).is_some() || self.by_full_name.insert(full.clone(), id).is_some() {
+            return Err(format!("'{full}' is defined twice"));
+        }
+
+        let kind = match type_name {
+            "fixed" => {
+                let size = json.get("size").and_then(Json::number);
+                Kind::Fixed(size.ok_or_else(|| format!("{full} has no 'size'"))?)
+            }
+            "enum" => parse_enum(json, &full)?,
+            _ => self.parse_record(json, &full)?,
+        };
+
+        if let Some(node) = self.nodes.get_mut(id as usize) {
+            node.logical = logical_type(json, &kind);
+            node.kind = kind;
+        }
+        Ok(id)
+    }
+
+    fn parse_record(&mut self, json: &Json<'_>, name: &str) -> Result<Kind, String> {
+        let mut fields = Vec::new();
+        for field in required_array(json, "fields", name)? {
+            fields.push(self.parse_field(field, name)?);
+        }
+
+        check_member_names(name, fields.iter().map(|field| &field.name))?;
+        Ok(Kind::Record(fields))
+    }
+
+    fn parse_field(&mut self, json: &Json<'_>, record: &str) -> Result<Field, String> {
+        let name = json.text_of("name").ok_or_else(|| format!("a field of {record} has no name"))?;
+        let ty = json.get("type").ok_or_else(|| format!("the field {name} of {record} has no type"))?;
+
+        Ok(Field {
+            name: name.into(),
+            node: self.parse_type(ty, namespace_of(record))?,
+            aliases: string_array(json, "aliases")?,
+            has_default: json.get("default").is_some(),
+        })
+    }
+}
+
+/// By Avro's own attributes, or by those that Confluent's converter for Connect adds.
+fn logical_type(json: &Json<'_>, kind: &Kind) -> LogicalType {
     let name = json.text_of("logicalType").or_else(|| json.text_of("connect.name")).unwrap_or_default();
     let base = match kind {
-        Kind::Int | Kind::Long => Base::Integer,
-        Kind::String => Base::Text,
-        Kind::Bytes | Kind::Fixed(_) if name != "uuid" || *kind == Kind::Fixed(16) => Base::Bytes,
-        Kind::Record(fields) if fields.iter().map(|f| &f.name).eq(["scale", "value"]) => Base::Struct,
-        _ => return Logical::Plain,
+        Kind::Int | Kind::Long => BaseType::Integer,
+        Kind::String => BaseType::Text,
+        Kind::Bytes | Kind::Fixed(_) if name != "uuid" || *kind == Kind::Fixed(16) => BaseType::Bytes,
+        Kind::Record(fields) if fields.iter().map(|field| &field.name).eq(["scale", "value"]) => {
+            BaseType::Struct
+        }
+        _ => return LogicalType::Plain,
     };
+
     let parameter = |key| json.get("connect.parameters")?.get(key)?.number();
     // Confluent's converter gives a decimal of unknown precision 64 digits, which no column has.
     let precision = match json.get("connect.name") {
         Some(_) => parameter("connect.decimal.precision"),
         None => json.get("precision").and_then(Json::number),
     };
-    Logical::named(
-        name,
-        base,
-        precision,
-        json.get("scale").and_then(Json::number).or_else(|| parameter("scale")),
-    )
+    let scale = json.get("scale").and_then(Json::number).or_else(|| parameter("scale"));
+
+    LogicalType::named(name, base, precision, scale)
 }
 
 pub fn parse(source: &Source) -> Result<Schema, String> {
-    let (mut p, mut imports) = (Parser::default(), Vec::new());
+    // The references come first, because a name must be defined before it is used.
+    let mut parser = SchemaParser::default();
+    let mut imports = Vec::new();
     for (name, text) in &source.imports {
-        Json::parse(text)
-            .and_then(|json| p.schema(&json, "").map(|_| imports.push(json.copy(false))))
-            .map_err(|why| format!("the reference {name}: {why}"))?;
+        let in_reference = |why| format!("the reference {name}: {why}");
+        let json = Json::parse(text).map_err(in_reference)?;
+        parser.parse_type(&json, "").map_err(in_reference)?;
+        imports.push(json.to_static());
     }
+
     let json = Json::parse(&source.text)?;
-    let wire = p.schema(&json, "")?;
-    let mut avro = Avro { nodes: p.nodes, root: Root::new(wire, wire), json: json.copy(false), imports };
-    avro.root.ty = avro.type_id(wire);
-    let types = Types::new((0..avro.nodes.len() as u32).map(|id| avro.type_of(id)).collect());
-    Ok(Schema { body: Body::Avro(avro), types })
+    let root = parser.parse_type(&json, "")?;
+    let mut avro =
+        AvroSchema { nodes: parser.nodes, root: Root::new(root, root), json: json.to_static(), imports };
+    avro.root.ty = avro.type_id(root);
+
+    let types = (0..avro.nodes.len() as NodeId).map(|id| avro.value_type(id)).collect();
+    Ok(Schema { parsed: ParsedSchema::Avro(avro), types: Types::new(types) })
 }
 
 #[cfg(test)]

@@ -1,165 +1,212 @@
 //! Decodes Avro's binary encoding.
 
-use super::{Avro, Kind, Node};
+use super::{AvroSchema, Kind, Node, NodeId};
 use crate::DEPTH_MAX;
-use crate::frame::{array, take, varint, zigzag};
-use crate::logical::Logical;
+use crate::logical::LogicalType;
 use crate::schema::Root;
-use crate::tape::{Cell, Children, Fault, Tape};
+use crate::tape::{Cell, Children, DecodeError, Tape};
+use crate::wire::{TOO_DEEP, read_array, read_bytes, read_varint, unzigzag};
 
-struct Reader<'a> {
-    avro: &'a Avro,
-    bytes: &'a [u8],
+struct AvroReader<'a> {
+    schema: &'a AvroSchema,
+    rest: &'a [u8],
     tape: &'a mut Tape,
 }
 
-pub fn value(avro: &Avro, root: Root, bytes: &[u8], tape: &mut Tape) -> Result<(), Fault> {
-    if root.is_bare {
-        return tape.binary(avro.node(root.wire).logical, bytes).map(|cell| tape.set(0, cell));
-    }
-    let mut r = Reader { avro, bytes, tape };
-    let cell = r.cell(root.wire, 0)?;
-    r.tape.set(0, cell);
-    if r.bytes.is_empty() { Ok(()) } else { Err("bytes follow its end") }
+/// The branch that a value has in a union of several types. Such a union is a struct, of which one field is set.
+struct UnionChoice {
+    union: NodeId,
+    branch: NodeId,
+    field_count: usize,
+    field_index: usize,
 }
 
-impl<'a> Reader<'a> {
+/// Decodes a whole value into place 0 of the tape.
+pub fn value(schema: &AvroSchema, root: Root, bytes: &[u8], tape: &mut Tape) -> Result<(), DecodeError> {
+    // Confluent's serializers write a whole value of `bytes` without its length.
+    if root.is_bare {
+        let cell = tape.binary_cell(schema.node(root.node).logical, bytes)?;
+        tape.set(0, cell);
+        return Ok(());
+    }
+
+    let mut reader = AvroReader { schema, rest: bytes, tape };
+    let cell = reader.read_cell(root.node, 0)?;
+    reader.tape.set(0, cell);
+    if reader.rest.is_empty() { Ok(()) } else { Err("bytes follow its end") }
+}
+
+impl<'a> AvroReader<'a> {
     #[inline]
-    fn long(&mut self) -> Result<i64, Fault> {
-        varint(&mut self.bytes).map(zigzag)
+    fn read_long(&mut self) -> Result<i64, DecodeError> {
+        read_varint(&mut self.rest).map(unzigzag)
     }
 
     #[inline]
-    fn count(&mut self) -> Result<usize, Fault> {
-        usize::try_from(self.long()?).map_err(|_| "a length or an index is negative")
+    fn read_usize(&mut self) -> Result<usize, DecodeError> {
+        usize::try_from(self.read_long()?).map_err(|_| "a length or an index is negative")
     }
 
     #[inline]
-    fn sized(&mut self) -> Result<&'a [u8], Fault> {
-        let len = self.count()?;
-        take(&mut self.bytes, len)
+    fn read_length_prefixed(&mut self) -> Result<&'a [u8], DecodeError> {
+        let len = self.read_usize()?;
+        read_bytes(&mut self.rest, len)
     }
 
     /// Reads a field into its place, which is null. The usual types go there directly, because a returned cell is slow to copy.
     #[inline(always)]
-    fn field(&mut self, id: u32, at: u32, depth: usize) -> Result<(), Fault> {
-        let (whole, mut node) = (self.bytes, self.avro.node(id));
-        if let (Kind::Union(branches), Some(_), [index @ (0 | 2), rest @ ..]) = (&node.kind, node.null, whole)
+    fn read_field(&mut self, id: NodeId, place: u32, depth: usize) -> Result<(), DecodeError> {
+        let start = self.rest;
+        let mut node = self.schema.node(id);
+
+        // An optional field is a union of two. The bytes 0 and 2 are its indexes in the zigzag encoding.
+        if let Kind::Union(branches) = &node.kind
+            && node.null_branch.is_some()
+            && let [index @ (0 | 2), rest @ ..] = start
             && let [first, second] = branches[..]
         {
-            (node, self.bytes) = (self.avro.node(if *index == 0 { first } else { second }), rest);
+            let branch = if *index == 0 { first } else { second };
+            node = self.schema.node(branch);
+            self.rest = rest;
         }
+
         match (&node.kind, node.logical) {
-            (Kind::Null, _) => Ok(()),
-            (Kind::Long, Logical::Plain) => self.long().map(|v| self.tape.set(at, Cell::Int(v))),
-            (Kind::String, Logical::Plain) => {
-                let bytes = self.sized()?;
-                self.tape.keep_utf8(bytes).map(|cell| self.tape.set(at, cell))
+            (Kind::Null, _) => {}
+            (Kind::Long, LogicalType::Plain) => {
+                let number = self.read_long()?;
+                self.tape.set(place, Cell::Int(number));
+            }
+            (Kind::String, LogicalType::Plain) => {
+                let bytes = self.read_length_prefixed()?;
+                let cell = self.tape.store_utf8(bytes)?;
+                self.tape.set(place, cell);
             }
             _ => {
-                self.bytes = whole;
-                self.cell(id, depth).map(|cell| self.tape.set(at, cell))
+                // The general way reads the index of a union itself.
+                self.rest = start;
+                let cell = self.read_cell(id, depth)?;
+                self.tape.set(place, cell);
             }
         }
+        Ok(())
     }
 
     #[inline(always)]
-    fn cell(&mut self, id: u32, depth: usize) -> Result<Cell, Fault> {
-        let mut node = self.avro.node(id);
-        let mut id = id;
+    fn read_cell(&mut self, mut id: NodeId, depth: usize) -> Result<Cell, DecodeError> {
+        let mut node = self.schema.node(id);
         if let Kind::Union(branches) = &node.kind {
-            let index = self.count()?;
+            let index = self.read_usize()?;
             let branch = *branches.get(index).ok_or("a union has no such branch")?;
-            let others = branches.len() - usize::from(node.null.is_some());
-            if others > 1 && node.null != Some(index) {
-                let place = index - usize::from(node.null.is_some_and(|null| null < index));
-                return self.branch((id, others), (branch, place), depth);
+
+            // Null has no field in the struct of a union, so the branches after it move up.
+            let field_count = branches.len() - usize::from(node.null_branch.is_some());
+            if field_count > 1 && node.null_branch != Some(index) {
+                let field_index = index - usize::from(node.null_branch.is_some_and(|null| null < index));
+                return self
+                    .read_union_struct(UnionChoice { union: id, branch, field_count, field_index }, depth);
             }
-            (id, node) = (branch, self.avro.node(branch));
+            id = branch;
+            node = self.schema.node(branch);
         }
+
         match &node.kind {
             Kind::Null => Ok(Cell::Null),
-            Kind::Int | Kind::Long => match self.long()? {
-                v if matches!(node.kind, Kind::Int) && i32::try_from(v).is_err() => {
-                    Err("an int has more than 32 bits")
+            Kind::Int | Kind::Long => {
+                let number = self.read_long()?;
+                if matches!(node.kind, Kind::Int) && i32::try_from(number).is_err() {
+                    return Err("an int has more than 32 bits");
                 }
-                v => self.tape.integer(node.logical, v),
-            },
-            Kind::Double => Ok(Cell::Double(f64::from_le_bytes(array(&mut self.bytes)?))),
-            Kind::String => self.sized().and_then(|bytes| self.tape.string(node.logical, bytes)),
-            _ => self.other(id, node, depth),
+                self.tape.integer_cell(node.logical, number)
+            }
+            Kind::Double => Ok(Cell::Double(f64::from_le_bytes(read_array(&mut self.rest)?))),
+            Kind::String => {
+                let bytes = self.read_length_prefixed()?;
+                self.tape.string_cell(node.logical, bytes)
+            }
+            _ => self.read_nested_or_rare(id, node, depth),
         }
     }
 
-    /// A union of several types is a struct, of which one field is set.
     #[inline(never)]
-    fn branch(
-        &mut self,
-        (union, fields): (u32, usize),
-        (branch, place): (u32, usize),
-        depth: usize,
-    ) -> Result<Cell, Fault> {
-        let (first, cell) = (self.tape.reserve(fields)?, self.cell(branch, depth + 1)?);
-        self.tape.set(first + place as u32, cell);
-        Ok(Cell::Struct(union, first))
+    fn read_union_struct(&mut self, choice: UnionChoice, depth: usize) -> Result<Cell, DecodeError> {
+        let first_place = self.tape.reserve(choice.field_count)?;
+        let cell = self.read_cell(choice.branch, depth + 1)?;
+        self.tape.set(first_place + choice.field_index as u32, cell);
+        Ok(Cell::Struct(choice.union, first_place))
     }
 
+    /// The kinds that `read_cell` leaves out, so that it is small and can be inlined.
     #[inline(never)]
-    fn other(&mut self, id: u32, node: &Node, depth: usize) -> Result<Cell, Fault> {
+    fn read_nested_or_rare(&mut self, id: NodeId, node: &Node, depth: usize) -> Result<Cell, DecodeError> {
+        if depth > DEPTH_MAX {
+            return Err(TOO_DEEP);
+        }
+
         match &node.kind {
-            _ if depth > DEPTH_MAX => Err("it is nested too deeply"),
-            Kind::Boolean => match array(&mut self.bytes)? {
-                [b @ (0 | 1)] => Ok(Cell::Bool(b == 1)),
+            Kind::Boolean => match read_array(&mut self.rest)? {
+                [byte @ (0 | 1)] => Ok(Cell::Bool(byte == 1)),
                 _ => Err("a boolean is neither 0 nor 1"),
             },
-            Kind::Float => Ok(Cell::Float(f32::from_le_bytes(array(&mut self.bytes)?))),
-            Kind::Bytes => self.sized().and_then(|bytes| self.tape.binary(node.logical, bytes)),
+            Kind::Float => Ok(Cell::Float(f32::from_le_bytes(read_array(&mut self.rest)?))),
+            Kind::Bytes => {
+                let bytes = self.read_length_prefixed()?;
+                self.tape.binary_cell(node.logical, bytes)
+            }
             Kind::Fixed(size) => {
-                take(&mut self.bytes, *size).and_then(|bytes| self.tape.binary(node.logical, bytes))
+                let bytes = read_bytes(&mut self.rest, *size)?;
+                self.tape.binary_cell(node.logical, bytes)
             }
-            Kind::Enum(symbols, _) => {
-                let index = self.count()?;
-                self.tape.keep_text(symbols.get(index).ok_or("an enum has no such symbol")?)
+            Kind::Enum { symbols, .. } => {
+                let index = self.read_usize()?;
+                self.tape.store_text(symbols.get(index).ok_or("an enum has no such symbol")?)
             }
+            // Parquet has no struct without fields.
             Kind::Record(fields) if fields.is_empty() => Ok(Cell::Bool(true)),
             Kind::Record(fields) => {
-                let first = self.tape.reserve(fields.len())?;
-                for (field, at) in fields.iter().zip(first..) {
-                    self.field(field.node, at, depth + 1)?;
+                let first_place = self.tape.reserve(fields.len())?;
+                for (field, place) in fields.iter().zip(first_place..) {
+                    self.read_field(field.node, place, depth + 1)?;
                 }
+
                 match node.logical {
-                    Logical::VariableDecimal => {
-                        self.tape.variable_decimal(self.tape.get(first), self.tape.get(first + 1))
+                    LogicalType::VariableDecimal => {
+                        let scale = self.tape.get(first_place);
+                        let unscaled = self.tape.get(first_place + 1);
+                        self.tape.variable_decimal_cell(scale, unscaled)
                     }
-                    _ => Ok(Cell::Struct(id, first)),
+                    _ => Ok(Cell::Struct(id, first_place)),
                 }
             }
-            Kind::Array(items) => self.blocks(*items, false, depth).map(Cell::List),
+            Kind::Array(items) => self.read_blocks(*items, false, depth).map(Cell::List),
             Kind::Map(values) => {
-                self.blocks(*values, true, depth).and_then(|children| self.tape.map(children))
+                let entries = self.read_blocks(*values, true, depth)?;
+                self.tape.finish_map(entries)
             }
             _ => Err("a union is in a union"),
         }
     }
 
-    fn blocks(&mut self, node: u32, has_keys: bool, depth: usize) -> Result<Children, Fault> {
+    /// Arrays and maps come in blocks, each with the count of its items. An empty block ends them.
+    fn read_blocks(&mut self, item: NodeId, has_keys: bool, depth: usize) -> Result<Children, DecodeError> {
         let mut children = Children::default();
         loop {
-            let count = self.long()?;
+            let count = self.read_long()?;
             if count == 0 {
                 return Ok(children);
             }
             // The block's size follows a negative count.
             if count < 0 {
-                self.count()?;
+                self.read_usize()?;
             }
+
             for _ in 0..count.unsigned_abs() {
                 if has_keys {
-                    let key = self.sized().and_then(|bytes| self.tape.keep_utf8(bytes))?;
-                    self.tape.append(&mut children, key)?;
+                    let bytes = self.read_length_prefixed()?;
+                    let key = self.tape.store_utf8(bytes)?;
+                    self.tape.append_child(&mut children, key)?;
                 }
-                let cell = self.cell(node, depth + 1)?;
-                self.tape.append(&mut children, cell)?;
+                let cell = self.read_cell(item, depth + 1)?;
+                self.tape.append_child(&mut children, cell)?;
             }
         }
     }

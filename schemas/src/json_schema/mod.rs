@@ -4,13 +4,13 @@ pub mod compare;
 
 use crate::DEPTH_MAX;
 use crate::json::Json;
-use crate::logical::{Base, Logical};
-use crate::schema::{Body, Schema, Source};
+use crate::logical::{BaseType, LogicalType};
+use crate::schema::{ParsedSchema, Schema, Source};
 use crate::types::{Field, Type, TypeId, Types};
 
 const TYPE_NAMES: [&str; 7] = ["null", "boolean", "object", "array", "number", "integer", "string"];
-/// Keywords whose value is a schema or an array of them, and those whose value is an object of schemas.
-const INNER: [&str; 11] = [
+/// Keywords whose value is a schema or an array of them.
+const SUBSCHEMA_KEYWORDS: [&str; 11] = [
     "items",
     "prefixItems",
     "additionalItems",
@@ -23,7 +23,8 @@ const INNER: [&str; 11] = [
     "then",
     "else",
 ];
-const NAMED: [&str; 4] = ["properties", "patternProperties", "definitions", "$defs"];
+/// Keywords whose value is an object of schemas.
+const SUBSCHEMA_MAP_KEYWORDS: [&str; 4] = ["properties", "patternProperties", "definitions", "$defs"];
 /// The most fields that get a type, and their most levels. The types of others are inferred.
 const FIELDS_MAX: usize = 2_000;
 const LEVELS_MAX: usize = 10;
@@ -31,104 +32,168 @@ const LEVELS_MAX: usize = 10;
 const NAME_BYTES_MAX: usize = 1_024;
 /// Bounds the time of following references, each of which may scan an object.
 const STEPS_MAX: usize = 200_000_000;
+// The cost in such steps of looking for an id in one member, and of giving one schema its type.
+const ID_STEPS: usize = 16;
+const TYPE_STEPS: usize = 1_000;
 
-/// The schema's own document, and then those that it refers to, each with its name.
-pub struct JsonSchema(Vec<(String, Json<'static>)>);
+pub struct JsonSchema {
+    /// The schema's own, which has no name, and then those that it refers to.
+    documents: Vec<Document>,
+}
 
-/// A schema, and the number of its document.
-type At<'a> = (&'a Json<'static>, usize);
+struct Document {
+    name: String,
+    json: Json<'static>,
+}
 
-fn unescaped(step: &str) -> String {
-    let mut parts = step.split('%');
+impl Document {
+    /// Either name may be a longer path or a URL that ends in the other.
+    fn is_named(&self, name: &str) -> bool {
+        !self.name.is_empty()
+            && (self.name == name
+                || self.name.ends_with(&format!("/{}", name.trim_start_matches("./")))
+                || name.ends_with(&format!("/{}", self.name)))
+    }
+}
+
+/// A schema at any level, with the number of the document in which its references start.
+#[derive(Clone, Copy)]
+struct Subschema<'a> {
+    json: &'a Json<'static>,
+    document: usize,
+}
+
+impl<'a> Subschema<'a> {
+    fn child(self, json: &'a Json<'static>) -> Subschema<'a> {
+        Subschema { json, document: self.document }
+    }
+
+    fn keyword(self, name: &str) -> Option<&'a Json<'static>> {
+        self.json.get(name)
+    }
+}
+
+/// Undoes the percent-encoding of a URI, and then the escapes of a JSON Pointer (RFC 6901).
+fn unescape_token(token: &str) -> String {
+    let mut parts = token.split('%');
     let mut bytes = Vec::from(parts.next().unwrap_or_default());
     for part in parts {
-        let escape =
-            part.split_at_checked(2).and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
-        let (byte, rest) = escape.unwrap_or((b'%', part));
-        bytes.extend([byte].into_iter().chain(rest.bytes()));
+        if let Some((hex, rest)) = part.split_at_checked(2)
+            && let Ok(byte) = u8::from_str_radix(hex, 16)
+        {
+            bytes.push(byte);
+            bytes.extend(rest.bytes());
+        } else {
+            bytes.push(b'%');
+            bytes.extend(part.bytes());
+        }
     }
+
     String::from_utf8_lossy(&bytes).replace("~1", "/").replace("~0", "~")
 }
 
 /// The schemas directly inside one.
-fn inner<'a>(json: &'a Json<'static>) -> impl Iterator<Item = &'a Json<'static>> {
+fn children<'a>(json: &'a Json<'static>) -> impl Iterator<Item = &'a Json<'static>> {
     json.members().iter().flat_map(|(key, value)| match value {
-        Json::Array(all) if INNER.contains(&&**key) => Vec::from_iter(all),
-        _ if INNER.contains(&&**key) => vec![value],
-        _ if NAMED.contains(&&**key) => value.members().iter().map(|(_, value)| value).collect(),
+        Json::Array(items) if SUBSCHEMA_KEYWORDS.contains(&&**key) => Vec::from_iter(items),
+        _ if SUBSCHEMA_KEYWORDS.contains(&&**key) => vec![value],
+        _ if SUBSCHEMA_MAP_KEYWORDS.contains(&&**key) => {
+            value.members().iter().map(|(_, child)| child).collect()
+        }
         _ => Vec::new(),
     })
 }
 
-/// The schema that has this `$id`, or the `$anchor` after its `#`.
-fn with_id<'a>(json: &'a Json<'static>, id: &str, steps: &mut usize) -> Option<&'a Json<'static>> {
-    *steps += 16 * (1 + json.members().len());
-    let has = |key, name: Option<&str>| {
-        name.is_some() && json.text_of(key).map(|own| own.trim_end_matches('#')) == name
-    };
-    let is_it = has("$id", Some(id)) || has("id", Some(id)) || has("$anchor", id.strip_prefix('#'));
-    is_it.then_some(json).or_else(|| inner(json).find_map(|json| with_id(json, id, steps)))
+/// The schema that has this `$id` (`id` in draft 4), or the `$anchor` after its `#`.
+fn find_by_id<'a>(json: &'a Json<'static>, id: &str, steps: &mut usize) -> Option<&'a Json<'static>> {
+    *steps += ID_STEPS * (1 + json.members().len());
+
+    let has = |key, name: &str| json.text_of(key).is_some_and(|text| text.trim_end_matches('#') == name);
+    if has("$id", id) || has("id", id) || id.strip_prefix('#').is_some_and(|anchor| has("$anchor", anchor)) {
+        return Some(json);
+    }
+    children(json).find_map(|child| find_by_id(child, id, steps))
 }
 
 /// The type of a decimal as Confluent's converter for Connect declares it.
-fn decimal(json: &Json<'_>) -> Option<Type> {
+fn connect_decimal(json: &Json<'_>) -> Option<Type> {
     let title = json.text_of("title").filter(|title| *title == "org.apache.kafka.connect.data.Decimal")?;
+
     let parameter = |key| json.get("connect.parameters")?.get(key)?.number();
-    let (precision, scale) = (parameter("connect.decimal.precision"), parameter("scale")?);
-    Some(Logical::named(title, Base::Bytes, precision, Some(scale)).ty(Type::Double))
+    let precision = parameter("connect.decimal.precision");
+    let scale = parameter("scale")?;
+    Some(LogicalType::named(title, BaseType::Bytes, precision, Some(scale)).value_type(Type::Double))
+}
+
+/// The one of these schemas or names of types that is not null, unless there are several.
+fn only_non_null<'a>(choices: &'a [Json<'static>]) -> Option<&'a Json<'static>> {
+    let mut non_null =
+        choices.iter().filter(|json| json.text().or_else(|| json.text_of("type")) != Some("null"));
+    let first = non_null.next()?;
+    non_null.next().is_none().then_some(first)
 }
 
 impl JsonSchema {
-    fn root(&self) -> At<'_> {
-        (self.0.first().map_or(&Json::Null, |(_, json)| json), 0)
+    fn root(&self) -> Subschema<'_> {
+        Subschema { json: self.documents.first().map_or(&Json::Null, |document| &document.json), document: 0 }
     }
 
     pub fn text(&self, normalize: bool) -> String {
-        self.root().0.copy(normalize).to_string()
+        self.root().json.copy(normalize).to_string()
     }
 
     pub fn title(&self) -> Option<String> {
-        self.root().0.text_of("title").map(String::from)
+        self.root().json.text_of("title").map(String::from)
     }
 
-    /// What a `$ref` in a document refers to.
-    fn target(&self, reference: &str, document: usize, steps: &mut usize) -> Option<At<'_>> {
-        let (name, fragment) = reference.split_once('#').unwrap_or((reference, ""));
-        let is_named = |known: &str| {
-            known == name
-                || known.ends_with(&format!("/{}", name.trim_start_matches("./")))
-                || name.ends_with(&format!("/{known}"))
+    /// What the part of a `$ref` before its `#` names: the current document, another one, or a schema with that id.
+    fn find_base(&self, name: &str, current_document: usize, steps: &mut usize) -> Option<Subschema<'_>> {
+        let named = if name.is_empty() {
+            Some(current_document)
+        } else {
+            self.documents.iter().position(|document| document.is_named(name))
         };
-        let (mut json, document) =
-            match self.0.iter().position(|(known, _)| !known.is_empty() && is_named(known)) {
-                _ if *steps > STEPS_MAX => return None,
-                _ if name.is_empty() => (&self.0.get(document)?.1, document),
-                Some(n) => (&self.0.get(n)?.1, n),
-                None => self
-                    .0
-                    .iter()
-                    .zip(0..)
-                    .find_map(|((_, json), n)| Some((with_id(json, name, steps)?, n)))?,
-            };
-        if !fragment.is_empty() && !fragment.starts_with('/') {
-            return Some((with_id(json, &format!("#{fragment}"), steps)?, document));
+        if let Some(document) = named {
+            return Some(Subschema { json: &self.documents.get(document)?.json, document });
         }
-        for step in fragment.split('/').skip(1).map(unescaped) {
-            *steps += json.members().len();
-            json = json.get(&step).or_else(|| json.items().get(step.parse::<usize>().ok()?))?;
-        }
-        Some((json, document))
+
+        self.documents.iter().enumerate().find_map(|(index, document)| {
+            let json = find_by_id(&document.json, name, steps)?;
+            Some(Subschema { json, document: index })
+        })
     }
 
-    /// The schema itself, or the one at the end of its references.
-    fn resolved<'a>(&'a self, mut at: At<'a>, steps: &mut usize) -> Option<At<'a>> {
+    /// What a `$ref` in a document refers to. After its `#` comes an anchor or a JSON Pointer.
+    fn follow_reference(&self, reference: &str, document: usize, steps: &mut usize) -> Option<Subschema<'_>> {
+        if *steps > STEPS_MAX {
+            return None;
+        }
+        let (name, fragment) = reference.split_once('#').unwrap_or((reference, ""));
+        let base = self.find_base(name, document, steps)?;
+
+        let is_anchor = !fragment.is_empty() && !fragment.starts_with('/');
+        if is_anchor {
+            return Some(base.child(find_by_id(base.json, &format!("#{fragment}"), steps)?));
+        }
+
+        let mut json = base.json;
+        for token in fragment.split('/').skip(1).map(unescape_token) {
+            *steps += json.members().len();
+            json = json.get(&token).or_else(|| json.items().get(token.parse::<usize>().ok()?))?;
+        }
+        Some(base.child(json))
+    }
+
+    /// The schema itself, or the one at the end of its references. `None` if they break off or run in a circle.
+    fn resolve<'a>(&'a self, mut schema: Subschema<'a>, steps: &mut usize) -> Option<Subschema<'a>> {
         for _ in 0..DEPTH_MAX {
-            let Some(reference) = at.0.text_of("$ref") else { return Some(at) };
-            at = self.target(reference, at.1, steps)?;
+            let Some(reference) = schema.json.text_of("$ref") else { return Some(schema) };
+            schema = self.follow_reference(reference, schema.document, steps)?;
         }
         None
     }
 
+    /// Checks the form, the types and the references of a schema in the own document, and of all inside it.
     fn check(&self, json: &Json<'static>, steps: &mut usize) -> Result<(), String> {
         if !matches!(json, Json::Object(_) | Json::Bool(_)) {
             return Err(format!(
@@ -136,78 +201,98 @@ impl JsonSchema {
                 json.to_string()
             ));
         }
-        let types = json
-            .get("type")
-            .map_or(&[][..], |t| if t.items().is_empty() { std::slice::from_ref(t) } else { t.items() });
-        if let Some(wrong) = types.iter().find(|t| !t.text().is_some_and(|name| TYPE_NAMES.contains(&name))) {
-            return Err(format!("{:.40} is no type", wrong.to_string()));
+
+        let declared_types = match json.get("type") {
+            Some(Json::Array(names)) if !names.is_empty() => names.as_slice(),
+            Some(single) => std::slice::from_ref(single),
+            None => &[],
+        };
+        for declared in declared_types {
+            if !declared.text().is_some_and(|name| TYPE_NAMES.contains(&name)) {
+                return Err(format!("{:.40} is no type", declared.to_string()));
+            }
         }
-        if self.resolved((json, 0), steps).is_none() {
-            return Err(format!(
-                "the reference '{:.200}' leads to no schema",
-                json.text_of("$ref").unwrap_or_default()
-            ));
+
+        if self.resolve(Subschema { json, document: 0 }, steps).is_none() {
+            let reference = json.text_of("$ref").unwrap_or_default();
+            return Err(format!("the reference '{reference:.200}' leads to no schema"));
         }
-        inner(json).try_for_each(|json| self.check(json, steps))
+
+        children(json).try_for_each(|child| self.check(child, steps))
     }
 
     /// Adds the type of a schema, if it has one that says more than its values do.
-    fn add_type(&self, at: At<'_>, level: usize, types: &mut Vec<Type>, steps: &mut usize) -> Option<TypeId> {
-        *steps += 1_000;
-        let (json, document) = self
-            .resolved(at, steps)
-            .filter(|_| types.len() < FIELDS_MAX && level <= LEVELS_MAX && *steps <= STEPS_MAX)?;
-        let is_set = |json: &&Json<'_>| json.text().or_else(|| json.text_of("type")) != Some("null");
-        let only = |all: &'_ [Json<'static>]| {
-            all.iter().position(|json| is_set(&json)).filter(|_| all.iter().filter(is_set).count() == 1)
-        };
-        if let Some(branches) = json.get("oneOf").or_else(|| json.get("anyOf")).map(Json::items) {
-            return self.add_type((branches.get(only(branches)?)?, document), level + 1, types, steps);
+    fn add_type(
+        &self,
+        schema: Subschema<'_>,
+        level: usize,
+        types: &mut Vec<Type>,
+        steps: &mut usize,
+    ) -> Option<TypeId> {
+        *steps += TYPE_STEPS;
+        let schema = self.resolve(schema, steps)?;
+        if types.len() >= FIELDS_MAX || level > LEVELS_MAX || *steps > STEPS_MAX {
+            return None;
         }
-        let named = json.get("type")?;
-        let ty = match (
-            named.text().or_else(|| named.items().get(only(named.items())?)?.text())?,
-            json.text_of("format"),
-        ) {
+
+        // Any value may be null, so a choice between null and one type is that type.
+        if let Some(branches) = schema.keyword("oneOf").or_else(|| schema.keyword("anyOf")) {
+            let branch = only_non_null(branches.items())?;
+            return self.add_type(schema.child(branch), level + 1, types, steps);
+        }
+        let declared = schema.keyword("type")?;
+        let type_name = declared.text().or_else(|| only_non_null(declared.items())?.text())?;
+
+        let ty = match (type_name, schema.json.text_of("format")) {
             ("boolean", _) => Type::Boolean,
             ("integer", _) => Type::Long,
-            ("number", _) => decimal(json).unwrap_or(Type::Double),
+            ("number", _) => connect_decimal(schema.json).unwrap_or(Type::Double),
             ("string", Some("date")) => Type::Date,
             ("string", Some("date-time")) => Type::Timestamptz,
             ("string", _) => Type::String,
-            ("object", _) => {
-                let field = |(name, json): &(std::borrow::Cow<'_, str>, _)| {
-                    let name = Some(name).filter(|name| name.len() <= NAME_BYTES_MAX)?;
-                    let ty = self.add_type((json, document), level + 1, types, steps)?;
-                    Some(Field { name: name.to_string(), ty })
-                };
-                Type::Struct(
-                    Some(Vec::from_iter(json.get("properties")?.members().iter().filter_map(field)))
-                        .filter(|all| !all.is_empty())?,
-                )
-            }
+            ("object", _) => self.object_type(schema, level, types, steps)?,
             _ => return None,
         };
         types.push(ty);
-        Some(types.len() as u32 - 1)
+        Some(types.len() as TypeId - 1)
+    }
+
+    /// A struct of those properties that have a type, if any has.
+    fn object_type(
+        &self,
+        object: Subschema<'_>,
+        level: usize,
+        types: &mut Vec<Type>,
+        steps: &mut usize,
+    ) -> Option<Type> {
+        let mut fields = Vec::new();
+        for (name, property) in object.keyword("properties")?.members() {
+            if name.len() <= NAME_BYTES_MAX
+                && let Some(ty) = self.add_type(object.child(property), level + 1, types, steps)
+            {
+                fields.push(Field { name: name.to_string(), ty });
+            }
+        }
+        (!fields.is_empty()).then_some(Type::Struct(fields))
     }
 }
 
 pub fn parse(source: &Source) -> Result<Schema, String> {
-    let mut documents = vec![(String::new(), Json::parse(&source.text)?.copy(false))];
+    let mut documents = vec![Document { name: String::new(), json: Json::parse(&source.text)?.to_static() }];
     for (name, text) in &source.imports {
-        documents.push((
-            name.clone(),
-            Json::parse(text).map_err(|why| format!("the reference {name}: {why}"))?.copy(false),
-        ));
+        let json = Json::parse(text).map_err(|why| format!("the reference {name}: {why}"))?;
+        documents.push(Document { name: name.clone(), json: json.to_static() });
     }
-    let (schema, mut types) = (JsonSchema(documents), vec![Type::Json]);
-    schema.check(schema.root().0, &mut 0)?;
-    // The whole value has number 0.
+
+    let schema = JsonSchema { documents };
+    schema.check(schema.root().json, &mut 0)?;
+
+    // The whole value must have number 0. Its type is added last, and then replaces this stand-in.
+    let mut types = vec![Type::Json];
     if schema.add_type(schema.root(), 0, &mut types, &mut 0).is_some() {
         types.swap_remove(0);
     }
-    Ok(Schema { body: Body::Json(schema), types: Types::new(types) })
+    Ok(Schema { parsed: ParsedSchema::Json(schema), types: Types::new(types) })
 }
 
 #[cfg(test)]

@@ -2,28 +2,32 @@
 
 const DAYS: &str = "MONDAY TUESDAY WEDNESDAY THURSDAY FRIDAY SATURDAY SUNDAY";
 const MONTHS: &str = "JANUARY FEBRUARY MARCH APRIL MAY JUNE JULY AUGUST SEPTEMBER OCTOBER NOVEMBER DECEMBER";
-const META: &str = "map<string,string> params,repeated string tags,repeated Rule rules";
+const META_FIELDS: &str = "string doc,map<string,string> params,repeated string tags,repeated Rule rules";
 
 /// A message whose fields, separated by commas, are numbered from 1.
 fn message(name: &str, fields: &str) -> String {
+    // The comma inside a `map<>` is hidden while the fields are split.
     let fields = fields.replace("string,string", "string;string");
-    let all: String = (1..)
+    let body: String = (1..)
         .zip(fields.split(','))
-        .map(|(n, field)| format!("{} = {n}; ", field.replace(';', ",")))
+        .map(|(number, field)| format!("{} = {number}; ", field.replace(';', ",")))
         .collect();
-    format!("message {name} {{ {all}}}\n")
+    format!("message {name} {{ {body}}}\n")
 }
 
-fn enumeration(name: &str, unspecified: &str, values: &str) -> String {
-    let all: String = (1..).zip(values.split(' ')).map(|(n, value)| format!("{value} = {n}; ")).collect();
-    format!("enum {name} {{ {unspecified}_UNSPECIFIED = 0; {all}}}\n")
+/// An enum whose values, separated by blanks, are numbered from 1. `prefix` begins the name of value 0.
+fn enumeration(name: &str, prefix: &str, values: &str) -> String {
+    let body: String =
+        (1..).zip(values.split(' ')).map(|(number, value)| format!("{value} = {number}; ")).collect();
+    format!("enum {name} {{ {prefix}_UNSPECIFIED = 0; {body}}}\n")
 }
 
 fn import(name: &str) -> String {
     format!("import \"google/protobuf/{name}.proto\";\n")
 }
 
-fn meta() -> String {
+/// Confluent's options, which attach documentation, tags and rules to the parts of a file.
+fn confluent_meta() -> String {
     let kinds = [
         ("File", "file"),
         ("Message", "message"),
@@ -31,15 +35,17 @@ fn meta() -> String {
         ("Enum", "enum"),
         ("EnumValue", "enum_value"),
     ];
-    let extend = |(of, name)| format!("extend google.protobuf.{of}Options {{ Meta {name}_meta = 1088; }}\n");
+    let extend =
+        |(kind, name)| format!("extend google.protobuf.{kind}Options {{ Meta {name}_meta = 1088; }}\n");
+
     import("descriptor")
-        + &message("Meta", &format!("string doc,{META}"))
+        + &message("Meta", META_FIELDS)
         + &message("Rule", "string name,string doc,string expr,string sql")
         + &kinds.map(extend).concat()
 }
 
 /// Glue's converter writes its options without the brackets that the name of an extension needs.
-pub fn with_brackets(text: &str) -> String {
+pub fn bracket_glue_options(text: &str) -> String {
     let mut text = text.to_string();
     if text.contains("\"metadata/metadata.proto\"") {
         for name in ["metadata.metadata_key", "metadata.metadata_value"] {
@@ -53,7 +59,7 @@ pub fn with_brackets(text: &str) -> String {
 pub fn text(name: &str) -> Option<String> {
     let (folder, file) = name.strip_suffix(".proto")?.rsplit_once('/')?;
     let body = match (folder, file) {
-        ("confluent", "meta") => meta(),
+        ("confluent", "meta") => confluent_meta(),
         ("confluent/type" | "confluent/types", "decimal") => {
             message("Decimal", "bytes value,uint32 precision,int32 scale")
         }
@@ -65,16 +71,16 @@ pub fn text(name: &str) -> Option<String> {
             import("descriptor")
                 + "extend google.protobuf.FieldOptions { string metadata_key = 50001; string metadata_value = 50002; }"
         }
-        ("google/type", file) => google(file)?,
+        ("google/type", file) => google_type(file)?,
         _ => return None,
     };
-    Some(format!(
-        "syntax = \"proto3\";\npackage {};\n{body}",
-        folder.replace("/types", "/type").replace('/', ".")
-    ))
+
+    let package = folder.replace("/types", "/type").replace('/', ".");
+    Some(format!("syntax = \"proto3\";\npackage {package};\n{body}"))
 }
 
-fn google(file: &str) -> Option<String> {
+/// The body of a file in `google/type/`.
+fn google_type(file: &str) -> Option<String> {
     Some(match file {
         "calendar_period" => {
             enumeration("CalendarPeriod", "CALENDAR_PERIOD", "DAY WEEK FORTNIGHT MONTH QUARTER HALF YEAR")

@@ -8,161 +8,252 @@ mod print;
 pub mod read;
 mod survey;
 
-use crate::frame::{varint, zigzag};
-use crate::schema::{Body, Root, Schema, Source};
+use crate::schema::{ParsedSchema, Root, Schema, Source};
+use crate::tape::DecodeError;
+use crate::wire::{read_varint, unzigzag};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use plan::Plan;
-use print::Form;
+use plan::DecodePlan;
+use print::TextForm;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use prost_reflect::{Cardinality, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use survey::Survey;
+use survey::FileSurvey;
 
 /// The name of the schema's own file, as in Confluent's descriptors.
-const OWN: &str = "default";
+const OWN_FILE: &str = "default";
 /// The most levels of brackets and of messages, because the compiler recurses.
 const LEVELS_MAX: usize = 32;
 /// The longest package name and the longest other name. The compiler keeps the full name of everything.
 const NAME_BYTES_MAX: usize = 256;
-const META: &str = "confluent/meta.proto";
+const META_FILE: &str = "confluent/meta.proto";
 const NO_MESSAGE: &str = "its schema has no such message";
 
-pub struct Protobuf {
+// Numbers of fields in a `FileDescriptorProto`.
+const NAME_FIELD: u32 = 1;
+const DEPENDENCY_FIELD: u32 = 3;
+
+pub struct ProtobufSchema {
     file: FileDescriptor,
     /// The full names of the messages for entries of maps that were given as messages, as a descriptor gives all.
-    entries: BTreeSet<String>,
-    pub plan: Plan,
-    /// The file's messages by their places, and in the order of their full names.
-    by_path: BTreeMap<Vec<i64>, Root>,
-    by_name: Vec<(String, Root)>,
+    explicit_entries: BTreeSet<String>,
+    pub plan: DecodePlan,
+    /// The file's messages by Confluent's message indexes: `[1, 0]` is the first message inside the second.
+    by_indexes: BTreeMap<Vec<i64>, Root>,
+    /// The same messages in the order of their full names.
+    by_name: Vec<NamedMessage>,
 }
 
-impl Protobuf {
-    /// With `normalize`, fields and imports are sorted, and every map is a `map<>`.
-    pub fn text(&self, normalize: bool) -> String {
-        print::file(&self.file, if normalize { Form::Normal } else { Form::Given(&self.entries) })
+struct NamedMessage {
+    full_name: String,
+    root: Root,
+}
+
+/// Which messages for entries of maps take up a message index. Clients do not agree on that.
+#[derive(Clone, Copy)]
+enum CountedEntries {
+    Explicit,
+    All,
+    None,
+}
+
+impl ProtobufSchema {
+    fn new(CompiledFile { file, explicit_entries }: CompiledFile, plan: DecodePlan) -> ProtobufSchema {
+        let mut by_name: Vec<_> = file
+            .parent_pool()
+            .all_messages()
+            .filter(|message| message.parent_file() == file)
+            .map(|message| NamedMessage { full_name: message.full_name().into(), root: plan.root(&message) })
+            .collect();
+        by_name.sort_by(|left, right| left.full_name.cmp(&right.full_name));
+
+        // Confluent's deserializer counts the messages of the registered text, so that way wins. Serializers count those of their
+        // own descriptor, or with `normalize` all but the entries of maps; indexes that only they give are understood, too.
+        let mut schema =
+            ProtobufSchema { file, explicit_entries, plan, by_indexes: BTreeMap::new(), by_name };
+        for counted in [CountedEntries::Explicit, CountedEntries::All, CountedEntries::None] {
+            schema.assign_indexes(&[], schema.file.messages().collect(), counted);
+        }
+        schema
     }
 
+    /// Gives messages, and those inside them, their indexes by one way of counting, where those are still free.
+    fn assign_indexes(
+        &mut self,
+        parent: &[i64],
+        mut messages: Vec<MessageDescriptor>,
+        counted: CountedEntries,
+    ) {
+        let is_counted = |entry: &MessageDescriptor| match counted {
+            CountedEntries::Explicit => self.explicit_entries.contains(entry.full_name()),
+            CountedEntries::All => true,
+            CountedEntries::None => false,
+        };
+        messages.retain(|message| !message.is_map_entry() || is_counted(message));
+
+        for (index, message) in (0..).zip(&messages).filter(|(_, message)| !message.is_map_entry()) {
+            let indexes = [parent, &[index]].concat();
+            self.assign_indexes(&indexes, message.child_messages().collect(), counted);
+            self.by_indexes.entry(indexes).or_insert(self.plan.root(message));
+        }
+    }
+
+    /// With `normalize`, fields and imports are sorted, and every map is a `map<>`.
+    pub fn text(&self, normalize: bool) -> String {
+        let form = if normalize { TextForm::Normal } else { TextForm::Given(&self.explicit_entries) };
+        print::file(&self.file, form)
+    }
+
+    /// A text that is equal for schemas that a registry takes for one.
     pub fn identity(&self, normalize: bool) -> String {
-        print::file(&self.file, if normalize { Form::Normal } else { Form::Identity })
+        print::file(&self.file, if normalize { TextForm::Normal } else { TextForm::Identity })
     }
 
     /// Without the positions of its parts in the text, which would triple its size.
     pub fn descriptor(&self) -> String {
-        let (bytes, kind) = (self.file.encode_to_vec(), self.file.file_descriptor_proto().descriptor());
-        let bare = DynamicMessage::decode(kind, bytes.as_slice()).map(|mut file| {
+        let mut bytes = self.file.encode_to_vec();
+
+        // A dynamic message keeps the custom options, which a `FileDescriptorProto` would drop.
+        let message_type = self.file.file_descriptor_proto().descriptor();
+        if let Ok(mut file) = DynamicMessage::decode(message_type, bytes.as_slice()) {
             file.clear_field_by_name("source_code_info");
-            file.encode_to_vec()
-        });
-        BASE64.encode(bare.unwrap_or(bytes))
+            bytes = file.encode_to_vec();
+        }
+        BASE64.encode(bytes)
     }
 
     pub fn names(&self) -> Vec<String> {
-        self.by_name.iter().map(|(name, _)| name.clone()).collect()
+        self.by_name.iter().map(|message| message.full_name.clone()).collect()
     }
 
     /// The message with this name, with or without its package; the first one if the name is empty.
-    pub fn named(&self, name: &str) -> Result<Root, String> {
-        let full = format!("{}.{name}", self.file.package_name());
-        let found = match name {
-            "" => self.by_path.values().next(),
-            _ => self.by_name.iter().find(|(known, _)| known == name || *known == full).map(|(_, root)| root),
+    pub fn root_named(&self, name: &str) -> Result<Root, String> {
+        let root = if name.is_empty() {
+            self.by_indexes.values().next().copied()
+        } else {
+            let with_package = format!("{}.{name}", self.file.package_name());
+            self.by_name
+                .iter()
+                .find(|message| message.full_name == name || message.full_name == with_package)
+                .map(|message| message.root)
         };
-        found.copied().ok_or_else(|| format!("its schema has no message {name}"))
+        root.ok_or_else(|| format!("its schema has no message {name}"))
     }
 
-    /// Reads the place of a message as Confluent's serializers write it.
-    pub fn at_path(&self, bytes: &mut &[u8]) -> Result<Root, &'static str> {
-        let mut path = [0; LEVELS_MAX];
-        let count = usize::try_from(zigzag(varint(bytes)?)).map_err(|_| NO_MESSAGE)?;
-        for index in path.get_mut(..count).ok_or(NO_MESSAGE)? {
-            *index = zigzag(varint(bytes)?);
+    /// Reads the indexes of a message as Confluent's serializers write them: their count, and then each.
+    pub fn read_message_indexes(&self, bytes: &mut &[u8]) -> Result<Root, DecodeError> {
+        let mut indexes = [0; LEVELS_MAX];
+        let count = usize::try_from(unzigzag(read_varint(bytes)?)).map_err(|_| NO_MESSAGE)?;
+        for index in indexes.get_mut(..count).ok_or(NO_MESSAGE)? {
+            *index = unzigzag(read_varint(bytes)?);
         }
-        path.get(..count.max(1)).and_then(|path| self.by_path.get(path)).copied().ok_or(NO_MESSAGE)
+
+        // A count of 0 is short for `[0]`.
+        let indexes = indexes.get(..count.max(1)).ok_or(NO_MESSAGE)?;
+        self.by_indexes.get(indexes).copied().ok_or(NO_MESSAGE)
     }
 
-    /// The same before a value. The client of KafkaJS writes no indexes, which is clear enough if there is only one outer message:
-    /// a field's key is at least 8, and as a count that would be four levels.
-    pub fn at_start(&self, bytes: &mut &[u8]) -> Result<Root, &'static str> {
-        let all = *bytes;
-        self.at_path(bytes).or_else(|why| {
-            let has_none =
-                all.first().is_none_or(|first| *first >= 8) && !self.by_path.contains_key(&[1][..]);
-            *bytes = all;
-            self.by_path.get(&[0][..]).filter(|_| has_none).copied().ok_or(why)
-        })
-    }
+    /// Reads the indexes before a value. The client of KafkaJS writes none, which is clear enough if there is only one outer message.
+    pub fn read_optional_message_indexes(&self, bytes: &mut &[u8]) -> Result<Root, DecodeError> {
+        let start = *bytes;
+        let why = match self.read_message_indexes(bytes) {
+            Ok(root) => return Ok(root),
+            Err(why) => why,
+        };
+        *bytes = start;
 
-    /// Reads the number of a message as Glue's serializer writes it.
-    pub fn at_rank(&self, bytes: &mut &[u8]) -> Result<Root, &'static str> {
-        let rank = usize::try_from(varint(bytes)?).ok();
-        rank.and_then(|rank| self.by_name.get(rank)).map(|(_, root)| *root).ok_or(NO_MESSAGE)
-    }
-
-    /// Gives messages the places that are still free. Those of entries of maps are counted only if `counts` says so.
-    fn index(&mut self, path: &[i64], messages: Vec<MessageDescriptor>, counts: &dyn Fn(&str) -> bool) {
-        let counted = messages.iter().filter(|m| !m.is_map_entry() || counts(m.full_name()));
-        for (place, m) in (0..).zip(counted).filter(|(_, m)| !m.is_map_entry()) {
-            let own = [path, &[place]].concat();
-            self.index(&own, m.child_messages().collect(), counts);
-            self.by_path.entry(own).or_insert(self.plan.root(m));
+        // A field's tag is at least 8, and as a count that would be four levels.
+        let looks_like_fields = start.first().is_none_or(|first| *first >= 8);
+        let has_second_message = self.by_indexes.contains_key(&[1][..]);
+        if !looks_like_fields || has_second_message {
+            return Err(why);
         }
+        self.by_indexes.get(&[0][..]).copied().ok_or(why)
+    }
+
+    /// Reads the number of a message as Glue's serializer writes it: its rank by full name.
+    pub fn read_glue_index(&self, bytes: &mut &[u8]) -> Result<Root, DecodeError> {
+        let rank = usize::try_from(read_varint(bytes)?).map_err(|_| NO_MESSAGE)?;
+        self.by_name.get(rank).map(|message| message.root).ok_or(NO_MESSAGE)
     }
 }
 
-/// Adds the full names of the messages that have `option map_entry` in their text, or with `all` of any entries of maps. Only those
-/// count that come before another message, whose place they change. `protoc` refuses the option, so the others become `map<>`.
-fn given_entries(messages: &[DescriptorProto], scope: &str, all: bool, into: &mut BTreeSet<String>) {
-    let mut has_later = false;
-    for m in messages.iter().rev() {
-        let name = if scope.is_empty() { m.name().into() } else { format!("{scope}.{}", m.name()) };
-        given_entries(&m.nested_type, &name, all, into);
-        let mut parts = m
+/// Adds the full names of the messages that have `option map_entry` in their text, or in a descriptor of any entries of maps. Only
+/// those count that come before another message, whose index they change. `protoc` refuses the option, so the others become `map<>`.
+fn collect_explicit_entries(
+    messages: &[DescriptorProto],
+    scope: &str,
+    is_descriptor: bool,
+    entries: &mut BTreeSet<String>,
+) {
+    let mut precedes_message = false;
+    for message in messages.iter().rev() {
+        let name =
+            if scope.is_empty() { message.name().into() } else { format!("{scope}.{}", message.name()) };
+        collect_explicit_entries(&message.nested_type, &name, is_descriptor, entries);
+
+        // Until a text is compiled, its options are uninterpreted, and only a `map<>` has set the flag.
+        let has_option = message
             .options
             .iter()
             .flat_map(|options| &options.uninterpreted_option)
-            .flat_map(|option| &option.name);
-        let (is_spelled, is_entry) = (
-            parts.any(|part| part.name_part == "map_entry"),
-            m.options.as_ref().is_some_and(|o| o.map_entry()),
-        );
-        into.extend((has_later && (is_spelled || (all && is_entry))).then_some(name));
-        has_later |= !is_spelled && !is_entry;
+            .flat_map(|option| &option.name)
+            .any(|part| part.name_part == "map_entry");
+        let has_flag = message.options.as_ref().is_some_and(|options| options.map_entry());
+
+        if precedes_message && (has_option || (is_descriptor && has_flag)) {
+            entries.insert(name);
+        }
+        precedes_message |= !has_option && !has_flag;
     }
+}
+
+/// What follows the first `end`; nothing if there is none.
+fn skip_comment<'a>(text: &'a [u8], end: &[u8]) -> &'a [u8] {
+    let position = text.windows(end.len()).position(|window| window == end);
+    position.and_then(|position| text.get(position + end.len()..)).unwrap_or_default()
+}
+
+/// What follows the first `quote` that is not escaped; nothing if there is none.
+fn skip_string(mut text: &[u8], quote: u8) -> &[u8] {
+    while let Some(&byte) = text.split_off_first()
+        && byte != quote
+    {
+        if byte == b'\\' {
+            text.split_off_first();
+        }
+    }
+    text
 }
 
 /// How deeply brackets are nested, outside of strings and comments.
-fn levels(text: &str) -> usize {
-    let (mut rest, mut level, mut most) = (text.as_bytes(), 0_usize, 0);
-    while let Some(b) = rest.split_off_first() {
-        let end: &[u8] = match (b, rest.first()) {
-            (b'/', Some(b'/')) | (b'#', _) => b"\n",
-            (b'/', Some(b'*')) => b"*/",
-            (b'"' | b'\'', _) => std::slice::from_ref(b),
-            _ => {
-                level = (level + usize::from(b"{[<".contains(b))).saturating_sub(b"}]>".contains(b).into());
-                most = most.max(level);
-                continue;
-            }
-        };
-        rest = rest.get(usize::from(*b == b'/')..).unwrap_or_default();
-        while !rest.is_empty() && !rest.starts_with(end) {
-            rest = rest.get(if end == [*b] && rest.starts_with(b"\\") { 2 } else { 1 }..).unwrap_or_default();
+fn bracket_depth(text: &str) -> usize {
+    let mut rest = text.as_bytes();
+    let mut depth = 0_usize;
+    let mut deepest = 0;
+
+    while let Some(&byte) = rest.split_off_first() {
+        match (byte, rest) {
+            (b'/', [b'/', comment @ ..]) | (b'#', comment) => rest = skip_comment(comment, b"\n"),
+            (b'/', [b'*', comment @ ..]) => rest = skip_comment(comment, b"*/"),
+            (b'"' | b'\'', _) => rest = skip_string(rest, byte),
+            (b'{' | b'[' | b'<', _) => depth += 1,
+            (b'}' | b']' | b'>', _) => depth = depth.saturating_sub(1),
+            _ => {}
         }
-        rest = rest.get(end.len()..).unwrap_or_default();
+        deepest = deepest.max(depth);
     }
-    most
+    deepest
 }
 
-/// Whether no full name in these messages is too long, after a prefix of `before` bytes.
-fn are_short(messages: &[DescriptorProto], before: usize) -> bool {
-    messages.iter().all(|m| {
-        before + m.name().len() <= 2 * NAME_BYTES_MAX
-            && are_short(&m.nested_type, before + m.name().len() + 16)
+/// Whether no full name in these messages is too long. Each level counts 16 bytes more, which also bounds their depth.
+fn have_short_names(messages: &[DescriptorProto], prefix_len: usize) -> bool {
+    messages.iter().all(|message| {
+        let len = prefix_len + message.name().len();
+        len <= 2 * NAME_BYTES_MAX && have_short_names(&message.nested_type, len + 16)
     })
 }
 
@@ -171,111 +262,135 @@ fn push_field(number: u32, text: &str, bytes: &mut Vec<u8>) {
     prost_reflect::prost::encoding::string::encode(number, &text.to_string(), bytes);
 }
 
-fn file(name: &str, text: &str) -> Result<File, protox::Error> {
+/// Parses one file from its text, or from its descriptor in Base64. Refuses what would cost the compiler too much.
+fn parse_file(name: &str, text: &str) -> Result<File, protox::Error> {
     let refused = |why: &str| protox::Error::new(std::io::Error::other(format!("{name}: {why}")));
     let malformed = |_| refused("it is no text and no descriptor");
-    let mut encoded = BASE64.decode(text.trim()).ok();
-    let text = &built_in::with_brackets(text.trim_start_matches('\u{feff}'));
-    // A later name replaces the descriptor's own.
-    encoded.iter_mut().for_each(|bytes| push_field(1, name, bytes));
-    let open = |encoded: Option<&[u8]>, text: &str| match encoded {
+    let parse_either = |descriptor: Option<&[u8]>, text: &str| match descriptor {
         Some(bytes) => File::decode_file_descriptor_proto(bytes).map_err(malformed),
-        None if levels(text) > LEVELS_MAX => Err(refused("it is nested too deeply")),
+        None if bracket_depth(text) > LEVELS_MAX => Err(refused("it is nested too deeply")),
         None => File::from_source(name, text),
     };
-    let file = open(encoded.as_deref(), text)?;
+
+    let mut descriptor = BASE64.decode(text.trim()).ok();
+    if let Some(bytes) = &mut descriptor {
+        // A later name replaces the descriptor's own.
+        push_field(NAME_FIELD, name, bytes);
+    }
+    let text = built_in::bracket_glue_options(text.trim_start_matches('\u{feff}'));
+    let file = parse_either(descriptor.as_deref(), &text)?;
+
+    // A descriptor is decoded again, because `proto` has dropped its custom options.
     let proto = file.file_descriptor_proto();
-    let parts = match &encoded {
+    let dynamic = match &descriptor {
         Some(bytes) => DynamicMessage::decode(proto.descriptor(), bytes.as_slice()).map_err(malformed)?,
         None => FileDescriptorProto { source_code_info: None, ..proto.clone() }.transcode_to_dynamic(),
     };
-    let survey = Survey::of(&parts);
-    if let Some(why) = survey.fault.or((!are_short(&proto.message_type, 0)).then_some("a name is too long")) {
+    let survey = FileSurvey::of(&dynamic);
+    if let Some(why) = survey.refusal {
         return Err(refused(why));
     }
+    if !have_short_names(&proto.message_type, 0) {
+        return Err(refused("a name is too long"));
+    }
+
     // Confluent's converter for Connect uses these options without their import.
-    if survey.has_meta && name != META && !proto.dependency.iter().any(|import| import.ends_with(META)) {
-        encoded.iter_mut().for_each(|bytes| push_field(3, META, bytes));
-        return open(encoded.as_deref(), &format!("{text}\nimport \"{META}\";"));
+    let knows_meta = name == META_FILE || proto.dependency.iter().any(|import| import.ends_with(META_FILE));
+    if survey.uses_confluent_meta && !knows_meta {
+        if let Some(bytes) = &mut descriptor {
+            push_field(DEPENDENCY_FIELD, META_FILE, bytes);
+        }
+        return parse_either(descriptor.as_deref(), &format!("{text}\nimport \"{META_FILE}\";"));
     }
     Ok(file)
 }
 
-struct Files {
+/// Gives the compiler the files that a schema imports.
+struct SourceResolver {
     source: Source,
-    own: Cell<Option<File>>,
+    /// It is parsed already, and handed over once.
+    own_file: Cell<Option<File>>,
 }
 
-impl FileResolver for Files {
+impl FileResolver for SourceResolver {
     fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        if name == OWN
-            && let Some(own) = self.own.take()
+        if name == OWN_FILE
+            && let Some(file) = self.own_file.take()
         {
-            return Ok(own);
+            return Ok(file);
         }
+
         // The compiler needs its own `descriptor.proto`, and the decoder relies on the fields of the well-known types.
         GoogleFileResolver::new().open_file(name).or_else(|missing| {
-            let given =
-                self.source.imports.iter().find(|(known, _)| known == name).map(|(_, text)| text.clone());
-            file(name, &given.or_else(|| built_in::text(name)).ok_or(missing)?)
+            match self.source.imports.iter().find(|(import, _)| import == name) {
+                Some((_, text)) => parse_file(name, text),
+                None => parse_file(name, &built_in::text(name).ok_or(missing)?),
+            }
         })
     }
 }
 
-/// The file, and the entries of maps that it gives as messages.
-fn compile(source: &Source) -> Result<(FileDescriptor, BTreeSet<String>), String> {
-    // Only its `Debug` form has the line.
-    let why = |e: protox::Error| format!("{e:?}").replacen(&format!("{OWN}:"), "line ", 1);
-    let (own, mut entries) = (file(OWN, &source.text).map_err(why)?, BTreeSet::new());
-    let (proto, is_descriptor) = (own.file_descriptor_proto(), own.source().is_none());
-    given_entries(&proto.message_type, proto.package(), is_descriptor, &mut entries);
-    let mut compiler =
-        protox::Compiler::with_file_resolver(Files { source: source.clone(), own: Cell::new(Some(own)) });
-    // In this order, the compiler need not recurse from one reference to the next.
-    for name in source.imports.iter().map(|(name, _)| name.as_str()).chain([OWN]) {
-        compiler.open_file(name).map_err(why)?;
-    }
-    let pool = compiler.descriptor_pool();
-    let is_pair = |m: &MessageDescriptor| {
-        let fields = m.fields().map(|f| (f.number(), f.name().to_string(), f.cardinality()));
-        fields
-            .eq([(1, "key"), (2, "value")].map(|(number, name)| (number, name.into(), Cardinality::Optional)))
+struct CompiledFile {
+    file: FileDescriptor,
+    /// The entries of maps that it gives as messages.
+    explicit_entries: BTreeSet<String>,
+}
+
+fn is_key_value_pair(message: &MessageDescriptor) -> bool {
+    let has_field = |number, name| {
+        message
+            .get_field(number)
+            .is_some_and(|field| field.name() == name && field.cardinality() == Cardinality::Optional)
     };
-    if let Some(m) = pool.all_messages().find(|m| m.is_map_entry() && !is_pair(m)) {
-        return Err(format!(
-            "{} is an entry of a map, so it must have just key = 1 and value = 2",
-            m.full_name()
-        ));
+    message.fields().len() == 2 && has_field(1, "key") && has_field(2, "value")
+}
+
+fn compile(source: &Source) -> Result<CompiledFile, String> {
+    // Only an error's `Debug` form has the line.
+    let describe = |error: protox::Error| format!("{error:?}").replacen(&format!("{OWN_FILE}:"), "line ", 1);
+    let own_file = parse_file(OWN_FILE, &source.text).map_err(describe)?;
+
+    let proto = own_file.file_descriptor_proto();
+    let is_descriptor = own_file.source().is_none();
+    let mut explicit_entries = BTreeSet::new();
+    collect_explicit_entries(&proto.message_type, proto.package(), is_descriptor, &mut explicit_entries);
+
+    let resolver = SourceResolver { source: source.clone(), own_file: Cell::new(Some(own_file)) };
+    let mut compiler = protox::Compiler::with_file_resolver(resolver);
+    // In this order, the compiler need not recurse from one reference to the next.
+    for name in source.imports.iter().map(|(name, _)| name.as_str()).chain([OWN_FILE]) {
+        compiler.open_file(name).map_err(describe)?;
     }
-    Ok((pool.get_file_by_name(OWN).ok_or("it has no file")?, entries))
+
+    // Any message can claim to be an entry, but the decoder and the printer rely on its two fields.
+    let pool = compiler.descriptor_pool();
+    if let Some(entry) =
+        pool.all_messages().find(|message| message.is_map_entry() && !is_key_value_pair(message))
+    {
+        let name = entry.full_name();
+        return Err(format!("{name} is an entry of a map, so it must have just key = 1 and value = 2"));
+    }
+
+    let file = pool.get_file_by_name(OWN_FILE).ok_or("it has no file")?;
+    Ok(CompiledFile { file, explicit_entries })
+}
+
+fn build_schema(source: &Source) -> Result<Schema, String> {
+    let compiled = compile(source)?;
+    let (plan, types) = DecodePlan::with_types(compiled.file.parent_pool());
+    let schema = ProtobufSchema::new(compiled, plan);
+
+    // A descriptor can say what no text can, and only the text is stored.
+    if BASE64.decode(source.text.trim()).is_ok() {
+        compile(&Source { text: schema.text(false), ..source.clone() })?;
+    }
+    Ok(Schema { parsed: ParsedSchema::Protobuf(schema), types })
 }
 
 pub fn parse(source: &Source) -> Result<Schema, String> {
-    let build = || {
-        let (file, entries) = compile(source)?;
-        let (plan, types) = Plan::of(file.parent_pool());
-        let own = file.parent_pool().all_messages().filter(|m| m.parent_file() == file);
-        let by_name = own.map(|m| (m.full_name().to_string(), plan.root(&m))).collect();
-        let mut protobuf = Protobuf {
-            file: file.clone(),
-            entries: entries.clone(),
-            plan,
-            by_path: BTreeMap::new(),
-            by_name,
-        };
-        // Confluent's deserializer counts the messages of the registered text, so that way wins. Serializers count those of their
-        // own descriptor, or with `normalize` all but the entries of maps; a place that only they give is understood, too.
-        let ways: [&dyn Fn(&str) -> bool; 3] = [&|name| entries.contains(name), &|_| true, &|_| false];
-        ways.into_iter().for_each(|counts| protobuf.index(&[], file.messages().collect(), counts));
-        protobuf.by_name.sort_by(|a, b| a.0.cmp(&b.0));
-        // A descriptor can say what no text can, and only the text is stored.
-        if BASE64.decode(source.text.trim()).is_ok() {
-            compile(&Source { text: protobuf.text(false), ..source.clone() })?;
-        }
-        Ok(Schema { body: Body::Protobuf(protobuf), types })
-    };
-    // The libraries expect descriptors that a compiler has made.
-    std::panic::catch_unwind(build).unwrap_or_else(|_| Err("its descriptor is malformed".into()))
+    // The libraries expect descriptors that a compiler has made, and may panic on others.
+    std::panic::catch_unwind(|| build_schema(source))
+        .unwrap_or_else(|_| Err("its descriptor is malformed".into()))
 }
 
 #[cfg(test)]

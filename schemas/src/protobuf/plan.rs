@@ -7,9 +7,17 @@ use crate::types::{self, Type, TypeId, Types};
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 use std::collections::BTreeMap;
 
+// The wire types. A tag has one in its lowest three bits, and the field's number above them.
+pub const VARINT: u64 = 0;
+pub const EIGHT_BYTES: u64 = 1;
+pub const LENGTH_PREFIXED: u64 = 2;
+pub const GROUP_START: u64 = 3;
+pub const GROUP_END: u64 = 4;
+pub const FOUR_BYTES: u64 = 5;
+
 /// How a value is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wire {
+pub enum Encoding {
     Bool,
     Int32,
     Int64,
@@ -31,38 +39,62 @@ pub enum Wire {
     Group(u32),
 }
 
+impl Encoding {
+    #[inline]
+    pub fn wire_type(self) -> u64 {
+        match self {
+            Encoding::Fixed64 | Encoding::Sfixed64 | Encoding::Double => EIGHT_BYTES,
+            Encoding::Fixed32 | Encoding::Sfixed32 | Encoding::Float => FOUR_BYTES,
+            Encoding::String | Encoding::Bytes | Encoding::Message(_) => LENGTH_PREFIXED,
+            Encoding::Group(_) => GROUP_START,
+            _ => VARINT,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Count {
+pub enum Cardinality {
     /// If it is not sent, it is zero or empty.
-    One,
-    /// If it is not sent, it is null. The number tells its `oneof` from others, if that has further fields.
-    Optional(Option<i32>),
+    Implicit,
+    /// If it is not sent, it is null. It names its `oneof` only if that has further fields.
+    Optional {
+        oneof: Option<i32>,
+    },
     List,
     Map,
 }
 
 #[derive(Debug)]
-pub struct Field {
+pub struct FieldPlan {
     pub number: u32,
-    pub wire: Wire,
-    pub count: Count,
+    /// Its position among the fields of its message, and so among their places in a tape.
+    pub index: u32,
+    pub encoding: Encoding,
+    pub cardinality: Cardinality,
 }
 
-impl Field {
+impl FieldPlan {
+    /// Whether it is a list of numbers, which may come all together after one tag and a length.
+    #[inline]
+    pub fn is_packable(&self) -> bool {
+        self.cardinality == Cardinality::List
+            && !matches!(self.encoding.wire_type(), LENGTH_PREFIXED | GROUP_START)
+    }
+
     /// Whether a value is final as it is read, and replaces nothing but an earlier one of the same field.
     fn is_simple(&self) -> bool {
-        matches!(self.count, Count::One | Count::Optional(None))
-            && !matches!(self.wire, Wire::Enum(_) | Wire::Message(_) | Wire::Group(_))
+        matches!(self.cardinality, Cardinality::Implicit | Cardinality::Optional { oneof: None })
+            && !matches!(self.encoding, Encoding::Enum(_) | Encoding::Message(_) | Encoding::Group(_))
     }
 }
 
 /// A field whose values need no more than to be read.
 #[derive(Clone, Copy, Debug)]
-pub struct Simple {
-    /// Its number and form, as they precede a value.
-    pub key: u32,
+pub struct SimpleField {
+    /// Its number and wire type, as they precede a value.
+    pub tag: u32,
     pub index: u32,
-    pub wire: Wire,
+    pub encoding: Encoding,
 }
 
 /// What a message stands for.
@@ -71,7 +103,7 @@ pub enum Meaning {
     #[default]
     Struct,
     /// Whichever of its fields is set.
-    Content,
+    Wrapper,
     /// The same, but its first field means null.
     JsonValue,
     Timestamp,
@@ -80,169 +112,239 @@ pub enum Meaning {
     Decimal,
 }
 
+#[derive(Debug)]
+struct NumberedField {
+    number: u32,
+    index: u32,
+}
+
 #[derive(Debug, Default)]
-pub struct Message {
+pub struct MessagePlan {
     /// In the order of their declaration.
-    pub fields: Vec<Field>,
-    /// The index of each field, sorted by its number.
-    pub by_number: Vec<(u32, u32)>,
+    pub fields: Vec<FieldPlan>,
+    /// Sorted by number.
+    by_number: Vec<NumberedField>,
     /// At each low number, its field if that is simple.
-    pub simple: Vec<Option<Simple>>,
+    pub simple_by_number: Vec<Option<SimpleField>>,
     /// The indexes of the fields that may need a default or a final form.
-    pub unsettled: Vec<u32>,
+    pub to_finish: Vec<u32>,
     /// The indexes of the fields of each `oneof`.
     pub oneofs: BTreeMap<i32, Vec<u32>>,
     pub meaning: Meaning,
 }
 
-impl Message {
-    fn new(fields: Vec<Field>, meaning: Meaning) -> Message {
-        let mut m = Message { meaning, ..Message::default() };
-        for (f, index) in fields.iter().zip(0..) {
-            m.by_number.push((f.number, index));
-            if let Count::Optional(Some(oneof)) = f.count {
-                m.oneofs.entry(oneof).or_default().push(index);
+impl MessagePlan {
+    fn new(fields: Vec<FieldPlan>, meaning: Meaning) -> MessagePlan {
+        // The table of simple fields stays in proportion to the schema, whose numbers can be large.
+        let simple_number_max = 4 * fields.len() + 16;
+
+        let mut message = MessagePlan { meaning, ..MessagePlan::default() };
+        for field in &fields {
+            message.by_number.push(NumberedField { number: field.number, index: field.index });
+            if let Cardinality::Optional { oneof: Some(oneof) } = field.cardinality {
+                message.oneofs.entry(oneof).or_default().push(field.index);
             }
-            if !f.is_simple() || f.count == Count::One {
-                m.unsettled.push(index);
+            if !field.is_simple() || field.cardinality == Cardinality::Implicit {
+                message.to_finish.push(field.index);
             }
-            // The table stays in proportion to the schema, whose numbers can be large.
-            let number = f.number as usize;
-            if f.is_simple() && number <= 4 * fields.len() + 16 {
-                m.simple.resize(m.simple.len().max(number + 1), None);
-                let simple =
-                    Simple { key: f.number << 3 | super::read::form(f.wire) as u32, index, wire: f.wire };
-                m.simple.get_mut(number).into_iter().for_each(|place| *place = Some(simple));
+            if field.is_simple() && field.number as usize <= simple_number_max {
+                message.add_simple(field);
             }
         }
-        m.by_number.sort();
-        Message { fields, ..m }
+
+        message.by_number.sort_by_key(|field| field.number);
+        MessagePlan { fields, ..message }
+    }
+
+    fn add_simple(&mut self, field: &FieldPlan) {
+        let number = field.number as usize;
+        if self.simple_by_number.len() <= number {
+            self.simple_by_number.resize(number + 1, None);
+        }
+
+        let tag = field.number << 3 | field.encoding.wire_type() as u32;
+        if let Some(slot) = self.simple_by_number.get_mut(number) {
+            *slot = Some(SimpleField { tag, index: field.index, encoding: field.encoding });
+        }
+    }
+
+    #[inline]
+    pub fn field_numbered(&self, number: u64) -> Option<&FieldPlan> {
+        let match_at =
+            |position: usize| self.by_number.get(position).filter(|field| u64::from(field.number) == number);
+
+        // Most messages number their fields from 1 on, which spares the search.
+        let found = match_at((number as usize).wrapping_sub(1))
+            .or_else(|| match_at(self.by_number.partition_point(|field| u64::from(field.number) < number)))?;
+        self.fields.get(found.index as usize)
     }
 }
 
 #[derive(Default)]
-pub struct Plan {
-    pub messages: Vec<Message>,
-    /// The name of each number.
+pub struct DecodePlan {
+    pub messages: Vec<MessagePlan>,
+    /// For each enum, the name of each number.
     pub enums: Vec<BTreeMap<i32, String>>,
-    numbers: BTreeMap<String, u32>,
+    /// By full name: the index into `messages` or `enums`.
+    ids: BTreeMap<String, u32>,
 }
 
-fn declared(m: &MessageDescriptor) -> Vec<FieldDescriptor> {
-    let mut fields = Vec::from_iter(m.fields());
-    fields.sort_by_key(|f| f.path().last().copied());
+/// The library gives fields by number. The end of a field's path is its position in the text.
+pub fn fields_as_declared(message: &MessageDescriptor) -> Vec<FieldDescriptor> {
+    let mut fields = Vec::from_iter(message.fields());
+    fields.sort_by_key(|field| field.path().last().copied());
     fields
 }
 
-/// The meaning of a well-known message, and its type unless that is its field's.
-fn known(m: &MessageDescriptor) -> (Meaning, Option<Type>) {
-    let has = |kinds: &[Kind]| {
-        declared(m).iter().map(|f| (f.kind(), f.is_list())).eq(kinds.iter().map(|k| (k.clone(), false)))
+/// A message that stands for one value instead of a struct.
+struct WellKnownType {
+    meaning: Meaning,
+    ty: Type,
+}
+
+fn well_known_type(message: &MessageDescriptor, fields: &[FieldDescriptor]) -> Option<WellKnownType> {
+    // Outside of `google/protobuf/`, a schema can bring its own message of the same name.
+    let has_kinds = |kinds: &[Kind]| {
+        fields.len() == kinds.len()
+            && fields.iter().zip(kinds).all(|(field, kind)| field.kind() == *kind && !field.is_list())
     };
-    match (m.package_name(), m.parent_file().name(), m.name()) {
-        (_, "google/protobuf/timestamp.proto", _) => (Meaning::Timestamp, Some(Type::Timestamptz)),
-        (_, "google/protobuf/wrappers.proto", _) => (Meaning::Content, None),
-        (_, "google/protobuf/struct.proto", "Value") => (Meaning::JsonValue, Some(Type::Json)),
-        (_, "google/protobuf/struct.proto", "Struct" | "ListValue") => (Meaning::Content, Some(Type::Json)),
-        ("google.type", _, "Date") if has(&[const { Kind::Int32 }; 3]) => (Meaning::Date, Some(Type::Date)),
-        ("google.type", _, "TimeOfDay") if has(&[const { Kind::Int32 }; 4]) => {
-            (Meaning::TimeOfDay, Some(Type::String))
+    let known = |meaning, ty| Some(WellKnownType { meaning, ty });
+
+    match (message.package_name(), message.parent_file().name(), message.name()) {
+        (_, "google/protobuf/timestamp.proto", _) => known(Meaning::Timestamp, Type::Timestamptz),
+        (_, "google/protobuf/wrappers.proto", _) => {
+            known(Meaning::Wrapper, scalar_type(&fields.first()?.kind()))
         }
-        ("confluent.type", _, "Decimal") if has(&[Kind::Bytes, Kind::Uint32, Kind::Int32]) => {
-            (Meaning::Decimal, Some(Type::String))
+        (_, "google/protobuf/struct.proto", "Value") => known(Meaning::JsonValue, Type::Json),
+        (_, "google/protobuf/struct.proto", "Struct" | "ListValue") => known(Meaning::Wrapper, Type::Json),
+        ("google.type", _, "Date") if has_kinds(&[const { Kind::Int32 }; 3]) => {
+            known(Meaning::Date, Type::Date)
         }
-        _ => (Meaning::Struct, None),
+        ("google.type", _, "TimeOfDay") if has_kinds(&[const { Kind::Int32 }; 4]) => {
+            known(Meaning::TimeOfDay, Type::String)
+        }
+        ("confluent.type", _, "Decimal") if has_kinds(&[Kind::Bytes, Kind::Uint32, Kind::Int32]) => {
+            known(Meaning::Decimal, Type::String)
+        }
+        _ => None,
     }
 }
 
-impl Plan {
-    pub fn of(pool: &DescriptorPool) -> (Plan, Types) {
-        let mut plan = Plan::default();
-        for (e, n) in pool.all_enums().zip(0..) {
-            plan.numbers.insert(e.full_name().into(), n);
+fn cardinality(field: &FieldDescriptor) -> Cardinality {
+    // The key and the value in an entry of a map are never null.
+    let is_nullable = field.supports_presence() && !field.parent_message().is_map_entry();
+
+    if field.is_map() {
+        Cardinality::Map
+    } else if field.is_list() {
+        Cardinality::List
+    } else if is_nullable {
+        let has_siblings = field.containing_oneof().is_some_and(|oneof| oneof.fields().len() > 1);
+        let oneof = if has_siblings { field.field_descriptor_proto().oneof_index } else { None };
+        Cardinality::Optional { oneof }
+    } else {
+        Cardinality::Implicit
+    }
+}
+
+impl DecodePlan {
+    /// The plan for all messages of a pool, and the types of their values.
+    pub fn with_types(pool: &DescriptorPool) -> (DecodePlan, Types) {
+        // Everything gets its id first, because messages may refer to each other in circles.
+        let mut plan = DecodePlan::default();
+        for (enumeration, id) in pool.all_enums().zip(0..) {
+            plan.ids.insert(enumeration.full_name().into(), id);
             // Of several names for a number, the first counts.
-            let values = e.enum_descriptor_proto().value.iter().rev();
-            plan.enums.push(values.map(|v| (v.number(), v.name().to_string())).collect());
+            let values = enumeration.enum_descriptor_proto().value.iter().rev();
+            plan.enums.push(values.map(|value| (value.number(), value.name().to_string())).collect());
         }
-        plan.numbers.extend(pool.all_messages().zip(0..).map(|(m, n)| (m.full_name().to_string(), n)));
+        for (message, id) in pool.all_messages().zip(0..) {
+            plan.ids.insert(message.full_name().into(), id);
+        }
+
+        // The first types are held free for the messages. Those of fields come after them.
         let mut types = vec![Type::Json; pool.all_messages().len()];
-        for (n, m) in pool.all_messages().enumerate() {
-            let (declared, (meaning, own)) = (declared(&m), known(&m));
-            let field = |f: &FieldDescriptor| types::Field {
-                name: f.name().into(),
-                ty: plan.field_type(f, &mut types),
-            };
-            let ty = match (own, meaning, declared.first()) {
-                (Some(own), ..) => own,
-                (_, Meaning::Content, Some(only)) => scalar(&only.kind()),
-                _ => Type::of_fields(declared.iter().map(field).collect()),
-            };
-            types.get_mut(n).into_iter().for_each(|place| *place = ty.clone());
-            plan.messages.push(Message::new(declared.iter().map(|f| plan.field(f, &m)).collect(), meaning));
+        for (id, message) in pool.all_messages().enumerate() {
+            let fields = fields_as_declared(&message);
+            let well_known = well_known_type(&message, &fields);
+
+            let meaning = well_known.as_ref().map_or(Meaning::Struct, |known| known.meaning);
+            let field_plans = fields.iter().zip(0..).map(|(field, index)| plan.field_plan(field, index));
+            plan.messages.push(MessagePlan::new(field_plans.collect(), meaning));
+
+            let ty = well_known.map_or_else(|| plan.struct_type(&fields, &mut types), |known| known.ty);
+            if let Some(slot) = types.get_mut(id) {
+                *slot = ty;
+            }
         }
+
         (plan, Types::new(types))
     }
 
-    fn number(&self, name: &str) -> u32 {
-        self.numbers.get(name).copied().unwrap_or(u32::MAX)
+    /// A name from another pool gets an id that nothing has.
+    fn id_of(&self, full_name: &str) -> u32 {
+        self.ids.get(full_name).copied().unwrap_or(u32::MAX)
     }
 
-    pub fn root(&self, m: &MessageDescriptor) -> Root {
-        Root::new(self.number(m.full_name()), self.number(m.full_name()))
+    pub fn root(&self, message: &MessageDescriptor) -> Root {
+        let id = self.id_of(message.full_name());
+        Root::new(id, id)
     }
 
-    fn field(&self, f: &FieldDescriptor, of: &MessageDescriptor) -> Field {
-        let wire = match f.kind() {
-            Kind::Bool => Wire::Bool,
-            Kind::Int32 => Wire::Int32,
-            Kind::Int64 => Wire::Int64,
-            Kind::Uint32 => Wire::Uint32,
-            Kind::Uint64 => Wire::Uint64,
-            Kind::Sint32 => Wire::Sint32,
-            Kind::Sint64 => Wire::Sint64,
-            Kind::Fixed32 => Wire::Fixed32,
-            Kind::Fixed64 => Wire::Fixed64,
-            Kind::Sfixed32 => Wire::Sfixed32,
-            Kind::Sfixed64 => Wire::Sfixed64,
-            Kind::Float => Wire::Float,
-            Kind::Double => Wire::Double,
-            Kind::String => Wire::String,
-            Kind::Bytes => Wire::Bytes,
-            Kind::Enum(e) => Wire::Enum(self.number(e.full_name())),
-            Kind::Message(m) if f.is_group() => Wire::Group(self.number(m.full_name())),
-            Kind::Message(m) => Wire::Message(self.number(m.full_name())),
+    fn field_plan(&self, field: &FieldDescriptor, index: u32) -> FieldPlan {
+        let encoding = match field.kind() {
+            Kind::Bool => Encoding::Bool,
+            Kind::Int32 => Encoding::Int32,
+            Kind::Int64 => Encoding::Int64,
+            Kind::Uint32 => Encoding::Uint32,
+            Kind::Uint64 => Encoding::Uint64,
+            Kind::Sint32 => Encoding::Sint32,
+            Kind::Sint64 => Encoding::Sint64,
+            Kind::Fixed32 => Encoding::Fixed32,
+            Kind::Fixed64 => Encoding::Fixed64,
+            Kind::Sfixed32 => Encoding::Sfixed32,
+            Kind::Sfixed64 => Encoding::Sfixed64,
+            Kind::Float => Encoding::Float,
+            Kind::Double => Encoding::Double,
+            Kind::String => Encoding::String,
+            Kind::Bytes => Encoding::Bytes,
+            Kind::Enum(enumeration) => Encoding::Enum(self.id_of(enumeration.full_name())),
+            Kind::Message(group) if field.is_group() => Encoding::Group(self.id_of(group.full_name())),
+            Kind::Message(message) => Encoding::Message(self.id_of(message.full_name())),
         };
-        let count = match () {
-            () if f.is_map() => Count::Map,
-            () if f.is_list() => Count::List,
-            () if f.supports_presence() && !of.is_map_entry() => {
-                let has_others = f.containing_oneof().is_some_and(|oneof| oneof.fields().len() > 1);
-                Count::Optional(f.field_descriptor_proto().oneof_index.filter(|_| has_others))
-            }
-            () => Count::One,
-        };
-        Field { number: f.number(), wire, count }
+        FieldPlan { number: field.number(), index, encoding, cardinality: cardinality(field) }
     }
 
-    fn field_type(&self, f: &FieldDescriptor, types: &mut Vec<Type>) -> TypeId {
-        let ty = match f.kind() {
-            Kind::Message(entry) if f.is_map() => {
+    fn struct_type(&self, fields: &[FieldDescriptor], types: &mut Vec<Type>) -> Type {
+        let typed = |field: &FieldDescriptor| types::Field {
+            name: field.name().into(),
+            ty: self.field_type(field, types),
+        };
+        Type::of_fields(fields.iter().map(typed).collect())
+    }
+
+    /// Adds a field's type, unless that is a message's and so has its id already.
+    fn field_type(&self, field: &FieldDescriptor, types: &mut Vec<Type>) -> TypeId {
+        let ty = match field.kind() {
+            Kind::Message(entry) if field.is_map() => {
                 Type::Map(self.field_type(&entry.map_entry_value_field(), types))
             }
-            Kind::Message(m) if f.is_list() => Type::List(self.number(m.full_name())),
-            Kind::Message(m) => return self.number(m.full_name()),
-            kind if f.is_list() => {
-                types.push(scalar(&kind));
-                Type::List(types.len() as u32 - 1)
-            }
-            kind => scalar(&kind),
+            Kind::Message(message) if field.is_list() => Type::List(self.id_of(message.full_name())),
+            Kind::Message(message) => return self.id_of(message.full_name()),
+            kind if field.is_list() => Type::List(add_type(scalar_type(&kind), types)),
+            kind => scalar_type(&kind),
         };
-        types.push(ty);
-        types.len() as u32 - 1
+        add_type(ty, types)
     }
 }
 
-fn scalar(kind: &Kind) -> Type {
+fn add_type(ty: Type, types: &mut Vec<Type>) -> TypeId {
+    types.push(ty);
+    types.len() as TypeId - 1
+}
+
+/// Columns are signed, so an unsigned number takes the next wider type.
+fn scalar_type(kind: &Kind) -> Type {
     match kind {
         Kind::Bool => Type::Boolean,
         Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => Type::Int,

@@ -1,20 +1,24 @@
 //! Writes a descriptor as the text of a `.proto` file, without comments.
 //!
 //! Invariants:
-//! - Compiling the text in its given form gives the descriptor again, with its messages in their order, because values name them by place.
+//! - Compiling the text in its given form gives the descriptor again, with its messages in their order, because values name them by index.
 //! - Types of other messages have their full names.
 
+use super::plan::fields_as_declared;
 use prost_reflect::prost_types::FieldDescriptorProto;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::{
-    DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind,
-    MessageDescriptor, Syntax, Value,
+    DynamicMessage, EnumDescriptor, ExtensionDescriptor, FieldDescriptor, FileDescriptor, Kind, MapKey,
+    MessageDescriptor, MethodDescriptor, OneofDescriptor, Syntax, Value,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+const FIELD_NUMBER_MAX: i64 = (1 << 29) - 1;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Form<'a> {
-    /// In the order of the descriptor. The entries of maps with these full names stay messages, because they have places.
+pub enum TextForm<'a> {
+    /// In the order of the descriptor. The entries of maps with these full names stay messages, because they take up indexes.
     Given(&'a BTreeSet<String>),
     /// Fields are in the order of their numbers, and imports in that of their names.
     Normal,
@@ -26,104 +30,178 @@ struct Printer<'a> {
     out: String,
     level: usize,
     is_proto3: bool,
-    form: Form<'a>,
+    form: TextForm<'a>,
 }
 
+/// An option, or a field inside the value of one, as text.
+struct Assignment {
+    name: String,
+    value: String,
+}
+
+/// A string literal, with octal escapes for all that is not printable ASCII.
 fn quoted(bytes: &[u8]) -> String {
-    let byte = |b: &u8| match b {
-        b'"' | b'\\' => format!("\\{}", char::from(*b)),
-        b' '..=b'~' => char::from(*b).to_string(),
-        _ => format!("\\{b:03o}"),
+    let escape = |byte: &u8| match byte {
+        b'"' | b'\\' => format!("\\{}", char::from(*byte)),
+        b' '..=b'~' => char::from(*byte).to_string(),
+        _ => format!("\\{byte:03o}"),
     };
-    format!("\"{}\"", bytes.iter().map(byte).collect::<String>())
+    format!("\"{}\"", bytes.iter().map(escape).collect::<String>())
 }
 
-/// Each set field's name and values. The name of an extension is between `around`.
-fn members(message: &DynamicMessage, around: [&str; 2]) -> Vec<(String, String)> {
-    let own = message.fields().map(|(f, value)| (f.name().to_string(), f.kind(), value));
-    let more = message.extensions().map(|(e, value)| (around.join(e.full_name()), e.kind(), value));
-    let all = own.chain(more);
-    all.flat_map(|(name, kind, value)| values(&kind, value).into_iter().map(move |text| (name.clone(), text)))
-        .collect()
-}
-
-fn values(kind: &Kind, value: &Value) -> Vec<String> {
-    let float = |text: String| text.replace("NaN", "nan");
-    vec![match value {
-        Value::List(all) => return all.iter().flat_map(|value| values(kind, value)).collect(),
-        Value::Map(all) => {
-            let inner = kind.as_message().map_or(Kind::String, |entry| entry.map_entry_value_field().kind());
-            let entry = |(key, value): (&prost_reflect::MapKey, _)| {
-                format!(
-                    "{{ key: {} value: {} }}",
-                    values(&inner, &key.clone().into()).concat(),
-                    values(&inner, value).concat()
-                )
-            };
-            return Vec::from_iter(all.iter().map(entry).collect::<BTreeSet<_>>());
+/// One for each value of each set field. The name of an extension is between `open` and `close`.
+fn assignments(message: &DynamicMessage, [open, close]: [char; 2]) -> Vec<Assignment> {
+    let mut assignments = Vec::new();
+    let mut add = |name: &str, kind: Kind, value: &Value| {
+        for value in literals(&kind, value) {
+            assignments.push(Assignment { name: name.into(), value });
         }
-        Value::Message(m) => format!(
-            "{{ {}}}",
-            members(m, ["[", "]"]).iter().map(|(k, v)| format!("{k}: {v} ")).collect::<String>()
-        ),
-        Value::EnumNumber(n) => {
-            kind.as_enum().and_then(|e| e.get_value(*n)).map_or_else(|| n.to_string(), |v| v.name().into())
+    };
+
+    for (field, value) in message.fields() {
+        add(field.name(), field.kind(), value);
+    }
+    for (extension, value) in message.extensions() {
+        add(&format!("{open}{}{close}", extension.full_name()), extension.kind(), value);
+    }
+    assignments
+}
+
+fn option_assignments(options: &DynamicMessage) -> Vec<Assignment> {
+    assignments(options, ['(', ')'])
+}
+
+/// A value in Protobuf's text format. A list or a map gives a literal for each item.
+fn literals(kind: &Kind, value: &Value) -> Vec<String> {
+    let literal = match value {
+        Value::List(items) => return items.iter().flat_map(|item| literals(kind, item)).collect(),
+        Value::Map(entries) => {
+            // A hash map has no order of its own.
+            let sorted: BTreeSet<_> =
+                entries.iter().map(|(key, value)| entry_literal(kind, key, value)).collect();
+            return Vec::from_iter(sorted);
+        }
+        Value::Message(message) => {
+            let fields: String = assignments(message, ['[', ']'])
+                .iter()
+                .map(|Assignment { name, value }| format!("{name}: {value} "))
+                .collect();
+            format!("{{ {fields}}}")
+        }
+        Value::EnumNumber(number) => {
+            let named = kind.as_enum().and_then(|enumeration| enumeration.get_value(*number));
+            named.map_or_else(|| number.to_string(), |value| value.name().into())
         }
         Value::String(text) => quoted(text.as_bytes()),
         Value::Bytes(bytes) => quoted(bytes),
-        Value::Bool(v) => v.to_string(),
-        Value::I32(v) => v.to_string(),
-        Value::I64(v) => v.to_string(),
-        Value::U32(v) => v.to_string(),
-        Value::U64(v) => v.to_string(),
-        Value::F32(v) => float(format!("{v:?}")),
-        Value::F64(v) => float(format!("{v:?}")),
-    }]
+        Value::Bool(flag) => flag.to_string(),
+        Value::I32(number) => number.to_string(),
+        Value::I64(number) => number.to_string(),
+        Value::U32(number) => number.to_string(),
+        Value::U64(number) => number.to_string(),
+        Value::F32(number) => format!("{number:?}").replace("NaN", "nan"),
+        Value::F64(number) => format!("{number:?}").replace("NaN", "nan"),
+    };
+    vec![literal]
 }
 
-/// The options after a field or a value.
-fn brackets(first: Vec<(String, String)>, options: &DynamicMessage) -> String {
-    let all = Vec::from_iter(
-        first
-            .into_iter()
-            .chain(members(options, ["(", ")"]))
-            .map(|(name, value)| format!("{name} = {value}")),
-    );
-    if all.is_empty() { String::new() } else { format!(" [{}]", all.join(", ")) }
+fn entry_literal(entry_kind: &Kind, key: &MapKey, value: &Value) -> String {
+    // The value's kind serves the key too, because a scalar is written without a look at it.
+    let kind = entry_kind.as_message().map_or(Kind::String, |entry| entry.map_entry_value_field().kind());
+    let key = literals(&kind, &key.clone().into()).concat();
+    let value = literals(&kind, value).concat();
+    format!("{{ key: {key} value: {value} }}")
+}
+
+/// The options after a field or the value of an enum.
+fn bracketed(options: &[Assignment]) -> String {
+    let texts = Vec::from_iter(options.iter().map(|Assignment { name, value }| format!("{name} = {value}")));
+    if texts.is_empty() { String::new() } else { format!(" [{}]", texts.join(", ")) }
+}
+
+/// `default` and `json_name` look like options in a text, but a descriptor has them apart.
+fn pseudo_options(field: &FieldDescriptorProto) -> Vec<Assignment> {
+    let mut options = Vec::new();
+    if let Some(default) = &field.default_value {
+        let value = match field.r#type() {
+            Type::String => quoted(default.as_bytes()),
+            // A descriptor has bytes with their escapes already.
+            Type::Bytes => format!("\"{default}\""),
+            _ => default.clone(),
+        };
+        options.push(Assignment { name: "default".into(), value });
+    }
+
+    if let Some(json_name) = &field.json_name
+        && *json_name != camel_case(field.name())
+    {
+        options.push(Assignment { name: "json_name".into(), value: quoted(json_name.as_bytes()) });
+    }
+    options
 }
 
 fn type_name(kind: &Kind) -> String {
     match kind {
-        Kind::Message(m) => format!(".{}", m.full_name()),
-        Kind::Enum(e) => format!(".{}", e.full_name()),
+        Kind::Message(message) => format!(".{}", message.full_name()),
+        Kind::Enum(enumeration) => format!(".{}", enumeration.full_name()),
         scalar => format!("{scalar:?}"),
     }
 }
 
-fn usual_json_name(name: &str) -> String {
-    let capital = |part: &str| {
-        part.split_at_checked(1).map(|(first, rest)| first.to_ascii_uppercase() + rest).unwrap_or_default()
-    };
-    name.split('_').enumerate().map(|(n, part)| if n == 0 { part.into() } else { capital(part) }).collect()
+/// `unit_price` becomes `unitPrice`, which is that field's name in JSON unless it gives another.
+fn camel_case(name: &str) -> String {
+    let mut words = name.split('_');
+    let mut camel = words.next().unwrap_or_default().to_string();
+    for (initial, rest) in words.filter_map(|word| word.split_at_checked(1)) {
+        camel += &initial.to_ascii_uppercase();
+        camel += rest;
+    }
+    camel
 }
 
-fn range(first: i64, last: i64, max: i64) -> String {
-    match () {
-        () if first == last => first.to_string(),
-        () if last >= max => format!("{first} to max"),
-        () => format!("{first} to {last}"),
+/// The compiler names the entry of the map `unit_price` `UnitPriceEntry`.
+fn map_entry_name(field_name: &str) -> String {
+    camel_case(&format!("_{field_name}")) + "Entry"
+}
+
+fn range_text(first: i64, last: i64, max: i64) -> String {
+    if first == last {
+        first.to_string()
+    } else if last >= max {
+        format!("{first} to max")
+    } else {
+        format!("{first} to {last}")
     }
+}
+
+fn field_range_text(numbers: Range<u32>) -> String {
+    range_text(numbers.start.into(), i64::from(numbers.end) - 1, FIELD_NUMBER_MAX)
+}
+
+/// The `oneof` that the compiler makes for an `optional` field does not count.
+fn declared_oneof(field: &FieldDescriptor) -> Option<OneofDescriptor> {
+    field.containing_oneof().filter(|oneof| !oneof.is_synthetic())
+}
+
+/// The full names of the messages that these extensions declare.
+fn group_names(extensions: impl Iterator<Item = ExtensionDescriptor>) -> BTreeSet<String> {
+    extensions
+        .filter(ExtensionDescriptor::is_group)
+        .filter_map(|group| Some(group.kind().as_message()?.full_name().to_string()))
+        .collect()
 }
 
 impl Printer<'_> {
     /// The message that a field's own text declares: that of a group, or the entry of a `map<>`.
-    fn implied(&self, f: &FieldDescriptor) -> Option<MessageDescriptor> {
-        let is_usual = |m: &MessageDescriptor| {
-            m.parent_message().as_ref() == Some(f.parent_message())
-                && m.name() == usual_json_name(&format!("_{}", f.name())) + "Entry"
-                && !matches!(self.form, Form::Given(entries) if entries.contains(m.full_name()))
-        };
-        f.kind().as_message().filter(|m| f.is_group() || (f.is_map() && is_usual(m))).cloned()
+    fn implied_message(&self, field: &FieldDescriptor) -> Option<MessageDescriptor> {
+        let Kind::Message(message) = field.kind() else { return None };
+
+        let is_generated_entry = field.is_map()
+            && message.parent_message().as_ref() == Some(field.parent_message())
+            && message.name() == map_entry_name(field.name());
+        let stays_message =
+            matches!(self.form, TextForm::Given(entries) if entries.contains(message.full_name()));
+        (field.is_group() || (is_generated_entry && !stays_message)).then_some(message)
     }
 
     fn line(&mut self, text: &str) {
@@ -139,180 +217,228 @@ impl Printer<'_> {
     }
 
     fn options(&mut self, options: &DynamicMessage) {
-        members(options, ["(", ")"])
-            .iter()
-            .for_each(|(name, value)| self.line(&format!("option {name} = {value};")));
+        for Assignment { name, value } in option_assignments(options) {
+            self.line(&format!("option {name} = {value};"));
+        }
     }
 
-    fn field(&mut self, f: &FieldDescriptorProto, kind: &Kind, options: &DynamicMessage, is_implied: bool) {
-        let default = f.default_value.as_ref().map(|text| match f.r#type() {
-            Type::String => quoted(text.as_bytes()),
-            Type::Bytes => format!("\"{text}\""),
-            _ => text.clone(),
-        });
-        let json = f
-            .json_name
-            .as_ref()
-            .filter(|name| **name != usual_json_name(f.name()))
-            .map(|name| quoted(name.as_bytes()));
-        let first = [("default", default), ("json_name", json)]
-            .into_iter()
-            .filter_map(|(name, value)| Some((name.into(), value?)));
-        let end = format!(" = {}{}", f.number(), brackets(first.collect(), options));
-        let label = match f.label() {
+    /// Writes a field or an extension. With `implies_message` it declares its own message, as a group or a `map<>`.
+    fn field(
+        &mut self,
+        field: &FieldDescriptorProto,
+        kind: &Kind,
+        options: &DynamicMessage,
+        implies_message: bool,
+    ) {
+        let mut all_options = pseudo_options(field);
+        all_options.extend(option_assignments(options));
+        let suffix = format!(" = {}{}", field.number(), bracketed(&all_options));
+
+        // A descriptor calls every single field optional, also where the text has no label.
+        let says_optional = field.proto3_optional() || (!self.is_proto3 && field.oneof_index.is_none());
+        let label = match field.label() {
             Label::Repeated => "repeated ",
             Label::Required => "required ",
-            Label::Optional if f.proto3_optional() || (!self.is_proto3 && f.oneof_index.is_none()) => {
-                "optional "
-            }
+            Label::Optional if says_optional => "optional ",
             Label::Optional => "",
         };
+
         match kind {
-            Kind::Message(m) if f.r#type() == Type::Group => {
-                self.block(&format!("{label}group {}{end}", m.name()), |p| p.body(m))
+            Kind::Message(group) if field.r#type() == Type::Group => {
+                let head = format!("{label}group {}{suffix}", group.name());
+                self.block(&head, |printer| printer.message_body(group));
             }
-            Kind::Message(m) if is_implied => {
-                let [key, value] =
-                    [m.map_entry_key_field(), m.map_entry_value_field()].map(|f| type_name(&f.kind()));
-                self.line(&format!("map<{key}, {value}> {}{end};", f.name()));
+            Kind::Message(entry) if implies_message => {
+                let key = type_name(&entry.map_entry_key_field().kind());
+                let value = type_name(&entry.map_entry_value_field().kind());
+                self.line(&format!("map<{key}, {value}> {}{suffix};", field.name()));
             }
-            kind => self.line(&format!("{label}{} {}{end};", type_name(kind), f.name())),
+            kind => self.line(&format!("{label}{} {}{suffix};", type_name(kind), field.name())),
+        }
+    }
+
+    fn fields(&mut self, fields: &[FieldDescriptor]) {
+        for field in fields {
+            let implies_message = self.implied_message(field).is_some();
+            self.field(field.field_descriptor_proto(), &field.kind(), &field.options(), implies_message);
         }
     }
 
     fn reserved<'a>(&mut self, ranges: impl Iterator<Item = String>, names: impl Iterator<Item = &'a str>) {
-        ranges
-            .chain(names.map(|name| quoted(name.as_bytes())))
-            .for_each(|text| self.line(&format!("reserved {text};")));
-    }
-
-    fn message(&mut self, m: &MessageDescriptor) {
-        self.block(&format!("message {}", m.name()), |p| p.body(m));
-    }
-
-    fn body(&mut self, m: &MessageDescriptor) {
-        const MAX: i64 = (1 << 29) - 1;
-        let ranged = |r: std::ops::Range<u32>| range(r.start.into(), i64::from(r.end) - 1, MAX);
-        self.options(&m.options());
-        self.reserved(m.reserved_ranges().map(ranged), m.reserved_names());
-        m.extension_ranges().for_each(|r| self.line(&format!("extensions {};", ranged(r))));
-        let mut fields = Vec::from_iter(m.fields());
-        match self.form {
-            Form::Given(_) => fields.sort_by_key(|f| f.path().last().copied()),
-            Form::Normal => {}
-            // Confluent writes the plain fields first, and then each `oneof`.
-            Form::Identity => fields.sort_by_key(|f| {
-                (f.containing_oneof().is_some_and(|o| !o.is_synthetic()), f.path().last().copied())
-            }),
+        for text in ranges.chain(names.map(|name| quoted(name.as_bytes()))) {
+            self.line(&format!("reserved {text};"));
         }
-        let (groups, mut done) = (groups(m.child_extensions()), BTreeSet::new());
-        let of_fields = BTreeSet::from_iter(
-            fields.iter().filter_map(|f| self.implied(f)).map(|m| m.full_name().to_string()),
-        );
-        let own = m
-            .child_messages()
-            .filter(|c| !of_fields.contains(c.full_name()) && !groups.contains(c.full_name()));
-        let mut children = own.peekable();
-        for f in &fields {
-            let oneof = f.containing_oneof().filter(|o| !o.is_synthetic());
-            if oneof.as_ref().is_some_and(|o| !done.insert(o.name().to_string())) {
+    }
+
+    fn message(&mut self, message: &MessageDescriptor) {
+        self.block(&format!("message {}", message.name()), |printer| printer.message_body(message));
+    }
+
+    fn message_body(&mut self, message: &MessageDescriptor) {
+        self.options(&message.options());
+        self.reserved(message.reserved_ranges().map(field_range_text), message.reserved_names());
+        for numbers in message.extension_ranges() {
+            self.line(&format!("extensions {};", field_range_text(numbers)));
+        }
+
+        self.fields_and_nested_messages(message);
+        for enumeration in message.child_enums() {
+            self.enumeration(&enumeration);
+        }
+        self.extensions(message.child_extensions());
+    }
+
+    fn ordered_fields(&self, message: &MessageDescriptor) -> Vec<FieldDescriptor> {
+        match self.form {
+            TextForm::Given(_) => fields_as_declared(message),
+            // The library gives them by number.
+            TextForm::Normal => message.fields().collect(),
+            // Confluent writes the plain fields first, and then each `oneof`.
+            TextForm::Identity => {
+                let mut fields = fields_as_declared(message);
+                fields.sort_by_key(|field| declared_oneof(field).is_some());
+                fields
+            }
+        }
+    }
+
+    /// Groups and maps declare messages too. So the nested messages go between the fields, where they keep their indexes.
+    fn fields_and_nested_messages(&mut self, message: &MessageDescriptor) {
+        let fields = self.ordered_fields(message);
+
+        let mut implied_names = group_names(message.child_extensions());
+        for implied in fields.iter().filter_map(|field| self.implied_message(field)) {
+            implied_names.insert(implied.full_name().to_string());
+        }
+        let mut nested =
+            message.child_messages().filter(|child| !implied_names.contains(child.full_name())).peekable();
+
+        let mut printed_oneofs = BTreeSet::new();
+        for field in &fields {
+            // A `oneof` is written as a whole, at its first field.
+            let oneof = declared_oneof(field);
+            if oneof.as_ref().is_some_and(|oneof| !printed_oneofs.insert(oneof.name().to_string())) {
                 continue;
             }
-            let mut all = oneof.as_ref().map_or_else(|| vec![f.clone()], |o| o.fields().collect());
-            if self.form == Form::Normal {
-                all.sort_by_key(FieldDescriptor::number);
+            let mut members =
+                oneof.as_ref().map_or_else(|| vec![field.clone()], |oneof| oneof.fields().collect());
+            if self.form == TextForm::Normal {
+                members.sort_by_key(FieldDescriptor::number);
             }
-            // Only the given form keeps the entries of maps in their places among the other messages.
-            let placed = all.iter().filter(|f| f.is_group() || matches!(self.form, Form::Given(_)));
-            let last =
-                placed.filter_map(|f| Some(self.implied(f)?.path().to_vec())).max().unwrap_or_default();
-            while let Some(child) = children.next_if(|c| c.path() < last.as_slice()) {
+
+            let last_implied = self.last_implied_path(&members);
+            while let Some(child) = nested.next_if(|child| child.path() < last_implied.as_slice()) {
                 self.message(&child);
             }
-            let print = |p: &mut Printer| {
-                all.iter().for_each(|f| {
-                    p.field(f.field_descriptor_proto(), &f.kind(), &f.options(), p.implied(f).is_some())
-                })
-            };
+
             match oneof {
-                Some(o) => self.block(&format!("oneof {}", o.name()), |p| {
-                    p.options(&o.options());
-                    print(p);
+                Some(oneof) => self.block(&format!("oneof {}", oneof.name()), |printer| {
+                    printer.options(&oneof.options());
+                    printer.fields(&members);
                 }),
-                None => print(self),
+                None => self.fields(&members),
             }
         }
-        children.for_each(|child| self.message(&child));
-        m.child_enums().for_each(|e| self.enumeration(&e));
-        self.extensions(m.child_extensions());
+
+        for child in nested {
+            self.message(&child);
+        }
     }
 
-    fn enumeration(&mut self, e: &EnumDescriptor) {
-        self.block(&format!("enum {}", e.name()), |p| {
-            p.options(&e.options());
-            p.reserved(
-                e.reserved_ranges().map(|r| range((*r.start()).into(), (*r.end()).into(), i32::MAX.into())),
-                e.reserved_names(),
-            );
-            for v in BTreeMap::from_iter(e.values().map(|v| (v.path().to_vec(), v))).values() {
-                p.line(&format!("{} = {}{};", v.name(), v.number(), brackets(Vec::new(), &v.options())));
+    /// Where the descriptor has the last message that these fields declare; empty if they declare none.
+    fn last_implied_path(&self, fields: &[FieldDescriptor]) -> Vec<i32> {
+        // Only the given form keeps the entries of maps in their places among the other messages.
+        fields
+            .iter()
+            .filter(|field| field.is_group() || matches!(self.form, TextForm::Given(_)))
+            .filter_map(|field| Some(self.implied_message(field)?.path().to_vec()))
+            .max()
+            .unwrap_or_default()
+    }
+
+    fn enumeration(&mut self, enumeration: &EnumDescriptor) {
+        let reserved_ranges = enumeration
+            .reserved_ranges()
+            .map(|range| range_text((*range.start()).into(), (*range.end()).into(), i32::MAX.into()));
+        // The values keep the order of their declaration, because the first is the default.
+        let by_path = BTreeMap::from_iter(enumeration.values().map(|value| (value.path().to_vec(), value)));
+
+        self.block(&format!("enum {}", enumeration.name()), |printer| {
+            printer.options(&enumeration.options());
+            printer.reserved(reserved_ranges, enumeration.reserved_names());
+            for value in by_path.values() {
+                let options = bracketed(&option_assignments(&value.options()));
+                printer.line(&format!("{} = {}{options};", value.name(), value.number()));
             }
         });
     }
 
-    fn extensions(&mut self, all: impl Iterator<Item = ExtensionDescriptor>) {
-        for e in all {
-            let head = format!("extend .{}", e.containing_message().full_name());
-            self.block(&head, |p| p.field(e.field_descriptor_proto(), &e.kind(), &e.options(), false));
+    fn extensions(&mut self, extensions: impl Iterator<Item = ExtensionDescriptor>) {
+        for extension in extensions {
+            let head = format!("extend .{}", extension.containing_message().full_name());
+            let field = extension.field_descriptor_proto();
+            self.block(&head, |printer| printer.field(field, &extension.kind(), &extension.options(), false));
         }
     }
+
+    fn method(&mut self, method: &MethodDescriptor) {
+        let parameter = |is_stream, message: MessageDescriptor| {
+            format!("({}.{})", if is_stream { "stream " } else { "" }, message.full_name())
+        };
+        let input = parameter(method.is_client_streaming(), method.input());
+        let output = parameter(method.is_server_streaming(), method.output());
+        let head = format!("rpc {}{input} returns {output}", method.name());
+
+        if option_assignments(&method.options()).is_empty() {
+            self.line(&format!("{head};"));
+        } else {
+            self.block(&head, |printer| printer.options(&method.options()));
+        }
+    }
+
+    fn file_header(&mut self, file: &FileDescriptor) {
+        let proto = file.file_descriptor_proto();
+        self.line(&format!("syntax = \"proto{}\";", if self.is_proto3 { 3 } else { 2 }));
+        if !proto.package().is_empty() {
+            self.line(&format!("package {};", proto.package()));
+        }
+
+        let mut imports = Vec::from_iter(proto.dependency.iter().zip(0..));
+        if self.form == TextForm::Normal {
+            imports.sort();
+        }
+        for (name, index) in imports {
+            let modifier = if proto.public_dependency.contains(&index) { "public " } else { "" };
+            self.line(&format!("import {modifier}{};", quoted(name.as_bytes())));
+        }
+
+        self.options(&file.options());
+    }
 }
 
-/// The names of the messages that these extensions declare.
-fn groups(all: impl Iterator<Item = ExtensionDescriptor>) -> BTreeSet<String> {
-    all.filter(ExtensionDescriptor::is_group)
-        .filter_map(|e| Some(e.kind().as_message()?.full_name().to_string()))
-        .collect()
-}
+pub fn file(file: &FileDescriptor, form: TextForm<'_>) -> String {
+    let is_proto3 = file.syntax() == Syntax::Proto3;
+    let mut printer = Printer { out: String::new(), level: 0, is_proto3, form };
+    printer.file_header(file);
 
-pub fn file(file: &FileDescriptor, form: Form<'_>) -> String {
-    let (proto, is_proto3) = (file.file_descriptor_proto(), file.syntax() == Syntax::Proto3);
-    let mut p = Printer { out: String::new(), level: 0, is_proto3, form };
-    p.line(&format!("syntax = \"proto{}\";", if is_proto3 { 3 } else { 2 }));
-    proto.package.iter().filter(|name| !name.is_empty()).for_each(|name| p.line(&format!("package {name};")));
-    let mut imports = Vec::from_iter(proto.dependency.iter().zip(0..));
-    if form == Form::Normal {
-        imports.sort();
+    // The message of a group is written with its extension.
+    let groups = group_names(file.extensions());
+    for message in file.messages().filter(|message| !groups.contains(message.full_name())) {
+        printer.line("");
+        printer.message(&message);
     }
-    for (name, n) in imports {
-        let how = if proto.public_dependency.contains(&n) { "public " } else { "" };
-        p.line(&format!("import {how}{};", quoted(name.as_bytes())));
+    for enumeration in file.enums() {
+        printer.enumeration(&enumeration);
     }
-    p.options(&file.options());
-    let groups = groups(file.extensions());
-    for m in file.messages().filter(|m| !groups.contains(m.full_name())) {
-        p.line("");
-        p.message(&m);
-    }
-    file.enums().for_each(|e| p.enumeration(&e));
-    p.extensions(file.extensions());
-    for s in file.services() {
-        p.block(&format!("service {}", s.name()), |p| {
-            p.options(&s.options());
-            for m in s.methods() {
-                let side = |is_stream, m: MessageDescriptor| {
-                    format!("({}.{})", if is_stream { "stream " } else { "" }, m.full_name())
-                };
-                let (takes, gives) =
-                    (side(m.is_client_streaming(), m.input()), side(m.is_server_streaming(), m.output()));
-                match members(&m.options(), ["(", ")"]).is_empty() {
-                    true => p.line(&format!("rpc {}{takes} returns {gives};", m.name())),
-                    false => p.block(&format!("rpc {}{takes} returns {gives}", m.name()), |p| {
-                        p.options(&m.options())
-                    }),
-                }
+    printer.extensions(file.extensions());
+
+    for service in file.services() {
+        printer.block(&format!("service {}", service.name()), |printer| {
+            printer.options(&service.options());
+            for method in service.methods() {
+                printer.method(&method);
             }
         });
     }
-    p.out
+    printer.out
 }

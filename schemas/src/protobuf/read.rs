@@ -1,317 +1,379 @@
-//! Decodes Protobuf's encoding in two steps, because a message may come in several parts: `fields` notes what was sent, and
-//! `settle` gives the other fields their defaults and the well-known messages their meaning.
+//! Decodes Protobuf's encoding in two steps, because a message may come in several parts: `merge_fields` notes what was sent, and
+//! `finish_message` gives the other fields their defaults and the well-known messages their meaning.
 
-use super::plan::{Count, Field, Meaning, Message, Plan, Wire};
+use super::NO_MESSAGE;
+use super::plan::{Cardinality, DecodePlan, Encoding, FieldPlan, Meaning, MessagePlan};
+use super::plan::{EIGHT_BYTES, FOUR_BYTES, GROUP_END, GROUP_START, LENGTH_PREFIXED, VARINT};
 use crate::DEPTH_MAX;
-use crate::frame::{array, take, varint, zigzag};
-use crate::logical::date;
-use crate::tape::{Cell, Children, Fault, Span, Tape};
+use crate::logical::{NANOS_PER_SECOND, date_cell};
+use crate::tape::{Cell, Children, DecodeError, Span, Tape};
+use crate::wire::{TOO_DEEP, TRUNCATED, read_array, read_bytes, read_varint, unzigzag};
 use chrono::NaiveDate;
 
-const VARINT: u64 = 0;
-const EIGHT_BYTES: u64 = 1;
-const SIZED: u64 = 2;
-const GROUP: u64 = 3;
-const GROUP_END: u64 = 4;
-const FOUR_BYTES: u64 = 5;
-const TOO_DEEP: Fault = "it is nested too deeply";
-
-struct Reader<'a> {
-    plan: &'a Plan,
+/// The fields of a message have neighbouring places in the tape, from its `first_place` on. They are null until they are sent.
+struct ProtobufReader<'a> {
+    plan: &'a DecodePlan,
     tape: &'a mut Tape,
 }
 
-pub fn value(plan: &Plan, message: u32, mut bytes: &[u8], tape: &mut Tape) -> Result<(), Fault> {
-    let mut r = Reader { plan, tape };
-    let sent = r.fields(message, Cell::Null, &mut bytes, None, 0)?;
+/// Decodes a whole message into place 0 of the tape.
+pub fn value(
+    plan: &DecodePlan,
+    message_id: u32,
+    mut bytes: &[u8],
+    tape: &mut Tape,
+) -> Result<(), DecodeError> {
+    let mut reader = ProtobufReader { plan, tape };
+    let sent = reader.merge_fields(message_id, Cell::Null, &mut bytes, None, 0)?;
+
+    // Once the defaults are in, nothing tells them from values that were sent.
     let omitted = match sent {
-        Cell::Struct(_, first) if r.tape.omits_defaults => {
-            let places = (first..).take(r.message(message)?.fields.len());
-            Vec::from_iter(places.filter(|at| r.tape.get(*at) == Cell::Null))
+        Cell::Struct(_, first_place) if reader.tape.omits_defaults => {
+            let places = (first_place..).take(reader.message(message_id)?.fields.len());
+            Vec::from_iter(places.filter(|place| reader.tape.get(*place) == Cell::Null))
         }
         _ => Vec::new(),
     };
-    let cell = r.settle(sent)?;
-    omitted.into_iter().for_each(|at| r.tape.set(at, Cell::Null));
-    r.tape.set(0, cell);
+
+    let cell = reader.finish_message(sent)?;
+    for place in omitted {
+        reader.tape.set(place, Cell::Null);
+    }
+    reader.tape.set(0, cell);
     Ok(())
 }
 
 #[inline]
-fn sized<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Fault> {
-    let len = usize::try_from(varint(bytes)?).unwrap_or(usize::MAX);
-    take(bytes, len)
-}
-
-fn unsigned(v: u64) -> Cell {
-    Cell::Decimal(i128::from(v).to_ne_bytes(), 0)
+fn field_number(tag: u64) -> u64 {
+    tag >> 3
 }
 
 #[inline]
-pub(super) fn form(wire: Wire) -> u64 {
-    match wire {
-        Wire::Fixed64 | Wire::Sfixed64 | Wire::Double => EIGHT_BYTES,
-        Wire::Fixed32 | Wire::Sfixed32 | Wire::Float => FOUR_BYTES,
-        Wire::String | Wire::Bytes | Wire::Message(_) => SIZED,
-        Wire::Group(_) => GROUP,
-        _ => VARINT,
-    }
+fn wire_type(tag: u64) -> u64 {
+    tag & 7
+}
+
+fn group_end_tag(number: u64) -> u64 {
+    number << 3 | GROUP_END
+}
+
+#[inline]
+fn read_length_prefixed<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], DecodeError> {
+    let len = usize::try_from(read_varint(bytes)?).unwrap_or(usize::MAX);
+    read_bytes(bytes, len)
+}
+
+/// A decimal, because `Cell::Int` is signed.
+fn uint64_cell(number: u64) -> Cell {
+    Cell::Decimal(i128::from(number).to_ne_bytes(), 0)
 }
 
 /// Goes past a field that the schema does not have.
-fn skip(bytes: &mut &[u8], key: u64, depth: usize) -> Result<(), Fault> {
-    match key & 7 {
-        _ if key >> 3 == 0 => Err("a field has the number 0"),
-        VARINT => varint(bytes).map(drop),
-        EIGHT_BYTES => take(bytes, 8).map(drop),
-        SIZED => sized(bytes).map(drop),
-        FOUR_BYTES => take(bytes, 4).map(drop),
-        GROUP if depth > DEPTH_MAX => Err(TOO_DEEP),
-        GROUP => loop {
-            match varint(bytes)? {
-                end if end == key + 1 => return Ok(()),
-                inner => skip(bytes, inner, depth + 1)?,
+fn skip_field(bytes: &mut &[u8], tag: u64, depth: usize) -> Result<(), DecodeError> {
+    if field_number(tag) == 0 {
+        return Err("a field has the number 0");
+    }
+
+    match wire_type(tag) {
+        VARINT => read_varint(bytes).map(drop),
+        EIGHT_BYTES => read_bytes(bytes, 8).map(drop),
+        LENGTH_PREFIXED => read_length_prefixed(bytes).map(drop),
+        FOUR_BYTES => read_bytes(bytes, 4).map(drop),
+        GROUP_START if depth > DEPTH_MAX => Err(TOO_DEEP),
+        GROUP_START => loop {
+            let inner_tag = read_varint(bytes)?;
+            if inner_tag == group_end_tag(field_number(tag)) {
+                return Ok(());
             }
+            skip_field(bytes, inner_tag, depth + 1)?;
         },
         _ => Err("a field has an unknown encoding"),
     }
 }
 
-impl Message {
-    /// The field with this number, and its index.
-    #[inline]
-    fn find(&self, number: u64) -> Option<(u32, &Field)> {
-        let has_it = |(known, _): &&(u32, u32)| u64::from(*known) == number;
-        // Most messages number their fields from 1 on.
-        let found = self.by_number.get((number as usize).wrapping_sub(1)).filter(has_it).or_else(|| {
-            self.by_number
-                .get(self.by_number.partition_point(|(known, _)| u64::from(*known) < number))
-                .filter(has_it)
-        });
-        found.and_then(|(_, index)| Some((*index, self.fields.get(*index as usize)?)))
-    }
-}
-
-impl<'a> Reader<'a> {
-    fn message(&self, id: u32) -> Result<&'a Message, Fault> {
-        self.plan.messages.get(id as usize).ok_or("its schema has no such message")
+impl<'a> ProtobufReader<'a> {
+    fn message(&self, id: u32) -> Result<&'a MessagePlan, DecodeError> {
+        self.plan.messages.get(id as usize).ok_or(NO_MESSAGE)
     }
 
-    /// Adds fields to what was sent of a message before. `end` is the key that ends a group.
-    fn fields(
+    /// Adds fields to what was sent of a message `earlier`. A group ends at `end_tag`, and any other message with its bytes.
+    fn merge_fields(
         &mut self,
         id: u32,
-        before: Cell,
+        earlier: Cell,
         bytes: &mut &[u8],
-        end: Option<u64>,
+        end_tag: Option<u64>,
         depth: usize,
-    ) -> Result<Cell, Fault> {
-        let m = self.message(id)?;
-        let first = match before {
-            _ if depth > DEPTH_MAX => return Err(TOO_DEEP),
-            Cell::Struct(_, first) => first,
-            _ => self.tape.reserve(m.fields.len())?,
+    ) -> Result<Cell, DecodeError> {
+        let message = self.message(id)?;
+        if depth > DEPTH_MAX {
+            return Err(TOO_DEEP);
+        }
+        let first_place = match earlier {
+            Cell::Struct(_, first_place) => first_place,
+            _ => self.tape.reserve(message.fields.len())?,
         };
-        while let Some(key) = self.simple_fields(m, first, bytes)? {
-            let is_packed = |f: &Field| {
-                f.count == Count::List && key & 7 == SIZED && !matches!(form(f.wire), SIZED | GROUP)
-            };
-            match m.find(key >> 3) {
-                _ if Some(key) == end => return Ok(Cell::Struct(id, first)),
-                Some((index, f)) if key & 7 == form(f.wire) => {
-                    self.field(m, (first, index), f, bytes, depth)?
+
+        while let Some(tag) = self.read_simple_fields(message, first_place, bytes)? {
+            if Some(tag) == end_tag {
+                return Ok(Cell::Struct(id, first_place));
+            }
+
+            match message.field_numbered(field_number(tag)) {
+                Some(field) if wire_type(tag) == field.encoding.wire_type() => {
+                    self.merge_value(message, first_place, field, bytes, depth)?;
                 }
-                Some((index, f)) if is_packed(f) => {
-                    let mut packed = sized(bytes)?;
+                Some(field) if wire_type(tag) == LENGTH_PREFIXED && field.is_packable() => {
+                    let mut packed = read_length_prefixed(bytes)?;
                     while !packed.is_empty() {
-                        self.field(m, (first, index), f, &mut packed, depth)?;
+                        self.merge_value(message, first_place, field, &mut packed, depth)?;
                     }
                 }
+                // A known number with another wire type counts as an unknown field.
                 _ => {
                     self.tape.is_lossy = true;
-                    skip(bytes, key, depth)?;
+                    skip_field(bytes, tag, depth)?;
                 }
             }
         }
-        if end.is_some() { Err("it ends too early") } else { Ok(Cell::Struct(id, first)) }
+
+        if end_tag.is_some() { Err(TRUNCATED) } else { Ok(Cell::Struct(id, first_place)) }
     }
 
-    /// Reads fields as long as they are simple, which nearly all are. Gives the key of the next one; `None` at the end.
+    /// Reads fields as long as they are single scalars, which nearly all are. Gives the tag of the next one; `None` at the end.
     #[inline]
-    fn simple_fields(&mut self, m: &Message, first: u32, rest: &mut &[u8]) -> Result<Option<u64>, Fault> {
+    fn read_simple_fields(
+        &mut self,
+        message: &MessagePlan,
+        first_place: u32,
+        rest: &mut &[u8],
+    ) -> Result<Option<u64>, DecodeError> {
         // A copy can stay in registers.
         let mut bytes = *rest;
         while !bytes.is_empty() {
-            let key = varint(&mut bytes)?;
-            let found = m.simple.get((key >> 3) as usize).and_then(Option::as_ref);
-            let Some(f) = found.filter(|f| u64::from(f.key) == key) else {
+            let tag = read_varint(&mut bytes)?;
+            let simple = message.simple_by_number.get(field_number(tag) as usize).and_then(Option::as_ref);
+            let Some(field) = simple.filter(|field| u64::from(field.tag) == tag) else {
                 *rest = bytes;
-                return Ok(Some(key));
+                return Ok(Some(tag));
             };
-            self.scalar(f.wire, first + f.index, &mut bytes)?;
+            self.read_scalar(field.encoding, first_place + field.index, &mut bytes)?;
         }
+
         *rest = bytes;
         Ok(None)
     }
 
-    fn field(
+    /// Reads one value of a field. It replaces an earlier scalar, is merged into an earlier message, or joins a list.
+    fn merge_value(
         &mut self,
-        m: &Message,
-        (first, index): (u32, u32),
-        f: &Field,
+        message: &MessagePlan,
+        first_place: u32,
+        field: &FieldPlan,
         bytes: &mut &[u8],
         depth: usize,
-    ) -> Result<(), Fault> {
-        let at = first + index;
-        let before = self.tape.get(at);
-        let mut cell = match f.wire {
-            Wire::Message(id) => self.fields(id, before, &mut sized(bytes)?, None, depth + 1)?,
-            Wire::Group(id) => {
-                self.fields(id, before, bytes, Some(u64::from(f.number) << 3 | GROUP_END), depth + 1)?
+    ) -> Result<(), DecodeError> {
+        let place = first_place + field.index;
+        let earlier = self.tape.get(place);
+        let mut cell = match field.encoding {
+            Encoding::Message(id) => {
+                self.merge_fields(id, earlier, &mut read_length_prefixed(bytes)?, None, depth + 1)?
             }
-            wire => self.scalar(wire, at, bytes).map(|()| self.tape.get(at))?,
+            Encoding::Group(id) => {
+                let end_tag = group_end_tag(field.number.into());
+                self.merge_fields(id, earlier, bytes, Some(end_tag), depth + 1)?
+            }
+            scalar => {
+                self.read_scalar(scalar, place, bytes)?;
+                self.tape.get(place)
+            }
         };
-        match f.count {
-            Count::List | Count::Map => {
-                let mut all = if let Cell::List(all) = before { all } else { Children::default() };
-                self.tape.append(&mut all, cell)?;
-                cell = Cell::List(all);
+
+        match field.cardinality {
+            // A map is a list of entries until it is finished.
+            Cardinality::List | Cardinality::Map => {
+                let mut items = if let Cell::List(items) = earlier { items } else { Children::default() };
+                self.tape.append_child(&mut items, cell)?;
+                cell = Cell::List(items);
             }
-            Count::Optional(Some(oneof)) if before == Cell::Null => {
-                m.oneofs
-                    .get(&oneof)
-                    .into_iter()
-                    .flatten()
-                    .for_each(|other| self.tape.set(first + other, Cell::Null));
+            // Of the fields of a `oneof`, the last one sent wins.
+            Cardinality::Optional { oneof: Some(oneof) } if earlier == Cell::Null => {
+                for sibling in message.oneofs.get(&oneof).into_iter().flatten() {
+                    self.tape.set(first_place + sibling, Cell::Null);
+                }
             }
-            Count::One | Count::Optional(_) => {}
+            Cardinality::Implicit | Cardinality::Optional { .. } => {}
         }
-        self.tape.set(at, cell);
+
+        self.tape.set(place, cell);
         Ok(())
     }
 
-    /// Reads one value into its place. An enum stays a number until it is settled.
+    /// Reads one value into its place. An enum stays a number until it is finished.
     #[inline(always)]
-    fn scalar(&mut self, wire: Wire, at: u32, bytes: &mut &[u8]) -> Result<(), Fault> {
+    fn read_scalar(&mut self, encoding: Encoding, place: u32, bytes: &mut &[u8]) -> Result<(), DecodeError> {
         let tape = &mut *self.tape;
-        match wire {
-            Wire::Bool => tape.set(at, Cell::Bool(varint(bytes)? != 0)),
-            Wire::Int32 | Wire::Enum(_) => tape.set(at, Cell::Int((varint(bytes)? as i32).into())),
-            Wire::Int64 => tape.set(at, Cell::Int(varint(bytes)?.cast_signed())),
-            Wire::Uint32 => tape.set(at, Cell::Int((varint(bytes)? as u32).into())),
-            Wire::Uint64 => tape.set(at, unsigned(varint(bytes)?)),
-            Wire::Sint32 => tape.set(at, Cell::Int(zigzag((varint(bytes)? as u32).into()))),
-            Wire::Sint64 => tape.set(at, Cell::Int(zigzag(varint(bytes)?))),
-            Wire::Fixed32 => tape.set(at, Cell::Int(u32::from_le_bytes(array(bytes)?).into())),
-            Wire::Fixed64 => tape.set(at, unsigned(u64::from_le_bytes(array(bytes)?))),
-            Wire::Sfixed32 => tape.set(at, Cell::Int(i32::from_le_bytes(array(bytes)?).into())),
-            Wire::Sfixed64 => tape.set(at, Cell::Int(i64::from_le_bytes(array(bytes)?))),
-            Wire::Float => tape.set(at, Cell::Float(f32::from_le_bytes(array(bytes)?))),
-            Wire::Double => tape.set(at, Cell::Double(f64::from_le_bytes(array(bytes)?))),
-            Wire::String => tape.keep_utf8(sized(bytes)?).map(|cell| tape.set(at, cell))?,
-            Wire::Bytes => tape.keep(sized(bytes)?).map(|span| tape.set(at, Cell::Bytes(span)))?,
-            Wire::Message(_) | Wire::Group(_) => return Err("its schema takes a message for a value"),
+        match encoding {
+            Encoding::Bool => tape.set(place, Cell::Bool(read_varint(bytes)? != 0)),
+            Encoding::Int32 | Encoding::Enum(_) => {
+                tape.set(place, Cell::Int((read_varint(bytes)? as i32).into()))
+            }
+            Encoding::Int64 => tape.set(place, Cell::Int(read_varint(bytes)?.cast_signed())),
+            Encoding::Uint32 => tape.set(place, Cell::Int((read_varint(bytes)? as u32).into())),
+            Encoding::Uint64 => tape.set(place, uint64_cell(read_varint(bytes)?)),
+            Encoding::Sint32 => tape.set(place, Cell::Int(unzigzag((read_varint(bytes)? as u32).into()))),
+            Encoding::Sint64 => tape.set(place, Cell::Int(unzigzag(read_varint(bytes)?))),
+            Encoding::Fixed32 => tape.set(place, Cell::Int(u32::from_le_bytes(read_array(bytes)?).into())),
+            Encoding::Fixed64 => tape.set(place, uint64_cell(u64::from_le_bytes(read_array(bytes)?))),
+            Encoding::Sfixed32 => tape.set(place, Cell::Int(i32::from_le_bytes(read_array(bytes)?).into())),
+            Encoding::Sfixed64 => tape.set(place, Cell::Int(i64::from_le_bytes(read_array(bytes)?))),
+            Encoding::Float => tape.set(place, Cell::Float(f32::from_le_bytes(read_array(bytes)?))),
+            Encoding::Double => tape.set(place, Cell::Double(f64::from_le_bytes(read_array(bytes)?))),
+            Encoding::String => {
+                tape.store_utf8(read_length_prefixed(bytes)?).map(|cell| tape.set(place, cell))?
+            }
+            Encoding::Bytes => tape
+                .store_bytes(read_length_prefixed(bytes)?)
+                .map(|span| tape.set(place, Cell::Bytes(span)))?,
+            Encoding::Message(_) | Encoding::Group(_) => {
+                return Err("its schema takes a message for a value");
+            }
         }
         Ok(())
     }
 
     /// The final form of one value. If it was not sent, it is zero or empty.
     #[inline]
-    fn whole(&mut self, wire: Wire, sent: Cell) -> Result<Cell, Fault> {
-        Ok(match (wire, sent) {
-            (Wire::Enum(id), _) => {
+    fn finish_value(&mut self, encoding: Encoding, sent: Cell) -> Result<Cell, DecodeError> {
+        Ok(match (encoding, sent) {
+            (Encoding::Enum(id), _) => {
                 let number = if let Cell::Int(number) = sent { number as i32 } else { 0 };
                 match self.plan.enums.get(id as usize).and_then(|names| names.get(&number)) {
-                    Some(name) => self.tape.keep_text(name)?,
-                    None => self.tape.keep_text(&number.to_string())?,
+                    Some(name) => self.tape.store_text(name)?,
+                    // A newer writer may know more values.
+                    None => self.tape.store_text(&number.to_string())?,
                 }
             }
-            (_, Cell::Struct(..)) => self.settle(sent)?,
-            (Wire::Message(id) | Wire::Group(id), _) => {
-                self.fields(id, Cell::Null, &mut &[][..], None, 0).and_then(|empty| self.settle(empty))?
+            (_, Cell::Struct(..)) => self.finish_message(sent)?,
+            (Encoding::Message(id) | Encoding::Group(id), _) => {
+                let empty = self.merge_fields(id, Cell::Null, &mut &[][..], None, 0)?;
+                self.finish_message(empty)?
             }
-            (Wire::Bool, Cell::Null) => Cell::Bool(false),
-            (Wire::Uint64 | Wire::Fixed64, Cell::Null) => unsigned(0),
-            (Wire::Float, Cell::Null) => Cell::Float(0.0),
-            (Wire::Double, Cell::Null) => Cell::Double(0.0),
-            (Wire::String, Cell::Null) => Cell::Text(Span::default()),
-            (Wire::Bytes, Cell::Null) => Cell::Bytes(Span::default()),
+            (Encoding::Bool, Cell::Null) => Cell::Bool(false),
+            (Encoding::Uint64 | Encoding::Fixed64, Cell::Null) => uint64_cell(0),
+            (Encoding::Float, Cell::Null) => Cell::Float(0.0),
+            (Encoding::Double, Cell::Null) => Cell::Double(0.0),
+            (Encoding::String, Cell::Null) => Cell::Text(Span::default()),
+            (Encoding::Bytes, Cell::Null) => Cell::Bytes(Span::default()),
             (_, Cell::Null) => Cell::Int(0),
             _ => sent,
         })
     }
 
-    fn settle(&mut self, sent: Cell) -> Result<Cell, Fault> {
-        let Cell::Struct(id, first) = sent else { return Ok(sent) };
-        let m = self.message(id)?;
-        for (f, at) in
-            m.unsettled.iter().filter_map(|index| Some((m.fields.get(*index as usize)?, first + index)))
-        {
-            let cell = match (f.count, self.tape.get(at)) {
-                (Count::One, Cell::Int(_) | Cell::Text(_) | Cell::Double(_))
-                    if !matches!(f.wire, Wire::Enum(_)) =>
-                {
+    /// Gives each field its default or final form, and returns what the message stands for.
+    fn finish_message(&mut self, sent: Cell) -> Result<Cell, DecodeError> {
+        let Cell::Struct(id, first_place) = sent else { return Ok(sent) };
+        let message = self.message(id)?;
+
+        for field in message.to_finish.iter().filter_map(|index| message.fields.get(*index as usize)) {
+            let place = first_place + field.index;
+            let is_enum = matches!(field.encoding, Encoding::Enum(_));
+            let cell = match (field.cardinality, self.tape.get(place)) {
+                // A short cut for the usual scalars, which are final as they were sent.
+                (Cardinality::Implicit, Cell::Int(_) | Cell::Text(_) | Cell::Double(_)) if !is_enum => {
                     continue;
                 }
-                (Count::Optional(_), Cell::Null) => continue,
-                (Count::One | Count::Optional(_), cell) => self.whole(f.wire, cell)?,
-                (count, Cell::List(all)) => self.children(f.wire, count, all)?,
-                (Count::List, _) => Cell::List(Children::default()),
-                (Count::Map, _) => Cell::Map(Children::default()),
-            };
-            self.tape.set(at, cell);
-        }
-        match m.meaning {
-            Meaning::Struct if m.fields.is_empty() => Ok(Cell::Bool(true)),
-            Meaning::Struct => Ok(sent),
-            _ => self.meant(m, first),
-        }
-    }
-
-    fn children(&mut self, wire: Wire, count: Count, all: Children) -> Result<Cell, Fault> {
-        let (mut at, mut entries) = (all.first(), Children::default());
-        for _ in 0..all.count {
-            match self.whole(wire, self.tape.get(at))? {
-                Cell::Struct(_, first) if count == Count::Map => {
-                    let mut key = self.tape.get(first);
-                    if matches!(key, Cell::Int(_) | Cell::Bool(_) | Cell::Decimal(..)) {
-                        let mut text = String::new();
-                        self.tape.write_text(key, &mut text);
-                        key = self.tape.keep_text(&text)?;
-                    }
-                    self.tape.append(&mut entries, key)?;
-                    self.tape.append(&mut entries, self.tape.get(first + 1))?;
+                (Cardinality::Optional { .. }, Cell::Null) => continue,
+                (Cardinality::Implicit | Cardinality::Optional { .. }, cell) => {
+                    self.finish_value(field.encoding, cell)?
                 }
-                cell => self.tape.set(at, cell),
-            }
-            at = self.tape.next(at);
+                (_, Cell::List(items)) => self.finish_repeated(field, items)?,
+                (Cardinality::List, _) => Cell::List(Children::default()),
+                (Cardinality::Map, _) => Cell::Map(Children::default()),
+            };
+            self.tape.set(place, cell);
         }
-        if count == Count::Map { self.tape.map(entries) } else { Ok(Cell::List(all)) }
+
+        match message.meaning {
+            // Parquet has no struct without fields.
+            Meaning::Struct if message.fields.is_empty() => Ok(Cell::Bool(true)),
+            Meaning::Struct => Ok(sent),
+            _ => self.well_known_cell(message, first_place),
+        }
     }
 
-    fn meant(&mut self, m: &Message, first: u32) -> Result<Cell, Fault> {
-        let numbers =
-            [0, 1, 2, 3].map(|n| if let Cell::Int(v) = self.tape.get(first + n) { i128::from(v) } else { 0 });
-        match (m.meaning, numbers) {
-            (Meaning::Timestamp, [seconds, ns, ..]) => {
-                Ok(self.tape.instant(seconds * 1_000_000_000 + ns, true))
+    /// Finishes the items of a list where they are, or makes a map of entries, each a struct of key and value.
+    fn finish_repeated(&mut self, field: &FieldPlan, items: Children) -> Result<Cell, DecodeError> {
+        let is_map = field.cardinality == Cardinality::Map;
+        let mut entries = Children::default();
+
+        let mut place = items.first();
+        for _ in 0..items.count {
+            match self.finish_value(field.encoding, self.tape.get(place))? {
+                Cell::Struct(_, key_place) if is_map => {
+                    let key = self.key_as_text(self.tape.get(key_place))?;
+                    self.tape.append_child(&mut entries, key)?;
+                    self.tape.append_child(&mut entries, self.tape.get(key_place + 1))?;
+                }
+                cell => self.tape.set(place, cell),
             }
-            (Meaning::TimeOfDay, [h, min, s, ns]) => {
-                self.tape.time_of_day(((h * 60 + min) * 60 + s) * 1_000_000_000 + ns)
+            place = self.tape.next_sibling(place);
+        }
+
+        if is_map { self.tape.finish_map(entries) } else { Ok(Cell::List(items)) }
+    }
+
+    /// Protobuf's maps may have numbers and booleans as keys, but a tape's have only text.
+    fn key_as_text(&mut self, key: Cell) -> Result<Cell, DecodeError> {
+        if !matches!(key, Cell::Int(_) | Cell::Bool(_) | Cell::Decimal(..)) {
+            return Ok(key);
+        }
+
+        let mut text = String::new();
+        self.tape.write_text(key, &mut text);
+        self.tape.store_text(&text)
+    }
+
+    /// The first `N` fields of a finished message, which are integers.
+    fn integer_fields<const N: usize>(&self, first_place: u32) -> [i128; N] {
+        std::array::from_fn(|index| match self.tape.get(first_place + index as u32) {
+            Cell::Int(number) => number.into(),
+            _ => 0,
+        })
+    }
+
+    /// The one value that the finished fields of a well-known message stand for.
+    fn well_known_cell(&mut self, message: &MessagePlan, first_place: u32) -> Result<Cell, DecodeError> {
+        match message.meaning {
+            Meaning::Timestamp => {
+                let [seconds, nanos] = self.integer_fields(first_place);
+                Ok(self.tape.timestamp_cell(seconds * NANOS_PER_SECOND + nanos, true))
             }
-            (Meaning::Date, [year, month, day, _]) => {
-                let day = NaiveDate::from_ymd_opt(year as i32, month as u32, day as u32);
-                Ok(day.map_or(Cell::Unfit("it is no whole date"), |day| {
-                    date((day - NaiveDate::default()).num_days())
-                }))
+            Meaning::TimeOfDay => {
+                let [hours, minutes, seconds, nanos] = self.integer_fields(first_place);
+                self.tape.time_of_day_cell(((hours * 60 + minutes) * 60 + seconds) * NANOS_PER_SECOND + nanos)
             }
-            (Meaning::Decimal, _) => {
-                self.tape.variable_decimal(self.tape.get(first + 2), self.tape.get(first))
+            Meaning::Date => {
+                // Google's type allows 0 for a part that is not known.
+                let [year, month, day] = self.integer_fields(first_place);
+                let Some(date) = NaiveDate::from_ymd_opt(year as i32, month as u32, day as u32) else {
+                    return Ok(Cell::Unfit("it is no whole date"));
+                };
+                let epoch = NaiveDate::default();
+                Ok(date_cell((date - epoch).num_days()))
             }
-            (meaning, _) => {
-                let from = first + u32::from(meaning == Meaning::JsonValue);
-                let mut cells = (from..first + m.fields.len() as u32).map(|at| self.tape.get(at));
-                Ok(cells.find(|cell| *cell != Cell::Null).unwrap_or_default())
+            Meaning::Decimal => {
+                // The precision lies between these two.
+                let unscaled = self.tape.get(first_place);
+                let scale = self.tape.get(first_place + 2);
+                self.tape.variable_decimal_cell(scale, unscaled)
+            }
+            Meaning::Struct | Meaning::Wrapper | Meaning::JsonValue => {
+                // It is whichever field is set, but the first field of a JSON value means null.
+                let start = first_place + u32::from(message.meaning == Meaning::JsonValue);
+                let end = first_place + message.fields.len() as u32;
+                let mut cells = (start..end).map(|place| self.tape.get(place));
+                Ok(cells.find(|cell| *cell != Cell::Null).unwrap_or(Cell::Null))
             }
         }
     }

@@ -9,7 +9,7 @@ use crate::columns::{Framing, Name, Side};
 use schemas::json::Json;
 use schemas::tape::{Cell, Tape};
 use schemas::types::{Type, TypeId, Types};
-use schemas::{Inline, Schema};
+use schemas::{InlineDecoder, Schema};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -103,7 +103,7 @@ enum Body<'a> {
 #[derive(Default)]
 pub(super) struct Reader {
     tape: Tape,
-    inline: Inline,
+    inline: InlineDecoder,
 }
 
 fn parsed(bytes: &[u8]) -> Option<Json<'_>> {
@@ -170,7 +170,7 @@ impl Reader {
             .or(tagged.map(|framed| Name::Tag(framed.tag)))
             .and_then(|name| schemas.known.get(&name));
         let Some(known) = known else {
-            if let Some(payload) = Inline::untyped(part.bytes) {
+            if let Some(payload) = InlineDecoder::untyped(part.bytes) {
                 return Ok(Body::Bytes(payload.into()));
             }
             let text =

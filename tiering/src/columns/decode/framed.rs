@@ -12,7 +12,7 @@ use crate::columns::observed::Used;
 use arrow_array::Array;
 use schemas::frame::Tag;
 use schemas::tape::Tape;
-use schemas::{Format, Inline, Schema, Source};
+use schemas::{Format, InlineDecoder, Schema, Source};
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
@@ -44,7 +44,7 @@ pub(super) struct Framed {
 #[derive(Default)]
 struct Scratch {
     tape: Tape,
-    inline: Inline,
+    inline: InlineDecoder,
     text: String,
     /// Each schema with its columns, and whether a row of this batch has used it.
     plans: Vec<(Used, Step, bool)>,
@@ -199,7 +199,7 @@ impl Decoder {
             match (read, format) {
                 (Read::Tape(plan), _) => Ok(plan),
                 (Read::Json(json), _) => self.read_inline(s, Side::Key, &json, false),
-                (_, KeyFormat::Connect) if let Some(json) = Inline::untyped(bytes) => {
+                (_, KeyFormat::Connect) if let Some(json) = InlineDecoder::untyped(bytes) => {
                     self.read_inline(s, Side::Key, json, false)
                 }
                 (_, KeyFormat::Json | KeyFormat::Connect) => {
@@ -242,7 +242,7 @@ impl Decoder {
         };
         let tag = value.framed.map(|framed| framed.tag).filter(|_| f.framing.values.plain.schemas.is_empty());
         let (row, read) = match f.format {
-            ValueFormat::Connect if let Some(json) = Inline::untyped(value.bytes) => {
+            ValueFormat::Connect if let Some(json) = InlineDecoder::untyped(value.bytes) => {
                 (self.row, Ok(Read::Json(json.into())))
             }
             ValueFormat::Connect => {
