@@ -2,13 +2,13 @@
 //!
 //! Invariant: a node and the type of its values have the same number, and the whole value has number 0.
 
-use crate::DEPTH_MAX;
 use crate::json::{Json, JsonParser};
 use crate::logical::{BaseType, LogicalType};
 use crate::schema::{ParsedSchema, Schema, TEXT_BYTES_MAX};
 use crate::tape::{Cell, Children, DecodeError, Tape};
 use crate::types::{Field, Type, TypeId, Types};
 use crate::wire::TOO_DEEP;
+use crate::{DEPTH_MAX, NO_SUCH_TYPE};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use std::borrow::Cow;
@@ -111,7 +111,7 @@ impl ConnectSchema {
         if depth > DEPTH_MAX {
             return Err(TOO_DEEP);
         }
-        let node = self.nodes.get(id as usize).ok_or(TOO_DEEP)?;
+        let node = self.nodes.get(id as usize).ok_or(NO_SUCH_TYPE)?;
         let logical = node.logical;
 
         match (&node.encoding, json) {

@@ -29,3 +29,5 @@ pub use schema::{Format, IMPORTS_MAX, Root, SOURCE_BYTES_MAX, Schema, Source, TE
 const DEPTH_MAX: usize = 100;
 /// The most reasons that a comparison gives.
 const PROBLEMS_MAX: usize = 20;
+/// No input causes this error: it takes a bug, such as a `Root` of another schema.
+const NO_SUCH_TYPE: &str = "its schema has no such type";

@@ -1,6 +1,7 @@
 //! Avro's spelling, resolution and encoding, by examples. Random ones are compared with real libraries in `tests/conform`.
 
 use crate::frame::Framed;
+use crate::schema::ParsedSchema;
 use crate::tape::{Cell, Tape};
 use crate::{Format, Schema, Source};
 
@@ -103,4 +104,17 @@ fn only_confluent_writes_bytes_without_their_length() {
         assert!(matches!(tape.get(0), Cell::Bytes(span) if tape.bytes(span) == want));
     }
     assert_eq!(json(&schema, b"\x04x").unwrap_err(), "it ends too early");
+}
+
+#[test]
+fn an_unknown_node_is_an_error_and_no_null() {
+    let null = avro(r#""null""#);
+    let foreign_root = avro(r#"["null","int"]"#).root("").unwrap();
+    let read = null.read(foreign_root, &[], &mut Tape::default());
+    assert_eq!(read.unwrap_err(), "its schema has no such type");
+
+    let mut broken = avro(r#""int""#);
+    let ParsedSchema::Avro(parsed) = &mut broken.parsed else { panic!() };
+    parsed.nodes.clear();
+    assert_eq!(null.problems_reading(&broken), ["INTERNAL_ERROR at /: the schema has no type number 0"]);
 }

@@ -62,6 +62,11 @@ impl<'a> Comparison<'a> {
         self.reject("TYPE_MISMATCH", || format!("{} does not read {}", reader.label(), writer.label()))
     }
 
+    /// Only a bug leads here, and it must not make schemas pass as compatible.
+    fn reject_unknown(&mut self, id: NodeId) -> bool {
+        self.reject("INTERNAL_ERROR", || format!("the schema has no type number {id}"))
+    }
+
     /// Counts work, and says whether the comparison may go on.
     fn spend(&mut self, steps: usize, depth: usize) -> bool {
         self.steps += steps;
@@ -75,8 +80,8 @@ impl<'a> Comparison<'a> {
         if !self.spend(1, depth) {
             return false;
         }
-        let reader = self.reader.node(reader_id);
-        let writer = self.writer.node(writer_id);
+        let Ok(reader) = self.reader.node(reader_id) else { return self.reject_unknown(reader_id) };
+        let Ok(writer) = self.writer.node(writer_id) else { return self.reject_unknown(writer_id) };
 
         match (&reader.kind, &writer.kind) {
             (_, Union(branches)) => {
@@ -143,7 +148,8 @@ impl<'a> Comparison<'a> {
         }
 
         // What is wrong inside the record of the same name says most, so that one is compared again for its problems.
-        let is_namesake = |branch: &NodeId| self.reader.node(*branch).label() == writer.label();
+        let is_namesake =
+            |branch: &NodeId| self.reader.node(*branch).is_ok_and(|node| node.label() == writer.label());
         if matches!(writer.kind, Kind::Record(_))
             && let Some(namesake) = branches.iter().copied().find(is_namesake)
         {

@@ -7,9 +7,11 @@ pub mod identity;
 pub mod read;
 mod spell;
 
+use crate::NO_SUCH_TYPE;
 use crate::json::Json;
 use crate::logical::{BaseType, LogicalType};
 use crate::schema::{ParsedSchema, Root, Schema, Source};
+use crate::tape::DecodeError;
 use crate::types::{self, Type, TypeId, Types};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -108,17 +110,10 @@ pub struct AvroSchema {
     imports: Vec<Json<'static>>,
 }
 
-static NULL: Node = Node {
-    kind: Kind::Null,
-    name: Name { full: String::new(), aliases: Vec::new() },
-    logical: LogicalType::Plain,
-    null_branch: None,
-};
-
 impl AvroSchema {
     #[inline]
-    fn node(&self, id: NodeId) -> &Node {
-        self.nodes.get(id as usize).unwrap_or(&NULL)
+    fn node(&self, id: NodeId) -> Result<&Node, DecodeError> {
+        self.nodes.get(id as usize).ok_or(NO_SUCH_TYPE)
     }
 
     pub fn text(&self, normalize: bool) -> String {
@@ -127,32 +122,40 @@ impl AvroSchema {
 
     /// Confluent's serializers write a whole value of `bytes` as it is.
     pub fn framed_root(&self) -> Root {
-        let is_bare = matches!(self.node(self.root.node).kind, Kind::Bytes);
+        let is_bare = matches!(self.node(self.root.node), Ok(Node { kind: Kind::Bytes, .. }));
         Root { is_bare, ..self.root }
     }
 
     pub fn name(&self) -> Option<String> {
-        let name = &self.node(self.root.node).name.full;
+        let name = &self.node(self.root.node).ok()?.name.full;
         (!name.is_empty()).then(|| name.clone())
     }
 
     /// Empty unless the node is a union.
-    fn non_null_branches(&self, id: NodeId) -> Vec<NodeId> {
-        let Kind::Union(branches) = &self.node(id).kind else { return Vec::new() };
-        branches.iter().copied().filter(|branch| self.node(*branch).kind != Kind::Null).collect()
+    fn non_null_branches(&self, id: NodeId) -> Result<Vec<NodeId>, DecodeError> {
+        let Kind::Union(branches) = &self.node(id)?.kind else { return Ok(Vec::new()) };
+
+        let mut non_null = Vec::new();
+        for &branch in branches {
+            if self.node(branch)?.kind != Kind::Null {
+                non_null.push(branch);
+            }
+        }
+        Ok(non_null)
     }
 
     /// Any value may be null, so a union of null and one type is just that type.
-    fn type_id(&self, id: NodeId) -> TypeId {
-        if let [only] = self.non_null_branches(id)[..] { only } else { id }
+    fn type_id(&self, id: NodeId) -> Result<TypeId, DecodeError> {
+        if let [only] = self.non_null_branches(id)?[..] { Ok(only) } else { Ok(id) }
     }
 
-    fn typed_field(&self, name: &str, id: NodeId) -> types::Field {
-        types::Field { name: name.into(), ty: self.type_id(id) }
+    fn typed_field(&self, name: &str, id: NodeId) -> Result<types::Field, DecodeError> {
+        Ok(types::Field { name: name.into(), ty: self.type_id(id)? })
     }
 
-    fn value_type(&self, id: NodeId) -> Type {
-        let node = self.node(id);
+    fn value_type(&self, id: NodeId) -> Result<Type, DecodeError> {
+        let node = self.node(id)?;
+
         let plain = match &node.kind {
             Kind::Null | Kind::String | Kind::Enum { .. } => Type::String,
             Kind::Boolean => Type::Boolean,
@@ -163,31 +166,31 @@ impl AvroSchema {
             Kind::Bytes | Kind::Fixed(_) => Type::Binary,
             Kind::Record(fields) => {
                 let fields = fields.iter().map(|field| self.typed_field(&field.name, field.node));
-                Type::of_fields(fields.collect())
+                Type::of_fields(fields.collect::<Result<_, _>>()?)
             }
-            Kind::Array(items) => Type::List(self.type_id(*items)),
-            Kind::Map(values) => Type::Map(self.type_id(*values)),
-            Kind::Union(_) => self.union_type(id),
+            Kind::Array(items) => Type::List(self.type_id(*items)?),
+            Kind::Map(values) => Type::Map(self.type_id(*values)?),
+            Kind::Union(_) => self.union_type(id)?,
         };
-        node.logical.value_type(plain)
+        Ok(node.logical.value_type(plain))
     }
 
     /// A struct with a field for each branch. The names have their namespaces only if two would be equal without.
-    fn union_type(&self, id: NodeId) -> Type {
-        let branches = self.non_null_branches(id);
+    fn union_type(&self, id: NodeId) -> Result<Type, DecodeError> {
+        let branches = self.non_null_branches(id)?;
         let mut short_names = BTreeSet::new();
         for branch in &branches {
-            short_names.insert(short_name(self.node(*branch).label()));
+            short_names.insert(short_name(self.node(*branch)?.label()));
         }
         let are_distinct = short_names.len() == branches.len();
 
         let mut fields = Vec::new();
         for branch in branches {
-            let label = self.node(branch).label();
+            let label = self.node(branch)?.label();
             let name = if are_distinct { short_name(label) } else { label };
-            fields.push(self.typed_field(name, branch));
+            fields.push(self.typed_field(name, branch)?);
         }
-        Type::of_fields(fields)
+        Ok(Type::of_fields(fields))
     }
 }
 
@@ -439,9 +442,9 @@ pub fn parse(source: &Source) -> Result<Schema, String> {
     let root = parser.parse_type(&json, "")?;
     let mut avro =
         AvroSchema { nodes: parser.nodes, root: Root::new(root, root), json: json.to_static(), imports };
-    avro.root.ty = avro.type_id(root);
+    avro.root.ty = avro.type_id(root)?;
 
-    let types = (0..avro.nodes.len() as NodeId).map(|id| avro.value_type(id)).collect();
+    let types = (0..avro.nodes.len() as NodeId).map(|id| avro.value_type(id)).collect::<Result<_, _>>()?;
     Ok(Schema { parsed: ParsedSchema::Avro(avro), types: Types::new(types) })
 }
 

@@ -25,7 +25,7 @@ struct UnionChoice {
 pub fn value(schema: &AvroSchema, root: Root, bytes: &[u8], tape: &mut Tape) -> Result<(), DecodeError> {
     // Confluent's serializers write a whole value of `bytes` without its length.
     if root.is_bare {
-        let cell = tape.binary_cell(schema.node(root.node).logical, bytes)?;
+        let cell = tape.binary_cell(schema.node(root.node)?.logical, bytes)?;
         tape.set(0, cell);
         return Ok(());
     }
@@ -57,7 +57,7 @@ impl<'a> AvroReader<'a> {
     #[inline(always)]
     fn read_field(&mut self, id: NodeId, place: u32, depth: usize) -> Result<(), DecodeError> {
         let start = self.rest;
-        let mut node = self.schema.node(id);
+        let mut node = self.schema.node(id)?;
 
         // An optional field is a union of two. The bytes 0 and 2 are its indexes in the zigzag encoding.
         if let Kind::Union(branches) = &node.kind
@@ -66,7 +66,7 @@ impl<'a> AvroReader<'a> {
             && let [first, second] = branches[..]
         {
             let branch = if *index == 0 { first } else { second };
-            node = self.schema.node(branch);
+            node = self.schema.node(branch)?;
             self.rest = rest;
         }
 
@@ -93,7 +93,7 @@ impl<'a> AvroReader<'a> {
 
     #[inline(always)]
     fn read_cell(&mut self, mut id: NodeId, depth: usize) -> Result<Cell, DecodeError> {
-        let mut node = self.schema.node(id);
+        let mut node = self.schema.node(id)?;
         if let Kind::Union(branches) = &node.kind {
             let index = self.read_usize()?;
             let branch = *branches.get(index).ok_or("a union has no such branch")?;
@@ -106,7 +106,7 @@ impl<'a> AvroReader<'a> {
                     .read_union_struct(UnionChoice { union: id, branch, field_count, field_index }, depth);
             }
             id = branch;
-            node = self.schema.node(branch);
+            node = self.schema.node(branch)?;
         }
 
         match &node.kind {

@@ -4,10 +4,10 @@
 use super::NO_MESSAGE;
 use super::plan::{Cardinality, DecodePlan, Encoding, FieldPlan, Meaning, MessagePlan};
 use super::plan::{EIGHT_BYTES, FOUR_BYTES, GROUP_END, GROUP_START, LENGTH_PREFIXED, VARINT};
-use crate::DEPTH_MAX;
 use crate::logical::{NANOS_PER_SECOND, date_cell};
 use crate::tape::{Cell, Children, DecodeError, Span, Tape};
 use crate::wire::{TOO_DEEP, TRUNCATED, read_array, read_bytes, read_varint, unzigzag};
+use crate::{DEPTH_MAX, NO_SUCH_TYPE};
 use chrono::NaiveDate;
 
 /// The fields of a message have neighbouring places in the tape, from its `first_place` on. They are null until they are sent.
@@ -248,7 +248,8 @@ impl<'a> ProtobufReader<'a> {
         Ok(match (encoding, sent) {
             (Encoding::Enum(id), _) => {
                 let number = if let Cell::Int(number) = sent { number as i32 } else { 0 };
-                match self.plan.enums.get(id as usize).and_then(|names| names.get(&number)) {
+                let names = self.plan.enums.get(id as usize).ok_or(NO_SUCH_TYPE)?;
+                match names.get(&number) {
                     Some(name) => self.tape.store_text(name)?,
                     // A newer writer may know more values.
                     None => self.tape.store_text(&number.to_string())?,
@@ -275,7 +276,8 @@ impl<'a> ProtobufReader<'a> {
         let Cell::Struct(id, first_place) = sent else { return Ok(sent) };
         let message = self.message(id)?;
 
-        for field in message.to_finish.iter().filter_map(|index| message.fields.get(*index as usize)) {
+        for index in &message.to_finish {
+            let field = message.fields.get(*index as usize).ok_or(NO_SUCH_TYPE)?;
             let place = first_place + field.index;
             let is_enum = matches!(field.encoding, Encoding::Enum(_));
             let cell = match (field.cardinality, self.tape.get(place)) {
