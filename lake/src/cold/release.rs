@@ -255,7 +255,12 @@ fn release_segments(broker: &Broker, replica: Arc<Replica>, is_full: bool, seen:
 
 /// Keeps the reason for the status, and logs it unless it is the same as before.
 fn note(broker: &Broker, lake: &Lake, topic: TopicId, why: Option<&LakeError>) {
-    let text = why.map(|why| format!("records stay on the disk, because their files were not seen: {why}"));
+    let cause = why.map(|why| match why {
+        Damaged(lack) => crate::repair::with_advice(&broker.metadata.image(), topic, lack),
+        why => why.to_string(),
+    });
+    let text =
+        cause.map(|cause| format!("records stay on the disk, because their files were not seen: {cause}"));
     let before = lake.cold.trouble(topic, |troubles| std::mem::replace(&mut troubles.release, text.clone()));
     let Some(text) = text.filter(|text| before.as_ref() != Some(text)) else { return };
 

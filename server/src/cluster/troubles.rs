@@ -82,7 +82,7 @@ pub const SAVES: Kind = kind(
 );
 pub const DOUBT: Kind = kind("doubt", "the lake is not trusted by", "Records wait on the disks meanwhile");
 /// This and the next are notes and not problems, because they last until the operator has decided.
-pub const KEPT_FILES: Kind = kind("kept", "unused files of tables are kept by", "They only take space");
+pub const KEPT_FILES: Kind = kind("kept", "unused files of tables are kept by", "Nothing is lost");
 pub const SET_ASIDE: Kind = kind(
     "aside",
     "records are set aside on",
