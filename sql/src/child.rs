@@ -9,7 +9,7 @@ use crate::error::{Error, Result, fail};
 use crate::lake::OwnStore;
 use crate::lake::broker::Login;
 use crate::session::Session;
-use crate::session::portal::Outcome;
+use crate::session::portal::CommandOutcome;
 use crate::syntax::Command;
 use crate::values::{Value, text};
 use crate::wire::tls::Tls;
@@ -26,7 +26,7 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-/// Of the values in one answer.
+/// The most bytes of values in one answer.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
 /// DER in base64.
@@ -36,7 +36,7 @@ pub struct Certificate {
     key: String,
 }
 
-/// The first line.
+/// The broker's first line: how to reach it and its lake.
 #[derive(Default, Deserialize)]
 pub struct Hello {
     pub http: Option<String>,
@@ -68,7 +68,7 @@ enum Order {
     Cancel(u64),
 }
 
-pub type Orders = mpsc::Receiver<String>;
+pub type BrokerLines = mpsc::Receiver<String>;
 
 impl Certificate {
     pub fn set(self, tls: &Tls) -> Result<()> {
@@ -78,43 +78,51 @@ impl Certificate {
 }
 
 /// The first line, and the later ones.
-pub fn orders() -> (Option<String>, Orders) {
-    let (first, (to, orders)) = (std::io::stdin().lines().next().and_then(Result::ok), mpsc::channel(16));
+pub fn broker_lines() -> (Option<String>, BrokerLines) {
+    let first = std::io::stdin().lines().next().and_then(Result::ok);
+    let (sender, broker_lines) = mpsc::channel(16);
+
     std::thread::spawn(move || {
-        std::io::stdin().lines().map_while(Result::ok).try_for_each(|line| to.blocking_send(line))
+        std::io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.blocking_send(line))
     });
-    (first, orders)
+    (first, broker_lines)
 }
 
-pub fn tell(what: &impl std::fmt::Display) {
+pub fn tell_broker(what: &impl std::fmt::Display) {
     // If the broker is gone, the input ends too.
     drop(std::io::stdout().write_all(format!("{what}\n").as_bytes()));
 }
 
-async fn result(session: &mut Session, command: &Command, query: &Query) -> Result<Json> {
+/// Runs one command, and gives its tag or its first rows as JSON for the console.
+async fn run_command(session: &mut Session, command: &Command, query: &Query) -> Result<Json> {
     let (cursor, zone) = match session.execute(command, &query.sql, Vec::new()).await? {
-        Outcome::Done(tag) => return Ok(json!({ "tag": tag })),
-        Outcome::Copy(..) => fail!(UNSUPPORTED, "COPY is not supported here"),
-        Outcome::Rows(cursor) => (cursor, session.clock().zone),
+        CommandOutcome::Done(tag) => return Ok(json!({ "tag": tag })),
+        CommandOutcome::Copy(..) => fail!(UNSUPPORTED, "COPY is not supported here"),
+        CommandOutcome::Rows(cursor) => (cursor, session.clock().zone),
     };
-    let (mut source, mut rows, mut bytes, mut is_cut) = (cursor.take()?, Vec::new(), 0, false);
+
+    let mut source = cursor.take()?;
+    let mut rows = Vec::new();
+    let mut bytes = 0;
+    let mut is_cut = false;
+
+    // One row more than is shown tells whether the result was cut.
     while !is_cut && let Some(batch) = source.next(query.rows_max + 1).await? {
         for row in 0..batch.num_rows() {
             let values = Vec::from_iter(batch.columns().iter().map(|column| Value::at(column, row)));
-            bytes += values.iter().map(|v| 8 + v.size()).sum::<usize>();
+            bytes += values.iter().map(|value| 8 + value.size()).sum::<usize>();
             is_cut |= rows.len() == query.rows_max || bytes > ANSWER_BYTES_MAX;
             if !is_cut {
-                rows.push(Vec::from_iter(
-                    values
-                        .iter()
-                        .zip(&*cursor.columns)
-                        .map(|(v, (_, ty))| (!v.is_null()).then(|| text::of(v, *ty, zone))),
-                ));
+                let cells = values.iter().zip(&*cursor.columns);
+                let texts =
+                    cells.map(|(value, column)| (!value.is_null()).then(|| text::of(value, column.ty, zone)));
+                rows.push(Vec::from_iter(texts));
             }
         }
     }
+
     let columns = Vec::from_iter(
-        cursor.columns.iter().map(|(name, ty)| json!({ "name": name, "type": ty.to_string() })),
+        cursor.columns.iter().map(|column| json!({ "name": column.name, "type": column.ty.to_string() })),
     );
     Ok(json!({ "columns": columns, "rows": rows, "is_cut": is_cut }))
 }
@@ -124,45 +132,53 @@ async fn answer(engine: &Arc<Engine>, query: &Query) -> Result<Json> {
     let login = Arc::new(Login::of_principal(&query.principal, Some(query.address)));
     let mut session = Session::new(engine, login, &[("application_name".into(), "console".into())])?;
     session.read_only.clone_from(&query.read_only);
-    let (entry, timeout) =
-        (session.entry.clone(), session.timeout().min(Duration::from_millis(query.timeout_ms)));
-    let all = async {
+
+    let entry = session.entry.clone();
+    let timeout = session.timeout().min(Duration::from_millis(query.timeout_ms));
+    let statements = async {
         let mut last = json!({ "tag": "" });
         for command in session.parse(&query.sql).await? {
-            last = result(&mut session, &command, query).await?;
+            last = run_command(&mut session, &command, query).await?;
         }
         Ok(last)
     };
-    entry.guard(&query.sql, timeout, all).await
+    entry.run_interruptible(&query.sql, timeout, statements).await
+}
+
+/// Runs a query, and sends the broker its result or its failure with the time that it took.
+async fn reply(engine: Arc<Engine>, query: Query) {
+    let began_ms = clock::now_ms();
+    let mut result = answer(&engine, &query).await.unwrap_or_else(|error| {
+        log::failure(&error, &query.sql);
+        let position = error.position(&query.sql);
+        let failure =
+            json!({ "code": error.code, "message": error.message, "hint": error.hint, "position": position });
+        json!({ "failure": failure })
+    });
+    if let Some(members) = result.as_object_mut() {
+        members.insert("ms".into(), (clock::now_ms() - began_ms).into());
+    }
+
+    // The id comes first, so that the broker need not parse the rest.
+    tell_broker(&format_args!("{} {result}", query.id));
 }
 
 /// Returns when the broker is gone.
-pub async fn obey(engine: &Arc<Engine>, tls: &Tls, mut orders: Orders) {
+pub async fn serve_broker(engine: &Arc<Engine>, tls: &Tls, mut broker_lines: BrokerLines) {
     let mut running = BTreeMap::<u64, AbortOnDropHandle<()>>::new();
-    while let Some(line) = orders.recv().await {
+    while let Some(line) = broker_lines.recv().await {
         running.retain(|_, task| !task.is_finished());
         match serde_json::from_str(&line) {
-            Ok(Order::Tls(certificate)) => {
-                certificate.set(tls).unwrap_or_else(|e| tracing::warn!("the old certificate stays: {e}"))
-            }
+            Ok(Order::Tls(certificate)) => certificate
+                .set(tls)
+                .unwrap_or_else(|error| tracing::warn!("the old certificate stays: {error}")),
             Ok(Order::Cancel(id)) => drop(running.remove(&id)),
             Ok(Order::Query(query)) => {
-                let (id, engine) = (query.id, engine.clone());
-                let task = tokio::spawn(async move {
-                    let began_ms = clock::now_ms();
-                    let mut result = answer(&engine, &query).await.unwrap_or_else(|e| {
-                        log::failure(&e, &query.sql);
-                        json!({ "failure": { "code": e.code, "message": e.message, "hint": e.hint, "position": e.position(&query.sql) } })
-                    });
-                    result
-                        .as_object_mut()
-                        .map(|all| all.insert("ms".into(), (clock::now_ms() - began_ms).into()));
-                    // The id comes first, so that the broker need not parse the rest.
-                    tell(&format_args!("{id} {result}"));
-                });
+                let id = query.id;
+                let task = tokio::spawn(reply(engine.clone(), query));
                 running.insert(id, AbortOnDropHandle::new(task));
             }
-            Err(e) => tracing::warn!("the broker is of another version: {e}"),
+            Err(error) => tracing::warn!("the broker is of another version: {error}"),
         }
     }
 }

@@ -50,11 +50,12 @@ enum Command {
     Shell(shell::Args),
 }
 
-/// `flag` is for the error.
+/// Reads a file, or standard input for `-`. An error names the `flag` that gave the path.
 pub fn read(flag: &str, path: &Path) -> Result<Vec<u8>> {
-    let (mut bytes, failed) = (Vec::new(), |e: std::io::Error| {
-        Error::new(code::BAD_ARGUMENT, format!("{flag} {}: {e}", path.display()))
-    });
+    let mut bytes = Vec::new();
+    let failed =
+        |error: std::io::Error| Error::new(code::BAD_ARGUMENT, format!("{flag} {}: {error}", path.display()));
+
     let file: Box<dyn Read> = if path == Path::new("-") {
         Box::new(std::io::stdin())
     } else {
@@ -79,8 +80,9 @@ impl Args {
     }
 
     async fn run(self, workers: tokio::runtime::Handle) -> Result<ExitCode> {
-        let orders = self.child.then(child::orders);
-        let hello = match &orders {
+        // A broker says where it is in the first line of the input, and `lipno sql` in the environment.
+        let broker_lines = self.child.then(child::broker_lines);
+        let hello = match &broker_lines {
             Some((hello, _)) => hello.clone(),
             None => std::env::var(HELLO).ok(),
         };
@@ -89,6 +91,7 @@ impl Args {
             .transpose()
             .map_err(Error::internal)?
             .unwrap_or_default();
+
         let trusted = self
             .ca_file
             .as_ref()
@@ -100,27 +103,34 @@ impl Args {
             Broker::new(hello.http.as_ref().unwrap_or(&self.http), trusted.as_deref(), hello.secret)?,
             hello.store,
         );
-        let other = || {
+
+        // Views are read with the process's own login: the owner's with the broker's secret, else that of
+        // --user.
+        let default_login = || {
             if is_owner {
                 Login::of_principal(OWNER, None)
             } else {
                 Login { user: "ANONYMOUS".into(), address: None, proof: Proof::None }
             }
         };
-        let given = self.login()?.map(Arc::new);
-        let own = given.clone().filter(|_| !is_owner).unwrap_or_else(|| Arc::new(other()));
+        let given_login = self.login()?.map(Arc::new);
+        let process_login =
+            given_login.clone().filter(|_| !is_owner).unwrap_or_else(|| Arc::new(default_login()));
+
+        // Records of runs have this name, so it must be the same after a restart.
         let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let owner = if self.command.is_some() {
             format!("a shell on {machine}")
         } else {
             format!("{} on {machine}", self.serve.listen)
         };
-        let engine = Engine::new(lake, Views::new(own.clone(), owner), self.bounds, workers)?;
-        let user = given.unwrap_or(own);
+        let engine = Engine::new(lake, Views::new(process_login.clone(), owner), self.bounds, workers)?;
+
+        let user = given_login.unwrap_or(process_login);
         engine.lake.broker.log_in(&user).await?;
         match self.command {
             Some(Command::Shell(shell)) => shell.run(&engine, user).await,
-            None => self.serve.run(engine, hello.tls, orders.map(|(_, rest)| rest)).await,
+            None => self.serve.run(engine, hello.tls, broker_lines.map(|(_, rest)| rest)).await,
         }
     }
 }
@@ -134,17 +144,19 @@ pub fn main() -> ExitCode {
         .with_ansi(std::io::stderr().is_terminal())
         .with_target(false)
         .init();
+
     let run = || {
-        let (workers, sockets) =
-            (engine::workers()?, tokio::runtime::Builder::new_current_thread().enable_all().build()?);
-        let done = sockets.block_on(args.run(workers.handle().clone()));
+        let workers = engine::workers()?;
+        let sockets = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let exit_code = sockets.block_on(args.run(workers.handle().clone()));
+
         // Nothing is waited for, because a run that is cut off leaves only a transaction that is aborted.
         workers.shutdown_background();
         sockets.shutdown_background();
-        done
+        exit_code
     };
-    run().unwrap_or_else(|e| {
-        eprintln!("lipno-sql: {e}");
+    run().unwrap_or_else(|error| {
+        eprintln!("lipno-sql: {error}");
         ExitCode::from(2)
     })
 }

@@ -17,10 +17,12 @@ pub mod code {
     pub const BAD_TIME: &str = "22007";
     pub const TIME_OUT_OF_RANGE: &str = "22008";
     pub const DIVISION_BY_ZERO: &str = "22012";
+    pub const BAD_REGEX: &str = "2201B";
     pub const BAD_ENCODING: &str = "22021";
     pub const BAD_ARGUMENT: &str = "22023";
     pub const BAD_TEXT: &str = "22P02";
     pub const BAD_BINARY: &str = "22P03";
+    pub const BAD_CURSOR_STATE: &str = "24000";
     pub const READ_ONLY: &str = "25006";
     pub const NO_TRANSACTION: &str = "25P01";
     pub const FAILED_TRANSACTION: &str = "25P02";
@@ -33,6 +35,8 @@ pub mod code {
     pub const UNKNOWN_OUTCOME: &str = "40003";
     pub const FORBIDDEN: &str = "42501";
     pub const SYNTAX: &str = "42601";
+    pub const BAD_NAME: &str = "42602";
+    pub const DUPLICATE_COLUMN: &str = "42701";
     pub const AMBIGUOUS: &str = "42702";
     pub const NO_COLUMN: &str = "42703";
     pub const NO_OBJECT: &str = "42704";
@@ -46,11 +50,13 @@ pub mod code {
     pub const CURSOR_EXISTS: &str = "42P03";
     pub const STATEMENT_EXISTS: &str = "42P05";
     pub const TABLE_EXISTS: &str = "42P07";
+    pub const BAD_COLUMN_REFERENCE: &str = "42P10";
     pub const TOO_MANY_QUERIES: &str = "53000";
     pub const OUT_OF_MEMORY: &str = "53200";
     pub const TOO_MANY_CONNECTIONS: &str = "53300";
     pub const TOO_LARGE: &str = "54000";
     pub const TOO_COMPLEX: &str = "54001";
+    pub const WRONG_STATE: &str = "55000";
     pub const CANCELLED: &str = "57014";
     pub const TERMINATED: &str = "57P01";
     pub const INTERNAL: &str = "XX000";
@@ -98,13 +104,16 @@ impl Error {
         Error { place: self.place.or(Some(place).filter(|place| place.line > 0)), ..self }
     }
 
-    /// Suggests the one of `names` that is nearest to `wrong`, if one is near.
-    pub fn suggest<'a>(self, wrong: &str, names: impl IntoIterator<Item = &'a str>) -> Error {
-        let wrong: String =
-            wrong.chars().take(300).collect::<String>().to_lowercase().replace(['.', '-', ' '], "_");
-        let distances =
-            names.into_iter().map(|name| (strsim::damerau_levenshtein(&wrong, &name.to_lowercase()), name));
-        match distances.min().filter(|(distance, _)| *distance <= (wrong.len() / 3).max(1)) {
+    /// Suggests the one of `names` that is nearest to `misspelled`, if one is near.
+    pub fn suggest<'a>(self, misspelled: &str, names: impl IntoIterator<Item = &'a str>) -> Error {
+        // Comparing takes time by length. A topic's dots and dashes are underscores in its table's name.
+        let misspelled: String =
+            misspelled.chars().take(300).collect::<String>().to_lowercase().replace(['.', '-', ' '], "_");
+        let distances = names
+            .into_iter()
+            .map(|name| (strsim::damerau_levenshtein(&misspelled, &name.to_lowercase()), name));
+
+        match distances.min().filter(|(distance, _)| *distance <= (misspelled.len() / 3).max(1)) {
             Some((_, name)) => self.with_hint(format!("Did you mean \"{name}\"?")),
             None => self,
         }
@@ -112,11 +121,14 @@ impl Error {
 
     /// The place as the number of a character of `sql`, counted from 1.
     pub fn position(&self, sql: &str) -> Option<usize> {
-        let Location { line, column } = self.place?;
-        let before: usize =
-            sql.split('\n').take(line as usize - 1).map(|text| text.chars().count() + 1).sum();
-        Some(before + column as usize)
+        Some(position_in(sql, self.place?))
     }
+}
+
+/// The number of the character of `sql` at a place. Both count from 1.
+pub fn position_in(sql: &str, Location { line, column }: Location) -> usize {
+    let before: usize = sql.split('\n').take(line as usize - 1).map(|text| text.chars().count() + 1).sum();
+    before + column as usize
 }
 
 impl fmt::Display for Error {
@@ -128,24 +140,27 @@ impl fmt::Display for Error {
 impl std::error::Error for Error {}
 
 impl From<Error> for DataFusionError {
-    fn from(e: Error) -> DataFusionError {
-        DataFusionError::External(Box::new(e))
+    fn from(error: Error) -> DataFusionError {
+        DataFusionError::External(Box::new(error))
     }
 }
 
 impl From<ArrowError> for Error {
-    fn from(e: ArrowError) -> Error {
-        DataFusionError::from(e).into()
+    fn from(error: ArrowError) -> Error {
+        DataFusionError::from(error).into()
     }
 }
 
 /// What an error of a library means for a client, if it says.
 fn meaning(cause: &(dyn std::error::Error + 'static)) -> Option<Error> {
-    if let Some(own) = cause.downcast_ref::<Error>() {
-        return Some(own.clone());
+    if let Some(ours) = cause.downcast_ref::<Error>() {
+        return Some(ours.clone());
     }
+
     if let Some(DataFusionError::ResourcesExhausted(why)) = cause.downcast_ref() {
         tracing::debug!("{why}");
+
+        // DataFusion has one kind of error for both.
         let what = if why.contains("disk") { "space for temporary files" } else { "memory" };
         let hint = "Select fewer rows or columns, or raise sql.memory.bytes (--memory) or sql.spill.bytes (--spill-bytes).";
         return Some(
@@ -153,9 +168,11 @@ fn meaning(cause: &(dyn std::error::Error + 'static)) -> Option<Error> {
                 .with_hint(hint),
         );
     }
+
     if let Some(object_store::Error::NotFound { path, .. }) = cause.downcast_ref() {
         return Some(Error::new(code::TRY_AGAIN, format!("the table's file {path} is gone")));
     }
+
     match cause.downcast_ref()? {
         ArrowError::DivideByZero => Some(Error::new(code::DIVISION_BY_ZERO, "division by zero")),
         ArrowError::ArithmeticOverflow(_) => Some(Error::new(code::OUT_OF_RANGE, "value out of range")),
@@ -164,21 +181,22 @@ fn meaning(cause: &(dyn std::error::Error + 'static)) -> Option<Error> {
 }
 
 impl From<DataFusionError> for Error {
-    fn from(e: DataFusionError) -> Error {
-        let first: &(dyn std::error::Error + 'static) = &e;
-        std::iter::successors(Some(first), |cause| cause.source()).find_map(meaning).unwrap_or_else(
-            || match e.find_root() {
+    fn from(error: DataFusionError) -> Error {
+        // Our own errors come back from DataFusion wrapped in its own, so all causes are searched.
+        let first: &(dyn std::error::Error + 'static) = &error;
+        std::iter::successors(Some(first), |cause| cause.source()).find_map(meaning).unwrap_or_else(|| {
+            match error.find_root() {
                 DataFusionError::NotImplemented(what) => {
                     Error::new(code::UNSUPPORTED, format!("not supported: {what}"))
                 }
                 root => Error::internal(root),
-            },
-        )
+            }
+        })
     }
 }
 
 impl From<tokio::task::JoinError> for Error {
-    fn from(e: tokio::task::JoinError) -> Error {
-        Error::internal(e)
+    fn from(error: tokio::task::JoinError) -> Error {
+        Error::internal(error)
     }
 }

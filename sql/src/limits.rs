@@ -9,7 +9,7 @@ pub const TOKENS_MAX: usize = 200_000;
 pub const CHAIN_MAX: usize = 10_000;
 /// Brackets, subqueries and other expressions inside each other.
 pub const NESTING_MAX: usize = 64;
-/// Of an expression, once views and subqueries are put into it.
+/// The depth and the nodes of an expression, once views and subqueries are put into it.
 pub const EXPRESSION_DEPTH_MAX: usize = 200;
 pub const EXPRESSION_NODES_MAX: usize = 100_000;
 /// Tables, subqueries and windows of a query, with those of its views.
@@ -25,7 +25,7 @@ pub const BATCH_BYTES: usize = 8 << 20;
 pub const CONNECTIONS_MAX: usize = 256;
 /// Queries that wait for their turn.
 pub const WAITING_MAX: usize = 64;
-/// Of one connection.
+/// The prepared statements, their text and the cursors of one connection.
 pub const PREPARED_MAX: usize = 1_000;
 pub const PREPARED_BYTES_MAX: usize = 8 << 20;
 pub const CURSORS_MAX: usize = 16;

@@ -1,7 +1,7 @@
 //! How much memory the process may have, and the last guard against more.
 //!
 //! DataFusion's pool counts what sorts, joins and groupings keep. It does not count the batches on their way, nor all
-//! that some aggregates keep. So whatever makes a large batch calls `check`, and all else that makes one calls `look`.
+//! that some aggregates keep. So whatever makes a large batch calls `check`, and all else that makes one calls `check_throttled`.
 
 use crate::error::{Result, fail};
 use rustix::process::{Resource, getrlimit};
@@ -11,9 +11,11 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 /// What the program needs beside its queries: its code, its caches and its connections.
 const OWN_BYTES: u64 = 256 << 20;
 const POOL_BYTES_MAX: u64 = 2 << 30;
+const CHECK_EVERY_MS: i64 = 4;
 
 static RESIDENT_BYTES_MAX: OnceLock<u64> = OnceLock::new();
 
+/// The word with this index in a file, as a number.
 fn number_in(path: &str, index: usize) -> Option<u64> {
     std::fs::read_to_string(path).ok()?.split_whitespace().nth(index)?.parse().ok()
 }
@@ -21,13 +23,14 @@ fn number_in(path: &str, index: usize) -> Option<u64> {
 /// The smallest of the machine's memory, the limits of the process's cgroup and those above it, and `ulimit -v`.
 fn available() -> u64 {
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let own = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or("/");
-    let files = std::path::Path::new(own)
+    let own_group = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or("/");
+    let files = std::path::Path::new(own_group)
         .ancestors()
         .map(|group| format!("/sys/fs/cgroup{}/memory.max", group.display()));
     let of_groups = files
         .chain(["/sys/fs/cgroup/memory/memory.limit_in_bytes".into()])
         .filter_map(|file| number_in(&file, 0));
+
     let of_machine = number_in("/proc/meminfo", 1).map(|kib| kib << 10);
     of_groups.chain(of_machine).chain(getrlimit(Resource::As).current).min().unwrap_or(u64::MAX)
 }
@@ -41,18 +44,19 @@ pub fn pool_bytes(asked: Option<u64>) -> usize {
 
 /// Fails if the process has half as much again as its pool.
 pub fn check() -> Result<()> {
+    // The second word counts resident pages, and the third those of files, which the kernel can take back.
     let pages = |index| number_in("/proc/self/statm", index).unwrap_or(0);
-    // Without the pages of files, which the kernel can take back.
     let bytes = pages(1).saturating_sub(pages(2)) * rustix::param::page_size() as u64;
-    if RESIDENT_BYTES_MAX.get().is_some_and(|most| bytes > *most) {
+
+    if RESIDENT_BYTES_MAX.get().is_some_and(|bytes_max| bytes > *bytes_max) {
         fail!(OUT_OF_MEMORY, "the query needs more memory than it may have");
     }
     Ok(())
 }
 
 /// As `check`, but at most once in a few milliseconds, because that reads a file.
-pub fn look() -> Result<()> {
-    static LAST: AtomicI64 = AtomicI64::new(0);
-    let now = crate::clock::now_ms() / 4;
-    if LAST.swap(now, Relaxed) == now { Ok(()) } else { check() }
+pub fn check_throttled() -> Result<()> {
+    static LAST_TICK: AtomicI64 = AtomicI64::new(0);
+    let tick = crate::clock::now_ms() / CHECK_EVERY_MS;
+    if LAST_TICK.swap(tick, Relaxed) == tick { Ok(()) } else { check() }
 }

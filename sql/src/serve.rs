@@ -2,7 +2,7 @@
 //!
 //! Invariant: a port that other machines can reach is served only with a certificate.
 
-use crate::child::{self, Certificate, Orders};
+use crate::child::{self, BrokerLines, Certificate};
 use crate::cli::read;
 use crate::engine::Engine;
 use crate::error::{Error, Result, code, fail};
@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The exit code if the port is in use.
 const PORT_TAKEN: u8 = 3;
 /// Between two readings of the certificate's files.
-const RELOAD: Duration = Duration::from_secs(10);
+const RELOAD_EVERY: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
 pub struct Args {
@@ -35,7 +35,7 @@ pub struct Args {
 }
 
 impl Args {
-    /// Empty without a certificate.
+    /// The files of the certificate and its key, joined. Empty without a certificate.
     fn pem(&self) -> Result<Vec<u8>> {
         let files = [("--tls-cert", &self.tls_cert), ("--tls-key", &self.tls_key)];
         Ok(files
@@ -45,77 +45,91 @@ impl Args {
             .join(&b'\n'))
     }
 
+    /// Serves a new certificate whenever the files differ from `last`. Never returns.
     async fn reload(&self, tls: &Tls, mut last: Vec<u8>) {
         loop {
-            tokio::time::sleep(RELOAD).await;
+            tokio::time::sleep(RELOAD_EVERY).await;
             let Some(pem) = self.pem().ok().filter(|pem| *pem != last) else { continue };
             match tls.set_pem(&pem) {
                 Ok(()) => tracing::info!("the new certificate is served"),
-                Err(e) => tracing::warn!("the old certificate stays: {e}"),
+                Err(error) => tracing::warn!("the old certificate stays: {error}"),
             }
             last = pem;
         }
     }
 
-    /// `certificate` and `orders` are from the broker that has started this process.
+    /// `certificate` and `broker_lines` are from the broker that has started this process.
     pub async fn run(
         self,
         engine: Arc<Engine>,
         certificate: Option<Certificate>,
-        orders: Option<Orders>,
+        broker_lines: Option<BrokerLines>,
     ) -> Result<ExitCode> {
-        let (tls, pem, address) = (Arc::new(Tls::default()), self.pem()?, &self.listen);
-        certificate.into_iter().try_for_each(|own| own.set(&tls))?;
-        self.tls_cert.iter().try_for_each(|_| tls.set_pem(&pem))?;
-        let listener = match TcpListener::bind(if address.starts_with(':') {
-            format!("0.0.0.0{address}")
-        } else {
-            address.clone()
-        })
-        .await
-        {
-            Err(e) if e.kind() == ErrorKind::AddrInUse => {
-                orders.is_none().then(|| {
-                    eprintln!("lipno-sql: {address} is in use: choose another address with --listen")
-                });
+        let tls = Arc::new(Tls::default());
+        let pem = self.pem()?;
+        let address = &self.listen;
+        if let Some(certificate) = certificate {
+            certificate.set(&tls)?;
+        }
+        if self.tls_cert.is_some() {
+            tls.set_pem(&pem)?;
+        }
+
+        let with_host = if address.starts_with(':') { format!("0.0.0.0{address}") } else { address.clone() };
+        let listener = match TcpListener::bind(with_host).await {
+            Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                // A broker learns it from the exit code.
+                if broker_lines.is_none() {
+                    eprintln!("lipno-sql: {address} is in use: choose another address with --listen");
+                }
                 return Ok(PORT_TAKEN.into());
             }
-            bound => bound
-                .map_err(|e| Error::new(code::BAD_ARGUMENT, format!("{address} cannot be served: {e}")))?,
+            bound => bound.map_err(|error| {
+                Error::new(code::BAD_ARGUMENT, format!("{address} cannot be served: {error}"))
+            })?,
         };
-        let (address, is_child) = (listener.local_addr()?, orders.is_some());
+
+        let address = listener.local_addr()?;
+        let is_child = broker_lines.is_some();
         if !address.ip().to_canonical().is_loopback() && tls.acceptor().is_none() {
             fail!(
                 BAD_ARGUMENT,
                 "other machines can reach {address}, so it needs TLS: give --tls-cert and --tls-key"
             );
         }
-        let (mut term, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
         if is_child {
             // If memory runs out, the kernel is to end this process and not the broker. Without /proc it chooses by size.
             drop(std::fs::write("/proc/self/oom_score_adj", "1000"));
-            child::tell(&serde_json::json!({ "ready": address }));
+            child::tell_broker(&serde_json::json!({ "ready": address }));
         } else {
-            engine.lake.broker.has_logins().await.err().inspect(|e| tracing::warn!("{e}"));
+            // Only a warning, because the broker may come later.
+            if let Err(error) = engine.lake.broker.has_logins().await {
+                tracing::warn!("{error}");
+            }
             // An error means that stdout is closed, which is fine.
             drop(writeln!(std::io::stdout(), "lipno-sql is ready: postgres {address}"));
         }
+
         let report = |failing: Vec<String>| {
             if is_child {
-                child::tell(&serde_json::json!({ "failing": failing }))
+                child::tell_broker(&serde_json::json!({ "failing": failing }))
             }
         };
-        let obey = async {
-            match orders {
-                Some(orders) => child::obey(&engine, &tls, orders).await,
+        let control = async {
+            match broker_lines {
+                Some(broker_lines) => child::serve_broker(&engine, &tls, broker_lines).await,
                 None => self.reload(&tls, pem).await,
             }
         };
+
         tokio::select! {
             () = wire::listen(engine.clone(), listener, tls.clone()) => {}
             () = scheduler::serve(engine.clone(), report) => {}
-            () = obey => {}
-            _ = term.recv() => {}
+            () = control => {}
+            _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
         Ok(ExitCode::SUCCESS)

@@ -3,7 +3,7 @@
 use super::{Bounds, Engine, Tables};
 use crate::error::{Error, Result, code};
 use crate::limits::BATCH_BYTES;
-use crate::plan::Runner;
+use crate::plan::SubqueryRunner;
 use datafusion::common::ScalarValue;
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 const BATCH_ROWS_MAX: usize = 8_192;
 /// Footers with their page indexes take this part of the pool's size, beside it.
 const FOOTERS_PART: usize = 8;
+const POOL_BYTES_PER_STREAM: usize = 64 << 20;
 
 /// It has no catalog, functions or file formats, because plans come with all that they use.
 pub(super) fn state(bounds: &Bounds, pool_bytes: usize) -> Result<SessionState> {
@@ -32,18 +33,22 @@ pub(super) fn state(bounds: &Bounds, pool_bytes: usize) -> Result<SessionState> 
             DiskManagerBuilder::default().with_mode(mode).with_max_temp_directory_size(bounds.spill_bytes),
         )
         .with_metadata_cache_limit(pool_bytes / FOOTERS_PART);
+
     let mut config = SessionConfig::new().with_create_default_catalog_and_schema(false);
     let options = config.options_mut();
     // Each stream of a sort or a grouping needs room of its own.
-    options.execution.target_partitions = options.execution.target_partitions.min(pool_bytes >> 26).max(1);
+    options.execution.target_partitions =
+        options.execution.target_partitions.min(pool_bytes / POOL_BYTES_PER_STREAM).max(1);
     options.execution.sort_spill_reservation_bytes =
         options.execution.sort_spill_reservation_bytes.min(pool_bytes / 32);
+
     // That rule loses columns below windows and joins.
     options.optimizer.enable_leaf_expression_pushdown = false;
     // That rule reads too few rows for a LIMIT if one window looks ahead into another that does.
     options.optimizer.enable_window_limits = false;
     // That check also compares whether columns can be null, on which DataFusion's two planners do not always agree.
     options.execution.skip_physical_aggregate_schema_check = true;
+
     let mut rules = PhysicalOptimizer::new().rules;
     rules.insert(0, Arc::new(super::order::KeepOrder));
     Ok(SessionStateBuilder::new()
@@ -70,8 +75,9 @@ pub(super) async fn physical(
     row_bytes: usize,
 ) -> Result<(Arc<dyn ExecutionPlan>, Arc<TaskContext>)> {
     let state = state_for(engine, tables.is_empty());
-    let (logical, mut state) = engine.think(move || Ok((state.optimize(&plan)?, state))).await?;
+    let (logical, mut state) = engine.run_blocking(move || Ok((state.optimize(&plan)?, state))).await?;
     let mut plan = state.query_planner().create_physical_plan(&logical, &state).await?;
+
     // Only a scan knows how large its rows are, and some nodes take the size of their batches when they are planned.
     let row_bytes =
         tables.values().map(|table| table.row_bytes.load(Relaxed)).fold(row_bytes, usize::saturating_add);
@@ -81,23 +87,24 @@ pub(super) async fn physical(
         tables.values().for_each(|table| table.chosen_bytes.store(0, Relaxed));
         plan = state.query_planner().create_physical_plan(&logical, &state).await?;
     }
-    Ok((super::yields::added(plan)?, state.task_ctx()))
+
+    Ok((super::yields::above_scans(plan)?, state.task_ctx()))
 }
 
-pub(super) fn runner(engine: Arc<Engine>, cancel: CancellationToken) -> Runner {
+/// Runs the subqueries that cannot be decorrelated.
+pub(super) fn runner(engine: Arc<Engine>, cancel: CancellationToken) -> SubqueryRunner {
     Arc::new(move |plan| {
         let state = state_for(&engine, true);
         let run = async {
             let batches = collect(state.create_physical_plan(&plan).await?, state.task_ctx()).await?;
             let column =
                 batches.iter().find(|batch| batch.num_rows() > 0).and_then(|batch| batch.columns().first());
-            Ok(ScalarValue::try_from_array(
-                column.ok_or_else(|| Error::internal("a subquery has no value"))?,
-                0,
-            )?
-            .compacted())
+            let column = column.ok_or_else(|| Error::internal("a subquery has no value"))?;
+            Ok(ScalarValue::try_from_array(column, 0)?.compacted())
         };
-        let done = tokio::task::block_in_place(|| engine.workers.block_on(cancel.run_until_cancelled(run)));
-        done.unwrap_or_else(|| Err(Error::new(code::CANCELLED, "the statement was cancelled")))
+
+        // The caller is a scalar function, which cannot await.
+        let result = tokio::task::block_in_place(|| engine.workers.block_on(cancel.run_until_cancelled(run)));
+        result.unwrap_or_else(|| Err(Error::new(code::CANCELLED, "the statement was cancelled")))
     })
 }

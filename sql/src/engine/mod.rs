@@ -10,14 +10,14 @@ mod rows;
 mod sources;
 mod yields;
 
-pub use rows::{Columns, Progress, Rows};
+pub use rows::{Columns, Explain, Progress, Rows};
 
 use crate::error::{Error, Result, code, fail};
-use crate::functions::Env;
+use crate::functions::StatementEnv;
 use crate::lake::broker::Login;
 use crate::lake::{Lake, Table};
 use crate::limits::{STACK_BYTES, WAITING_MAX};
-use crate::plan::{self, Context, Need, Planned, Typed};
+use crate::plan::{self, MissingInput, PlanContext, PlannedQuery, TypedExpr};
 use crate::session::registry::Sessions;
 use crate::views::Views;
 use crate::{clock, memory};
@@ -33,7 +33,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 const NICE: i32 = 10;
 /// Statements that are parsed or planned at once.
-const THINKING_MAX: usize = 8;
+const BLOCKING_MAX: usize = 8;
 
 /// The bounds that flags set.
 #[derive(Clone, Debug, clap::Args)]
@@ -60,19 +60,19 @@ pub type Tables = BTreeMap<String, Arc<Table>>;
 
 /// A query with all that it needs to be planned, also a second time.
 #[derive(Clone)]
-pub struct Request {
+pub struct QueryRequest {
     pub query: Arc<Query>,
     pub login: Arc<Login>,
-    pub env: Env,
-    pub parameters: Vec<Typed>,
-    /// As in `Context`.
+    pub env: StatementEnv,
+    pub parameters: Vec<TypedExpr>,
+    /// By partition, the offset from which the query's first table is read.
     pub since: BTreeMap<i32, i64>,
     /// The tables that a transaction has seen, if it is to see them so again.
     pub pinned: Option<Arc<Mutex<Tables>>>,
 }
 
-pub struct Prepared {
-    pub planned: Planned,
+pub struct PreparedQuery {
+    pub planned: PlannedQuery,
     pub tables: Tables,
     /// All tables and views that it reads.
     pub names: Vec<String>,
@@ -86,20 +86,23 @@ pub struct Engine {
     pub bounds: Bounds,
     workers: Handle,
     state: SessionState,
-    thinking: Arc<Semaphore>,
-    /// For queries of tables and long ones, and for the others, so that tools can connect and browse while the first are busy.
-    turns: [Arc<Semaphore>; 2],
+    blocking_turns: Arc<Semaphore>,
+    /// For queries of tables, and for long ones.
+    heavy_turns: Arc<Semaphore>,
+    /// For the others, so that tools can connect and browse while those are busy.
+    light_turns: Arc<Semaphore>,
     waiting: Semaphore,
 }
 
 pub fn workers() -> std::io::Result<Runtime> {
     // Lowering a priority needs no right. If it fails all the same, queries only compete on equal terms.
-    let lower = || rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE).unwrap_or(());
+    let lower_priority =
+        || rustix::process::setpriority_process(Some(rustix::thread::gettid()), NICE).unwrap_or(());
     Builder::new_multi_thread()
         .thread_name("query")
         .thread_stack_size(STACK_BYTES)
         .max_blocking_threads(64)
-        .on_thread_start(lower)
+        .on_thread_start(lower_priority)
         .enable_all()
         .build()
 }
@@ -107,10 +110,9 @@ pub fn workers() -> std::io::Result<Runtime> {
 impl Engine {
     pub fn new(lake: Lake, views: Views, bounds: Bounds, workers: Handle) -> Result<Arc<Engine>> {
         let state = execute::state(&bounds, memory::pool_bytes(bounds.memory))?;
-        let (sessions, turns) = (
-            Arc::new(Sessions::new(clock::now_micros())),
-            [0, 1].map(|_| Arc::new(Semaphore::new(bounds.queries.into()))),
-        );
+        let sessions = Arc::new(Sessions::new(clock::now_micros()));
+        let turns = usize::from(bounds.queries);
+
         Ok(Arc::new(Engine {
             lake,
             views,
@@ -118,8 +120,9 @@ impl Engine {
             bounds,
             workers,
             state,
-            thinking: Semaphore::new(THINKING_MAX).into(),
-            turns,
+            blocking_turns: Semaphore::new(BLOCKING_MAX).into(),
+            heavy_turns: Semaphore::new(turns).into(),
+            light_turns: Semaphore::new(turns).into(),
             waiting: Semaphore::new(WAITING_MAX),
         }))
     }
@@ -133,50 +136,73 @@ impl Engine {
     }
 
     /// For work that cannot be interrupted, and so must not hold up a worker.
-    pub async fn think<T: Send + 'static>(
+    pub async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let turn = self.thinking.clone().acquire_owned().await;
-        self.workers.spawn_blocking(move || (work(), turn).0).await?
+        let turn = self.blocking_turns.clone().acquire_owned().await;
+        let work_in_turn = move || {
+            let result = work();
+            // The work holds the turn, because it goes on if the caller is dropped.
+            drop(turn);
+            result
+        };
+        self.workers.spawn_blocking(work_in_turn).await?
     }
 
+    /// Waits until a query may run, unless too many are waiting.
     async fn turn(&self, is_heavy: bool) -> Result<OwnedSemaphorePermit> {
-        let [heavy, light] = &self.turns;
         let Ok(_place) = self.waiting.try_acquire() else {
             fail!(TOO_MANY_QUERIES, "{WAITING_MAX} queries are waiting already: try again later")
         };
-        if is_heavy { heavy } else { light }.clone().acquire_owned().await.map_err(Error::internal)
+
+        let turns = if is_heavy { &self.heavy_turns } else { &self.light_turns };
+        turns.clone().acquire_owned().await.map_err(Error::internal)
     }
 
-    pub fn context(self: &Arc<Self>, env: Env, parameters: Vec<Typed>) -> Context {
+    pub fn context(self: &Arc<Self>, env: StatementEnv, parameters: Vec<TypedExpr>) -> PlanContext {
         let runner = execute::runner(self.clone(), env.cancel.clone());
-        Context { env: Arc::new(env), sources: BTreeMap::new(), parameters, since: BTreeMap::new(), runner }
+        PlanContext {
+            env: Arc::new(env),
+            sources: BTreeMap::new(),
+            parameters,
+            since: BTreeMap::new(),
+            runner,
+        }
     }
 
     /// Loads the query's tables as they are now, and plans it.
-    pub async fn prepare(self: &Arc<Self>, request: &Request) -> Result<Prepared> {
-        let mut cx = Context {
+    pub async fn prepare(self: &Arc<Self>, request: &QueryRequest) -> Result<PreparedQuery> {
+        let mut context = PlanContext {
             since: request.since.clone(),
             ..self.context(request.env.clone(), request.parameters.clone())
         };
-        let mut loader = sources::Loader::new(self, request);
+        let mut loader = sources::SourceLoader::new(self, request);
+
+        // The planner loads nothing. It names what it lacks, and starts again once that is there.
         loop {
-            let (query, own) = (request.query.clone(), cx.clone());
-            match self.think(move || plan::plan(&query, &own)).await? {
+            let query = request.query.clone();
+            let loaded_so_far = context.clone();
+            match self.run_blocking(move || plan::plan(&query, &loaded_so_far)).await? {
                 Ok(planned) => {
-                    return Ok(Prepared {
+                    return Ok(PreparedQuery {
                         planned,
                         tables: loader.tables,
-                        names: cx.sources.into_keys().collect(),
-                        reads_catalog: cx.env.catalog.is_some(),
+                        names: context.sources.into_keys().collect(),
+                        reads_catalog: context.env.catalog.is_some(),
                     });
                 }
-                Err(Need::Source(name)) => drop(cx.sources.insert(name.clone(), loader.source(&name).await)),
-                Err(Need::Catalog { with_columns })
-                    if cx.env.catalog.as_ref().is_none_or(|catalog| with_columns && !catalog.has_columns) =>
+                Err(MissingInput::Source(name)) => {
+                    drop(context.sources.insert(name.clone(), loader.source(&name).await))
+                }
+                Err(MissingInput::Catalog { with_columns })
+                    if context
+                        .env
+                        .catalog
+                        .as_ref()
+                        .is_none_or(|catalog| with_columns && !catalog.has_columns) =>
                 {
-                    cx.env = Arc::new(Env {
+                    context.env = Arc::new(StatementEnv {
                         catalog: Some(Arc::new(loader.catalog(with_columns).await?)),
                         ..request.env.clone()
                     });

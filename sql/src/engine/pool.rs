@@ -47,6 +47,7 @@ impl MemoryPool for Pool {
     }
 
     fn try_grow(&self, reservation: &MemoryReservation, bytes: usize) -> Result<()> {
+        // DataFusion tells its consumers apart only by their names.
         let name = reservation.consumer().name();
         let is_merge = name.starts_with("ExternalSorterMerge") || name.starts_with("SortPreservingMerge");
         if is_merge && self.reserved().saturating_add(bytes) <= self.bytes_max {

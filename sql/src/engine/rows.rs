@@ -6,9 +6,10 @@
 //! - A query without tables that runs long goes on with the turn of a query of tables, so that tools can still connect.
 //! - If a file is gone before the first row, the tables are loaded again. Afterwards that is an error, and no row comes twice.
 
-use super::{Engine, Prepared, Request, Tables, execute};
+use super::{Engine, PreparedQuery, QueryRequest, Tables, execute};
 use crate::error::{Result, code, fail};
 use crate::memory;
+use crate::plan::ResultColumn;
 use crate::values::{Ty, Value, array_of};
 use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::physical_plan::display::DisplayableExecutionPlan;
@@ -27,7 +28,20 @@ const ATTEMPTS_MAX: usize = 3;
 /// How long a query may hold one of the turns that are meant for the catalog.
 const LIGHT_MAX: Duration = Duration::from_secs(5);
 
-pub type Columns = Arc<[(String, Ty)]>;
+pub type Columns = Arc<[ResultColumn]>;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Explain {
+    Plan,
+    /// Runs the query, and shows the plan with its metrics.
+    Analyze,
+}
+
+pub struct ScannedBytes {
+    pub read: usize,
+    /// The most that will be read.
+    pub chosen: usize,
+}
 
 /// What a query reads, for those who watch it.
 #[derive(Default)]
@@ -38,84 +52,88 @@ pub struct Progress {
 }
 
 fn scanned(plan: &Arc<dyn ExecutionPlan>) -> usize {
-    let own =
-        plan.metrics().and_then(|all| all.sum_by_name("bytes_scanned")).map_or(0, |bytes| bytes.as_usize());
-    own + plan.children().into_iter().map(scanned).sum::<usize>()
+    let of_node = plan
+        .metrics()
+        .and_then(|metrics| metrics.sum_by_name("bytes_scanned"))
+        .map_or(0, |bytes| bytes.as_usize());
+    of_node + plan.children().into_iter().map(scanned).sum::<usize>()
 }
 
 impl Progress {
-    /// The bytes that were read, and the most that will be.
-    pub fn bytes(&self) -> (usize, usize) {
-        (
-            self.plan.as_ref().map_or(0, scanned),
-            self.tables.values().map(|table| table.chosen_bytes.load(Relaxed)).sum(),
-        )
+    pub fn bytes(&self) -> ScannedBytes {
+        ScannedBytes {
+            read: self.plan.as_ref().map_or(0, scanned),
+            chosen: self.tables.values().map(|table| table.chosen_bytes.load(Relaxed)).sum(),
+        }
     }
 }
 
-struct Job {
+struct QueryJob {
     engine: Arc<Engine>,
-    request: Request,
+    request: QueryRequest,
     progress: Arc<Mutex<Progress>>,
-    /// For EXPLAIN, with whether it runs the query.
-    explain: Option<bool>,
-    to: mpsc::Sender<RecordBatch>,
+    explain: Option<Explain>,
+    sender: mpsc::Sender<RecordBatch>,
     has_sent: bool,
 }
 
-fn batch_of(columns: &[(String, Ty)], rows: &[Vec<Value<'_>>]) -> Result<RecordBatch> {
-    let column = |(n, (_, ty)): (usize, &(String, Ty))| {
-        Ok((
-            n.to_string(),
-            array_of(*ty, &Vec::from_iter(rows.iter().map(|row| row.get(n).cloned().unwrap_or_default())))?,
-        ))
+fn batch_of(columns: &[ResultColumn], rows: &[Vec<Value<'_>>]) -> Result<RecordBatch> {
+    let column = |(index, ResultColumn { ty, .. }): (usize, &ResultColumn)| {
+        let values = Vec::from_iter(rows.iter().map(|row| row.get(index).cloned().unwrap_or_default()));
+        Ok((index.to_string(), array_of(*ty, &values)?))
     };
     Ok(RecordBatch::try_from_iter(columns.iter().enumerate().map(column).collect::<Result<Vec<_>>>()?)?)
 }
 
-impl Job {
-    async fn attempt(&mut self, Prepared { planned, tables, .. }: Prepared) -> Result<()> {
+impl QueryJob {
+    /// Runs the plan once, and sends its rows, or for EXPLAIN its lines.
+    async fn attempt(&mut self, PreparedQuery { planned, tables, .. }: PreparedQuery) -> Result<()> {
         let (plan, context) =
             execute::physical(&self.engine, planned.plan, &tables, planned.row_bytes).await?;
         *self.progress.lock() = Progress { tables: tables.clone(), plan: Some(plan.clone()) };
-        if self.explain != Some(false) {
+
+        if self.explain != Some(Explain::Plan) {
             let mut batches = execute_stream(plan.clone(), context)?;
             while let Some(batch) = batches.next().await.transpose()? {
                 if self.explain.is_none() && batch.num_rows() > 0 {
                     self.has_sent = true;
                     // Fails only if the rows were dropped, which also ends this task.
-                    drop(self.to.send(batch).await);
+                    drop(self.sender.send(batch).await);
                 }
             }
         }
-        if let Some(has_run) = self.explain {
-            let shown = if has_run {
+
+        if let Some(explain) = self.explain {
+            let shown = if explain == Explain::Analyze {
                 DisplayableExecutionPlan::with_metrics(&*plan)
             } else {
                 DisplayableExecutionPlan::new(&*plan)
             };
             let lines = Vec::from_iter(shown.indent(false).to_string().lines().map(|line| vec![line.into()]));
-            drop(self.to.send(batch_of(&[(String::new(), Ty::Text)], &lines)?).await);
+            let column = ResultColumn { name: String::new(), ty: Ty::Text };
+            drop(self.sender.send(batch_of(&[column], &lines)?).await);
         }
         Ok(())
     }
 
-    async fn run(mut self, first: Prepared) -> Result<()> {
+    /// Plans again if a file is gone, as after a compaction, but only while no row was sent.
+    async fn run(mut self, first: PreparedQuery) -> Result<()> {
         let columns = first.planned.columns.clone();
-        let mut done = self.attempt(first).await;
+        let mut result = self.attempt(first).await;
         for _ in 1..ATTEMPTS_MAX {
-            if self.has_sent || !done.as_ref().is_err_and(|e| e.code == code::TRY_AGAIN) {
+            if self.has_sent || !result.as_ref().is_err_and(|error| error.code == code::TRY_AGAIN) {
                 break;
             }
             let again = self.engine.prepare(&self.request).await?;
             if again.planned.columns != columns {
                 fail!(TRY_AGAIN, "the table's columns have changed during the query");
             }
-            done = self.attempt(again).await;
+            result = self.attempt(again).await;
         }
+
         // The plan holds memory of the pool.
         self.progress.lock().plan = None;
-        done
+        result
     }
 }
 
@@ -127,46 +145,55 @@ async fn pausing<T>(work: impl Future<Output = T>, mut may_run: watch::Receiver<
         tokio::select! {
             biased;
             Ok(()) = may_run.changed() => {}
-            done = &mut work, if is_running => return done,
+            result = &mut work, if is_running => return result,
             // The rows were dropped during a pause, which also ends this task.
             else => std::future::pending().await,
         }
     }
 }
 
-struct Feed {
+struct Turn {
+    _permit: OwnedSemaphorePermit,
+    since: Instant,
+}
+
+/// The taker's end of a job.
+struct BatchFeed {
     engine: Arc<Engine>,
     is_heavy: bool,
     may_run: watch::Sender<bool>,
     /// Until the first rows are asked for.
-    job: Option<(Job, Prepared)>,
+    job: Option<(QueryJob, PreparedQuery)>,
     task: Option<AbortOnDropHandle<Result<()>>>,
     batches: mpsc::Receiver<RecordBatch>,
-    /// With the time when it began.
-    turn: Option<(OwnedSemaphorePermit, Instant)>,
+    turn: Option<Turn>,
     _cancel: DropGuard,
 }
 
-impl Feed {
+impl BatchFeed {
     /// Waits for a turn and then for the next batch; `None` when the job has ended.
     async fn receive(&mut self) -> Result<Option<RecordBatch>> {
         loop {
             let since = match &self.turn {
-                Some((_, since)) => *since,
+                Some(turn) => turn.since,
                 None => {
                     let turn = self.engine.turn(self.is_heavy).await?;
                     self.may_run.send_replace(true);
-                    self.turn.insert((turn, Instant::now())).1
+                    self.turn.insert(Turn { _permit: turn, since: Instant::now() }).since
                 }
             };
+
             if let Some((job, first)) = self.job.take() {
                 self.task = Some(self.engine.spawn(pausing(job.run(first), self.may_run.subscribe())));
             }
+
+            // A light query that takes long is paused until it has a heavy turn.
             tokio::select! {
                 biased;
                 () = sleep_until(since + LIGHT_MAX), if !self.is_heavy => {
                     self.may_run.send_replace(false);
-                    (self.is_heavy, self.turn) = (true, None);
+                    self.is_heavy = true;
+                    self.turn = None;
                 }
                 batch = self.batches.recv() => return Ok(batch),
             }
@@ -178,12 +205,13 @@ pub struct Rows {
     pub columns: Columns,
     pub progress: Arc<Mutex<Progress>>,
     /// `None` at the end.
-    feed: Option<Box<Feed>>,
+    feed: Option<Box<BatchFeed>>,
+    /// Rows that were received, and not yet taken.
     ahead: Option<RecordBatch>,
 }
 
 impl Rows {
-    pub fn of(columns: Vec<(String, Ty)>, rows: &[Vec<Value<'_>>]) -> Result<Rows> {
+    pub fn of(columns: Vec<ResultColumn>, rows: &[Vec<Value<'_>>]) -> Result<Rows> {
         Ok(Rows {
             ahead: Some(batch_of(&columns, rows)?),
             columns: columns.into(),
@@ -192,20 +220,33 @@ impl Rows {
         })
     }
 
-    /// With `explain`, the lines of the plan, and whether it is run first.
-    pub fn new(engine: &Arc<Engine>, request: Request, prepared: Prepared, explain: Option<bool>) -> Rows {
+    /// With `explain`, the rows are the lines of the plan.
+    pub fn new(
+        engine: &Arc<Engine>,
+        request: QueryRequest,
+        prepared: PreparedQuery,
+        explain: Option<Explain>,
+    ) -> Rows {
         let columns = if explain.is_some() {
-            vec![("QUERY PLAN".into(), Ty::Text)]
+            vec![ResultColumn { name: "QUERY PLAN".into(), ty: Ty::Text }]
         } else {
             prepared.planned.columns.clone()
         };
-        let ((to, batches), progress, _cancel) =
-            (mpsc::channel(1), Arc::<Mutex<Progress>>::default(), request.env.cancel.clone().drop_guard());
-        let (job, is_heavy) = (
-            Job { engine: engine.clone(), request, progress: progress.clone(), explain, to, has_sent: false },
-            !prepared.tables.is_empty(),
-        );
-        let feed = Feed {
+
+        let (sender, batches) = mpsc::channel(1);
+        let progress = Arc::<Mutex<Progress>>::default();
+        let _cancel = request.env.cancel.clone().drop_guard();
+        let job = QueryJob {
+            engine: engine.clone(),
+            request,
+            progress: progress.clone(),
+            explain,
+            sender,
+            has_sent: false,
+        };
+        let is_heavy = !prepared.tables.is_empty();
+
+        let feed = BatchFeed {
             engine: engine.clone(),
             is_heavy,
             may_run: watch::Sender::new(true),
@@ -218,8 +259,8 @@ impl Rows {
         Rows { columns: columns.into(), progress, feed: Some(Box::new(feed)), ahead: None }
     }
 
-    /// At least one row and at most `most`, or `None` at the end.
-    pub async fn next(&mut self, most: usize) -> Result<Option<RecordBatch>> {
+    /// At least one row and at most `rows_max`, or `None` at the end.
+    pub async fn next(&mut self, rows_max: usize) -> Result<Option<RecordBatch>> {
         if self.ahead.is_none()
             && let Some(feed) = &mut self.feed
         {
@@ -228,18 +269,26 @@ impl Rows {
                 (Some(batch), _) if batch.get_array_memory_size() > 4 * crate::limits::BATCH_BYTES => {
                     memory::check()?
                 }
-                (None, Some(task)) => (task.await, self.feed = None).0??,
+                // The job has ended, and only its task knows whether it has failed.
+                (None, Some(task)) => {
+                    let ended = task.await;
+                    self.feed = None;
+                    ended??
+                }
                 _ => {}
             }
         }
+
         let Some(batch) = self.ahead.take().filter(|batch| batch.num_rows() > 0) else { return Ok(None) };
-        let taken = most.min(batch.num_rows());
+        let taken = rows_max.min(batch.num_rows());
         self.ahead = (taken < batch.num_rows()).then(|| batch.slice(taken, batch.num_rows() - taken));
         Ok(Some(batch.slice(0, taken)))
     }
 
     /// Lets other queries run until rows are asked for again.
-    pub fn rest(&mut self) {
-        self.feed.iter_mut().for_each(|feed| feed.turn = None);
+    pub fn release_turn(&mut self) {
+        if let Some(feed) = &mut self.feed {
+            feed.turn = None;
+        }
     }
 }

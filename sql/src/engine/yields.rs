@@ -16,7 +16,7 @@ use std::sync::Arc;
 struct YieldExec(Arc<dyn ExecutionPlan>);
 
 /// For a plan that is optimised already, because no filter or limit would pass this node.
-pub fn added(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
+pub fn above_scans(plan: Arc<dyn ExecutionPlan>) -> Result<Arc<dyn ExecutionPlan>> {
     let wrap = |node: Arc<dyn ExecutionPlan>| {
         Ok(if node.children().is_empty() {
             Transformed::yes(Arc::new(YieldExec(node)) as _)
@@ -56,7 +56,7 @@ impl ExecutionPlan for YieldExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let batches = self.0.execute(partition, context)?.map(|batch| {
             std::thread::yield_now();
-            crate::memory::look()?;
+            crate::memory::check_throttled()?;
             batch
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.0.schema(), batches)))

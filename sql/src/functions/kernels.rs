@@ -18,6 +18,7 @@ use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::logical_expr::Expr;
 use std::sync::{Arc, LazyLock};
 
+/// A function of one column. `detail` tells it from others with its name.
 fn unary(
     name: &str,
     detail: impl std::fmt::Debug,
@@ -36,151 +37,192 @@ fn binary(
     run: impl Fn(&Arg, &Arg, usize) -> Result<ArrayRef> + Send + Sync + 'static,
 ) -> Expr {
     let run = move |args: &[Arg], rows| match args {
-        [a, b] => run(a, b, rows),
+        [left, right] => run(left, right, rows),
         _ => Err(Error::internal("two arguments are needed")),
     };
     Udf::new(name, (), result.arrow(), run).call(args.into())
 }
 
 /// The same bytes under another type.
-fn relabeled(all: &dyn Array, data_type: &DataType) -> Result<ArrayRef> {
-    Ok(make_array(all.to_data().into_builder().data_type(data_type.clone()).build()?))
+fn relabeled(array: &dyn Array, data_type: &DataType) -> Result<ArrayRef> {
+    Ok(make_array(array.to_data().into_builder().data_type(data_type.clone()).build()?))
 }
 
-fn converted(all: &dyn Array, to: &DataType) -> Result<ArrayRef> {
-    cast_with_options(all, to, &CastOptions { safe: false, ..CastOptions::default() })
+fn converted(array: &dyn Array, to: &DataType) -> Result<ArrayRef> {
+    cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })
         .map_err(|_| Error::new(code::OUT_OF_RANGE, "numeric field overflow"))
 }
 
 /// Bytes that are equal for equal values of one type, also for two nulls.
 pub fn identity(arg: Expr) -> Expr {
-    unary("identity", (), DataType::Binary, arg, |all| {
-        let converter = RowConverter::new(vec![SortField::new(all.data_type().clone())])?;
-        Ok(Arc::new(converter.convert_columns(std::slice::from_ref(all))?.try_into_binary()?))
+    unary("identity", (), DataType::Binary, arg, |array| {
+        let converter = RowConverter::new(vec![SortField::new(array.data_type().clone())])?;
+        Ok(Arc::new(converter.convert_columns(std::slice::from_ref(array))?.try_into_binary()?))
     })
 }
 
 /// Arrow's cast, for pairs of types on which it agrees with PostgreSQL's.
 pub fn convert(arg: Expr, to: DataType) -> Expr {
-    unary("convert", (), to.clone(), arg, move |all| converted(all, &to))
+    unary("convert", (), to.clone(), arg, move |array| converted(array, &to))
 }
 
 /// `+`, `-`, `*`, `/` or `%` of integers or floats of type `ty`, or the first three of decimals with a result of type `ty`.
 pub fn arithmetic(operator: &'static str, ty: Ty, args: [Expr; 2]) -> Expr {
     let data_type = ty.arrow();
-    binary(operator, ty, args, move |a, b, rows| {
-        let divides_by_zero = |row| b.value(row) == Value::Float(0.0) && !a.value(row).is_null();
-        let done = match operator {
-            "+" => arrow::add(a, b),
-            "-" => arrow::sub(a, b),
-            "*" => arrow::mul(a, b),
+    binary(operator, ty, args, move |left, right, rows| {
+        // Arrow divides a float by zero to infinity, where PostgreSQL fails.
+        let divides_by_zero = |row| right.value(row) == Value::Float(0.0) && !left.value(row).is_null();
+        let computed = match operator {
+            "+" => arrow::add(left, right),
+            "-" => arrow::sub(left, right),
+            "*" => arrow::mul(left, right),
             "/" if ty.is_float()
-                && (!b.is_scalar || b.value(0) == Value::Float(0.0))
+                && (!right.is_scalar || right.value(0) == Value::Float(0.0))
                 && (0..rows).any(divides_by_zero) =>
             {
                 Err(ArrowError::DivideByZero)
             }
-            "/" => arrow::div(a, b),
-            _ => arrow::rem(a, b),
+            "/" => arrow::div(left, right),
+            _ => arrow::rem(left, right),
         };
-        match done {
-            Ok(all) if ty.is_numeric() => relabeled(&all, &data_type),
+
+        match computed {
+            Ok(array) if ty.is_numeric() => relabeled(&array, &data_type),
             Err(ArrowError::ArithmeticOverflow(_)) => fail!(OUT_OF_RANGE, "{ty} out of range"),
-            done => Ok(done?),
+            computed => Ok(computed?),
         }
     })
 }
 
-/// `numeric::divide` of digits with their scales, where 128 bits are enough.
-fn short_quotient((a, a_scale): (i128, i64), (b, b_scale): (i128, i64)) -> Option<i256> {
-    static POWERS: LazyLock<Vec<u128>> = LazyLock::new(|| (0..=38).map(|n| 10_u128.pow(n)).collect());
-    let power = |n: i64| POWERS.get(usize::try_from(n).ok()?).copied();
-    let first_group = |v: u128, scale: i64| {
-        let Some(log) = v.checked_ilog10() else { return Some((0, 0)) };
-        let place = (i64::from(log) - scale).div_euclid(4);
-        Some((
-            place,
-            power(4 * place + scale)
-                .map_or_else(|| v.checked_mul(power(-4 * place - scale)?), |unit| Some(v / unit))?,
-        ))
-    };
-    let (dividend, divisor) = (a.unsigned_abs(), b.unsigned_abs());
-    let ((a_place, a_group), (b_place, b_group)) =
-        (first_group(dividend, a_scale)?, first_group(divisor, b_scale)?);
-    let scale = (16 - 4 * (a_place - b_place - i64::from(a_group <= b_group))).max(a_scale).max(b_scale);
-    let digits = dividend
-        .checked_mul(power(scale + b_scale - a_scale)?)?
-        .checked_add(divisor / 2)?
-        .checked_div(divisor)?;
-    let digits = i128::try_from(digits).ok()? * a.signum() * b.signum();
-    Some(i256::from_i128(digits).wrapping_mul(i256::from_i128(power(numeric::SCALE - scale)? as i128)))
+/// The number `digits / 10^scale`.
+#[derive(Clone, Copy, Debug)]
+struct Decimal {
+    digits: i128,
+    scale: i64,
 }
 
-/// Of two decimals.
+impl Decimal {
+    fn to_big(self) -> BigDecimal {
+        BigDecimal::new(self.digits.into(), self.scale)
+    }
+
+    /// The exponent and the value of its first digit in base 10,000.
+    fn first_group(self) -> Option<(i64, u128)> {
+        let magnitude = self.digits.unsigned_abs();
+        let Some(log) = magnitude.checked_ilog10() else { return Some((0, 0)) };
+
+        let place = (i64::from(log) - self.scale).div_euclid(4);
+        let shift = 4 * place + self.scale;
+        let group = match power_of_ten(shift) {
+            Some(unit) => magnitude / unit,
+            None => magnitude.checked_mul(power_of_ten(-shift)?)?,
+        };
+        Some((place, group))
+    }
+}
+
+/// `None` for a negative exponent, or one that is too large.
+fn power_of_ten(exponent: i64) -> Option<u128> {
+    static POWERS: LazyLock<Vec<u128>> =
+        LazyLock::new(|| (0..=38).map(|exponent| 10_u128.pow(exponent)).collect());
+    POWERS.get(usize::try_from(exponent).ok()?).copied()
+}
+
+/// `numeric::divide` without an allocation. `None` for a division by zero, or if 128 bits are not enough.
+fn short_quotient(dividend: Decimal, divisor: Decimal) -> Option<i256> {
+    // PostgreSQL's scale: at least 16 significant digits, and no fewer decimals than either side has.
+    let (dividend_place, dividend_group) = dividend.first_group()?;
+    let (divisor_place, divisor_group) = divisor.first_group()?;
+    let place = dividend_place - divisor_place - i64::from(dividend_group <= divisor_group);
+    let scale = (16 - 4 * place).max(dividend.scale).max(divisor.scale);
+
+    // Half of the divisor is added, so that the quotient is rounded.
+    let numerator =
+        dividend.digits.unsigned_abs().checked_mul(power_of_ten(scale + divisor.scale - dividend.scale)?)?;
+    let denominator = divisor.digits.unsigned_abs();
+    let magnitude = numerator.checked_add(denominator / 2)?.checked_div(denominator)?;
+    let digits = i128::try_from(magnitude).ok()? * dividend.digits.signum() * divisor.digits.signum();
+
+    let to_stored_scale = i256::from_i128(power_of_ten(numeric::SCALE - scale)? as i128);
+    Some(i256::from_i128(digits).wrapping_mul(to_stored_scale))
+}
+
+/// Divides two columns of decimals, with big numbers only in the rows that need them.
 pub fn quotient(args: [Expr; 2]) -> Expr {
-    binary("/", Ty::Numeric, args, |a, b, rows| {
+    binary("/", Ty::Numeric, args, |left, right, rows| {
         let digits = |arg: &Arg, row| {
-            let (all, row) = (arg.array.as_primitive::<Decimal128Type>(), arg.index(row));
-            all.is_valid(row).then(|| (all.value(row), i64::from(all.scale())))
+            let array = arg.array.as_primitive::<Decimal128Type>();
+            let row = arg.index(row);
+            array.is_valid(row).then(|| Decimal { digits: array.value(row), scale: i64::from(array.scale()) })
         };
-        let divide = |(a, b): ((i128, i64), (i128, i64))| match short_quotient(a, b) {
+        let divide = |(left, right): (Decimal, Decimal)| match short_quotient(left, right) {
             Some(quotient) => Ok(quotient),
-            None => numeric::wide(&numeric::divide(
-                &BigDecimal::new(a.0.into(), a.1),
-                &BigDecimal::new(b.0.into(), b.1),
-            )?)
-            .ok_or_else(|| Error::new(code::OUT_OF_RANGE, "numeric field overflow")),
+            None => numeric::wide(&numeric::divide(&left.to_big(), &right.to_big())?)
+                .ok_or_else(|| Error::new(code::OUT_OF_RANGE, "numeric field overflow")),
         };
-        let all = (0..rows).map(|row| digits(a, row).zip(digits(b, row)).map(divide).transpose());
+
+        let quotients =
+            (0..rows).map(|row| digits(left, row).zip(digits(right, row)).map(divide).transpose());
         Ok(Arc::new(
-            all.collect::<Result<PrimitiveArray<Decimal256Type>>>()?.with_data_type(Ty::Numeric.arrow()),
+            quotients
+                .collect::<Result<PrimitiveArray<Decimal256Type>>>()?
+                .with_data_type(Ty::Numeric.arrow()),
         ))
     })
 }
 
-fn widened(all: &dyn Array, to: Ty, factor: i128) -> Result<ArrayRef> {
-    let wide = converted(all, &DataType::Int64)?
+/// Integers, times `factor`, as the digits of decimals of type `to`.
+fn widened(array: &dyn Array, to: Ty, factor: i128) -> Result<ArrayRef> {
+    let wide = converted(array, &DataType::Int64)?
         .as_primitive::<Int64Type>()
-        .unary::<_, Decimal128Type>(|v| i128::from(v) * factor);
+        .unary::<_, Decimal128Type>(|value| i128::from(value) * factor);
     Ok(Arc::new(wide.with_data_type(to.arrow())))
 }
 
-fn of_times(all: &dyn Array, rule: impl Fn(i64) -> Result<i64>) -> Result<PrimitiveArray<Int64Type>> {
-    match all.as_primitive_opt::<Date32Type>() {
+/// Applies `rule` to the microseconds of each timestamp, or of each date's midnight.
+fn of_times(array: &dyn Array, rule: impl Fn(i64) -> Result<i64>) -> Result<PrimitiveArray<Int64Type>> {
+    match array.as_primitive_opt::<Date32Type>() {
         Some(days) => days.try_unary(|days| rule(crate::values::time::midnight(days.into())?)),
-        None => relabeled(all, &DataType::Int64)?.as_primitive::<Int64Type>().try_unary(rule),
+        None => relabeled(array, &DataType::Int64)?.as_primitive::<Int64Type>().try_unary(rule),
     }
 }
 
 /// `None` if the cast has no faster form than that of `values::cast`.
 pub fn cast(arg: &Expr, from: Ty, to: Ty, zone: Zone) -> Option<Expr> {
-    let is_wider = from.digits().zip(to.digits()).is_some_and(|((p, s), (q, t))| s <= t && p - s <= q - t);
+    let is_wider =
+        from.digits().zip(to.digits()).is_some_and(|((from_digits, from_scale), (to_digits, to_scale))| {
+            from_scale <= to_scale && from_digits - from_scale <= to_digits - to_scale
+        });
     let is_time = |ty| matches!(ty, Ty::Date | Ty::Timestamp | Ty::Timestamptz);
-    let own = |run: Box<dyn Fn(&ArrayRef) -> Result<ArrayRef> + Send + Sync>| {
+    let kernel = |run: Box<dyn Fn(&ArrayRef) -> Result<ArrayRef> + Send + Sync>| {
         unary("convert", to, to.arrow(), arg.clone(), run)
     };
+
     Some(match (from, to) {
         // DataFusion chooses files through its own cast.
         _ if is_wider && to.is_integer() && arg.as_literal().is_none() => {
             datafusion::logical_expr::cast(arg.clone(), to.arrow())
         }
         (_, Ty::Decimal(_, scale)) if is_wider && from.is_integer() => {
-            own(Box::new(move |all| widened(all, to, 10_i128.pow(scale.into()))))
+            kernel(Box::new(move |array| widened(array, to, 10_i128.pow(scale.into()))))
         }
-        (Ty::Decimal(_, s), Ty::Decimal(_, t)) if is_wider && s == t => {
-            own(Box::new(move |all| relabeled(all, &to.arrow())))
+        (Ty::Decimal(_, from_scale), Ty::Decimal(_, to_scale)) if is_wider && from_scale == to_scale => {
+            kernel(Box::new(move |array| relabeled(array, &to.arrow())))
         }
         (Ty::Decimal(..), Ty::Decimal(..) | Ty::Numeric)
         | (Ty::Decimal(..=15, _) | Ty::Float4, Ty::Float8) => convert(arg.clone(), to.arrow()),
         (_, Ty::Float8 | Ty::Numeric) if from.is_integer() => convert(arg.clone(), to.arrow()),
-        _ if is_time(from) && is_time(to) => own(Box::new(move |all| {
-            let local = |v| if from == Ty::Timestamptz { zone.local(v) } else { v };
+        _ if is_time(from) && is_time(to) => kernel(Box::new(move |array| {
+            let local = |micros| if from == Ty::Timestamptz { zone.local(micros) } else { micros };
             match to {
                 Ty::Date => Ok(Arc::new(
-                    of_times(all, |v| Ok(local(v)))?.unary::<_, Date32Type>(|v| v.div_euclid(DAY) as i32),
+                    of_times(array, |micros| Ok(local(micros)))?
+                        .unary::<_, Date32Type>(|micros| micros.div_euclid(DAY) as i32),
                 )),
-                Ty::Timestamptz => relabeled(&of_times(all, |v| Ok(zone.instant(v)))?, &to.arrow()),
-                _ => relabeled(&of_times(all, |v| Ok(local(v)))?, &to.arrow()),
+                Ty::Timestamptz => {
+                    relabeled(&of_times(array, |micros| Ok(zone.instant(micros)))?, &to.arrow())
+                }
+                _ => relabeled(&of_times(array, |micros| Ok(local(micros)))?, &to.arrow()),
             }
         })),
         _ => return None,
@@ -189,36 +231,44 @@ pub fn cast(arg: &Expr, from: Ty, to: Ty, zone: Zone) -> Option<Expr> {
 
 /// `date_trunc`, `extract` or `date_part` of a time of type `ty`, with the result's type.
 pub fn of_time(name: &str, unit: Unit, arg: Expr, ty: Ty, zone: Zone) -> (Expr, Ty) {
-    let (scale, zone) = (unit.scale(), if ty == Ty::Timestamptz { zone } else { Zone::UTC });
+    let scale = unit.scale();
+    let zone = if ty == Ty::Timestamptz { zone } else { Zone::UTC };
     let result = match name {
         "date_trunc" => ty,
         "extract" => Ty::Decimal(19, scale),
         _ => Ty::Float8,
     };
-    let run = move |all: &ArrayRef| match result {
+
+    let run = move |array: &ArrayRef| match result {
         Ty::Float8 => {
-            let parts = of_times(all, |v| unit.of_instant(v, zone))?;
-            Ok(Arc::new(parts.unary::<_, Float64Type>(|v| v as f64 / 10_f64.powi(scale.into()))) as ArrayRef)
+            let parts = of_times(array, |micros| unit.of_instant(micros, zone))?;
+            Ok(Arc::new(parts.unary::<_, Float64Type>(|micros| micros as f64 / 10_f64.powi(scale.into())))
+                as ArrayRef)
         }
-        Ty::Decimal(..) => widened(&of_times(all, |v| unit.of_instant(v, zone))?, result, 1),
-        _ => relabeled(&of_times(all, |v| unit.cut(v, zone))?, &result.arrow()),
+        Ty::Decimal(..) => widened(&of_times(array, |micros| unit.of_instant(micros, zone))?, result, 1),
+        _ => relabeled(&of_times(array, |micros| unit.cut(micros, zone))?, &result.arrow()),
     };
     (unary(name, (unit, ty), result.arrow(), arg, run), result)
 }
 
 /// Arrow orders floats by their bits, so a NaN with a sign would come before all numbers.
-fn unsigned_nan(v: f64) -> f64 {
-    if v.is_nan() { f64::NAN.abs() } else { v }
+fn unsigned_nan(value: f64) -> f64 {
+    if value.is_nan() { f64::NAN.abs() } else { value }
 }
 
 /// Floats that Arrow compares as PostgreSQL does: both zeros are equal, and so are all NaNs, which come after all numbers.
 pub fn float_key(arg: Expr, ty: Ty) -> Expr {
-    unary("float_key", (), ty.arrow(), arg, move |all| {
-        Ok(match all.as_primitive_opt::<Float32Type>() {
-            Some(all) => Arc::new(all.unary::<_, Float32Type>(|v| unsigned_nan(f64::from(v) + 0.0) as f32)),
-            None => {
-                Arc::new(all.as_primitive::<Float64Type>().unary::<_, Float64Type>(|v| unsigned_nan(v + 0.0)))
+    unary("float_key", (), ty.arrow(), arg, move |array| {
+        // Adding zero turns -0 into 0.
+        Ok(match array.as_primitive_opt::<Float32Type>() {
+            Some(array) => {
+                Arc::new(array.unary::<_, Float32Type>(|value| unsigned_nan(f64::from(value) + 0.0) as f32))
             }
+            None => Arc::new(
+                array
+                    .as_primitive::<Float64Type>()
+                    .unary::<_, Float64Type>(|value| unsigned_nan(value + 0.0)),
+            ),
         })
     })
 }
@@ -230,18 +280,18 @@ fn flipped(bits: i64) -> i64 {
 
 /// For a `double precision`, a `bigint` that is ordered as PostgreSQL orders it.
 pub fn float_rank(arg: Expr) -> Expr {
-    unary("float_rank", (), DataType::Int64, arg, |all| {
-        let rank = |v| flipped(unsigned_nan(v).to_bits().cast_signed());
-        Ok(Arc::new(all.as_primitive::<Float64Type>().unary::<_, Int64Type>(rank)))
+    unary("float_rank", (), DataType::Int64, arg, |array| {
+        let rank = |value| flipped(unsigned_nan(value).to_bits().cast_signed());
+        Ok(Arc::new(array.as_primitive::<Float64Type>().unary::<_, Int64Type>(rank)))
     })
 }
 
 /// The float of type `ty` that has this `float_rank`.
 pub fn float_of_rank(arg: Expr, ty: Ty) -> Expr {
-    unary("float_of_rank", (), ty.arrow(), arg, move |all| {
+    unary("float_of_rank", (), ty.arrow(), arg, move |array| {
         let float = |rank| f64::from_bits(flipped(rank).cast_unsigned());
-        let all = all.as_primitive::<Int64Type>().unary::<_, Float64Type>(float);
-        Ok(cast_with_options(&all, &ty.arrow(), &CastOptions::default())?)
+        let array = array.as_primitive::<Int64Type>().unary::<_, Float64Type>(float);
+        Ok(cast_with_options(&array, &ty.arrow(), &CastOptions::default())?)
     })
 }
 
@@ -250,14 +300,17 @@ pub const TO_JSON: &str = "nested_to_json";
 
 /// A table's struct or map as `jsonb`, or a list of them as `jsonb[]`.
 pub fn to_json(arg: Expr, ty: Ty, zone: Zone) -> Expr {
-    unary(TO_JSON, (), ty.arrow(), arg, move |all| {
-        let one =
-            |all: &dyn Array, row| Value::from(all.is_valid(row).then(|| json::of_arrow(all, row, zone)));
-        let row = |row| match all.as_list_opt::<i32>().filter(|_| ty != Ty::Jsonb && all.is_valid(row)) {
-            Some(list) => Value::range(list.offsets(), row).map(|n| one(list.values(), n)).collect(),
-            None => one(all, row),
+    unary(TO_JSON, (), ty.arrow(), arg, move |array| {
+        let json_at = |array: &dyn Array, row| {
+            Value::from(array.is_valid(row).then(|| json::of_arrow(array, row, zone)))
         };
-        array_of(ty, &Vec::from_iter((0..all.len()).map(row)))
+        let row = |row| match array.as_list_opt::<i32>().filter(|_| ty != Ty::Jsonb && array.is_valid(row)) {
+            Some(list) => {
+                Value::range(list.offsets(), row).map(|index| json_at(list.values(), index)).collect()
+            }
+            None => json_at(array, row),
+        };
+        array_of(ty, &Vec::from_iter((0..array.len()).map(row)))
     })
 }
 
@@ -268,34 +321,35 @@ pub fn percentile(is_continuous: bool, descending: bool, ty: Ty, list_and_fracti
         if is_continuous { "cont" } else { "disc" },
         if descending { "_desc" } else { "" }
     );
+
     binary(&name, ty, list_and_fraction, move |lists, fractions, rows| {
-        let one = |row| {
-            let (lists, index) = (lists.array.as_list::<i32>(), lists.index(row));
+        let percentile_at = |row| {
+            let index = lists.index(row);
+            let lists = lists.array.as_list::<i32>();
             let Some(fraction) = fractions.value(row).float().filter(|_| lists.is_valid(index)) else {
                 return Ok(Value::Null);
             };
             if !(0.0..=1.0).contains(&fraction) {
                 fail!(OUT_OF_RANGE, "percentile value {fraction} is not between 0 and 1");
             }
+
             let sorted = sort(&lists.value(index), Some(SortOptions { descending, nulls_first: false }))?;
             let at = |place: f64| {
                 if sorted.is_empty() { Value::Null } else { Value::at(&sorted, place as usize).into_owned() }
             };
+            if !is_continuous {
+                return Ok(at((fraction * sorted.len() as f64).ceil() - 1.0));
+            }
+
             let place = fraction * (sorted.len() as f64 - 1.0);
-            Ok(match is_continuous {
-                true => at(place.floor())
-                    .float()
-                    .zip(at(place.ceil()).float())
-                    .map(
-                        |(low, high)| {
-                            if place.fract() == 0.0 { low } else { low + (high - low) * place.fract() }
-                        },
-                    )
-                    .into(),
-                false => at((fraction * sorted.len() as f64).ceil() - 1.0),
-            })
+            let neighbours = at(place.floor()).float().zip(at(place.ceil()).float());
+            // An exact hit is not interpolated, because that would make NaN of an infinity.
+            let interpolate = |(low, high): (f64, f64)| {
+                if place.fract() == 0.0 { low } else { low + (high - low) * place.fract() }
+            };
+            Ok(neighbours.map(interpolate).into())
         };
-        array_of(ty, &(0..rows).map(one).collect::<Result<Vec<_>>>()?)
+        array_of(ty, &(0..rows).map(percentile_at).collect::<Result<Vec<_>>>()?)
     })
 }
 
@@ -316,15 +370,19 @@ mod tests {
             (7, 9),
             (1_005, 3),
             (2, 0),
-        ];
-        for (a, b) in numbers.iter().flat_map(|a| numbers.iter().skip(1).map(move |b| (*a, *b))) {
-            let long = numeric::divide(&BigDecimal::new(a.0.into(), a.1), &BigDecimal::new(b.0.into(), b.1))
-                .unwrap();
+        ]
+        .map(|(digits, scale)| Decimal { digits, scale });
+        for (left, right) in
+            numbers.iter().flat_map(|left| numbers.iter().skip(1).map(move |right| (*left, *right)))
+        {
+            let long = numeric::divide(&left.to_big(), &right.to_big()).unwrap();
             assert!(
-                short_quotient(a, b).is_none_or(|short| Some(short) == numeric::wide(&long)),
-                "{a:?} / {b:?}"
+                short_quotient(left, right).is_none_or(|short| Some(short) == numeric::wide(&long)),
+                "{left:?} / {right:?}"
             );
         }
-        assert!(short_quotient((100, 2), (3, 0)).is_some() && short_quotient((1, 0), (0, 0)).is_none());
+        let one = Decimal { digits: 100, scale: 2 };
+        let whole = |digits| Decimal { digits, scale: 0 };
+        assert!(short_quotient(one, whole(3)).is_some() && short_quotient(whole(1), whole(0)).is_none());
     }
 }

@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 
 /// What functions know of the statement that calls them.
 #[derive(Clone)]
-pub struct Env {
+pub struct StatementEnv {
     pub clock: Clock,
     pub user: Arc<str>,
     pub pid: i32,
@@ -48,54 +48,58 @@ pub struct Env {
 pub struct Call<'a> {
     pub args: &'a [Value<'a>],
     pub types: &'a [Ty],
-    pub env: &'a Env,
+    pub env: &'a StatementEnv,
 }
 
 impl<'a> Call<'a> {
-    fn value(&self, n: usize) -> &'a Value<'a> {
-        self.args.get(n).unwrap_or(&Value::Null)
+    fn value(&self, index: usize) -> &'a Value<'a> {
+        self.args.get(index).unwrap_or(&Value::Null)
     }
 
-    fn ty(&self, n: usize) -> Ty {
-        self.types.get(n).copied().unwrap_or(Ty::Unknown)
+    fn ty(&self, index: usize) -> Ty {
+        self.types.get(index).copied().unwrap_or(Ty::Unknown)
     }
 
-    fn int(&self, n: usize) -> i64 {
-        self.value(n).int().unwrap_or(0)
+    fn int(&self, index: usize) -> i64 {
+        self.value(index).int().unwrap_or(0)
     }
 
-    fn float(&self, n: usize) -> f64 {
-        self.value(n).float().unwrap_or(0.0)
+    fn float(&self, index: usize) -> f64 {
+        self.value(index).float().unwrap_or(0.0)
     }
 
-    fn text(&self, n: usize) -> &'a str {
-        self.value(n).text().unwrap_or_default()
+    fn text(&self, index: usize) -> &'a str {
+        self.value(index).text().unwrap_or_default()
     }
 
-    fn bytes(&self, n: usize) -> &'a [u8] {
-        self.value(n).bytes().unwrap_or_default()
+    fn bytes(&self, index: usize) -> &'a [u8] {
+        self.value(index).bytes().unwrap_or_default()
     }
 
-    fn elements(&self, n: usize) -> &'a [Value<'a>] {
-        self.value(n).elements()
+    fn elements(&self, index: usize) -> &'a [Value<'a>] {
+        self.value(index).elements()
     }
 
-    fn numeric(&self, n: usize) -> Cow<'a, BigDecimal> {
-        if let Value::Numeric(v) = self.value(n) { Cow::Borrowed(v) } else { Cow::Owned(BigDecimal::zero()) }
+    fn numeric(&self, index: usize) -> Cow<'a, BigDecimal> {
+        if let Value::Numeric(value) = self.value(index) {
+            Cow::Borrowed(value)
+        } else {
+            Cow::Owned(BigDecimal::zero())
+        }
     }
 
-    fn interval(&self, n: usize) -> Interval {
-        if let Value::Interval(v) = self.value(n) { *v } else { Interval::default() }
+    fn interval(&self, index: usize) -> Interval {
+        if let Value::Interval(value) = self.value(index) { *value } else { Interval::default() }
     }
 
     /// The zone on whose clock an argument is read.
-    fn zone(&self, n: usize) -> Zone {
-        if self.ty(n) == Ty::Timestamptz { self.env.clock.zone } else { Zone::UTC }
+    fn zone(&self, index: usize) -> Zone {
+        if self.ty(index) == Ty::Timestamptz { self.env.clock.zone } else { Zone::UTC }
     }
 
     /// An argument of any type as it is printed.
-    fn printed(&self, n: usize) -> String {
-        crate::values::text::of(self.value(n), self.ty(n), self.env.clock.zone)
+    fn printed(&self, index: usize) -> String {
+        crate::values::text::of(self.value(index), self.ty(index), self.env.clock.zone)
     }
 
     fn catalog(&self) -> Result<&'a Catalog> {
@@ -110,15 +114,15 @@ type Rule = fn(&Call<'_>) -> Result<Value<'static>>;
 /// - `a|b(..)` gives several names, `int8|float8` in the first argument gives several signatures, and `text?` may be left out.
 /// - `any...` is any number of arguments.
 /// - After the result: `lax` if null arguments reach the rule, `volatile`, `catalog`, and `set` if each element is a row.
-type Table = &'static [(&'static str, Rule)];
+type FunctionTable = &'static [(&'static str, Rule)];
 
-fn ok(v: impl Into<Value<'static>>) -> Result<Value<'static>> {
-    Ok(v.into())
+fn ok(value: impl Into<Value<'static>>) -> Result<Value<'static>> {
+    Ok(value.into())
 }
 
 /// An argument or a result in a signature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Slot {
+pub enum SignatureType {
     Is(Ty),
     Any,
     /// `jsonb`, JSON in text or bytes, or an array.
@@ -135,20 +139,20 @@ pub enum Slot {
 #[derive(Clone)]
 pub struct Function {
     pub signature: &'static str,
-    pub args: Vec<Slot>,
+    pub args: Vec<SignatureType>,
     pub required: usize,
     pub is_variadic: bool,
-    pub result: Slot,
+    pub result: SignatureType,
     pub rule: Rule,
 }
 
 impl Function {
     fn has(&self, word: &str) -> bool {
-        self.signature.rsplit(' ').any(|own| own == word)
+        self.signature.rsplit(' ').any(|flag| flag == word)
     }
 
-    pub fn traits(&self) -> udf::Traits {
-        udf::Traits { is_lax: self.has("lax"), is_volatile: self.has("volatile") }
+    pub fn traits(&self) -> udf::CallTraits {
+        udf::CallTraits { takes_nulls: self.has("lax"), is_volatile: self.has("volatile") }
     }
 
     pub fn needs_catalog(&self) -> bool {
@@ -160,37 +164,44 @@ impl Function {
     }
 }
 
-fn slot(word: &str) -> Option<Slot> {
+fn slot(word: &str) -> Option<SignatureType> {
     Some(match word.trim_end_matches(['?', '.']) {
-        "any" => Slot::Any,
-        "anyjson" => Slot::AnyJson,
-        "anyarray" => Slot::AnyArray,
-        "anyelement" => Slot::AnyElement,
-        "same" => Slot::Same,
-        "rounded" => Slot::Rounded,
-        name => Slot::Is(Ty::named(name)?),
+        "any" => SignatureType::Any,
+        "anyjson" => SignatureType::AnyJson,
+        "anyarray" => SignatureType::AnyArray,
+        "anyelement" => SignatureType::AnyElement,
+        "same" => SignatureType::Same,
+        "rounded" => SignatureType::Rounded,
+        name => SignatureType::Is(Ty::named(name)?),
     })
 }
 
+/// The functions that one row of a table stands for: one for each name and each type of its first argument.
 fn parse(signature: &'static str, rule: Rule) -> Option<Vec<(&'static str, Function)>> {
     let (names, rest) = signature.split_once('(')?;
     let (args, after) = rest.split_once(") ")?;
-    let (mut words, mut all) = (Vec::from_iter(args.split(", ").filter(|word| !word.is_empty())), Vec::new());
+    let mut words = Vec::from_iter(args.split(", ").filter(|word| !word.is_empty()));
+    let mut functions = Vec::new();
     let required = words.iter().filter(|word| !word.ends_with(['?', '.'])).count();
-    let (result, is_variadic) = (slot(after.split(' ').next()?)?, args.ends_with('.'));
+    let result = slot(after.split(' ').next()?)?;
+    let is_variadic = args.ends_with('.');
+
     for first in words.first().copied().unwrap_or_default().split('|') {
-        words.iter_mut().take(1).for_each(|word| *word = first);
+        if let Some(word) = words.first_mut() {
+            *word = first;
+        }
         let args = words.iter().map(|word| slot(word)).collect::<Option<_>>()?;
         let function = Function { signature, args, required, is_variadic, result, rule };
+
         // An operator's name may have a bar in it.
         let names =
             if names.starts_with(char::is_alphabetic) { names.split('|').collect() } else { vec![names] };
-        all.extend(names.into_iter().map(|name| (name, function.clone())));
+        functions.extend(names.into_iter().map(|name| (name, function.clone())));
     }
-    Some(all)
+    Some(functions)
 }
 
-const TABLES: [Table; 6] = [strings::ALL, math::ALL, time::ALL, json::ALL, arrays::ALL, system::ALL];
+const TABLES: [FunctionTable; 6] = [strings::ALL, math::ALL, time::ALL, json::ALL, arrays::ALL, system::ALL];
 
 /// By name, in the order of preference.
 pub static FUNCTIONS: LazyLock<BTreeMap<&'static str, Vec<Function>>> = LazyLock::new(|| {

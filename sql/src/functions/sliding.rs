@@ -36,8 +36,8 @@ struct Sliding {
 }
 
 impl Sliding {
-    fn arguments<'a>(&self, all: &'a [FieldRef]) -> &'a [FieldRef] {
-        all.split_last().filter(|_| self.has_filter).map_or(all, |(_, others)| others)
+    fn arguments<'a>(&self, fields: &'a [FieldRef]) -> &'a [FieldRef] {
+        fields.split_last().filter(|_| self.has_filter).map_or(fields, |(_, others)| others)
     }
 }
 
@@ -57,18 +57,20 @@ impl WindowUDFImpl for Sliding {
 
     fn partition_evaluator(&self, args: PartitionEvaluatorArgs) -> Result<Box<dyn PartitionEvaluator>> {
         let fields = self.arguments(args.input_fields());
-        let columns = fields.iter().enumerate().map(|(n, field)| Arc::new(Column::new(field.name(), n)) as _);
+        let columns =
+            fields.iter().enumerate().map(|(index, field)| Arc::new(Column::new(field.name(), index)) as _);
         let aggregate = AggregateExprBuilder::new(self.aggregate.clone(), columns.collect())
             .schema(Arc::new(Schema::new(fields.to_vec())))
             .alias(self.name())
             .build()?;
+
         let filter_at = self.has_filter.then_some(fields.len());
-        Ok(Box::new(Frames { aggregate, filter_at, parts: None }))
+        Ok(Box::new(SlidingEvaluator { aggregate, filter_at, parts: None }))
     }
 }
 
 #[derive(Debug)]
-struct Parts {
+struct FrameParts {
     /// The first argument. DataFusion numbers the rows anew when it brings another array.
     column: ArrayRef,
     /// The states of the head's last row, of its last two rows, and so on.
@@ -78,33 +80,41 @@ struct Parts {
 }
 
 #[derive(Debug)]
-struct Frames {
+struct SlidingEvaluator {
     aggregate: AggregateFunctionExpr,
     filter_at: Option<usize>,
-    parts: Option<Parts>,
+    parts: Option<FrameParts>,
 }
 
-impl Frames {
+impl SlidingEvaluator {
     /// `values` are the aggregate's arguments, its FILTER, and the columns of the window's order.
-    fn add(&self, to: &mut dyn Accumulator, values: &[ArrayRef], rows: Range<usize>) -> Result<()> {
-        let keeps =
-            self.filter_at.and_then(|at| values.get(at)).map(|all| as_boolean_array(all)).transpose()?;
-        let one = |column: &ArrayRef| {
+    fn add(&self, accumulator: &mut dyn Accumulator, values: &[ArrayRef], rows: Range<usize>) -> Result<()> {
+        let keeps = self
+            .filter_at
+            .and_then(|index| values.get(index))
+            .map(|column| as_boolean_array(column))
+            .transpose()?;
+        let kept_rows = |column: &ArrayRef| {
             let part = column.slice(rows.start, rows.len());
             keeps.map_or(Ok(part.clone()), |keeps| filter(&part, &keeps.slice(rows.start, rows.len())))
         };
+
         let arguments = values.iter().take(self.aggregate.expressions().len());
-        to.update_batch(&arguments.map(one).collect::<Result<Vec<_>, _>>()?)
+        accumulator.update_batch(&arguments.map(kept_rows).collect::<Result<Vec<_>, _>>()?)
     }
 
-    fn begin(&self, column: &ArrayRef, values: &[ArrayRef], frame: &Range<usize>) -> Result<Parts> {
+    /// Splits a frame anew: its first rows are the head, which is added up from its end, and the tail is
+    /// empty.
+    fn begin(&self, column: &ArrayRef, values: &[ArrayRef], frame: &Range<usize>) -> Result<FrameParts> {
         let end = frame.end.min(frame.start + HEAD_ROWS_MAX);
-        let (mut so_far, mut head) = (self.aggregate.create_accumulator()?, Vec::new());
+        let mut so_far = self.aggregate.create_accumulator()?;
+        let mut head = Vec::new();
         for row in (frame.start..end).rev() {
             self.add(&mut *so_far, values, row..row + 1)?;
             head.push(so_far.state()?);
         }
-        Ok(Parts {
+
+        Ok(FrameParts {
             column: column.clone(),
             head,
             tail: self.aggregate.create_accumulator()?,
@@ -116,7 +126,7 @@ impl Frames {
 /// The state of a statistic for the rows of two states; `None` for other aggregates, or if one state has no rows.
 ///
 /// DataFusion's own merge rounds a mean even if both are equal. A constant column would get a variance, and so a correlation.
-fn moments_of_both(name: &str, a: &[ScalarValue], b: &[ScalarValue]) -> Option<Vec<ScalarValue>> {
+fn moments_of_both(name: &str, head: &[ScalarValue], tail: &[ScalarValue]) -> Option<Vec<ScalarValue>> {
     // After the count, a state has means and sums of products of deviations. These are each sum's place and those of its means.
     let products: &[[usize; 3]] = match name.split('_').next()? {
         "var" | "stddev" => &[[2, 1, 1]],
@@ -125,49 +135,63 @@ fn moments_of_both(name: &str, a: &[ScalarValue], b: &[ScalarValue]) -> Option<V
         "regr" => &[[3, 1, 1], [4, 2, 2], [5, 1, 2]],
         _ => return None,
     };
-    let ([ScalarValue::UInt64(Some(m @ 1..)), ..], [ScalarValue::UInt64(Some(n @ 1..)), ..]) = (a, b) else {
-        return None;
-    };
-    let both = |at: usize| match (a.get(at)?, b.get(at)?) {
-        (ScalarValue::Float64(a), ScalarValue::Float64(b)) => a.zip(*b),
+
+    let [ScalarValue::UInt64(Some(head_rows @ 1..)), ..] = head else { return None };
+    let [ScalarValue::UInt64(Some(tail_rows @ 1..)), ..] = tail else { return None };
+    let both = |index: usize| match (head.get(index)?, tail.get(index)?) {
+        (ScalarValue::Float64(head), ScalarValue::Float64(tail)) => head.zip(*tail),
         _ => None,
     };
-    let (share, apart) = (*n as f64 / (m + n) as f64, |at| both(at).map(|(a, b)| b - a));
-    let one = |at| {
-        let (a, b) = both(at)?;
-        Some(ScalarValue::from(match products.iter().find(|[place, ..]| *place == at) {
-            Some([_, x, y]) => a + b + apart(*x)? * apart(*y)? * *m as f64 * share,
-            None => a + (b - a) * share,
+
+    // The pairwise update of Chan, Golub and LeVeque.
+    let share = *tail_rows as f64 / (head_rows + tail_rows) as f64;
+    let difference = |index| both(index).map(|(head, tail)| tail - head);
+    let merged = |index| {
+        let (head, tail) = both(index)?;
+        Some(ScalarValue::from(match products.iter().find(|[place, ..]| *place == index) {
+            Some([_, first_mean, second_mean]) => {
+                head + tail + difference(*first_mean)? * difference(*second_mean)? * *head_rows as f64 * share
+            }
+            None => head + (tail - head) * share,
         }))
     };
-    [Some((m + n).into())].into_iter().chain((1..a.len()).map(one)).collect()
+    [Some((head_rows + tail_rows).into())].into_iter().chain((1..head.len()).map(merged)).collect()
 }
 
-impl PartitionEvaluator for Frames {
+impl PartitionEvaluator for SlidingEvaluator {
     fn evaluate(&mut self, values: &[ArrayRef], frame: &Range<usize>) -> Result<ScalarValue> {
-        let mut all = self.aggregate.create_accumulator()?;
-        let Some(column) = values.first().filter(|_| !frame.is_empty()) else { return all.evaluate() };
+        let mut total = self.aggregate.create_accumulator()?;
+        let Some(column) = values.first().filter(|_| !frame.is_empty()) else { return total.evaluate() };
+
         // An array has every row, in their order, so a state for each row would only cost memory.
         if self.aggregate.fun().name() == "array_agg" {
-            self.add(&mut *all, values, frame.clone())?;
-            return all.evaluate();
+            self.add(&mut *total, values, frame.clone())?;
+            return total.evaluate();
         }
-        let fits = |p: &Parts| {
-            let head_rows = p.tail_rows.start - p.head.len()..p.tail_rows.start;
-            Arc::ptr_eq(&p.column, column) && head_rows.contains(&frame.start) && p.tail_rows.end <= frame.end
+
+        // The last frame's parts serve while this one starts in their head, and ends no earlier.
+        let fits = |parts: &FrameParts| {
+            let head_rows = parts.tail_rows.start - parts.head.len()..parts.tail_rows.start;
+            Arc::ptr_eq(&parts.column, column)
+                && head_rows.contains(&frame.start)
+                && parts.tail_rows.end <= frame.end
         };
         let mut parts =
             self.parts.take().filter(fits).map_or_else(|| self.begin(column, values, frame), Ok)?;
+
         self.add(&mut *parts.tail, values, parts.tail_rows.end..frame.end)?;
         parts.tail_rows.end = frame.end;
         parts.head.truncate(parts.tail_rows.start - frame.start);
-        let (head, tail) = (parts.head.last().map_or(&[][..], Vec::as_slice), parts.tail.state()?);
+
+        let head = parts.head.last().map_or(&[][..], Vec::as_slice);
+        let tail = parts.tail.state()?;
         let joined = moments_of_both(self.aggregate.fun().name(), head, &tail);
-        for state in joined.as_deref().map_or_else(|| vec![head, &tail], |one| vec![one]) {
-            all.merge_batch(&state.iter().map(ScalarValue::to_array).collect::<Result<Vec<_>>>()?)?;
+        for state in joined.as_deref().map_or_else(|| vec![head, &tail], |state| vec![state]) {
+            total.merge_batch(&state.iter().map(ScalarValue::to_array).collect::<Result<Vec<_>>>()?)?;
         }
+
         self.parts = Some(parts);
-        all.evaluate()
+        total.evaluate()
     }
 
     fn supports_bounded_execution(&self) -> bool {

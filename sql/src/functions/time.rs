@@ -1,7 +1,7 @@
 //! Functions and operators of dates, times and intervals.
 
-use super::udf::room;
-use super::{Call, Table, ok};
+use super::udf::check_result_size;
+use super::{Call, FunctionTable, ok};
 use crate::error::{Result, fail};
 use crate::values::interval::Interval;
 use crate::values::time::{self, DAY, HOUR, MINUTE, SECOND, Unit, Zone};
@@ -9,43 +9,70 @@ use crate::values::{Ty, Value, template};
 use bigdecimal::BigDecimal;
 use chrono::{Datelike, NaiveDate};
 
-#[rustfmt::skip]
-pub(super) const ALL: Table = &[
-    ("+(date, int8) date", |c| ok(time::midnight(c.int(0).saturating_add(c.int(1)))? / DAY)),
-    ("+(int8, date) date", |c| ok(time::midnight(c.int(0).saturating_add(c.int(1)))? / DAY)),
-    ("-(date, date) int4", |c| ok(c.int(0) - c.int(1))),
-    ("-(date, int8) date", |c| ok(time::midnight(c.int(0).saturating_sub(c.int(1)))? / DAY)),
-    ("+(timestamptz|timestamp, interval) same", |c| ok(c.zone(0).add(c.int(0), c.interval(1))?)),
-    ("-(timestamptz|timestamp, interval) same", |c| ok(c.zone(0).add(c.int(0), negative(c.interval(1))?)?)),
-    ("+(date, interval) timestamp", |c| ok(Zone::UTC.add(time::midnight(c.int(0))?, c.interval(1))?)),
-    ("-(date, interval) timestamp", |c| ok(Zone::UTC.add(time::midnight(c.int(0))?, negative(c.interval(1))?)?)),
-    ("+(interval, timestamptz) timestamptz", |c| ok(c.zone(1).add(c.int(1), c.interval(0))?)),
-    ("+(interval, timestamp) timestamp", |c| ok(c.zone(1).add(c.int(1), c.interval(0))?)),
-    ("+(interval, date) timestamp", |c| ok(Zone::UTC.add(time::midnight(c.int(1))?, c.interval(0))?)),
-    ("+(date, time) timestamp", |c| ok(time::midnight(c.int(0))? + c.int(1))),
-    ("+(time, interval) time", |c| ok((c.int(0) + c.interval(1).micros % DAY).rem_euclid(DAY))),
-    ("-(time, interval) time", |c| ok((c.int(0) - c.interval(1).micros % DAY).rem_euclid(DAY))),
+pub(super) const ALL: FunctionTable = &[
+    ("+(date, int8) date", |call| ok(time::midnight(call.int(0).saturating_add(call.int(1)))? / DAY)),
+    ("+(int8, date) date", |call| ok(time::midnight(call.int(0).saturating_add(call.int(1)))? / DAY)),
+    ("-(date, date) int4", |call| ok(call.int(0) - call.int(1))),
+    ("-(date, int8) date", |call| ok(time::midnight(call.int(0).saturating_sub(call.int(1)))? / DAY)),
+    ("+(timestamptz|timestamp, interval) same", |call| {
+        ok(call.zone(0).add(call.int(0), call.interval(1))?)
+    }),
+    ("-(timestamptz|timestamp, interval) same", |call| {
+        ok(call.zone(0).add(call.int(0), negative(call.interval(1))?)?)
+    }),
+    (
+        "+(date, interval) timestamp",
+        |call| ok(Zone::UTC.add(time::midnight(call.int(0))?, call.interval(1))?),
+    ),
+    ("-(date, interval) timestamp", |call| {
+        ok(Zone::UTC.add(time::midnight(call.int(0))?, negative(call.interval(1))?)?)
+    }),
+    ("+(interval, timestamptz) timestamptz", |call| ok(call.zone(1).add(call.int(1), call.interval(0))?)),
+    ("+(interval, timestamp) timestamp", |call| ok(call.zone(1).add(call.int(1), call.interval(0))?)),
+    (
+        "+(interval, date) timestamp",
+        |call| ok(Zone::UTC.add(time::midnight(call.int(1))?, call.interval(0))?),
+    ),
+    ("+(date, time) timestamp", |call| ok(time::midnight(call.int(0))? + call.int(1))),
+    ("+(time, interval) time", |call| ok((call.int(0) + call.interval(1).micros % DAY).rem_euclid(DAY))),
+    ("-(time, interval) time", |call| ok((call.int(0) - call.interval(1).micros % DAY).rem_euclid(DAY))),
     ("-(timestamptz, timestamptz) interval", difference),
     ("-(timestamp, timestamp) interval", difference),
-    ("-(timestamp, date) interval", |c| ok(Interval::of_micros(i128::from(c.int(0)) - i128::from(time::midnight(c.int(1))?))?)),
-    ("-(date, timestamp) interval", |c| ok(Interval::of_micros(i128::from(time::midnight(c.int(0))?) - i128::from(c.int(1)))?)),
+    ("-(timestamp, date) interval", |call| {
+        ok(Interval::of_micros(i128::from(call.int(0)) - i128::from(time::midnight(call.int(1))?))?)
+    }),
+    ("-(date, timestamp) interval", |call| {
+        ok(Interval::of_micros(i128::from(time::midnight(call.int(0))?) - i128::from(call.int(1)))?)
+    }),
     ("-(time, time) interval", difference),
-    ("+(interval, interval) interval", |c| ok(c.interval(0).plus(c.interval(1), 1)?)),
-    ("-(interval, interval) interval", |c| ok(c.interval(0).plus(c.interval(1), -1)?)),
-    ("-(interval) interval", |c| ok(negative(c.interval(0))?)),
-    ("*(interval, float8) interval", |c| ok(c.interval(0).scaled(|v| v * c.float(1))?)),
-    ("*(float8, interval) interval", |c| ok(c.interval(1).scaled(|v| v * c.float(0))?)),
-    ("/(interval, float8) interval", |c| if c.float(1) == 0.0 { fail!(DIVISION_BY_ZERO, "division by zero") } else { ok(c.interval(0).scaled(|v| v / c.float(1))?) }),
-    ("now|current_timestamp|transaction_timestamp|statement_timestamp(int4?) timestamptz", |c| ok(c.env.clock.now)),
+    ("+(interval, interval) interval", |call| ok(call.interval(0).plus(call.interval(1), 1)?)),
+    ("-(interval, interval) interval", |call| ok(call.interval(0).plus(call.interval(1), -1)?)),
+    ("-(interval) interval", |call| ok(negative(call.interval(0))?)),
+    ("*(interval, float8) interval", |call| ok(call.interval(0).scaled(|amount| amount * call.float(1))?)),
+    ("*(float8, interval) interval", |call| ok(call.interval(1).scaled(|amount| amount * call.float(0))?)),
+    ("/(interval, float8) interval", |call| {
+        if call.float(1) == 0.0 {
+            fail!(DIVISION_BY_ZERO, "division by zero")
+        } else {
+            ok(call.interval(0).scaled(|amount| amount / call.float(1))?)
+        }
+    }),
+    ("now|current_timestamp|transaction_timestamp|statement_timestamp(int4?) timestamptz", |call| {
+        ok(call.env.clock.now)
+    }),
     ("clock_timestamp() timestamptz volatile", |_| ok(crate::clock::now_micros())),
-    ("localtimestamp(int4?) timestamp", |c| ok(local_now(c))),
-    ("current_date() date", |c| ok(local_now(c).div_euclid(DAY))),
-    ("localtime|current_time(int4?) time", |c| ok(local_now(c).rem_euclid(DAY))),
-    ("date_trunc(text, timestamptz, text?) timestamptz", |c| ok(unit(c)?.cut(c.int(1), c.value(2).text().map_or(Ok(c.zone(1)), Zone::parse)?)?)),
-    ("date_trunc(text, timestamp) timestamp", |c| ok(unit(c)?.cut(c.int(1), Zone::UTC)?)),
-    ("date_trunc(text, interval) interval", |c| match (unit(c)?.length(), c.interval(1)) {
-        (Some(DAY), v) => ok(Interval { micros: 0, ..v }),
-        (Some(length), v) => ok(Interval { micros: v.micros - v.micros % length, ..v }),
+    ("localtimestamp(int4?) timestamp", |call| ok(local_now(call))),
+    ("current_date() date", |call| ok(local_now(call).div_euclid(DAY))),
+    ("localtime|current_time(int4?) time", |call| ok(local_now(call).rem_euclid(DAY))),
+    ("date_trunc(text, timestamptz, text?) timestamptz", |call| {
+        ok(unit(call)?.cut(call.int(1), call.value(2).text().map_or(Ok(call.zone(1)), Zone::parse)?)?)
+    }),
+    ("date_trunc(text, timestamp) timestamp", |call| ok(unit(call)?.cut(call.int(1), Zone::UTC)?)),
+    ("date_trunc(text, interval) interval", |call| match (unit(call)?.length(), call.interval(1)) {
+        (Some(DAY), interval) => ok(Interval { micros: 0, ..interval }),
+        (Some(length), interval) => {
+            ok(Interval { micros: interval.micros - interval.micros % length, ..interval })
+        }
         (None, _) => fail!(UNSUPPORTED, "date_trunc of an interval to more than a day is not supported"),
     }),
     ("extract(text, timestamptz) numeric", extract),
@@ -60,127 +87,177 @@ pub(super) const ALL: Table = &[
     ("date_part(text, interval) float8", date_part),
     ("date_bin(interval, timestamptz, timestamptz) timestamptz", date_bin),
     ("date_bin(interval, timestamp, timestamp) timestamp", date_bin),
-    ("timezone(text, timestamptz) timestamp", |c| ok(zone_named(c.text(0))?.local(c.int(1)))),
-    ("timezone(text, timestamp) timestamptz", |c| ok(zone_named(c.text(0))?.instant(c.int(1)))),
-    ("timezone(interval, timestamptz) timestamp", |c| ok(Zone::Fixed(c.interval(0).micros).local(c.int(1)))),
-    ("to_timestamp(float8) timestamptz", |c| ok(time::checked((c.float(0) * 1e6).round_ties_even() as i128)?)),
-    ("to_timestamp(text, text) timestamptz", |c| template::parse_time(c.text(0), c.text(1)).map(|(local, zone)| zone.unwrap_or(c.env.clock.zone).instant(local).into())),
-    ("to_date(text, text) date", |c| ok(template::parse_time(c.text(0), c.text(1))?.0.div_euclid(DAY))),
-    ("to_char(timestamptz|timestamp|time, text) text", |c| ok(template::of_time(c.int(0), (c.ty(0) == Ty::Timestamptz).then(|| c.zone(0)), c.text(1))?)),
-    ("make_date(int4, int4, int4) date", |c| ok(made(c)? / DAY)),
-    ("make_time(int4, int4, float8) time", |c| ok(clock(c, 0)?)),
-    ("make_timestamp(int4, int4, int4, int4, int4, float8) timestamp", |c| ok(made(c)? + clock(c, 3)?)),
-    ("make_timestamptz(int4, int4, int4, int4, int4, float8, text?) timestamptz", |c| {
-        ok(c.value(6).text().map_or(Ok(c.env.clock.zone), Zone::parse)?.instant(made(c)? + clock(c, 3)?))
+    ("timezone(text, timestamptz) timestamp", |call| ok(zone_named(call.text(0))?.local(call.int(1)))),
+    ("timezone(text, timestamp) timestamptz", |call| ok(zone_named(call.text(0))?.instant(call.int(1)))),
+    ("timezone(interval, timestamptz) timestamp", |call| {
+        ok(Zone::Fixed(call.interval(0).micros).local(call.int(1)))
     }),
-    ("make_interval(int8?, int8?, int8?, int8?, int8?, int8?, float8?) interval", |c| {
-        let n = |n| i128::from(c.int(n));
-        ok(Interval::new(12 * n(0) + n(1), 7 * n(2) + n(3), (n(4) * 60 + n(5)) * i128::from(MINUTE) + i128::from((c.float(6) * 1e6).round() as i64))?)
+    ("to_timestamp(float8) timestamptz", |call| {
+        ok(time::checked((call.float(0) * 1e6).round_ties_even() as i128)?)
     }),
-    ("age(timestamptz, timestamptz) interval", |c| age(c.zone(0).local(c.int(0)), c.zone(1).local(c.int(1)))),
-    ("age(timestamp, timestamp) interval", |c| age(c.int(0), c.int(1))),
-    ("age(timestamptz|timestamp) interval", |c| age(local_now(c) - local_now(c).rem_euclid(DAY), c.zone(0).local(c.int(0)))),
-    ("justify_hours(interval) interval", |c| {
-        let v = c.interval(0);
-        ok(Interval { months: v.months, ..Interval::of_micros(Interval { months: 0, ..v }.length())? })
+    ("to_timestamp(text, text) timestamptz", |call| {
+        template::parse_time(call.text(0), call.text(1))
+            .map(|(local, zone)| zone.unwrap_or(call.env.clock.zone).instant(local).into())
     }),
-    ("justify_interval(interval) interval", |c| Interval::of_micros(c.interval(0).length()).map(|v| Interval { months: v.days / 30, days: v.days % 30, ..v }.into())),
+    ("to_date(text, text) date", |call| {
+        ok(template::parse_time(call.text(0), call.text(1))?.0.div_euclid(DAY))
+    }),
+    ("to_char(timestamptz|timestamp|time, text) text", |call| {
+        ok(template::of_time(
+            call.int(0),
+            (call.ty(0) == Ty::Timestamptz).then(|| call.zone(0)),
+            call.text(1),
+        )?)
+    }),
+    ("make_date(int4, int4, int4) date", |call| ok(make_date(call)? / DAY)),
+    ("make_time(int4, int4, float8) time", |call| ok(make_time(call, 0)?)),
+    ("make_timestamp(int4, int4, int4, int4, int4, float8) timestamp", |call| {
+        ok(make_date(call)? + make_time(call, 3)?)
+    }),
+    ("make_timestamptz(int4, int4, int4, int4, int4, float8, text?) timestamptz", |call| {
+        ok(call
+            .value(6)
+            .text()
+            .map_or(Ok(call.env.clock.zone), Zone::parse)?
+            .instant(make_date(call)? + make_time(call, 3)?))
+    }),
+    ("make_interval(int8?, int8?, int8?, int8?, int8?, int8?, float8?) interval", |call| {
+        let [years, months, weeks, days, hours, minutes] =
+            std::array::from_fn(|index| i128::from(call.int(index)));
+        let micros =
+            (hours * 60 + minutes) * i128::from(MINUTE) + i128::from((call.float(6) * 1e6).round() as i64);
+        ok(Interval::new(12 * years + months, 7 * weeks + days, micros)?)
+    }),
+    ("age(timestamptz, timestamptz) interval", |call| {
+        age(call.zone(0).local(call.int(0)), call.zone(1).local(call.int(1)))
+    }),
+    ("age(timestamp, timestamp) interval", |call| age(call.int(0), call.int(1))),
+    ("age(timestamptz|timestamp) interval", |call| {
+        age(local_now(call) - local_now(call).rem_euclid(DAY), call.zone(0).local(call.int(0)))
+    }),
+    ("justify_hours(interval) interval", |call| {
+        let interval = call.interval(0);
+        ok(Interval {
+            months: interval.months,
+            ..Interval::of_micros(Interval { months: 0, ..interval }.length())?
+        })
+    }),
+    ("justify_interval(interval) interval", |call| {
+        Interval::of_micros(call.interval(0).length()).map(|interval| {
+            Interval { months: interval.days / 30, days: interval.days % 30, ..interval }.into()
+        })
+    }),
     ("isfinite(timestamptz|timestamp|date|interval) bool", |_| ok(true)),
     ("generate_series(timestamptz, timestamptz, interval) timestamptz[] set", series),
     ("generate_series(timestamp, timestamp, interval) timestamp[] set", series),
 ];
 
-fn negative(v: Interval) -> Result<Interval> {
-    Interval::default().plus(v, -1)
+fn negative(interval: Interval) -> Result<Interval> {
+    Interval::default().plus(interval, -1)
 }
 
-fn difference(c: &Call<'_>) -> Result<Value<'static>> {
-    ok(Interval::of_micros(i128::from(c.int(0)) - i128::from(c.int(1)))?)
+fn difference(call: &Call<'_>) -> Result<Value<'static>> {
+    ok(Interval::of_micros(i128::from(call.int(0)) - i128::from(call.int(1)))?)
 }
 
-fn local_now(c: &Call<'_>) -> i64 {
-    c.env.clock.zone.local(c.env.clock.now)
+fn local_now(call: &Call<'_>) -> i64 {
+    call.env.clock.zone.local(call.env.clock.now)
 }
 
-fn unit(c: &Call<'_>) -> Result<Unit> {
-    Unit::parse(c.text(0))
+fn unit(call: &Call<'_>) -> Result<Unit> {
+    Unit::parse(call.text(0))
 }
 
 /// The last zone is kept, because finding one compares hundreds of names.
 fn zone_named(name: &str) -> Result<Zone> {
     thread_local!(static LAST: std::cell::RefCell<(String, Zone)> = ("UTC".to_string(), Zone::UTC).into());
-    LAST.with_borrow_mut(|last| {
-        if last.0 != name {
-            *last = (name.into(), Zone::parse(name)?);
+    LAST.with_borrow_mut(|(last_name, zone)| {
+        if last_name != name {
+            *zone = Zone::parse(name)?;
+            *last_name = name.into();
         }
-        Ok(last.1)
+        Ok(*zone)
     })
 }
 
 /// The digits of a part, and their scale.
-fn part(c: &Call<'_>) -> Result<(i64, u8)> {
-    let unit = unit(c)?;
-    let digits = match c.ty(1) {
-        Ty::Interval => unit.of_interval(c.interval(1))?,
-        Ty::Date => unit.of_instant(time::midnight(c.int(1))?, Zone::UTC)?,
-        _ => unit.of_instant(c.int(1), c.zone(1))?,
+fn part(call: &Call<'_>) -> Result<(i64, u8)> {
+    let unit = unit(call)?;
+    let digits = match call.ty(1) {
+        Ty::Interval => unit.of_interval(call.interval(1))?,
+        Ty::Date => unit.of_instant(time::midnight(call.int(1))?, Zone::UTC)?,
+        _ => unit.of_instant(call.int(1), call.zone(1))?,
     };
     Ok((digits, unit.scale()))
 }
 
-fn extract(c: &Call<'_>) -> Result<Value<'static>> {
-    part(c).map(|(digits, scale)| BigDecimal::new(digits.into(), scale.into()).into())
+fn extract(call: &Call<'_>) -> Result<Value<'static>> {
+    part(call).map(|(digits, scale)| BigDecimal::new(digits.into(), scale.into()).into())
 }
 
-fn date_part(c: &Call<'_>) -> Result<Value<'static>> {
-    part(c).map(|(digits, scale)| (digits as f64 / 10_f64.powi(scale.into())).into())
+fn date_part(call: &Call<'_>) -> Result<Value<'static>> {
+    part(call).map(|(digits, scale)| (digits as f64 / 10_f64.powi(scale.into())).into())
 }
 
-fn date_bin(c: &Call<'_>) -> Result<Value<'static>> {
-    let (stride, v) = (c.interval(0), i128::from(c.int(1)));
+/// `date_bin(stride, instant, origin)`: the start of the stride that the instant is in.
+fn date_bin(call: &Call<'_>) -> Result<Value<'static>> {
+    let stride = call.interval(0);
+    let instant = i128::from(call.int(1));
     if stride.months != 0 || stride.length() <= 0 {
         fail!(BAD_ARGUMENT, "the stride must be above zero, and have no months or years");
     }
-    ok(time::checked(v - (v - i128::from(c.int(2))).rem_euclid(stride.length()))?)
+    ok(time::checked(instant - (instant - i128::from(call.int(2))).rem_euclid(stride.length()))?)
 }
 
-fn made(c: &Call<'_>) -> Result<i64> {
-    time::start_of(NaiveDate::from_ymd_opt(c.int(0) as i32, c.int(1) as u32, c.int(2) as u32))
+/// The midnight of the year, month and day in the first three arguments.
+fn make_date(call: &Call<'_>) -> Result<i64> {
+    time::start_of(NaiveDate::from_ymd_opt(call.int(0) as i32, call.int(1) as u32, call.int(2) as u32))
 }
 
-fn clock(c: &Call<'_>, first: usize) -> Result<i64> {
-    let (hour, minute, second) = (c.int(first), c.int(first + 1), c.float(first + 2));
+/// The time of day of three arguments from `first` on.
+fn make_time(call: &Call<'_>, first: usize) -> Result<i64> {
+    let hour = call.int(first);
+    let minute = call.int(first + 1);
+    let second = call.float(first + 2);
     if !(0..24).contains(&hour) || !(0..60).contains(&minute) || !(0.0..=60.0).contains(&second) {
         fail!(TIME_OUT_OF_RANGE, "time field value out of range");
     }
     Ok(hour * HOUR + minute * MINUTE + (second * SECOND as f64).round() as i64)
 }
 
-/// Of two local times. A borrowed month has the days of the earlier time's month.
-fn age(a: i64, b: i64) -> Result<Value<'static>> {
-    let (late, early) = (a.max(b), a.min(b));
-    let (to, from, micros) =
-        (time::date_of(late)?, time::date_of(early)?, late.rem_euclid(DAY) - early.rem_euclid(DAY));
+/// From the local time `start` to `end`, in months, days and the rest. A borrowed month has the days of the earlier
+/// time's month.
+fn age(end: i64, start: i64) -> Result<Value<'static>> {
+    let late = end.max(start);
+    let early = end.min(start);
+    let to = time::date_of(late)?;
+    let from = time::date_of(early)?;
+    let micros = late.rem_euclid(DAY) - early.rem_euclid(DAY);
+
     let days = to.day() as i32 - from.day() as i32 - i32::from(micros < 0);
     let months =
         (to.year() - from.year()) * 12 + to.month() as i32 - from.month() as i32 - i32::from(days < 0);
-    let v = Interval {
+    let interval = Interval {
         months,
         days: days.rem_euclid(if days < 0 { from.num_days_in_month().into() } else { 31 }),
         micros: micros.rem_euclid(DAY),
     };
-    ok(if a < b { negative(v)? } else { v })
+    ok(if end < start { negative(interval)? } else { interval })
 }
 
-fn series(c: &Call<'_>) -> Result<Value<'static>> {
-    let (mut v, step, mut all) = (c.int(0), c.interval(2), Vec::new());
+/// `generate_series(first, last, step)`. Each step is added to the time before it, as in PostgreSQL.
+fn series(call: &Call<'_>) -> Result<Value<'static>> {
+    let mut instant = call.int(0);
+    let step = call.interval(2);
+    let mut instants = Vec::new();
     if step.length() == 0 {
         fail!(BAD_ARGUMENT, "step size cannot equal zero");
     }
-    while if step.length() > 0 { v <= c.int(1) } else { v >= c.int(1) } {
-        all.push(Value::Int(v));
-        room(all.len() * size_of::<Value>())?;
-        v = c.zone(0).add(v, step)?;
+
+    while if step.length() > 0 { instant <= call.int(1) } else { instant >= call.int(1) } {
+        instants.push(Value::Int(instant));
+        check_result_size(instants.len() * size_of::<Value>())?;
+        instant = call.zone(0).add(instant, step)?;
     }
-    ok(all)
+    ok(instants)
 }

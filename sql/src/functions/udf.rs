@@ -43,9 +43,9 @@ impl Datum for Arg {
 }
 
 #[derive(Clone, Copy, Default)]
-pub struct Traits {
+pub struct CallTraits {
     /// Null arguments do not make the result null.
-    pub is_lax: bool,
+    pub takes_nulls: bool,
     /// It may give another result each time.
     pub is_volatile: bool,
 }
@@ -72,25 +72,30 @@ impl Udf {
     }
 
     pub fn call(self, args: Vec<Expr>) -> Expr {
-        self.call_with(args, Traits { is_lax: true, is_volatile: false })
+        self.call_with(args, CallTraits { takes_nulls: true, is_volatile: false })
     }
 
-    pub fn call_with(mut self, args: Vec<Expr>, traits: Traits) -> Expr {
+    /// The call as an expression, or its value if that is known already.
+    pub fn call_with(mut self, args: Vec<Expr>, traits: CallTraits) -> Expr {
         let is_null = |arg: &Expr| arg.as_literal().is_some_and(ScalarValue::is_null);
-        if let Some(Ok(null)) =
-            (!traits.is_lax && args.iter().any(is_null)).then(|| ScalarValue::try_from(&self.result))
+        if !traits.takes_nulls
+            && args.iter().any(is_null)
+            && let Ok(null) = ScalarValue::try_from(&self.result)
         {
             return Expr::Literal(null, None);
         }
+
         let constant = |arg: &Expr| Some(Arg { array: arg.as_literal()?.to_array().ok()?, is_scalar: true });
         let is_constant = !traits.is_volatile && args.iter().all(|arg| arg.as_literal().is_some());
         let constants = is_constant.then(|| args.iter().map(constant).collect::<Option<Vec<_>>>()).flatten();
         // A call that fails is kept, because a CASE may never reach it.
-        if let Some(Ok(folded)) =
-            constants.and_then(|all| (self.run)(&all, 1).ok()).map(|one| ScalarValue::try_from_array(&one, 0))
+        if let Some(constants) = constants
+            && let Ok(computed) = (self.run)(&constants, 1)
+            && let Ok(folded) = ScalarValue::try_from_array(&computed, 0)
         {
             return Expr::Literal(folded, None);
         }
+
         let volatility = if traits.is_volatile { Volatility::Volatile } else { Volatility::Immutable };
         self.signature = if args.is_empty() {
             Signature::nullary(volatility)
@@ -102,42 +107,49 @@ impl Udf {
 }
 
 /// Refuses a value of this size before it is made.
-pub fn room(bytes: usize) -> Result<()> {
+pub fn check_result_size(bytes: usize) -> Result<()> {
     if bytes > VALUE_BYTES_MAX {
         fail!(TOO_LARGE, "a function's result is larger than {} MiB", VALUE_BYTES_MAX >> 20);
     }
     Ok(())
 }
 
-/// Calls `rule` for each row.
+/// An expression that calls `rule` for each row. `detail` tells it from others with its name.
 pub fn row_wise(
     name: &str,
     detail: impl fmt::Debug,
-    (result, traits): (Ty, Traits),
+    result: Ty,
+    traits: CallTraits,
     args: Vec<Expr>,
     rule: impl Fn(&[Value<'_>]) -> Result<Value<'static>> + Send + Sync + 'static,
 ) -> Expr {
     let run = move |args: &[Arg], rows: usize| {
-        let given: usize = args.iter().map(|arg| arg.array.get_buffer_memory_size()).sum();
-        let (mut values, mut results, mut bytes) =
-            (vec![Value::Null; args.len()], Vec::with_capacity(rows), 0_usize);
+        let input_bytes: usize = args.iter().map(|arg| arg.array.get_buffer_memory_size()).sum();
+        let mut values = vec![Value::Null; args.len()];
+        let mut results = Vec::with_capacity(rows);
+        let mut bytes = 0_usize;
+
         for row in 0..rows {
+            // A constant is read only for the first row.
             let changed = values.iter_mut().zip(args).filter(|(_, arg)| row == 0 || !arg.is_scalar);
             changed.for_each(|(value, arg)| *value = arg.value(row));
-            let value = if traits.is_lax || !values.iter().any(Value::is_null) {
+            let value = if traits.takes_nulls || !values.iter().any(Value::is_null) {
                 rule(&values)?
             } else {
                 Value::Null
             };
+
             bytes += value.size();
-            room(bytes.saturating_sub(given))?;
+            check_result_size(bytes.saturating_sub(input_bytes))?;
             results.push(value);
         }
+
         if bytes > LARGE_BYTES {
             memory::check()?;
         }
         array_of(result, &results)
     };
+
     Udf::new(name, (detail, result), result.arrow(), run).call_with(args, traits)
 }
 
@@ -178,10 +190,13 @@ impl ScalarUDFImpl for Udf {
     fn invoke_with_args(&self, call: ScalarFunctionArgs) -> EngineResult<ColumnarValue> {
         let arg = |arg: ColumnarValue| match arg {
             ColumnarValue::Array(array) => Ok(Arg { array, is_scalar: false }),
-            ColumnarValue::Scalar(one) => one.to_array().map(|array| Arg { array, is_scalar: true }),
+            ColumnarValue::Scalar(single) => single.to_array().map(|array| Arg { array, is_scalar: true }),
         };
-        memory::look()?;
+
+        memory::check_throttled()?;
         let args = call.args.into_iter().map(arg).collect::<EngineResult<Vec<_>>>()?;
+
+        // A call of constants is computed once for the batch.
         if self.signature.volatility == Volatility::Volatile || args.iter().any(|arg| !arg.is_scalar) {
             return Ok(ColumnarValue::Array((self.run)(&args, call.number_rows)?));
         }

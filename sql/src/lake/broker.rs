@@ -16,9 +16,9 @@ use std::time::Duration;
 
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// A little longer than the broker takes to give up.
-const WAIT: Duration = Duration::from_secs(35);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(35);
 /// For this long it is not asked again whether the broker has logins. A wrong guess lets nobody in, because it checks each call.
-const ABOUT_MS: i64 = 1_000;
+const LOGINS_CACHE_MS: i64 = 1_000;
 /// The principal of this process at the broker that has started it.
 pub const OWNER: &str = "Owner:lipno-sql";
 
@@ -57,33 +57,44 @@ impl Login {
     }
 }
 
+/// What the broker last said of whether it has logins.
+#[derive(Clone, Copy)]
+struct LoginsAnswer {
+    has_logins: bool,
+    at_ms: i64,
+}
+
 pub struct Broker {
     http: Client,
     url: String,
     /// From the broker that has started this process, for its private port.
     secret: Option<String>,
-    has_logins: Mutex<(bool, i64)>,
+    logins: Mutex<LoginsAnswer>,
 }
 
 /// A failure with its causes.
-fn told(e: &dyn std::error::Error) -> String {
-    e.source().map_or_else(|| e.to_string(), |cause| format!("{e}: {}", told(cause)))
+fn with_causes(error: &dyn std::error::Error) -> String {
+    error.source().map_or_else(|| error.to_string(), |cause| format!("{error}: {}", with_causes(cause)))
 }
 
+/// The error for an answer that is no success.
 fn refusal(status: StatusCode, body: &[u8]) -> Error {
     let body: Value = serde_json::from_slice(body).unwrap_or_default();
-    let said = ["/error/message", "/error_description", "/error"]
+
+    // Iceberg's catalog, OAuth and the other routes each have their message in another place.
+    let message = ["/error/message", "/error_description", "/error"]
         .iter()
         .find_map(|path| body.pointer(path)?.as_str());
+
     let code = match status {
         StatusCode::UNAUTHORIZED => code::NO_LOGIN,
         StatusCode::FORBIDDEN => code::FORBIDDEN,
-        StatusCode::NOT_FOUND if said.is_some() => code::NO_OBJECT,
+        StatusCode::NOT_FOUND if message.is_some() => code::NO_OBJECT,
         _ => code::UNAVAILABLE,
     };
     Error::new(
         code,
-        said.map_or_else(
+        message.map_or_else(
             || format!("the broker answers {status}: is this its HTTP port, and is it of this version?"),
             String::from,
         ),
@@ -99,6 +110,7 @@ impl Broker {
             address.trim_end_matches('/')
         );
         let has_tls = url.starts_with("https:");
+
         let follow = move |hop: reqwest::redirect::Attempt<'_>| {
             if hop.previous().len() > 5 || (has_tls && hop.url().scheme() != "https") {
                 hop.stop()
@@ -106,68 +118,83 @@ impl Broker {
                 hop.follow()
             }
         };
+
+        // The secret must reach no other address.
         let redirect = if secret.is_some() { Policy::none() } else { Policy::custom(follow) };
         let http = Client::builder()
             .no_proxy()
             .referer(false)
             .redirect(redirect)
-            .timeout(WAIT)
+            .timeout(REQUEST_TIMEOUT)
             .connect_timeout(Duration::from_secs(5));
         // Below the time after which the broker closes a silent connection.
         let http = http
             .pool_idle_timeout(Duration::from_secs(20))
             .pool_max_idle_per_host(8)
             .tls_built_in_root_certs(has_tls && trusted.is_none());
-        let wrong = |e: reqwest::Error| {
-            Error::new(code::BAD_ARGUMENT, format!("the certificates to trust: {}", told(&e)))
+
+        let bad_certificates = |error: reqwest::Error| {
+            Error::new(code::BAD_ARGUMENT, format!("the certificates to trust: {}", with_causes(&error)))
         };
         let http = Certificate::from_pem_bundle(trusted.unwrap_or_default())
-            .map_err(wrong)?
+            .map_err(bad_certificates)?
             .into_iter()
-            .fold(http, |http, one| http.add_root_certificate(one));
-        Ok(Broker { http: http.build().map_err(wrong)?, url, secret, has_logins: Mutex::new((true, 0)) })
+            .fold(http, |http, certificate| http.add_root_certificate(certificate));
+        Ok(Broker {
+            http: http.build().map_err(bad_certificates)?,
+            url,
+            secret,
+            logins: Mutex::new(LoginsAnswer { has_logins: true, at_ms: 0 }),
+        })
     }
 
+    /// Sends a request, and reads an answer of bounded size. `address` is that of the client for whom it is
+    /// sent.
     async fn exchange(&self, mut request: RequestBuilder, address: Option<SocketAddr>) -> Result<Bytes> {
         if let Some(secret) = &self.secret {
-            request = address.into_iter().fold(request.header("lipno-secret", secret), |request, address| {
-                request.header("lipno-address", address.to_string())
-            });
+            request = request.header("lipno-secret", secret);
+            if let Some(address) = address {
+                request = request.header("lipno-address", address.to_string());
+            }
         }
-        let lost = |e: reqwest::Error| {
-            let why = told(&e.without_url());
+
+        let unreachable = |error: reqwest::Error| {
+            let why = with_causes(&error.without_url());
             let cure = if why.contains("UnknownIssuer") { "; name its CA with --ca-file" } else { "" };
             Error::new(code::UNAVAILABLE, format!("the broker at {} does not answer: {why}{cure}", self.url))
         };
-        let (mut answer, mut body) = (request.send().await.map_err(lost)?, Vec::new());
-        while let Some(piece) = answer.chunk().await.map_err(lost)? {
+
+        let mut answer = request.send().await.map_err(unreachable)?;
+        let mut body = Vec::new();
+        while let Some(piece) = answer.chunk().await.map_err(unreachable)? {
             body.extend_from_slice(&piece);
             if body.len() > ANSWER_BYTES_MAX {
                 fail!(TOO_LARGE, "the broker's answer is larger than {ANSWER_BYTES_MAX} bytes");
             }
         }
+
         if answer.status().is_success() { Ok(body.into()) } else { Err(refusal(answer.status(), &body)) }
     }
 
     /// Checks the login's password, and keeps the token.
     pub async fn log_in(&self, login: &Login) -> Result<Option<String>> {
-        let Proof::Password(password, kept) = &login.proof else { return Ok(None) };
+        let Proof::Password(password, token) = &login.proof else { return Ok(None) };
+
         let form =
             [("grant_type", "client_credentials"), ("client_id", &login.user), ("client_secret", password)];
-        let answer = match self
-            .exchange(self.http.post(format!("{}/v1/oauth/tokens", self.url)).form(&form), login.address)
-            .await
-        {
-            Err(e) if e.code == code::NO_LOGIN => {
-                fail!(WRONG_PASSWORD, "password authentication failed for user \"{}\": {e}", login.user)
+        let request = self.http.post(format!("{}/v1/oauth/tokens", self.url)).form(&form);
+        let answer = match self.exchange(request, login.address).await {
+            Err(error) if error.code == code::NO_LOGIN => {
+                fail!(WRONG_PASSWORD, "password authentication failed for user \"{}\": {error}", login.user)
             }
             answer => serde_json::from_slice::<Value>(&answer?).map_err(Error::internal)?,
         };
-        *kept.lock() = answer.get("access_token").and_then(Value::as_str).map(String::from);
-        Ok(kept.lock().clone())
+
+        *token.lock() = answer.get("access_token").and_then(Value::as_str).map(String::from);
+        Ok(token.lock().clone())
     }
 
-    /// `body` makes it a POST.
+    /// A GET in the login's name, or with a `body` a POST.
     pub async fn call(
         &self,
         login: &Login,
@@ -175,7 +202,7 @@ impl Broker {
         query: &[(&str, &str)],
         body: Option<Bytes>,
     ) -> Result<Bytes> {
-        let once = |token: Option<String>| {
+        let send = |token: Option<String>| {
             let url = format!("{}{path}", self.url);
             let request = body
                 .clone()
@@ -191,10 +218,12 @@ impl Broker {
             };
             self.exchange(request, login.address)
         };
+
         let token = if let Proof::Password(_, token) = &login.proof { token.lock().clone() } else { None };
-        match once(token).await {
-            Err(e) if e.code == code::NO_LOGIN && matches!(login.proof, Proof::Password(..)) => {
-                once(self.log_in(login).await?).await
+        match send(token).await {
+            // The token may have expired.
+            Err(error) if error.code == code::NO_LOGIN && matches!(login.proof, Proof::Password(..)) => {
+                send(self.log_in(login).await?).await
             }
             answer => answer,
         }
@@ -207,21 +236,22 @@ impl Broker {
         query: &[(&str, &str)],
     ) -> Result<T> {
         let body = self.call(login, path, query, None).await?;
-        serde_json::from_slice(&body).map_err(|e| {
-            Error::new(code::UNAVAILABLE, format!("the broker's answer to {path} cannot be read: {e}"))
+        serde_json::from_slice(&body).map_err(|error| {
+            Error::new(code::UNAVAILABLE, format!("the broker's answer to {path} cannot be read: {error}"))
         })
     }
 
     pub async fn has_logins(&self) -> Result<bool> {
-        let (known, at_ms) = *self.has_logins.lock();
-        if (0..ABOUT_MS).contains(&(clock::now_ms() - at_ms)) {
-            return Ok(known);
+        let last = *self.logins.lock();
+        if (0..LOGINS_CACHE_MS).contains(&(clock::now_ms() - last.at_ms)) {
+            return Ok(last.has_logins);
         }
+
         let about: Value = self
             .get(&Login { user: "".into(), address: None, proof: Proof::None }, "/sql/v1/about", &[])
             .await?;
         let has_logins = about.get("has_logins") != Some(&Value::Bool(false));
-        *self.has_logins.lock() = (has_logins, clock::now_ms());
+        *self.logins.lock() = LoginsAnswer { has_logins, at_ms: clock::now_ms() };
         Ok(has_logins)
     }
 }

@@ -1,6 +1,6 @@
 //! Finds a table's columns in each file by their field ids, because a column that became wider has a new id under its old name.
 
-use super::schema::plain;
+use super::schema::without_ids;
 use crate::error::{Error, Result};
 use crate::functions::udf::{Arg, Udf};
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, ListArray, MapArray, StructArray, new_null_array};
@@ -14,72 +14,75 @@ use datafusion::physical_expr_adapter::{PhysicalExprAdapter, PhysicalExprAdapter
 use std::sync::Arc;
 use tiering::iceberg::schema::id_of;
 
-fn place_of(wanted: &Field, all: &Fields) -> Option<usize> {
-    all.iter().position(|field| id_of(field) == id_of(wanted))
+fn index_by_id(wanted: &Field, fields: &Fields) -> Option<usize> {
+    fields.iter().position(|field| id_of(field) == id_of(wanted))
 }
 
 /// A file's values in the form of the table's field, which has its ids. What the file lacks is null.
-fn conformed(all: &ArrayRef, wanted: &Field) -> Result<ArrayRef> {
-    Ok(match (wanted.data_type(), all.data_type(), plain(wanted).data_type()) {
-        (DataType::Struct(own), DataType::Struct(found), DataType::Struct(fields)) => {
-            let one = |field: &FieldRef| match place_of(field, found) {
-                Some(n) => conformed(all.as_struct().column(n), field),
-                None => Ok(new_null_array(plain(field).data_type(), all.len())),
+fn conformed(array: &ArrayRef, wanted: &Field) -> Result<ArrayRef> {
+    Ok(match (wanted.data_type(), array.data_type(), without_ids(wanted).data_type()) {
+        (DataType::Struct(with_ids), DataType::Struct(in_file), DataType::Struct(fields)) => {
+            let conform_field = |field: &FieldRef| match index_by_id(field, in_file) {
+                Some(index) => conformed(array.as_struct().column(index), field),
+                None => Ok(new_null_array(without_ids(field).data_type(), array.len())),
             };
             Arc::new(StructArray::try_new_with_length(
                 fields.clone(),
-                own.iter().map(one).collect::<Result<_>>()?,
-                all.nulls().cloned(),
-                all.len(),
+                with_ids.iter().map(conform_field).collect::<Result<_>>()?,
+                array.nulls().cloned(),
+                array.len(),
             )?)
         }
-        (DataType::List(own), DataType::List(_), DataType::List(item)) => {
-            let list = all.as_list::<i32>();
+        (DataType::List(with_ids), DataType::List(_), DataType::List(item)) => {
+            let list = array.as_list::<i32>();
             Arc::new(ListArray::try_new(
                 item.clone(),
                 list.offsets().clone(),
-                conformed(list.values(), own)?,
+                conformed(list.values(), with_ids)?,
                 list.nulls().cloned(),
             )?)
         }
-        (DataType::Map(own, _), DataType::Map(..), DataType::Map(entry, _)) => {
-            let (map, entries): (_, ArrayRef) = (all.as_map(), Arc::new(all.as_map().entries().clone()));
+        (DataType::Map(with_ids, _), DataType::Map(..), DataType::Map(entry, _)) => {
+            let map = array.as_map();
+            let entries: ArrayRef = Arc::new(map.entries().clone());
             Arc::new(MapArray::try_new(
                 entry.clone(),
                 map.offsets().clone(),
-                conformed(&entries, own)?.as_struct().clone(),
+                conformed(&entries, with_ids)?.as_struct().clone(),
                 map.nulls().cloned(),
                 false,
             )?)
         }
-        (.., data_type) => cast(all, data_type)?,
+        (.., data_type) => cast(array, data_type)?,
     })
 }
 
 /// The table's fields with their ids, and those of a file once it is open.
 #[derive(Debug)]
-pub struct ById {
+pub struct FieldIdAdapter {
     pub table: Fields,
     pub file: Fields,
 }
 
-impl ById {
+impl FieldIdAdapter {
+    /// How a table's column is read from this file: as null, as it is, or converted.
     fn column(&self, name: &str) -> Result<Arc<dyn PhysicalExpr>> {
-        let wanted = self
+        let (_, wanted) = self
             .table
             .find(name)
-            .ok_or_else(|| Error::internal(format!("the table has no column {name}")))?
-            .1
-            .clone();
-        let (result, found) =
-            (plain(&wanted), place_of(&wanted, &self.file).and_then(|n| Some((n, self.file.get(n)?))));
-        let Some((n, found)) = found else {
+            .ok_or_else(|| Error::internal(format!("the table has no column {name}")))?;
+        let wanted = wanted.clone();
+        let result = without_ids(&wanted);
+        let in_file = index_by_id(&wanted, &self.file).and_then(|index| Some((index, self.file.get(index)?)));
+        let Some((index, in_file)) = in_file else {
             return Ok(Arc::new(Literal::new(ScalarValue::try_from(result.data_type())?)));
         };
-        let column = Arc::new(Column::new(found.name(), n));
-        if found.data_type() == result.data_type() {
+
+        let column = Arc::new(Column::new(in_file.name(), index));
+        if in_file.data_type() == result.data_type() {
             return Ok(column);
         }
+
         let run = move |args: &[Arg], _| {
             conformed(&args.first().ok_or_else(|| Error::internal("no column"))?.array, &wanted)
         };
@@ -94,18 +97,18 @@ impl ById {
     }
 }
 
-impl PhysicalExprAdapterFactory for ById {
+impl PhysicalExprAdapterFactory for FieldIdAdapter {
     fn create(&self, _: SchemaRef, file: SchemaRef) -> EngineResult<Arc<dyn PhysicalExprAdapter>> {
-        Ok(Arc::new(ById { table: self.table.clone(), file: file.fields().clone() }))
+        Ok(Arc::new(FieldIdAdapter { table: self.table.clone(), file: file.fields().clone() }))
     }
 }
 
-impl PhysicalExprAdapter for ById {
+impl PhysicalExprAdapter for FieldIdAdapter {
     fn rewrite(&self, expr: Arc<dyn PhysicalExpr>) -> EngineResult<Arc<dyn PhysicalExpr>> {
-        let one = |e: Arc<dyn PhysicalExpr>| match e.downcast_ref::<Column>() {
+        let adapt = |node: Arc<dyn PhysicalExpr>| match node.downcast_ref::<Column>() {
             Some(column) => Ok(Transformed::yes(self.column(column.name())?)),
-            None => Ok(Transformed::no(e)),
+            None => Ok(Transformed::no(node)),
         };
-        Ok(expr.transform_up(one)?.data)
+        Ok(expr.transform_up(adapt)?.data)
     }
 }

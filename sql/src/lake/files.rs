@@ -1,6 +1,6 @@
 //! A snapshot's data files, and what their manifests say of each column.
 
-use super::stores::Root;
+use super::stores::TableRoot;
 use crate::error::{Error, Result, fail};
 use crate::values::{Ty, Value, array_of};
 use bigdecimal::BigDecimal;
@@ -29,20 +29,26 @@ const AT_ONCE: usize = 8;
 
 type Files = Vec<Arc<DataFile>>;
 
-/// The files of manifests by their URIs, and about how many bytes that takes. A manifest never changes.
-pub struct Manifests(Mutex<(LruCache<String, Files>, usize)>);
+/// Reads manifests through a cache, which needs no check, because a manifest never changes.
+pub struct Manifests(Mutex<ManifestCache>);
+
+struct ManifestCache {
+    by_uri: LruCache<String, Files>,
+    bytes: usize,
+}
 
 impl Default for Manifests {
     fn default() -> Manifests {
-        Manifests(Mutex::new((LruCache::unbounded(), 0)))
+        Manifests(Mutex::new(ManifestCache { by_uri: LruCache::unbounded(), bytes: 0 }))
     }
 }
 
+/// A guess at the memory that a manifest's files take in the cache.
 fn bytes_of(files: &Files) -> usize {
     files.iter().map(|file| 1_000 + 200 * file.value_counts.len()).sum::<usize>() + 500
 }
 
-async fn fetch(root: &Root, uri: &str) -> Result<Bytes> {
+async fn fetch(root: &TableRoot, uri: &str) -> Result<Bytes> {
     let found = root.objects.get(&root.path(uri)?).await.map_err(DataFusionError::from)?;
     if found.meta.size > METADATA_BYTES_MAX {
         fail!(TOO_LARGE, "{uri} is larger than {METADATA_BYTES_MAX} bytes");
@@ -51,16 +57,21 @@ async fn fetch(root: &Root, uri: &str) -> Result<Bytes> {
 }
 
 impl Manifests {
-    async fn one(&self, root: &Root, uri: String) -> Result<Files> {
-        if let Some(known) = self.0.lock().0.get(&uri) {
+    async fn files_of_manifest(&self, root: &TableRoot, uri: String) -> Result<Files> {
+        if let Some(known) = self.0.lock().by_uri.get(&uri) {
             return Ok(known.clone());
         }
-        let entries =
-            manifest::read(&fetch(root, &uri).await?).map_err(|e| Error::internal(format!("{uri}: {e}")))?;
+
+        let entries = manifest::read(&fetch(root, &uri).await?)
+            .map_err(|error| Error::internal(format!("{uri}: {error}")))?;
         let files = Vec::from_iter(
-            entries.into_iter().filter(|e| e.status != Status::Deleted).map(|e| Arc::new(e.file)),
+            entries
+                .into_iter()
+                .filter(|entry| entry.status != Status::Deleted)
+                .map(|entry| Arc::new(entry.file)),
         );
-        let (cache, bytes) = &mut *self.0.lock();
+
+        let ManifestCache { by_uri: cache, bytes } = &mut *self.0.lock();
         *bytes += bytes_of(&files);
         *bytes -= cache.put(uri, files.clone()).as_ref().map_or(0, bytes_of);
         while *bytes > CACHED_BYTES_MAX
@@ -71,11 +82,15 @@ impl Manifests {
         Ok(files)
     }
 
-    /// Of the snapshot with this manifest list.
-    pub async fn files(&self, root: &Root, list: &str) -> Result<Files> {
-        let all = manifest::read_list(&fetch(root, list).await?)
-            .map_err(|e| Error::internal(format!("{list}: {e}")))?;
-        stream::iter(all).map(|manifest| self.one(root, manifest.path)).buffered(AT_ONCE).try_concat().await
+    /// The data files of the snapshot with this manifest list.
+    pub async fn files(&self, root: &TableRoot, list: &str) -> Result<Files> {
+        let manifests = manifest::read_list(&fetch(root, list).await?)
+            .map_err(|error| Error::internal(format!("{list}: {error}")))?;
+        stream::iter(manifests)
+            .map(|manifest| self.files_of_manifest(root, manifest.path))
+            .buffered(AT_ONCE)
+            .try_concat()
+            .await
     }
 }
 
@@ -94,12 +109,12 @@ pub fn bound<'a>(bounds: &'a BTreeMap<i32, Vec<u8>>, field: &Field) -> Option<Va
 }
 
 /// What DataFusion chooses files by.
-pub struct Bounds<'a> {
+pub struct FileBounds<'a> {
     pub files: &'a [Arc<DataFile>],
     pub fields: &'a Fields,
 }
 
-impl Bounds<'_> {
+impl FileBounds<'_> {
     fn field(&self, column: &Column) -> Option<&Field> {
         Some(&**self.fields.find(&column.name)?.1).filter(|field| !field.data_type().is_nested())
     }
@@ -109,14 +124,21 @@ impl Bounds<'_> {
         let [falses, trues] = [false, true].map(|value| {
             may_have(self.files.iter().map(|file| &**file), id_of(field), &BooleanArray::from(vec![value]))
         });
-        Arc::new(BooleanArray::from_iter(falses.into_iter().zip(trues).map(|(f, t)| (f != t).then_some(t))))
+        Arc::new(BooleanArray::from_iter(
+            falses
+                .into_iter()
+                .zip(trues)
+                .map(|(has_false, has_true)| (has_false != has_true).then_some(has_true)),
+        ))
     }
 
-    fn each(&self, column: &Column, side: fn(&DataFile) -> &BTreeMap<i32, Vec<u8>>) -> Option<ArrayRef> {
+    /// The lower or the upper bound of a column in each file, and null where it is unknown.
+    fn bounds(&self, column: &Column, side: fn(&DataFile) -> &BTreeMap<i32, Vec<u8>>) -> Option<ArrayRef> {
         let field = self.field(column)?;
         if *field.data_type() == DataType::Boolean {
             return Some(self.only_values(field));
         }
+
         array_of(
             Ty::of_arrow(field.data_type()),
             &Vec::from_iter(self.files.iter().map(|file| bound(side(file), field).unwrap_or_default())),
@@ -125,13 +147,13 @@ impl Bounds<'_> {
     }
 }
 
-impl PruningStatistics for Bounds<'_> {
+impl PruningStatistics for FileBounds<'_> {
     fn min_values(&self, column: &Column) -> Option<ArrayRef> {
-        self.each(column, |file| &file.lower)
+        self.bounds(column, |file| &file.lower)
     }
 
     fn max_values(&self, column: &Column) -> Option<ArrayRef> {
-        self.each(column, |file| &file.upper)
+        self.bounds(column, |file| &file.upper)
     }
 
     fn num_containers(&self) -> usize {
@@ -141,7 +163,7 @@ impl PruningStatistics for Bounds<'_> {
     fn null_counts(&self, column: &Column) -> Option<ArrayRef> {
         let id = id_of(self.field(column)?);
         Some(Arc::new(UInt64Array::from_iter(
-            self.files.iter().map(|file| file.null_counts.get(&id).map(|n| *n as u64)),
+            self.files.iter().map(|file| file.null_counts.get(&id).map(|count| *count as u64)),
         )))
     }
 
@@ -151,15 +173,18 @@ impl PruningStatistics for Bounds<'_> {
 
     /// Partition values rule out what bounds cannot: buckets, bytes and long texts.
     fn contained(&self, column: &Column, values: &HashSet<ScalarValue>) -> Option<BooleanArray> {
-        let (id, values) =
-            (id_of(self.field(column)?), ScalarValue::iter_to_array(values.iter().cloned()).ok()?);
+        let id = id_of(self.field(column)?);
+        let values = ScalarValue::iter_to_array(values.iter().cloned()).ok()?;
+
         // Partition values are found only for the types that the broker's columns have.
         let values = match values.data_type() {
             DataType::Utf8View => cast(&values, &DataType::Utf8).ok()?,
             DataType::BinaryView => cast(&values, &DataType::Binary).ok()?,
             _ => values,
         };
-        let each = may_have(self.files.iter().map(|file| &**file), id, &values);
-        Some(each.into_iter().map(|may| (!may).then_some(false)).collect())
+        let by_file = may_have(self.files.iter().map(|file| &**file), id, &values);
+
+        // `true` would claim that a file has only these values, so the answer is "no" or "unknown".
+        Some(by_file.into_iter().map(|may_match| (!may_match).then_some(false)).collect())
     }
 }

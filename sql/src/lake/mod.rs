@@ -76,25 +76,30 @@ pub struct Lake {
 
 /// The snapshot that `orders@..` means: by its id, or the one that was current at a time.
 fn snapshot_at<'a>(table: &'a TableMetadata, when: &str, clock: Clock) -> Result<&'a Snapshot> {
+    // Eight digits are a date, such as 20261218.
     let id = match when.parse::<i64>().ok().filter(|_| when.len() != 8) {
         Some(id) => Some(id),
         None => {
             let hint = "After the @ comes a snapshot's id, a time such as 2026-12-18T10:00:00Z, or lake.";
-            let ms =
-                text::parse(when, Ty::Timestamptz, clock).map_err(|e| e.with_hint(hint))?.int().unwrap_or(0)
-                    / 1_000;
+            let ms = text::parse(when, Ty::Timestamptz, clock)
+                .map_err(|error| error.with_hint(hint))?
+                .int()
+                .unwrap_or(0)
+                / 1_000;
             table.snapshot_log.iter().rfind(|entry| entry.timestamp_ms <= ms).map(|entry| entry.snapshot_id)
         }
     };
-    table.snapshots.iter().find(|s| Some(s.snapshot_id) == id).ok_or_else(|| {
+
+    table.snapshots.iter().find(|snapshot| Some(snapshot.snapshot_id) == id).ok_or_else(|| {
         let oldest = table
             .snapshot_log
             .first()
             .map(|entry| text::of(&(entry.timestamp_ms * 1_000).into(), Ty::Timestamptz, clock.zone));
         let error = Error::new(code::NO_TABLE, format!("the table has no snapshot for \"{when}\""));
-        oldest
-            .into_iter()
-            .fold(error, |error, oldest| error.with_hint(format!("Its history begins at {oldest}.")))
+        match oldest {
+            Some(oldest) => error.with_hint(format!("Its history begins at {oldest}.")),
+            None => error,
+        }
     })
 }
 
@@ -113,44 +118,57 @@ impl Lake {
     }
 
     /// The live table, or with `@` in the name a committed state.
-    pub async fn load(&self, login: &Login, whole: &str, clock: Clock) -> Result<Table> {
-        let (name, when) = whole.split_once('@').map_or((whole, None), |(name, when)| (name, Some(when)));
+    pub async fn load(&self, login: &Login, full_name: &str, clock: Clock) -> Result<Table> {
+        let (name, when) =
+            full_name.split_once('@').map_or((full_name, None), |(name, when)| (name, Some(when)));
         let missing = || Error::new(code::NO_TABLE, format!("relation \"{name}\" does not exist"));
+
+        // The name becomes part of a URL.
         if name.is_empty()
             || name.len() > 300
-            || !name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
+            || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
         {
             return Err(missing());
         }
+
         let place: &Place =
             self.place.get_or_try_init(|| self.broker.get(login, "/sql/v1/lake", &[])).await?;
+
+        // Iceberg's REST catalog joins the levels of a namespace with the unit separator.
         let namespace =
             if when.is_some() { &place.namespace } else { &place.live_namespace }.replace('\u{1f}', "%1F");
-        let Loaded { metadata, config } = match self
-            .broker
-            .get(login, &format!("/v1/namespaces/{namespace}/tables/{name}"), &[])
-            .await
-        {
-            Err(e) if e.code == code::NO_OBJECT && when.is_none() && e.message.contains("state table") => {
+        let path = format!("/v1/namespaces/{namespace}/tables/{name}");
+        let Loaded { metadata, config } = match self.broker.get(login, &path, &[]).await {
+            // A state table has no live form.
+            Err(error)
+                if error.code == code::NO_OBJECT
+                    && when.is_none()
+                    && error.message.contains("state table") =>
+            {
                 return Box::pin(self.load(login, &format!("{name}@lake"), clock)).await;
             }
-            Err(e) if e.code == code::NO_OBJECT => return Err(missing()),
-            Err(e) if e.code == code::FORBIDDEN => {
-                return Err(
-                    Error::new(e.code, format!("permission denied for table {name}")).with_hint(e.message)
-                );
+            Err(error) if error.code == code::NO_OBJECT => return Err(missing()),
+            Err(error) if error.code == code::FORBIDDEN => {
+                return Err(Error::new(error.code, format!("permission denied for table {name}"))
+                    .with_hint(error.message));
             }
-            Err(e) if e.code == code::UNAVAILABLE && when.is_none() && e.message.contains("live table") => {
-                return Err(e.with_hint(format!("\"{name}@lake\" has the committed rows.")));
+            Err(error)
+                if error.code == code::UNAVAILABLE
+                    && when.is_none()
+                    && error.message.contains("live table") =>
+            {
+                return Err(error.with_hint(format!("\"{name}@lake\" has the committed rows.")));
             }
             loaded => loaded?,
         };
+
         let (snapshot, schema) = match when {
             None | Some("lake") => (metadata.current(), metadata.current_schema()),
             Some(when) => {
                 let snapshot = snapshot_at(&metadata, when, clock)?;
-                let own = metadata.schemas.iter().find(|schema| schema["schema-id"] == snapshot.schema_id);
-                (Some(snapshot), own.or(metadata.current_schema()))
+                let its_schema =
+                    metadata.schemas.iter().find(|schema| schema["schema-id"] == snapshot.schema_id);
+                (Some(snapshot), its_schema.or(metadata.current_schema()))
             }
         };
         let Some(fields) = schema.and_then(|schema| schema::fields(schema.get("fields")?.as_array()?)) else {
@@ -159,6 +177,7 @@ impl Lake {
                 "the table {name} has a column of an unknown type: is the broker of a later version?"
             );
         };
+
         let root = self.stores.root(place, &metadata.location, &config).await?;
         Ok(Table::new(&metadata, snapshot, fields, root, self.manifests.clone()))
     }

@@ -1,9 +1,9 @@
 //! One state of a table, as DataFusion reads it: files are chosen by their manifests, and row groups and pages by their footers.
 
-use super::field_ids::ById;
-use super::files::{Bounds, Manifests, bound};
-use super::schema::plain;
-use super::stores::Root;
+use super::field_ids::FieldIdAdapter;
+use super::files::{FileBounds, Manifests, bound};
+use super::schema::without_ids;
+use super::stores::TableRoot;
 use crate::error::Result;
 use crate::values::{Ty, Value, array_of};
 use async_trait::async_trait;
@@ -47,7 +47,7 @@ pub struct Table {
     /// With their ids.
     fields: Fields,
     schema: SchemaRef,
-    root: Root,
+    root: TableRoot,
     manifests: Arc<Manifests>,
 }
 
@@ -57,7 +57,7 @@ impl std::fmt::Debug for Table {
     }
 }
 
-/// As stored.
+/// The bytes of these columns in these files, as stored.
 fn bytes_of(files: &[Arc<DataFile>], fields: &Fields) -> usize {
     let ids = ids(fields);
     files.iter().flat_map(|file| ids.iter().filter_map(|id| file.column_sizes.get(id))).sum::<i64>() as usize
@@ -66,13 +66,14 @@ fn bytes_of(files: &[Arc<DataFile>], fields: &Fields) -> usize {
 /// Only for guesses at the sizes of joins.
 fn column_statistics(files: &[Arc<DataFile>], field: &Field, rows: usize) -> ColumnStatistics {
     let ty = Ty::of_arrow(field.data_type());
-    let guess = |v: Option<Value<'_>>| {
+    let guess = |value: Option<Value<'_>>| {
         // DataFusion counts the integers between the bounds, and fails the query if those are all 2^64.
-        let one = v
-            .filter(|v| !ty.is_text() && !matches!(v, Value::Int(i64::MIN)))
-            .and_then(|v| ScalarValue::try_from_array(&array_of(ty, &[v]).ok()?, 0).ok());
-        one.map_or(Precision::Absent, Precision::Inexact)
+        let scalar = value
+            .filter(|value| !ty.is_text() && !matches!(value, Value::Int(i64::MIN)))
+            .and_then(|value| ScalarValue::try_from_array(&array_of(ty, &[value]).ok()?, 0).ok());
+        scalar.map_or(Precision::Absent, Precision::Inexact)
     };
+
     ColumnStatistics {
         min_value: guess(files.iter().filter_map(|file| bound(&file.lower, field)).min_by(Value::compare)),
         max_value: guess(files.iter().filter_map(|file| bound(&file.upper, field)).max_by(Value::compare)),
@@ -86,7 +87,7 @@ impl Table {
         metadata: &TableMetadata,
         snapshot: Option<&Snapshot>,
         fields: Fields,
-        root: Root,
+        root: TableRoot,
         manifests: Arc<Manifests>,
     ) -> Table {
         let property = |name| metadata.properties.get(name).cloned().unwrap_or_default();
@@ -98,26 +99,28 @@ impl Table {
             row_bytes: 0.into(),
             chosen_bytes: 0.into(),
             manifest_list: snapshot.map(|snapshot| snapshot.manifest_list.clone()),
-            schema: Arc::new(Schema::new(Fields::from_iter(fields.iter().map(|field| plain(field))))),
+            schema: Arc::new(Schema::new(Fields::from_iter(fields.iter().map(|field| without_ids(field))))),
             fields,
             root,
             manifests,
         }
     }
 
-    /// The oldest first, so that a small table comes out in the order of its records.
-    async fn chosen(&self, session: &dyn Session, filters: &[Expr]) -> Result<Vec<Arc<DataFile>>> {
+    /// The files that may have rows for the filters. The oldest come first, so that a small table comes out
+    /// in the order of its records.
+    async fn choose_files(&self, session: &dyn Session, filters: &[Expr]) -> Result<Vec<Arc<DataFile>>> {
         let Some(list) = &self.manifest_list else { return Ok(Vec::new()) };
         let mut files = self.manifests.files(&self.root, list).await?;
         for filter in filters {
             // A filter that cannot prune keeps all files: a subquery's value is not known yet, and DataFusion fails at `LIKE 'a%'`.
             let keeps = session.create_physical_expr(filter.clone(), &self.columns()).and_then(|condition| {
                 PruningPredicate::try_new(condition, self.schema.clone())?
-                    .prune(&Bounds { files: &files, fields: &self.fields })
+                    .prune(&FileBounds { files: &files, fields: &self.fields })
             });
             let mut keeps = keeps.unwrap_or_default().into_iter();
             files.retain(|_| keeps.next().unwrap_or(true));
         }
+
         let order = [APPEND_TIME, OFFSET].map(id_by_name);
         files.sort_by_cached_key(|file| {
             order.map(|id| {
@@ -146,22 +149,28 @@ impl Table {
         &self,
         session: &dyn Session,
         files: &[Arc<DataFile>],
-        read: &Fields,
+        read_fields: &Fields,
     ) -> Result<usize> {
-        let ids = ids(&read
+        // Only columns without a fixed width can make a row large.
+        let ids = ids(&read_fields
             .iter()
             .filter(|field| field.data_type().primitive_width().is_none())
             .cloned()
             .collect());
-        let per_row = |n: i64, file: &DataFile| (i128::from(n) << 32) / i128::from(file.rows.max(1));
+
+        // Large rows show as many bytes for each row or, if they compress well, as many row groups. The shift
+        // keeps fractions.
+        let per_row =
+            |amount: i64, file: &DataFile| (i128::from(amount) << 32) / i128::from(file.rows.max(1));
         let samples = [
             files.iter().max_by_key(|file| per_row(file.bytes, file)),
             files.iter().max_by_key(|file| per_row(file.splits.len() as i64 - 1, file)),
         ];
+
         let mut largest = 0;
         for file in samples.into_iter().flatten().filter(|_| !ids.is_empty()) {
-            let (object, cache) =
-                (self.object(file)?, session.runtime_env().cache_manager.get_file_metadata_cache());
+            let object = self.object(file)?;
+            let cache = session.runtime_env().cache_manager.get_file_metadata_cache();
             let reader = DFParquetMetadata::new(&*self.root.objects, &object)
                 .with_metadata_size_hint(Some(FOOTER_BYTES));
             for group in reader.with_file_metadata_cache(Some(cache)).fetch_metadata().await?.row_groups() {
@@ -200,17 +209,27 @@ impl TableProvider for Table {
         filters: &[Expr],
         limit: Option<usize>,
     ) -> EngineResult<Arc<dyn ExecutionPlan>> {
-        let (files, is_read) = (self.chosen(session, filters).await?, |n: usize| {
-            projection.is_none_or(|wanted| wanted.contains(&n))
-        });
-        let read = Fields::from_iter(
-            self.fields.iter().enumerate().filter(|(n, _)| is_read(*n)).map(|(_, field)| field.clone()),
+        let files = self.choose_files(session, filters).await?;
+        let is_read = |index: usize| projection.is_none_or(|wanted| wanted.contains(&index));
+        let read_fields = Fields::from_iter(
+            self.fields
+                .iter()
+                .enumerate()
+                .filter(|(index, _)| is_read(*index))
+                .map(|(_, field)| field.clone()),
         );
-        let (rows, bytes) = (files.iter().map(|file| file.rows as usize).sum(), bytes_of(&files, &read));
-        self.row_bytes.fetch_max(self.row_bytes(session, &files, &read).await?, Relaxed);
+
+        let rows = files.iter().map(|file| file.rows as usize).sum();
+        let bytes = bytes_of(&files, &read_fields);
+        self.row_bytes.fetch_max(self.row_bytes(session, &files, &read_fields).await?, Relaxed);
         self.chosen_bytes.fetch_add(bytes, Relaxed);
-        let of_column = |(n, field): (usize, &Arc<Field>)| {
-            if is_read(n) { column_statistics(&files, field, rows) } else { ColumnStatistics::new_unknown() }
+
+        let of_column = |(index, field): (usize, &Arc<Field>)| {
+            if is_read(index) {
+                column_statistics(&files, field, rows)
+            } else {
+                ColumnStatistics::new_unknown()
+            }
         };
         let column_statistics = Vec::from_iter(self.fields.iter().enumerate().map(of_column));
         let total_byte_size = Precision::Inexact(
@@ -220,8 +239,10 @@ impl TableProvider for Table {
         // Filtering before the other columns are decoded pays only if those are most of the bytes.
         let filtered =
             BTreeSet::from_iter(filters.iter().flat_map(Expr::column_refs).map(|column| &column.name));
-        let filtered_bytes =
-            bytes_of(&files, &read.iter().filter(|field| filtered.contains(field.name())).cloned().collect());
+        let filtered_bytes = bytes_of(
+            &files,
+            &read_fields.iter().filter(|field| filtered.contains(field.name())).cloned().collect(),
+        );
         let reader = CachedParquetFileReaderFactory::new(
             self.root.objects.clone(),
             session.runtime_env().cache_manager.get_file_metadata_cache(),
@@ -233,17 +254,19 @@ impl TableProvider for Table {
             .with_bloom_filter_on_read(false)
             .with_pushdown_filters(!filters.is_empty() && bytes > 8 * filtered_bytes);
 
-        let all = FileGroup::new(
+        let whole_group = FileGroup::new(
             files
                 .iter()
                 .map(|file| self.object(file).map(PartitionedFile::new_from_meta))
                 .collect::<Result<_>>()?,
         );
-        let groups = if self.root.is_remote() && all.len() > REMOTE_STREAMS {
-            all.split_files(REMOTE_STREAMS)
+        let groups = if self.root.is_remote() && whole_group.len() > REMOTE_STREAMS {
+            whole_group.split_files(REMOTE_STREAMS)
         } else {
-            vec![all]
+            vec![whole_group]
         };
+
+        // The store that is named here is not used, because the reader has its own.
         let config = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), Arc::new(source))
             .with_file_groups(groups)
             .with_statistics(Statistics {
@@ -253,7 +276,10 @@ impl TableProvider for Table {
             })
             .with_projection_indices(projection.cloned())?
             .with_limit(limit)
-            .with_expr_adapter(Some(Arc::new(ById { table: self.fields.clone(), file: Fields::empty() })));
+            .with_expr_adapter(Some(Arc::new(FieldIdAdapter {
+                table: self.fields.clone(),
+                file: Fields::empty(),
+            })));
         Ok(DataSourceExec::from_data_source(config.build()))
     }
 }

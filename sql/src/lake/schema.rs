@@ -8,24 +8,28 @@ use serde_json::Value;
 /// Arrow's key for a Parquet field id.
 const FIELD_ID: &str = "PARQUET:field_id";
 
-fn field(name: &str, id: &Value, of: &Value) -> Option<Field> {
+fn field(name: &str, id: &Value, iceberg_type: &Value) -> Option<Field> {
     Some(
-        Field::new(name, data_type(of)?, true)
+        Field::new(name, data_type(iceberg_type)?, true)
             .with_metadata([(FIELD_ID.to_string(), id.as_i64()?.to_string())].into()),
     )
 }
 
-fn data_type(of: &Value) -> Option<DataType> {
-    let ty = match of.get("type").unwrap_or(of).as_str()? {
-        "struct" => return Some(DataType::Struct(fields(of.get("fields")?.as_array()?)?)),
+/// A nested type is an object, and any other a name, which is read as PostgreSQL's name for it.
+fn data_type(iceberg_type: &Value) -> Option<DataType> {
+    let ty = match iceberg_type.get("type").unwrap_or(iceberg_type).as_str()? {
+        "struct" => return Some(DataType::Struct(fields(iceberg_type.get("fields")?.as_array()?)?)),
         "list" => {
-            return Some(DataType::List(field("item", of.get("element-id")?, of.get("element")?)?.into()));
+            return Some(DataType::List(
+                field("item", iceberg_type.get("element-id")?, iceberg_type.get("element")?)?.into(),
+            ));
         }
         "map" => {
-            let key = field("key", of.get("key-id")?, of.get("key")?)?.with_nullable(false);
+            let key =
+                field("key", iceberg_type.get("key-id")?, iceberg_type.get("key")?)?.with_nullable(false);
             let entry = Field::new_struct(
                 "entries",
-                vec![key, field("value", of.get("value-id")?, of.get("value")?)?],
+                vec![key, field("value", iceberg_type.get("value-id")?, iceberg_type.get("value")?)?],
                 false,
             );
             return Some(DataType::Map(entry.into(), false));
@@ -41,25 +45,31 @@ fn data_type(of: &Value) -> Option<DataType> {
 }
 
 /// All are nullable, because a file may lack any. `None` if a type is unknown.
-pub fn fields(all: &[Value]) -> Option<Fields> {
-    all.iter().map(|one| field(one.get("name")?.as_str()?, one.get("id")?, one.get("type")?)).collect()
+pub fn fields(columns: &[Value]) -> Option<Fields> {
+    columns
+        .iter()
+        .map(|column| field(column.get("name")?.as_str()?, column.get("id")?, column.get("type")?))
+        .collect()
 }
 
 /// Without the ids in it, which DataFusion would take for a difference between types.
-pub fn plain(field: &Field) -> Field {
+pub fn without_ids(field: &Field) -> Field {
     let data_type = match field.data_type() {
-        DataType::Struct(all) => DataType::Struct(all.iter().map(|one| plain(one)).collect()),
-        DataType::List(item) => DataType::List(plain(item).into()),
-        DataType::Map(entry, is_sorted) => DataType::Map(plain(entry).into(), *is_sorted),
+        DataType::Struct(children) => {
+            DataType::Struct(children.iter().map(|child| without_ids(child)).collect())
+        }
+        DataType::List(item) => DataType::List(without_ids(item).into()),
+        DataType::Map(entry, is_sorted) => DataType::Map(without_ids(entry).into(), *is_sorted),
         other => other.clone(),
     };
     Field::new(field.name(), data_type, field.is_nullable())
 }
 
-pub fn attributes<'a>(all: impl Iterator<Item = &'a Value>) -> Vec<Attribute> {
-    let one = |json: &Value| {
-        let (name, comment) =
-            (json.get("name")?.as_str()?.into(), json.get("doc").and_then(Value::as_str).map(String::from));
+/// The columns for the catalog, without those of unknown types.
+pub fn attributes<'a>(columns: impl Iterator<Item = &'a Value>) -> Vec<Attribute> {
+    let attribute = |json: &Value| {
+        let name = json.get("name")?.as_str()?.into();
+        let comment = json.get("doc").and_then(Value::as_str).map(String::from);
         Some(Attribute {
             name,
             ty: Ty::of_arrow(&data_type(json.get("type")?)?),
@@ -67,5 +77,5 @@ pub fn attributes<'a>(all: impl Iterator<Item = &'a Value>) -> Vec<Attribute> {
             comment,
         })
     };
-    all.filter_map(one).collect()
+    columns.filter_map(attribute).collect()
 }

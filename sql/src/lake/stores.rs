@@ -13,7 +13,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use tiering::store::{Environment, S3Config, Store, bucket_of};
 
-/// Each has a thread. There are several only with keys for single tables.
+/// The buckets that stay open. Each has a thread, and there are several only with keys for single tables.
 const OPEN_MAX: NonZeroUsize = NonZeroUsize::MIN.saturating_add(31);
 
 /// The `lake.s3.*` of the broker that has started this process, by Iceberg's names. What it lacks is in the shared environment.
@@ -22,7 +22,7 @@ pub struct OwnStore(BTreeMap<String, String>);
 
 /// A table's place in a store.
 #[derive(Clone)]
-pub struct Root {
+pub struct TableRoot {
     pub objects: Arc<dyn ObjectStore>,
     /// Keeps the bucket's connections alive. `None` for a folder.
     bucket: Option<Arc<Store>>,
@@ -31,7 +31,7 @@ pub struct Root {
     table: String,
 }
 
-impl Root {
+impl TableRoot {
     pub fn is_remote(&self) -> bool {
         self.bucket.is_some()
     }
@@ -54,12 +54,14 @@ fn open(warehouse: &str, settings: &BTreeMap<String, String>) -> Result<Store, t
     let mut config = S3Config {
         endpoint: get("s3.endpoint"),
         region: get("s3.region"),
-        path_style: get("s3.path-style-access").map(|is| is == "true"),
+        path_style: get("s3.path-style-access").map(|flag| flag == "true"),
         ..S3Config::default()
     };
     let mut variables = BTreeMap::from_iter(
         Environment::of_process().iter().map(|(name, value)| (name.to_string(), value.to_string())),
     );
+
+    // The config has no place for a session token, so a temporary key goes in as variables.
     match (get("s3.access-key-id"), get("s3.secret-access-key"), get("s3.session-token")) {
         (Some(id), Some(secret), Some(token)) => {
             variables.extend([
@@ -68,8 +70,12 @@ fn open(warehouse: &str, settings: &BTreeMap<String, String>) -> Result<Store, t
                 ("AWS_SESSION_TOKEN".into(), token),
             ]);
         }
-        (id, secret, _) => (config.access_key_id, config.secret_access_key) = (id, secret),
+        (id, secret, _) => {
+            config.access_key_id = id;
+            config.secret_access_key = secret;
+        }
     }
+
     let bucket =
         bucket_of(warehouse).unwrap_or_else(|| Err(tiering::store::StoreError::NotOurs(warehouse.into())))?;
     // Its remarks are for a broker, which keeps its key for good.
@@ -89,43 +95,48 @@ impl Stores {
         place: &Place,
         location: &str,
         config: &BTreeMap<String, String>,
-    ) -> Result<Root> {
+    ) -> Result<TableRoot> {
         let table = location.to_string();
         // A table is at <root>/<namespace>/<name>. In a drill on a copy of a lake, that root is the original's, which is not read.
         let named_root = location.rsplitn(3, '/').nth(2).unwrap_or_default();
+
         if let Some(lake) = place.warehouse.strip_prefix("file://") {
             let lake = named_root.strip_prefix("file://").filter(|_| !place.is_drill).unwrap_or(lake);
             let folder = format!("{lake}{}", location.strip_prefix(named_root).unwrap_or_default());
-            if let Err(e) = std::fs::read_dir(&folder) {
+            if let Err(error) = std::fs::read_dir(&folder) {
                 fail!(
                     UNAVAILABLE,
-                    "the table's folder {folder} cannot be read here: {e}. Run this on the machine that has the lake, as a user who may read it"
+                    "the table's folder {folder} cannot be read here: {error}. Run this on the machine that has the lake, as a user who may read it"
                 );
             }
+
             let objects =
-                LocalFileSystem::new_with_prefix(lake).map_err(|e| Error::internal(e.to_string()))?;
-            return Ok(Root { objects: Arc::new(objects), bucket: None, store: named_root.into(), table });
+                LocalFileSystem::new_with_prefix(lake).map_err(|error| Error::internal(error.to_string()))?;
+            return Ok(TableRoot {
+                objects: Arc::new(objects),
+                bucket: None,
+                store: named_root.into(),
+                table,
+            });
         }
-        let settings = self.own.clone().map_or_else(
-            || {
-                place
-                    .settings
-                    .clone()
-                    .into_iter()
-                    .chain(config.clone())
-                    .filter(|(name, _)| name.starts_with("s3."))
-                    .collect()
-            },
-            |own| own.0,
-        );
-        let failed = |e| Error::new(code::UNAVAILABLE, format!("the lake's store cannot be opened: {e}"));
+
+        let settings: BTreeMap<_, _> = match &self.own {
+            Some(OwnStore(settings)) => settings.clone(),
+            None => {
+                let offered = place.settings.clone().into_iter().chain(config.clone());
+                offered.filter(|(name, _)| name.starts_with("s3.")).collect()
+            }
+        };
+
+        let failed =
+            |error| Error::new(code::UNAVAILABLE, format!("the lake's store cannot be opened: {error}"));
         let bucket = self
             .open
             .lock()
             .try_get_or_insert(settings.clone(), || open(&place.warehouse, &settings).map(Arc::new))
             .map_err(failed)?
             .clone();
-        Ok(Root {
+        Ok(TableRoot {
             objects: bucket.reader().await.map_err(failed)?,
             store: named_root.into(),
             bucket: Some(bucket),

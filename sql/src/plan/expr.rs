@@ -1,7 +1,7 @@
 //! Reads an expression: each form of SQL becomes a call, an operator or a CASE.
 
 use super::names::place;
-use super::{Frame, Planner, Typed, nodes, typed};
+use super::{Planner, QueryFrame, TypedExpr, nodes, typed};
 use crate::error::{Error, Result, fail};
 use crate::values::interval::Interval;
 use crate::values::{Ty, Value, numeric};
@@ -20,92 +20,118 @@ pub fn trim_function(side: Option<&TrimWhereField>) -> &'static str {
 }
 
 /// Without the brackets around it.
-pub fn bare(mut e: &ast::Expr) -> &ast::Expr {
-    while let ast::Expr::Nested(inner) = e {
-        e = inner;
+pub fn without_brackets(mut node: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) = node {
+        node = inner;
     }
-    e
+    node
 }
 
 /// The parts of `a AND b AND c`, without recursion, because tools write thousands.
-pub fn terms<'e>(e: &'e ast::Expr, joint: &BinaryOperator) -> Vec<&'e ast::Expr> {
-    let (mut all, mut open) = (Vec::new(), vec![e]);
-    while let Some(e) = open.pop() {
-        match bare(e) {
-            ast::Expr::BinaryOp { left, op, right } if op == joint => open.extend([&**right, &**left]),
-            other => all.push(other),
+pub fn terms<'e>(node: &'e ast::Expr, connective: &BinaryOperator) -> Vec<&'e ast::Expr> {
+    let mut found = Vec::new();
+    let mut pending = vec![node];
+    while let Some(node) = pending.pop() {
+        match without_brackets(node) {
+            ast::Expr::BinaryOp { left, op, right } if op == connective => {
+                pending.extend([&**right, &**left])
+            }
+            other => found.push(other),
         }
     }
-    all
+    found
 }
 
-fn number(digits: &str) -> Result<Typed> {
+/// A numeric constant, in the narrowest of `integer`, `bigint` and `numeric` that holds it.
+fn number(digits: &str) -> Result<TypedExpr> {
     match digits.parse::<i64>() {
-        Ok(n) => Typed::exactly(&Value::Int(n), if i32::try_from(n).is_ok() { Ty::Int4 } else { Ty::Int8 }),
+        Ok(integer) => TypedExpr::exactly(
+            &Value::Int(integer),
+            if i32::try_from(integer).is_ok() { Ty::Int4 } else { Ty::Int8 },
+        ),
         // Beyond the digits of `numeric`, such a number is mostly meant for a double.
         Err(_) => match numeric::parse(digits)? {
-            v if v.fractional_digit_count() > numeric::SCALE || numeric::wide(&v).is_none() => {
-                Typed::exactly(&numeric::to_float(&v).into(), Ty::Float8)
+            decimal
+                if decimal.fractional_digit_count() > numeric::SCALE || numeric::wide(&decimal).is_none() =>
+            {
+                TypedExpr::exactly(&numeric::to_float(&decimal).into(), Ty::Float8)
             }
-            v => Typed::of(&v.into(), Ty::Numeric),
+            decimal => TypedExpr::of(&decimal.into(), Ty::Numeric),
         },
     }
 }
 
-fn negated(is_negated: bool, value: Typed) -> Typed {
-    if is_negated { Typed::boolean(!value.expr) } else { value }
+fn negated(is_negated: bool, value: TypedExpr) -> TypedExpr {
+    if is_negated { TypedExpr::boolean(!value.expr) } else { value }
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn expr(&mut self, e: &'a ast::Expr) -> Result<Typed> {
-        let read = self.deeper(|p| p.any_expr(e)).map_err(|error| error.at(place(e)))?;
-        self.steps += self.size(&read.expr)?.nodes / 16;
-        Ok(read)
+    /// Plans an expression, gives its errors a place, and counts its size as work.
+    pub(super) fn expr(&mut self, node: &'a ast::Expr) -> Result<TypedExpr> {
+        let value =
+            self.with_depth_limit(|planner| planner.any_expr(node)).map_err(|error| error.at(place(node)))?;
+        self.steps += self.size(&value.expr)?.nodes / 16;
+        Ok(value)
     }
 
-    pub(super) fn exprs(&mut self, all: impl IntoIterator<Item = &'a ast::Expr>) -> Result<Vec<Typed>> {
-        all.into_iter().map(|e| self.expr(e)).collect()
+    pub(super) fn exprs(
+        &mut self,
+        written: impl IntoIterator<Item = &'a ast::Expr>,
+    ) -> Result<Vec<TypedExpr>> {
+        written.into_iter().map(|node| self.expr(node)).collect()
     }
 
-    pub(super) fn condition(&mut self, e: &'a ast::Expr, what: &str) -> Result<Expr> {
-        let value = self.expr(e)?;
-        Ok(self.coerce(value, Ty::Bool, what).map_err(|error| error.at(place(e)))?.expr)
+    /// An expression that must be boolean. `what` names the clause for the error.
+    pub(super) fn condition(&mut self, node: &'a ast::Expr, what: &str) -> Result<Expr> {
+        let value = self.expr(node)?;
+        Ok(self.coerce(value, Ty::Bool, what).map_err(|error| error.at(place(node)))?.expr)
     }
 
     /// An expression that sees no table of its own.
-    pub(super) fn constant(&mut self, e: &'a ast::Expr, clause: &'static str) -> Result<Typed> {
-        Ok(self.within(Frame { plain: Some(clause), ..Frame::default() }, |p| p.expr(e))?.0)
+    pub(super) fn constant(&mut self, node: &'a ast::Expr, clause: &'static str) -> Result<TypedExpr> {
+        Ok(self
+            .within_frame(QueryFrame { scalar_clause: Some(clause), ..QueryFrame::default() }, |planner| {
+                planner.expr(node)
+            })?
+            .0)
     }
 
-    fn literal(&mut self, value: &ast::Value) -> Result<Typed> {
+    fn literal(&mut self, value: &ast::Value) -> Result<TypedExpr> {
         use ast::Value::*;
         match value {
             Number(digits, _) => number(digits),
-            Boolean(v) => Ok(Typed::boolean(lit(*v))),
-            Null => Ok(Typed::null(Ty::Unknown)),
+            Boolean(truth) => Ok(TypedExpr::boolean(lit(*truth))),
+            Null => Ok(TypedExpr::null(Ty::Unknown)),
             SingleQuotedString(text)
             | EscapedStringLiteral(text)
             | UnicodeStringLiteral(text)
             | NationalStringLiteral(text) => {
                 self.row_bytes += text.len();
-                Ok(Typed::text(text, Ty::Unknown))
+                Ok(TypedExpr::text(text, Ty::Unknown))
             }
             DollarQuotedString(quoted) => self.literal(&SingleQuotedString(quoted.value.clone())),
             Placeholder(text) => {
-                let index = text.strip_prefix('$').and_then(|n| n.parse::<usize>().ok()?.checked_sub(1));
-                let Some((index, value)) = index.and_then(|n| Some((n, self.cx.parameters.get(n)?))) else {
+                let index =
+                    text.strip_prefix('$').and_then(|index| index.parse::<usize>().ok()?.checked_sub(1));
+                let Some((index, value)) =
+                    index.and_then(|index| Some((index, self.context.parameters.get(index)?)))
+                else {
                     fail!(NO_PARAMETER, "there is no parameter {text}")
                 };
-                self.row_bytes += value.expr.as_literal().map_or(0, |v| v.size() / 2);
-                Ok(self.parameters.get(&index).map_or_else(|| value.clone(), |ty| Typed::null(*ty)))
+                self.row_bytes += value.expr.as_literal().map_or(0, |literal| literal.size() / 2);
+
+                // An earlier use may have given an untyped parameter its type.
+                Ok(self.parameters.get(&index).map_or_else(|| value.clone(), |ty| TypedExpr::null(*ty)))
             }
             other => Err(Error::unsupported(format!("the constant {other}"))),
         }
     }
 
-    fn cast_to(&mut self, value: Typed, written: &DataType) -> Result<Typed> {
+    /// A cast as it is written. One to `varchar(n)` or `char(n)` also cuts the text.
+    fn cast_to(&mut self, value: TypedExpr, written: &DataType) -> Result<TypedExpr> {
         let ty = typed::type_of(written)?;
-        let done = if ty == Ty::Numeric { self.as_numeric(value)? } else { self.cast(value, ty)? };
+        let converted = if ty == Ty::Numeric { self.as_numeric(value)? } else { self.cast(value, ty)? };
+
         let length = match written {
             DataType::Char(None) | DataType::Character(None) => 1,
             DataType::Varchar(Some(length))
@@ -114,28 +140,23 @@ impl<'a> Planner<'a> {
             | DataType::Character(Some(length)) => {
                 if let CharacterLength::IntegerLength { length, .. } = length { *length } else { u64::MAX }
             }
-            _ => return Ok(done),
+            _ => return Ok(converted),
         };
-        Ok(Typed {
-            ty,
-            ..self.function(
-                "left",
-                vec![done, Typed::exactly(&Value::Int(length.min(1 << 40) as i64), Ty::Int8)?],
-            )?
-        })
+
+        let length = TypedExpr::exactly(&Value::Int(length.min(1 << 40) as i64), Ty::Int8)?;
+        let cut = self.function("left", vec![converted, length])?;
+        Ok(TypedExpr { ty, ..cut })
     }
 
-    fn interval(&mut self, written: &'a ast::Interval) -> Result<Typed> {
+    fn interval(&mut self, written: &'a ast::Interval) -> Result<TypedExpr> {
         let value = self.expr(&written.value)?;
         match (&written.leading_field, value.constant()) {
             _ if written.last_field.is_some() => Err(Error::unsupported("an interval with TO")),
             (None, _) => self.cast(value, Ty::Interval),
             (Some(unit), Some(count)) => {
-                let count = crate::values::text::of(&count, value.ty, self.cx.env.clock.zone);
-                Typed::exactly(
-                    &Interval::parse(&count, &unit.to_string().to_lowercase())?.into(),
-                    Ty::Interval,
-                )
+                let count = crate::values::text::of(&count, value.ty, self.context.env.clock.zone);
+                let interval = Interval::parse(&count, &unit.to_string().to_lowercase())?;
+                TypedExpr::exactly(&interval.into(), Ty::Interval)
             }
             _ => {
                 Err(Error::unsupported("an interval of a column")
@@ -149,32 +170,39 @@ impl<'a> Planner<'a> {
         operand: Option<&'a ast::Expr>,
         arms: &'a [ast::CaseWhen],
         otherwise: Option<&'a ast::Expr>,
-    ) -> Result<Typed> {
-        let (operand, mut whens) = (operand.map(|e| self.expr(e)).transpose()?, Vec::new());
+    ) -> Result<TypedExpr> {
+        let operand = operand.map(|node| self.expr(node)).transpose()?;
+        let mut whens = Vec::new();
         for arm in arms {
             whens.push(match &operand {
                 Some(operand) => {
-                    self.expr(&arm.condition)
-                        .and_then(|other| self.operator("=", operand.clone(), other))?
-                        .expr
+                    let other = self.expr(&arm.condition)?;
+                    self.operator("=", operand.clone(), other)?.expr
                 }
                 None => self.condition(&arm.condition, "CASE/WHEN")?,
             });
         }
+
         let results = self.exprs(arms.iter().map(|arm| &arm.result).chain(otherwise))?;
         let (mut results, ty) = self.unify(results, "CASE")?;
-        let otherwise = otherwise.and_then(|_| results.pop()).unwrap_or(Typed::null(ty).expr);
+        let otherwise = otherwise.and_then(|_| results.pop()).unwrap_or(TypedExpr::null(ty).expr);
         let case = if ty == Ty::Bool { nodes::boolean_case } else { nodes::case };
-        Ok(Typed { expr: case(whens.into_iter().zip(results).collect(), otherwise), ty })
+        Ok(TypedExpr { expr: case(whens.into_iter().zip(results).collect(), otherwise), ty })
     }
 
-    fn accessed(&mut self, root: &'a ast::Expr, chain: &'a [AccessExpr]) -> Result<Typed> {
-        let word = |e: &'a ast::Expr| if let ast::Expr::Identifier(word) = e { Some(word) } else { None };
-        let dotted =
-            chain.iter().map_while(|access| if let AccessExpr::Dot(e) = access { word(e) } else { None });
+    /// Fields, subscripts and slices, as in `t.a.b[1]`.
+    fn access_chain(&mut self, root: &'a ast::Expr, chain: &'a [AccessExpr]) -> Result<TypedExpr> {
+        // The parser cannot tell `table.column` from `column.field`, so all leading words are resolved
+        // together.
+        let word =
+            |node: &'a ast::Expr| if let ast::Expr::Identifier(word) = node { Some(word) } else { None };
+        let dotted = chain
+            .iter()
+            .map_while(|access| if let AccessExpr::Dot(node) = access { word(node) } else { None });
         let parts =
             Vec::from_iter(word(root).map(|first| [first].into_iter().chain(dotted)).into_iter().flatten());
         let mut value = if parts.is_empty() { self.expr(root)? } else { self.column(&parts)? };
+
         for access in chain.iter().skip(parts.len().saturating_sub(1)) {
             value = match access {
                 AccessExpr::Dot(ast::Expr::Identifier(field)) => {
@@ -185,8 +213,9 @@ impl<'a> Planner<'a> {
                     self.operator(if value.ty == Ty::Jsonb { "->" } else { "[]" }, value, index)?
                 }
                 AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }) => {
-                    let mut bound =
-                        |e: &'a Option<_>, usual| e.as_ref().map_or_else(|| number(usual), |e| self.expr(e));
+                    let mut bound = |node: &'a Option<_>, default| {
+                        node.as_ref().map_or_else(|| number(default), |node| self.expr(node))
+                    };
                     let args = vec![value, bound(lower_bound, "1")?, bound(upper_bound, "2000000000")?];
                     self.function("[:]", args)?
                 }
@@ -197,17 +226,17 @@ impl<'a> Planner<'a> {
         Ok(value)
     }
 
-    fn call_with(&mut self, name: &str, args: impl IntoIterator<Item = &'a ast::Expr>) -> Result<Typed> {
+    fn call_with(&mut self, name: &str, args: impl IntoIterator<Item = &'a ast::Expr>) -> Result<TypedExpr> {
         let args = self.exprs(args)?;
         self.function(name, args)
     }
 
     /// The functions that SQL writes with keywords.
-    fn worded(&mut self, e: &'a ast::Expr) -> Result<Typed> {
+    fn keyword_function(&mut self, node: &'a ast::Expr) -> Result<TypedExpr> {
         use ast::Expr::*;
-        match e {
+        match node {
             Extract { field, expr, .. } => {
-                let args = vec![Typed::text(&field.to_string(), Ty::Text), self.expr(expr)?];
+                let args = vec![TypedExpr::text(&field.to_string(), Ty::Text), self.expr(expr)?];
                 self.function("extract", args)
             }
             Ceil { expr, field: CeilFloorKind::DateTimeField(DateTimeField::NoDateTime) } => {
@@ -221,7 +250,7 @@ impl<'a> Planner<'a> {
             Substring { expr, substring_from, substring_for, .. } => {
                 let mut args = vec![
                     self.expr(expr)?,
-                    substring_from.as_ref().map_or_else(|| number("1"), |e| self.expr(e))?,
+                    substring_from.as_ref().map_or_else(|| number("1"), |node| self.expr(node))?,
                 ];
                 args.extend(self.exprs(substring_for.as_deref())?);
                 self.function("substring", args)
@@ -235,7 +264,7 @@ impl<'a> Planner<'a> {
                 "overlay",
                 [&**expr, overlay_what, overlay_from].into_iter().chain(overlay_for.as_deref()),
             ),
-            Array(array) if array.elem.is_empty() => Ok(Typed::text("{}", Ty::Unknown)),
+            Array(array) if array.elem.is_empty() => Ok(TypedExpr::text("{}", Ty::Unknown)),
             Array(array) => self.call_with("array", &array.elem),
             Tuple(_) => Err(Error::unsupported("a row as a value")),
             Cast { .. } => Err(Error::unsupported("this kind of cast")),
@@ -245,93 +274,112 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn truth_test(&mut self, e: &'a ast::Expr, wanted: Option<bool>, is_negated: bool) -> Result<Typed> {
-        let value = self.condition(e, "IS")?;
+    /// `IS [NOT] TRUE`, `FALSE` or, for `None`, `UNKNOWN`. These are never null.
+    fn truth_test(
+        &mut self,
+        node: &'a ast::Expr,
+        wanted: Option<bool>,
+        is_negated: bool,
+    ) -> Result<TypedExpr> {
+        let value = self.condition(node, "IS")?;
         let operator = if is_negated { Operator::IsDistinctFrom } else { Operator::IsNotDistinctFrom };
-        let wanted = Typed::exactly(&wanted.into(), Ty::Bool)?.expr;
-        Ok(Typed::boolean(datafusion::logical_expr::binary_expr(value, operator, wanted)))
+        let wanted = TypedExpr::exactly(&wanted.into(), Ty::Bool)?.expr;
+        Ok(TypedExpr::boolean(datafusion::logical_expr::binary_expr(value, operator, wanted)))
     }
 
-    fn predicate(&mut self, e: &'a ast::Expr) -> Result<Typed> {
+    /// The tests that SQL writes with keywords. Other forms go on to `keyword_function`.
+    fn predicate(&mut self, node: &'a ast::Expr) -> Result<TypedExpr> {
         use ast::Expr::*;
-        match e {
+        match node {
             IsNull(inner) | IsNotNull(inner) => {
-                let value = self.expr(inner).and_then(|value| self.known(value))?.expr;
-                Ok(Typed::boolean(if matches!(e, IsNull(_)) { value.is_null() } else { value.is_not_null() }))
+                let value = self.expr(inner).and_then(|value| self.unknown_as_text(value))?.expr;
+                Ok(TypedExpr::boolean(if matches!(node, IsNull(_)) {
+                    value.is_null()
+                } else {
+                    value.is_not_null()
+                }))
             }
-            IsTrue(inner) | IsNotTrue(inner) => self.truth_test(inner, Some(true), matches!(e, IsNotTrue(_))),
+            IsTrue(inner) | IsNotTrue(inner) => {
+                self.truth_test(inner, Some(true), matches!(node, IsNotTrue(_)))
+            }
             IsFalse(inner) | IsNotFalse(inner) => {
-                self.truth_test(inner, Some(false), matches!(e, IsNotFalse(_)))
+                self.truth_test(inner, Some(false), matches!(node, IsNotFalse(_)))
             }
             IsUnknown(inner) | IsNotUnknown(inner) => {
-                self.truth_test(inner, None, matches!(e, IsNotUnknown(_)))
+                self.truth_test(inner, None, matches!(node, IsNotUnknown(_)))
             }
-            IsDistinctFrom(a, b) => self.binary("IS DISTINCT FROM", a, b),
-            IsNotDistinctFrom(a, b) => self.binary("IS NOT DISTINCT FROM", a, b),
-            Between { expr, negated: not, low, high } => {
-                let (value, low, high) = (self.expr(expr)?, self.expr(low)?, self.expr(high)?);
-                let both =
-                    self.operator(">=", value.clone(), low)?.expr.and(self.operator("<=", value, high)?.expr);
-                Ok(negated(*not, Typed::boolean(both)))
-            }
-            InList { expr, list, negated: not } if matches!(bare(expr), Tuple(_)) => {
-                let all =
-                    list.iter().map(|row| Ok(self.binary("=", expr, row)?.expr)).collect::<Result<_>>()?;
-                Ok(negated(*not, Typed::boolean(nodes::any_of(all))))
-            }
-            InList { expr, list, negated: not } => {
-                let (value, list) = (self.expr(expr)?, self.exprs(list)?);
-                Ok(negated(*not, self.in_list(value, list)?))
-            }
-            InSubquery { expr, subquery, negated: not } => {
+            IsDistinctFrom(left, right) => self.binary("IS DISTINCT FROM", left, right),
+            IsNotDistinctFrom(left, right) => self.binary("IS NOT DISTINCT FROM", left, right),
+            Between { expr, negated: is_negated, low, high } => {
                 let value = self.expr(expr)?;
-                Ok(negated(*not, self.in_subquery(value, subquery)?))
+                let low = self.expr(low)?;
+                let high = self.expr(high)?;
+                let is_above = self.operator(">=", value.clone(), low)?.expr;
+                let is_below = self.operator("<=", value, high)?.expr;
+                Ok(negated(*is_negated, TypedExpr::boolean(is_above.and(is_below))))
             }
-            Exists { subquery, negated: not } => {
-                Ok(negated(*not, self.query(subquery).and_then(|rows| self.exists(rows))?))
+            InList { expr, list, negated: is_negated } if matches!(without_brackets(expr), Tuple(_)) => {
+                let conditions =
+                    list.iter().map(|row| Ok(self.binary("=", expr, row)?.expr)).collect::<Result<_>>()?;
+                Ok(negated(*is_negated, TypedExpr::boolean(nodes::any_of(conditions))))
+            }
+            InList { expr, list, negated: is_negated } => {
+                let value = self.expr(expr)?;
+                let list = self.exprs(list)?;
+                Ok(negated(*is_negated, self.in_list(value, list)?))
+            }
+            InSubquery { expr, subquery, negated: is_negated } => {
+                let value = self.expr(expr)?;
+                Ok(negated(*is_negated, self.in_subquery(value, subquery)?))
+            }
+            Exists { subquery, negated: is_negated } => {
+                Ok(negated(*is_negated, self.query(subquery).and_then(|rows| self.exists(rows))?))
             }
             AnyOp { left, compare_op, right, .. } => {
                 self.quantified(left, &compare_op.to_string(), right, true)
             }
             AllOp { left, compare_op, right } => self.quantified(left, &compare_op.to_string(), right, false),
-            Like { negated: not, any, expr, pattern, escape_char }
-            | ILike { negated: not, any, expr, pattern, escape_char } => {
+            Like { negated: is_negated, any, expr, pattern, escape_char }
+            | ILike { negated: is_negated, any, expr, pattern, escape_char } => {
+                // PostgreSQL's operators for these: `~~` is LIKE, `*` ignores case, and `!` negates.
                 let operator = format!(
                     "{}~~{}",
-                    if *not { "!" } else { "" },
-                    if matches!(e, ILike { .. }) { "*" } else { "" }
+                    if *is_negated { "!" } else { "" },
+                    if matches!(node, ILike { .. }) { "*" } else { "" }
                 );
                 if *any {
                     return self.quantified(expr, &operator, pattern, true);
                 }
-                let (value, mut pattern) = (self.expr(expr)?, self.expr(pattern)?);
+
+                let value = self.expr(expr)?;
+                let mut pattern = self.expr(pattern)?;
                 if let Some(escape) = escape_char {
-                    pattern = self
-                        .literal(&escape.value)
-                        .and_then(|escape| self.function("like_escape", vec![pattern, escape]))?;
+                    let escape = self.literal(&escape.value)?;
+                    pattern = self.function("like_escape", vec![pattern, escape])?;
                 }
                 self.operator(&operator, value, pattern)
             }
-            SimilarTo { negated: not, expr, pattern, escape_char } => {
-                let (value, mut args) = (self.expr(expr)?, vec![self.expr(pattern)?]);
+            SimilarTo { negated: is_negated, expr, pattern, escape_char } => {
+                let value = self.expr(expr)?;
+                let mut args = vec![self.expr(pattern)?];
                 args.extend(escape_char.as_ref().map(|escape| self.literal(&escape.value)).transpose()?);
                 let pattern = self.function("similar_to_escape", args)?;
-                Ok(negated(*not, self.operator("~", value, pattern)?))
+                Ok(negated(*is_negated, self.operator("~", value, pattern)?))
             }
-            _ => self.worded(e),
+            _ => self.keyword_function(node),
         }
     }
 
-    fn any_expr(&mut self, e: &'a ast::Expr) -> Result<Typed> {
+    fn any_expr(&mut self, node: &'a ast::Expr) -> Result<TypedExpr> {
         use ast::Expr::*;
         use ast::UnaryOperator::{BitwiseNot, Minus, Not, PGAbs, PGSquareRoot, Plus};
-        match e {
+        match node {
             Identifier(only) => self.column(&[only]),
             CompoundIdentifier(parts) => self.column(&Vec::from_iter(parts)),
-            CompoundFieldAccess { root, access_chain } => self.accessed(root, access_chain),
+            CompoundFieldAccess { root, access_chain } => self.access_chain(root, access_chain),
             Value(value) => self.literal(&value.value),
             Nested(inner) | UnaryOp { op: Plus, expr: inner } => self.expr(inner),
-            Collate { expr, collation } => match super::names::split(collation).1.as_str() {
+            Collate { expr, collation } => match super::names::schema_and_name(collation).1.as_str() {
                 "default" | "C" | "POSIX" | "ucs_basic" => self.expr(expr),
                 other => Err(Error::unsupported(format!("the collation \"{other}\""))
                     .with_hint("Text is ordered by its bytes, as under \"C\".")),
@@ -347,14 +395,16 @@ impl<'a> Planner<'a> {
                 format: None,
             } => self.expr(expr).and_then(|value| self.cast_to(value, data_type)),
             Interval(written) => self.interval(written),
-            UnaryOp { op: Not, expr } => Ok(Typed::boolean(!self.condition(expr, "NOT")?)),
+            UnaryOp { op: Not, expr } => Ok(TypedExpr::boolean(!self.condition(expr, "NOT")?)),
             UnaryOp { op: Minus, expr } => match &**expr {
+                // The sign is part of the number, so that the lowest integer keeps its type.
                 Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. }) => {
                     number(&format!("-{digits}"))
                 }
                 // sqlparser lets `^` bind more tightly than the sign, and PostgreSQL less.
                 BinaryOp { op: BinaryOperator::PGExp, left, right } => {
-                    let (base, exponent) = (self.call_with("-", [&**left])?, self.expr(right)?);
+                    let base = self.call_with("-", [&**left])?;
+                    let exponent = self.expr(right)?;
                     self.operator("^", base, exponent)
                 }
                 other => self.call_with("-", [other]),
@@ -362,15 +412,15 @@ impl<'a> Planner<'a> {
             UnaryOp { op: BitwiseNot, expr } => self.call_with("~", [&**expr]),
             UnaryOp { op: PGAbs, expr } => self.call_with("abs", [&**expr]),
             UnaryOp { op: PGSquareRoot, expr } => self.call_with("sqrt", [&**expr]),
-            BinaryOp { op: joint @ (BinaryOperator::And | BinaryOperator::Or), .. } => {
-                let all: Vec<Expr> = terms(e, joint)
+            BinaryOp { op: connective @ (BinaryOperator::And | BinaryOperator::Or), .. } => {
+                let conditions: Vec<Expr> = terms(node, connective)
                     .into_iter()
-                    .map(|term| self.condition(term, &joint.to_string()))
+                    .map(|term| self.condition(term, &connective.to_string()))
                     .collect::<Result<_>>()?;
-                Ok(Typed::boolean(if *joint == BinaryOperator::And {
-                    nodes::all_of(all)
+                Ok(TypedExpr::boolean(if *connective == BinaryOperator::And {
+                    nodes::all_of(conditions)
                 } else {
-                    nodes::any_of(all)
+                    nodes::any_of(conditions)
                 }))
             }
             BinaryOp { left, op: BinaryOperator::PGCustomBinaryOperator(parts), right } => {
@@ -382,7 +432,7 @@ impl<'a> Planner<'a> {
             }
             Function(call) => self.call(call),
             Subquery(query) => self.scalar_subquery(query),
-            _ => self.predicate(e),
+            _ => self.predicate(node),
         }
     }
 }

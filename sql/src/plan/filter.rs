@@ -1,24 +1,29 @@
 //! WHERE, and the ON of an inner join. EXISTS and IN become semi joins where they stand alone.
 
-use super::expr::{bare, terms};
-use super::subquery::untie;
-use super::{Frame, Planner, Relation, Typed, nodes};
+use super::expr::{terms, without_brackets};
+use super::subquery::{Decorrelated, decorrelate};
+use super::{Planner, QueryFrame, Relation, SubqueryJoin, TypedExpr, nodes};
 use crate::error::Result;
 use datafusion::common::tree_node::TreeNode;
-use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, lit};
+use datafusion::logical_expr::{Expr, JoinType, lit};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
 
+/// How many of the conditions before one may guard it.
+const GUARDS_MAX: usize = 8;
+
+/// The terms of a WHERE, by where in the plan each is applied.
 #[derive(Default)]
 struct Conditions {
     plain: Vec<Expr>,
-    semi_joins: Vec<(LogicalPlan, JoinType, Vec<Expr>)>,
+    semi_joins: Vec<(JoinType, SubqueryJoin)>,
     /// Those that need the frame's joins.
     late: Vec<Expr>,
 }
 
 /// DataFusion evaluates all conditions for all rows, but people rely on `b <> 0 AND a / b > 1`.
+/// So a condition that can fail goes into a CASE, behind the earlier conditions on its columns.
 pub fn guarded(condition: Expr, earlier: &[Expr]) -> Expr {
-    let can_fail = |e: &Expr| match e {
+    let can_fail = |node: &Expr| match node {
         Expr::ScalarFunction(call) if ["/", "%"].contains(&call.name()) => {
             Ok(call.args.get(1).is_some_and(|divisor| divisor.as_literal().is_none()))
         }
@@ -28,19 +33,21 @@ pub fn guarded(condition: Expr, earlier: &[Expr]) -> Expr {
         }
         _ => Ok(false),
     };
-    let own = if condition.exists(can_fail).unwrap_or(false) {
+    let risky_columns = if condition.exists(can_fail).unwrap_or(false) {
         condition.column_refs()
     } else {
         Default::default()
     };
+
     let guards = Vec::from_iter(
         earlier
             .iter()
             .rev()
-            .take(8)
-            .filter(|other| other.any_column_refs() && other.column_refs().is_subset(&own))
+            .take(GUARDS_MAX)
+            .filter(|other| other.any_column_refs() && other.column_refs().is_subset(&risky_columns))
             .cloned(),
     );
+
     if guards.is_empty() {
         condition
     } else {
@@ -50,58 +57,74 @@ pub fn guarded(condition: Expr, earlier: &[Expr]) -> Expr {
 
 impl<'a> Planner<'a> {
     /// Adds a semi join if the subquery can be one, and else returns it.
+    /// `values` are the left side of IN, and `None` for EXISTS.
     fn semi_join(
         &mut self,
         rows: Relation,
         kind: JoinType,
-        values: Option<Vec<Typed>>,
-        to: &mut Conditions,
+        values: Option<Vec<TypedExpr>>,
+        conditions: &mut Conditions,
     ) -> Result<Option<Relation>> {
-        let untied = if rows.is_empty || values.as_ref().is_some_and(|all| all.len() != rows.columns.len()) {
-            None
-        } else {
-            untie(&rows.plan)?
-        };
-        let Some((plan, ties)) = untied.filter(|(_, ties)| values.is_some() || !ties.is_empty()) else {
+        let decorrelated =
+            if rows.is_empty || values.as_ref().is_some_and(|row| row.len() != rows.columns.len()) {
+                None
+            } else {
+                decorrelate(&rows.plan)?
+            };
+
+        // An EXISTS without correlations needs no join, because it runs only once.
+        let joinable = decorrelated.filter(|subquery| values.is_some() || !subquery.correlations.is_empty());
+        let Some(Decorrelated { plan, correlations }) = joinable else {
             return Ok(Some(rows));
         };
-        let mut on = ties.into_iter().map(|tie| self.localize(tie)).collect::<Result<Vec<_>>>()?;
+
+        let mut on = correlations
+            .into_iter()
+            .map(|correlation| self.resolve_outer_columns(correlation))
+            .collect::<Result<Vec<_>>>()?;
         for (value, column) in values.into_iter().flatten().zip(rows.columns) {
-            on.push(self.known(column.value).and_then(|item| self.operator("=", value, item))?.expr);
+            on.push(
+                self.unknown_as_text(column.value).and_then(|item| self.operator("=", value, item))?.expr,
+            );
         }
-        to.semi_joins.push((plan, kind, on));
+        conditions.semi_joins.push((kind, SubqueryJoin { right: plan, on }));
         Ok(None)
     }
 
     /// `None` if the term has become a join.
-    fn term(&mut self, term: &'a ast::Expr, clause: &str, to: &mut Conditions) -> Result<Option<Expr>> {
+    fn term(
+        &mut self,
+        term: &'a ast::Expr,
+        clause: &str,
+        conditions: &mut Conditions,
+    ) -> Result<Option<Expr>> {
         let (inner, is_negated) = match term {
-            ast::Expr::UnaryOp { op: UnaryOperator::Not, expr } => (bare(expr), true),
+            ast::Expr::UnaryOp { op: UnaryOperator::Not, expr } => (without_brackets(expr), true),
             other => (other, false),
         };
+
         match inner {
             ast::Expr::Exists { subquery, negated } => {
-                let (rows, is_anti) = (self.query(subquery)?, *negated != is_negated);
-                let left = self.semi_join(
-                    rows,
-                    if is_anti { JoinType::LeftAnti } else { JoinType::LeftSemi },
-                    None,
-                    to,
-                )?;
-                Ok(left
-                    .map(|rows| self.exists(rows))
-                    .transpose()?
-                    .map(|found| if is_anti { !found.expr } else { found.expr }))
+                let rows = self.query(subquery)?;
+                let is_anti = *negated != is_negated;
+                let kind = if is_anti { JoinType::LeftAnti } else { JoinType::LeftSemi };
+                let Some(unjoined) = self.semi_join(rows, kind, None, conditions)? else { return Ok(None) };
+
+                let found = self.exists(unjoined)?.expr;
+                Ok(Some(if is_anti { !found } else { found }))
             }
+            // NOT IN is no anti join, because a null in the subquery makes it null.
             ast::Expr::InSubquery { expr, subquery, negated: false } if !is_negated => {
-                let values = if let ast::Expr::Tuple(all) = bare(expr) {
-                    self.exprs(all)?
+                let values = if let ast::Expr::Tuple(row) = without_brackets(expr) {
+                    self.exprs(row)?
                 } else {
                     vec![self.expr(expr)?]
                 };
                 let rows = self.query(subquery)?;
-                match (self.semi_join(rows, JoinType::LeftSemi, Some(values.clone()), to)?, values.as_slice())
-                {
+                match (
+                    self.semi_join(rows, JoinType::LeftSemi, Some(values.clone()), conditions)?,
+                    values.as_slice(),
+                ) {
                     (None, _) => Ok(None),
                     (Some(rows), [value]) => Ok(Some(self.in_rows(value.clone(), rows)?.expr)),
                     _ => Err(crate::error::Error::unsupported("this comparison of a row with a subquery")),
@@ -111,6 +134,8 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Keeps the rows that meet the condition. Terms that need no subquery are applied first, below the
+    /// joins.
     pub(super) fn filter(
         &mut self,
         rows: Relation,
@@ -118,29 +143,39 @@ impl<'a> Planner<'a> {
         clause: &'static str,
     ) -> Result<Relation> {
         let Some(condition) = condition.filter(|_| !rows.is_empty) else { return Ok(rows) };
-        let frame = Frame { columns: rows.columns, plain: Some(clause), may_join: true, ..Frame::default() };
-        let (found, frame) = self.within(frame, |p| {
-            let (mut found, mut earlier) = (Conditions::default(), Vec::new());
+
+        let frame = QueryFrame {
+            columns: rows.columns,
+            scalar_clause: Some(clause),
+            may_join: true,
+            ..QueryFrame::default()
+        };
+        let (conditions, frame) = self.within_frame(frame, |planner| {
+            let mut conditions = Conditions::default();
+            let mut earlier = Vec::new();
             for term in terms(condition, &BinaryOperator::And) {
-                let joins = p.frame()?.joins.len();
-                match p.term(term, clause, &mut found)? {
-                    Some(read) if p.frame()?.joins.len() > joins => found.late.push(read),
-                    Some(read) => {
-                        found.plain.push(guarded(read.clone(), &earlier));
-                        earlier.push(read);
+                let joins_before = planner.frame()?.joins.len();
+                match planner.term(term, clause, &mut conditions)? {
+                    Some(predicate) if planner.frame()?.joins.len() > joins_before => {
+                        conditions.late.push(predicate)
+                    }
+                    Some(predicate) => {
+                        conditions.plain.push(guarded(predicate.clone(), &earlier));
+                        earlier.push(predicate);
                     }
                     None => {}
                 }
             }
-            Ok(found)
+            Ok(conditions)
         })?;
-        self.size(&nodes::all_of(found.plain.clone()))?;
-        let mut plan = nodes::filter(rows.plan, found.plain)?;
-        let joins = frame.joins.into_iter().map(|(right, on)| (right, JoinType::Left, on));
+        self.size(&nodes::all_of(conditions.plain.clone()))?;
+
+        let mut plan = nodes::filter(rows.plan, conditions.plain)?;
+        let joins = frame.joins.into_iter().map(|join| (JoinType::Left, join));
         // A semi join's value may itself come from a subquery.
-        for (right, kind, on) in joins.chain(found.semi_joins) {
+        for (kind, SubqueryJoin { right, on }) in joins.chain(conditions.semi_joins) {
             plan = nodes::join(plan, right, kind, on)?;
         }
-        Ok(Relation { plan: nodes::filter(plan, found.late)?, columns: frame.columns, ..rows })
+        Ok(Relation { plan: nodes::filter(plan, conditions.late)?, columns: frame.columns, ..rows })
     }
 }

@@ -1,14 +1,23 @@
 //! FROM: tables, subqueries and functions, and their joins.
 
-use super::names::{find, split, start};
-use super::subquery::untie;
-use super::{Column, Frame, Planner, Relation, Typed, nodes};
+use super::names::{find, schema_and_name, start};
+use super::subquery::{Decorrelated, decorrelate};
+use super::{Column, NamedExpr, Planner, QueryFrame, Relation, TypedExpr, nodes};
 use crate::error::{Error, Result, fail};
-use crate::functions::udf::{self, Traits};
+use crate::functions::udf::{self, CallTraits};
 use crate::syntax::name;
 use crate::values::{Ty, Value};
 use datafusion::logical_expr::{Expr, JoinType};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins};
+
+/// A function that stands in FROM.
+struct TableCall<'a> {
+    title: String,
+    args: Vec<TypedExpr>,
+    alias: &'a Option<TableAlias>,
+    /// WITH ORDINALITY.
+    is_numbered: bool,
+}
 
 fn kind_of(operator: &JoinOperator) -> Result<(JoinType, &JoinConstraint)> {
     use JoinOperator::*;
@@ -21,10 +30,15 @@ fn kind_of(operator: &JoinOperator) -> Result<(JoinType, &JoinConstraint)> {
     })
 }
 
-fn with_alias(mut rows: Relation, alias: Option<&TableAlias>, usual: Option<String>) -> Result<Relation> {
+/// Gives the rows and their first columns the alias's names. Without one, the table is called `default_name`.
+fn with_alias(
+    mut rows: Relation,
+    alias: Option<&TableAlias>,
+    default_name: Option<String>,
+) -> Result<Relation> {
     rows.columns.retain(|column| !column.is_merged);
     rows.rename(alias.map_or(&[][..], |alias| &alias.columns).iter().map(|column| name(&column.name)))?;
-    let table = alias.map(|alias| name(&alias.name)).or(usual);
+    let table = alias.map(|alias| name(&alias.name)).or(default_name);
     rows.columns.iter_mut().for_each(|column| column.table.clone_from(&table));
     Ok(Relation { summary: None, ..rows })
 }
@@ -36,32 +50,37 @@ fn is_function(factor: &TableFactor) -> bool {
     )
 }
 
+/// False for no condition and for `ON true`.
 fn has_condition(on: &JoinConstraint) -> bool {
-    let is_true = |e: &ast::Expr| matches!(e, ast::Expr::Value(v) if v.value == ast::Value::Boolean(true));
-    !matches!(on, JoinConstraint::None) && !matches!(on, JoinConstraint::On(e) if is_true(e))
+    match on {
+        JoinConstraint::None => false,
+        JoinConstraint::On(ast::Expr::Value(literal)) => literal.value != ast::Value::Boolean(true),
+        _ => true,
+    }
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn from(&mut self, all: &'a [TableWithJoins]) -> Result<Relation> {
+    pub(super) fn from(&mut self, tables: &'a [TableWithJoins]) -> Result<Relation> {
         let mut rows = None;
-        for table in all {
+        for table in tables {
             // Joins bind more tightly than commas, which only matters for some of them.
-            let is_local = |join: &ast::Join| {
+            let binds_before_comma = |join: &ast::Join| {
                 !matches!(
                     kind_of(&join.join_operator),
                     Ok((JoinType::Inner | JoinType::Left, JoinConstraint::On(_) | JoinConstraint::None))
                 )
             };
             rows = Some(match rows {
-                Some(left) if table.joins.iter().any(is_local) => {
+                Some(left) if table.joins.iter().any(binds_before_comma) => {
                     let right = self.from(std::slice::from_ref(table))?;
                     self.join(left, right, JoinType::Inner, &JoinConstraint::None, Vec::new())?
                 }
                 left => {
-                    let first = self.attach(left, &table.relation, JoinType::Inner, &JoinConstraint::None)?;
+                    let first =
+                        self.join_factor(left, &table.relation, JoinType::Inner, &JoinConstraint::None)?;
                     table.joins.iter().try_fold(first, |left, join| {
                         let (kind, on) = kind_of(&join.join_operator)?;
-                        self.attach(Some(left), &join.relation, kind, on)
+                        self.join_factor(Some(left), &join.relation, kind, on)
                     })?
                 }
             });
@@ -69,7 +88,8 @@ impl<'a> Planner<'a> {
         Ok(rows.unwrap_or_else(|| Relation::new(nodes::nothing(true), Vec::new())))
     }
 
-    fn attach(
+    /// Joins one more table, subquery or function to the rows before it.
+    fn join_factor(
         &mut self,
         left: Option<Relation>,
         factor: &'a TableFactor,
@@ -77,25 +97,30 @@ impl<'a> Planner<'a> {
         on: &'a JoinConstraint,
     ) -> Result<Relation> {
         self.count_relation()?;
+
+        // Whatever is joined to an empty catalog table gives no rows, so it need not be understood.
         let stays_empty = left.as_ref().is_some_and(|left| left.is_empty)
             && matches!(kind, JoinType::Inner | JoinType::Left);
-        let frame = Frame {
+        let frame = QueryFrame {
             columns: left.as_ref().map(|left| left.columns.clone()).unwrap_or_default(),
-            plain: Some("FROM"),
-            ..Frame::default()
+            scalar_clause: Some("FROM"),
+            ..QueryFrame::default()
         };
-        let kept = stays_empty.then(|| Relation::empty(frame.columns.clone()));
+        let fallback = stays_empty.then(|| Relation::empty(frame.columns.clone()));
+
         let joined = match (left, factor) {
             (left, _) if is_function(factor) => self.function_in_from(left, frame, factor, kind, on),
             (Some(left), TableFactor::Derived { lateral: true, subquery, alias, .. }) => self
-                .within(frame, |p| p.lateral(subquery, alias.as_ref()))
-                .and_then(|((right, ties), _)| self.join(left, right, kind, on, ties)),
+                .within_frame(frame, |planner| planner.lateral(subquery, alias.as_ref()))
+                .and_then(|((right, correlations), _)| self.join(left, right, kind, on, correlations)),
             (Some(left), _) => {
                 self.factor(factor).and_then(|right| self.join(left, right, kind, on, Vec::new()))
             }
             (None, _) => self.factor(factor),
         };
-        Self::attempt(stays_empty, joined)?.or(kept).ok_or_else(|| Error::internal("a join has no result"))
+        Self::tolerate_error(stays_empty, joined)?
+            .or(fallback)
+            .ok_or_else(|| Error::internal("a join has no result"))
     }
 
     /// Makes columns of constants and other expressions, so that an outer join can set them to null.
@@ -106,11 +131,13 @@ impl<'a> Planner<'a> {
             .iter_mut()
             .filter(|column| !rows.is_empty && column.value.expr.try_as_col().is_none())
         {
-            let (alias, value) =
-                self.known(column.value.clone()).and_then(|value| self.name(&column.name, value))?;
+            let NamedExpr { alias, column: value } = self
+                .unknown_as_text(column.value.clone())
+                .and_then(|value| self.name(&column.name, value))?;
             aliases.push(alias);
             column.value = value;
         }
+
         Ok(if aliases.is_empty() {
             rows
         } else {
@@ -123,15 +150,15 @@ impl<'a> Planner<'a> {
             TableFactor::Table { name, alias, sample: None, version: None, with_hints, .. }
                 if with_hints.is_empty() =>
             {
-                with_alias(self.table(name)?, alias.as_ref(), Some(split(name).1))
+                with_alias(self.table(name)?, alias.as_ref(), Some(schema_and_name(name).1))
             }
-            TableFactor::Derived { subquery, alias, sample: None, .. } => with_alias(
-                self.query(subquery).and_then(|rows| self.materialized(rows))?,
-                alias.as_ref(),
-                None,
-            ),
+            TableFactor::Derived { subquery, alias, sample: None, .. } => {
+                let rows = self.query(subquery)?;
+                with_alias(self.materialized(rows)?, alias.as_ref(), None)
+            }
             TableFactor::NestedJoin { table_with_joins, alias } => {
-                let rows = self.deeper(|p| p.from(std::slice::from_ref(table_with_joins)))?;
+                let rows =
+                    self.with_depth_limit(|planner| planner.from(std::slice::from_ref(table_with_joins)))?;
                 if alias.is_some() { with_alias(rows, alias.as_ref(), None) } else { Ok(rows) }
             }
             TableFactor::Table { sample: Some(_), .. } => Err(Error::unsupported("TABLESAMPLE")),
@@ -146,21 +173,25 @@ impl<'a> Planner<'a> {
         alias: Option<&TableAlias>,
     ) -> Result<(Relation, Vec<Expr>)> {
         let rows = self.query(query).and_then(|rows| self.materialized(rows))?;
-        let (plan, ties) = untie(&rows.plan)?.ok_or_else(|| Error::unsupported("a LATERAL subquery that uses outer columns elsewhere than in its WHERE, or groups or limits its rows,"))?;
-        Ok((
-            with_alias(Relation { plan, ..rows }, alias, None)?,
-            ties.into_iter().map(|tie| self.localize(tie)).collect::<Result<_>>()?,
-        ))
+        let Some(Decorrelated { plan, correlations }) = decorrelate(&rows.plan)? else {
+            return Err(Error::unsupported(
+                "a LATERAL subquery that uses outer columns elsewhere than in its WHERE, or groups or limits its rows,",
+            ));
+        };
+
+        let rows = with_alias(Relation { plan, ..rows }, alias, None)?;
+        let on = correlations
+            .into_iter()
+            .map(|correlation| self.resolve_outer_columns(correlation))
+            .collect::<Result<_>>()?;
+        Ok((rows, on))
     }
 
-    /// The function's name, its arguments, its alias, and whether its rows are numbered.
-    fn call_in_from(
-        &mut self,
-        factor: &'a TableFactor,
-    ) -> Result<(String, Vec<Typed>, &'a Option<TableAlias>, bool)> {
+    fn call_in_from(&mut self, factor: &'a TableFactor) -> Result<TableCall<'a>> {
         match factor {
             TableFactor::UNNEST { alias, array_exprs, with_ordinality, with_offset: false, .. } => {
-                Ok(("unnest".into(), self.exprs(array_exprs)?, alias, *with_ordinality))
+                let args = self.exprs(array_exprs)?;
+                Ok(TableCall { title: "unnest".into(), args, alias, is_numbered: *with_ordinality })
             }
             TableFactor::Function { name, args, alias, with_ordinality, .. }
             | TableFactor::Table {
@@ -170,25 +201,29 @@ impl<'a> Planner<'a> {
                 with_ordinality,
                 ..
             } => {
-                let title = split(name).1;
+                let title = schema_and_name(name).1;
                 self.arguments(&title, args)
-                    .map(|args| (title, args, alias, *with_ordinality))
-                    .map_err(|e| e.at(start(name)))
+                    .map(|args| TableCall { title, args, alias, is_numbered: *with_ordinality })
+                    .map_err(|error| error.at(start(name)))
             }
             _ => Err(Error::unsupported("WITH OFFSET")),
         }
     }
 
+    /// Joins a function's rows to `left`. One that uses columns of `left` is computed on top of it, and needs
+    /// no join.
     fn function_in_from(
         &mut self,
         left: Option<Relation>,
-        frame: Frame<'a>,
+        frame: QueryFrame<'a>,
         factor: &'a TableFactor,
         kind: JoinType,
         on: &'a JoinConstraint,
     ) -> Result<Relation> {
-        let ((title, args, alias, is_numbered), _) = self.within(frame, |p| p.call_in_from(factor))?;
+        let (TableCall { title, args, alias, is_numbered }, _) =
+            self.within_frame(frame, |planner| planner.call_in_from(factor))?;
         let is_lateral = args.iter().any(|arg| arg.expr.any_column_refs());
+
         let mut rows = match factor {
             TableFactor::Table { name, .. } if title == "pg_get_keywords" => self.table(name)?,
             _ if title == "generate_series"
@@ -210,6 +245,7 @@ impl<'a> Planner<'a> {
                 self.rows_of_function(plan, &title, args, is_numbered, is_lateral && kind == JoinType::Left)?
             }
         };
+
         // The alias of a function with one column also names that column.
         if let (Some(alias), [only] | [only, _]) = (alias, rows.columns.as_mut_slice())
             && only.name == title
@@ -217,6 +253,7 @@ impl<'a> Planner<'a> {
             only.name = name(&alias.name);
         }
         let mut right = with_alias(rows, alias.as_ref(), Some(title))?;
+
         match (left, on) {
             (Some(left), _) if !is_lateral => self.join(left, right, kind, on, Vec::new()),
             (Some(_), JoinConstraint::Using(_) | JoinConstraint::Natural) => {
@@ -224,55 +261,63 @@ impl<'a> Planner<'a> {
             }
             (Some(left), _) => {
                 right.columns.splice(..0, left.columns);
-                self.filter(
-                    Relation { driver: left.driver, ..right },
-                    if let JoinConstraint::On(e) = on { Some(e) } else { None },
-                    "JOIN/ON",
-                )
+                let condition = if let JoinConstraint::On(condition) = on { Some(condition) } else { None };
+                self.filter(Relation { driving_table: left.driving_table, ..right }, condition, "JOIN/ON")
             }
             (None, _) => Ok(right),
         }
     }
 
+    /// Repeats each row of `plan` for each value of the function. With `keeps_rows`, also a row without any
+    /// stays.
     fn rows_of_function(
         &mut self,
         plan: datafusion::logical_expr::LogicalPlan,
         title: &str,
-        args: Vec<Typed>,
+        args: Vec<TypedExpr>,
         is_numbered: bool,
         keeps_rows: bool,
     ) -> Result<Relation> {
         let (value, is_set) = self.function_or_set(title, args)?;
         if !is_set && !is_numbered {
-            let (alias, value) = self.name_apart(title, value);
+            let NamedExpr { alias, column: value } = self.name_opaque(title, value);
             return Ok(Relation::new(nodes::extend(plan, vec![alias])?, vec![Column::new(title, value)]));
         }
+
         let mut array = if is_set { value } else { self.function("array", vec![value])? };
+
+        // Unnesting can keep the row of a null, but not that of an empty array.
         if keeps_rows {
-            array.expr =
-                udf::row_wise("not_empty", (), (array.ty, Traits::default()), vec![array.expr], |args| {
-                    Ok(args
-                        .first()
-                        .filter(|all| !all.elements().is_empty())
-                        .cloned()
-                        .unwrap_or_default()
-                        .into_owned())
-                });
+            let null_if_empty = |args: &[Value<'_>]| {
+                let filled = args.first().filter(|list| !list.elements().is_empty());
+                Ok(filled.cloned().unwrap_or_default().into_owned())
+            };
+            array.expr = udf::row_wise(
+                "not_empty",
+                (),
+                array.ty,
+                CallTraits::default(),
+                vec![array.expr],
+                null_if_empty,
+            );
         }
-        let numbers = is_numbered.then(|| {
-            self.function(
-                "generate_subscripts",
-                vec![array.clone(), Typed::exactly(&Value::Int(1), Ty::Int8)?],
-            )
-        });
-        let numbers = numbers.transpose()?.map(|numbers| self.cast(numbers, Ty::Int8.array())).transpose()?;
+
+        let numbers = if is_numbered {
+            let dimension = TypedExpr::exactly(&Value::Int(1), Ty::Int8)?;
+            let subscripts = self.function("generate_subscripts", vec![array.clone(), dimension])?;
+            Some(self.cast(subscripts, Ty::Int8.array())?)
+        } else {
+            None
+        };
+
         let names = [if title.contains("_array_elements") { "value" } else { title }, "ordinality"];
-        let one = |(name, array): (&str, Typed)| {
-            let (alias, value) =
-                self.name_apart(name, Typed { ty: array.ty.element().unwrap_or(array.ty), ..array });
+        let element_column = |(name, array): (&str, TypedExpr)| {
+            let NamedExpr { alias, column: value } =
+                self.name_opaque(name, TypedExpr { ty: array.ty.element().unwrap_or(array.ty), ..array });
             (alias, Column::new(name, value))
         };
-        let (aliases, columns) = names.into_iter().zip([array].into_iter().chain(numbers)).map(one).unzip();
+        let (aliases, columns) =
+            names.into_iter().zip([array].into_iter().chain(numbers)).map(element_column).unzip();
         Ok(Relation::new(nodes::unnest(plan, aliases, keeps_rows)?, columns))
     }
 
@@ -284,20 +329,26 @@ impl<'a> Planner<'a> {
         kind: JoinType,
         names: Vec<String>,
     ) -> Result<(Vec<Column>, Vec<Expr>)> {
-        let (mut merged, mut on) = (Vec::new(), Vec::new());
+        let mut merged = Vec::new();
+        let mut on = Vec::new();
         for name in names {
-            let Some((a, b)) = find(&left.columns, None, &name)?.zip(find(&right.columns, None, &name)?)
+            let Some((left_key, right_key)) =
+                find(&left.columns, None, &name)?.zip(find(&right.columns, None, &name)?)
             else {
                 fail!(NO_COLUMN, "column \"{name}\" specified in USING clause does not exist in both tables");
             };
-            let (a, b) = (a.value.clone(), b.value.clone());
-            on.push(self.operator("=", a.clone(), b.clone())?.expr);
-            let ty = Self::common_type([&a, &b], "JOIN/USING")?;
+
+            let left_key = left_key.value.clone();
+            let right_key = right_key.value.clone();
+            on.push(self.operator("=", left_key.clone(), right_key.clone())?.expr);
+
+            let ty = Self::common_type([&left_key, &right_key], "JOIN/USING")?;
             let value = if kind == JoinType::Full {
-                self.function("coalesce", vec![a, b])?
+                self.function("coalesce", vec![left_key, right_key])?
             } else {
-                self.cast(if kind == JoinType::Right { b } else { a }, ty)?
+                self.cast(if kind == JoinType::Right { right_key } else { left_key }, ty)?
             };
+
             left.columns
                 .iter_mut()
                 .chain(&mut right.columns)
@@ -307,19 +358,18 @@ impl<'a> Planner<'a> {
         Ok((merged, on))
     }
 
-    /// `ties` are further conditions.
+    /// `correlations` are further conditions.
     fn join(
         &mut self,
         mut left: Relation,
         mut right: Relation,
         kind: JoinType,
         on: &'a JoinConstraint,
-        mut ties: Vec<Expr>,
+        mut correlations: Vec<Expr>,
     ) -> Result<Relation> {
-        let (keeps_left, keeps_right) = (
-            matches!(kind, JoinType::Left | JoinType::Full),
-            matches!(kind, JoinType::Right | JoinType::Full),
-        );
+        let keeps_left = matches!(kind, JoinType::Left | JoinType::Full);
+        let keeps_right = matches!(kind, JoinType::Right | JoinType::Full);
+
         // The tables' own expressions are null where their columns are, but a view's need not be.
         if keeps_left {
             right = self.materialized(right)?;
@@ -327,8 +377,11 @@ impl<'a> Planner<'a> {
         if keeps_right {
             left = self.materialized(left)?;
         }
+
         let (names, condition) = match on {
-            JoinConstraint::Using(all) => (all.iter().map(|column| split(column).1).collect(), None),
+            JoinConstraint::Using(listed) => {
+                (listed.iter().map(|column| schema_and_name(column).1).collect(), None)
+            }
             JoinConstraint::Natural => {
                 let is_shared = |column: &&Column| {
                     !column.is_merged && right.columns.iter().any(|other| other.name == column.name)
@@ -338,29 +391,43 @@ impl<'a> Planner<'a> {
             JoinConstraint::On(condition) => (Vec::new(), Some(condition)),
             JoinConstraint::None => (Vec::new(), None),
         };
+
         let (mut columns, equalities) = self.using(&mut left, &mut right, kind, names)?;
         columns.extend(left.columns.into_iter().chain(right.columns));
-        ties.extend(equalities);
+        correlations.extend(equalities);
+
+        // The columns of an empty catalog table are nulls already, so an outer join with it is its other
+        // side.
         let plan = match (left.is_empty, right.is_empty) {
             (false, true) if keeps_left => left.plan,
             (true, false) if keeps_right => right.plan,
             (true, _) | (_, true) => return Ok(Relation::empty(columns)),
+            // As a filter, the condition may have subqueries. DataFusion moves it back into the join.
             _ if kind == JoinType::Inner => {
-                let plan = nodes::filter(nodes::join(left.plan, right.plan, kind, Vec::new())?, ties)?;
+                let plan =
+                    nodes::filter(nodes::join(left.plan, right.plan, kind, Vec::new())?, correlations)?;
                 return self.filter(
-                    Relation { driver: left.driver, ..Relation::new(plan, columns) },
+                    Relation { driving_table: left.driving_table, ..Relation::new(plan, columns) },
                     condition,
                     "JOIN/ON",
                 );
             }
             _ => {
-                let frame = Frame { columns: columns.clone(), plain: Some("JOIN/ON"), ..Frame::default() };
-                ties.extend(
-                    self.within(frame, |p| condition.map(|e| p.condition(e, "JOIN/ON")).transpose())?.0,
-                );
-                nodes::join(left.plan, right.plan, kind, ties)?
+                let frame = QueryFrame {
+                    columns: columns.clone(),
+                    scalar_clause: Some("JOIN/ON"),
+                    ..QueryFrame::default()
+                };
+                let (predicate, _) = self.within_frame(frame, |planner| {
+                    condition.map(|expr| planner.condition(expr, "JOIN/ON")).transpose()
+                })?;
+                correlations.extend(predicate);
+                nodes::join(left.plan, right.plan, kind, correlations)?
             }
         };
-        Ok(Relation { driver: left.driver.filter(|_| !keeps_right), ..Relation::new(plan, columns) })
+        Ok(Relation {
+            driving_table: left.driving_table.filter(|_| !keeps_right),
+            ..Relation::new(plan, columns)
+        })
     }
 }

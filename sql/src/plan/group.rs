@@ -1,9 +1,9 @@
 //! GROUP BY. Each grouping set is an aggregation of its own, and their rows are put together.
 
-use super::expr::bare;
+use super::expr::without_brackets;
 use super::names::find;
-use super::select::Wanted;
-use super::{Column, Frame, Planner, Typed, nodes};
+use super::select::SelectClauses;
+use super::{Column, GroupingCall, NamedExpr, Planner, QueryFrame, SubqueryJoin, TypedExpr, nodes};
 use crate::error::{Result, fail};
 use crate::limits::GROUPING_SETS_MAX;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
@@ -17,7 +17,7 @@ fn names_in(expr: &Expr) -> impl Iterator<Item = String> {
 
 /// The sets that one item of GROUP BY stands for.
 fn sets_of(item: &ast::Expr) -> Result<Vec<Vec<&ast::Expr>>> {
-    Ok(match bare(item) {
+    Ok(match without_brackets(item) {
         ast::Expr::GroupingSets(sets) => sets.iter().map(Vec::from_iter).collect(),
         ast::Expr::Rollup(parts) | ast::Expr::Cube(parts) if parts.len() > 16 => {
             fail!(TOO_LARGE, "a query has at most {GROUPING_SETS_MAX} grouping sets")
@@ -26,33 +26,41 @@ fn sets_of(item: &ast::Expr) -> Result<Vec<Vec<&ast::Expr>>> {
             (0..=parts.len()).rev().map(|count| parts.iter().take(count).flatten().collect()).collect()
         }
         ast::Expr::Cube(parts) => {
+            // Each subset of the parts is a number, with a bit for each part.
             let chosen = |bits: usize| {
                 parts
                     .iter()
                     .enumerate()
-                    .filter(|(n, _)| bits >> n & 1 == 1)
+                    .filter(|(index, _)| bits >> index & 1 == 1)
                     .flat_map(|(_, part)| part)
                     .collect()
             };
             (0..1 << parts.len()).rev().map(chosen).collect()
         }
-        ast::Expr::Tuple(all) => vec![all.iter().collect()],
+        ast::Expr::Tuple(keys) => vec![keys.iter().collect()],
         other => vec![vec![other]],
     })
 }
 
 /// Computes before the grouping those joins and sets of the frame that these columns come from.
-fn below(mut plan: LogicalPlan, frame: &mut Frame<'_>, mut used: BTreeSet<String>) -> Result<LogicalPlan> {
+fn compute_before_grouping(
+    mut plan: LogicalPlan,
+    frame: &mut QueryFrame<'_>,
+    mut used: BTreeSet<String>,
+) -> Result<LogicalPlan> {
     let sets = Vec::from_iter(frame.sets.extract_if(.., |alias| used.contains(&nodes::name_of(alias))));
     used.extend(sets.iter().flat_map(names_in));
-    for (right, on) in frame.joins.iter().rev() {
+
+    // From the last to the first, because a join's condition may use the joins before it.
+    for SubqueryJoin { right, on } in frame.joins.iter().rev() {
         if right.schema().fields().iter().any(|field| used.contains(field.name())) {
             used.extend(on.iter().flat_map(names_in));
         }
     }
-    for (right, on) in frame
+
+    for SubqueryJoin { right, on } in frame
         .joins
-        .extract_if(.., |(right, _)| right.schema().fields().iter().any(|field| used.contains(field.name())))
+        .extract_if(.., |join| join.right.schema().fields().iter().any(|field| used.contains(field.name())))
     {
         plan = nodes::join(plan, right, JoinType::Left, on)?;
     }
@@ -61,109 +69,133 @@ fn below(mut plan: LogicalPlan, frame: &mut Frame<'_>, mut used: BTreeSet<String
 
 impl<'a> Planner<'a> {
     /// A name is that of an input column before it is that of an item.
-    fn key(&mut self, e: &'a ast::Expr, items: &[Column]) -> Result<Typed> {
-        let is_input = matches!(bare(e), ast::Expr::Identifier(word) if find(&self.frame()?.columns, None, &crate::syntax::name(word))?.is_some());
-        let key = if is_input { self.expr(e)? } else { self.item_or_expr(items, e, "GROUP BY")? };
+    fn key(&mut self, node: &'a ast::Expr, items: &[Column]) -> Result<TypedExpr> {
+        let is_input = match without_brackets(node) {
+            ast::Expr::Identifier(word) => {
+                find(&self.frame()?.columns, None, &crate::syntax::name(word))?.is_some()
+            }
+            _ => false,
+        };
+        let key = if is_input { self.expr(node)? } else { self.item_or_expr(items, node, "GROUP BY")? };
+
         let frame = self.frame()?;
-        if frame
-            .aggregates
-            .iter()
-            .chain(&frame.windows)
-            .any(|alias| names_in(&key.expr).any(|name| name == nodes::name_of(alias)))
-        {
+        let is_used = |alias: &Expr| names_in(&key.expr).any(|name| name == nodes::name_of(alias));
+        if frame.aggregates.iter().chain(&frame.windows).any(is_used) {
             fail!(GROUPING, "aggregate and window functions are not allowed in GROUP BY");
         }
-        self.known(key)
+        self.unknown_as_text(key)
     }
 
+    /// The keys of each grouping set: the cross product of the sets of all items of GROUP BY.
     pub(super) fn grouping_sets(
         &mut self,
         written: &'a [ast::Expr],
         items: &[Column],
-    ) -> Result<Vec<Vec<Typed>>> {
-        let mut all = if written.is_empty() { Vec::new() } else { vec![Vec::new()] };
+    ) -> Result<Vec<Vec<TypedExpr>>> {
+        let mut product = if written.is_empty() { Vec::new() } else { vec![Vec::new()] };
         for item in written {
             let sets = sets_of(item)?;
-            if all.len() * sets.len() > GROUPING_SETS_MAX {
+            if product.len() * sets.len() > GROUPING_SETS_MAX {
                 fail!(TOO_LARGE, "a query has at most {GROUPING_SETS_MAX} grouping sets");
             }
+
             let sets = sets
                 .into_iter()
-                .map(|set| set.into_iter().map(|e| self.key(e, items)).collect())
+                .map(|set| set.into_iter().map(|node| self.key(node, items)).collect())
                 .collect::<Result<Vec<Vec<_>>>>()?;
-            all = all
+            product = product
                 .iter()
                 .flat_map(|before| sets.iter().map(|set| [before.clone(), set.clone()].concat()))
                 .collect();
         }
+
         // Each set reads all that the query has read so far once more.
-        self.relations *= all.len().max(1);
+        self.relations *= product.len().max(1);
         self.count_relation()?;
-        Ok(all)
+        Ok(product)
     }
 
     /// Groups the plan, and changes what is computed afterwards to use the keys.
     pub(super) fn group(
         &mut self,
         plan: LogicalPlan,
-        wanted: &mut Wanted,
-        frame: &mut Frame<'a>,
+        clauses: &mut SelectClauses,
+        frame: &mut QueryFrame<'a>,
     ) -> Result<LogicalPlan> {
-        let (mut keys, mut aliases) = (Vec::<(Expr, Typed)>::new(), Vec::new());
-        for key in wanted.keys.iter().flatten() {
-            if !keys.iter().any(|(own, _)| *own == key.expr) {
-                let (alias, column) = self.name("key", Typed { expr: Self::group_key(key), ty: key.ty })?;
+        let mut keys = Vec::<(Expr, TypedExpr)>::new();
+        let mut aliases = Vec::new();
+        for key in clauses.keys.iter().flatten() {
+            if !keys.iter().any(|(other, _)| *other == key.expr) {
+                let NamedExpr { alias, column } =
+                    self.name("key", TypedExpr { expr: Self::group_key(key), ty: key.ty })?;
                 aliases.push(alias);
                 keys.push((key.expr.clone(), column));
             }
         }
-        let plan = below(plan, frame, aliases.iter().chain(&frame.aggregates).flat_map(names_in).collect())?;
+
+        let plan = compute_before_grouping(
+            plan,
+            frame,
+            aliases.iter().chain(&frame.aggregates).flat_map(names_in).collect(),
+        )?;
         let inputs = plan.schema().clone();
-        let (plan, mut branches) =
-            (if aliases.is_empty() { plan } else { nodes::extend(plan, aliases)? }, Vec::new());
-        for set in wanted.keys.iter().map(Vec::as_slice).chain(wanted.keys.is_empty().then_some(&[][..])) {
-            let has = |key: &Expr| set.iter().any(|own| own.expr == *key);
-            let own =
-                keys.iter().filter(|(key, _)| has(key)).map(|(_, column)| column.expr.clone()).collect();
-            let groups = nodes::aggregate(plan.clone(), own, frame.aggregates.clone())?;
-            let key = |(key, column): &(Expr, Typed)| {
-                if has(key) {
+
+        // All branches have the same columns: a key that is not in the set is null, and has its bit in
+        // `grouping()`.
+        let plan = if aliases.is_empty() { plan } else { nodes::extend(plan, aliases)? };
+        let mut branches = Vec::new();
+        for set in clauses.keys.iter().map(Vec::as_slice).chain(clauses.keys.is_empty().then_some(&[][..])) {
+            let is_in_set = |key: &Expr| set.iter().any(|other| other.expr == *key);
+            let set_keys = keys
+                .iter()
+                .filter(|(key, _)| is_in_set(key))
+                .map(|(_, column)| column.expr.clone())
+                .collect();
+            let groups = nodes::aggregate(plan.clone(), set_keys, frame.aggregates.clone())?;
+
+            let key = |(key, column): &(Expr, TypedExpr)| {
+                if is_in_set(key) {
                     column.expr.clone()
                 } else {
-                    Typed::null(column.ty).expr.alias(nodes::name_of(&column.expr))
+                    TypedExpr::null(column.ty).expr.alias(nodes::name_of(&column.expr))
                 }
             };
-            let bits = |(name, args): &(String, Vec<Expr>)| {
-                lit(args.iter().fold(0_i32, |bits, arg| bits << 1 | i32::from(!has(arg)))).alias(name)
+            let bits = |call: &GroupingCall| {
+                lit(call.keys.iter().fold(0_i32, |bits, arg| bits << 1 | i32::from(!is_in_set(arg))))
+                    .alias(&call.name)
             };
             let results = frame.aggregates.iter().map(|alias| nodes::column(&nodes::name_of(alias)));
-            branches.push(nodes::project(
-                groups,
-                keys.iter().map(key).chain(results).chain(frame.groupings.iter().map(bits)).collect(),
-            )?);
+            let outputs = keys.iter().map(key).chain(results).chain(frame.groupings.iter().map(bits));
+            branches.push(nodes::project(groups, outputs.collect())?);
         }
-        let swap = |e: Expr| match keys.iter().find(|(key, _)| *key == e && e.as_literal().is_none()) {
-            Some((_, column)) => Ok(Transformed::new(column.expr.clone(), true, TreeNodeRecursion::Jump)),
-            None => Ok(Transformed::no(e)),
-        };
-        let own = wanted
+
+        // Above the grouping only keys and aggregates exist, so an input column that is left over is the
+        // user's mistake.
+        let use_key_column =
+            |node: Expr| match keys.iter().find(|(key, _)| *key == node && node.as_literal().is_none()) {
+                Some((_, column)) => Ok(Transformed::new(column.expr.clone(), true, TreeNodeRecursion::Jump)),
+                None => Ok(Transformed::no(node)),
+            };
+        let of_select = clauses
             .items
             .iter_mut()
             .map(|item| &mut item.value.expr)
-            .chain(wanted.order.iter_mut().map(|key| &mut key.expr));
+            .chain(clauses.order.iter_mut().map(|key| &mut key.expr));
         let of_frame = frame
             .windows
             .iter_mut()
             .chain(&mut frame.sets)
-            .chain(frame.joins.iter_mut().flat_map(|(_, on)| on));
-        for expr in own.chain(&mut wanted.having).chain(&mut wanted.distinct_on).chain(of_frame) {
-            *expr = std::mem::take(expr).transform_down(swap)?.data;
-            if let Some(loose) = names_in(expr).find(|name| inputs.has_column_with_unqualified_name(name)) {
+            .chain(frame.joins.iter_mut().flat_map(|join| &mut join.on));
+
+        for expr in of_select.chain(&mut clauses.having).chain(&mut clauses.distinct_on).chain(of_frame) {
+            *expr = std::mem::take(expr).transform_down(use_key_column)?.data;
+            if let Some(ungrouped) = names_in(expr).find(|name| inputs.has_column_with_unqualified_name(name))
+            {
                 let name = frame
                     .columns
                     .iter()
-                    .find(|column| names_in(&column.value.expr).any(|name| name == loose))
-                    .map_or(&loose, |column| &column.name);
+                    .find(|column| names_in(&column.value.expr).any(|name| name == ungrouped))
+                    .map_or(&ungrouped, |column| &column.name);
                 fail!(
                     GROUPING,
                     "column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate function"

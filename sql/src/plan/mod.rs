@@ -4,7 +4,7 @@
 //! - Every column of a plan has a name of its own, and every cast is written out, so DataFusion resolves and coerces nothing.
 //! - A column of an outer query is a placeholder until `subquery` makes a join or a repeated query of it. DataFusion gets none.
 //! - What is not understood is refused by name, and never left out.
-//! - Nothing is loaded here. For a table that is not known yet the answer is a `Need`, and the caller plans again.
+//! - Nothing is loaded here. For a table that is not known yet the answer is a `MissingInput`, and the caller plans again.
 //!
 //! A query goes from `query` through `from`, `filter`, `select` and `group`; expressions through `expr`, `operators` and `call`.
 
@@ -24,13 +24,15 @@ mod table;
 mod typed;
 mod window;
 
-pub use typed::{Typed, type_of};
+pub use typed::{TypedExpr, type_of};
 
 use crate::error::{Error, Result, code};
-use crate::functions::Env;
+use crate::functions::StatementEnv;
 use crate::limits::{EXPRESSION_DEPTH_MAX, EXPRESSION_NODES_MAX, RELATIONS_MAX};
 use crate::syntax::too_complex;
 use crate::values::Ty;
+use crate::views::StoredColumn;
+use datafusion::arrow::datatypes::DataType;
 use datafusion::catalog::TableProvider;
 use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
@@ -46,99 +48,144 @@ pub enum Source {
     Table(Arc<dyn TableProvider>),
     /// With the names of its first columns.
     View(Arc<ast::Query>, Vec<String>),
-    /// The runs of a scheduled table: each column's name, its name in the table and its type, and the offsets of one run.
-    Runs(Arc<dyn TableProvider>, Vec<(String, String, Ty)>, Option<Range<i64>>),
+    /// The runs of a scheduled table: its topic's table, its columns, and the offsets of one run if only that
+    /// is read.
+    Runs(Arc<dyn TableProvider>, Vec<StoredColumn>, Option<Range<i64>>),
 }
 
+/// What the caller must load before it plans again.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Need {
+pub enum MissingInput {
     Source(String),
     Catalog { with_columns: bool },
 }
 
 /// Runs a plan with one row and one column, and waits for its value.
-pub type Runner = Arc<dyn Fn(LogicalPlan) -> Result<ScalarValue> + Send + Sync>;
+pub type SubqueryRunner = Arc<dyn Fn(LogicalPlan) -> Result<ScalarValue> + Send + Sync>;
 
 /// All that planning depends on.
 #[derive(Clone)]
-pub struct Context {
-    pub env: Arc<Env>,
+pub struct PlanContext {
+    pub env: Arc<StatementEnv>,
     pub sources: BTreeMap<String, Result<Source>>,
     /// Constants. One without a value, as when a statement is only described, is a null of its type.
-    pub parameters: Vec<Typed>,
-    /// By partition, the offset from which `Planned::driver` is read.
+    pub parameters: Vec<TypedExpr>,
+    /// By partition, the offset from which `PlannedQuery::driver` is read.
     pub since: BTreeMap<i32, i64>,
-    pub runner: Runner,
+    pub runner: SubqueryRunner,
 }
 
-pub struct Planned {
+#[derive(Clone, PartialEq, Eq)]
+pub struct ResultColumn {
+    pub name: String,
+    pub ty: Ty,
+}
+
+pub struct PlannedQuery {
     pub plan: LogicalPlan,
-    pub columns: Vec<(String, Ty)>,
+    pub columns: Vec<ResultColumn>,
     /// The types that the query gives to parameters without one.
     pub parameters: BTreeMap<usize, Ty>,
     /// The first table, if each result row comes from one of its rows without regard to its other rows.
-    pub driver: Option<String>,
+    pub driving_table: Option<String>,
     /// A guess at the bytes that constants and repeated text add to each row.
     pub row_bytes: usize,
 }
 
+/// A column as the names in a query find it.
 #[derive(Clone)]
 struct Column {
     table: Option<String>,
     name: String,
     /// Made of the plan's columns.
-    value: Typed,
+    value: TypedExpr,
     /// USING has merged it with another, so only its qualified name finds it.
     is_merged: bool,
 }
 
+/// The rows of a table, a join or a subquery.
 struct Relation {
     plan: LogicalPlan,
     columns: Vec<Column>,
     /// It comes from a catalog table that never has rows. Its columns are nulls, and what a query asks of them need not be understood.
     is_empty: bool,
+    /// The order of its rows, which an aggregate such as `array_agg` over them keeps.
     order: Vec<SortExpr>,
-    driver: Option<String>,
+    /// As in `PlannedQuery`.
+    driving_table: Option<String>,
     /// Set if it is one row of aggregates.
-    summary: Option<subquery::Summary>,
+    summary: Option<subquery::ScalarAggregate>,
 }
 
 /// A query whose expressions are being read, and what they have asked to be computed first. Each such thing is an alias.
 #[derive(Default)]
-struct Frame<'a> {
+struct QueryFrame<'a> {
     columns: Vec<Column>,
     order: Vec<SortExpr>,
     /// The clause, if it may have no aggregates, windows or sets.
-    plain: Option<&'static str>,
+    scalar_clause: Option<&'static str>,
+    /// Whether a subquery may become one of `joins`.
     may_join: bool,
     named_windows: &'a [ast::NamedWindowDefinition],
     aggregates: Vec<Expr>,
     windows: Vec<Expr>,
     /// Arrays with a row for each element.
     sets: Vec<Expr>,
-    /// The name and the arguments of each `grouping()`.
-    groupings: Vec<(String, Vec<Expr>)>,
+    groupings: Vec<GroupingCall>,
     /// Subqueries to be joined on the left, with their conditions.
-    joins: Vec<(LogicalPlan, Vec<Expr>)>,
+    joins: Vec<SubqueryJoin>,
+}
+
+/// A decorrelated subquery, as the right side of a join.
+struct SubqueryJoin {
+    right: LogicalPlan,
+    on: Vec<Expr>,
+}
+
+/// A value that has got a name of its own.
+struct NamedExpr {
+    /// `value AS name`, for the node that computes it.
+    alias: Expr,
+    /// How the nodes above that one refer to it.
+    column: TypedExpr,
+}
+
+struct PlanColumn {
+    data_type: DataType,
+    size: ExprSize,
 }
 
 /// Of an expression, once the expressions of its columns are put into it, as DataFusion does with filters.
 #[derive(Clone, Copy, Default)]
-struct Size {
+struct ExprSize {
     nodes: usize,
     depth: usize,
 }
 
+/// A call of `grouping()`, with the name of its column.
+struct GroupingCall {
+    name: String,
+    keys: Vec<Expr>,
+}
+
+#[derive(Clone, Copy)]
+struct CteInScope<'a> {
+    cte: &'a ast::Cte,
+    /// How many of the outermost frames it can see.
+    frames: usize,
+}
+
 struct Planner<'a> {
-    cx: &'a Context,
-    frames: Vec<Frame<'a>>,
-    /// Each with the number of frames that it can see.
-    ctes: Vec<(&'a ast::Cte, usize)>,
+    context: &'a PlanContext,
+    frames: Vec<QueryFrame<'a>>,
+    ctes: Vec<CteInScope<'a>>,
     /// By name, all columns of all plans so far.
-    made: HashMap<String, (datafusion::arrow::datatypes::DataType, Size)>,
+    plan_columns: HashMap<String, PlanColumn>,
     parameters: BTreeMap<usize, Ty>,
-    need: Option<Need>,
-    has_read: bool,
+    need: Option<MissingInput>,
+    /// Whether a topic's table has been read. Only the first one is cut by `PlanContext::since`.
+    has_driving_table: bool,
+    /// This and the next two count work, so that a statement that is too complex is refused.
     depth: usize,
     relations: usize,
     steps: usize,
@@ -146,16 +193,15 @@ struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    fn new(cx: &'a Context) -> Planner<'a> {
-        let (frames, ctes, made, parameters) = Default::default();
+    fn new(context: &'a PlanContext) -> Planner<'a> {
         Planner {
-            cx,
-            frames,
-            ctes,
-            made,
-            parameters,
+            context,
+            frames: Vec::new(),
+            ctes: Vec::new(),
+            plan_columns: HashMap::new(),
+            parameters: BTreeMap::new(),
             need: None,
-            has_read: false,
+            has_driving_table: false,
             depth: 0,
             relations: 0,
             steps: 0,
@@ -163,36 +209,40 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn needs(&mut self, need: Need) -> Error {
+    /// Notes what is missing, and gives an error that ends the planning. It has the one code that is never
+    /// tolerated.
+    fn needs(&mut self, need: MissingInput) -> Error {
         self.need.get_or_insert(need);
         Error::new(code::TOO_COMPLEX, "something must be loaded first")
     }
 
-    fn frame(&mut self) -> Result<&mut Frame<'a>> {
+    fn frame(&mut self) -> Result<&mut QueryFrame<'a>> {
         self.frames.last_mut().ok_or_else(|| Error::internal("an expression is outside of any query"))
     }
 
-    fn within<T>(
+    /// Runs `read` with `frame` as the innermost query, and returns the frame with what was added to it.
+    fn within_frame<T>(
         &mut self,
-        frame: Frame<'a>,
+        frame: QueryFrame<'a>,
         read: impl FnOnce(&mut Self) -> Result<T>,
-    ) -> Result<(T, Frame<'a>)> {
+    ) -> Result<(T, QueryFrame<'a>)> {
         self.frames.push(frame);
-        let done = read(self);
+        let result = read(self);
         let frame = self.frames.pop().unwrap_or_default();
-        Ok((done?, frame))
+        Ok((result?, frame))
     }
 
     /// Bounds recursion, and the work that views and CTEs can multiply.
-    fn deeper<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        (self.depth, self.steps) = (self.depth + 1, self.steps + 1);
-        let done = if self.depth > EXPRESSION_DEPTH_MAX || self.steps > 20 * EXPRESSION_NODES_MAX {
+    fn with_depth_limit<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        self.depth += 1;
+        self.steps += 1;
+        let result = if self.depth > EXPRESSION_DEPTH_MAX || self.steps > 20 * EXPRESSION_NODES_MAX {
             Err(too_complex())
         } else {
             read(self)
         };
         self.depth -= 1;
-        done
+        result
     }
 
     fn count_relation(&mut self) -> Result<()> {
@@ -200,64 +250,82 @@ impl<'a> Planner<'a> {
         if self.relations > RELATIONS_MAX { Err(too_complex()) } else { Ok(()) }
     }
 
-    fn size(&mut self, expr: &Expr) -> Result<Size> {
-        let mut own = expr
+    /// Measures an expression, and fails if it is too large or too deep.
+    fn size(&mut self, expr: &Expr) -> Result<ExprSize> {
+        let mut total = expr
             .try_as_col()
-            .and_then(|column| self.made.get(&column.name))
-            .map_or(Size::default(), |(_, size)| *size);
+            .and_then(|column| self.plan_columns.get(&column.name))
+            .map_or(ExprSize::default(), |column| column.size);
         expr.apply_children(|child| {
             let child = self.size(child)?;
-            own = Size { nodes: own.nodes + child.nodes, depth: own.depth.max(child.depth) };
+            total = ExprSize { nodes: total.nodes + child.nodes, depth: total.depth.max(child.depth) };
             Ok(TreeNodeRecursion::Continue)
         })?;
-        let is_large = own.nodes > EXPRESSION_NODES_MAX || own.depth > EXPRESSION_DEPTH_MAX;
+
+        let is_large = total.nodes > EXPRESSION_NODES_MAX || total.depth > EXPRESSION_DEPTH_MAX;
         if is_large {
             Err(too_complex())
         } else {
-            Ok(Size { nodes: own.nodes + 1, depth: own.depth + usize::from(expr.try_as_col().is_none()) })
+            Ok(ExprSize {
+                nodes: total.nodes + 1,
+                depth: total.depth + usize::from(expr.try_as_col().is_none()),
+            })
         }
     }
 
     /// `None` in place of an error if `is_lenient`, unless the error is about the whole statement.
-    fn attempt<T>(is_lenient: bool, done: Result<T>) -> Result<Option<T>> {
-        match done {
-            Err(e) if is_lenient && e.code != code::TOO_COMPLEX => Ok(None),
-            done => done.map(Some),
+    fn tolerate_error<T>(is_lenient: bool, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Err(error) if is_lenient && error.code != code::TOO_COMPLEX => Ok(None),
+            result => result.map(Some),
         }
     }
 
-    fn whole(&mut self, query: &'a ast::Query) -> Result<Planned> {
+    /// Plans the outermost query. Clients get object ids by their names, and untyped constants as text.
+    fn outermost_query(&mut self, query: &'a ast::Query) -> Result<PlannedQuery> {
         let relation = self.query(query)?;
-        let (mut exprs, mut columns) = (Vec::new(), Vec::new());
-        for (n, Column { name, value, .. }) in relation.columns.into_iter().enumerate() {
+
+        let mut exprs = Vec::new();
+        let mut columns = Vec::new();
+        for (index, Column { name, value, .. }) in relation.columns.into_iter().enumerate() {
             let value = if matches!(value.ty, Ty::Reg(_) | Ty::Unknown) {
                 self.cast(value, Ty::Text)?
             } else {
                 value
             };
-            exprs.push(value.expr.alias(format!("column_{n}")));
-            columns.push((name, value.ty));
+            exprs.push(value.expr.alias(format!("column_{index}")));
+            columns.push(ResultColumn { name, ty: value.ty });
         }
-        let (plan, parameters) =
-            (nodes::project(relation.plan, exprs)?, std::mem::take(&mut self.parameters));
-        Ok(Planned { plan, columns, parameters, driver: relation.driver, row_bytes: self.row_bytes })
+
+        let plan = nodes::project(relation.plan, exprs)?;
+        let parameters = std::mem::take(&mut self.parameters);
+        Ok(PlannedQuery {
+            plan,
+            columns,
+            parameters,
+            driving_table: relation.driving_table,
+            row_bytes: self.row_bytes,
+        })
     }
 }
 
 /// The plan, or what must be put into the context first.
-pub fn plan(query: &ast::Query, cx: &Context) -> Result<Result<Planned, Need>> {
-    let mut planner = Planner::new(cx);
-    let planned = planner.whole(query);
-    planner.need.map_or(planned.map(Ok), |need| Ok(Err(need)))
+pub fn plan(query: &ast::Query, context: &PlanContext) -> Result<Result<PlannedQuery, MissingInput>> {
+    let mut planner = Planner::new(context);
+    let planned = planner.outermost_query(query);
+    match planner.need {
+        Some(need) => Ok(Err(need)),
+        None => planned.map(Ok),
+    }
 }
 
 /// The arguments of EXECUTE, cast to the types that are given.
-pub fn constants(args: &[ast::Expr], types: &[Ty], cx: &Context) -> Result<Vec<Typed>> {
-    let mut planner = Planner::new(cx);
-    let one = |(n, arg)| {
+pub fn constants(args: &[ast::Expr], types: &[Ty], context: &PlanContext) -> Result<Vec<TypedExpr>> {
+    let mut planner = Planner::new(context);
+    let cast_argument = |(index, arg)| {
         let value = planner.constant(arg, "EXECUTE")?;
-        let ty = types.get(n).copied().filter(|ty| *ty != Ty::Unknown).unwrap_or(value.ty);
+        let ty = types.get(index).copied().filter(|ty| *ty != Ty::Unknown).unwrap_or(value.ty);
         planner.cast(value, ty)
     };
-    args.iter().enumerate().map(one).collect()
+    args.iter().enumerate().map(cast_argument).collect()
 }

@@ -1,6 +1,6 @@
 //! Finds the column that a name means, and gives a result's columns their names.
 
-use super::{Column, Planner, Typed, nodes, typed};
+use super::{Column, Planner, TypedExpr, nodes, typed};
 use crate::error::{Error, Result, code, fail};
 use crate::syntax::name;
 use datafusion::arrow::datatypes::Field;
@@ -12,24 +12,24 @@ use sqlparser::tokenizer::Location;
 use std::sync::Arc;
 
 /// The last part of a name, and the schema before it.
-pub fn split(whole: &ObjectName) -> (Option<String>, String) {
-    let mut parts = whole.0.iter().rev().filter_map(|part| part.as_ident()).map(name);
+pub fn schema_and_name(qualified: &ObjectName) -> (Option<String>, String) {
+    let mut parts = qualified.0.iter().rev().filter_map(|part| part.as_ident()).map(name);
     let last = parts.next().unwrap_or_default();
     (parts.next(), last)
 }
 
-pub fn start(whole: &ObjectName) -> Location {
-    whole.0.first().and_then(|part| part.as_ident()).map_or(Location::empty(), |first| first.span.start)
+pub fn start(qualified: &ObjectName) -> Location {
+    qualified.0.first().and_then(|part| part.as_ident()).map_or(Location::empty(), |first| first.span.start)
 }
 
 /// Where an expression begins, as far as that is known.
-pub fn place(mut e: &ast::Expr) -> Location {
+pub fn place(mut node: &ast::Expr) -> Location {
     use ast::Expr::*;
     loop {
-        e = match e {
+        node = match node {
             Identifier(first) => return first.span.start,
-            CompoundIdentifier(all) => {
-                return all.first().map_or(Location::empty(), |first| first.span.start);
+            CompoundIdentifier(parts) => {
+                return parts.first().map_or(Location::empty(), |first| first.span.start);
             }
             Value(value) | TypedString(ast::TypedString { value, .. }) => return value.span.start,
             Function(call) => return start(&call.name),
@@ -50,36 +50,37 @@ pub fn place(mut e: &ast::Expr) -> Location {
     }
 }
 
-fn first_title(body: &SetExpr) -> Option<String> {
+/// The name of a subquery's first column.
+fn first_column_name(body: &SetExpr) -> Option<String> {
     match body {
         SetExpr::Select(select) => match select.projection.first()? {
             SelectItem::ExprWithAlias { alias, .. } => Some(name(alias)),
-            SelectItem::UnnamedExpr(e) => Some(title(e)),
+            SelectItem::UnnamedExpr(node) => Some(title(node)),
             _ => None,
         },
-        SetExpr::Query(query) => first_title(&query.body),
-        SetExpr::SetOperation { left, .. } => first_title(left),
+        SetExpr::Query(query) => first_column_name(&query.body),
+        SetExpr::SetOperation { left, .. } => first_column_name(left),
         _ => None,
     }
 }
 
 /// The name that an expression has of its own, which wins over that of a cast or a CASE around it.
-fn own_title(e: &ast::Expr) -> Option<String> {
+fn intrinsic_name(node: &ast::Expr) -> Option<String> {
     use ast::Expr::*;
-    Some(String::from(match e {
+    Some(String::from(match node {
         Identifier(only) => return Some(name(only)),
-        CompoundIdentifier(all) => return all.last().map(name),
-        Function(call) => return Some(split(&call.name).1),
+        CompoundIdentifier(parts) => return parts.last().map(name),
+        Function(call) => return Some(schema_and_name(&call.name).1),
         Nested(expr) | Cast { expr, .. } | Collate { expr, .. } | Case { else_result: Some(expr), .. } => {
-            return own_title(expr);
+            return intrinsic_name(expr);
         }
-        Subquery(query) => return first_title(&query.body),
+        Subquery(query) => return first_column_name(&query.body),
         CompoundFieldAccess { root, access_chain } => {
             let last = access_chain
                 .iter()
                 .rev()
                 .find_map(|access| if let AccessExpr::Dot(field) = access { Some(field) } else { None });
-            return own_title(last.unwrap_or(root));
+            return intrinsic_name(last.unwrap_or(root));
         }
         Exists { .. } => "exists",
         Array(_) => "array",
@@ -97,9 +98,9 @@ fn own_title(e: &ast::Expr) -> Option<String> {
 }
 
 /// The name of a column without an alias.
-pub fn title(e: &ast::Expr) -> String {
+pub fn title(node: &ast::Expr) -> String {
     use ast::Expr::*;
-    own_title(e).unwrap_or_else(|| match e {
+    intrinsic_name(node).unwrap_or_else(|| match node {
         Nested(inner) => title(inner),
         Cast { data_type, .. } | TypedString(ast::TypedString { data_type, .. }) => {
             typed::type_of(data_type).map_or("", |ty| ty.row().name).into()
@@ -117,46 +118,51 @@ pub fn outer_column(placeholder: &Placeholder) -> Option<(usize, &str)> {
 
 /// The one of `columns` with this name, if there is one.
 pub fn find<'c>(columns: &'c [Column], table: Option<&str>, wanted: &str) -> Result<Option<&'c Column>> {
-    let mut found = columns.iter().filter(|c| {
-        c.name == wanted && if table.is_some() { c.table.as_deref() == table } else { !c.is_merged }
+    let mut found = columns.iter().filter(|candidate| {
+        candidate.name == wanted
+            && if table.is_some() { candidate.table.as_deref() == table } else { !candidate.is_merged }
     });
     match (found.next(), found.next()) {
         (Some(_), Some(_)) => fail!(AMBIGUOUS, "column reference \"{wanted}\" is ambiguous"),
-        (one, _) => Ok(one),
+        (only, _) => Ok(only),
     }
 }
 
 impl Planner<'_> {
     /// An expression of frame `level`, as a query inside it sees it.
     fn seen_from_inside(&self, expr: Expr, level: usize) -> Result<Expr> {
-        let swap = |e: Expr| match e.try_as_col().and_then(|column| self.made.get_key_value(&column.name)) {
-            Some((name, (data_type, _))) => {
-                let field = Arc::new(Field::new(name, data_type.clone(), true));
+        let replace = |node: Expr| match node
+            .try_as_col()
+            .and_then(|column| self.plan_columns.get_key_value(&column.name))
+        {
+            Some((name, column)) => {
+                let field = Arc::new(Field::new(name, column.data_type.clone(), true));
                 Ok(Transformed::yes(Expr::Placeholder(Placeholder::new_with_field(
                     format!("{level}:{name}"),
                     Some(field),
                 ))))
             }
-            None => Ok(Transformed::no(e)),
+            None => Ok(Transformed::no(node)),
         };
-        Ok(expr.transform_up(swap)?.data)
+        Ok(expr.transform_up(replace)?.data)
     }
 
     /// An expression of a subquery, with columns for its placeholders of the current frame.
-    pub(super) fn localize(&self, expr: Expr) -> Result<Expr> {
-        let swap = |e: Expr| match &e {
-            Expr::Placeholder(p) => {
-                Ok(match outer_column(p).filter(|(level, _)| level + 1 == self.frames.len()) {
+    pub(super) fn resolve_outer_columns(&self, expr: Expr) -> Result<Expr> {
+        let replace = |node: Expr| match &node {
+            Expr::Placeholder(placeholder) => {
+                Ok(match outer_column(placeholder).filter(|(level, _)| level + 1 == self.frames.len()) {
                     Some((_, name)) => Transformed::yes(nodes::column(name)),
-                    None => Transformed::no(e),
+                    None => Transformed::no(node),
                 })
             }
-            _ => Ok(Transformed::no(e)),
+            _ => Ok(Transformed::no(node)),
         };
-        Ok(expr.transform_up(swap)?.data)
+        Ok(expr.transform_up(replace)?.data)
     }
 
-    fn look_up(&self, table: Option<&str>, wanted: &str) -> Result<Option<Typed>> {
+    /// Searches the innermost query first. A column of an outer one comes as a placeholder.
+    fn look_up(&self, table: Option<&str>, wanted: &str) -> Result<Option<TypedExpr>> {
         for (level, frame) in self.frames.iter().enumerate().rev() {
             if let Some(Column { value, .. }) = find(&frame.columns, table, wanted)? {
                 let expr = if level + 1 == self.frames.len() {
@@ -164,30 +170,33 @@ impl Planner<'_> {
                 } else {
                     self.seen_from_inside(value.expr.clone(), level)?
                 };
-                return Ok(Some(Typed { expr, ty: value.ty }));
+                return Ok(Some(TypedExpr { expr, ty: value.ty }));
             }
         }
         Ok(None)
     }
 
     /// `column`, `table.column` or `schema.table.column`, each perhaps with the fields of a struct after it.
-    pub(super) fn column(&mut self, parts: &[&Ident]) -> Result<Typed> {
+    pub(super) fn column(&mut self, parts: &[&Ident]) -> Result<TypedExpr> {
         let names = Vec::from_iter(parts.iter().map(|part| name(part)));
-        for (n, wanted) in names.iter().enumerate().take(4).rev() {
-            let table = n.checked_sub(1).and_then(|before| names.get(before)).map(String::as_str);
+
+        // The longest reading wins: `a.b` is a table's column before it is a column's field.
+        for (index, wanted) in names.iter().enumerate().take(4).rev() {
+            let table = index.checked_sub(1).and_then(|before| names.get(before)).map(String::as_str);
             if let Some(found) = self.look_up(table, wanted)? {
-                return names.iter().skip(n + 1).try_fold(found, |value, field| self.field(value, field));
+                return names.iter().skip(index + 1).try_fold(found, |value, field| self.field(value, field));
             }
         }
+
         let columns = || self.frames.iter().flat_map(|frame| &frame.columns);
         let error = match names.as_slice() {
             [word] if ["current_schema", "current_role"].contains(&word.as_str()) => {
                 return self.function(word, Vec::new());
             }
-            [.., table, _] if !columns().any(|c| c.table.as_ref() == Some(table)) => {
+            [.., table, _] if !columns().any(|candidate| candidate.table.as_ref() == Some(table)) => {
                 let error =
                     Error::new(code::NO_TABLE, format!("missing FROM-clause entry for table \"{table}\""));
-                error.suggest(table, columns().filter_map(|c| c.table.as_deref()))
+                error.suggest(table, columns().filter_map(|candidate| candidate.table.as_deref()))
             }
             _ => {
                 let error =
@@ -198,7 +207,10 @@ impl Planner<'_> {
                 } else {
                     error
                 };
-                error.suggest(names.last().map_or("", String::as_str), columns().map(|c| c.name.as_str()))
+                error.suggest(
+                    names.last().map_or("", String::as_str),
+                    columns().map(|candidate| candidate.name.as_str()),
+                )
             }
         };
         Err(error)

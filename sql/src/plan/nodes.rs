@@ -20,20 +20,20 @@ pub fn name_of(expr: &Expr) -> String {
 }
 
 /// A tree of little depth, however many there are.
-fn balanced(mut all: Vec<Expr>, join: fn(Expr, Expr) -> Expr) -> Option<Expr> {
-    if all.len() <= 1 {
-        return all.pop();
+fn balanced(mut terms: Vec<Expr>, join: fn(Expr, Expr) -> Expr) -> Option<Expr> {
+    if terms.len() <= 1 {
+        return terms.pop();
     }
-    let right = all.split_off(all.len() / 2);
-    Some(join(balanced(all, join)?, balanced(right, join)?))
+    let right = terms.split_off(terms.len() / 2);
+    Some(join(balanced(terms, join)?, balanced(right, join)?))
 }
 
-pub fn all_of(all: Vec<Expr>) -> Expr {
-    balanced(all, Expr::and).unwrap_or(lit(true))
+pub fn all_of(terms: Vec<Expr>) -> Expr {
+    balanced(terms, Expr::and).unwrap_or(lit(true))
 }
 
-pub fn any_of(all: Vec<Expr>) -> Expr {
-    balanced(all, Expr::or).unwrap_or(lit(false))
+pub fn any_of(terms: Vec<Expr>) -> Expr {
+    balanced(terms, Expr::or).unwrap_or(lit(false))
 }
 
 pub fn case(arms: Vec<(Expr, Expr)>, otherwise: Expr) -> Expr {
@@ -44,7 +44,7 @@ pub fn case(arms: Vec<(Expr, Expr)>, otherwise: Expr) -> Expr {
 /// A CASE with a boolean result. DataFusion would turn that into AND and OR, which compute all arms for all rows.
 pub fn boolean_case(arms: Vec<(Expr, Expr)>, otherwise: Expr) -> Expr {
     let number =
-        |e: Expr| crate::functions::kernels::convert(e, datafusion::arrow::datatypes::DataType::Int32);
+        |expr: Expr| crate::functions::kernels::convert(expr, datafusion::arrow::datatypes::DataType::Int32);
     case(arms.into_iter().map(|(when, then)| (when, number(then))).collect(), number(otherwise))
         .eq(datafusion::logical_expr::lit(1_i32))
 }
@@ -84,6 +84,7 @@ pub fn filter(input: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPlan> 
 }
 
 pub fn join(left: LogicalPlan, right: LogicalPlan, kind: JoinType, on: Vec<Expr>) -> Result<LogicalPlan> {
+    // Only an inner join can be without a condition. The others get `true`.
     let on = (kind != JoinType::Inner || !on.is_empty()).then(|| all_of(on));
     let join = Join::try_new(
         Arc::new(left),
@@ -99,6 +100,7 @@ pub fn join(left: LogicalPlan, right: LogicalPlan, kind: JoinType, on: Vec<Expr>
 }
 
 pub fn aggregate(input: LogicalPlan, keys: Vec<Expr>, mut aggregates: Vec<Expr>) -> Result<LogicalPlan> {
+    // DataFusion refuses an aggregation of nothing, but SQL wants its one row.
     if keys.is_empty() && aggregates.is_empty() {
         aggregates.push(count_all());
     }
@@ -122,6 +124,7 @@ pub fn unnest(input: LogicalPlan, arrays: Vec<Expr>, keeps_nulls: bool) -> Resul
     if arrays.is_empty() {
         return Ok(input);
     }
+
     let columns = arrays.iter().map(|array| Column::new_unqualified(name_of(array))).collect();
     let options = UnnestOptions::new().with_preserve_nulls(keeps_nulls);
     Ok(LogicalPlanBuilder::new(extend(input, arrays)?)

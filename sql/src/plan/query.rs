@@ -1,7 +1,7 @@
 //! A whole query: WITH, VALUES, UNION and its kin, and the order and limit of the result.
 
 use super::select::{item_named, sorted};
-use super::{Column, Planner, Relation, Typed, nodes};
+use super::{Column, CteInScope, NamedExpr, Planner, Relation, TypedExpr, nodes};
 use crate::error::{Error, Result, fail};
 use crate::values::{Ty, Value};
 use datafusion::arrow::datatypes::{Field, Schema};
@@ -14,25 +14,33 @@ use sqlparser::ast::{self, LimitClause, OrderByExpr, OrderByKind, SetExpr, SetOp
 use std::sync::Arc;
 
 impl<'a> Planner<'a> {
+    /// Plans a query with its CTEs in scope. Each CTE is planned where it is used.
     pub(super) fn query(&mut self, query: &'a ast::Query) -> Result<Relation> {
         self.count_relation()?;
         if query.with.as_ref().is_some_and(|with| with.recursive) {
             return Err(Error::unsupported("WITH RECURSIVE"));
         }
-        let (own, outer) = (query.with.iter().flat_map(|with| &with.cte_tables), self.ctes.len());
-        if !query.locks.is_empty() || own.clone().any(|cte| is_change(&cte.query.body)) {
+        let ctes = query.with.iter().flat_map(|with| &with.cte_tables);
+        let outer_ctes = self.ctes.len();
+        if !query.locks.is_empty() || ctes.clone().any(|cte| is_change(&cte.query.body)) {
             fail!(READ_ONLY, "rows can be neither changed nor locked, because tables are read-only");
         }
-        self.ctes.extend(own.map(|cte| (cte, self.frames.len())));
+
+        self.ctes.extend(ctes.map(|cte| CteInScope { cte, frames: self.frames.len() }));
         // A query counts thrice, because its plan is deeper than an expression's.
-        let rows = self.deeper(|p| p.deeper(|p| p.deeper(|p| p.limited(query))));
-        self.ctes.truncate(outer);
+        let rows = self.with_depth_limit(|planner| {
+            planner.with_depth_limit(|planner| {
+                planner.with_depth_limit(|planner| planner.ordered_and_limited(query))
+            })
+        });
+        self.ctes.truncate(outer_ctes);
         rows
     }
 
-    fn row_count(&mut self, e: Option<&'a ast::Expr>, clause: &'static str) -> Result<Option<usize>> {
-        let Some(e) = e else { return Ok(None) };
-        match self.constant(e, clause).and_then(|value| self.cast(value, Ty::Int8))?.constant() {
+    /// The constant of LIMIT, OFFSET or FETCH. A null is the same as none.
+    fn row_count(&mut self, expr: Option<&'a ast::Expr>, clause: &'static str) -> Result<Option<usize>> {
+        let Some(expr) = expr else { return Ok(None) };
+        match self.constant(expr, clause).and_then(|value| self.cast(value, Ty::Int8))?.constant() {
             Some(Value::Int(count @ 0..)) => Ok(Some(count.min(1 << 60) as usize)),
             Some(Value::Null) => Ok(None),
             Some(_) => fail!(BAD_ARGUMENT, "{clause} must not be negative"),
@@ -40,12 +48,14 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn limited(&mut self, query: &'a ast::Query) -> Result<Relation> {
+    /// The query's body with its ORDER BY, LIMIT and OFFSET.
+    fn ordered_and_limited(&mut self, query: &'a ast::Query) -> Result<Relation> {
         let order = match query.order_by.as_ref().map(|order| &order.kind) {
-            Some(OrderByKind::Expressions(all)) => all.as_slice(),
+            Some(OrderByKind::Expressions(keys)) => keys.as_slice(),
             Some(_) => return Err(Error::unsupported("ORDER BY ALL")),
             None => &[],
         };
+
         let (limit, offset) = match &query.limit_clause {
             Some(LimitClause::LimitOffset { limit, offset, limit_by }) if limit_by.is_empty() => {
                 (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
@@ -64,11 +74,18 @@ impl<'a> Planner<'a> {
         if query.for_clause.is_some() {
             return Err(Error::unsupported("FOR"));
         }
-        let (skip, rows) = (self.row_count(offset, "OFFSET")?.unwrap_or(0), self.body(&query.body, order)?);
+
+        let skip = self.row_count(offset, "OFFSET")?.unwrap_or(0);
+        let rows = self.body(&query.body, order)?;
         if rows.is_empty || (skip, fetch) == (0, None) {
             return Ok(rows);
         }
-        Ok(Relation { plan: nodes::limit(rows.plan, skip, fetch)?, driver: None, summary: None, ..rows })
+        Ok(Relation {
+            plan: nodes::limit(rows.plan, skip, fetch)?,
+            driving_table: None,
+            summary: None,
+            ..rows
+        })
     }
 
     fn body(&mut self, body: &'a SetExpr, order: &'a [OrderByExpr]) -> Result<Relation> {
@@ -77,16 +94,18 @@ impl<'a> Planner<'a> {
             SetExpr::Query(query) => self.query(query)?,
             SetExpr::Values(values) => self.values(values)?,
             SetExpr::SetOperation { op, set_quantifier, left, right } => {
-                self.deeper(|p| p.set_operation(op, set_quantifier, left, right))?
+                self.with_depth_limit(|planner| planner.set_operation(op, set_quantifier, left, right))?
             }
             other if is_change(other) => {
                 fail!(READ_ONLY, "rows cannot be changed, because tables are read-only")
             }
             _ => return Err(Error::unsupported("TABLE inside a query")),
         };
+
         if order.is_empty() || rows.is_empty {
             return Ok(rows);
         }
+
         let key = |by: &OrderByExpr| match item_named(&rows.columns, &by.expr, "ORDER BY")? {
             Some(item) => self.sort_key(item.value.clone(), by),
             None => {
@@ -97,82 +116,89 @@ impl<'a> Planner<'a> {
         Ok(Relation { plan: sorted(rows.plan, &order), order, summary: None, ..rows })
     }
 
+    /// Rows of constants become one table in memory, and any others a UNION ALL of single rows.
     fn values(&mut self, values: &'a ast::Values) -> Result<Relation> {
         let rows = values
             .rows
             .iter()
-            .map(|row| row.content.iter().map(|e| self.constant(e, "VALUES")).collect())
+            .map(|row| row.content.iter().map(|expr| self.constant(expr, "VALUES")).collect())
             .collect::<Result<Vec<Vec<_>>>>()?;
-        let named = |row: Vec<Typed>| {
-            (1..).zip(row).map(|(n, value)| Column::new(format!("column{n}"), value)).collect()
+        let named = |row: Vec<TypedExpr>| {
+            (1..).zip(row).map(|(index, value)| Column::new(format!("column{index}"), value)).collect()
         };
         let rows =
             Vec::from_iter(rows.into_iter().map(|row| Relation::new(nodes::nothing(true), named(row))));
         let types = Self::column_types(&rows, "VALUES")?;
-        let mut cast = Vec::new();
-        for (n, ty) in types.iter().enumerate() {
-            let one = |row: &Relation| {
-                Ok(row
-                    .columns
-                    .get(n)
-                    .map(|column| self.cast(column.value.clone(), *ty))
-                    .transpose()?
-                    .and_then(|v| v.expr.as_literal().cloned()))
+
+        let mut arrays = Vec::new();
+        for (index, ty) in types.iter().enumerate() {
+            let constant_in = |row: &Relation| {
+                let Some(column) = row.columns.get(index) else { return Ok(None) };
+                Ok(self.cast(column.value.clone(), *ty)?.expr.as_literal().cloned())
             };
-            match rows.iter().map(one).collect::<Result<Option<Vec<_>>>>()? {
-                Some(constants) => cast.push(ScalarValue::iter_to_array(constants)?),
-                None => return self.concatenated(rows, "VALUES"),
+            match rows.iter().map(constant_in).collect::<Result<Option<Vec<_>>>>()? {
+                Some(constants) => arrays.push(ScalarValue::iter_to_array(constants)?),
+                None => return self.union_all(rows, "VALUES"),
             }
         }
+
         let schema = Arc::new(Schema::new(Vec::from_iter(
-            (1..).zip(&types).map(|(n, ty)| Field::new(format!("column{n}"), ty.arrow(), true)),
+            (1..).zip(&types).map(|(index, ty)| Field::new(format!("column{index}"), ty.arrow(), true)),
         )));
-        self.scan(
-            "values",
-            Arc::new(MemTable::try_new(schema.clone(), vec![vec![RecordBatch::try_new(schema, cast)?]])?),
-            &types,
-        )
+        let batch = RecordBatch::try_new(schema.clone(), arrays)?;
+        let table = MemTable::try_new(schema, vec![vec![batch]])?;
+        self.scan("values", Arc::new(table), &types)
     }
 
-    fn column_types(all: &[Relation], what: &str) -> Result<Vec<Ty>> {
-        let count = all.first().map_or(0, |first| first.columns.len());
-        if count > crate::limits::COLUMNS_MAX || all.iter().any(|rows| rows.columns.len() != count) {
+    /// For each column, the type in which all parts meet.
+    fn column_types(branches: &[Relation], what: &str) -> Result<Vec<Ty>> {
+        let count = branches.first().map_or(0, |first| first.columns.len());
+        if count > crate::limits::COLUMNS_MAX || branches.iter().any(|rows| rows.columns.len() != count) {
             fail!(SYNTAX, "each part of {what} must have the same number of columns");
         }
-        let common = |n| {
+
+        let common = |index| {
             Self::common_type(
-                all.iter().filter_map(move |rows| Some(&rows.columns.get::<usize>(n)?.value)),
+                branches.iter().filter_map(move |rows| Some(&rows.columns.get::<usize>(index)?.value)),
                 what,
             )
         };
-        (0..count).map(|n| common(n).map(|ty| if ty == Ty::Unknown { Ty::Text } else { ty })).collect()
+        (0..count)
+            .map(|index| common(index).map(|ty| if ty == Ty::Unknown { Ty::Text } else { ty }))
+            .collect()
     }
 
     /// UNION ALL.
-    fn concatenated(&mut self, all: Vec<Relation>, what: &str) -> Result<Relation> {
-        let titles =
-            all.first().into_iter().flat_map(|first| &first.columns).zip(Self::column_types(&all, what)?);
-        let columns =
-            Vec::from_iter(titles.map(|(first, ty)| {
-                Column::new(&first.name, self.name_apart(&first.name, Typed::null(ty)).1)
-            }));
+    fn union_all(&mut self, branches: Vec<Relation>, what: &str) -> Result<Relation> {
+        let titles = branches
+            .first()
+            .into_iter()
+            .flat_map(|first| &first.columns)
+            .zip(Self::column_types(&branches, what)?);
+        let columns = Vec::from_iter(titles.map(|(first, ty)| {
+            Column::new(&first.name, self.name_opaque(&first.name, TypedExpr::null(ty)).column)
+        }));
+
         let mut plans = Vec::new();
-        for rows in all.into_iter().filter(|rows| !rows.is_empty) {
+        for rows in branches.into_iter().filter(|rows| !rows.is_empty) {
             self.count_relation()?;
-            let one = |(own, column): (Column, &Column)| {
-                let (value, name) =
-                    (self.cast(own.value, column.value.ty)?, nodes::name_of(&column.value.expr));
+            let cast_column = |(source, column): (Column, &Column)| {
+                let value = self.cast(source.value, column.value.ty)?;
+                let name = nodes::name_of(&column.value.expr);
+
+                // DataFusion pushes a filter into each branch, so the column counts as large as its largest
+                // expression.
                 let size = self.size(&value.expr)?;
-                self.made.entry(name.clone()).and_modify(|(_, own)| {
-                    (own.nodes, own.depth) = (own.nodes.max(size.nodes), own.depth.max(size.depth))
+                self.plan_columns.entry(name.clone()).and_modify(|merged| {
+                    merged.size.nodes = merged.size.nodes.max(size.nodes);
+                    merged.size.depth = merged.size.depth.max(size.depth);
                 });
                 Ok(value.expr.alias(name))
             };
-            plans.push(nodes::project(
-                rows.plan,
-                rows.columns.into_iter().zip(&columns).map(one).collect::<Result<_>>()?,
-            )?);
+            let exprs = rows.columns.into_iter().zip(&columns).map(cast_column).collect::<Result<_>>()?;
+            plans.push(nodes::project(rows.plan, exprs)?);
         }
+
         Ok(if plans.is_empty() {
             Relation::empty(columns)
         } else {
@@ -182,12 +208,15 @@ impl<'a> Planner<'a> {
 
     /// One row for each different one, with these aggregates.
     fn distinct(&mut self, rows: Relation, aggregates: Vec<Expr>) -> Result<Relation> {
-        let (mut aliases, mut columns) = (Vec::new(), Vec::new());
+        let mut aliases = Vec::new();
+        let mut columns = Vec::new();
         for Column { name, value, .. } in rows.columns {
-            let (alias, key) = self.name(&name, Typed { expr: Self::group_key(&value), ty: value.ty })?;
+            let NamedExpr { alias, column: key } =
+                self.name(&name, TypedExpr { expr: Self::group_key(&value), ty: value.ty })?;
             aliases.push(alias);
             columns.push(Column::new(name, key));
         }
+
         let keys = columns.iter().map(|column| column.value.expr.clone()).collect();
         Ok(Relation::new(nodes::aggregate(nodes::extend(rows.plan, aliases)?, keys, aggregates)?, columns))
     }
@@ -204,6 +233,8 @@ impl<'a> Planner<'a> {
             SetQuantifier::Distinct | SetQuantifier::None => false,
             _ => return Err(Error::unsupported(format!("{op} BY NAME"))),
         };
+
+        // A chain of the same UNION becomes one node, so that a long one does not recurse.
         let mut parts = vec![right];
         while let SetExpr::SetOperation { op: SetOperator::Union, set_quantifier, left: before, right } = left
             && op == &SetOperator::Union
@@ -212,58 +243,64 @@ impl<'a> Planner<'a> {
             parts.push(right);
             left = before;
         }
-        let mut all = [left]
+        let mut branches = [left]
             .into_iter()
             .chain(parts.into_iter().rev())
             .map(|part| self.body(part, &[]))
             .collect::<Result<Vec<_>>>()?;
+
         if *op == SetOperator::Union {
-            let rows = self.concatenated(all, "UNION")?;
+            let rows = self.union_all(branches, "UNION")?;
             return if is_all || rows.is_empty { Ok(rows) } else { self.distinct(rows, Vec::new()) };
         }
-        // Each side counts its rows in a column of its own.
-        for (rows, marks) in all.iter_mut().zip([[1_i64, 0], [0, 1]]) {
+
+        // INTERSECT and EXCEPT group the rows of both sides, and each side counts its rows in a column of its
+        // own.
+        for (rows, marks) in branches.iter_mut().zip([[1_i64, 0], [0, 1]]) {
             rows.columns
-                .extend(marks.map(|mark| Column::new("side", Typed { expr: lit(mark), ty: Ty::Int8 })));
+                .extend(marks.map(|mark| Column::new("side", TypedExpr { expr: lit(mark), ty: Ty::Int8 })));
         }
-        let mut rows = self.concatenated(all, &op.to_string())?;
+        let mut rows = self.union_all(branches, &op.to_string())?;
+
         let marks = rows.columns.split_off(rows.columns.len() - 2);
         let counted = |mark: Column| {
-            self.name_apart(
+            self.name_opaque(
                 "count",
-                Typed { expr: nodes::aggregated(sum_udaf(), mark.value.expr), ty: Ty::Int8 },
+                TypedExpr { expr: nodes::aggregated(sum_udaf(), mark.value.expr), ty: Ty::Int8 },
             )
         };
-        let (aggregates, counts): (Vec<_>, Vec<_>) = marks.into_iter().map(counted).unzip();
+        let (aggregates, counts): (Vec<_>, Vec<_>) =
+            marks.into_iter().map(counted).map(|count| (count.alias, count.column)).unzip();
         let rows = self.distinct(rows, aggregates)?;
         Ok(Relation {
-            plan: self.repeated(rows.plan, *op == SetOperator::Intersect, is_all, counts)?,
+            plan: self.keep_by_counts(rows.plan, *op == SetOperator::Intersect, is_all, counts)?,
             ..rows
         })
     }
 
     /// Keeps each row as often as INTERSECT or else EXCEPT does, given how often each side has it.
-    fn repeated(
+    fn keep_by_counts(
         &mut self,
         plan: LogicalPlan,
         is_intersection: bool,
         is_all: bool,
-        counts: Vec<Typed>,
+        counts: Vec<TypedExpr>,
     ) -> Result<LogicalPlan> {
         let [left, right] = counts.as_slice() else { fail!(INTERNAL, "a set operation has two sides") };
         if !is_all {
-            let (has, lacks) =
-                (|side: &Typed| side.expr.clone().gt(lit(0_i64)), right.expr.clone().eq(lit(0_i64)));
+            let has = |side: &TypedExpr| side.expr.clone().gt(lit(0_i64));
+            let lacks = right.expr.clone().eq(lit(0_i64));
             return nodes::filter(plan, vec![has(left), if is_intersection { has(right) } else { lacks }]);
         }
+
         let times = if is_intersection {
             self.function("least", counts.clone())?
         } else {
             self.operator("-", left.clone(), right.clone())?
         };
         let copies =
-            self.function("generate_series", vec![Typed { expr: lit(1_i64), ty: Ty::Int8 }, times])?;
-        nodes::unnest(plan, vec![self.name_apart("copy", copies).0], false)
+            self.function("generate_series", vec![TypedExpr { expr: lit(1_i64), ty: Ty::Int8 }, times])?;
+        nodes::unnest(plan, vec![self.name_opaque("copy", copies).alias], false)
     }
 }
 

@@ -1,11 +1,11 @@
 //! One SELECT, with the ORDER BY of its query, because that may use what the SELECT does not show.
 
-use super::expr::{bare, terms};
+use super::expr::{terms, without_brackets};
 use super::filter::guarded;
-use super::names::{place, split, title};
-use super::subquery::Summary;
-use super::{Column, Frame, Planner, Relation, Typed, nodes};
-use crate::error::{Error, Result, fail};
+use super::names::{place, schema_and_name, title};
+use super::subquery::ScalarAggregate;
+use super::{Column, NamedExpr, Planner, QueryFrame, Relation, SubqueryJoin, TypedExpr, nodes};
+use crate::error::{Error, Result, code, fail};
 use crate::limits::COLUMNS_MAX;
 use crate::syntax::name;
 use crate::values::Ty;
@@ -21,31 +21,33 @@ use std::sync::Arc;
 
 /// What a SELECT asks for, in terms of its input's columns and of those that its frame will add.
 #[derive(Default)]
-pub struct Wanted {
+pub struct SelectClauses {
     pub items: Vec<Column>,
     /// The grouping sets. One for a plain GROUP BY, and none without.
-    pub keys: Vec<Vec<Typed>>,
+    pub keys: Vec<Vec<TypedExpr>>,
     pub having: Vec<Expr>,
     pub order: Vec<SortExpr>,
     pub distinct_on: Vec<Expr>,
 }
 
-fn refuse_other_dialects(s: &ast::Select) -> Result<()> {
-    if s.into.is_some() {
+fn refuse_other_dialects(query: &ast::Select) -> Result<()> {
+    if query.into.is_some() {
         fail!(READ_ONLY, "cannot execute SELECT INTO, because tables are read-only");
     }
+
     let clauses = [
-        ("TOP", s.top.is_some()),
-        ("QUALIFY", s.qualify.is_some()),
-        ("PREWHERE", s.prewhere.is_some()),
-        ("EXCLUDE", s.exclude.is_some()),
-        ("LATERAL VIEW", !s.lateral_views.is_empty()),
-        ("CONNECT BY", !s.connect_by.is_empty()),
+        ("TOP", query.top.is_some()),
+        ("QUALIFY", query.qualify.is_some()),
+        ("PREWHERE", query.prewhere.is_some()),
+        ("EXCLUDE", query.exclude.is_some()),
+        ("LATERAL VIEW", !query.lateral_views.is_empty()),
+        ("CONNECT BY", !query.connect_by.is_empty()),
         (
             "CLUSTER BY, DISTRIBUTE BY or SORT BY",
-            s.cluster_by.len() + s.distribute_by.len() + s.sort_by.len() > 0,
+            query.cluster_by.len() + query.distribute_by.len() + query.sort_by.len() > 0,
         ),
     ];
+
     clauses
         .iter()
         .find(|(_, is_there)| *is_there)
@@ -53,12 +55,16 @@ fn refuse_other_dialects(s: &ast::Select) -> Result<()> {
 }
 
 /// The item that a number or a name in ORDER BY or GROUP BY means, if it means one.
-pub fn item_named<'c>(items: &'c [Column], e: &ast::Expr, clause: &str) -> Result<Option<&'c Column>> {
-    match bare(e) {
+pub fn item_named<'c>(items: &'c [Column], node: &ast::Expr, clause: &str) -> Result<Option<&'c Column>> {
+    match without_brackets(node) {
         ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. }) => {
-            let item = digits.parse::<usize>().ok().and_then(|n| items.get(n.checked_sub(1)?));
+            let item = digits.parse::<usize>().ok().and_then(|index| items.get(index.checked_sub(1)?));
             item.map(Some).ok_or_else(|| {
-                Error::new("42P10", format!("{clause} position {digits} is not in select list")).at(place(e))
+                Error::new(
+                    code::BAD_COLUMN_REFERENCE,
+                    format!("{clause} position {digits} is not in select list"),
+                )
+                .at(place(node))
             })
         }
         ast::Expr::Identifier(word) => {
@@ -82,24 +88,28 @@ pub fn sorted(plan: LogicalPlan, order: &[SortExpr]) -> LogicalPlan {
     }
 }
 
+/// Adds the column of one window function.
 fn with_window(plan: LogicalPlan, alias: Expr) -> Result<LogicalPlan> {
-    let (name, mut keys) = (nodes::name_of(&alias), Vec::new());
+    let name = nodes::name_of(&alias);
+    let mut keys = Vec::new();
     // Its keys become columns first, because DataFusion does not always see that rows are sorted by an expression.
-    let with_columns = |mut e: Expr| {
-        let Expr::WindowFunction(call) = &mut e else { return Ok(Transformed::no(e)) };
-        let all =
+    let with_columns = |mut node: Expr| {
+        let Expr::WindowFunction(call) = &mut node else { return Ok(Transformed::no(node)) };
+        let window_keys =
             call.params.partition_by.iter_mut().chain(call.params.order_by.iter_mut().map(|by| &mut by.expr));
-        for key in all.filter(|key| !matches!(key, Expr::Column(_) | Expr::Literal(..))) {
-            let own = format!("{name}_key_{}", keys.len());
-            keys.push(std::mem::replace(key, datafusion::logical_expr::ident(&own)).alias(own));
+        for key in window_keys.filter(|key| !matches!(key, Expr::Column(_) | Expr::Literal(..))) {
+            let key_name = format!("{name}_key_{}", keys.len());
+            keys.push(std::mem::replace(key, datafusion::logical_expr::ident(&key_name)).alias(key_name));
         }
-        Ok(Transformed::yes(e))
+        Ok(Transformed::yes(node))
     };
+
     let alias = alias.transform_up(with_columns)?.data;
     Ok(LogicalPlan::Window(Window::try_new(vec![alias], Arc::new(nodes::extend(plan, keys)?))?))
 }
 
 impl<'a> Planner<'a> {
+    /// What `*` or `table.*` stands for.
     fn all_columns(
         &mut self,
         table: Option<String>,
@@ -108,9 +118,10 @@ impl<'a> Planner<'a> {
         if !options.to_string().is_empty() {
             return Err(Error::unsupported(format!("*{options}")));
         }
+
         let is_meant =
             |column: &&Column| if table.is_some() { column.table == table } else { !column.is_merged };
-        let all = Vec::from_iter(
+        let columns = Vec::from_iter(
             self.frame()?
                 .columns
                 .iter()
@@ -118,28 +129,29 @@ impl<'a> Planner<'a> {
                 .map(|column| Column::new(&column.name, column.value.clone())),
         );
         match table {
-            Some(table) if all.is_empty() => {
+            Some(table) if columns.is_empty() => {
                 fail!(NO_TABLE, "missing FROM-clause entry for table \"{table}\"")
             }
-            _ => Ok(all),
+            _ => Ok(columns),
         }
     }
 
+    /// The select list. With `is_lenient`, an item that is not understood is null.
     fn items(&mut self, written: &'a [SelectItem], is_lenient: bool) -> Result<Vec<Column>> {
         let mut items = Vec::new();
         for item in written {
-            let mut one = |name, e| {
-                Self::attempt(is_lenient, self.expr(e))
-                    .map(|value| vec![Column::new(name, value.unwrap_or(Typed::null(Ty::Unknown)))])
+            let mut item_column = |name, node| {
+                Self::tolerate_error(is_lenient, self.expr(node))
+                    .map(|value| vec![Column::new(name, value.unwrap_or(TypedExpr::null(Ty::Unknown)))])
             };
             items.extend(match item {
-                SelectItem::UnnamedExpr(e) => one(title(e), e)?,
-                SelectItem::ExprWithAlias { expr, alias } => one(name(alias), expr)?,
+                SelectItem::UnnamedExpr(node) => item_column(title(node), node)?,
+                SelectItem::ExprWithAlias { expr, alias } => item_column(name(alias), expr)?,
                 SelectItem::Wildcard(options) => self.all_columns(None, options)?,
                 SelectItem::QualifiedWildcard(
                     SelectItemQualifiedWildcardKind::ObjectName(table),
                     options,
-                ) => self.all_columns(Some(split(table).1), options)?,
+                ) => self.all_columns(Some(schema_and_name(table).1), options)?,
                 _ => return Err(Error::unsupported("this item in a select list")),
             });
             if items.len() > COLUMNS_MAX {
@@ -149,142 +161,184 @@ impl<'a> Planner<'a> {
         Ok(items)
     }
 
-    pub(super) fn item_or_expr(&mut self, items: &[Column], e: &'a ast::Expr, clause: &str) -> Result<Typed> {
-        item_named(items, e, clause)?.map_or_else(|| self.expr(e), |item| Ok(item.value.clone()))
+    pub(super) fn item_or_expr(
+        &mut self,
+        items: &[Column],
+        node: &'a ast::Expr,
+        clause: &str,
+    ) -> Result<TypedExpr> {
+        item_named(items, node, clause)?.map_or_else(|| self.expr(node), |item| Ok(item.value.clone()))
     }
 
-    fn wanted(&mut self, s: &'a ast::Select, order: &'a [OrderByExpr], is_empty: bool) -> Result<Wanted> {
-        let GroupByExpr::Expressions(keys, modifiers) = &s.group_by else {
+    /// Reads all clauses but FROM and WHERE. `is_empty`: the input is a catalog table that never has rows.
+    fn select_clauses(
+        &mut self,
+        query: &'a ast::Select,
+        order: &'a [OrderByExpr],
+        is_empty: bool,
+    ) -> Result<SelectClauses> {
+        let GroupByExpr::Expressions(keys, modifiers) = &query.group_by else {
             return Err(Error::unsupported("GROUP BY ALL"));
         };
-        let mut wanted = Wanted { items: self.items(&s.projection, is_empty)?, ..Wanted::default() };
+        let mut clauses =
+            SelectClauses { items: self.items(&query.projection, is_empty)?, ..SelectClauses::default() };
+
+        // Of no rows only an aggregate without GROUP BY makes one, so else the other clauses do not matter.
         if is_empty && (!keys.is_empty() || self.frame()?.aggregates.is_empty()) {
             self.frame()?.aggregates.clear();
-            return Ok(wanted);
+            return Ok(clauses);
         }
+
         if !modifiers.is_empty() || keys.len() + order.len() > COLUMNS_MAX {
             return Err(Error::unsupported("this GROUP BY or ORDER BY"));
         }
-        wanted.keys = self.grouping_sets(keys, &wanted.items)?;
-        let having = s
+        clauses.keys = self.grouping_sets(keys, &clauses.items)?;
+
+        let having = query
             .having
             .iter()
-            .flat_map(|e| terms(e, &BinaryOperator::And))
-            .map(|e| self.condition(e, "HAVING"))
+            .flat_map(|node| terms(node, &BinaryOperator::And))
+            .map(|node| self.condition(node, "HAVING"))
             .collect::<Result<Vec<_>>>()?;
-        wanted.having =
-            having.iter().enumerate().map(|(n, term)| guarded(term.clone(), having.split_at(n).0)).collect();
+        clauses.having = having
+            .iter()
+            .enumerate()
+            .map(|(index, term)| guarded(term.clone(), having.split_at(index).0))
+            .collect();
+
         for by in order {
-            let value = self.item_or_expr(&wanted.items, &by.expr, "ORDER BY")?;
-            wanted
-                .order
-                .extend(Some(self.sort_key(value, by)?).filter(|key| key.expr.as_literal().is_none()));
+            let value = self.item_or_expr(&clauses.items, &by.expr, "ORDER BY")?;
+            let key = self.sort_key(value, by)?;
+            if key.expr.as_literal().is_none() {
+                clauses.order.push(key);
+            }
         }
-        for e in if let Some(Distinct::On(all)) = &s.distinct { all.as_slice() } else { &[] } {
-            let value = self.item_or_expr(&wanted.items, e, "DISTINCT ON")?;
-            wanted.distinct_on.push(Self::order_key(&self.known(value)?));
+
+        for node in if let Some(Distinct::On(exprs)) = &query.distinct { exprs.as_slice() } else { &[] } {
+            let value = self.item_or_expr(&clauses.items, node, "DISTINCT ON")?;
+            clauses.distinct_on.push(Self::order_key(&self.unknown_as_text(value)?));
         }
-        Ok(wanted)
+        Ok(clauses)
     }
 
     /// Computes the items and the keys of the order. A string or a null stays a constant, so that a UNION can give it a type.
-    fn output(&mut self, plan: LogicalPlan, mut wanted: Wanted, is_distinct: bool) -> Result<Relation> {
-        let (mut aliases, shown) =
-            (Vec::new(), Vec::from_iter(wanted.items.iter().map(|item| Self::order_key(&item.value))));
-        for item in wanted.items.iter_mut().filter(|item| item.value.ty != Ty::Unknown) {
+    fn output(
+        &mut self,
+        plan: LogicalPlan,
+        mut clauses: SelectClauses,
+        is_distinct: bool,
+    ) -> Result<Relation> {
+        let mut aliases = Vec::new();
+        let shown = Vec::from_iter(clauses.items.iter().map(|item| Self::order_key(&item.value)));
+        for item in clauses.items.iter_mut().filter(|item| item.value.ty != Ty::Unknown) {
             let expr = if is_distinct { Self::group_key(&item.value) } else { item.value.expr.clone() };
-            let (alias, value) = self.name(&item.name, Typed { expr, ty: item.value.ty })?;
+            let NamedExpr { alias, column: value } =
+                self.name(&item.name, TypedExpr { expr, ty: item.value.ty })?;
             aliases.push(alias);
             item.value = value;
         }
-        for key in &mut wanted.order {
+
+        // A key of the order uses the column of an equal item, or else gets a hidden one.
+        for key in &mut clauses.order {
             let item = shown
                 .iter()
-                .zip(&wanted.items)
+                .zip(&clauses.items)
                 .find(|(shown, _)| **shown == key.expr)
                 .map(|(_, item)| &item.value);
             match item.filter(|item| is_distinct || Self::order_key(item) == item.expr) {
                 Some(item) => key.expr = Self::order_key(item),
                 None if is_distinct => {
                     return Err(Error::new(
-                        "42P10",
+                        code::BAD_COLUMN_REFERENCE,
                         "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
                     ));
                 }
                 None => {
-                    let (alias, column) = self.name("order", Typed::boolean(key.expr.clone()))?;
+                    let NamedExpr { alias, column } =
+                        self.name("order", TypedExpr::internal(key.expr.clone()))?;
                     aliases.push(alias);
                     key.expr = column.expr;
                 }
             }
         }
+
         let mut plan = nodes::project(plan, aliases)?;
         if is_distinct {
-            let all = Vec::from_iter(plan.schema().columns().into_iter().map(Expr::Column));
-            plan = if all.is_empty() {
+            let exprs = Vec::from_iter(plan.schema().columns().into_iter().map(Expr::Column));
+            plan = if exprs.is_empty() {
                 nodes::limit(plan, 0, Some(1))?
             } else {
-                nodes::aggregate(plan, all, Vec::new())?
+                nodes::aggregate(plan, exprs, Vec::new())?
             };
         }
+
         Ok(Relation {
-            order: wanted.order.clone(),
-            ..Relation::new(sorted(plan, &wanted.order), wanted.items)
+            order: clauses.order.clone(),
+            ..Relation::new(sorted(plan, &clauses.order), clauses.items)
         })
     }
 
-    pub(super) fn select(&mut self, s: &'a ast::Select, order: &'a [OrderByExpr]) -> Result<Relation> {
-        refuse_other_dialects(s)?;
-        let rows = self.from(&s.from)?;
-        let rows = self.filter(rows, s.selection.as_ref(), "WHERE")?;
-        let frame = Frame {
+    pub(super) fn select(&mut self, query: &'a ast::Select, order: &'a [OrderByExpr]) -> Result<Relation> {
+        refuse_other_dialects(query)?;
+        let rows = self.from(&query.from)?;
+        let rows = self.filter(rows, query.selection.as_ref(), "WHERE")?;
+
+        let frame = QueryFrame {
             columns: rows.columns,
             order: rows.order,
             may_join: true,
-            named_windows: &s.named_window,
-            ..Frame::default()
+            named_windows: &query.named_window,
+            ..QueryFrame::default()
         };
-        let (mut wanted, mut frame) = self.within(frame, |p| p.wanted(s, order, rows.is_empty))?;
-        let is_grouped = !wanted.keys.is_empty()
+        let (mut clauses, mut frame) =
+            self.within_frame(frame, |planner| planner.select_clauses(query, order, rows.is_empty))?;
+
+        let is_grouped = !clauses.keys.is_empty()
             || !frame.aggregates.is_empty()
-            || s.having.is_some()
+            || query.having.is_some()
             || !frame.groupings.is_empty();
         if rows.is_empty && frame.aggregates.is_empty() {
-            return Ok(Relation::empty(wanted.items));
+            return Ok(Relation::empty(clauses.items));
         }
-        let is_distinct = matches!(s.distinct, Some(Distinct::Distinct));
-        let is_plain = frame.windows.is_empty() && wanted.distinct_on.is_empty() && !is_distinct;
+
+        // One row of aggregates is also kept in its parts, so that a scalar subquery can be decorrelated.
+        let is_distinct = matches!(query.distinct, Some(Distinct::Distinct));
+        let is_plain = frame.windows.is_empty() && clauses.distinct_on.is_empty() && !is_distinct;
         let is_summary = is_grouped
             && is_plain
-            && wanted.keys.is_empty()
-            && s.having.is_none()
+            && clauses.keys.is_empty()
+            && query.having.is_none()
             && frame.joins.len() + frame.sets.len() == 0;
-        let summary = wanted.items.first().filter(|only| is_summary && only.value.ty != Ty::Unknown);
-        let summary = summary.map(|only| Summary {
+        let summary = clauses.items.first().filter(|only| is_summary && only.value.ty != Ty::Unknown);
+        let summary = summary.map(|only| ScalarAggregate {
             rows: rows.plan.clone(),
             aggregates: frame.aggregates.clone(),
             value: only.value.clone(),
         });
-        let mut plan = if is_grouped { self.group(rows.plan, &mut wanted, &mut frame)? } else { rows.plan };
-        for (right, on) in frame.joins {
+
+        // SQL's order: grouping, HAVING with its subqueries, windows, sets, and then DISTINCT.
+        let mut plan = if is_grouped { self.group(rows.plan, &mut clauses, &mut frame)? } else { rows.plan };
+        for SubqueryJoin { right, on } in frame.joins {
             plan = nodes::join(plan, right, JoinType::Left, on)?;
         }
-        plan = frame
-            .windows
-            .into_iter()
-            .try_fold(nodes::filter(plan, std::mem::take(&mut wanted.having))?, with_window)?;
+        plan = nodes::filter(plan, std::mem::take(&mut clauses.having))?;
+        plan = frame.windows.into_iter().try_fold(plan, with_window)?;
         plan = nodes::unnest(plan, frame.sets, false)?;
-        if !wanted.distinct_on.is_empty() {
+
+        // DISTINCT ON keeps the first row of each partition.
+        if !clauses.distinct_on.is_empty() {
             let mut numbered = WindowFunction::new(row_number_udwf(), Vec::new());
-            (numbered.params.partition_by, numbered.params.order_by) =
-                (std::mem::take(&mut wanted.distinct_on), wanted.order.clone());
-            let (alias, number) = self.name_apart("number", Typed::boolean(numbered.into()));
+            numbered.params.partition_by = std::mem::take(&mut clauses.distinct_on);
+            numbered.params.order_by = clauses.order.clone();
+            let NamedExpr { alias, column: number } =
+                self.name_opaque("number", TypedExpr::internal(numbered.into()));
             plan = nodes::filter(with_window(plan, alias)?, vec![number.expr.eq(lit(1_u64))])?;
         }
+
         Ok(Relation {
-            driver: rows.driver.filter(|_| is_plain && !is_grouped),
+            driving_table: rows.driving_table.filter(|_| is_plain && !is_grouped),
             summary,
-            ..self.output(plan, wanted, is_distinct)?
+            ..self.output(plan, clauses, is_distinct)?
         })
     }
 }

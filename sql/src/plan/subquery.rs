@@ -1,13 +1,13 @@
 //! Subqueries in expressions. Each is turned into aggregates over its rows, and then runs in one of three ways:
 //!
 //! - once, if it uses no column of an outer query;
-//! - as a join, if it is tied to the outer query only by equalities in its WHERE;
+//! - decorrelated into a join, if it depends on the outer query only by equalities in its WHERE;
 //! - else once for each different set of outer values, as in PostgreSQL.
 
 use super::names::outer_column;
-use super::{Planner, Relation, Typed, nodes};
+use super::{NamedExpr, Planner, Relation, SubqueryJoin, TypedExpr, nodes};
 use crate::error::{Error, Result, fail};
-use crate::functions::udf::{self, Arg, Traits, Udf};
+use crate::functions::udf::{self, Arg, CallTraits, Udf};
 use crate::values::{Ty, Value};
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::common::{ScalarValue, Spans};
@@ -19,56 +19,72 @@ use sqlparser::ast;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-const LAX: Traits = Traits { is_lax: true, is_volatile: false };
+const TAKES_NULLS: CallTraits = CallTraits { takes_nulls: true, is_volatile: false };
+/// The results of a repeated subquery that are remembered, and the size of a value among them.
+const CACHED_RESULTS_MAX: usize = 10_000;
+const CACHED_VALUE_BYTES_MAX: usize = 1_000;
 
 /// One value that is made of aggregates over all rows of a plan.
-pub struct Summary {
+pub struct ScalarAggregate {
     pub rows: LogicalPlan,
     pub aggregates: Vec<Expr>,
-    pub value: Typed,
+    pub value: TypedExpr,
 }
 
-fn is_outer(expr: &Expr) -> bool {
-    expr.exists(|e| Ok(matches!(e, Expr::Placeholder(_)))).unwrap_or(true)
+/// A subquery that can be the right side of a join.
+pub struct Decorrelated {
+    /// Uses no outer column.
+    pub plan: LogicalPlan,
+    /// Its conditions on outer columns, which the join must apply.
+    pub correlations: Vec<Expr>,
 }
 
+fn uses_outer_column(expr: &Expr) -> bool {
+    expr.exists(|node| Ok(matches!(node, Expr::Placeholder(_)))).unwrap_or(true)
+}
+
+/// The columns of outer queries that a plan uses, each once.
 fn placeholders(plan: &LogicalPlan) -> Result<Vec<Placeholder>> {
-    let mut all = BTreeMap::new();
+    let mut by_id = BTreeMap::new();
     plan.apply(|node| {
         node.apply_expressions(|expr| {
-            expr.apply(|e| {
-                if let Expr::Placeholder(p) = e
-                    && outer_column(p).is_some()
+            expr.apply(|part| {
+                if let Expr::Placeholder(placeholder) = part
+                    && outer_column(placeholder).is_some()
                 {
-                    all.insert(p.id.clone(), p.clone());
+                    by_id.insert(placeholder.id.clone(), placeholder.clone());
                 }
                 Ok(TreeNodeRecursion::Continue)
             })
         })
     })?;
-    Ok(all.into_values().collect())
+    Ok(by_id.into_values().collect())
 }
 
-/// The plan without its conditions on outer columns, and those conditions. `None` if it uses outer columns in another way.
-pub fn untie(plan: &LogicalPlan) -> Result<Option<(LogicalPlan, Vec<Expr>)>> {
+/// Pulls the conditions on outer columns out of a plan. `None` if it uses outer columns in another way.
+pub fn decorrelate(plan: &LogicalPlan) -> Result<Option<Decorrelated>> {
     if placeholders(plan)?.is_empty() {
-        return Ok(Some((plan.clone(), Vec::new())));
+        return Ok(Some(Decorrelated { plan: plan.clone(), correlations: Vec::new() }));
     }
-    let Some((input, mut ties)) = plan.inputs().first().map_or(Ok(None), |input| untie(input))? else {
+
+    let below = plan.inputs().first().map_or(Ok(None), |input| decorrelate(input))?;
+    let Some(Decorrelated { plan: input, mut correlations }) = below else {
         return Ok(None);
     };
-    let untied = match plan {
+
+    let decorrelated = match plan {
         LogicalPlan::Filter(filter) => {
-            let (outer, own): (Vec<_>, _) =
-                split_conjunction_owned(filter.predicate.clone()).into_iter().partition(is_outer);
-            ties.extend(outer);
-            nodes::filter(input, own)?
+            let (outer, inner): (Vec<_>, _) =
+                split_conjunction_owned(filter.predicate.clone()).into_iter().partition(uses_outer_column);
+            correlations.extend(outer);
+            nodes::filter(input, inner)?
         }
-        LogicalPlan::Projection(projection) if !projection.expr.iter().any(is_outer) => {
-            let used: std::collections::BTreeSet<_> = ties
+        LogicalPlan::Projection(projection) if !projection.expr.iter().any(uses_outer_column) => {
+            // The conditions are applied above this node now, so their columns must pass through it.
+            let used: std::collections::BTreeSet<_> = correlations
                 .iter()
                 .flat_map(Expr::column_refs)
-                .filter(|c| !projection.schema.has_column(c))
+                .filter(|column| !projection.schema.has_column(column))
                 .cloned()
                 .collect();
             nodes::project(
@@ -76,52 +92,64 @@ pub fn untie(plan: &LogicalPlan) -> Result<Option<(LogicalPlan, Vec<Expr>)>> {
                 projection.expr.iter().cloned().chain(used.into_iter().map(Expr::Column)).collect(),
             )?
         }
+
+        // A condition on the left side can move above a join, unless the join fills that side with nulls.
         LogicalPlan::Join(join)
             if !matches!(join.join_type, JoinType::Right | JoinType::Full)
-                && !join.filter.iter().any(is_outer)
+                && !join.filter.iter().any(uses_outer_column)
                 && placeholders(&join.right)?.is_empty() =>
         {
             nodes::join(input, (*join.right).clone(), join.join_type, join.filter.iter().cloned().collect())?
         }
         _ => return Ok(None),
     };
-    Ok(Some((untied, ties)))
+    Ok(Some(Decorrelated { plan: decorrelated, correlations }))
 }
 
 /// The inner and the outer side of an equality.
-fn sides(tie: Expr) -> Option<(Expr, Expr)> {
-    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = tie else { return None };
-    let (inner, outer) = if is_outer(&left) { (*right, *left) } else { (*left, *right) };
-    (!is_outer(&inner) && !outer.any_column_refs()).then_some((inner, outer))
+fn sides(correlation: Expr) -> Option<(Expr, Expr)> {
+    let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = correlation else { return None };
+    let (inner, outer) = if uses_outer_column(&left) { (*right, *left) } else { (*left, *right) };
+    (!uses_outer_column(&inner) && !outer.any_column_refs()).then_some((inner, outer))
 }
 
 fn is_count(alias: &Expr) -> bool {
-    matches!(alias, Expr::Alias(alias) if matches!(&*alias.expr, Expr::AggregateFunction(call) if call.func.name() == "count"))
+    let Expr::Alias(alias) = alias else { return false };
+    matches!(&*alias.expr, Expr::AggregateFunction(call) if call.func.name() == "count")
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn only_column(&mut self, rows: &Relation) -> Result<Typed> {
+    pub(super) fn only_column(&mut self, rows: &Relation) -> Result<TypedExpr> {
         let [only] = rows.columns.as_slice() else { fail!(SYNTAX, "subquery must return only one column") };
-        self.known(only.value.clone())
+        self.unknown_as_text(only.value.clone())
     }
 
-    fn as_join(&mut self, summary: &Summary) -> Result<Option<Typed>> {
-        let untied = if self.frame()?.may_join && !summary.aggregates.iter().any(is_outer) {
-            untie(&summary.rows)?
+    /// Groups the subquery by the inner sides of its equalities, and joins the groups on the outer sides.
+    /// `None` if it is not correlated by equalities alone.
+    fn try_as_join(&mut self, summary: &ScalarAggregate) -> Result<Option<TypedExpr>> {
+        let decorrelated = if self.frame()?.may_join && !summary.aggregates.iter().any(uses_outer_column) {
+            decorrelate(&summary.rows)?
         } else {
             None
         };
-        let Some((rows, ties)) = untied.filter(|(_, ties)| !ties.is_empty()) else { return Ok(None) };
-        let Some(ties) = ties.into_iter().map(sides).collect::<Option<Vec<_>>>() else { return Ok(None) };
-        let (mut aliases, mut keys, mut on) = (Vec::new(), Vec::new(), Vec::new());
-        for (inner, outer) in ties {
-            let (alias, key) = self.name_apart("tie", Typed::boolean(inner));
-            on.push(self.localize(outer)?.eq(key.expr.clone()));
+        let correlated = decorrelated.filter(|subquery| !subquery.correlations.is_empty());
+        let Some(Decorrelated { plan: rows, correlations }) = correlated else { return Ok(None) };
+        let Some(correlations) = correlations.into_iter().map(sides).collect::<Option<Vec<_>>>() else {
+            return Ok(None);
+        };
+
+        let mut aliases = Vec::new();
+        let mut keys = Vec::new();
+        let mut on = Vec::new();
+        for (inner, outer) in correlations {
+            let NamedExpr { alias, column: key } = self.name_opaque("tie", TypedExpr::internal(inner));
+            on.push(self.resolve_outer_columns(outer)?.eq(key.expr.clone()));
             aliases.push(alias);
             keys.push(key.expr);
         }
         let groups = nodes::aggregate(nodes::extend(rows, aliases)?, keys, summary.aggregates.clone())?;
-        self.frame()?.joins.push((groups, on));
+        self.frame()?.joins.push(SubqueryJoin { right: groups, on });
+
         // Where the join finds no group, the subquery would have counted no rows.
         let counts = Vec::from_iter(
             summary
@@ -130,83 +158,95 @@ impl<'a> Planner<'a> {
                 .filter(|alias| is_count(alias))
                 .map(|alias| nodes::column(&nodes::name_of(alias))),
         );
-        let with_zeros = |e: Expr| {
-            Ok(if counts.contains(&e) {
-                Transformed::yes(nodes::coalesce(e, lit(0_i64)))
+        let with_zeros = |node: Expr| {
+            Ok(if counts.contains(&node) {
+                Transformed::yes(nodes::coalesce(node, lit(0_i64)))
             } else {
-                Transformed::no(e)
+                Transformed::no(node)
             })
         };
-        Ok(Some(Typed {
-            expr: self.localize(summary.value.expr.clone().transform_up(with_zeros)?.data)?,
+        Ok(Some(TypedExpr {
+            expr: self.resolve_outer_columns(summary.value.expr.clone().transform_up(with_zeros)?.data)?,
             ty: summary.value.ty,
         }))
     }
 
-    fn for_each_row(&mut self, plan: LogicalPlan, outer: Vec<Placeholder>, ty: Ty) -> Result<Typed> {
-        let args =
-            outer.iter().map(|p| self.localize(Expr::Placeholder(p.clone()))).collect::<Result<_>>()?;
-        let (runner, known) = (
-            self.cx.runner.clone(),
-            parking_lot::Mutex::new(HashMap::<Vec<ScalarValue>, ScalarValue>::new()),
-        );
-        let one = move |values: Vec<ScalarValue>| -> Result<ScalarValue> {
-            if let Some(found) = known.lock().get(&values) {
+    /// A function of the outer columns that puts their values into the plan, and runs it.
+    fn for_each_row(&mut self, plan: LogicalPlan, outer: Vec<Placeholder>, ty: Ty) -> Result<TypedExpr> {
+        let args = outer
+            .iter()
+            .map(|placeholder| self.resolve_outer_columns(Expr::Placeholder(placeholder.clone())))
+            .collect::<Result<_>>()?;
+
+        let runner = self.context.runner.clone();
+        let cache = parking_lot::Mutex::new(HashMap::<Vec<ScalarValue>, ScalarValue>::new());
+        let run_once = move |values: Vec<ScalarValue>| -> Result<ScalarValue> {
+            if let Some(found) = cache.lock().get(&values) {
                 return Ok(found.clone());
             }
-            let value_of = |e: &Expr| {
-                outer
-                    .iter()
-                    .zip(&values)
-                    .find(|(p, _)| matches!(e, Expr::Placeholder(own) if own.id == p.id))
-                    .map(|(_, v)| lit(v.clone()))
+
+            let fill = |expr: Expr| {
+                let Expr::Placeholder(used) = &expr else { return Ok(Transformed::no(expr)) };
+                Ok(match outer.iter().zip(&values).find(|(placeholder, _)| placeholder.id == used.id) {
+                    Some((_, value)) => Transformed::yes(lit(value.clone())),
+                    None => Transformed::no(expr),
+                })
             };
-            let fill = |e: Expr| Ok(value_of(&e).map_or(Transformed::no(e), Transformed::yes));
-            let found = runner(
-                plan.clone().transform_up(|node| node.map_expressions(|e| e.transform_up(fill)))?.data,
-            )?;
-            let mut known = known.lock();
-            if known.len() < 10_000 && values.iter().chain([&found]).all(|v| v.size() < 1_000) {
-                known.insert(values, found.clone());
+            let filled =
+                plan.clone().transform_up(|node| node.map_expressions(|expr| expr.transform_up(fill)))?;
+            let found = runner(filled.data)?;
+
+            let mut cache = cache.lock();
+            if cache.len() < CACHED_RESULTS_MAX
+                && values.iter().chain([&found]).all(|value| value.size() < CACHED_VALUE_BYTES_MAX)
+            {
+                cache.insert(values, found.clone());
             }
             Ok(found)
         };
+
         let run = move |args: &[Arg], rows: usize| {
             let values = |row| {
                 args.iter()
                     .map(|arg| ScalarValue::try_from_array(&arg.array, arg.index(row)))
                     .collect::<Result<Vec<_>, _>>()
             };
-            let all = (0..rows)
-                .map(|row| (crate::memory::check()?, one(values(row)?)).1)
+            let results = (0..rows)
+                .map(|row| {
+                    crate::memory::check()?;
+                    run_once(values(row)?)
+                })
                 .collect::<Result<Vec<_>>>()?;
-            Ok(if all.is_empty() {
+            Ok(if results.is_empty() {
                 datafusion::arrow::array::new_empty_array(&ty.arrow())
             } else {
-                ScalarValue::iter_to_array(all)?
+                ScalarValue::iter_to_array(results)?
             })
         };
-        let detail = self.name_apart("subquery", Typed::null(ty)).1.expr;
-        Ok(Typed {
+
+        // A new name keeps DataFusion from taking two subqueries for one. As volatile, it is not run while
+        // planning.
+        let detail = self.name_opaque("subquery", TypedExpr::null(ty)).column.expr;
+        Ok(TypedExpr {
             expr: Udf::new("subquery", detail, ty.arrow(), run)
-                .call_with(args, Traits { is_lax: true, is_volatile: true }),
+                .call_with(args, CallTraits { takes_nulls: true, is_volatile: true }),
             ty,
         })
     }
 
-    /// `enough`: the value is known after this many rows.
-    fn summarize(&mut self, summary: Summary, enough: Option<usize>) -> Result<Typed> {
-        if let Some(joined) = self.as_join(&summary)? {
+    /// Chooses among the three ways to run a subquery. Its value is known after `enough` rows.
+    fn plan_subquery(&mut self, summary: ScalarAggregate, enough: Option<usize>) -> Result<TypedExpr> {
+        if let Some(joined) = self.try_as_join(&summary)? {
             return Ok(joined);
         }
-        let (rows, ty) = (
-            if enough.is_some() { nodes::limit(summary.rows, 0, enough)? } else { summary.rows },
-            summary.value.ty,
-        );
-        let alias = self.name_apart("subquery", summary.value).0;
+
+        let rows = if enough.is_some() { nodes::limit(summary.rows, 0, enough)? } else { summary.rows };
+        let ty = summary.value.ty;
+        let alias = self.name_opaque("subquery", summary.value).alias;
         let plan = nodes::project(nodes::aggregate(rows, Vec::new(), summary.aggregates)?, vec![alias])?;
+
         match placeholders(&plan)? {
-            outer if outer.is_empty() => Ok(Typed {
+            outer if outer.is_empty() => Ok(TypedExpr {
                 expr: Expr::ScalarSubquery(Subquery {
                     subquery: Arc::new(plan),
                     outer_ref_columns: Vec::new(),
@@ -218,57 +258,59 @@ impl<'a> Planner<'a> {
         }
     }
 
-    pub(super) fn scalar_subquery(&mut self, query: &'a ast::Query) -> Result<Typed> {
+    pub(super) fn scalar_subquery(&mut self, query: &'a ast::Query) -> Result<TypedExpr> {
         let rows = self.query(query)?;
         let value = self.only_column(&rows)?;
         if rows.is_empty {
             return Ok(rows.columns.into_iter().next().map_or(value, |only| only.value));
         }
         if let Some(summary) = rows.summary {
-            return self.summarize(summary, None);
+            return self.plan_subquery(summary, None);
         }
-        let (ty, (counted, count)) =
-            (value.ty, self.name_apart("count", Typed { expr: nodes::count_all(), ty: Ty::Int8 }));
-        let (taken, first) = self.name_apart(
+
+        // The rows are counted too, because a second one is an error.
+        let ty = value.ty;
+        let NamedExpr { alias: count_alias, column: count } =
+            self.name_opaque("count", TypedExpr { expr: nodes::count_all(), ty: Ty::Int8 });
+        let NamedExpr { alias: first_alias, column: first } = self.name_opaque(
             "first",
-            Typed { expr: nodes::aggregated(first_last::first_value_udaf(), value.expr), ty },
+            TypedExpr { expr: nodes::aggregated(first_last::first_value_udaf(), value.expr), ty },
         );
-        let expr = udf::row_wise("only", (), (ty, LAX), vec![first.expr, count.expr], |args| match args {
-            [_, Value::Int(2..)] => {
-                fail!(CARDINALITY, "more than one row returned by a subquery used as an expression")
-            }
-            _ => Ok(args.first().cloned().unwrap_or_default().into_owned()),
-        });
-        self.summarize(
-            Summary { rows: rows.plan, aggregates: vec![taken, counted], value: Typed { expr, ty } },
-            Some(2),
-        )
+        let expr =
+            udf::row_wise("only", (), ty, TAKES_NULLS, vec![first.expr, count.expr], |args| match args {
+                [_, Value::Int(2..)] => {
+                    fail!(CARDINALITY, "more than one row returned by a subquery used as an expression")
+                }
+                _ => Ok(args.first().cloned().unwrap_or_default().into_owned()),
+            });
+
+        let aggregates = vec![first_alias, count_alias];
+        let value = TypedExpr { expr, ty };
+        self.plan_subquery(ScalarAggregate { rows: rows.plan, aggregates, value }, Some(2))
     }
 
-    pub(super) fn exists(&mut self, rows: Relation) -> Result<Typed> {
+    pub(super) fn exists(&mut self, rows: Relation) -> Result<TypedExpr> {
         if rows.is_empty {
-            return Ok(Typed::boolean(lit(false)));
+            return Ok(TypedExpr::boolean(lit(false)));
         }
-        let (counted, count) = self.name_apart("count", Typed { expr: nodes::count_all(), ty: Ty::Int8 });
-        self.summarize(
-            Summary {
-                rows: rows.plan,
-                aggregates: vec![counted],
-                value: Typed::boolean(count.expr.gt(lit(0_i64))),
-            },
-            Some(1),
-        )
+
+        let NamedExpr { alias: count_alias, column: count } =
+            self.name_opaque("count", TypedExpr { expr: nodes::count_all(), ty: Ty::Int8 });
+        let value = TypedExpr::boolean(count.expr.gt(lit(0_i64)));
+        self.plan_subquery(ScalarAggregate { rows: rows.plan, aggregates: vec![count_alias], value }, Some(1))
     }
 
-    pub(super) fn array_of_rows(&mut self, rows: Relation) -> Result<Typed> {
+    pub(super) fn array_of_rows(&mut self, rows: Relation) -> Result<TypedExpr> {
         let value = self.only_column(&rows)?;
-        let (ty, none) = (value.ty.array(), Value::Array(Vec::new()));
+        let ty = value.ty.array();
+        let empty = Value::Array(Vec::new());
         if value.ty.element().is_some() {
             return Err(Error::unsupported("an array of arrays"));
         }
         if rows.is_empty {
-            return Typed::exactly(&none, ty);
+            return TypedExpr::exactly(&empty, ty);
         }
+
         let gathered = AggregateFunction::new_udf(
             array_agg::array_agg_udaf(),
             vec![value.expr],
@@ -277,42 +319,52 @@ impl<'a> Planner<'a> {
             rows.order,
             None,
         );
-        let (alias, all) = self.name_apart("array", Typed { expr: Expr::AggregateFunction(gathered), ty });
-        let value = self.function("array_cat", vec![all, Typed::exactly(&none, ty)?])?;
-        self.summarize(Summary { rows: rows.plan, aggregates: vec![alias], value }, None)
+        let NamedExpr { alias, column: array } =
+            self.name_opaque("array", TypedExpr { expr: Expr::AggregateFunction(gathered), ty });
+
+        // `array_agg` of no rows is null, but `ARRAY(..)` is empty.
+        let value = self.function("array_cat", vec![array, TypedExpr::exactly(&empty, ty)?])?;
+        self.plan_subquery(ScalarAggregate { rows: rows.plan, aggregates: vec![alias], value }, None)
     }
 
-    pub(super) fn in_subquery(&mut self, value: Typed, query: &'a ast::Query) -> Result<Typed> {
+    pub(super) fn in_subquery(&mut self, value: TypedExpr, query: &'a ast::Query) -> Result<TypedExpr> {
         let rows = self.query(query)?;
         self.in_rows(value, rows)
     }
 
-    pub(super) fn in_rows(&mut self, value: Typed, rows: Relation) -> Result<Typed> {
+    /// `value IN (subquery)` as a value: true for a match, else null if either side has a null, else false.
+    pub(super) fn in_rows(&mut self, value: TypedExpr, rows: Relation) -> Result<TypedExpr> {
         let item = self.only_column(&rows)?;
         if rows.is_empty {
-            return Ok(Typed::boolean(lit(false)));
+            return Ok(TypedExpr::boolean(lit(false)));
         }
+
         if !self.frame()?.may_join || !placeholders(&rows.plan)?.is_empty() {
-            let all = self.array_of_rows(rows)?;
-            return self.over_array("=", true, value, all);
+            let array = self.array_of_rows(rows)?;
+            return self.over_array("=", true, value, array);
         }
-        let [value, item] = self.alike("=", value, item)?.each_ref().map(Self::order_key);
-        let (alias, has_null) = self.name_apart(
+
+        let [value, item] = self.comparable_pair("=", value, item)?.each_ref().map(Self::order_key);
+        let NamedExpr { alias, column: has_null } = self.name_opaque(
             "has_null",
-            Typed::boolean(nodes::aggregated(min_max::max_udaf(), item.clone().is_null())),
+            TypedExpr::boolean(nodes::aggregated(min_max::max_udaf(), item.clone().is_null())),
         );
-        let has_null = self
-            .summarize(Summary { rows: rows.plan.clone(), aggregates: vec![alias], value: has_null }, None)?
-            .expr;
-        let (alias, key) = self.name_apart("item", Typed::boolean(item));
+        let summary = ScalarAggregate { rows: rows.plan.clone(), aggregates: vec![alias], value: has_null };
+        let has_null = self.plan_subquery(summary, None)?.expr;
+
+        // The items are made distinct, so that the join repeats no row.
+        let NamedExpr { alias, column: key } = self.name_opaque("item", TypedExpr::internal(item));
         let items =
             nodes::aggregate(nodes::project(rows.plan, vec![alias])?, vec![key.expr.clone()], Vec::new())?;
-        self.frame()?.joins.push((items, vec![value.clone().eq(key.expr.clone())]));
+        let on = vec![value.clone().eq(key.expr.clone())];
+        self.frame()?.joins.push(SubqueryJoin { right: items, on });
+
         // `has_null` is null if the subquery has no rows.
-        Ok(Typed::boolean(udf::row_wise(
+        Ok(TypedExpr::boolean(udf::row_wise(
             "in",
             (),
-            (Ty::Bool, LAX),
+            Ty::Bool,
+            TAKES_NULLS,
             vec![key.expr.is_not_null(), value.is_null(), has_null],
             |args| match args {
                 [Value::Bool(true), ..] => Ok(true.into()),

@@ -1,10 +1,11 @@
 //! What a name or a function in FROM stands for.
 
-use super::names::{split, start};
-use super::{Column, Need, Planner, Relation, Source, Typed, nodes};
+use super::names::{schema_and_name, start};
+use super::{Column, CteInScope, MissingInput, NamedExpr, Planner, Relation, Source, TypedExpr, nodes};
 use crate::error::{Error, Result, code, fail};
 use crate::system;
 use crate::values::{Ty, Value};
+use crate::views::StoredColumn;
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
@@ -17,11 +18,11 @@ use tiering::schema::{OFFSET, PARTITION};
 
 impl Relation {
     pub fn new(plan: LogicalPlan, columns: Vec<Column>) -> Relation {
-        Relation { plan, columns, is_empty: false, order: Vec::new(), driver: None, summary: None }
+        Relation { plan, columns, is_empty: false, order: Vec::new(), driving_table: None, summary: None }
     }
 
     pub fn empty(mut columns: Vec<Column>) -> Relation {
-        columns.iter_mut().for_each(|column| column.value = Typed::null(column.value.ty));
+        columns.iter_mut().for_each(|column| column.value = TypedExpr::null(column.value.ty));
         Relation { is_empty: true, ..Relation::new(nodes::nothing(false), columns) }
     }
 
@@ -33,7 +34,7 @@ impl Relation {
         Ok(())
     }
 
-    fn value(&self, name: &str) -> Option<Typed> {
+    fn value(&self, name: &str) -> Option<TypedExpr> {
         self.columns.iter().find(|column| column.name == name).map(|column| column.value.clone())
     }
 
@@ -46,7 +47,7 @@ impl Relation {
 }
 
 impl Column {
-    pub fn new(name: impl Into<String>, value: Typed) -> Column {
+    pub fn new(name: impl Into<String>, value: TypedExpr) -> Column {
         Column { table: None, name: name.into(), value, is_merged: false }
     }
 }
@@ -61,155 +62,163 @@ impl<'a> Planner<'a> {
     ) -> Result<Relation> {
         let plan =
             LogicalPlanBuilder::scan(TableReference::bare(name), provider_as_source(table), None)?.build()?;
-        let (mut aliases, mut columns) = (Vec::new(), Vec::new());
-        for (n, (column, field)) in
+
+        let mut aliases = Vec::new();
+        let mut columns = Vec::new();
+        for (index, (column, field)) in
             plan.schema().columns().into_iter().zip(plan.schema().fields()).enumerate()
         {
-            let (alias, own) =
-                self.name_apart(field.name(), Typed { expr: Expr::Column(column), ty: Ty::Unknown });
-            self.made.entry(nodes::name_of(&alias)).and_modify(|made| made.0 = field.data_type().clone());
-            let value = types.get(n).map_or_else(
-                || self.of_table(field.data_type(), own.expr.clone()),
-                |ty| Typed { ty: *ty, ..own.clone() },
+            let NamedExpr { alias, column: named } =
+                self.name_opaque(field.name(), TypedExpr { expr: Expr::Column(column), ty: Ty::Unknown });
+            self.plan_columns
+                .entry(nodes::name_of(&alias))
+                .and_modify(|column| column.data_type = field.data_type().clone());
+            let value = types.get(index).map_or_else(
+                || self.table_value(field.data_type(), named.expr.clone()),
+                |ty| TypedExpr { ty: *ty, ..named.clone() },
             );
             aliases.push(alias);
             columns.push(Column::new(field.name(), value));
         }
+
         Ok(Relation::new(nodes::project(plan, aliases)?, columns))
     }
 
     /// Reads a view's or a CTE's query, which sees only the first so many frames and CTEs.
-    fn apart(&mut self, query: &'a ast::Query, frames: usize, ctes: usize) -> Result<Relation> {
-        let hidden = (self.frames.split_off(frames.min(self.frames.len())), self.ctes.split_off(ctes));
+    fn query_in_scope(&mut self, query: &'a ast::Query, frames: usize, ctes: usize) -> Result<Relation> {
+        let hidden_frames = self.frames.split_off(frames.min(self.frames.len()));
+        let hidden_ctes = self.ctes.split_off(ctes);
         let rows = self.query(query);
-        self.frames.extend(hidden.0);
-        self.ctes.extend(hidden.1);
+        self.frames.extend(hidden_frames);
+        self.ctes.extend(hidden_ctes);
         rows
     }
 
-    fn system_table(&mut self, table: &'static system::Table) -> Result<Relation> {
+    fn system_table(&mut self, table: &'static system::SystemTable) -> Result<Relation> {
         let Some(rows) = table.rows else {
             return Ok(Relation::empty(
-                table.columns().map(|(name, ty)| Column::new(name, Typed::null(ty))).collect(),
+                table.columns().map(|(name, ty)| Column::new(name, TypedExpr::null(ty))).collect(),
             ));
         };
+
         let with_columns = table.needs_columns();
         let Some(catalog) =
-            self.cx.env.catalog.as_ref().filter(|catalog| catalog.has_columns || !with_columns)
+            self.context.env.catalog.as_ref().filter(|catalog| catalog.has_columns || !with_columns)
         else {
-            return Err(self.needs(Need::Catalog { with_columns }));
+            return Err(self.needs(MissingInput::Catalog { with_columns }));
         };
+
         self.scan(
             table.name,
-            catalog.provider(table, rows, &self.cx.env)?,
+            catalog.provider(table, rows, &self.context.env)?,
             &Vec::from_iter(table.columns().map(|(_, ty)| ty)),
         )
     }
 
+    /// Scans a topic's table. The query's first one is read only from the offsets in `since`, and its other
+    /// partitions whole.
     fn topic_table(&mut self, name: &str, table: &Arc<dyn TableProvider>) -> Result<Relation> {
-        let (mut rows, since) = (self.scan(name, table.clone(), &[])?, &self.cx.since);
-        if !std::mem::replace(&mut self.has_read, true) && !since.is_empty() {
+        let mut rows = self.scan(name, table.clone(), &[])?;
+        let since = &self.context.since;
+        if !std::mem::replace(&mut self.has_driving_table, true) && !since.is_empty() {
             let (partition, offset) = rows.position()?;
-            let known = since
-                .iter()
-                .map(|(p, first)| partition.clone().eq(lit(*p)).and(offset.clone().gt_eq(lit(*first))));
-            let new = partition.clone().in_list(since.keys().map(|p| lit(*p)).collect(), true);
+            let known = since.iter().map(|(number, first)| {
+                partition.clone().eq(lit(*number)).and(offset.clone().gt_eq(lit(*first)))
+            });
+            let new = partition.clone().in_list(since.keys().map(|number| lit(*number)).collect(), true);
             rows.plan = nodes::filter(rows.plan, vec![nodes::any_of(known.chain([new]).collect())])?;
         }
-        Ok(Relation { driver: Some(name.into()), ..rows })
+        Ok(Relation { driving_table: Some(name.into()), ..rows })
     }
 
+    /// A table, a view or a scheduled table of the schema `public`.
     fn source(&mut self, name: &str) -> Result<Relation> {
-        let cx = self.cx;
-        match cx
-            .sources
-            .get(name)
-            .ok_or_else(|| self.needs(Need::Source(name.into())))?
-            .as_ref()
-            .map_err(Error::clone)?
-        {
+        let context = self.context;
+        let loaded =
+            context.sources.get(name).ok_or_else(|| self.needs(MissingInput::Source(name.into())))?;
+
+        match loaded.as_ref().map_err(Error::clone)? {
             Source::Table(table) => self.topic_table(name, table),
             Source::View(query, names) => {
-                let mut rows = self.apart(query, 0, 0).map_err(|e| Error { place: None, ..e })?;
+                // A place in the view's text would be wrong in the user's statement.
+                let mut rows =
+                    self.query_in_scope(query, 0, 0).map_err(|error| Error { place: None, ..error })?;
                 rows.rename(names.iter().cloned())?;
                 Ok(rows)
             }
-            Source::Runs(table, own, run) => {
-                let (mut rows, mut columns) = (self.topic_table(name, table)?, Vec::new());
-                for (name, stored, ty) in own {
-                    columns.push(Column::new(
-                        name,
-                        self.cast(rows.value(stored).unwrap_or(Typed::null(*ty)), *ty)?,
-                    ));
+            Source::Runs(table, stored_columns, run) => {
+                let mut rows = self.topic_table(name, table)?;
+                let mut columns = Vec::new();
+                for StoredColumn { name, stored_name, ty } in stored_columns {
+                    let value = rows.value(stored_name).unwrap_or(TypedExpr::null(*ty));
+                    columns.push(Column::new(name, self.cast(value, *ty)?));
                 }
+
                 if let Some(run) = run {
                     let (partition, offset) = rows.position()?;
-                    rows.plan = nodes::filter(
-                        rows.plan,
-                        vec![
-                            partition.eq(lit(0_i32)),
-                            offset.clone().gt_eq(lit(run.start)),
-                            offset.lt(lit(run.end)),
-                        ],
-                    )?;
+                    let in_run = vec![
+                        partition.eq(lit(0_i32)),
+                        offset.clone().gt_eq(lit(run.start)),
+                        offset.lt(lit(run.end)),
+                    ];
+                    rows.plan = nodes::filter(rows.plan, in_run)?;
                 }
-                Ok(Relation { columns, driver: rows.driver.filter(|_| run.is_none()), ..rows })
+                Ok(Relation { columns, driving_table: rows.driving_table.filter(|_| run.is_none()), ..rows })
             }
         }
     }
 
-    pub(super) fn table(&mut self, whole: &ObjectName) -> Result<Relation> {
-        let (schema, name) = split(whole);
-        let cte = self
-            .ctes
-            .iter()
-            .enumerate()
-            .rfind(|(_, (cte, _))| schema.is_none() && crate::syntax::name(&cte.alias.name) == name);
-        let rows = match (
-            cte.map(|(n, (cte, frames))| (n, *cte, *frames)),
-            system::table(schema.as_deref(), &name),
-            schema.as_deref(),
-        ) {
-            (Some((n, cte, frames)), ..) => self.apart(&cte.query, frames, n).and_then(|mut rows| {
-                rows.rename(cte.alias.columns.iter().map(|column| crate::syntax::name(&column.name)))?;
-                Ok(rows)
-            }),
+    /// A name is that of a CTE first, then of a catalog table, and last of a user's table.
+    pub(super) fn table(&mut self, qualified: &ObjectName) -> Result<Relation> {
+        let (schema, name) = schema_and_name(qualified);
+        let is_meant = |cte: &ast::Cte| schema.is_none() && crate::syntax::name(&cte.alias.name) == name;
+        let cte = self.ctes.iter().copied().enumerate().rfind(|(_, scoped)| is_meant(scoped.cte));
+
+        let rows = match (cte, system::table(schema.as_deref(), &name), schema.as_deref()) {
+            (Some((index, CteInScope { cte, frames })), ..) => {
+                self.query_in_scope(&cte.query, frames, index).and_then(|mut rows| {
+                    rows.rename(cte.alias.columns.iter().map(|column| crate::syntax::name(&column.name)))?;
+                    Ok(rows)
+                })
+            }
             (_, Some(table), _) => self.system_table(table),
             (.., None | Some("public")) => self.source(&name),
             (.., Some(schema)) => {
                 let error =
                     Error::new(code::NO_TABLE, format!("relation \"{schema}.{name}\" does not exist"));
-                Err(if system::SCHEMAS.iter().any(|(_, own)| *own == schema) {
+                Err(if system::SCHEMAS.iter().any(|(_, known)| *known == schema) {
                     error
                 } else {
                     error.with_hint("Tables are in the schema public.")
                 })
             }
         };
-        rows.map_err(|e| e.at(start(whole)))
+        rows.map_err(|error| error.at(start(qualified)))
     }
 
     /// `generate_series` of constant integers, which may be too many for an array.
-    pub(super) fn long_series(&mut self, args: &[Typed]) -> Result<Option<Relation>> {
-        let whole =
-            |arg: &Typed| arg.constant().filter(|_| arg.ty.is_integer()).as_ref().and_then(Value::int);
-        let (start, end, step) = match args.iter().map(whole).collect::<Option<Vec<_>>>().as_deref() {
+    pub(super) fn long_series(&mut self, args: &[TypedExpr]) -> Result<Option<Relation>> {
+        let integer =
+            |arg: &TypedExpr| arg.constant().filter(|_| arg.ty.is_integer()).as_ref().and_then(Value::int);
+        let (start, end, step) = match args.iter().map(integer).collect::<Option<Vec<_>>>().as_deref() {
             Some(&[start, end]) => (start, end, 1),
             Some(&[start, end, step]) if step != 0 => (start, end, step),
             _ => return Ok(None),
         };
+
         let schema = Arc::new(Schema::new(vec![Field::new("generate_series", DataType::Int64, false)]));
         let table = GenerateSeriesTable::new(
             schema,
             GenSeriesArgs::Int64Args { start, end, step, include_end: true, name: "generate_series" },
         );
-        let (mut rows, ty) = (
-            self.scan("generate_series", Arc::new(table), &[])?,
-            args.iter().map(|arg| arg.ty).fold(Ty::Int4, Ty::max),
-        );
+
+        let mut rows = self.scan("generate_series", Arc::new(table), &[])?;
+        let ty = args.iter().map(|arg| arg.ty).fold(Ty::Int4, Ty::max);
         rows.columns.iter_mut().for_each(|only| {
-            only.value =
-                Typed { expr: crate::functions::kernels::convert(only.value.expr.clone(), ty.arrow()), ty }
+            only.value = TypedExpr {
+                expr: crate::functions::kernels::convert(only.value.expr.clone(), ty.arrow()),
+                ty,
+            }
         });
         Ok(Some(rows))
     }

@@ -1,9 +1,9 @@
 //! Expressions with their PostgreSQL types, and the casts between them.
 
-use super::{Need, Planner, Size, nodes};
+use super::{ExprSize, MissingInput, NamedExpr, PlanColumn, Planner, nodes};
 use crate::error::{Error, Result, fail};
 use crate::functions::kernels;
-use crate::functions::udf::{self, Traits};
+use crate::functions::udf::{self, CallTraits};
 use crate::values::{Ty, Value, array_of, cast, numeric, text};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
@@ -11,44 +11,50 @@ use datafusion::logical_expr::expr::Placeholder;
 use sqlparser::ast::{ArrayElemTypeDef, DataType, ExactNumberInfo, TimezoneInfo};
 
 #[derive(Clone, Debug)]
-pub struct Typed {
+pub struct TypedExpr {
     pub expr: Expr,
     pub ty: Ty,
 }
 
-impl Typed {
+impl TypedExpr {
     /// A `numeric` gets the narrowest type that shows its scale.
-    pub fn of(value: &Value<'_>, ty: Ty) -> Result<Typed> {
+    pub fn of(value: &Value<'_>, ty: Ty) -> Result<TypedExpr> {
         let ty = match value {
-            Value::Numeric(v) if ty == Ty::Numeric => numeric::type_of(v),
+            Value::Numeric(number) if ty == Ty::Numeric => numeric::type_of(number),
             _ => ty,
         };
-        Typed::exactly(value, ty)
+        TypedExpr::exactly(value, ty)
     }
 
-    pub fn exactly(value: &Value<'_>, ty: Ty) -> Result<Typed> {
-        let one = ScalarValue::try_from_array(&array_of(ty, std::slice::from_ref(value))?, 0)?;
-        Ok(Typed { expr: Expr::Literal(one, None), ty })
+    /// A constant of just this type.
+    pub fn exactly(value: &Value<'_>, ty: Ty) -> Result<TypedExpr> {
+        let scalar = ScalarValue::try_from_array(&array_of(ty, std::slice::from_ref(value))?, 0)?;
+        Ok(TypedExpr { expr: Expr::Literal(scalar, None), ty })
     }
 
-    pub fn null(ty: Ty) -> Typed {
-        Typed {
+    pub fn null(ty: Ty) -> TypedExpr {
+        TypedExpr {
             expr: Expr::Literal(ScalarValue::try_from(&ty.arrow()).unwrap_or(ScalarValue::Null), None),
             ty,
         }
     }
 
-    pub fn text(text: &str, ty: Ty) -> Typed {
-        Typed { expr: Expr::Literal(ScalarValue::Utf8View(Some(text.into())), None), ty }
+    pub fn text(text: &str, ty: Ty) -> TypedExpr {
+        TypedExpr { expr: Expr::Literal(ScalarValue::Utf8View(Some(text.into())), None), ty }
     }
 
-    pub fn boolean(expr: Expr) -> Typed {
-        Typed { expr, ty: Ty::Bool }
+    pub fn boolean(expr: Expr) -> TypedExpr {
+        TypedExpr { expr, ty: Ty::Bool }
+    }
+
+    /// For a column that only the plan uses, such as a join's key. No SQL can name it, so its type is never read.
+    pub fn internal(expr: Expr) -> TypedExpr {
+        TypedExpr::boolean(expr)
     }
 
     /// A parameter without a value or a type. The first cast tells its type.
-    pub fn parameter(index: usize) -> Typed {
-        Typed {
+    pub fn parameter(index: usize) -> TypedExpr {
+        TypedExpr {
             expr: Expr::Placeholder(Placeholder::new_with_field(index.to_string(), None)),
             ty: Ty::Unknown,
         }
@@ -95,34 +101,34 @@ pub fn type_of(written: &DataType) -> Result<Ty> {
 }
 
 impl Planner<'_> {
-    /// Gives a value a name that no other column has. Returns its alias, and the column.
-    pub(super) fn name(&mut self, hint: &str, value: Typed) -> Result<(Expr, Typed)> {
+    /// Gives a value a name that no other column has.
+    pub(super) fn name(&mut self, hint: &str, value: TypedExpr) -> Result<NamedExpr> {
         let size = self.size(&value.expr)?;
         Ok(self.name_sized(hint, value, size))
     }
 
     /// For what DataFusion never puts into another expression, such as an aggregate.
-    pub(super) fn name_apart(&mut self, hint: &str, value: Typed) -> (Expr, Typed) {
-        self.name_sized(hint, value, Size::default())
+    pub(super) fn name_opaque(&mut self, hint: &str, value: TypedExpr) -> NamedExpr {
+        self.name_sized(hint, value, ExprSize::default())
     }
 
-    fn name_sized(&mut self, hint: &str, value: Typed, size: Size) -> (Expr, Typed) {
-        let name = format!(
-            "{}_{}",
-            String::from_iter(hint.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '_').take(30)),
-            self.made.len()
-        );
-        self.made.insert(name.clone(), (value.ty.arrow(), size));
-        (value.expr.alias(&name), Typed { expr: nodes::column(&name), ty: value.ty })
+    fn name_sized(&mut self, hint: &str, value: TypedExpr, size: ExprSize) -> NamedExpr {
+        let plain = hint.chars().filter(|letter| letter.is_ascii_alphanumeric() || *letter == '_');
+        let name = format!("{}_{}", String::from_iter(plain.take(30)), self.plan_columns.len());
+        self.plan_columns.insert(name.clone(), PlanColumn { data_type: value.ty.arrow(), size });
+        NamedExpr {
+            alias: value.expr.alias(&name),
+            column: TypedExpr { expr: nodes::column(&name), ty: value.ty },
+        }
     }
 
     /// Text, if its type is still unknown.
-    pub(super) fn known(&mut self, value: Typed) -> Result<Typed> {
+    pub(super) fn unknown_as_text(&mut self, value: TypedExpr) -> Result<TypedExpr> {
         if value.ty == Ty::Unknown { self.cast(value, Ty::Text) } else { Ok(value) }
     }
 
     /// The cast that happens by itself. `what` names the place.
-    pub(super) fn coerce(&mut self, value: Typed, to: Ty, what: &str) -> Result<Typed> {
+    pub(super) fn coerce(&mut self, value: TypedExpr, to: Ty, what: &str) -> Result<TypedExpr> {
         if cast::distance(value.ty, to).is_none() {
             fail!(WRONG_TYPE, "argument of {what} must be type {to}, not type {}", value.ty);
         }
@@ -131,63 +137,73 @@ impl Planner<'_> {
 
     /// The type in which all meet. Strings count as the numbers that they are, so that none is rounded.
     pub(super) fn common_type<'v>(
-        all: impl IntoIterator<Item = &'v Typed> + Clone,
+        values: impl IntoIterator<Item = &'v TypedExpr> + Clone,
         what: &str,
     ) -> Result<Ty> {
         let mut common = Ty::Unknown;
-        for value in all.clone() {
+        for value in values.clone() {
             let Some(both) = cast::common(common, value.ty) else {
                 fail!(WRONG_TYPE, "{what} types {common} and {} cannot be matched", value.ty)
             };
             common = both;
         }
-        let number = |value: &Typed| Some(numeric::type_of(&numeric::parse(value.constant()?.text()?).ok()?));
-        let strings = all.into_iter().filter(|value| value.ty == Ty::Unknown && common.is_numeric());
+
+        let number =
+            |value: &TypedExpr| Some(numeric::type_of(&numeric::parse(value.constant()?.text()?).ok()?));
+        let strings = values.into_iter().filter(|value| value.ty == Ty::Unknown && common.is_numeric());
         Ok(strings.filter_map(number).fold(common, |common, ty| cast::common(common, ty).unwrap_or(common)))
     }
 
-    pub(super) fn unify(&mut self, all: Vec<Typed>, what: &str) -> Result<(Vec<Expr>, Ty)> {
-        let ty = Some(Self::common_type(&all, what)?).filter(|ty| *ty != Ty::Unknown).unwrap_or(Ty::Text);
-        Ok((all.into_iter().map(|value| Ok(self.cast(value, ty)?.expr)).collect::<Result<_>>()?, ty))
+    /// Casts all values to their common type, which is text if none has a type.
+    pub(super) fn unify(&mut self, values: Vec<TypedExpr>, what: &str) -> Result<(Vec<Expr>, Ty)> {
+        let ty = Some(Self::common_type(&values, what)?).filter(|ty| *ty != Ty::Unknown).unwrap_or(Ty::Text);
+        Ok((values.into_iter().map(|value| Ok(self.cast(value, ty)?.expr)).collect::<Result<_>>()?, ty))
     }
 
     /// To `numeric`, in the narrowest form that loses nothing.
-    pub(super) fn as_numeric(&mut self, value: Typed) -> Result<Typed> {
+    pub(super) fn as_numeric(&mut self, value: TypedExpr) -> Result<TypedExpr> {
         let ty = value.ty.digits().map_or(Ty::Numeric, |(precision, scale)| Ty::Decimal(precision, scale));
-        let done = self.cast(value, ty)?;
-        done.constant().filter(|v| !v.is_null()).map_or(Ok(done), |v| Typed::of(&v, Ty::Numeric))
+        let converted = self.cast(value, ty)?;
+        converted
+            .constant()
+            .filter(|number| !number.is_null())
+            .map_or(Ok(converted), |number| TypedExpr::of(&number, Ty::Numeric))
     }
 
     /// Between an object's id and its name.
-    fn cast_name(&mut self, value: Typed, to: Ty) -> Result<Typed> {
-        let Some(catalog) = self.cx.env.catalog.clone() else {
-            return Err(self.needs(Need::Catalog { with_columns: false }));
+    fn cast_name(&mut self, value: TypedExpr, to: Ty) -> Result<TypedExpr> {
+        let Some(catalog) = self.context.env.catalog.clone() else {
+            return Err(self.needs(MissingInput::Catalog { with_columns: false }));
         };
+
         let from = value.ty;
         let rule = move |args: &[Value<'_>]| match (args, from, to) {
             ([Value::Int(oid)], Ty::Reg(kind), _) => Ok(catalog.name_of(kind, *oid).into()),
             ([Value::Text(name)], _, Ty::Reg(kind)) => catalog.oid_of(kind, name).map(Value::Int),
             _ => Ok(Value::Null),
         };
-        Ok(Typed {
-            expr: udf::row_wise("cast", from, (to, Traits::default()), vec![value.expr], rule),
+        Ok(TypedExpr {
+            expr: udf::row_wise("cast", from, to, CallTraits::default(), vec![value.expr], rule),
             ty: to,
         })
     }
 
-    pub(super) fn cast(&mut self, value: Typed, to: Ty) -> Result<Typed> {
-        let (from, clock) = (value.ty, self.cx.env.clock);
+    pub(super) fn cast(&mut self, value: TypedExpr, to: Ty) -> Result<TypedExpr> {
+        let from = value.ty;
+        let clock = self.context.env.clock;
+
+        // The statement is only being described, and this cast tells the parameter's type.
         if let (Expr::Placeholder(parameter), Ty::Unknown) = (&value.expr, from) {
-            self.parameters.entry(parameter.id.parse().unwrap_or(0)).or_insert(if to.is_numeric() {
-                Ty::Numeric
-            } else {
-                to
-            });
-            return Ok(Typed::null(to));
+            let inferred = if to.is_numeric() { Ty::Numeric } else { to };
+            self.parameters.entry(parameter.id.parse().unwrap_or(0)).or_insert(inferred);
+            return Ok(TypedExpr::null(to));
         }
+
         if !cast::is_possible(from, to) {
             fail!(NO_CAST, "cannot cast type {from} to {to}");
         }
+
+        // Types that Arrow holds alike need only another label.
         let is_text = |ty: Ty| ty.is_text() || ty == Ty::Unknown;
         let is_whole = |ty: Ty| ty.is_oid() || ty == Ty::Int8;
         if from == to
@@ -195,32 +211,36 @@ impl Planner<'_> {
             || (is_whole(from) && is_whole(to))
             || (from == Ty::Jsonb && to.is_text())
         {
-            return Ok(Typed { ty: to, ..value });
+            return Ok(TypedExpr { ty: to, ..value });
         }
+
         if (matches!(to, Ty::Reg(_)) && is_text(from)) || (matches!(from, Ty::Reg(_)) && to.is_text()) {
             return self.cast_name(value, to);
         }
+
+        // A string is parsed now, so that a wrong one fails the statement. A column takes a kernel if there
+        // is one.
         let rule =
             move |args: &[Value<'_>]| cast::cast(args.first().unwrap_or(&Value::Null), from, to, clock);
         match value.constant() {
             Some(Value::Text(written)) if from == Ty::Unknown => {
-                return Typed::exactly(&text::parse(&written, to, clock)?, to);
+                return TypedExpr::exactly(&text::parse(&written, to, clock)?, to);
             }
             Some(_) => {}
             None => {
                 if let Some(expr) = kernels::cast(&value.expr, from, to, clock.zone) {
-                    return Ok(Typed { expr, ty: to });
+                    return Ok(TypedExpr { expr, ty: to });
                 }
             }
         }
-        Ok(Typed {
-            expr: udf::row_wise("cast", from, (to, Traits::default()), vec![value.expr], rule),
+        Ok(TypedExpr {
+            expr: udf::row_wise("cast", from, to, CallTraits::default(), vec![value.expr], rule),
             ty: to,
         })
     }
 
     /// A value that Arrow finds equal to another where PostgreSQL does.
-    pub(super) fn group_key(value: &Typed) -> Expr {
+    pub(super) fn group_key(value: &TypedExpr) -> Expr {
         if value.ty.is_float() {
             kernels::float_key(value.expr.clone(), value.ty)
         } else {
@@ -229,21 +249,17 @@ impl Planner<'_> {
     }
 
     /// A value that Arrow orders as PostgreSQL orders this one.
-    pub(super) fn order_key(value: &Typed) -> Expr {
+    pub(super) fn order_key(value: &TypedExpr) -> Expr {
         if value.ty != Ty::Interval {
             return Self::group_key(value);
         }
-        udf::row_wise(
-            "length",
-            (),
-            (Ty::Int8, Traits::default()),
-            vec![value.expr.clone()],
-            |args| match args {
-                [Value::Interval(v)] => {
-                    Ok(Value::Int(v.length().clamp(i64::MIN.into(), i64::MAX.into()) as i64))
-                }
-                _ => Ok(Value::Null),
-            },
-        )
+
+        let length = |args: &[Value<'_>]| match args {
+            [Value::Interval(interval)] => {
+                Ok(Value::Int(interval.length().clamp(i64::MIN.into(), i64::MAX.into()) as i64))
+            }
+            _ => Ok(Value::Null),
+        };
+        udf::row_wise("length", (), Ty::Int8, CallTraits::default(), vec![value.expr.clone()], length)
     }
 }

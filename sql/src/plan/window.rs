@@ -1,7 +1,7 @@
 //! Window functions, and what stands after OVER.
 
 use super::call::no_function;
-use super::{Planner, Typed};
+use super::{Planner, TypedExpr};
 use crate::error::{Error, Result, fail};
 use crate::functions::kernels;
 use crate::syntax::name;
@@ -29,13 +29,13 @@ pub const NAMES: [&str; 11] = [
     "nth_value",
 ];
 
-pub struct Over {
+pub struct OverClause {
     partition: Vec<Expr>,
     order: Vec<SortExpr>,
     frame: WindowFrame,
 }
 
-impl Over {
+impl OverClause {
     /// Whether rows leave the frame again.
     pub(super) fn slides(&self) -> bool {
         !self.frame.is_ever_expanding()
@@ -43,36 +43,44 @@ impl Over {
 }
 
 impl<'a> Planner<'a> {
-    pub(super) fn sort_key(&mut self, value: Typed, by: &ast::OrderByExpr) -> Result<SortExpr> {
+    pub(super) fn sort_key(&mut self, value: TypedExpr, by: &ast::OrderByExpr) -> Result<SortExpr> {
         let is_ascending = by.options.asc.unwrap_or(true);
-        Ok(Self::order_key(&self.known(value)?)
+        Ok(Self::order_key(&self.unknown_as_text(value)?)
             .sort(is_ascending, by.options.nulls_first.unwrap_or(!is_ascending)))
     }
 
     /// A window with those that it is based on, the nearest first.
     fn specs(&mut self, over: &'a WindowType) -> Result<Vec<&'a WindowSpec>> {
-        let (mut all, mut base) = match over {
+        let (mut chain, mut base) = match over {
             WindowType::WindowSpec(spec) => (vec![spec], spec.window_name.as_ref()),
             WindowType::NamedWindow(base) => (Vec::new(), Some(base)),
         };
+
+        // The search goes on from the last hit, so a window sees only earlier ones and there can be no
+        // circle.
         let mut named = self.frame()?.named_windows.iter().rev();
         while let Some(wanted) = base.map(name) {
             base = match named.find(|window| name(&window.0) == wanted).map(|window| &window.1) {
-                Some(NamedWindowExpr::WindowSpec(spec)) => (all.push(spec), spec.window_name.as_ref()).1,
+                Some(NamedWindowExpr::WindowSpec(spec)) => {
+                    chain.push(spec);
+                    spec.window_name.as_ref()
+                }
                 _ => fail!(NO_OBJECT, "window \"{wanted}\" does not exist"),
             };
         }
-        Ok(all)
+        Ok(chain)
     }
 
+    /// The `n` of `n PRECEDING` or `n FOLLOWING`, and a null for UNBOUNDED. `order_type` is the type of the order's
+    /// only key.
     fn offset(
         &mut self,
         written: &'a Option<Box<ast::Expr>>,
         units: WindowFrameUnits,
-        by: Option<Ty>,
+        order_type: Option<Ty>,
     ) -> Result<ScalarValue> {
-        let Some(e) = written else { return Ok(ScalarValue::UInt64(None)) };
-        let ty = match by {
+        let Some(expr) = written else { return Ok(ScalarValue::UInt64(None)) };
+        let ty = match order_type {
             _ if units != WindowFrameUnits::Range => Ty::Int8,
             Some(Ty::Date | Ty::Timestamp | Ty::Timestamptz) => Ty::Interval,
             Some(ty) if ty.is_number() => ty,
@@ -82,16 +90,21 @@ impl<'a> Planner<'a> {
                 ));
             }
         };
+
         let value = self
-            .constant(e, "a window's frame")
+            .constant(expr, "a window's frame")
             .and_then(|value| self.coerce(value, ty, "a window's frame"))?;
         match (value.constant(), value.expr) {
             (Some(Value::Int(rows @ 0..)), _) if units != WindowFrameUnits::Range => {
                 Ok(ScalarValue::UInt64(Some(rows.min(1 << 60) as u64)))
             }
-            (Some(Value::Interval(v)), _) if v.length() >= 0 => Ok(ScalarValue::IntervalMonthDayNano(Some(
-                IntervalMonthDayNano::new(v.months, v.days, v.micros.saturating_mul(1_000)),
-            ))),
+            (Some(Value::Interval(interval)), _) if interval.length() >= 0 => {
+                Ok(ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano::new(
+                    interval.months,
+                    interval.days,
+                    interval.micros.saturating_mul(1_000),
+                ))))
+            }
             (Some(Value::Int(0..) | Value::Float(0.0..) | Value::Numeric(_)), Expr::Literal(offset, _)) => {
                 Ok(offset)
             }
@@ -99,14 +112,16 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn frame_of(&mut self, written: &'a ast::WindowFrame, by: Option<Ty>) -> Result<WindowFrame> {
+    fn frame_of(&mut self, written: &'a ast::WindowFrame, order_type: Option<Ty>) -> Result<WindowFrame> {
         use ast::WindowFrameBound::{CurrentRow, Following, Preceding};
         let units = match written.units {
             ast::WindowFrameUnits::Rows => WindowFrameUnits::Rows,
             ast::WindowFrameUnits::Range => WindowFrameUnits::Range,
             ast::WindowFrameUnits::Groups => WindowFrameUnits::Groups,
         };
-        let (start, end) = (&written.start_bound, written.end_bound.as_ref().unwrap_or(&CurrentRow));
+
+        let start = &written.start_bound;
+        let end = written.end_bound.as_ref().unwrap_or(&CurrentRow);
         if matches!(
             (start, end),
             (Following(None), _)
@@ -116,45 +131,56 @@ impl<'a> Planner<'a> {
         ) {
             fail!(SYNTAX, "a frame cannot end before it starts");
         }
+
         let mut bound = |bound: &'a ast::WindowFrameBound| match bound {
             CurrentRow => Ok(WindowFrameBound::CurrentRow),
-            Preceding(offset) => self.offset(offset, units, by).map(WindowFrameBound::Preceding),
-            Following(offset) => self.offset(offset, units, by).map(WindowFrameBound::Following),
+            Preceding(offset) => self.offset(offset, units, order_type).map(WindowFrameBound::Preceding),
+            Following(offset) => self.offset(offset, units, order_type).map(WindowFrameBound::Following),
         };
         Ok(WindowFrame::new_bounds(units, bound(start)?, bound(end)?))
     }
 
-    pub(super) fn over(&mut self, over: &'a WindowType) -> Result<Over> {
-        let (specs, mut partition, mut order, mut types) =
-            (self.specs(over)?, Vec::new(), Vec::new(), Vec::new());
+    pub(super) fn over(&mut self, over: &'a WindowType) -> Result<OverClause> {
+        let specs = self.specs(over)?;
+        let mut partition = Vec::new();
+        let mut order = Vec::new();
+        let mut types = Vec::new();
         for value in self.exprs(specs.iter().flat_map(|spec| &spec.partition_by))? {
-            partition
-                .extend(Some(Self::order_key(&self.known(value)?)).filter(|key| key.as_literal().is_none()));
+            let key = Self::order_key(&self.unknown_as_text(value)?);
+            if key.as_literal().is_none() {
+                partition.push(key);
+            }
         }
+
         for by in specs.iter().flat_map(|spec| &spec.order_by) {
             let value = self.expr(&by.expr)?;
             types.push(value.ty);
             order.push(self.sort_key(value, by)?);
         }
+
         let frame = match specs.iter().find_map(|spec| spec.window_frame.as_ref()) {
             Some(written) => self.frame_of(written, types.first().copied().filter(|_| types.len() == 1))?,
+            // By default, an ordered frame ends with the current row's peers, and another is the whole
+            // partition.
             None => WindowFrame::new((!order.is_empty()).then_some(false)),
         };
         frame.regularize_order_bys(&mut order)?;
-        Ok(Over { partition, order, frame })
+        Ok(OverClause { partition, order, frame })
     }
 
+    /// Has the query compute a window function, and returns its column.
     pub(super) fn windowed(
         &mut self,
         fun: WindowFunctionDefinition,
         args: Vec<Expr>,
         filter: Option<Box<Expr>>,
-        over: &Over,
+        over: &OverClause,
         ty: Ty,
-    ) -> Result<Typed> {
+    ) -> Result<TypedExpr> {
         self.count_relation()?;
-        let (partition_by, order_by, window_frame) =
-            (over.partition.clone(), over.order.clone(), over.frame.clone());
+        let partition_by = over.partition.clone();
+        let order_by = over.order.clone();
+        let window_frame = over.frame.clone();
         let params = WindowFunctionParams {
             args,
             partition_by,
@@ -164,17 +190,23 @@ impl<'a> Planner<'a> {
             null_treatment: None,
             distinct: false,
         };
-        self.collect("window", Typed { expr: WindowFunction { fun, params }.into(), ty }, |frame| {
+        self.add_to_frame("window", TypedExpr { expr: WindowFunction { fun, params }.into(), ty }, |frame| {
             &mut frame.windows
         })
     }
 
     /// One of `NAMES`.
-    pub(super) fn window_function(&mut self, name: &str, args: Vec<Typed>, over: &Over) -> Result<Typed> {
+    pub(super) fn window_function(
+        &mut self,
+        name: &str,
+        args: Vec<TypedExpr>,
+        over: &OverClause,
+    ) -> Result<TypedExpr> {
         let function = all_default_window_functions()
             .into_iter()
             .find(|function| function.name() == name)
             .ok_or_else(|| no_function(name, &args))?;
+
         let (exprs, ty) = match (name, args.as_slice()) {
             ("row_number" | "rank" | "dense_rank", []) => (Vec::new(), Ty::Int8),
             ("percent_rank" | "cume_dist", []) => (Vec::new(), Ty::Float8),
@@ -190,16 +222,22 @@ impl<'a> Planner<'a> {
             }
             _ => return Err(no_function(name, &args)),
         };
+
         if exprs.iter().skip(usize::from(name != "ntile")).any(|arg| arg.as_literal().is_none()) {
             return Err(Error::unsupported(format!(
                 "{name}() with an offset or a default that is no constant"
             )));
         }
+
         let column = self.windowed(function.into(), exprs, None, over, ty)?;
         if !["row_number", "rank", "dense_rank", "ntile"].contains(&name) {
             return Ok(column);
         }
-        self.made.entry(super::nodes::name_of(&column.expr)).and_modify(|made| made.0 = DataType::UInt64);
-        Ok(Typed { expr: kernels::convert(column.expr, ty.arrow()), ty })
+
+        // DataFusion counts in unsigned integers, which PostgreSQL lacks.
+        self.plan_columns
+            .entry(super::nodes::name_of(&column.expr))
+            .and_modify(|column| column.data_type = DataType::UInt64);
+        Ok(TypedExpr { expr: kernels::convert(column.expr, ty.arrow()), ty })
     }
 }

@@ -4,21 +4,21 @@ pub mod portal;
 pub mod registry;
 pub mod settings;
 
-use crate::engine::{Columns, Engine, Request, Rows, Tables};
+use crate::engine::{Columns, Engine, Explain, QueryRequest, Rows, Tables};
 use crate::error::{Error, Result, code, fail};
-use crate::functions::Env;
+use crate::functions::StatementEnv;
 use crate::lake::broker::Login;
 use crate::limits::{CURSORS_MAX, PREPARED_BYTES_MAX, PREPARED_MAX};
-use crate::plan::{self, Typed};
+use crate::plan::{self, ResultColumn, TypedExpr};
 use crate::syntax::{self, Command};
 use crate::system::row;
 use crate::values::Ty;
 use crate::values::text::Clock;
 use crate::{clock, views};
 use parking_lot::Mutex;
-use portal::{Cursor, Outcome, Portal, Statement};
-use registry::Entry;
-use settings::Settings;
+use portal::{CommandOutcome, Cursor, Portal, Statement};
+use registry::SessionEntry;
+use settings::{Setting, Settings};
 use sqlparser::ast::Query;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,18 +26,30 @@ use std::time::Duration;
 
 /// Short texts are parsed in place, because handing them to another thread takes longer.
 const SHORT_BYTES: usize = 100;
+/// Above this many bytes of prepared statements, the process's memory is checked.
+const PREPARED_BYTES_UNCHECKED: usize = 1 << 16;
+
+/// With the bytes that ReadyForQuery has for them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[repr(u8)]
+pub enum TransactionStatus {
+    Idle = b'I',
+    Open = b'T',
+    Failed = b'E',
+}
 
 struct Transaction {
     /// What a rollback goes back to.
     settings: Settings,
     has_failed: bool,
+    /// The tables as it first saw them, if its reads must be repeatable.
     tables: Arc<Mutex<Tables>>,
 }
 
 pub struct Session {
     pub engine: Arc<Engine>,
     pub login: Arc<Login>,
-    pub entry: Arc<Entry>,
+    pub entry: Arc<SessionEntry>,
     pub settings: Arc<Mutex<Settings>>,
     /// Why views cannot be changed, if they cannot.
     pub read_only: Option<String>,
@@ -46,30 +58,32 @@ pub struct Session {
     transaction: Option<Transaction>,
 }
 
-fn done(tag: &str) -> Result<Outcome> {
-    Ok(Outcome::Done(tag.into()))
+fn done(tag: &str) -> Result<CommandOutcome> {
+    Ok(CommandOutcome::Done(tag.into()))
 }
 
 impl Session {
     pub fn new(engine: &Arc<Engine>, login: Arc<Login>, given: &[(String, String)]) -> Result<Session> {
         let settings = Settings::new(&login.user, given)?;
-        let entry = engine.sessions.add(login.user.clone(), settings.get("application_name")?.1)?;
-        let (statements, portals) = Default::default();
+        let entry = engine.sessions.add(login.user.clone(), settings.get("application_name")?.value)?;
         Ok(Session {
             engine: engine.clone(),
             login,
             entry,
             settings: Arc::new(settings.into()),
             read_only: None,
-            statements,
-            portals,
+            statements: BTreeMap::new(),
+            portals: BTreeMap::new(),
             transaction: None,
         })
     }
 
-    /// As ReadyForQuery has it: idle, in a transaction, or in one that has failed.
-    pub fn status(&self) -> u8 {
-        self.transaction.as_ref().map_or(b'I', |own| if own.has_failed { b'E' } else { b'T' })
+    pub fn status(&self) -> TransactionStatus {
+        match &self.transaction {
+            None => TransactionStatus::Idle,
+            Some(transaction) if transaction.has_failed => TransactionStatus::Failed,
+            Some(_) => TransactionStatus::Open,
+        }
     }
 
     pub fn timeout(&self) -> Duration {
@@ -80,11 +94,13 @@ impl Session {
 
     /// After an error, a transaction takes nothing but its end.
     pub fn note_error(&mut self) {
-        self.transaction.iter_mut().for_each(|own| own.has_failed = true);
+        if let Some(transaction) = &mut self.transaction {
+            transaction.has_failed = true;
+        }
     }
 
     /// Ends what lasts only for a transaction, if none is open.
-    pub fn settle(&mut self) {
+    pub fn end_implicit_transaction(&mut self) {
         if self.transaction.is_none() {
             self.portals.retain(|_, portal| portal.is_held);
             self.settings.lock().end_transaction();
@@ -96,15 +112,16 @@ impl Session {
         if sql.len() <= SHORT_BYTES {
             syntax::parse(&sql)
         } else {
-            self.engine.think(move || syntax::parse(&sql)).await
+            self.engine.run_blocking(move || syntax::parse(&sql)).await
         }
     }
 
-    fn env(&self) -> Env {
-        let (user, settings, sessions) =
-            (self.login.user.clone(), self.settings.clone(), self.engine.sessions.clone());
+    fn env(&self) -> StatementEnv {
+        let user = self.login.user.clone();
+        let settings = self.settings.clone();
+        let sessions = self.engine.sessions.clone();
         let clock = Clock { zone: settings.lock().zone(), now: clock::now_micros() };
-        Env {
+        StatementEnv {
             clock,
             user,
             pid: self.entry.pid,
@@ -119,15 +136,22 @@ impl Session {
         self.env().clock
     }
 
-    pub fn request(&self, query: &Arc<Query>, parameters: Vec<Typed>) -> Request {
-        let repeats = || {
+    pub fn request(&self, query: &Arc<Query>, parameters: Vec<TypedExpr>) -> QueryRequest {
+        // Above "read committed" and "read uncommitted", a transaction keeps seeing the same state of each
+        // table.
+        let is_repeatable = || {
             self.settings
                 .lock()
                 .get("transaction_isolation")
-                .is_ok_and(|(_, level)| !level.starts_with("read"))
+                .is_ok_and(|level| !level.value.starts_with("read"))
         };
-        let pinned = self.transaction.as_ref().filter(|_| repeats()).map(|own| own.tables.clone());
-        Request {
+        let pinned = self
+            .transaction
+            .as_ref()
+            .filter(|_| is_repeatable())
+            .map(|transaction| transaction.tables.clone());
+
+        QueryRequest {
             query: query.clone(),
             login: self.login.clone(),
             env: self.env(),
@@ -137,7 +161,12 @@ impl Session {
         }
     }
 
-    async fn rows(&self, query: &Arc<Query>, parameters: Vec<Typed>, explain: Option<bool>) -> Result<Rows> {
+    async fn rows(
+        &self,
+        query: &Arc<Query>,
+        parameters: Vec<TypedExpr>,
+        explain: Option<Explain>,
+    ) -> Result<Rows> {
         let request = self.request(query, parameters);
         let prepared = self.engine.prepare(&request).await?;
         Ok(Rows::new(&self.engine, request, prepared, explain))
@@ -157,28 +186,28 @@ impl Session {
 
     /// The one without a name is replaced.
     pub fn add_statement(&mut self, name: String, statement: Arc<Statement>) -> Result<()> {
-        let bytes = |(name, own): (&String, &Arc<Statement>)| {
-            name.len() + own.sql.len() + 32 * own.parameters.lock().len()
+        let bytes = |(name, prepared): (&String, &Arc<Statement>)| {
+            name.len() + prepared.sql.len() + 32 * prepared.parameters.lock().len()
         };
-        match self.statements.contains_key(&name) {
-            true if !name.is_empty() => {
-                fail!(STATEMENT_EXISTS, "prepared statement \"{name}\" already exists")
+
+        if !name.is_empty() {
+            if self.statements.contains_key(&name) {
+                fail!(STATEMENT_EXISTS, "prepared statement \"{name}\" already exists");
             }
-            false
-                if !name.is_empty()
-                    && (self.statements.len() >= PREPARED_MAX
-                        || self.statements.iter().map(bytes).sum::<usize>() > PREPARED_BYTES_MAX) =>
+            if self.statements.len() >= PREPARED_MAX
+                || self.statements.iter().map(bytes).sum::<usize>() > PREPARED_BYTES_MAX
             {
                 fail!(
                     TOO_LARGE,
                     "a connection has at most {PREPARED_MAX} prepared statements, with {} MiB of text",
                     PREPARED_BYTES_MAX >> 20
-                )
+                );
             }
-            _ => self.statements.insert(name, statement),
-        };
+        }
+        self.statements.insert(name, statement);
+
         // Their trees take some hundred times as much as their texts.
-        if self.statements.iter().map(bytes).sum::<usize>() > 1 << 16 {
+        if self.statements.iter().map(bytes).sum::<usize>() > PREPARED_BYTES_UNCHECKED {
             crate::memory::check()
         } else {
             Ok(())
@@ -202,9 +231,15 @@ impl Session {
         let nulls = types
             .iter()
             .enumerate()
-            .map(|(n, ty)| if *ty == Ty::Unknown { Typed::parameter(n) } else { Typed::null(*ty) })
+            .map(
+                |(index, ty)| {
+                    if *ty == Ty::Unknown { TypedExpr::parameter(index) } else { TypedExpr::null(*ty) }
+                },
+            )
             .collect();
-        let (mut found, mut columns) = (BTreeMap::new(), None);
+
+        let mut inferred = BTreeMap::new();
+        let mut columns = None;
         match &statement.command {
             Some(
                 command @ (Command::Query(query)
@@ -215,8 +250,8 @@ impl Session {
                 self.check_transaction(command)?;
                 let request = self.request(query, nulls);
                 let prepared = self.engine.prepare(&request).await?;
-                found.clone_from(&prepared.planned.parameters);
-                let explain = matches!(command, Command::Explain { .. }).then_some(false);
+                inferred.clone_from(&prepared.planned.parameters);
+                let explain = matches!(command, Command::Explain { .. }).then_some(Explain::Plan);
                 columns = (explain.is_some() || matches!(command, Command::Query(_)))
                     .then(|| Rows::new(&self.engine, request, prepared, explain).columns);
             }
@@ -225,21 +260,24 @@ impl Session {
                 command
                 @ (Command::Show(_) | Command::Fetch { is_move: false, .. } | Command::Execute { .. }),
             ) => {
-                if let Outcome::Rows(cursor) = self.execute(command, &statement.sql, nulls).await? {
+                if let CommandOutcome::Rows(cursor) = self.execute(command, &statement.sql, nulls).await? {
                     columns = Some(cursor.columns);
                 }
             }
             _ => {}
         }
-        let known = |(n, ty): (usize, &Ty)| {
-            if *ty == Ty::Unknown { found.get(&n).copied().unwrap_or(Ty::Text) } else { *ty }
+
+        // A parameter to which the query gave no type is text.
+        let known = |(index, ty): (usize, &Ty)| {
+            if *ty == Ty::Unknown { inferred.get(&index).copied().unwrap_or(Ty::Text) } else { *ty }
         };
         *statement.parameters.lock() = types.iter().enumerate().map(known).collect();
         Ok(columns)
     }
 
+    /// A transaction that has failed takes only what ends it, or goes back to a savepoint.
     pub fn check_transaction(&self, command: &Command) -> Result<()> {
-        if self.status() == b'E'
+        if self.status() == TransactionStatus::Failed
             && !matches!(command, Command::Commit | Command::Rollback | Command::Savepoint("ROLLBACK"))
         {
             fail!(
@@ -250,50 +288,61 @@ impl Session {
         Ok(())
     }
 
-    fn begin(&mut self, level: Option<&str>) -> Result<Outcome> {
+    fn begin(&mut self, level: Option<&str>) -> Result<CommandOutcome> {
         let mut settings = self.settings.lock();
         if self.transaction.is_none() {
             self.transaction =
                 Some(Transaction { settings: settings.clone(), has_failed: false, tables: Arc::default() });
-            let usual = settings.get("default_transaction_isolation")?.1;
-            settings.set("transaction_isolation", Some(level.unwrap_or(&usual)), true)?;
+            let default_level = settings.get("default_transaction_isolation")?.value;
+            settings.set("transaction_isolation", Some(level.unwrap_or(&default_level)), true)?;
         }
         done("BEGIN")
     }
 
-    fn end(&mut self, is_commit: bool) -> Result<Outcome> {
-        let undone = self.transaction.take().filter(|own| own.has_failed || !is_commit);
+    /// Settings are all that a rollback has to undo. The COMMIT of a transaction that has failed is a
+    /// rollback.
+    fn end(&mut self, is_commit: bool) -> Result<CommandOutcome> {
+        let undone = self.transaction.take().filter(|transaction| transaction.has_failed || !is_commit);
         let tag = if is_commit && undone.is_none() { "COMMIT" } else { "ROLLBACK" };
-        undone.into_iter().for_each(|own| *self.settings.lock() = own.settings);
+        if let Some(transaction) = undone {
+            *self.settings.lock() = transaction.settings;
+        }
+
         self.settings.lock().end_transaction();
         // The one without a name is this very command's.
         self.portals.retain(|name, portal| portal.is_held || name.is_empty());
         done(tag)
     }
 
-    fn show(&self, name: &str) -> Result<Outcome> {
-        let (settings, text) = (self.settings.lock(), |name: &str| (name.to_string(), Ty::Text));
+    fn show(&self, name: &str) -> Result<CommandOutcome> {
+        let settings = self.settings.lock();
+        let text = |name: &str| ResultColumn { name: name.to_string(), ty: Ty::Text };
         let rows = match name {
             "all" => Rows::of(
                 ["name", "setting", "description"].map(text).into(),
-                &Vec::from_iter(settings.all().map(|(name, value)| row![name, value, ""])),
+                &Vec::from_iter(settings.all().map(|Setting { name, value }| row![name, value, ""])),
             ),
-            _ => settings.get(name).and_then(|(name, value)| Rows::of(vec![text(&name)], &[row![value]])),
+            _ => settings
+                .get(name)
+                .and_then(|Setting { name, value }| Rows::of(vec![text(&name)], &[row![value]])),
         };
-        Ok(Outcome::Rows(Cursor::new(rows?, "SHOW")))
+        Ok(CommandOutcome::Rows(Cursor::new(rows?, "SHOW")))
     }
 
-    async fn fetch(&mut self, name: &str, left: usize, is_move: bool) -> Result<Outcome> {
-        let Some(Outcome::Rows(cursor)) = self.portal(name)?.outcome.clone() else {
+    /// FETCH gives a share in the cursor's next `left` rows, and MOVE skips them.
+    async fn fetch(&mut self, name: &str, left: usize, is_move: bool) -> Result<CommandOutcome> {
+        let Some(CommandOutcome::Rows(cursor)) = self.portal(name)?.outcome.clone() else {
             fail!(NO_CURSOR, "\"{name}\" is not an open cursor")
         };
         if left == 0 {
             return Err(Error::unsupported("FETCH 0"));
         }
         if !is_move {
-            return Ok(Outcome::Rows(Cursor { left, tag: "FETCH ", ..cursor }));
+            return Ok(CommandOutcome::Rows(Cursor { left, tag: "FETCH ", ..cursor }));
         }
-        let (mut rows, mut moved) = (cursor.take()?, 0);
+
+        let mut rows = cursor.take()?;
+        let mut moved = 0;
         while moved < left
             && let Some(batch) = rows.next(left - moved).await?
         {
@@ -307,64 +356,76 @@ impl Session {
         &mut self,
         name: &str,
         args: Arc<[sqlparser::ast::Expr]>,
-        parameters: Vec<Typed>,
-    ) -> Result<Outcome> {
-        let (statement, cx) = (self.statement(name)?, self.engine.context(self.env(), parameters));
-        let (Some(Command::Query(query)), types) = (&statement.command, statement.parameters.lock().clone())
-        else {
+        parameters: Vec<TypedExpr>,
+    ) -> Result<CommandOutcome> {
+        let statement = self.statement(name)?;
+        let context = self.engine.context(self.env(), parameters);
+        let types = statement.parameters.lock().clone();
+        let Some(Command::Query(query)) = &statement.command else {
             fail!(WRONG_KIND, "\"{name}\" is not a query")
         };
-        let values = self.engine.think(move || plan::constants(&args, &types, &cx)).await?;
-        // Its places are in another text.
-        let rows = self.rows(query, values, None).await.map_err(|e| Error { place: None, ..e })?;
-        Ok(Outcome::Rows(Cursor::new(rows, "SELECT ")))
+
+        let values = self.engine.run_blocking(move || plan::constants(&args, &types, &context)).await?;
+
+        // The places of its errors are in the text of PREPARE, and not in this one.
+        let rows = self.rows(query, values, None).await.map_err(|error| Error { place: None, ..error })?;
+        Ok(CommandOutcome::Rows(Cursor::new(rows, "SELECT ")))
     }
 
     /// The commands that wait for nothing.
-    fn change(&mut self, command: &Command, sql: &Arc<str>) -> Result<Outcome> {
+    fn execute_at_once(&mut self, command: &Command, sql: &Arc<str>) -> Result<CommandOutcome> {
         match command {
-            Command::Set { name, value, is_local } => self
-                .settings
-                .lock()
-                .set(name, value.as_deref(), *is_local)
-                .and_then(|()| done(if value.is_some() { "SET" } else { "RESET" })),
+            Command::Set { name, value, is_local } => {
+                self.settings.lock().set(name, value.as_deref(), *is_local)?;
+                done(if value.is_some() { "SET" } else { "RESET" })
+            }
             Command::SetIsolation { level, is_default } => {
                 let name =
                     if *is_default { "default_transaction_isolation" } else { "transaction_isolation" };
-                level
-                    .iter()
-                    .try_for_each(|level| self.settings.lock().set(name, Some(level), !is_default))
-                    .and_then(|()| done("SET"))
+                if let Some(level) = level {
+                    self.settings.lock().set(name, Some(level), !is_default)?;
+                }
+                done("SET")
             }
             Command::Show(name) => self.show(name),
             Command::Begin(level) => self.begin(level.as_deref()),
             Command::Commit | Command::Rollback => self.end(matches!(command, Command::Commit)),
             Command::Savepoint(tag) => match &mut self.transaction {
-                Some(own) => (own.has_failed = false, done(tag)).1,
+                Some(transaction) => {
+                    transaction.has_failed = false;
+                    done(tag)
+                }
                 None => fail!(NO_TRANSACTION, "savepoints can only be used in transaction blocks"),
             },
             Command::Close(Some(name)) => {
-                self.portal(name).map(drop).and_then(|()| (self.portals.remove(name), done("CLOSE CURSOR")).1)
+                self.portal(name)?;
+                self.portals.remove(name);
+                done("CLOSE CURSOR")
             }
             Command::Close(None) => {
-                (self.portals.retain(|name, _| name.is_empty()), done("CLOSE CURSOR ALL")).1
+                self.portals.retain(|name, _| name.is_empty());
+                done("CLOSE CURSOR ALL")
             }
             Command::Prepare { name, types, query } => {
                 let types = types.iter().map(plan::type_of).collect::<Result<_>>()?;
-                self.add_statement(
-                    name.clone(),
-                    Statement::new(sql.clone(), Some(Command::Query(query.clone())), types, 0),
-                )
-                .and_then(|()| done("PREPARE"))
+                let statement = Statement::new(sql.clone(), Some(Command::Query(query.clone())), types, 0);
+                self.add_statement(name.clone(), statement)?;
+                done("PREPARE")
             }
             Command::Deallocate(Some(name)) => {
-                self.statement(name).and_then(|_| (self.statements.remove(name), done("DEALLOCATE")).1)
+                self.statement(name)?;
+                self.statements.remove(name);
+                done("DEALLOCATE")
             }
-            Command::Deallocate(None) => (self.statements.clear(), done("DEALLOCATE ALL")).1,
+            Command::Deallocate(None) => {
+                self.statements.clear();
+                done("DEALLOCATE ALL")
+            }
             Command::DiscardAll => {
                 self.statements.clear();
                 self.portals.retain(|name, _| name.is_empty());
-                self.settings.lock().set("all", None, false).and_then(|()| done("DISCARD ALL"))
+                self.settings.lock().set("all", None, false)?;
+                done("DISCARD ALL")
             }
             Command::Nothing(tag) => done(tag),
             _ => Err(Error::internal("this command has to wait")),
@@ -376,17 +437,22 @@ impl Session {
         &mut self,
         command: &Command,
         sql: &Arc<str>,
-        parameters: Vec<Typed>,
-    ) -> Result<Outcome> {
+        parameters: Vec<TypedExpr>,
+    ) -> Result<CommandOutcome> {
         self.check_transaction(command)?;
+
         match command {
             Command::Query(query) => {
-                Ok(Outcome::Rows(Cursor::new(self.rows(query, parameters, None).await?, "SELECT ")))
+                Ok(CommandOutcome::Rows(Cursor::new(self.rows(query, parameters, None).await?, "SELECT ")))
             }
             Command::Explain { query, analyze } => {
-                Ok(Outcome::Rows(Cursor::new(self.rows(query, parameters, Some(*analyze)).await?, "EXPLAIN")))
+                let explain = if *analyze { Explain::Analyze } else { Explain::Plan };
+                Ok(CommandOutcome::Rows(Cursor::new(
+                    self.rows(query, parameters, Some(explain)).await?,
+                    "EXPLAIN",
+                )))
             }
-            Command::Copy(query, copy) => Ok(Outcome::Copy(
+            Command::Copy(query, copy) => Ok(CommandOutcome::Copy(
                 Cursor::new(self.rows(query, parameters, None).await?, "COPY "),
                 copy.clone(),
             )),
@@ -394,22 +460,19 @@ impl Session {
                 fail!(NO_TRANSACTION, "DECLARE CURSOR can only be used in transaction blocks")
             }
             Command::Declare { name, query, is_binary, is_held } => {
-                let outcome = Some(Outcome::Rows(Cursor {
-                    is_binary: *is_binary,
-                    ..Cursor::new(self.rows(query, parameters, None).await?, "SELECT ")
-                }));
+                let rows = self.rows(query, parameters, None).await?;
+                let cursor = Cursor { is_binary: *is_binary, ..Cursor::new(rows, "SELECT ") };
                 let statement =
                     Statement::new(sql.clone(), Some(Command::Query(query.clone())), Vec::new(), 0);
-                self.add_portal(
-                    name.clone(),
-                    Portal {
-                        statement,
-                        parameters: Vec::new(),
-                        binary: vec![*is_binary],
-                        outcome,
-                        is_held: *is_held,
-                    },
-                )?;
+                let portal = Portal {
+                    statement,
+                    parameters: Vec::new(),
+                    binary: vec![*is_binary],
+                    outcome: Some(CommandOutcome::Rows(cursor)),
+                    is_held: *is_held,
+                };
+
+                self.add_portal(name.clone(), portal)?;
                 done("DECLARE CURSOR")
             }
             Command::Fetch { name, rows, is_move } => self.fetch(name, *rows, *is_move).await,
@@ -420,7 +483,7 @@ impl Session {
                     None => views::change(self, command).await.and_then(done),
                 }
             }
-            _ => self.change(command, sql),
+            _ => self.execute_at_once(command, sql),
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::engine::{Columns, Rows};
 use crate::error::{Error, Result, code};
-use crate::plan::Typed;
-use crate::syntax::{Command, Copy};
+use crate::plan::TypedExpr;
+use crate::syntax::{Command, CopyOptions};
 use crate::values::Ty;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ pub struct Statement {
     /// Those that are unknown get their types when the statement is described.
     pub parameters: Mutex<Vec<Ty>>,
     /// The columns that the client was told, by which it will read all later rows.
-    told: Mutex<Option<Columns>>,
+    described_columns: Mutex<Option<Columns>>,
 }
 
 /// The routine by which pgjdbc knows that preparing a statement again will help.
@@ -23,6 +23,7 @@ pub const CHANGED_ROUTINE: &str = "RevalidateCachedQuery";
 pub const CHANGED: &str = "cached plan must not change result type";
 
 impl Statement {
+    /// It has at least `count` parameters; those beyond the given types are unknown.
     pub fn new(
         sql: Arc<str>,
         command: Option<Command>,
@@ -30,19 +31,29 @@ impl Statement {
         count: usize,
     ) -> Arc<Statement> {
         parameters.resize(parameters.len().max(count), Ty::Unknown);
-        Arc::new(Statement { sql, command, parameters: parameters.into(), told: Mutex::default() })
+        Arc::new(Statement {
+            sql,
+            command,
+            parameters: parameters.into(),
+            described_columns: Mutex::default(),
+        })
     }
 
-    pub fn tell(&self, columns: &Columns) {
-        *self.told.lock() = Some(columns.clone());
+    pub fn remember_columns(&self, columns: &Columns) {
+        *self.described_columns.lock() = Some(columns.clone());
     }
 
     /// Fails if the client expects other columns.
     pub fn check(&self, columns: &Columns) -> Result<()> {
-        let shape =
-            |columns: &Columns| Vec::from_iter(columns.iter().map(|(name, ty)| (name.clone(), ty.oid())));
-        let is_other = self.told.lock().as_ref().is_some_and(|told| shape(told) != shape(columns));
-        if is_other {
+        let shape = |columns: &Columns| {
+            Vec::from_iter(columns.iter().map(|column| (column.name.clone(), column.ty.oid())))
+        };
+        let has_changed = self
+            .described_columns
+            .lock()
+            .as_ref()
+            .is_some_and(|described_columns| shape(described_columns) != shape(columns));
+        if has_changed {
             Err(Error::new(code::UNSUPPORTED, CHANGED)
                 .with_hint("The table's columns have changed. Prepare the statement again."))
         } else {
@@ -76,30 +87,33 @@ impl Cursor {
     }
 
     pub fn take(&self) -> Result<Rows> {
-        self.rows.lock().take().ok_or_else(|| Error::new("24000", "the cursor has failed before"))
+        self.rows
+            .lock()
+            .take()
+            .ok_or_else(|| Error::new(code::BAD_CURSOR_STATE, "the cursor has failed before"))
     }
 
     pub fn put_back(&self, mut rows: Rows) {
-        rows.rest();
+        rows.release_turn();
         *self.rows.lock() = Some(rows);
     }
 }
 
 #[derive(Clone)]
-pub enum Outcome {
+pub enum CommandOutcome {
     /// With the command's tag.
     Done(String),
     Rows(Cursor),
-    Copy(Cursor, Copy),
+    Copy(Cursor, CopyOptions),
 }
 
 pub struct Portal {
     pub statement: Arc<Statement>,
-    pub parameters: Vec<Typed>,
+    pub parameters: Vec<TypedExpr>,
     /// Which columns are sent as binary. One value stands for all.
     pub binary: Vec<bool>,
     /// Once it was begun.
-    pub outcome: Option<Outcome>,
+    pub outcome: Option<CommandOutcome>,
     /// It outlasts its transaction.
     pub is_held: bool,
 }

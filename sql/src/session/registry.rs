@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-/// Of a statement in `pg_stat_activity`.
+/// The most characters of a statement in `pg_stat_activity`.
 const SHOWN_CHARS_MAX: usize = 1_000;
 
 #[derive(Default)]
@@ -22,7 +22,7 @@ struct Activity {
 }
 
 /// A session as others see it.
-pub struct Entry {
+pub struct SessionEntry {
     pub pid: i32,
     /// A CancelRequest must have it.
     pub key: i32,
@@ -36,13 +36,13 @@ pub fn terminated() -> Error {
     Error::new(code::TERMINATED, "terminating connection due to administrator command")
 }
 
-impl Entry {
+impl SessionEntry {
     pub fn cancel(&self) {
         self.activity.lock().cancel.iter().for_each(CancellationToken::cancel);
     }
 
     /// Runs a statement's work until it is done, cancelled or late.
-    pub async fn guard<T>(
+    pub async fn run_interruptible<T>(
         &self,
         sql: &str,
         timeout: Duration,
@@ -54,76 +54,91 @@ impl Entry {
             began: Some(clock::now_micros()),
             cancel: Some(cancel.clone()),
         };
-        let done = tokio::select! {
+
+        let result = tokio::select! {
             biased;
             () = self.terminate.cancelled() => Err(terminated()),
             () = cancel.cancelled() => Err(Error::new(code::CANCELLED, "canceling statement due to user request")),
             () = tokio::time::sleep(timeout) => Err(Error::new(code::CANCELLED, "canceling statement due to statement timeout")),
-            done = work => done,
+            result = work => result,
         };
+
         self.activity.lock().cancel = None;
-        done
+        result
     }
+}
+
+struct SessionTable {
+    last_pid: i32,
+    by_pid: BTreeMap<i32, Weak<SessionEntry>>,
 }
 
 pub struct Sessions {
     /// When the process began, in microseconds since 1970.
     pub started: i64,
-    /// The last pid, and the sessions by theirs.
-    all: Mutex<(i32, BTreeMap<i32, Weak<Entry>>)>,
+    table: Mutex<SessionTable>,
 }
 
 impl Sessions {
     pub fn new(started: i64) -> Sessions {
         // A pid that a tool has kept from before a restart is then unlikely to be another session's.
-        Sessions { started, all: Mutex::new(((started % 1_000_000_000) as i32, BTreeMap::new())) }
+        let last_pid = (started % 1_000_000_000) as i32;
+        Sessions { started, table: Mutex::new(SessionTable { last_pid, by_pid: BTreeMap::new() }) }
     }
 
-    pub fn add(&self, user: Arc<str>, application: String) -> Result<Arc<Entry>> {
+    pub fn add(&self, user: Arc<str>, application: String) -> Result<Arc<SessionEntry>> {
         let key = i32::from_le_bytes(
             ring::rand::generate(&ring::rand::SystemRandom::new()).map_err(Error::internal)?.expose(),
         );
-        let (last, all) = &mut *self.all.lock();
-        all.retain(|_, entry| entry.strong_count() > 0);
-        *last = last.checked_add(1).unwrap_or(1);
-        let entry = Arc::new(Entry {
-            pid: *last,
+
+        let SessionTable { last_pid, by_pid } = &mut *self.table.lock();
+        by_pid.retain(|_, entry| entry.strong_count() > 0);
+        *last_pid = last_pid.checked_add(1).unwrap_or(1);
+
+        let entry = Arc::new(SessionEntry {
+            pid: *last_pid,
             key,
             user,
             application,
             terminate: CancellationToken::new(),
             activity: Mutex::default(),
         });
-        all.insert(*last, Arc::downgrade(&entry));
+        by_pid.insert(*last_pid, Arc::downgrade(&entry));
         Ok(entry)
     }
 
-    pub fn find(&self, pid: i64) -> Option<Arc<Entry>> {
-        self.all.lock().1.get(&i32::try_from(pid).ok()?)?.upgrade()
+    pub fn find(&self, pid: i64) -> Option<Arc<SessionEntry>> {
+        self.table.lock().by_pid.get(&i32::try_from(pid).ok()?)?.upgrade()
     }
 
     /// False unless the user has such a session.
     pub fn interrupt(&self, pid: i64, user: &str, ends_session: bool) -> bool {
-        let own = self.find(pid).filter(|entry| *entry.user == *user);
-        own.inspect(|entry| if ends_session { entry.terminate.cancel() } else { entry.cancel() }).is_some()
+        let Some(entry) = self.find(pid).filter(|entry| *entry.user == *user) else { return false };
+        if ends_session {
+            entry.terminate.cancel();
+        } else {
+            entry.cancel();
+        }
+        true
     }
 
     /// The user's rows of `pg_stat_activity`.
     pub fn activity(&self, user: &str) -> Vec<Vec<Value<'static>>> {
-        let row = |entry: Arc<Entry>| {
-            let now = entry.activity.lock();
+        let row = |entry: Arc<SessionEntry>| {
+            let activity = entry.activity.lock();
             row![
                 entry.pid,
                 user,
-                if now.cancel.is_some() { "active" } else { "idle" },
-                &*now.sql,
-                now.began,
+                if activity.cancel.is_some() { "active" } else { "idle" },
+                &*activity.sql,
+                activity.began,
                 &*entry.application
             ]
         };
-        self.all
+
+        self.table
             .lock()
-            .1
+            .by_pid
             .values()
             .filter_map(Weak::upgrade)
             .filter(|entry| *entry.user == *user)

@@ -10,42 +10,90 @@ use crate::values::time::Zone;
 use std::collections::BTreeMap;
 
 const VALUE_BYTES_MAX: usize = 1_000;
-const OWN_MAX: usize = 100;
+/// The most settings in a session that adds some that are not `KNOWN`.
+const CUSTOM_MAX: usize = 100;
 
 #[derive(Clone, Copy)]
-enum Kind {
+enum Mutability {
     /// Any value is kept, and only those of `TimeZone`, `statement_timeout` and the isolation have an effect.
     Free,
     /// Only a value that has this word in it can be set.
     Only(&'static [&'static str]),
     Fixed,
 }
-use Kind::{Fixed, Free, Only};
+use Mutability::{Fixed, Free, Only};
 
 /// The first ones are sent to the client at the start and when they change.
 const REPORTED: usize = 12;
-#[rustfmt::skip]
-const KNOWN: [(&str, &str, Kind); 47] = [
-    ("application_name", "", Free), ("client_encoding", "UTF8", Only(&["utf8", "utf-8", "unicode", "sql_ascii"])), ("DateStyle", "ISO, MDY", Only(&["iso"])),
-    ("default_transaction_read_only", "off", Free), ("integer_datetimes", "on", Fixed), ("IntervalStyle", "postgres", Only(&["postgres"])), ("is_superuser", "off", Fixed),
-    ("server_encoding", "UTF8", Fixed), ("server_version", VERSION, Fixed), ("session_authorization", "", Fixed), ("standard_conforming_strings", "on", Only(&["on", "true"])),
+const KNOWN: [(&str, &str, Mutability); 47] = [
+    ("application_name", "", Free),
+    ("client_encoding", "UTF8", Only(&["utf8", "utf-8", "unicode", "sql_ascii"])),
+    ("DateStyle", "ISO, MDY", Only(&["iso"])),
+    ("default_transaction_read_only", "off", Free),
+    ("integer_datetimes", "on", Fixed),
+    ("IntervalStyle", "postgres", Only(&["postgres"])),
+    ("is_superuser", "off", Fixed),
+    ("server_encoding", "UTF8", Fixed),
+    ("server_version", VERSION, Fixed),
+    ("session_authorization", "", Fixed),
+    ("standard_conforming_strings", "on", Only(&["on", "true"])),
     ("TimeZone", "UTC", Free),
-    ("bytea_output", "hex", Only(&["hex"])), ("client_min_messages", "notice", Free), ("default_transaction_isolation", "read committed", Free),
-    ("escape_string_warning", "on", Free), ("extra_float_digits", "1", Free), ("geqo", "on", Free), ("idle_in_transaction_session_timeout", "0", Free),
-    ("idle_session_timeout", "0", Free), ("jit", "off", Free), ("lc_collate", "C", Fixed), ("lc_ctype", "C.UTF-8", Fixed), ("lc_messages", "C", Free),
-    ("lc_monetary", "C", Free), ("lc_numeric", "C", Only(&["c"])), ("lc_time", "C", Only(&["c"])), ("lock_timeout", "0", Free), ("max_connections", "256", Fixed),
-    ("max_function_args", "100", Fixed), ("max_identifier_length", "255", Fixed), ("max_index_keys", "32", Fixed), ("max_parallel_workers_per_gather", "2", Free),
-    ("role", "none", Only(&["none"])), ("row_security", "on", Free), ("search_path", "public", Free), ("server_version_num", "90624", Fixed),
-    ("ssl_renegotiation_limit", "0", Free), ("statement_timeout", "0", Free), ("synchronize_seqscans", "on", Free), ("synchronous_commit", "on", Free),
-    ("transaction_deferrable", "off", Free), ("transaction_isolation", "read committed", Free), ("transaction_read_only", "off", Free), ("transaction_timeout", "0", Free),
-    ("work_mem", "4MB", Free), ("xmloption", "content", Free),
+    ("bytea_output", "hex", Only(&["hex"])),
+    ("client_min_messages", "notice", Free),
+    ("default_transaction_isolation", "read committed", Free),
+    ("escape_string_warning", "on", Free),
+    ("extra_float_digits", "1", Free),
+    ("geqo", "on", Free),
+    ("idle_in_transaction_session_timeout", "0", Free),
+    ("idle_session_timeout", "0", Free),
+    ("jit", "off", Free),
+    ("lc_collate", "C", Fixed),
+    ("lc_ctype", "C.UTF-8", Fixed),
+    ("lc_messages", "C", Free),
+    ("lc_monetary", "C", Free),
+    ("lc_numeric", "C", Only(&["c"])),
+    ("lc_time", "C", Only(&["c"])),
+    ("lock_timeout", "0", Free),
+    ("max_connections", "256", Fixed),
+    ("max_function_args", "100", Fixed),
+    ("max_identifier_length", "255", Fixed),
+    ("max_index_keys", "32", Fixed),
+    ("max_parallel_workers_per_gather", "2", Free),
+    ("role", "none", Only(&["none"])),
+    ("row_security", "on", Free),
+    ("search_path", "public", Free),
+    ("server_version_num", "90624", Fixed),
+    ("ssl_renegotiation_limit", "0", Free),
+    ("statement_timeout", "0", Free),
+    ("synchronize_seqscans", "on", Free),
+    ("synchronous_commit", "on", Free),
+    ("transaction_deferrable", "off", Free),
+    ("transaction_isolation", "read committed", Free),
+    ("transaction_read_only", "off", Free),
+    ("transaction_timeout", "0", Free),
+    ("work_mem", "4MB", Free),
+    ("xmloption", "content", Free),
 ];
+
+#[derive(PartialEq)]
+pub struct Setting {
+    /// As PostgreSQL writes it.
+    pub name: String,
+    pub value: String,
+}
+
+struct SettingSpec {
+    name: String,
+    /// `None` if it is not one of `KNOWN`.
+    default: Option<&'static str>,
+    kind: Mutability,
+}
 
 #[derive(Clone, Default)]
 pub struct Settings {
-    /// By the names of `KNOWN`. `first` is what RESET goes back to.
+    /// By the names of `KNOWN`. `initial` is what RESET goes back to.
     values: BTreeMap<String, String>,
-    first: BTreeMap<String, String>,
+    initial: BTreeMap<String, String>,
     /// Until the transaction ends.
     local: BTreeMap<String, String>,
 }
@@ -63,12 +111,14 @@ fn milliseconds(text: &str) -> Result<u64> {
         .map_err(|_| Error::new(code::BAD_ARGUMENT, "a timeout cannot be negative"))
 }
 
-fn find(name: &str) -> Result<(String, Option<&'static str>, Kind)> {
-    match KNOWN.iter().find(|(own, ..)| own.eq_ignore_ascii_case(name)) {
-        Some((own, usual, kind)) => Ok((own.to_string(), Some(usual), *kind)),
+fn find(name: &str) -> Result<SettingSpec> {
+    match KNOWN.iter().find(|(known, ..)| known.eq_ignore_ascii_case(name)) {
+        Some((known, default, kind)) => {
+            Ok(SettingSpec { name: known.to_string(), default: Some(default), kind: *kind })
+        }
         // Programs' own settings, and hints for PostgreSQL's planner.
         None if name.len() < 100 && (name.contains('.') || name.starts_with("enable_")) => {
-            Ok((name.to_lowercase(), None, Free))
+            Ok(SettingSpec { name: name.to_lowercase(), default: None, kind: Free })
         }
         None => Err(unknown(name)),
     }
@@ -76,7 +126,7 @@ fn find(name: &str) -> Result<(String, Option<&'static str>, Kind)> {
 
 fn unknown(name: &str) -> Error {
     Error::new(code::NO_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
-        .suggest(name, KNOWN.map(|(own, ..)| own))
+        .suggest(name, KNOWN.map(|(known, ..)| known))
 }
 
 impl Settings {
@@ -85,47 +135,51 @@ impl Settings {
         let mut settings = Settings::default();
         given.iter().try_for_each(|(name, value)| settings.set(name, Some(value), false))?;
         settings.values.insert("session_authorization".into(), user.into());
-        Ok(Settings { first: settings.values.clone(), ..settings })
+        Ok(Settings { initial: settings.values.clone(), ..settings })
     }
 
-    /// Its name as PostgreSQL writes it, and its value.
-    pub fn get(&self, name: &str) -> Result<(String, String)> {
-        let (name, usual, _) = find(name)?;
+    /// The value for this transaction, or else for the session, or else the default.
+    pub fn get(&self, name: &str) -> Result<Setting> {
+        let SettingSpec { name, default, .. } = find(name)?;
         let value = self
             .local
             .get(&name)
             .or(self.values.get(&name))
             .map(String::as_str)
-            .or(usual)
+            .or(default)
             .ok_or_else(|| unknown(&name))?;
-        Ok((name, value.into()))
+        Ok(Setting { name, value: value.into() })
     }
 
     /// Without a value, back to the first. The name `all` then stands for all.
     pub fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
         if name == "all" && value.is_none() {
-            (self.values, self.local) = (self.first.clone(), BTreeMap::new());
+            self.values = self.initial.clone();
+            self.local = BTreeMap::new();
             return Ok(());
         }
-        let (name, usual, kind) = find(name)?;
+
+        let SettingSpec { name, default, kind } = find(name)?;
         let given = value
-            .or(self.first.get(&name).map(String::as_str))
-            .or(usual)
+            .or(self.initial.get(&name).map(String::as_str))
+            .or(default)
             .unwrap_or_default()
             .trim_matches('\'');
+
         let words = Vec::from_iter(given.split([',', ' ']).map(str::to_lowercase));
         let value = match kind {
             Fixed if value.is_some() => fail!(UNSUPPORTED, "parameter \"{name}\" cannot be changed"),
+            // `ISO, DMY` has an allowed word, but would change how dates are read.
             Only(allowed)
                 if !words.iter().any(|word| allowed.contains(&word.as_str()))
                     || words.iter().any(|word| word == "dmy") =>
             {
-                fail!(UNSUPPORTED, "parameter \"{name}\" can only be {}", usual.unwrap_or_default())
+                fail!(UNSUPPORTED, "parameter \"{name}\" can only be {}", default.unwrap_or_default())
             }
-            Only(_) => usual.unwrap_or_default().into(),
+            Only(_) => default.unwrap_or_default().into(),
             _ if given.len() > VALUE_BYTES_MAX
                 || given.contains('\0')
-                || (usual.is_none() && self.values.len() + self.local.len() > OWN_MAX) =>
+                || (default.is_none() && self.values.len() + self.local.len() > CUSTOM_MAX) =>
             {
                 fail!(TOO_LARGE, "the setting is too long, or there are too many")
             }
@@ -142,8 +196,10 @@ impl Settings {
             }
             _ => given.to_string(),
         };
+
         self.local.remove(&name);
-        if is_local { &mut self.local } else { &mut self.values }.insert(name, value);
+        let scope = if is_local { &mut self.local } else { &mut self.values };
+        scope.insert(name, value);
         Ok(())
     }
 
@@ -151,24 +207,24 @@ impl Settings {
         self.local.clear();
     }
 
-    pub fn all(&self) -> impl Iterator<Item = (String, String)> {
+    pub fn all(&self) -> impl Iterator<Item = Setting> {
         KNOWN.iter().filter_map(|(name, ..)| self.get(name).ok())
     }
 
-    pub fn reported(&self) -> Vec<(String, String)> {
+    pub fn reported(&self) -> Vec<Setting> {
         self.all().take(REPORTED).collect()
     }
 
     pub fn zone(&self) -> Zone {
-        self.get("TimeZone").and_then(|(_, text)| zone_of(&text)).unwrap_or(Zone::UTC)
+        self.get("TimeZone").and_then(|setting| zone_of(&setting.value)).unwrap_or(Zone::UTC)
     }
 
     /// `None` if the session has set none.
     pub fn timeout_ms(&self) -> Option<u64> {
         self.get("statement_timeout")
             .ok()
-            .filter(|(_, text)| text != "0")
-            .and_then(|(_, text)| milliseconds(&text).ok())
+            .filter(|setting| setting.value != "0")
+            .and_then(|setting| milliseconds(&setting.value).ok())
             .filter(|ms| *ms > 0)
     }
 }

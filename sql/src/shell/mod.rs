@@ -7,7 +7,7 @@ use crate::error::{Error, Result, code, fail};
 use crate::lake::broker::Login;
 use crate::limits::STATEMENT_BYTES_MAX;
 use crate::session::Session;
-use crate::session::portal::Outcome;
+use crate::session::portal::CommandOutcome;
 use crate::syntax;
 use parking_lot::Mutex;
 use print::{Format, Printer};
@@ -20,6 +20,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const TICK: Duration = Duration::from_millis(500);
+const ERASE_LINE: &str = "\r\x1b[K";
 const HELP: &str = "End a statement with ;. \\d lists the tables, \\d NAME the columns of one, and \\q ends. Ctrl-C stops a query.";
 const TABLES: &str = "SELECT relname AS name, CASE relkind WHEN 'v' THEN 'view' ELSE 'table' END AS kind, \
                       obj_description(c.oid, 'pg_class') AS comment FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE nspname = 'public' ORDER BY 1";
@@ -40,14 +41,14 @@ struct Shell {
 }
 
 /// Tells on the terminal how far a query is, for as long as it has no rows.
-async fn watch(progress: Arc<Mutex<Progress>>, began: Instant) {
+async fn show_progress(progress: Arc<Mutex<Progress>>, began: Instant) {
     loop {
         tokio::time::sleep(TICK).await;
-        let (read, all) = progress.lock().bytes();
+        let bytes = progress.lock().bytes();
         eprint!(
             "\r{} of at most {} MB read, {:.1} s\x1b[K",
-            read / 1_000_000,
-            all.max(read).div_ceil(1_000_000),
+            bytes.read / 1_000_000,
+            bytes.chosen.max(bytes.read).div_ceil(1_000_000),
             began.elapsed().as_secs_f64()
         );
     }
@@ -67,33 +68,38 @@ fn expanded(line: &str) -> String {
 }
 
 impl Shell {
-    async fn all(&mut self, sql: &Arc<str>) -> Result<()> {
+    async fn run_statements(&mut self, sql: &Arc<str>) -> Result<()> {
         let is_watched = std::io::stderr().is_terminal();
         for command in self.session.parse(sql).await? {
             let began = Instant::now();
             let cursor = match self.session.execute(&command, sql, Vec::new()).await? {
-                Outcome::Done(tag) => {
+                CommandOutcome::Done(tag) => {
                     eprintln!("{tag}");
                     continue;
                 }
-                Outcome::Copy(..) => fail!(UNSUPPORTED, "COPY is not supported here: use --format csv"),
-                Outcome::Rows(cursor) => cursor,
+                CommandOutcome::Copy(..) => {
+                    fail!(UNSUPPORTED, "COPY is not supported here: use --format csv")
+                }
+                CommandOutcome::Rows(cursor) => cursor,
             };
-            let (mut rows, mut printer) = (
-                cursor.take()?,
-                Printer::new(self.format, cursor.columns.clone(), self.session.clock().zone),
-            );
+
+            let mut rows = cursor.take()?;
+            let mut printer = Printer::new(self.format, cursor.columns.clone(), self.session.clock().zone);
             loop {
                 let progress = rows.progress.clone();
                 let next = tokio::select! {
                     next = rows.next(cursor.left - printer.count), if printer.count < cursor.left => next,
-                    () = watch(progress, began), if is_watched && printer.count < cursor.left => Ok(None),
+                    () = show_progress(progress, began), if is_watched && printer.count < cursor.left => Ok(None),
                     else => Ok(None),
                 };
-                (is_watched && began.elapsed() >= TICK).then(|| eprint!("\r\x1b[K"));
+                if is_watched && began.elapsed() >= TICK {
+                    eprint!("{ERASE_LINE}");
+                }
+
                 let Some(batch) = next? else { break };
                 printer.rows(&batch)?;
             }
+
             cursor.put_back(rows);
             printer.end(is_watched.then(|| began.elapsed()))?;
         }
@@ -102,39 +108,44 @@ impl Shell {
 
     /// Returns whether all went well.
     async fn run(&mut self, sql: &str) -> bool {
-        let (sql, entry, timeout): (Arc<str>, _, _) = (
-            expanded(sql.trim_start_matches('\u{feff}')).into(),
-            self.session.entry.clone(),
-            self.session.timeout(),
-        );
-        let done = tokio::select! {
-            done = entry.guard(&sql, timeout, self.all(&sql)) => done,
+        let sql: Arc<str> = expanded(sql.trim_start_matches('\u{feff}')).into();
+        let entry = self.session.entry.clone();
+        let timeout = self.session.timeout();
+
+        let result = tokio::select! {
+            result = entry.run_interruptible(&sql, timeout, self.run_statements(&sql)) => result,
             _ = tokio::signal::ctrl_c() => Err(Error::new(code::CANCELLED, "canceling statement due to user request")),
         };
-        let failure = done.err().filter(|e| e.code != print::CLOSED);
-        if let Some(e) = &failure {
+
+        // A reader that has had enough, such as `head`, is no failure.
+        let failure = result.err().filter(|error| error.code != print::CLOSED);
+        if let Some(error) = &failure {
             self.session.note_error();
-            eprint!("{}", print::error(e, &sql));
+            eprint!("{}", print::error(error, &sql));
         }
-        self.session.settle();
+        self.session.end_implicit_transaction();
         failure.is_none()
     }
 
+    /// Collects lines until they are a whole statement, and runs it.
     async fn prompt(&mut self) -> Result<()> {
-        let (mut editor, mut text) =
-            (rustyline::DefaultEditor::new().map_err(Error::internal)?, String::new());
+        let mut editor = rustyline::DefaultEditor::new().map_err(Error::internal)?;
+        let mut text = String::new();
         let history = std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".lipno_sql_history"));
         // The shell works without a history.
         drop(history.as_ref().map(|file| editor.load_history(file)));
         eprintln!("{HELP}");
+
         loop {
             let prompt = if text.is_empty() { "lipno> " } else { "    -> " };
+
+            // Reading blocks, so the editor goes to another thread and comes back with the line.
             let line;
             (line, editor) = tokio::task::spawn_blocking(move || (editor.readline(prompt), editor)).await?;
             match line {
                 Err(ReadlineError::Interrupted) => text.clear(),
                 Err(ReadlineError::Eof) => return Ok(()),
-                Err(e) => return Err(Error::internal(e)),
+                Err(error) => return Err(Error::internal(error)),
                 Ok(line)
                     if text.is_empty()
                         && ["\\q", "exit", "quit"].contains(&line.trim().trim_end_matches(';')) =>
@@ -145,6 +156,7 @@ impl Shell {
                 Ok(line) if text.is_empty() && line.trim().is_empty() => {}
                 Ok(line) => text.extend([&line, "\n"]),
             }
+
             if text.starts_with('\\') || syntax::is_complete(&text) {
                 drop(editor.add_history_entry(text.trim_end()));
                 drop(history.as_ref().map(|file| editor.append_history(file)));
@@ -161,6 +173,7 @@ impl Args {
             session: Session::new(engine, login, &[("application_name".into(), "shell".into())])?,
             format: self.format,
         };
+
         let sql = match self.sql {
             Some(sql) => sql,
             None if std::io::stdin().is_terminal() => {
@@ -179,6 +192,7 @@ impl Args {
                 }
             }
         };
+
         Ok(if shell.run(&sql).await { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }

@@ -4,6 +4,7 @@
 
 use crate::engine::Columns;
 use crate::error::{Error, Result};
+use crate::plan::ResultColumn;
 use crate::values::time::Zone;
 use crate::values::{Value, json, text};
 use crate::wire::csv_field;
@@ -37,26 +38,29 @@ pub struct Printer {
     out: String,
 }
 
-fn shown(text: &str) -> String {
+fn escaped(text: &str) -> String {
     text.chars()
-        .flat_map(|c| if c.is_control() { Vec::from_iter(c.escape_debug()) } else { vec![c] })
+        .flat_map(|character| {
+            if character.is_control() { Vec::from_iter(character.escape_debug()) } else { vec![character] }
+        })
         .collect()
 }
 
 impl Printer {
     pub fn new(format: Format, columns: Columns, zone: Zone) -> Printer {
-        let names = Vec::from_iter(columns.iter().map(|(name, _)| csv_field(name, ',')));
+        let names = Vec::from_iter(columns.iter().map(|column| csv_field(&column.name, ',')));
         let out = if format == Format::Csv { names.join(",") + "\n" } else { String::new() };
         Printer { format, columns, zone, count: 0, held: Vec::new(), widths: None, out }
     }
 
+    /// Turns the held rows into lines. The first call fixes the widths, and adds the head.
     fn lay_out(&mut self) {
         if self.widths.is_none() {
-            self.held.insert(0, self.columns.iter().map(|(name, _)| shown(name)).collect());
-            let width = |n: usize| {
+            self.held.insert(0, self.columns.iter().map(|column| escaped(&column.name)).collect());
+            let width = |index: usize| {
                 self.held
                     .iter()
-                    .filter_map(|row| row.get(n))
+                    .filter_map(|row| row.get(index))
                     .map(|cell| cell.width())
                     .max()
                     .unwrap_or(0)
@@ -66,11 +70,12 @@ impl Printer {
             self.held.insert(1, widths.iter().map(|width| "-".repeat(*width)).collect());
             self.widths = Some(widths);
         }
+
         for row in self.held.drain(..) {
             let cells = row.iter().zip(self.widths.iter().flatten()).zip(&*self.columns).map(
-                |((cell, width), (_, ty))| {
+                |((cell, width), column)| {
                     let blanks = " ".repeat(width.saturating_sub(cell.width()));
-                    if ty.is_number() { blanks + cell } else { format!("{cell}{blanks}") }
+                    if column.ty.is_number() { blanks + cell } else { format!("{cell}{blanks}") }
                 },
             );
             self.out.extend([Vec::from_iter(cells).join("  ").trim_end(), "\n"]);
@@ -78,24 +83,29 @@ impl Printer {
     }
 
     fn flush(&mut self) -> Result<()> {
-        std::io::stdout().write_all(std::mem::take(&mut self.out).as_bytes()).map_err(|e| match e.kind() {
-            std::io::ErrorKind::BrokenPipe => Error::new(CLOSED, e),
-            _ => Error::internal(format!("the rows cannot be written: {e}")),
+        std::io::stdout().write_all(std::mem::take(&mut self.out).as_bytes()).map_err(|error| {
+            match error.kind() {
+                std::io::ErrorKind::BrokenPipe => Error::new(CLOSED, error),
+                _ => Error::internal(format!("the rows cannot be written: {error}")),
+            }
         })
     }
 
     pub fn rows(&mut self, batch: &RecordBatch) -> Result<()> {
         for row in 0..batch.num_rows() {
-            let cells = batch.columns().iter().zip(&*self.columns).map(|(column, (name, ty))| {
-                let v = Value::at(column, row);
-                match self.format {
-                    Format::Json => format!("{}:{}", json::quoted(name), json::of_value(&v, *ty, self.zone)),
-                    Format::Table if v.is_null() => "NULL".into(),
-                    Format::Csv if v.is_null() => String::new(),
-                    Format::Table => shown(&text::of(&v, *ty, self.zone)),
-                    Format::Csv => csv_field(&text::of(&v, *ty, self.zone), ','),
-                }
-            });
+            let cells =
+                batch.columns().iter().zip(&*self.columns).map(|(column, ResultColumn { name, ty })| {
+                    let value = Value::at(column, row);
+                    match self.format {
+                        Format::Json => {
+                            format!("{}:{}", json::quoted(name), json::of_value(&value, *ty, self.zone))
+                        }
+                        Format::Table if value.is_null() => "NULL".into(),
+                        Format::Csv if value.is_null() => String::new(),
+                        Format::Table => escaped(&text::of(&value, *ty, self.zone)),
+                        Format::Csv => csv_field(&text::of(&value, *ty, self.zone), ','),
+                    }
+                });
             let cells = Vec::from_iter(cells);
             match self.format {
                 Format::Table => self.held.push(cells),
@@ -103,6 +113,7 @@ impl Printer {
                 Format::Json => self.out.extend(["{", &cells.join(","), "}\n"]),
             }
         }
+
         self.count += batch.num_rows();
         if self.format == Format::Table && self.count >= MEASURED_ROWS {
             self.lay_out();
@@ -121,14 +132,15 @@ impl Printer {
 }
 
 /// As psql shows it.
-pub fn error(e: &Error, sql: &str) -> String {
-    let mut out = format!("ERROR: {}\n", shown(&e.message));
-    if let Some(place) = e.place
+pub fn error(error: &Error, sql: &str) -> String {
+    let mut out = format!("ERROR: {}\n", escaped(&error.message));
+    if let Some(place) = error.place
         && let Some(line) = sql.lines().nth(place.line as usize - 1)
     {
-        let (line, at) =
-            (Vec::from_iter(line.replace('\t', " ").chars()), (place.column as usize).saturating_sub(1));
-        let part = |skip: usize, take: usize| shown(&String::from_iter(line.iter().skip(skip).take(take)));
+        // Of a long line, only the part around the place is shown.
+        let line = Vec::from_iter(line.replace('\t', " ").chars());
+        let at = (place.column as usize).saturating_sub(1);
+        let part = |skip: usize, take: usize| escaped(&String::from_iter(line.iter().skip(skip).take(take)));
         let skipped = at.saturating_sub(WIDTH_MAX / 2);
         let before = format!(
             "LINE {}: {}{}",
@@ -138,5 +150,9 @@ pub fn error(e: &Error, sql: &str) -> String {
         );
         out += &format!("{before}{}\n{}^\n", part(at, WIDTH_MAX / 2), " ".repeat(before.width()));
     }
-    e.hint.iter().fold(out, |out, hint| format!("{out}HINT: {}\n", shown(hint)))
+
+    if let Some(hint) = &error.hint {
+        out += &format!("HINT: {}\n", escaped(hint));
+    }
+    out
 }

@@ -1,24 +1,26 @@
 //! The statements that are served. Whatever is not listed here is refused before anything is planned.
 
 use super::name;
-use crate::error::{Error, Result, code, fail};
+use crate::error::{Error, Result, code, fail, position_in};
 use sqlparser::ast::{DataType, Expr, ObjectName, Query};
 use sqlparser::parser::Parser;
-use sqlparser::tokenizer::Token;
+use sqlparser::tokenizer::{Location, Token};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// The first words of statements that write, of those that are not supported, and of those to suggest for a
+/// typo.
 const WRITING: [&str; 17] = [
     "insert", "update", "delete", "merge", "truncate", "create", "alter", "drop", "grant", "revoke",
     "comment", "vacuum", "analyze", "reindex", "cluster", "lock", "import",
 ];
-const OTHERS: [&str; 7] = ["call", "do", "listen", "notify", "load", "checkpoint", "security"];
+const UNSUPPORTED: [&str; 7] = ["call", "do", "listen", "notify", "load", "checkpoint", "security"];
 const SERVED: [&str; 10] =
     ["SELECT", "WITH", "EXPLAIN", "SHOW", "BEGIN", "COMMIT", "ROLLBACK", "DECLARE", "FETCH", "CREATE"];
 
 /// `COPY .. TO STDOUT`.
 #[derive(Clone, Debug, Default)]
-pub struct Copy {
+pub struct CopyOptions {
     /// `text`, `csv` or `binary`.
     pub format: String,
     pub has_header: bool,
@@ -45,7 +47,7 @@ pub enum Command {
         query: Arc<Query>,
         analyze: bool,
     },
-    Copy(Arc<Query>, Copy),
+    Copy(Arc<Query>, CopyOptions),
     /// Without a value, RESET.
     Set {
         name: String,
@@ -98,232 +100,274 @@ pub enum Command {
 }
 
 /// Takes these words if all of them come next.
-fn takes(p: &mut Parser<'_>, words: &str) -> bool {
-    let is_word = |(n, word): (usize, &str)| matches!(&p.peek_nth_token_ref(n).token, Token::Word(own) if own.quote_style.is_none() && own.value.eq_ignore_ascii_case(word));
+fn take_words(parser: &mut Parser<'_>, words: &str) -> bool {
+    let is_word = |(index, word): (usize, &str)| match &parser.peek_nth_token_ref(index).token {
+        Token::Word(next) => next.quote_style.is_none() && next.value.eq_ignore_ascii_case(word),
+        _ => false,
+    };
+
     let is_next = words.split(' ').enumerate().all(is_word);
-    words.split(' ').filter(|_| is_next).for_each(|_| p.advance_token());
+    if is_next {
+        words.split(' ').for_each(|_| parser.advance_token());
+    }
     is_next
 }
 
-fn takes_one<'a>(p: &mut Parser<'_>, choices: &[&'a str]) -> Option<&'a str> {
-    choices.iter().copied().find(|words| takes(p, words))
+fn take_one_of<'a>(parser: &mut Parser<'_>, choices: &[&'a str]) -> Option<&'a str> {
+    choices.iter().copied().find(|words| take_words(parser, words))
 }
 
-fn expect(p: &mut Parser<'_>, words: &str) -> Result<()> {
-    if takes(p, words) { Ok(()) } else { Ok(p.expected(&words.to_uppercase(), p.peek_token())?) }
-}
-
-fn identifier(p: &mut Parser<'_>) -> Result<String> {
-    Ok(name(&p.parse_identifier()?))
-}
-
-fn name_or_all(p: &mut Parser<'_>) -> Result<Option<String>> {
-    if takes(p, "all") { Ok(None) } else { identifier(p).map(Some) }
-}
-
-fn list<T>(p: &mut Parser<'_>, one: impl Fn(&mut Parser<'_>) -> Result<T>) -> Result<Vec<T>> {
-    let mut all = vec![one(p)?];
-    while p.consume_token(&Token::Comma) {
-        all.push(one(p)?);
+fn expect(parser: &mut Parser<'_>, words: &str) -> Result<()> {
+    if take_words(parser, words) {
+        Ok(())
+    } else {
+        Ok(parser.expected(&words.to_uppercase(), parser.peek_token())?)
     }
-    Ok(all)
+}
+
+fn identifier(parser: &mut Parser<'_>) -> Result<String> {
+    Ok(name(&parser.parse_identifier()?))
+}
+
+fn name_or_all(parser: &mut Parser<'_>) -> Result<Option<String>> {
+    if take_words(parser, "all") { Ok(None) } else { identifier(parser).map(Some) }
+}
+
+fn list<T>(parser: &mut Parser<'_>, read_item: impl Fn(&mut Parser<'_>) -> Result<T>) -> Result<Vec<T>> {
+    let mut items = vec![read_item(parser)?];
+    while parser.consume_token(&Token::Comma) {
+        items.push(read_item(parser)?);
+    }
+    Ok(items)
 }
 
 /// Empty if no bracket comes next.
-fn in_brackets<T>(p: &mut Parser<'_>, one: impl Fn(&mut Parser<'_>) -> Result<T>) -> Result<Vec<T>> {
-    if !p.consume_token(&Token::LParen) {
+fn in_brackets<T>(
+    parser: &mut Parser<'_>,
+    read_item: impl Fn(&mut Parser<'_>) -> Result<T>,
+) -> Result<Vec<T>> {
+    if !parser.consume_token(&Token::LParen) {
         return Ok(Vec::new());
     }
-    let all = list(p, one)?;
-    p.expect_token(&Token::RParen)?;
-    Ok(all)
+
+    let items = list(parser, read_item)?;
+    parser.expect_token(&Token::RParen)?;
+    Ok(items)
 }
 
-fn word(p: &mut Parser<'_>) -> Result<String> {
-    let t = p.next_token();
-    match t.token {
-        Token::Word(word) => Ok(name(&word.into_ident(t.span))),
+/// The value of a setting or an option: a word, a number or a string.
+fn word(parser: &mut Parser<'_>) -> Result<String> {
+    let next = parser.next_token();
+    match next.token {
+        Token::Word(word) => Ok(name(&word.into_ident(next.span))),
         Token::Number(text, _) | Token::SingleQuotedString(text) | Token::EscapedStringLiteral(text) => {
             Ok(text)
         }
-        Token::Minus if matches!(p.peek_token().token, Token::Number(..)) => Ok(format!("-{}", word(p)?)),
-        _ => Ok(p.expected("a value", t)?),
+        Token::Minus if matches!(parser.peek_token().token, Token::Number(..)) => {
+            Ok(format!("-{}", word(parser)?))
+        }
+        _ => Ok(parser.expected("a value", next)?),
     }
 }
 
-fn options(p: &mut Parser<'_>) -> Result<BTreeMap<String, String>> {
-    let one = |p: &mut Parser<'_>| {
-        let (name, _) = (identifier(p)?, p.consume_token(&Token::Eq));
-        Ok((
-            name,
-            if matches!(p.peek_token().token, Token::Comma | Token::RParen) {
-                "true".into()
-            } else {
-                word(p)?
-            },
-        ))
+/// `(name [=] value, ..)`. A name alone is true.
+fn options(parser: &mut Parser<'_>) -> Result<BTreeMap<String, String>> {
+    let read_item = |parser: &mut Parser<'_>| {
+        let name = identifier(parser)?;
+        let _ = parser.consume_token(&Token::Eq);
+        let is_alone = matches!(parser.peek_token().token, Token::Comma | Token::RParen);
+        let value = if is_alone { "true".into() } else { word(parser)? };
+        Ok((name, value))
     };
-    Ok(in_brackets(p, one)?.into_iter().collect())
+    Ok(in_brackets(parser, read_item)?.into_iter().collect())
 }
 
 fn parts(name: &ObjectName) -> Vec<String> {
     name.0.iter().filter_map(|part| part.as_ident()).map(super::name).collect()
 }
 
-fn view_name(p: &mut Parser<'_>) -> Result<String> {
-    match parts(&p.parse_object_name(false)?).as_slice() {
+fn view_name(parser: &mut Parser<'_>) -> Result<String> {
+    match parts(&parser.parse_object_name(false)?).as_slice() {
         [name] => Ok(name.clone()),
         [.., schema, name] if schema == "public" => Ok(name.clone()),
         _ => fail!(UNSUPPORTED, "views are in the schema public"),
     }
 }
 
-fn query(p: &mut Parser<'_>) -> Result<Arc<Query>> {
-    if takes(p, "table") {
-        return super::parse_query(&format!("SELECT * FROM {}", p.parse_object_name(false)?));
+fn query(parser: &mut Parser<'_>) -> Result<Arc<Query>> {
+    if take_words(parser, "table") {
+        return super::parse_query(&format!("SELECT * FROM {}", parser.parse_object_name(false)?));
     }
-    let starts_query =
-        ["select", "with", "values", "("].contains(&p.peek_token().to_string().to_ascii_lowercase().as_str());
-    if starts_query { Ok(p.parse_query()?.into()) } else { Err(refusal(p)) }
+
+    let starts_query = ["select", "with", "values", "("]
+        .contains(&parser.peek_token().to_string().to_ascii_lowercase().as_str());
+    if starts_query { Ok(parser.parse_query()?.into()) } else { Err(refusal(parser)) }
 }
 
-fn refusal(p: &Parser<'_>) -> Error {
-    let t = p.peek_token();
-    let error = match t.to_string().to_ascii_lowercase() {
+/// The error for a statement that is not served, by its first word.
+fn refusal(parser: &Parser<'_>) -> Error {
+    let next = parser.peek_token();
+    let error = match next.to_string().to_ascii_lowercase() {
         word if WRITING.contains(&word.as_str()) => Error::new(
             code::READ_ONLY,
             format!("cannot execute {}, because tables are read-only", word.to_uppercase()),
         )
         .with_hint("Kafka clients write to topics. CREATE and DROP work for VIEW and MATERIALIZED VIEW."),
-        word if OTHERS.contains(&word.as_str()) => Error::unsupported(word.to_uppercase()),
-        _ if t.token == Token::EOF => Error::new(code::SYNTAX, "syntax error at end of input"),
-        word => Error::new(code::SYNTAX, format!("syntax error at or near \"{t}\"")).suggest(&word, SERVED),
+        word if UNSUPPORTED.contains(&word.as_str()) => Error::unsupported(word.to_uppercase()),
+        _ if next.token == Token::EOF => Error::new(code::SYNTAX, "syntax error at end of input"),
+        word => {
+            Error::new(code::SYNTAX, format!("syntax error at or near \"{next}\"")).suggest(&word, SERVED)
+        }
     };
-    error.at(t.span.start)
+    error.at(next.span.start)
 }
 
 /// The isolation level among a transaction's modes.
-fn modes(p: &mut Parser<'_>) -> Option<String> {
+fn modes(parser: &mut Parser<'_>) -> Option<String> {
     let mut level = None;
     loop {
-        if takes(p, "isolation level") {
-            level = takes_one(p, &["serializable", "repeatable read", "read committed", "read uncommitted"])
-                .map(String::from);
-        } else if takes_one(p, &["read only", "read write", "not deferrable", "deferrable"]).is_none()
-            && !p.consume_token(&Token::Comma)
+        if take_words(parser, "isolation level") {
+            level = take_one_of(
+                parser,
+                &["serializable", "repeatable read", "read committed", "read uncommitted"],
+            )
+            .map(String::from);
+        } else if take_one_of(parser, &["read only", "read write", "not deferrable", "deferrable"]).is_none()
+            && !parser.consume_token(&Token::Comma)
         {
             return level;
         }
     }
 }
 
-fn setting(p: &mut Parser<'_>) -> Result<String> {
-    Ok(match takes_one(p, &["time zone", "transaction isolation level", "session authorization"]) {
+/// A setting's name. SQL writes some with several words.
+fn setting(parser: &mut Parser<'_>) -> Result<String> {
+    Ok(match take_one_of(parser, &["time zone", "transaction isolation level", "session authorization"]) {
         Some("time zone") => "timezone".into(),
         Some("session authorization") => "session_authorization".into(),
         Some(_) => "transaction_isolation".into(),
-        None => parts(&p.parse_object_name(false)?).join("."),
+        None => parts(&parser.parse_object_name(false)?).join("."),
     })
 }
 
-fn set(p: &mut Parser<'_>) -> Result<Command> {
-    let is_default = takes(p, "session characteristics as transaction");
-    if is_default || takes(p, "transaction") {
-        return Ok(Command::SetIsolation { level: modes(p), is_default });
+fn set(parser: &mut Parser<'_>) -> Result<Command> {
+    let is_default = take_words(parser, "session characteristics as transaction");
+    if is_default || take_words(parser, "transaction") {
+        return Ok(Command::SetIsolation { level: modes(parser), is_default });
     }
-    let is_local = takes(p, "local");
-    let name = match takes_one(p, &["session authorization", "names", "schema", "session"]) {
+
+    let is_local = take_words(parser, "local");
+    let name = match take_one_of(parser, &["session authorization", "names", "schema", "session"]) {
         Some("names") => "client_encoding".into(),
         Some("schema") => "search_path".into(),
         Some("session authorization") => "session_authorization".into(),
-        _ => setting(p)?,
+        _ => setting(parser)?,
     };
-    let _ = takes(p, "to") || p.consume_token(&Token::Eq);
-    let value =
-        if takes_one(p, &["default", "local"]).is_some() { None } else { Some(list(p, word)?.join(", ")) };
+
+    let _ = take_words(parser, "to") || parser.consume_token(&Token::Eq);
+    let value = if take_one_of(parser, &["default", "local"]).is_some() {
+        None
+    } else {
+        Some(list(parser, word)?.join(", "))
+    };
     Ok(Command::Set { name, value, is_local })
 }
 
-fn declare(p: &mut Parser<'_>) -> Result<Command> {
-    let (name, is_binary) = (identifier(p)?, takes(p, "binary"));
-    while takes_one(p, &["insensitive", "asensitive", "no scroll", "scroll"]).is_some() {}
-    expect(p, "cursor")?;
-    let is_held = takes_one(p, &["with hold", "without hold"]) == Some("with hold");
-    expect(p, "for")?;
-    Ok(Command::Declare { name, query: query(p)?, is_binary, is_held })
+fn declare(parser: &mut Parser<'_>) -> Result<Command> {
+    let name = identifier(parser)?;
+    let is_binary = take_words(parser, "binary");
+    while take_one_of(parser, &["insensitive", "asensitive", "no scroll", "scroll"]).is_some() {}
+    expect(parser, "cursor")?;
+    let is_held = take_one_of(parser, &["with hold", "without hold"]) == Some("with hold");
+    expect(parser, "for")?;
+    Ok(Command::Declare { name, query: query(parser)?, is_binary, is_held })
 }
 
-fn fetch(p: &mut Parser<'_>, is_move: bool) -> Result<Command> {
-    if takes_one(p, &["prior", "first", "last", "absolute", "relative", "backward"]).is_some()
-        || p.consume_token(&Token::Minus)
+fn fetch(parser: &mut Parser<'_>, is_move: bool) -> Result<Command> {
+    if take_one_of(parser, &["prior", "first", "last", "absolute", "relative", "backward"]).is_some()
+        || parser.consume_token(&Token::Minus)
     {
         fail!(UNSUPPORTED, "a cursor can only go forward");
     }
-    takes_one(p, &["forward", "next"]);
-    let rows = match p.peek_token().token {
-        Token::Number(..) => p.parse_literal_uint()? as usize,
-        _ if takes(p, "all") => usize::MAX,
+
+    take_one_of(parser, &["forward", "next"]);
+    let rows = match parser.peek_token().token {
+        Token::Number(..) => parser.parse_literal_uint()? as usize,
+        _ if take_words(parser, "all") => usize::MAX,
         _ => 1,
     };
-    takes_one(p, &["from", "in"]);
-    Ok(Command::Fetch { name: identifier(p)?, rows, is_move })
+    take_one_of(parser, &["from", "in"]);
+    Ok(Command::Fetch { name: identifier(parser)?, rows, is_move })
 }
 
-fn copy(p: &mut Parser<'_>) -> Result<Command> {
-    let query = if p.consume_token(&Token::LParen) {
-        (query(p)?, p.expect_token(&Token::RParen)?).0
+fn copy(parser: &mut Parser<'_>) -> Result<Command> {
+    let query = if parser.consume_token(&Token::LParen) {
+        let query = query(parser)?;
+        parser.expect_token(&Token::RParen)?;
+        query
     } else {
-        let (table, columns) =
-            (p.parse_object_name(false)?, in_brackets(p, |p| Ok(super::quoted(&identifier(p)?)))?);
+        let table = parser.parse_object_name(false)?;
+        let columns = in_brackets(parser, |parser| Ok(super::quoted(&identifier(parser)?)))?;
         super::parse_query(&format!(
             "SELECT {} FROM {table}",
             if columns.is_empty() { "*".into() } else { columns.join(", ") }
         ))?
     };
-    if !takes(p, "to stdout") {
+
+    if !take_words(parser, "to stdout") {
         return Err(Error::new(code::READ_ONLY, "COPY can only write TO STDOUT")
             .with_hint("psql's \\copy writes a file on your machine."));
     }
-    takes(p, "with");
-    let mut all = options(p)?;
-    while let Some(old) =
-        takes_one(p, &["csv", "binary", "header", "delimiter as", "delimiter", "null as", "null"])
+
+    take_words(parser, "with");
+    let mut given = options(parser)?;
+
+    // The older syntax has its options without brackets.
+    while let Some(keyword) =
+        take_one_of(parser, &["csv", "binary", "header", "delimiter as", "delimiter", "null as", "null"])
     {
-        match old.trim_end_matches(" as") {
-            "csv" | "binary" => all.insert("format".into(), old.into()),
-            "header" => all.insert(old.into(), "true".into()),
-            key => all.insert(key.into(), word(p)?),
+        match keyword.trim_end_matches(" as") {
+            "csv" | "binary" => given.insert("format".into(), keyword.into()),
+            "header" => given.insert(keyword.into(), "true".into()),
+            key => given.insert(key.into(), word(parser)?),
         };
     }
-    let copy = Copy {
-        format: all.remove("format").unwrap_or("text".into()).to_lowercase(),
-        has_header: all.remove("header").is_some_and(|text| crate::values::text::truth(&text) == Some(true)),
-        delimiter: all.remove("delimiter").and_then(|text| text.chars().next()),
-        null: all.remove("null").filter(|text| text.len() < 100),
+
+    let copy = CopyOptions {
+        format: given.remove("format").unwrap_or("text".into()).to_lowercase(),
+        has_header: given
+            .remove("header")
+            .is_some_and(|text| crate::values::text::truth(&text) == Some(true)),
+        delimiter: given.remove("delimiter").and_then(|text| text.chars().next()),
+        null: given.remove("null").filter(|text| text.len() < 100),
     };
-    match all
-        .keys()
-        .next()
-        .or(Some(&copy.format).filter(|format| !["text", "csv", "binary"].contains(&format.as_str())))
-    {
+
+    let unknown_format =
+        Some(&copy.format).filter(|format| !["text", "csv", "binary"].contains(&format.as_str()));
+    match given.keys().next().or(unknown_format) {
         Some(other) => Err(Error::unsupported(format!("COPY with {other}"))),
         None => Ok(Command::Copy(query, copy)),
     }
 }
 
-fn create_view(p: &mut Parser<'_>, start: &str, sql: &str) -> Result<Command> {
-    let (if_not_exists, name, columns) =
-        (takes(p, "if not exists"), view_name(p)?, in_brackets(p, identifier)?);
+/// `start` are the words that were taken already, such as `create or replace view`.
+fn create_view(parser: &mut Parser<'_>, start: &str, sql: &str) -> Result<Command> {
+    let if_not_exists = take_words(parser, "if not exists");
+    let name = view_name(parser)?;
+    let columns = in_brackets(parser, identifier)?;
     let options = start
         .contains("materialized")
-        .then(|| if takes(p, "with") { options(p) } else { Ok(BTreeMap::new()) })
+        .then(|| if take_words(parser, "with") { options(parser) } else { Ok(BTreeMap::new()) })
         .transpose()?;
-    expect(p, "as")?;
-    let offset =
-        |place: sqlparser::tokenizer::Location| Error::internal("").at(place).position(sql).unwrap_or(1) - 1;
-    let (first, query) = (offset(p.peek_token().span.start), query(p)?);
-    let sql = sql.chars().take(offset(p.get_current_token().span.end)).skip(first).collect();
-    takes(p, "with data");
+    expect(parser, "as")?;
+
+    // The query is stored as the user wrote it, so its text is cut out by the places of its tokens.
+    let offset = |place: Location| if place.line > 0 { position_in(sql, place) - 1 } else { 0 };
+    let first = offset(parser.peek_token().span.start);
+    let query = query(parser)?;
+    let sql = sql.chars().take(offset(parser.get_current_token().span.end)).skip(first).collect();
+    take_words(parser, "with data");
+
     Ok(Command::CreateView(Arc::new(NewView {
         name,
         columns,
@@ -335,60 +379,97 @@ fn create_view(p: &mut Parser<'_>, start: &str, sql: &str) -> Result<Command> {
     })))
 }
 
-#[rustfmt::skip]
+/// How the statements other than queries begin. One that begins another stands after it.
 const STARTS: [&str; 32] = [
-    "explain", "copy", "set", "reset", "show", "begin", "start transaction", "commit", "end", "rollback", "abort", "savepoint", "release savepoint", "release",
-    "declare", "fetch", "move", "close", "prepare", "execute", "deallocate prepare", "deallocate", "discard all", "discard", "unlisten", "create view",
-    "create or replace view", "create materialized view", "drop view", "drop materialized view", "refresh materialized view concurrently", "refresh materialized view",
+    "explain",
+    "copy",
+    "set",
+    "reset",
+    "show",
+    "begin",
+    "start transaction",
+    "commit",
+    "end",
+    "rollback",
+    "abort",
+    "savepoint",
+    "release savepoint",
+    "release",
+    "declare",
+    "fetch",
+    "move",
+    "close",
+    "prepare",
+    "execute",
+    "deallocate prepare",
+    "deallocate",
+    "discard all",
+    "discard",
+    "unlisten",
+    "create view",
+    "create or replace view",
+    "create materialized view",
+    "drop view",
+    "drop materialized view",
+    "refresh materialized view concurrently",
+    "refresh materialized view",
 ];
 
 /// `sql` is the text that the parser's tokens are from.
-pub(super) fn parse(p: &mut Parser<'_>, sql: &str) -> Result<Command> {
-    let Some(start) = takes_one(p, &STARTS) else { return query(p).map(Command::Query) };
+pub(super) fn parse(parser: &mut Parser<'_>, sql: &str) -> Result<Command> {
+    let Some(start) = take_one_of(parser, &STARTS) else { return query(parser).map(Command::Query) };
     if ["begin", "commit", "end", "rollback", "abort"].contains(&start) {
-        takes_one(p, &["work", "transaction"]);
+        take_one_of(parser, &["work", "transaction"]);
     }
+
     Ok(match start.split(' ').next().unwrap_or_default() {
         "explain" => {
-            let analyze =
-                options(p)?.get("analyze").is_some_and(|on| crate::values::text::truth(on) == Some(true))
-                    || takes(p, "analyze");
-            takes(p, "verbose");
-            Command::Explain { query: query(p)?, analyze }
+            let analyze = options(parser)?
+                .get("analyze")
+                .is_some_and(|on| crate::values::text::truth(on) == Some(true))
+                || take_words(parser, "analyze");
+            take_words(parser, "verbose");
+            Command::Explain { query: query(parser)?, analyze }
         }
-        "copy" => copy(p)?,
-        "set" => set(p)?,
-        "reset" => Command::Set { name: setting(p)?, value: None, is_local: false },
-        "show" => Command::Show(setting(p)?),
-        "begin" | "start" => Command::Begin(modes(p)),
+        "copy" => copy(parser)?,
+        "set" => set(parser)?,
+        "reset" => Command::Set { name: setting(parser)?, value: None, is_local: false },
+        "show" => Command::Show(setting(parser)?),
+        "begin" | "start" => Command::Begin(modes(parser)),
         "commit" | "end" => Command::Commit,
-        "rollback" if takes_one(p, &["to savepoint", "to"]).is_some() => {
-            identifier(p).map(|_| Command::Savepoint("ROLLBACK"))?
+        "rollback" if take_one_of(parser, &["to savepoint", "to"]).is_some() => {
+            identifier(parser).map(|_| Command::Savepoint("ROLLBACK"))?
         }
         "rollback" | "abort" => Command::Rollback,
-        "savepoint" => identifier(p).map(|_| Command::Savepoint("SAVEPOINT"))?,
-        "release" => identifier(p).map(|_| Command::Savepoint("RELEASE"))?,
-        "declare" => declare(p)?,
-        "fetch" | "move" => fetch(p, start == "move")?,
-        "close" => Command::Close(name_or_all(p)?),
+        "savepoint" => identifier(parser).map(|_| Command::Savepoint("SAVEPOINT"))?,
+        "release" => identifier(parser).map(|_| Command::Savepoint("RELEASE"))?,
+        "declare" => declare(parser)?,
+        "fetch" | "move" => fetch(parser, start == "move")?,
+        "close" => Command::Close(name_or_all(parser)?),
         "prepare" => {
-            let (name, types) = (identifier(p)?, in_brackets(p, |p| Ok(p.parse_data_type()?))?);
-            expect(p, "as")?;
-            Command::Prepare { name, types, query: query(p)? }
+            let name = identifier(parser)?;
+            let types = in_brackets(parser, |parser| Ok(parser.parse_data_type()?))?;
+            expect(parser, "as")?;
+            Command::Prepare { name, types, query: query(parser)? }
         }
-        "execute" => {
-            Command::Execute { name: identifier(p)?, args: in_brackets(p, |p| Ok(p.parse_expr()?))?.into() }
-        }
-        "deallocate" => Command::Deallocate(name_or_all(p)?),
+        "execute" => Command::Execute {
+            name: identifier(parser)?,
+            args: in_brackets(parser, |parser| Ok(parser.parse_expr()?))?.into(),
+        },
+        "deallocate" => Command::Deallocate(name_or_all(parser)?),
         "discard" if start == "discard all" => Command::DiscardAll,
-        "discard" => identifier(p).map(|_| Command::Nothing("DISCARD"))?,
-        "unlisten" => (p.next_token(), Command::Nothing("UNLISTEN")).1,
-        "create" => create_view(p, start, sql)?,
+        "discard" => identifier(parser).map(|_| Command::Nothing("DISCARD"))?,
+        "unlisten" => {
+            parser.next_token();
+            Command::Nothing("UNLISTEN")
+        }
+        "create" => create_view(parser, start, sql)?,
         "drop" => {
-            let (if_exists, names) = (takes(p, "if exists"), list(p, view_name)?);
-            takes_one(p, &["cascade", "restrict"]);
+            let if_exists = take_words(parser, "if exists");
+            let names = list(parser, view_name)?;
+            take_one_of(parser, &["cascade", "restrict"]);
             Command::DropView { names, is_materialized: start.contains("materialized"), if_exists }
         }
-        _ => Command::Refresh(view_name(p)?),
+        _ => Command::Refresh(view_name(parser)?),
     })
 }

@@ -11,7 +11,7 @@ use sqlparser::tokenizer::Token;
 use std::any::TypeId;
 use std::cell::Cell;
 
-const USUAL: PostgreSqlDialect = PostgreSqlDialect {};
+const BASE_DIALECT: PostgreSqlDialect = PostgreSqlDialect {};
 
 #[derive(Debug)]
 pub struct Postgres {
@@ -24,26 +24,27 @@ impl Postgres {
         Postgres { steps: steps.into() }
     }
 
-    fn is_spent(&self) -> bool {
+    /// Takes a step, and says whether there was none left.
+    fn is_out_of_steps(&self) -> bool {
         self.steps.replace(self.steps.get().saturating_sub(1)) == 0
     }
 }
 
-macro_rules! as_usual {
+macro_rules! delegate {
     ($($name:ident($($arg:ident: $ty:ty),*) -> $result:ty;)* $(+ $flag:ident)*) => {
-        $(fn $name(&self, $($arg: $ty),*) -> $result { USUAL.$name($($arg),*) })*
-        $(fn $flag(&self) -> bool { USUAL.$flag() })*
+        $(fn $name(&self, $($arg: $ty),*) -> $result { BASE_DIALECT.$name($($arg),*) })*
+        $(fn $flag(&self) -> bool { BASE_DIALECT.$flag() })*
     };
 }
 
 impl Dialect for Postgres {
-    as_usual! {
+    delegate! {
         dialect() -> TypeId;
-        is_delimited_identifier_start(c: char) -> bool;
-        is_identifier_start(c: char) -> bool;
-        is_identifier_part(c: char) -> bool;
-        is_custom_operator_part(c: char) -> bool;
-        prec_value(of: Precedence) -> u8;
+        is_delimited_identifier_start(character: char) -> bool;
+        is_identifier_start(character: char) -> bool;
+        is_identifier_part(character: char) -> bool;
+        is_custom_operator_part(character: char) -> bool;
+        prec_value(precedence: Precedence) -> u8;
         + supports_unicode_string_literal + supports_filter_during_aggregation + supports_group_by_expr + allow_extract_custom
         + allow_extract_single_quotes + supports_bitwise_shift_operators + supports_named_fn_args_with_rarrow_operator
         + supports_empty_projections + supports_nested_comments + supports_string_escape_constant
@@ -54,7 +55,7 @@ impl Dialect for Postgres {
     /// Asked at the start of each query. `FROM ((SELECT * FROM ((..` is tried again and again without reaching an expression, and
     /// no hook on that way can fail, so this one unwinds.
     fn supports_from_first_select(&self) -> bool {
-        if self.is_spent() {
+        if self.is_out_of_steps() {
             std::panic::resume_unwind(Box::new(()));
         }
         false
@@ -83,15 +84,16 @@ impl Dialect for Postgres {
             {
                 return Some(Ok(0));
             }
-            _ => return USUAL.get_next_precedence(parser),
+            _ => return BASE_DIALECT.get_next_precedence(parser),
         }
         Some(Ok(self.prec_value(Precedence::PgOther)))
     }
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-        if self.is_spent() {
+        if self.is_out_of_steps() {
             return Some(Err(ParserError::RecursionLimitExceeded));
         }
+
         // Else `SELECT a, FROM t` would select a column named `from`, and its error would point elsewhere.
         let is_clause = parser
             .peek_one_of_keywords(&[
@@ -119,6 +121,7 @@ impl Dialect for Postgres {
                 parser.parse_object_name(false).map(|collation| Expr::Collate { expr: left(), collation }),
             );
         }
+
         let make = match parser.parse_keywords(&[IS, DISTINCT, FROM]) {
             true => Expr::IsDistinctFrom,
             false => parser.parse_keywords(&[IS, NOT, DISTINCT, FROM]).then_some(Expr::IsNotDistinctFrom)?,

@@ -1,23 +1,23 @@
 //! The tables of `information_schema`.
 
-use super::{Attribute, Catalog, Listed, Row, SCHEMAS, Table, empty, row, table_of};
-use crate::functions::Env;
+use super::{Attribute, Catalog, CatalogRelation, Row, SCHEMAS, SystemTable, empty, row, table_of};
+use crate::functions::StatementEnv;
 use crate::values::Ty;
 
 #[rustfmt::skip]
-pub(super) const ALL: &[Table] = &[
+pub(super) const ALL: &[SystemTable] = &[
     table_of("schemata", "catalog_name schema_name schema_owner default_character_set_catalog default_character_set_schema default_character_set_name sql_path",
         |_, env| SCHEMAS.map(|(_, name)| row![super::DATABASE, name, &*env.user]).into()),
     table_of("tables", "table_catalog table_schema table_name table_type self_referencing_column_name reference_generation user_defined_type_catalog
         user_defined_type_schema user_defined_type_name is_insertable_into=NO is_typed=NO commit_action",
-        |c, _| c.all().map(|(_, r)| named(r, row![if r.is_view { "VIEW" } else { "BASE TABLE" }])).collect()),
+        |catalog, _| catalog.all().map(|(_, relation)| named(relation, row![if relation.is_view { "VIEW" } else { "BASE TABLE" }])).collect()),
     table_of("views", "table_catalog table_schema table_name view_definition check_option=NONE is_updatable=NO is_insertable_into=NO",
-        |c, _| c.all().filter(|(_, r)| r.is_view).map(|(_, r)| named(r, row![r.definition.as_deref()])).collect()),
+        |catalog, _| catalog.all().filter(|(_, relation)| relation.is_view).map(|(_, relation)| named(relation, row![relation.definition.as_deref()])).collect()),
     table_of("columns", "table_catalog table_schema table_name column_name ordinal_position:int4 is_nullable data_type udt_name numeric_precision:int4
         numeric_precision_radix:int4 numeric_scale:int4 datetime_precision:int4 column_default character_maximum_length:int4 character_octet_length:int4 interval_type
         interval_precision:int4 character_set_catalog character_set_schema character_set_name collation_catalog collation_schema collation_name domain_catalog domain_schema
         domain_name udt_catalog=lipno udt_schema=pg_catalog dtd_identifier is_self_referencing=NO is_identity=NO identity_generation is_generated=NEVER
-        generation_expression is_updatable=NO", |c, _| c.attributes().map(|(_, r, n, a)| named(r, column(n, a))).collect()),
+        generation_expression is_updatable=NO", |catalog, _| catalog.attributes().map(|entry| named(entry.relation, column(entry.number, entry.attribute))).collect()),
     table_of("character_sets", "character_set_name character_repertoire=UCS form_of_use=UTF8 default_collate_catalog=lipno", |_, _| vec![row!["UTF8"]]),
     table_of("table_privileges", PRIVILEGES, privileges),
     table_of("role_table_grants", PRIVILEGES, privileges),
@@ -39,32 +39,45 @@ pub(super) const ALL: &[Table] = &[
 
 const PRIVILEGES: &str = "table_catalog table_schema table_name grantee grantor privilege_type=SELECT is_grantable=NO with_hierarchy=YES";
 
-fn named(listed: &Listed, rest: Row) -> Row {
+/// A row that begins with the relation's database, schema and name.
+fn named(listed: &CatalogRelation, rest: Row) -> Row {
     [row![super::DATABASE, "public", &*listed.name], rest].concat()
 }
 
-fn privileges(c: &Catalog, env: &Env) -> Vec<Row> {
-    c.all().filter(|(_, r)| r.may_read).map(|(_, r)| named(r, row![&*env.user, &*env.user])).collect()
+fn privileges(catalog: &Catalog, env: &StatementEnv) -> Vec<Row> {
+    catalog
+        .all()
+        .filter(|(_, relation)| relation.may_read)
+        .map(|(_, relation)| named(relation, row![&*env.user, &*env.user]))
+        .collect()
 }
 
-fn column(position: i32, a: &Attribute) -> Row {
-    let (data_type, udt) = if a.ty.element().is_some() { ("ARRAY", "_") } else { (a.ty.row().sql_name, "") };
-    let (precision, radix, scale) = match a.ty {
-        Ty::Int2 | Ty::Int4 | Ty::Int8 => (Some(8 * i32::from(a.ty.length())), Some(2), Some(0)),
+/// A row of `columns`, from `column_name` to `datetime_precision`.
+fn column(position: i32, attribute: &Attribute) -> Row {
+    let is_array = attribute.ty.element().is_some();
+    let data_type = if is_array { "ARRAY" } else { attribute.ty.row().sql_name };
+    let udt_prefix = if is_array { "_" } else { "" };
+
+    let (precision, radix, scale) = match attribute.ty {
+        Ty::Int2 | Ty::Int4 | Ty::Int8 => (Some(8 * i32::from(attribute.ty.length())), Some(2), Some(0)),
         Ty::Float4 => (Some(24), Some(2), None),
         Ty::Float8 => (Some(53), Some(2), None),
         Ty::Decimal(precision, scale) => (Some(precision.into()), Some(10), Some(i32::from(scale))),
         Ty::Numeric => (None, Some(10), None),
         _ => (None, None, None),
     };
-    let decimals =
-        if a.ty == Ty::Date { Some(0) } else { (Ty::Time..=Ty::Interval).contains(&a.ty).then_some(6) };
+    let decimals = if attribute.ty == Ty::Date {
+        Some(0)
+    } else {
+        (Ty::Time..=Ty::Interval).contains(&attribute.ty).then_some(6)
+    };
+
     row![
-        &*a.name,
+        &*attribute.name,
         position,
-        if a.is_required { "NO" } else { "YES" },
+        if attribute.is_required { "NO" } else { "YES" },
         data_type,
-        format!("{udt}{}", a.ty.row().name),
+        format!("{udt_prefix}{}", attribute.ty.row().name),
         precision,
         radix,
         scale,

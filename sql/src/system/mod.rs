@@ -6,7 +6,7 @@ mod information_schema;
 mod pg_catalog;
 
 use crate::error::{Error, Result, code};
-use crate::functions::Env;
+use crate::functions::StatementEnv;
 use crate::values::{Reg, TYPES, Ty, Value, array_of, text};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -29,6 +29,7 @@ pub const SCHEMAS: [(u32, &str); 3] =
 const USER: u32 = 10;
 /// PostgreSQL's ids of users' objects begin here.
 const FIRST_OID: u32 = 16_384;
+const PG_CLASS_OID: u32 = 1_259;
 /// Drivers tell arrays from other types by these.
 const PROCEDURES: [(u32, &str); 4] =
     [(750, "array_in"), (2_400, "array_recv"), (46, "textin"), (2_414, "textrecv")];
@@ -43,7 +44,7 @@ pub struct Attribute {
 
 /// A table or a view.
 #[derive(Clone, Debug, Default)]
-pub struct Listed {
+pub struct CatalogRelation {
     pub name: String,
     pub is_view: bool,
     pub may_read: bool,
@@ -55,23 +56,40 @@ pub struct Listed {
     pub schedule: Vec<Value<'static>>,
 }
 
-type Row = Vec<Value<'static>>;
-type Rows = fn(&Catalog, &Env) -> Vec<Row>;
+/// A column with the relation that has it.
+struct RelationColumn<'a> {
+    oid: u32,
+    relation: &'a CatalogRelation,
+    /// Counted from 1.
+    number: i32,
+    attribute: &'a Attribute,
+}
 
-pub struct Table {
+/// A column of a `SystemTable`.
+struct ColumnSpec {
+    name: &'static str,
+    ty: Ty,
+    /// Its value in all rows, as text.
+    constant: Option<&'static str>,
+}
+
+type Row = Vec<Value<'static>>;
+type MakeRows = fn(&Catalog, &StatementEnv) -> Vec<Row>;
+
+pub struct SystemTable {
     pub name: &'static str,
     /// `name:type`, or `name:type=value`. A row gives the first ones, and the others are the same in all rows.
     columns: &'static str,
     /// `None` for what Lipno never has, such as indexes.
-    pub rows: Option<Rows>,
+    pub rows: Option<MakeRows>,
 }
 
-const fn table_of(name: &'static str, columns: &'static str, rows: Rows) -> Table {
-    Table { name, columns, rows: Some(rows) }
+const fn table_of(name: &'static str, columns: &'static str, rows: MakeRows) -> SystemTable {
+    SystemTable { name, columns, rows: Some(rows) }
 }
 
-const fn empty(name: &'static str, columns: &'static str) -> Table {
-    Table { name, columns, rows: None }
+const fn empty(name: &'static str, columns: &'static str) -> SystemTable {
+    SystemTable { name, columns, rows: None }
 }
 
 macro_rules! row {
@@ -79,41 +97,44 @@ macro_rules! row {
 }
 pub(crate) use row;
 
-impl Table {
+impl SystemTable {
     /// A column without a type is text.
-    fn parts(&self) -> impl Iterator<Item = (&'static str, Ty, Option<&'static str>)> {
+    fn specs(&self) -> impl Iterator<Item = ColumnSpec> {
         self.columns.split_whitespace().map(|column| {
             let (column, value) =
                 column.split_once('=').map_or((column, None), |(column, value)| (column, Some(value)));
             let (name, ty) = column.split_once(':').unwrap_or((column, "text"));
-            (name, Ty::named(ty).unwrap_or(Ty::Unknown), value)
+            ColumnSpec { name, ty: Ty::named(ty).unwrap_or(Ty::Unknown), constant: value }
         })
     }
 
     pub fn columns(&self) -> impl Iterator<Item = (&'static str, Ty)> {
-        self.parts().map(|(name, ty, _)| (name, ty))
+        self.specs().map(|spec| (spec.name, spec.ty))
     }
 
+    /// Whether its rows need the columns of the users' tables, which take longer to list.
     pub fn needs_columns(&self) -> bool {
         ["pg_attribute", "pg_description", "columns"].contains(&self.name)
     }
 }
 
 /// As in PostgreSQL, `pg_catalog` comes before `public`.
-pub fn table(schema: Option<&str>, name: &str) -> Option<&'static Table> {
-    let all = match schema {
+pub fn table(schema: Option<&str>, name: &str) -> Option<&'static SystemTable> {
+    let tables = match schema {
         None | Some("pg_catalog") => pg_catalog::ALL,
         Some("information_schema") => information_schema::ALL,
         _ => &[],
     };
-    all.iter().find(|table| table.name == name)
+    tables.iter().find(|table| table.name == name)
 }
 
-/// `format_type`.
+/// `format_type`. The modifier of a `numeric` is its precision and scale in one number, plus 4.
 pub fn type_name(oid: i64, modifier: Option<i64>) -> String {
     match (u32::try_from(oid).ok().and_then(Ty::of_oid), modifier.filter(|modifier| *modifier >= 4)) {
-        (Some(ty), Some(m)) if ty.row().ty == Ty::Numeric => {
-            ty.to_string().replace("numeric", &format!("numeric({},{})", (m - 4) >> 16, (m - 4) & 0xffff))
+        (Some(ty), Some(modifier)) if ty.row().ty == Ty::Numeric => {
+            let precision = (modifier - 4) >> 16;
+            let scale = (modifier - 4) & 0xffff;
+            ty.to_string().replace("numeric", &format!("numeric({precision},{scale})"))
         }
         (Some(ty), _) => ty.to_string(),
         (None, _) => "???".into(),
@@ -122,47 +143,56 @@ pub fn type_name(oid: i64, modifier: Option<i64>) -> String {
 
 pub struct Catalog {
     /// By their object ids, which follow from their names, because tools ask for one and use it in the next statement.
-    relations: BTreeMap<u32, Listed>,
+    relations: BTreeMap<u32, CatalogRelation>,
     pub has_columns: bool,
-    made: Mutex<BTreeMap<&'static str, Arc<MemTable>>>,
+    providers: Mutex<BTreeMap<&'static str, Arc<MemTable>>>,
 }
 
 impl Catalog {
-    pub fn new(all: impl IntoIterator<Item = Listed>, has_columns: bool) -> Catalog {
+    pub fn new(visible: impl IntoIterator<Item = CatalogRelation>, has_columns: bool) -> Catalog {
         let mut relations = BTreeMap::new();
-        for listed in all {
+        for listed in visible {
             let hash = Md5::digest(&listed.name)
                 .iter()
                 .take(4)
                 .fold(0, |hash: u32, byte| hash << 8 | u32::from(*byte));
+
+            // Below 2^31, so that it also fits a signed integer. After a collision, the next free id is
+            // taken.
             let first = FIRST_OID + hash % 2_000_000_000;
             relations.insert((first..).find(|oid| !relations.contains_key(oid)).unwrap_or(first), listed);
         }
-        Catalog { relations, has_columns, made: Mutex::default() }
+        Catalog { relations, has_columns, providers: Mutex::default() }
     }
 
-    pub fn relation(&self, oid: i64) -> Option<&Listed> {
+    pub fn relation(&self, oid: i64) -> Option<&CatalogRelation> {
         self.relations.get(&u32::try_from(oid).ok()?)
     }
 
-    fn all(&self) -> impl Iterator<Item = (u32, &Listed)> {
-        let mut all = Vec::from_iter(self.relations.iter().map(|(oid, listed)| (*oid, listed)));
-        all.sort_by_key(|(_, listed)| &listed.name);
-        all.into_iter()
+    /// The relations with their ids, in the order of their names.
+    fn all(&self) -> impl Iterator<Item = (u32, &CatalogRelation)> {
+        let mut sorted = Vec::from_iter(self.relations.iter().map(|(oid, listed)| (*oid, listed)));
+        sorted.sort_by_key(|(_, listed)| &listed.name);
+        sorted.into_iter()
     }
 
-    /// With each column's number.
-    fn attributes(&self) -> impl Iterator<Item = (u32, &Listed, i32, &Attribute)> {
+    fn attributes(&self) -> impl Iterator<Item = RelationColumn<'_>> {
         self.all().flat_map(|(oid, listed)| {
-            (1..).zip(&listed.columns).map(move |(n, column)| (oid, listed, n, column))
+            (1..).zip(&listed.columns).map(move |(number, attribute)| RelationColumn {
+                oid,
+                relation: listed,
+                number,
+                attribute,
+            })
         })
     }
 
+    /// The ids and names of all objects of a kind.
     fn named(&self, kind: Reg) -> Vec<(u32, &str)> {
         match kind {
-            Reg::Class => (1_259..)
+            Reg::Class => (PG_CLASS_OID..)
                 .zip(pg_catalog::ALL.iter().map(|table| table.name))
-                .chain(self.relations.iter().map(|(oid, r)| (*oid, r.name.as_str())))
+                .chain(self.relations.iter().map(|(oid, relation)| (*oid, relation.name.as_str())))
                 .collect(),
             Reg::Type => TYPES.iter().map(|row| (row.oid, row.sql_name)).collect(),
             Reg::Proc => PROCEDURES.into(),
@@ -179,12 +209,12 @@ impl Catalog {
             _ => self
                 .named(kind)
                 .iter()
-                .find(|(own, _)| i64::from(*own) == oid)
+                .find(|(other, _)| i64::from(*other) == oid)
                 .map_or(oid.to_string(), |(_, name)| name.to_string()),
         }
     }
 
-    /// Of a name as SQL writes it, perhaps with its schema.
+    /// The id for a name as SQL writes it, perhaps with its schema.
     pub fn oid_of(&self, kind: Reg, written: &str) -> Result<i64> {
         let last = ["public.", "\"public\".", "pg_catalog."]
             .iter()
@@ -194,43 +224,52 @@ impl Catalog {
         } else {
             last.to_lowercase()
         };
+
         let of_type = Ty::named(&name).filter(|_| kind == Reg::Type).map(Ty::oid);
         let found = name
             .parse()
             .ok()
             .or(of_type)
-            .or_else(|| self.named(kind).iter().find(|(_, own)| *own == name).map(|(oid, _)| *oid));
+            .or_else(|| self.named(kind).iter().find(|(_, other)| *other == name).map(|(oid, _)| *oid));
+
         let (code, what) =
             if kind == Reg::Class { (code::NO_TABLE, "relation") } else { (code::NO_OBJECT, "object") };
         found.map(i64::from).ok_or_else(|| Error::new(code, format!("{what} \"{name}\" does not exist")))
     }
 
-    pub fn provider(&self, table: &'static Table, rows: Rows, env: &Env) -> Result<Arc<dyn TableProvider>> {
-        if let Some(made) = self.made.lock().get(table.name) {
-            return Ok(made.clone());
+    /// A system table's rows, which are made once for a statement.
+    pub fn provider(
+        &self,
+        table: &'static SystemTable,
+        rows: MakeRows,
+        env: &StatementEnv,
+    ) -> Result<Arc<dyn TableProvider>> {
+        if let Some(provider) = self.providers.lock().get(table.name) {
+            return Ok(provider.clone());
         }
-        let (mut rows, mut columns) = (rows(self, env), Vec::new());
-        for (n, (_, ty, same)) in table.parts().enumerate() {
-            columns.push(match rows.first().is_some_and(|first| n < first.len()) {
-                true => array_of(
-                    ty,
-                    &Vec::from_iter(
-                        rows.iter_mut().map(|row| row.get_mut(n).map(std::mem::take).unwrap_or_default()),
-                    ),
-                )?,
-                false => {
-                    let same = same.map_or(Ok(Value::Null), |same| text::parse(same, ty, env.clock))?;
-                    ScalarValue::try_from_array(&array_of(ty, &[same])?, 0)?.to_array_of_size(rows.len())?
-                }
+
+        let mut rows = rows(self, env);
+        let mut columns = Vec::new();
+        for (index, ColumnSpec { ty, constant, .. }) in table.specs().enumerate() {
+            let is_in_rows = rows.first().is_some_and(|first| index < first.len());
+            columns.push(if is_in_rows {
+                let values =
+                    rows.iter_mut().map(|row| row.get_mut(index).map(std::mem::take).unwrap_or_default());
+                array_of(ty, &Vec::from_iter(values))?
+            } else {
+                let value =
+                    constant.map_or(Ok(Value::Null), |written| text::parse(written, ty, env.clock))?;
+                ScalarValue::try_from_array(&array_of(ty, &[value])?, 0)?.to_array_of_size(rows.len())?
             });
         }
+
         let schema = Arc::new(Schema::new(Vec::from_iter(
             table.columns().map(|(name, ty)| Field::new(name, ty.arrow(), true)),
         )));
-        let made =
+        let provider =
             Arc::new(MemTable::try_new(schema.clone(), vec![vec![RecordBatch::try_new(schema, columns)?]])?);
-        self.made.lock().insert(table.name, made.clone());
-        Ok(made)
+        self.providers.lock().insert(table.name, provider.clone());
+        Ok(provider)
     }
 }
 

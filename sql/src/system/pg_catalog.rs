@@ -1,23 +1,26 @@
 //! The tables of `pg_catalog`. They have the columns of PostgreSQL 9.6, and those of later versions that tools ask for.
 
-use super::{Catalog, DATABASE, PG_CATALOG, PROCEDURES, Row, SCHEMAS, Table, USER, empty, row, table_of};
-use crate::functions::Env;
+use super::{
+    Catalog, DATABASE, PG_CATALOG, PROCEDURES, RelationColumn, Row, SCHEMAS, SystemTable, USER, empty, row,
+    table_of,
+};
+use crate::functions::StatementEnv;
 use crate::values::{TYPES, Ty};
 use sqlparser::keywords::RESERVED_FOR_COLUMN_ALIAS;
 
 /// The first has the id of `pg_class`, and the others count on from there.
 #[rustfmt::skip]
-pub(super) const ALL: &[Table] = &[
+pub(super) const ALL: &[SystemTable] = &[
     table_of("pg_class", "oid:oid relname:name relkind:char relnamespace:oid=2200 relowner:oid=10 reltype:oid=0 reloftype:oid=0 relam:oid=0 relfilenode:oid=0
         reltablespace:oid=0 relpages:int4=0 reltuples:float4=-1 relallvisible:int4=0 reltoastrelid:oid=0 relhasindex:bool=f relisshared:bool=f relpersistence:char=p
         relnatts:int2 relchecks:int2=0 relhasoids:bool=f relhaspkey:bool=f relhasrules:bool=f relhastriggers:bool=f relhassubclass:bool=f relrowsecurity:bool=f
         relforcerowsecurity:bool=f relispopulated:bool=t relreplident:char=d relispartition:bool=f relpartbound relacl:text[] reloptions:text[] tableoid:oid=1259 xmin:oid=1",
-        |c, _| c.all().map(|(oid, r)| row![oid, &*r.name, if r.is_view { "v" } else { "r" }]).collect()),
+        |catalog, _| catalog.all().map(|(oid, relation)| row![oid, &*relation.name, if relation.is_view { "v" } else { "r" }]).collect()),
     table_of("pg_namespace", "oid:oid nspname:name nspowner:oid=10 nspacl:text[] tableoid:oid=1260 xmin:oid=1", |_, _| SCHEMAS.map(|(oid, name)| row![oid, name]).into()),
     table_of("pg_attribute", "attrelid:oid attname:name atttypid:oid attnum:int2 atttypmod:int4 attlen:int2 attndims:int4 attnotnull:bool attisdropped:bool=f
         atthasdef:bool=f attstattarget:int4=-1 attcacheoff:int4=-1 attbyval:bool=f attstorage:char=p attalign:char=i attislocal:bool=t attinhcount:int4=0
         attcollation:oid=0 attidentity:char= attgenerated:char= attcompression:char= attacl:text[] attoptions:text[] attfdwoptions:text[]",
-        |c, _| c.attributes().map(|(oid, _, n, a)| row![oid, &*a.name, a.ty.oid(), n, a.ty.modifier(), a.ty.length(), i32::from(a.ty.element().is_some()), a.is_required]).collect()),
+        attributes),
     table_of("pg_type", "oid:oid typname:name typlen:int2 typcategory:char typelem:oid typarray:oid typinput:regproc typreceive:regproc typtype:char typnamespace:oid=11
         typowner:oid=10 typbyval:bool=f typispreferred:bool=f typisdefined:bool=t typdelim:char=, typrelid:oid=0 typoutput:regproc=0 typsend:regproc=0 typalign:char=i
         typstorage:char=p typnotnull:bool=f typbasetype:oid=0 typtypmod:int4=-1 typndims:int4=0 typcollation:oid=0 typdefaultbin typdefault typacl:text[]", types),
@@ -32,16 +35,16 @@ pub(super) const ALL: &[Table] = &[
     table_of("pg_user", "usename:name usesysid:oid usecreatedb:bool=f usesuper:bool=f userepl:bool=f usebypassrls:bool=f passwd valuntil:timestamptz useconfig:text[]", user),
     table_of("pg_tablespace", "oid:oid spcname:name spcowner:oid=10 spcacl:text[] spcoptions:text[]", |_, _| vec![row![1_663, "pg_default"]]),
     table_of("pg_tables", "tablename:name tableowner:name schemaname:name=public tablespace:name hasindexes:bool=f hasrules:bool=f hastriggers:bool=f rowsecurity:bool=f",
-        |c, env| c.all().filter(|(_, r)| !r.is_view).map(|(_, r)| row![&*r.name, &*env.user]).collect()),
+        |catalog, env| catalog.all().filter(|(_, relation)| !relation.is_view).map(|(_, relation)| row![&*relation.name, &*env.user]).collect()),
     table_of("pg_views", "viewname:name viewowner:name definition schemaname:name=public",
-        |c, env| c.all().filter(|(_, r)| r.is_view).map(|(_, r)| row![&*r.name, &*env.user, r.definition.as_deref()]).collect()),
-    table_of("pg_settings", "name setting unit category short_desc context=user vartype=string source=default", |_, env| env.settings.lock().all().map(|(name, value)| row![name, value]).collect()),
+        |catalog, env| catalog.all().filter(|(_, relation)| relation.is_view).map(|(_, relation)| row![&*relation.name, &*env.user, relation.definition.as_deref()]).collect()),
+    table_of("pg_settings", "name setting unit category short_desc context=user vartype=string source=default", |_, env| env.settings.lock().all().map(|setting| row![setting.name, setting.value]).collect()),
     table_of("pg_stat_activity", "pid:int4 usename:name state query query_start:timestamptz application_name datname:name=lipno datid:oid=1 client_addr wait_event
         wait_event_type backend_start:timestamptz xact_start:timestamptz", |_, env| env.sessions.activity(&env.user)),
     table_of("pg_get_keywords", "word catcode:char=R catdesc=reserved", |_, _| RESERVED_FOR_COLUMN_ALIAS.iter().map(|word| row![word.to_string().to_lowercase()]).collect()),
     table_of("pg_timezone_names", "name", |_, _| chrono_tz::TZ_VARIANTS.iter().map(|zone| row![zone.name()]).collect()),
     table_of("lipno_schedules", "name:name mode every:interval last_run:timestamptz last_rows:int8 error",
-        |c, _| c.all().filter(|(_, r)| !r.schedule.is_empty()).map(|(_, r)| [row![&*r.name], r.schedule.clone()].concat()).collect()),
+        |catalog, _| catalog.all().filter(|(_, relation)| !relation.schedule.is_empty()).map(|(_, relation)| [row![&*relation.name], relation.schedule.clone()].concat()).collect()),
     empty("pg_aggregate", "aggfnoid:regproc aggkind:char"),
     empty("pg_available_extensions", "name:name default_version installed_version comment"),
     empty("pg_conversion", "oid:oid conname:name conforencoding:int4 contoencoding:int4"),
@@ -86,35 +89,55 @@ pub(super) const ALL: &[Table] = &[
     empty("pg_trigger", "oid:oid tgrelid:oid tgname:name tgfoid:oid tgenabled:char tgisinternal:bool tgconstraint:oid tgconstrrelid:oid tgargs:bytea tgnargs:int2"),
 ];
 
-fn user(_: &Catalog, env: &Env) -> Vec<Row> {
+fn user(_: &Catalog, env: &StatementEnv) -> Vec<Row> {
     vec![row![&*env.user, USER]]
 }
 
-fn types(_: &Catalog, _: &Env) -> Vec<Row> {
-    let [array_in, array_recv, own_in, own_recv] = PROCEDURES.map(|(oid, _)| oid);
-    let own = TYPES.iter().map(|t| {
+fn attributes(catalog: &Catalog, _: &StatementEnv) -> Vec<Row> {
+    let row = |RelationColumn { oid, number, attribute, .. }| {
+        let ty = attribute.ty;
+        let dimensions = i32::from(ty.element().is_some());
         row![
-            t.oid,
-            t.name,
-            t.length,
-            t.category,
-            0,
-            t.array_oid,
-            own_in,
-            own_recv,
-            if t.ty == Ty::Unknown { "p" } else { "b" }
+            oid,
+            &*attribute.name,
+            ty.oid(),
+            number,
+            ty.modifier(),
+            ty.length(),
+            dimensions,
+            attribute.is_required
         ]
-    });
-    let arrays = TYPES
-        .iter()
-        .filter(|t| t.array_oid != 0)
-        .map(|t| row![t.array_oid, format!("_{}", t.name), -1, "A", t.oid, 0, array_in, array_recv, "b"]);
-    own.chain(arrays).collect()
+    };
+    catalog.attributes().map(row).collect()
 }
 
-fn descriptions(c: &Catalog, _: &Env) -> Vec<Row> {
-    let of_tables = c.all().filter_map(|(oid, r)| Some(row![oid, 0, r.comment.as_deref()?]));
-    of_tables
-        .chain(c.attributes().filter_map(|(oid, _, n, a)| Some(row![oid, n, a.comment.as_deref()?])))
-        .collect()
+/// Each type, and then the types of their arrays. "p" marks a pseudo-type, and "b" a base type.
+fn types(_: &Catalog, _: &StatementEnv) -> Vec<Row> {
+    let [array_in, array_recv, text_in, text_recv] = PROCEDURES.map(|(oid, _)| oid);
+    let scalars = TYPES.iter().map(|entry| {
+        row![
+            entry.oid,
+            entry.name,
+            entry.length,
+            entry.category,
+            0,
+            entry.array_oid,
+            text_in,
+            text_recv,
+            if entry.ty == Ty::Unknown { "p" } else { "b" }
+        ]
+    });
+    let arrays = TYPES.iter().filter(|entry| entry.array_oid != 0).map(|entry| {
+        row![entry.array_oid, format!("_{}", entry.name), -1, "A", entry.oid, 0, array_in, array_recv, "b"]
+    });
+    scalars.chain(arrays).collect()
+}
+
+fn descriptions(catalog: &Catalog, _: &StatementEnv) -> Vec<Row> {
+    let of_tables =
+        catalog.all().filter_map(|(oid, relation)| Some(row![oid, 0, relation.comment.as_deref()?]));
+    let of_columns = catalog
+        .attributes()
+        .filter_map(|column| Some(row![column.oid, column.number, column.attribute.comment.as_deref()?]));
+    of_tables.chain(of_columns).collect()
 }

@@ -24,15 +24,27 @@ pub fn distance(from: Ty, to: Ty) -> Option<u32> {
 }
 
 /// The type in which two meet, as in a comparison or the arms of a CASE.
-pub fn common(a: Ty, b: Ty) -> Option<Ty> {
-    if let (Ty::Array(a), Ty::Array(b)) = (a, b) {
-        return common(*a, *b).map(Ty::array);
+pub fn common(left: Ty, right: Ty) -> Option<Ty> {
+    if let (Ty::Array(left), Ty::Array(right)) = (left, right) {
+        return common(*left, *right).map(Ty::array);
     }
-    let (narrow, wide) = (a.min(b), a.max(b));
-    if let (Some((p, s)), Ty::Decimal(q, t)) = (narrow.digits(), wide) {
-        let precision = (p - s).max(q - t) + s.max(t);
-        return Some(if precision <= 38 { Ty::Decimal(precision, s.max(t)) } else { Ty::Numeric });
+
+    // `Ty` is ordered from narrow to wide. Decimals meet with the most digits of either, before and after the
+    // point.
+    let narrow = left.min(right);
+    let wide = left.max(right);
+    if let (Some((narrow_digits, narrow_scale)), Ty::Decimal(wide_digits, wide_scale)) =
+        (narrow.digits(), wide)
+    {
+        let precision =
+            (narrow_digits - narrow_scale).max(wide_digits - wide_scale) + narrow_scale.max(wide_scale);
+        return Some(if precision <= 38 {
+            Ty::Decimal(precision, narrow_scale.max(wide_scale))
+        } else {
+            Ty::Numeric
+        });
     }
+
     distance(narrow, wide).map(|_| wide)
 }
 
@@ -57,33 +69,34 @@ pub fn is_possible(from: Ty, to: Ty) -> bool {
 }
 
 /// For types that `is_possible` allows.
-pub fn cast(v: &Value<'_>, from: Ty, to: Ty, clock: Clock) -> Result<Value<'static>> {
+pub fn cast(value: &Value<'_>, from: Ty, to: Ty, clock: Clock) -> Result<Value<'static>> {
     let overflow = || Error::new(code::OUT_OF_RANGE, format!("{to} out of range"));
-    Ok(match (v, to) {
+    Ok(match (value, to) {
         (Value::Null, _) => Value::Null,
-        (Value::Bool(v), _) if to.is_text() => v.to_string().into(),
-        _ if to.is_text() => text::of(v, from, clock.zone).into(),
-        (Value::Text(v), _) if from == Ty::Jsonb && v == "null" => Value::Null,
-        (Value::Text(v), _) if from == Ty::Jsonb && to.is_integer() => {
-            cast(&numeric::parse(v)?.into(), Ty::Numeric, to, clock)?
+        (Value::Bool(value), _) if to.is_text() => value.to_string().into(),
+        _ if to.is_text() => text::of(value, from, clock.zone).into(),
+        (Value::Text(value), _) if from == Ty::Jsonb && value == "null" => Value::Null,
+        (Value::Text(value), _) if from == Ty::Jsonb && to.is_integer() => {
+            cast(&numeric::parse(value)?.into(), Ty::Numeric, to, clock)?
         }
-        (Value::Text(v), _) => text::parse(v, to, clock)?,
-        (Value::Array(all), Ty::Array(element)) => all
+        (Value::Text(value), _) => text::parse(value, to, clock)?,
+        (Value::Array(elements), Ty::Array(element)) => elements
             .iter()
-            .map(|v| cast(v, from.element().unwrap_or(from), *element, clock))
+            .map(|value| cast(value, from.element().unwrap_or(from), *element, clock))
             .collect::<Result<Vec<_>>>()?
             .into(),
-        (_, Ty::Jsonb) => json::of_value(v, from, clock.zone).into(),
-        (Value::Bool(v), _) => i64::from(*v).into(),
-        (Value::Int(v), Ty::Bool) => (*v != 0).into(),
-        (Value::Int(v), _) if to.is_float() => (*v as f64).into(),
-        (Value::Int(v), _) if to.is_numeric() => BigDecimal::from(*v).into(),
-        (Value::Int(v), Ty::Interval) => Interval { micros: *v, ..Interval::default() }.into(),
-        (Value::Int(v), Ty::Date | Ty::Time | Ty::Timestamp | Ty::Timestamptz) => {
+        (_, Ty::Jsonb) => json::of_value(value, from, clock.zone).into(),
+        (Value::Bool(value), _) => i64::from(*value).into(),
+        (Value::Int(value), Ty::Bool) => (*value != 0).into(),
+        (Value::Int(value), _) if to.is_float() => (*value as f64).into(),
+        (Value::Int(value), _) if to.is_numeric() => BigDecimal::from(*value).into(),
+        (Value::Int(value), Ty::Interval) => Interval { micros: *value, ..Interval::default() }.into(),
+        (Value::Int(value), Ty::Date | Ty::Time | Ty::Timestamp | Ty::Timestamptz) => {
+            // Between kinds of time, the way leads over the session's clock.
             let local = match from {
-                Ty::Date => time::midnight(*v)?,
-                Ty::Timestamptz => clock.zone.local(*v),
-                _ => *v,
+                Ty::Date => time::midnight(*value)?,
+                Ty::Timestamptz => clock.zone.local(*value),
+                _ => *value,
             };
             Value::Int(match to {
                 Ty::Date => local.div_euclid(DAY),
@@ -92,15 +105,19 @@ pub fn cast(v: &Value<'_>, from: Ty, to: Ty, clock: Clock) -> Result<Value<'stat
                 _ => local,
             })
         }
-        (Value::Float(v), _) if to.is_integer() => v.round_ties_even().to_i64().ok_or_else(overflow)?.into(),
-        (Value::Float(v), _) if to.is_numeric() => {
-            numeric::of_float(*v, if from == Ty::Float4 { 6 } else { 15 })?.into()
+        (Value::Float(value), _) if to.is_integer() => {
+            value.round_ties_even().to_i64().ok_or_else(overflow)?.into()
         }
-        (Value::Numeric(v), _) if to.is_integer() => {
-            numeric::rounded(v, 0).to_i64().ok_or_else(overflow)?.into()
+        (Value::Float(value), _) if to.is_numeric() => numeric::of_float(
+            *value,
+            if from == Ty::Float4 { numeric::REAL_DIGITS } else { numeric::DOUBLE_DIGITS },
+        )?
+        .into(),
+        (Value::Numeric(value), _) if to.is_integer() => {
+            numeric::rounded(value, 0).to_i64().ok_or_else(overflow)?.into()
         }
-        (Value::Numeric(v), _) if to.is_float() => numeric::to_float(v).into(),
-        (Value::Interval(v), Ty::Time) => v.micros.rem_euclid(DAY).into(),
-        _ => v.clone().into_owned(),
+        (Value::Numeric(value), _) if to.is_float() => numeric::to_float(value).into(),
+        (Value::Interval(value), Ty::Time) => value.micros.rem_euclid(DAY).into(),
+        _ => value.clone().into_owned(),
     })
 }

@@ -39,14 +39,14 @@ fn unit(name: &str) -> Option<Interval> {
 
 impl Interval {
     pub fn new(months: i128, days: i128, micros: i128) -> Result<Interval> {
-        let all = || {
+        let narrowed = || {
             Some(Interval {
                 months: months.try_into().ok()?,
                 days: days.try_into().ok()?,
                 micros: micros.try_into().ok()?,
             })
         };
-        all().ok_or_else(out_of_range)
+        narrowed().ok_or_else(out_of_range)
     }
 
     /// In microseconds, with months of 30 days. Intervals are compared by this.
@@ -61,7 +61,7 @@ impl Interval {
 
     /// `sign` is 1 or -1.
     pub fn plus(self, other: Interval, sign: i128) -> Result<Interval> {
-        let sum = |a: i64, b: i64| i128::from(a) + sign * i128::from(b);
+        let sum = |left: i64, right: i64| i128::from(left) + sign * i128::from(right);
         Interval::new(
             sum(self.months.into(), other.months.into()),
             sum(self.days.into(), other.days.into()),
@@ -71,57 +71,78 @@ impl Interval {
 
     /// Applies a product or a quotient to each part. Fractions of months and days go down into the next part.
     pub fn scaled(self, scale: impl Fn(f64) -> f64) -> Result<Interval> {
-        let round = |v: f64| (v * 1e6).round_ties_even() / 1e6;
-        let (months, days) = (scale(self.months.into()), scale(self.days.into()));
+        let round = |amount: f64| (amount * 1e6).round_ties_even() / 1e6;
+        let months = scale(self.months.into());
+        let days = scale(self.days.into());
         let month_days = round(months.fract() * 30.0);
         let seconds = round((days.fract() + month_days.fract()) * 86_400.0);
         let whole_days = days.trunc() + month_days.trunc() + (seconds / 86_400.0).trunc();
         let micros = (scale(self.micros as f64) + seconds % 86_400.0 * 1e6).round_ties_even();
-        Some(()).filter(|()| micros.is_finite()).ok_or_else(out_of_range)?;
+        if !micros.is_finite() {
+            return Err(out_of_range());
+        }
+
         Interval::new(months as i128, whole_days as i128, micros as i128)
     }
 
-    /// Reads `1 day 02:30`, `3 months ago`, `P1DT2H` and the like. A number without a unit is in `bare`.
-    pub fn parse(text: &str, bare: &str) -> Result<Interval> {
+    /// Reads `1 day 02:30`, `3 months ago`, `P1DT2H` and the like. A number without a unit is in `default_unit`.
+    pub fn parse(text: &str, default_unit: &str) -> Result<Interval> {
+        // The groups of `PART`.
+        const ISO_T: usize = 1;
+        const SIGN: usize = 2;
+        const CLOCK: usize = 3;
+        const YEARS: usize = 4;
+        const MONTHS: usize = 5;
+        const COUNT: usize = 6;
+        const UNIT: usize = 7;
+        // Stands in for a look-ahead, which `regex` lacks, so it belongs to the next part.
+        const AFTER_UNIT: usize = 8;
         static PART: LazyLock<Option<Regex>> = LazyLock::new(|| {
             Regex::new(r"^[\s,@]*(?:(t)|([+-]?)\s*(?:([0-9]+:[0-9:.]+)|([0-9]+)-([0-9]+)|([0-9]*\.?[0-9]+(?:e[+-]?[0-9]+)?)\s*([a-z]*?)(t?[0-9]|[^a-z0-9]|$)))").ok()
         });
-        let wrong =
+
+        let invalid =
             || Error::new(code::BAD_TIME, format!("invalid input syntax for type interval: \"{text}\""));
-        let lower = Some(text).filter(|text| text.len() < 300).ok_or_else(wrong)?.trim().to_lowercase();
-        let (is_iso, is_ago) = (lower.starts_with('p'), lower.ends_with("ago"));
+        let lower = Some(text).filter(|text| text.len() < 300).ok_or_else(invalid)?.trim().to_lowercase();
+        let is_iso = lower.starts_with('p');
+        let is_ago = lower.ends_with("ago");
         let mut rest = Some(lower.trim_start_matches('p').trim_end_matches("ago").trim_end())
-            .filter(|r| !r.is_empty())
-            .ok_or_else(wrong)?;
-        let (mut sum, mut is_time) = (Interval::default(), !is_iso);
+            .filter(|rest| !rest.is_empty())
+            .ok_or_else(invalid)?;
+
+        let mut sum = Interval::default();
+        let mut is_time = !is_iso;
         while !rest.is_empty() {
-            let found = PART.as_ref().and_then(|part| part.captures(rest)).ok_or_else(wrong)?;
-            let group = |n| found.get(n).map(|m| m.as_str());
-            let number = |n| group(n).and_then(|digits| digits.parse::<f64>().ok()).ok_or_else(wrong);
+            let found = PART.as_ref().and_then(|part| part.captures(rest)).ok_or_else(invalid)?;
+            let group = |index| found.get(index).map(|matched| matched.as_str());
+            let number =
+                |index| group(index).and_then(|digits| digits.parse::<f64>().ok()).ok_or_else(invalid);
             rest = rest
-                .get(found.get(8).map_or(found.get_match().end(), |after| after.start())..)
+                .get(found.get(AFTER_UNIT).map_or(found.get_match().end(), |after| after.start())..)
                 .unwrap_or_default();
-            let part = match (group(3), group(7)) {
-                _ if group(1).is_some() => {
+
+            let part = match (group(CLOCK), group(UNIT)) {
+                _ if group(ISO_T).is_some() => {
                     is_time = true;
                     continue;
                 }
                 (Some(clock), _) => {
-                    Interval { micros: time::clock(clock).ok_or_else(wrong)?, ..Interval::default() }
+                    Interval { micros: time::clock(clock).ok_or_else(invalid)?, ..Interval::default() }
                 }
                 (_, Some(name)) => {
                     let name = match name {
                         "" if rest.contains(':') => "day",
-                        "" => bare,
+                        "" => default_unit,
+                        // In ISO 8601, M is months before the T and minutes after it.
                         "m" if !is_time => "month",
                         name => name,
                     };
-                    let count = number(6)?;
-                    unit(name).ok_or_else(wrong)?.scaled(|v| v * count)?
+                    let count = number(COUNT)?;
+                    unit(name).ok_or_else(invalid)?.scaled(|amount| amount * count)?
                 }
-                _ => Interval::new((number(4)? * 12.0 + number(5)?) as i128, 0, 0)?,
+                _ => Interval::new((number(YEARS)? * 12.0 + number(MONTHS)?) as i128, 0, 0)?,
             };
-            sum = sum.plus(part, if (group(2) == Some("-")) != is_ago { -1 } else { 1 })?;
+            sum = sum.plus(part, if (group(SIGN) == Some("-")) != is_ago { -1 } else { 1 })?;
         }
         Ok(sum)
     }
@@ -130,17 +151,20 @@ impl Interval {
 /// As under `IntervalStyle = postgres`.
 impl fmt::Display for Interval {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (mut parts, mut was_negative) = (Vec::new(), false);
-        for (n, name) in [(self.months / 12, "year"), (self.months % 12, "mon"), (self.days, "day")] {
-            if n != 0 {
+        // A positive part after a negative one shows its sign.
+        let mut parts = Vec::new();
+        let mut was_negative = false;
+        for (count, name) in [(self.months / 12, "year"), (self.months % 12, "mon"), (self.days, "day")] {
+            if count != 0 {
                 parts.push(format!(
-                    "{}{n} {name}{}",
-                    if was_negative && n > 0 { "+" } else { "" },
-                    if n == 1 { "" } else { "s" }
+                    "{}{count} {name}{}",
+                    if was_negative && count > 0 { "+" } else { "" },
+                    if count == 1 { "" } else { "s" }
                 ));
-                was_negative = n < 0;
+                was_negative = count < 0;
             }
         }
+
         if self.micros != 0 || parts.is_empty() {
             let mut clock = String::from(if self.micros < 0 {
                 "-"

@@ -32,7 +32,7 @@ pub fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// Of keys, and values that are JSON. The last of equal keys counts.
+/// An object of keys, and values that are JSON. The last of equal keys counts.
 pub fn object(members: impl IntoIterator<Item = (String, String)>) -> String {
     let sorted = BTreeMap::from_iter(members.into_iter().map(|(key, value)| ((key.len(), key), value)));
     format!(
@@ -48,15 +48,16 @@ pub fn array(elements: impl IntoIterator<Item = String>) -> String {
 fn canonical_at(json: &str, depth: usize) -> Option<String> {
     let inner = |raw: &RawValue| canonical_at(raw.get(), depth + 1);
     Some(match open(json).filter(|_| depth < DEPTH_MAX)? {
-        Level::Object(all) => {
-            object(all.into_iter().map(|(key, raw)| Some((key, inner(raw)?))).collect::<Option<Vec<_>>>()?)
-        }
-        Level::Array(all) => array(all.into_iter().map(inner).collect::<Option<Vec<_>>>()?),
+        Level::Object(members) => object(
+            members.into_iter().map(|(key, raw)| Some((key, inner(raw)?))).collect::<Option<Vec<_>>>()?,
+        ),
+        Level::Array(elements) => array(elements.into_iter().map(inner).collect::<Option<Vec<_>>>()?),
         Level::String(text) => quoted(&text),
         Level::Word(word) => word.into(),
     })
 }
 
+/// The text as PostgreSQL prints a `jsonb`. `None` if it is not JSON, or is nested too deeply.
 pub fn canonical(json: &str) -> Option<String> {
     canonical_at(json, 0)
 }
@@ -71,12 +72,15 @@ pub fn unquoted(json: &str) -> Option<String> {
 }
 
 /// An object's member, or an array's element, which a negative number counts from the end.
+/// With `takes_digits`, as in a path, that number may be text.
 pub fn member<'a>(json: &'a str, key: &Value<'_>, takes_digits: bool) -> Option<&'a str> {
     match open(json)? {
-        Level::Object(all) => all.get(key.text()?).map(|raw| raw.get()),
-        Level::Array(all) => {
-            let n = key.int().or_else(|| key.text().filter(|_| takes_digits)?.parse().ok())?;
-            all.get(usize::try_from(if n < 0 { n + all.len() as i64 } else { n }).ok()?).map(|raw| raw.get())
+        Level::Object(members) => members.get(key.text()?).map(|raw| raw.get()),
+        Level::Array(elements) => {
+            let index = key.int().or_else(|| key.text().filter(|_| takes_digits)?.parse().ok())?;
+            elements
+                .get(usize::try_from(if index < 0 { index + elements.len() as i64 } else { index }).ok()?)
+                .map(|raw| raw.get())
         }
         _ => None,
     }
@@ -85,58 +89,76 @@ pub fn member<'a>(json: &'a str, key: &Value<'_>, takes_digits: bool) -> Option<
 /// PostgreSQL's `@>`, on texts that `canonical` has made.
 pub fn contains(whole: &str, part: &str) -> bool {
     match (open(whole), open(part)) {
-        (Some(Level::Object(a)), Some(Level::Object(b))) => {
-            b.iter().all(|(key, b)| a.get(key).is_some_and(|a| contains(a.get(), b.get())))
+        (Some(Level::Object(outer)), Some(Level::Object(inner_part))) => {
+            inner_part.iter().all(|(key, inner_part)| {
+                outer.get(key).is_some_and(|outer| contains(outer.get(), inner_part.get()))
+            })
         }
-        (Some(Level::Array(a)), Some(Level::Array(b))) => {
-            let has = |b: &str| {
-                a.iter().any(|a| a.get().starts_with('[') == b.starts_with('[') && contains(a.get(), b))
+        (Some(Level::Array(outer)), Some(Level::Array(inner_part))) => {
+            // Only at the top does an array contain a bare value, so here arrays are matched only with
+            // arrays.
+            let has = |inner_part: &str| {
+                outer.iter().any(|outer| {
+                    outer.get().starts_with('[') == inner_part.starts_with('[')
+                        && contains(outer.get(), inner_part)
+                })
             };
-            b.iter().all(|b| has(b.get()))
+            inner_part.iter().all(|inner_part| has(inner_part.get()))
         }
-        (Some(Level::Array(a)), _) => a.iter().any(|a| a.get() == part),
-        (Some(Level::Word(a)), Some(Level::Word(b))) => {
-            a == b || super::numeric::parse(a).is_ok_and(|a| super::numeric::parse(b) == Ok(a))
+        (Some(Level::Array(outer)), _) => outer.iter().any(|outer| outer.get() == part),
+        (Some(Level::Word(outer)), Some(Level::Word(inner_part))) => {
+            outer == inner_part
+                || super::numeric::parse(outer)
+                    .is_ok_and(|outer| super::numeric::parse(inner_part) == Ok(outer))
         }
         _ => whole == part,
     }
 }
 
-pub fn of_value(v: &Value<'_>, ty: Ty, zone: Zone) -> String {
-    match (v, ty) {
+/// A value as `to_jsonb` gives it.
+pub fn of_value(value: &Value<'_>, ty: Ty, zone: Zone) -> String {
+    match (value, ty) {
         (Value::Null, _) => "null".into(),
-        (Value::Bool(v), _) => v.to_string(),
+        (Value::Bool(value), _) => value.to_string(),
         (Value::Text(json), Ty::Jsonb) => json.to_string(),
-        (Value::Array(all), Ty::Array(element)) => array(all.iter().map(|v| of_value(v, *element, zone))),
-        (Value::Int(v), Ty::Timestamp | Ty::Timestamptz) => {
-            let (mut out, offset) = (String::new(), (ty == Ty::Timestamptz).then(|| zone.offset(*v)));
-            time::write(&mut out, v.saturating_add(offset.unwrap_or(0)), Some('T'), offset);
+        (Value::Array(elements), Ty::Array(element)) => {
+            array(elements.iter().map(|value| of_value(value, *element, zone)))
+        }
+        (Value::Int(value), Ty::Timestamp | Ty::Timestamptz) => {
+            let mut out = String::new();
+            let offset = (ty == Ty::Timestamptz).then(|| zone.offset(*value));
+            time::write(&mut out, value.saturating_add(offset.unwrap_or(0)), Some('T'), offset);
+
+            // JSON's offsets always have minutes.
             format!("\"{out}{}\"", if offset.is_some_and(|east| east % time::HOUR == 0) { ":00" } else { "" })
         }
-        _ if ty.is_number() && v.float().is_none_or(f64::is_finite) => text::of(v, ty, zone),
-        _ => quoted(&text::of(v, ty, zone)),
+        _ if ty.is_number() && value.float().is_none_or(f64::is_finite) => text::of(value, ty, zone),
+        _ => quoted(&text::of(value, ty, zone)),
     }
 }
 
 /// A value of a table's column, which may be a struct or a map.
-pub fn of_arrow(all: &dyn Array, row: usize, zone: Zone) -> String {
-    match all.data_type() {
-        _ if all.is_null(row) => "null".into(),
+pub fn of_arrow(column: &dyn Array, row: usize, zone: Zone) -> String {
+    match column.data_type() {
+        _ if column.is_null(row) => "null".into(),
         DataType::Struct(fields) => object(
             fields
                 .iter()
-                .zip(all.as_struct().columns())
-                .map(|(field, all)| (field.name().clone(), of_arrow(all, row, zone))),
+                .zip(column.as_struct().columns())
+                .map(|(field, column)| (field.name().clone(), of_arrow(column, row, zone))),
         ),
         DataType::Map(..) => {
-            let map = all.as_map();
-            let key = |n| Value::at(map.keys(), n).text().unwrap_or_default().to_string();
-            object(Value::range(map.offsets(), row).map(|n| (key(n), of_arrow(map.values(), n, zone))))
+            let map = column.as_map();
+            let key = |index| Value::at(map.keys(), index).text().unwrap_or_default().to_string();
+            object(
+                Value::range(map.offsets(), row)
+                    .map(|index| (key(index), of_arrow(map.values(), index, zone))),
+            )
         }
         DataType::List(_) => {
-            let list = all.as_list::<i32>();
-            array(Value::range(list.offsets(), row).map(|n| of_arrow(list.values(), n, zone)))
+            let list = column.as_list::<i32>();
+            array(Value::range(list.offsets(), row).map(|index| of_arrow(list.values(), index, zone)))
         }
-        other => of_value(&Value::at(all, row), Ty::of_arrow(other), zone),
+        other => of_value(&Value::at(column, row), Ty::of_arrow(other), zone),
     }
 }

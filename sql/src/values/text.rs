@@ -17,17 +17,18 @@ pub struct Clock {
 /// The shortest digits that give the number back. From `10^digits` on, and below `10^-4`, it has an exponent.
 fn write_float(
     out: &mut String,
-    v: impl LowerExp + std::fmt::Display + Into<f64> + Copy,
+    value: impl LowerExp + std::fmt::Display + Into<f64> + Copy,
     digits: i32,
 ) -> std::fmt::Result {
-    let wide: f64 = v.into();
+    let wide: f64 = value.into();
     if wide.is_infinite() {
         return out.write_str(if wide < 0.0 { "-Infinity" } else { "Infinity" });
     }
     if wide == 0.0 || wide.is_nan() || (1e-4..10_f64.powi(digits)).contains(&wide.abs()) {
-        return write!(out, "{v}");
+        return write!(out, "{value}");
     }
-    let text = format!("{v:e}");
+
+    let text = format!("{value:e}");
     let (digits, exponent) = text.split_once('e').unwrap_or_default();
     write!(out, "{digits}e{:+03}", exponent.parse::<i32>().unwrap_or(0))
 }
@@ -39,19 +40,22 @@ pub fn write_hex(out: &mut String, bytes: &[u8]) {
 }
 
 pub fn of_hex(text: &str) -> Option<Vec<u8>> {
-    let digits: Vec<u32> =
-        text.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_digit(16)).collect::<Option<_>>()?;
+    let digits: Vec<u32> = text
+        .chars()
+        .filter(|character| !character.is_whitespace())
+        .map(|character| character.to_digit(16))
+        .collect::<Option<_>>()?;
     let (pairs, rest) = digits.as_chunks();
     rest.is_empty().then(|| pairs.iter().map(|[high, low]| (high * 16 + low) as u8).collect())
 }
 
-fn write_array(out: &mut String, all: &[Value<'_>], element: Ty, zone: Zone) {
+fn write_array(out: &mut String, items: &[Value<'_>], element: Ty, zone: Zone) {
     out.push('{');
-    for (n, v) in all.iter().enumerate() {
-        out.push_str(if n > 0 { "," } else { "" });
-        let text = of(v, element, zone);
-        let is_special = |c: char| c.is_ascii_whitespace() || "{},\"\\".contains(c);
-        if v.is_null() {
+    for (index, value) in items.iter().enumerate() {
+        out.push_str(if index > 0 { "," } else { "" });
+        let text = of(value, element, zone);
+        let is_special = |character: char| character.is_ascii_whitespace() || "{},\"\\".contains(character);
+        if value.is_null() {
             out.push_str("NULL");
         } else if text.is_empty() || text.eq_ignore_ascii_case("null") || text.contains(is_special) {
             out.extend(["\"", &text.replace('\\', "\\\\").replace('"', "\\\""), "\""]);
@@ -63,33 +67,33 @@ fn write_array(out: &mut String, all: &[Value<'_>], element: Ty, zone: Zone) {
 }
 
 /// Writes nothing for null.
-pub fn write(out: &mut String, v: &Value<'_>, ty: Ty, zone: Zone) {
-    match (v, ty) {
+pub fn write(out: &mut String, value: &Value<'_>, ty: Ty, zone: Zone) {
+    match (value, ty) {
         (Value::Null, _) => {}
-        (Value::Text(v), _) => out.push_str(v),
-        (Value::Bool(v), _) => out.push(if *v { 't' } else { 'f' }),
+        (Value::Text(value), _) => out.push_str(value),
+        (Value::Bool(value), _) => out.push(if *value { 't' } else { 'f' }),
         (Value::Int(days), Ty::Date) => time::write(out, days.saturating_mul(DAY), None, None),
-        (Value::Int(v), Ty::Time) => time::write_clock(out, *v),
-        (Value::Int(v), Ty::Timestamp) => time::write(out, *v, Some(' '), None),
-        (Value::Int(v), Ty::Timestamptz) => {
-            time::write(out, zone.local(*v), Some(' '), Some(zone.offset(*v)))
+        (Value::Int(value), Ty::Time) => time::write_clock(out, *value),
+        (Value::Int(value), Ty::Timestamp) => time::write(out, *value, Some(' '), None),
+        (Value::Int(value), Ty::Timestamptz) => {
+            time::write(out, zone.local(*value), Some(' '), Some(zone.offset(*value)))
         }
-        (Value::Int(v), _) => drop(write!(out, "{v}")),
-        (Value::Float(v), Ty::Float4) => drop(write_float(out, *v as f32, 6)),
-        (Value::Float(v), _) => drop(write_float(out, *v, 15)),
-        (Value::Numeric(v), _) => drop(v.write_plain_string(out)),
-        (Value::Interval(v), _) => drop(write!(out, "{v}")),
-        (Value::Bytes(v), _) => {
+        (Value::Int(value), _) => drop(write!(out, "{value}")),
+        (Value::Float(value), Ty::Float4) => drop(write_float(out, *value as f32, 6)),
+        (Value::Float(value), _) => drop(write_float(out, *value, 15)),
+        (Value::Numeric(value), _) => drop(value.write_plain_string(out)),
+        (Value::Interval(value), _) => drop(write!(out, "{value}")),
+        (Value::Bytes(value), _) => {
             out.push_str("\\x");
-            write_hex(out, v);
+            write_hex(out, value);
         }
-        (Value::Array(all), _) => write_array(out, all, ty.element().unwrap_or(ty), zone),
+        (Value::Array(items), _) => write_array(out, items, ty.element().unwrap_or(ty), zone),
     }
 }
 
-pub fn of(v: &Value<'_>, ty: Ty, zone: Zone) -> String {
+pub fn of(value: &Value<'_>, ty: Ty, zone: Zone) -> String {
     let mut out = String::new();
-    write(&mut out, v, ty, zone);
+    write(&mut out, value, ty, zone);
     out
 }
 
@@ -106,7 +110,9 @@ pub fn bytea(text: &str) -> Option<Vec<u8>> {
     if let Some(hex) = text.strip_prefix("\\x") {
         return of_hex(hex);
     }
-    let (mut out, mut rest) = (Vec::new(), text);
+
+    let mut out = Vec::new();
+    let mut rest = text;
     while let Some((plain, escape)) = rest.split_once('\\') {
         out.extend(plain.bytes());
         let (byte, after) = match escape.strip_prefix('\\') {
@@ -123,35 +129,46 @@ pub fn bytea(text: &str) -> Option<Vec<u8>> {
 /// The elements of `{a,"b c",NULL}`.
 fn elements(text: &str) -> Option<Vec<Option<String>>> {
     let inner = text.trim().strip_prefix('{')?.strip_suffix('}')?.trim();
-    let (mut all, mut chars) = (Vec::new(), inner.chars().chain((!inner.is_empty()).then_some(',')));
-    let (mut one, mut is_quoted, mut was_quoted) = (String::new(), false, false);
-    while let Some(c) = chars.next() {
-        match c {
-            '\\' => one.push(chars.next()?),
-            '"' => (is_quoted, was_quoted) = (!is_quoted, true),
-            c if is_quoted => one.push(c),
+
+    // A comma is added, so that the last element ends like the others.
+    let mut items = Vec::new();
+    let mut chars = inner.chars().chain((!inner.is_empty()).then_some(','));
+    let mut current = String::new();
+    let mut is_quoted = false;
+    let mut was_quoted = false;
+
+    while let Some(character) = chars.next() {
+        match character {
+            '\\' => current.push(chars.next()?),
+            '"' => {
+                is_quoted = !is_quoted;
+                was_quoted = true;
+            }
+            character if is_quoted => current.push(character),
             '{' | '}' => return None,
             ',' => {
-                let text = if was_quoted { one.as_str() } else { one.trim_end() };
-                all.push((was_quoted || !text.eq_ignore_ascii_case("null")).then(|| text.to_string()));
-                (one, was_quoted) = (String::new(), false);
+                let text = if was_quoted { current.as_str() } else { current.trim_end() };
+                items.push((was_quoted || !text.eq_ignore_ascii_case("null")).then(|| text.to_string()));
+                current = String::new();
+                was_quoted = false;
             }
-            c if c.is_whitespace() && (was_quoted || one.is_empty()) => {}
-            c => one.push(c),
+            character if character.is_whitespace() && (was_quoted || current.is_empty()) => {}
+            character => current.push(character),
         }
     }
-    (!is_quoted).then_some(all)
+    (!is_quoted).then_some(items)
 }
 
+/// A date or a time of type `ty`, also from words such as `now` and `today`.
 fn time_of(text: &str, ty: Ty, clock: Clock) -> Option<i64> {
     let local = clock.zone.local(clock.now);
-    let day = |days: i64| time::Written {
+    let day = |days: i64| time::ParsedTime {
         date: Some(local - local.rem_euclid(DAY) + days * DAY),
         clock: 0,
         zone: None,
     };
     let written = match text.trim().to_ascii_lowercase().as_str() {
-        "now" => time::Written {
+        "now" => time::ParsedTime {
             clock: local.rem_euclid(DAY),
             zone: Some(Zone::Fixed(local - clock.now)),
             ..day(0)
@@ -159,9 +176,10 @@ fn time_of(text: &str, ty: Ty, clock: Clock) -> Option<i64> {
         "today" => day(0),
         "yesterday" => day(-1),
         "tomorrow" => day(1),
-        "epoch" => time::Written { date: Some(0), clock: 0, zone: Some(Zone::UTC) },
+        "epoch" => time::ParsedTime { date: Some(0), clock: 0, zone: Some(Zone::UTC) },
         _ => time::parse(text)?,
     };
+
     Some(match ty {
         Ty::Time => written.clock,
         Ty::Date => written.date? / DAY,
@@ -172,30 +190,30 @@ fn time_of(text: &str, ty: Ty, clock: Clock) -> Option<i64> {
 
 /// The ranges of narrow numbers are checked when they go into an array.
 pub fn parse(text: &str, ty: Ty, clock: Clock) -> Result<Value<'static>> {
-    let wrong = |code| Error::new(code, format!("invalid input syntax for type {ty}: \"{text}\""));
+    let invalid = |code| Error::new(code, format!("invalid input syntax for type {ty}: \"{text}\""));
     let found: Option<Value<'static>> = match ty {
         Ty::Unknown | Ty::Char | Ty::Name | Ty::Varchar | Ty::Text => Some(text.into()),
         Ty::Bool => truth(text).map(Into::into),
         Ty::Int2 | Ty::Int4 | Ty::Int8 | Ty::Oid | Ty::Reg(_) => {
             text.trim().parse::<i64>().ok().map(Into::into)
         }
-        Ty::Float4 => text.trim().parse::<f32>().ok().map(|v| f64::from(v).into()),
+        Ty::Float4 => text.trim().parse::<f32>().ok().map(|value| f64::from(value).into()),
         Ty::Float8 => text.trim().parse::<f64>().ok().map(Into::into),
         Ty::Decimal(..) | Ty::Numeric => Some(numeric::parse(text)?.into()),
         Ty::Bytea => bytea(text).map(Into::into),
         Ty::Interval => Some(Interval::parse(text, "second")?.into()),
         Ty::Jsonb => json::canonical(text).map(Into::into),
         Ty::Date | Ty::Time | Ty::Timestamp | Ty::Timestamptz => {
-            Some(time_of(text, ty, clock).ok_or_else(|| wrong(code::BAD_TIME))?.into())
+            Some(time_of(text, ty, clock).ok_or_else(|| invalid(code::BAD_TIME))?.into())
         }
         Ty::Array(element) => {
-            let one =
+            let parse_element =
                 |text: Option<String>| text.map_or(Ok(Value::Null), |text| parse(&text, *element, clock));
             elements(text)
-                .map(|all| all.into_iter().map(one).collect::<Result<Vec<_>>>())
+                .map(|items| items.into_iter().map(parse_element).collect::<Result<Vec<_>>>())
                 .transpose()?
                 .map(Value::Array)
         }
     };
-    found.ok_or_else(|| wrong(code::BAD_TEXT))
+    found.ok_or_else(|| invalid(code::BAD_TEXT))
 }

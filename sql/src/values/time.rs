@@ -57,8 +57,8 @@ pub enum Zone {
 fn signed_offset(text: &str) -> Option<i64> {
     let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
     let micros = match digits.parse::<u16>() {
-        Ok(n) if digits.len() <= 2 => i64::from(n) * HOUR,
-        Ok(n) => i64::from(n / 100) * HOUR + i64::from(n % 100) * MINUTE,
+        Ok(number) if digits.len() <= 2 => i64::from(number) * HOUR,
+        Ok(number) => i64::from(number / 100) * HOUR + i64::from(number % 100) * MINUTE,
         Err(_) => clock(digits)?,
     };
     (micros <= DAY).then_some(if text.starts_with('-') { -micros } else { micros })
@@ -82,12 +82,14 @@ impl Zone {
             "pst" => Some(-8),
             _ => None,
         };
+
         let named =
             || TZ_VARIANTS.iter().find(|tz| tz.name().eq_ignore_ascii_case(&lower)).copied().map(Zone::Named);
         let posix = || {
-            signed_offset(lower.trim_start_matches(|c: char| c.is_ascii_alphabetic()))
+            signed_offset(lower.trim_start_matches(|character: char| character.is_ascii_alphabetic()))
                 .map(|west| Zone::Fixed(-west))
         };
+
         let found = hours.map(|hours| Zone::Fixed(hours * HOUR)).or_else(named).or_else(posix);
         found.ok_or_else(|| Error::new(code::BAD_ARGUMENT, format!("time zone \"{text}\" not recognized")))
     }
@@ -119,41 +121,47 @@ impl Zone {
         let found = tz
             .offset_from_local_datetime(&naive(local))
             .latest()
-            .map(|o| i64::from(o.fix().local_minus_utc()) * SECOND);
+            .map(|offset| i64::from(offset.fix().local_minus_utc()) * SECOND);
         local.saturating_sub(found.unwrap_or_else(|| self.offset(local.saturating_sub(DAY))))
     }
 
     /// Months and days are added on the zone's clock, and the rest to the instant.
-    pub fn add(self, mut instant: i64, by: Interval) -> Result<i64> {
-        if by.months != 0 {
-            let (local, months) = (self.local(instant), Months::new(by.months.unsigned_abs()));
-            let date = if by.months < 0 {
+    pub fn add(self, mut instant: i64, interval: Interval) -> Result<i64> {
+        if interval.months != 0 {
+            let local = self.local(instant);
+            let months = Months::new(interval.months.unsigned_abs());
+            let date = if interval.months < 0 {
                 date_of(local)?.checked_sub_months(months)
             } else {
                 date_of(local)?.checked_add_months(months)
             };
             instant = self.instant(start_of(date)? + local.rem_euclid(DAY));
         }
-        if by.days != 0 {
-            instant = self
-                .instant(checked(i128::from(self.local(instant)) + i128::from(by.days) * i128::from(DAY))?);
+
+        if interval.days != 0 {
+            instant = self.instant(checked(
+                i128::from(self.local(instant)) + i128::from(interval.days) * i128::from(DAY),
+            )?);
         }
-        checked(i128::from(instant) + i128::from(by.micros))
+
+        checked(i128::from(instant) + i128::from(interval.micros))
     }
 }
 
 /// `HH:MM[:SS[.fraction]]` in microseconds, with any number of hours.
 pub fn clock(text: &str) -> Option<i64> {
     let mut parts = text.splitn(3, ':');
-    let (hours, minutes) = (parts.next()?.parse::<u32>().ok()?, parts.next()?.parse::<u8>().ok()?);
-    let seconds = parts.next().map_or(Some(0.0), |s| s.parse::<f64>().ok())?;
+    let hours = parts.next()?.parse::<u32>().ok()?;
+    let minutes = parts.next()?.parse::<u8>().ok()?;
+    let seconds = parts.next().map_or(Some(0.0), |seconds| seconds.parse::<f64>().ok())?;
+
     let rest = (minutes < 60 && (0.0..=60.0).contains(&seconds))
         .then(|| i64::from(minutes) * MINUTE + (seconds * 1e6).round_ties_even() as i64)?;
     i64::from(hours).checked_mul(HOUR)?.checked_add(rest)
 }
 
 /// A time as it was written.
-pub struct Written {
+pub struct ParsedTime {
     /// Its local midnight.
     pub date: Option<i64>,
     pub clock: i64,
@@ -165,47 +173,58 @@ fn date_in_words(text: &str) -> Option<NaiveDate> {
     let forms = ["%Y-%m-%d", "%m/%d/%Y", "%Y/%m/%d", "%B %d %Y", "%d %B %Y", "%d-%B-%Y"];
     let compact = (text.len() == 8).then(|| NaiveDate::parse_from_str(&text, "%Y%m%d").ok()).flatten();
     // A short year would be taken for one of the first century.
-    let has_year = text.split(|c: char| !c.is_ascii_digit()).any(|digits| digits.len() >= 4);
+    let has_year = text.split(|character: char| !character.is_ascii_digit()).any(|digits| digits.len() >= 4);
     compact
         .or_else(|| forms.iter().find_map(|form| NaiveDate::parse_from_str(&text, form).ok()))
         .filter(|_| has_year)
 }
 
 /// Reads ISO 8601 with its usual variants, dates with a month's name, and `MM/DD/YYYY`.
-pub fn parse(text: &str) -> Option<Written> {
+pub fn parse(text: &str) -> Option<ParsedTime> {
+    // The groups of `PARTS`.
+    const DATE: usize = 1;
+    const CLOCK: usize = 2;
+    const AM_OR_PM: usize = 3;
+    const ZONE: usize = 4;
     static PARTS: LazyLock<Option<Regex>> = LazyLock::new(|| {
         let clock = r"(?:(?:^|[ t]\s*)([0-9]{1,2}:[0-9]{1,2}(?::[0-9.]+)?)\s*(am|pm)?)?";
         Regex::new(&format!(r"(?i)^([0-9]{{4}}-[0-9]+-[0-9]+|[^:]*?[0-9]{{4}}(?:/[0-9]+/[0-9]+)?)?{clock}\s*([+-][0-9:]+|[a-z][a-z0-9/_+:-]*)?$")).ok()
     });
+
     let found = PARTS.as_ref()?.captures(Some(text.trim()).filter(|text| (1..200).contains(&text.len()))?)?;
-    let group = |n| found.get(n).map(|m| m.as_str());
-    let date = match group(1) {
+    let group = |index| found.get(index).map(|matched| matched.as_str());
+
+    let date = match group(DATE) {
         Some(date) => Some(start_of(date_in_words(date)).ok()?),
-        None => group(2).map(|_| None)?,
+        // A zone alone is no time.
+        None => group(CLOCK).map(|_| None)?,
     };
-    let mut clock = group(2).map_or(Some(0), clock).filter(|clock| *clock <= DAY)?;
-    if let Some(half) = group(3) {
+
+    let mut clock = group(CLOCK).map_or(Some(0), clock).filter(|clock| *clock <= DAY)?;
+    if let Some(half) = group(AM_OR_PM) {
         clock = clock % (12 * HOUR) + if half.eq_ignore_ascii_case("pm") { 12 * HOUR } else { 0 };
     }
-    let zone = match group(4) {
+
+    let zone = match group(ZONE) {
         Some(zone) if zone.starts_with(['+', '-']) => Some(Zone::Fixed(signed_offset(zone)?)),
         Some(zone) => Some(Zone::parse(zone).ok()?),
         None => None,
     };
-    Some(Written { date, clock, zone })
+    Some(ParsedTime { date, clock, zone })
 }
 
-fn write_digits(out: &mut String, n: i64, width: u32) {
-    if n >= 10_i64.pow(width) {
-        write_digits(out, n / 10_i64.pow(width), 1);
+/// At least `width` digits, with zeros in front.
+fn write_digits(out: &mut String, number: i64, width: u32) {
+    if number >= 10_i64.pow(width) {
+        write_digits(out, number / 10_i64.pow(width), 1);
     }
-    out.extend((0..width).rev().map(|place| char::from(b'0' + (n / 10_i64.pow(place) % 10) as u8)));
+    out.extend((0..width).rev().map(|place| char::from(b'0' + (number / 10_i64.pow(place) % 10) as u8)));
 }
 
 pub fn write_clock(out: &mut String, micros: i64) {
-    for (before, n) in [("", micros / HOUR), (":", micros / MINUTE % 60), (":", micros / SECOND % 60)] {
+    for (before, number) in [("", micros / HOUR), (":", micros / MINUTE % 60), (":", micros / SECOND % 60)] {
         out.push_str(before);
-        write_digits(out, n, 2);
+        write_digits(out, number, 2);
     }
     if micros % SECOND != 0 {
         out.push('.');
@@ -226,15 +245,18 @@ pub fn write(out: &mut String, local: i64, separator: Option<char>, offset: Opti
     let Ok(date) = date_of(local) else {
         return out.push_str(if local < 0 { "-infinity" } else { "infinity" });
     };
+
     let (is_common_era, year) = date.year_ce();
-    for (before, n, width) in [("", year, 4), ("-", date.month(), 2), ("-", date.day(), 2)] {
+    for (before, number, width) in [("", year, 4), ("-", date.month(), 2), ("-", date.day(), 2)] {
         out.push_str(before);
-        write_digits(out, n.into(), width);
+        write_digits(out, number.into(), width);
     }
+
     if let Some(separator) = separator {
         out.push(separator);
         write_clock(out, local.rem_euclid(DAY));
     }
+
     match offset {
         Some(0) => out.push_str("+00"),
         Some(east) => drop(write!(out, "{}", offset_text(east))),
@@ -306,6 +328,7 @@ impl Unit {
         }
     }
 
+    /// `extract`: the part's digits, of which the last `scale` are decimals.
     pub fn of_instant(self, instant: i64, zone: Zone) -> Result<i64> {
         let local = zone.local(instant);
         let year = || date_of(local).map(|date| i64::from(date.year()));
@@ -321,6 +344,7 @@ impl Unit {
             Unit::Decade => year()? / 10,
             Unit::Century => (year()? + 99) / 100,
             Unit::Millennium => (year()? + 999) / 1000,
+            // 1970 began on a Thursday.
             Unit::Dow => (local.div_euclid(DAY) + 4).rem_euclid(7),
             Unit::Isodow => (local.div_euclid(DAY) + 3).rem_euclid(7) + 1,
             Unit::Doy => date_of(local)?.ordinal().into(),
@@ -332,13 +356,13 @@ impl Unit {
         })
     }
 
-    pub fn of_interval(self, v: Interval) -> Result<i64> {
-        let months = i64::from(v.months);
+    pub fn of_interval(self, interval: Interval) -> Result<i64> {
+        let months = i64::from(interval.months);
         Ok(match self {
-            Unit::Microsecond | Unit::Millisecond | Unit::Second => v.micros % MINUTE,
-            Unit::Minute => v.micros % HOUR / MINUTE,
-            Unit::Hour => v.micros / HOUR,
-            Unit::Day => v.days.into(),
+            Unit::Microsecond | Unit::Millisecond | Unit::Second => interval.micros % MINUTE,
+            Unit::Minute => interval.micros % HOUR / MINUTE,
+            Unit::Hour => interval.micros / HOUR,
+            Unit::Day => interval.days.into(),
             Unit::Month => months % 12,
             Unit::Quarter => months % 12 / 3 + 1,
             Unit::Year => months / 12,
@@ -346,7 +370,7 @@ impl Unit {
             Unit::Century => months / 1_200,
             Unit::Millennium => months / 12_000,
             // A whole year has 365.25 days.
-            Unit::Epoch => checked(v.length() + i128::from(months / 12) * i128::from(126 * HOUR))?,
+            Unit::Epoch => checked(interval.length() + i128::from(months / 12) * i128::from(126 * HOUR))?,
             _ => fail!(UNSUPPORTED, "unit \"{self:?}\" not supported for type interval"),
         })
     }
@@ -356,6 +380,7 @@ impl Unit {
         [1, 1_000, SECOND, MINUTE, HOUR, DAY].get(self as usize).copied()
     }
 
+    /// `date_trunc`: the start of the unit that the instant is in, on the zone's clock.
     pub fn cut(self, instant: i64, zone: Zone) -> Result<i64> {
         let local = checked(zone.local(instant).into())?;
         if let Some(length) = self.length() {
@@ -363,8 +388,10 @@ impl Unit {
             // Within a day the offset stays, so that the hour which a clock shows twice is two hours.
             return Ok(if self == Unit::Day { zone.instant(local - past) } else { instant - past });
         }
+
         let date = date_of(local)?;
         let (year, month) = match self {
+            // Weeks begin on Monday, and 1970 began three days after one.
             Unit::Week => return Ok(zone.instant(local - (local + 3 * DAY).rem_euclid(7 * DAY))),
             Unit::Month => (date.year(), date.month()),
             Unit::Quarter => (date.year(), date.month0() / 3 * 3 + 1),
@@ -396,8 +423,14 @@ mod tests {
             ("2026-03-29 02:30", "2026-03-29 01:30:00"),
             ("2026-10-25 02:30", "2026-10-25 01:30:00"),
         ] {
-            let (w, mut out) = (parse(given).expect(given), String::new());
-            write(&mut out, w.zone.unwrap_or(prague).instant(w.date.unwrap() + w.clock), Some(' '), None);
+            let written = parse(given).expect(given);
+            let mut out = String::new();
+            write(
+                &mut out,
+                written.zone.unwrap_or(prague).instant(written.date.unwrap() + written.clock),
+                Some(' '),
+                None,
+            );
             assert_eq!(out, utc, "{given}");
         }
         assert!(

@@ -51,7 +51,7 @@ pub enum Ty {
 }
 
 /// A row of `pg_type`.
-pub struct Row {
+pub struct TypeRow {
     pub ty: Ty,
     pub oid: u32,
     pub array_oid: u32,
@@ -69,12 +69,12 @@ const fn row(
     sql_name: &'static str,
     length: i16,
     category: &'static str,
-) -> Row {
-    Row { ty, oid: oids.0, array_oid: oids.1, name, sql_name, length, category }
+) -> TypeRow {
+    TypeRow { ty, oid: oids.0, array_oid: oids.1, name, sql_name, length, category }
 }
 
 /// The first row of a type is its own. Later ones are PostgreSQL's types that are taken for it.
-pub static TYPES: [Row; 27] = [
+pub static TYPES: [TypeRow; 27] = [
     row(Ty::Text, (25, 1009), "text", "text", -1, "S"),
     row(Ty::Bool, (16, 1000), "bool", "boolean", 1, "B"),
     row(Ty::Int2, (21, 1005), "int2", "smallint", 2, "N"),
@@ -108,10 +108,12 @@ impl Ty {
     /// The type of an array of this. An array of arrays is refused before it gets here.
     pub fn array(self) -> Ty {
         // Each type is kept once, so that `Ty` can be `Copy`. There are fewer than a thousand.
-        static KEPT: Mutex<BTreeSet<&'static Ty>> = Mutex::new(BTreeSet::new());
-        let (mut kept, element) = (KEPT.lock(), self.element().unwrap_or(self));
-        let found = kept.get(&element).copied().unwrap_or_else(|| Box::leak(Box::new(element)));
-        kept.insert(found);
+        static INTERNED: Mutex<BTreeSet<&'static Ty>> = Mutex::new(BTreeSet::new());
+
+        let mut interned = INTERNED.lock();
+        let element = self.element().unwrap_or(self);
+        let found = interned.get(&element).copied().unwrap_or_else(|| Box::leak(Box::new(element)));
+        interned.insert(found);
         Ty::Array(found)
     }
 
@@ -119,13 +121,13 @@ impl Ty {
         if let Ty::Array(element) = self { Some(*element) } else { None }
     }
 
-    /// That of its elements if it is an array.
-    pub fn row(self) -> &'static Row {
-        let own = match self.element().unwrap_or(self) {
+    /// Its row of `pg_type`, or that of its elements if it is an array.
+    pub fn row(self) -> &'static TypeRow {
+        let listed = match self.element().unwrap_or(self) {
             Ty::Decimal(..) => Ty::Numeric,
             other => other,
         };
-        TYPES.iter().find(|row| row.ty == own).unwrap_or(&TYPES[0])
+        TYPES.iter().find(|row| row.ty == listed).unwrap_or(&TYPES[0])
     }
 
     pub fn oid(self) -> u32 {
@@ -136,7 +138,7 @@ impl Ty {
         if self.element().is_some() { -1 } else { self.row().length }
     }
 
-    /// PostgreSQL's `atttypmod`.
+    /// PostgreSQL's `atttypmod`: precision and scale in one number, plus the 4 bytes of a value's header.
     pub fn modifier(self) -> i32 {
         match self.element().unwrap_or(self) {
             Ty::Decimal(precision, scale) => (i32::from(precision) << 16) + i32::from(scale) + 4,
@@ -149,18 +151,21 @@ impl Ty {
         Some(if row.oid == oid { row.ty } else { row.ty.array() })
     }
 
-    /// Of a name in lower case, such as `int8`, `bigint`, `text[]` or `numeric(12,2)`.
+    /// The type with a name in lower case, such as `int8`, `bigint`, `text[]` or `numeric(12,2)`.
     pub fn named(name: &str) -> Option<Ty> {
         if let Some(element) = name.strip_suffix("[]").or(name.strip_prefix('_')) {
             return Ty::named(element.trim_end_matches("[]").trim_start_matches('_')).map(Ty::array);
         }
+
         if let Some((precision, scale)) =
-            name.strip_prefix("numeric(").and_then(|n| n.strip_suffix(')')?.split_once(','))
+            name.strip_prefix("numeric(").and_then(|digits| digits.strip_suffix(')')?.split_once(','))
         {
-            let (precision, scale) = (precision.parse().ok()?, scale.parse().ok()?);
+            let precision = precision.parse().ok()?;
+            let scale = scale.parse().ok()?;
             return ((1..=38).contains(&precision) && scale <= precision)
                 .then_some(Ty::Decimal(precision, scale));
         }
+
         let name = match name {
             "int" => "int4",
             "decimal" => "numeric",

@@ -54,13 +54,19 @@ impl<'a> Value<'a> {
                 Value::Numeric(numeric::of_wide(array.as_primitive::<Decimal256Type>().value(row)))
             }
             DataType::Interval(_) => {
-                let v = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
-                Value::Interval(Interval { months: v.months, days: v.days, micros: v.nanoseconds })
+                let value = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
+                Value::Interval(Interval {
+                    months: value.months,
+                    days: value.days,
+                    micros: value.nanoseconds,
+                })
             }
             DataType::List(_) => {
                 let list = array.as_list::<i32>();
                 Value::Array(
-                    Value::range(list.offsets(), row).map(|n| Value::at(list.values().as_ref(), n)).collect(),
+                    Value::range(list.offsets(), row)
+                        .map(|index| Value::at(list.values().as_ref(), index))
+                        .collect(),
                 )
             }
             _ => Value::Null,
@@ -69,21 +75,21 @@ impl<'a> Value<'a> {
 
     /// Where the elements of a list or a map are.
     pub fn range(offsets: &[i32], row: usize) -> std::ops::Range<usize> {
-        let at = |n: usize| offsets.get(n).map_or(0, |offset| *offset as usize);
+        let at = |index: usize| offsets.get(index).map_or(0, |offset| *offset as usize);
         at(row)..at(row + 1)
     }
 
     pub fn into_owned(self) -> Value<'static> {
         match self {
             Value::Null => Value::Null,
-            Value::Bool(v) => Value::Bool(v),
-            Value::Int(v) => Value::Int(v),
-            Value::Float(v) => Value::Float(v),
-            Value::Numeric(v) => Value::Numeric(v),
-            Value::Text(v) => Value::Text(v.into_owned().into()),
-            Value::Bytes(v) => Value::Bytes(v.into_owned().into()),
-            Value::Interval(v) => Value::Interval(v),
-            Value::Array(all) => Value::Array(all.into_iter().map(Value::into_owned).collect()),
+            Value::Bool(value) => Value::Bool(value),
+            Value::Int(value) => Value::Int(value),
+            Value::Float(value) => Value::Float(value),
+            Value::Numeric(value) => Value::Numeric(value),
+            Value::Text(value) => Value::Text(value.into_owned().into()),
+            Value::Bytes(value) => Value::Bytes(value.into_owned().into()),
+            Value::Interval(value) => Value::Interval(value),
+            Value::Array(elements) => Value::Array(elements.into_iter().map(Value::into_owned).collect()),
         }
     }
 
@@ -92,24 +98,24 @@ impl<'a> Value<'a> {
     }
 
     pub fn int(&self) -> Option<i64> {
-        if let Value::Int(v) = self { Some(*v) } else { None }
+        if let Value::Int(value) = self { Some(*value) } else { None }
     }
 
     pub fn float(&self) -> Option<f64> {
-        if let Value::Float(v) = self { Some(*v) } else { None }
+        if let Value::Float(value) = self { Some(*value) } else { None }
     }
 
     pub fn text(&self) -> Option<&str> {
-        if let Value::Text(v) = self { Some(v) } else { None }
+        if let Value::Text(value) = self { Some(value) } else { None }
     }
 
     pub fn bytes(&self) -> Option<&[u8]> {
-        if let Value::Bytes(v) = self { Some(v) } else { self.text().map(str::as_bytes) }
+        if let Value::Bytes(value) = self { Some(value) } else { self.text().map(str::as_bytes) }
     }
 
-    /// None if it is no array.
+    /// Empty if it is no array.
     pub fn elements(&self) -> &[Value<'a>] {
-        if let Value::Array(all) = self { all } else { &[] }
+        if let Value::Array(elements) = self { elements } else { &[] }
     }
 
     /// Its memory, in bytes.
@@ -122,17 +128,19 @@ impl<'a> Value<'a> {
     /// As PostgreSQL sorts two values of one type under the collation C: NaN after all numbers, and null last.
     pub fn compare(&self, other: &Value<'_>) -> Ordering {
         match (self, other) {
-            (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
-            (Value::Int(a), Value::Int(b)) => a.cmp(b),
-            (Value::Float(a), Value::Float(b)) => a.partial_cmp(b).unwrap_or(a.is_nan().cmp(&b.is_nan())),
-            (Value::Numeric(a), Value::Numeric(b)) => a.cmp(b),
-            (Value::Interval(a), Value::Interval(b)) => a.length().cmp(&b.length()),
-            (Value::Array(a), Value::Array(b)) => a
+            (Value::Bool(left), Value::Bool(right)) => left.cmp(right),
+            (Value::Int(left), Value::Int(right)) => left.cmp(right),
+            (Value::Float(left), Value::Float(right)) => {
+                left.partial_cmp(right).unwrap_or(left.is_nan().cmp(&right.is_nan()))
+            }
+            (Value::Numeric(left), Value::Numeric(right)) => left.cmp(right),
+            (Value::Interval(left), Value::Interval(right)) => left.length().cmp(&right.length()),
+            (Value::Array(left), Value::Array(right)) => left
                 .iter()
-                .zip(b)
-                .map(|(a, b)| a.compare(b))
+                .zip(right)
+                .map(|(left, right)| left.compare(right))
                 .find(|order| order.is_ne())
-                .unwrap_or(a.len().cmp(&b.len())),
+                .unwrap_or(left.len().cmp(&right.len())),
             _ => (self.is_null(), self.bytes()).cmp(&(other.is_null(), other.bytes())),
         }
     }
@@ -141,8 +149,8 @@ impl<'a> Value<'a> {
 macro_rules! from {
     ($($from:ty => $variant:ident,)*) => {$(
         impl From<$from> for Value<'static> {
-            fn from(v: $from) -> Value<'static> {
-                Value::$variant(v.into())
+            fn from(value: $from) -> Value<'static> {
+                Value::$variant(value.into())
             }
         }
     )*};
@@ -154,55 +162,59 @@ from! {
 }
 
 impl From<&str> for Value<'static> {
-    fn from(v: &str) -> Value<'static> {
-        v.to_string().into()
+    fn from(value: &str) -> Value<'static> {
+        value.to_string().into()
     }
 }
 
 impl From<usize> for Value<'static> {
-    fn from(v: usize) -> Value<'static> {
-        Value::Int(v as i64)
+    fn from(value: usize) -> Value<'static> {
+        Value::Int(value as i64)
     }
 }
 
 impl<T: Into<Value<'static>>> From<Option<T>> for Value<'static> {
-    fn from(v: Option<T>) -> Value<'static> {
-        v.map_or(Value::Null, Into::into)
+    fn from(value: Option<T>) -> Value<'static> {
+        value.map_or(Value::Null, Into::into)
     }
 }
 
 impl<T: Into<Value<'static>>> FromIterator<T> for Value<'static> {
-    fn from_iter<I: IntoIterator<Item = T>>(all: I) -> Value<'static> {
-        Value::Array(all.into_iter().map(Into::into).collect())
+    fn from_iter<I: IntoIterator<Item = T>>(elements: I) -> Value<'static> {
+        Value::Array(elements.into_iter().map(Into::into).collect())
     }
 }
 
+/// An array of what `native` makes of each value. It gives `None` for one that is out of range.
 fn primitives<T: ArrowPrimitiveType>(
     ty: Ty,
     values: &[Value<'_>],
     native: impl Fn(&Value<'_>) -> Option<T::Native>,
 ) -> Result<ArrayRef> {
-    let mut all = PrimitiveBuilder::<T>::with_capacity(values.len()).with_data_type(ty.arrow());
+    let mut builder = PrimitiveBuilder::<T>::with_capacity(values.len()).with_data_type(ty.arrow());
     let overflow =
         || if ty.is_numeric() { "numeric field overflow".into() } else { format!("{ty} out of range") };
-    for v in values {
-        match v {
-            Value::Null => all.append_null(),
-            v => all.append_value(native(v).ok_or_else(|| Error::new(code::OUT_OF_RANGE, overflow()))?),
+
+    for value in values {
+        match value {
+            Value::Null => builder.append_null(),
+            value => {
+                builder.append_value(native(value).ok_or_else(|| Error::new(code::OUT_OF_RANGE, overflow()))?)
+            }
         }
     }
-    Ok(Arc::new(all.finish()))
+    Ok(Arc::new(builder.finish()))
 }
 
-fn narrow<N: TryFrom<i64>>(v: &Value<'_>) -> Option<N> {
-    v.int()?.try_into().ok()
+fn narrow<N: TryFrom<i64>>(value: &Value<'_>) -> Option<N> {
+    value.int()?.try_into().ok()
 }
 
 /// Fails if a number is out of the type's range. Decimals are rounded to their scale.
 pub fn array_of(ty: Ty, values: &[Value<'_>]) -> Result<ArrayRef> {
     match ty {
         Ty::Bool => Ok(Arc::new(BooleanArray::from_iter(
-            values.iter().map(|v| (!v.is_null()).then_some(*v == Value::Bool(true))),
+            values.iter().map(|value| (!value.is_null()).then_some(*value == Value::Bool(true))),
         ))),
         Ty::Int2 => primitives::<Int16Type>(ty, values, narrow),
         Ty::Int4 => primitives::<Int32Type>(ty, values, narrow),
@@ -210,29 +222,32 @@ pub fn array_of(ty: Ty, values: &[Value<'_>]) -> Result<ArrayRef> {
         Ty::Date => primitives::<Date32Type>(ty, values, narrow),
         Ty::Time => primitives::<Time64MicrosecondType>(ty, values, narrow),
         Ty::Timestamp | Ty::Timestamptz => primitives::<TimestampMicrosecondType>(ty, values, narrow),
-        Ty::Float4 => primitives::<Float32Type>(ty, values, |v| {
-            v.float().filter(|v| !v.is_finite() || (*v as f32).is_finite()).map(|v| v as f32)
+        Ty::Float4 => primitives::<Float32Type>(ty, values, |value| {
+            value
+                .float()
+                .filter(|value| !value.is_finite() || (*value as f32).is_finite())
+                .map(|value| value as f32)
         }),
-        Ty::Float8 => primitives::<Float64Type>(ty, values, |v| v.float()),
-        Ty::Decimal(precision, scale) => primitives::<Decimal128Type>(ty, values, |v| match v {
-            Value::Numeric(v) => numeric::unscaled(v, precision, scale),
+        Ty::Float8 => primitives::<Float64Type>(ty, values, |value| value.float()),
+        Ty::Decimal(precision, scale) => primitives::<Decimal128Type>(ty, values, |value| match value {
+            Value::Numeric(value) => numeric::unscaled(value, precision, scale),
             _ => None,
         }),
-        Ty::Numeric => primitives::<Decimal256Type>(ty, values, |v| match v {
-            Value::Numeric(v) => numeric::wide(v),
+        Ty::Numeric => primitives::<Decimal256Type>(ty, values, |value| match value {
+            Value::Numeric(value) => numeric::wide(value),
             _ => None,
         }),
-        Ty::Interval => primitives::<IntervalMonthDayNanoType>(ty, values, |v| match v {
-            Value::Interval(v) => Some(IntervalMonthDayNano::new(v.months, v.days, v.micros)),
+        Ty::Interval => primitives::<IntervalMonthDayNanoType>(ty, values, |value| match value {
+            Value::Interval(value) => Some(IntervalMonthDayNano::new(value.months, value.days, value.micros)),
             _ => None,
         }),
         Ty::Bytea => Ok(Arc::new(BinaryViewArray::from_iter(values.iter().map(Value::bytes)))),
         Ty::Array(element) => {
-            let all = Vec::from_iter(values.iter().flat_map(|v| v.elements().iter().cloned()));
-            let offsets = OffsetBuffer::from_lengths(values.iter().map(|v| v.elements().len()));
-            let nulls = NullBuffer::from_iter(values.iter().map(|v| !v.is_null()));
+            let elements = Vec::from_iter(values.iter().flat_map(|value| value.elements().iter().cloned()));
+            let offsets = OffsetBuffer::from_lengths(values.iter().map(|value| value.elements().len()));
+            let nulls = NullBuffer::from_iter(values.iter().map(|value| !value.is_null()));
             let field = Arc::new(Field::new_list_field(element.arrow(), true));
-            Ok(Arc::new(ListArray::try_new(field, offsets, array_of(*element, &all)?, Some(nulls))?))
+            Ok(Arc::new(ListArray::try_new(field, offsets, array_of(*element, &elements)?, Some(nulls))?))
         }
         Ty::Unknown | Ty::Char | Ty::Name | Ty::Varchar | Ty::Text | Ty::Jsonb => {
             Ok(Arc::new(StringViewArray::from_iter(values.iter().map(Value::text))))

@@ -2,11 +2,11 @@
 //!
 //! A view's name has the ACLs of a topic with that name: making one takes Create, and changing another user's takes Delete.
 
-use super::kafka::{Client, FENCED, Transaction};
-use super::machine::log::{Definition, Schedule, State};
+use super::kafka::{FENCED, KafkaClient, Transaction};
+use super::machine::log::{Definition, Schedule, ViewsState};
 use super::{HISTORY, RUN_AT, Rights, TOPIC, encode, run};
 use crate::clock;
-use crate::engine::Prepared;
+use crate::engine::PreparedQuery;
 use crate::error::{Error, Result, code, fail};
 use crate::session::Session;
 use crate::syntax::{Command, NewView};
@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const NAME_BYTES_MAX: usize = 200;
-/// As JSON.
+/// The size of a definition as JSON.
 const DEFINITION_BYTES_MAX: usize = 256 << 10;
 const VIEWS_MAX: usize = 1_000;
 const EVERY_MS_MIN: i64 = 1_000;
@@ -23,14 +23,14 @@ const EVERY_MS_MIN: i64 = 1_000;
 const KEEP_MS: i64 = 7 * 86_400_000;
 
 /// What stands in WITH.
-struct Options {
+struct ScheduleOptions {
     every_ms: Option<i64>,
     is_append: bool,
     /// `None` for good.
     keep_ms: Option<i64>,
 }
 
-fn options(given: &std::collections::BTreeMap<String, String>) -> Result<Options> {
+fn options(given: &std::collections::BTreeMap<String, String>) -> Result<ScheduleOptions> {
     const KNOWN: [&str; 3] = ["every", "mode", "keep"];
     if let Some(other) = given.keys().find(|name| !KNOWN.contains(&name.as_str())) {
         return Err(Error::new(
@@ -39,73 +39,81 @@ fn options(given: &std::collections::BTreeMap<String, String>) -> Result<Options
         )
         .suggest(other, KNOWN));
     }
+
     let ms = |name: &str| {
         given
             .get(name)
             .map(|text| Ok::<_, Error>((Interval::parse(text, "second")?.length() / 1_000) as i64))
             .transpose()
     };
-    let (every_ms, keep_ms, mode) =
-        (ms("every")?, ms("keep")?, given.get("mode").map_or("replace".into(), |mode| mode.to_lowercase()));
-    let (is_append, least_ms) = (mode == "append", every_ms.map(|ms| ms.saturating_mul(3)));
-    match keep_ms {
-        _ if !is_append && mode != "replace" => {
-            fail!(BAD_ARGUMENT, "mode is replace or append, and not \"{mode}\"")
-        }
-        _ if every_ms.is_some_and(|ms| ms < EVERY_MS_MIN) => {
-            fail!(BAD_ARGUMENT, "every must be a second or more")
-        }
-        Some(ms) if ms < least_ms.unwrap_or(EVERY_MS_MIN) => {
-            fail!(BAD_ARGUMENT, "keep must be three times as long as every, so that the newest run stays")
-        }
-        _ => Ok(Options {
-            every_ms,
-            is_append,
-            keep_ms: keep_ms.or(least_ms.filter(|_| !is_append).map(|ms| ms.max(KEEP_MS))),
-        }),
+    let every_ms = ms("every")?;
+    let keep_ms = ms("keep")?;
+    let mode = given.get("mode").map_or("replace".into(), |mode| mode.to_lowercase());
+    let is_append = mode == "append";
+    let least_ms = every_ms.map(|ms| ms.saturating_mul(3));
+
+    if !is_append && mode != "replace" {
+        fail!(BAD_ARGUMENT, "mode is replace or append, and not \"{mode}\"");
     }
+    if every_ms.is_some_and(|ms| ms < EVERY_MS_MIN) {
+        fail!(BAD_ARGUMENT, "every must be a second or more");
+    }
+    if keep_ms.is_some_and(|ms| ms < least_ms.unwrap_or(EVERY_MS_MIN)) {
+        fail!(BAD_ARGUMENT, "keep must be three times as long as every, so that the newest run stays");
+    }
+
+    // Only runs that later ones are sure to replace expire by default.
+    let default_keep_ms = least_ms.filter(|_| !is_append).map(|ms| ms.max(KEEP_MS));
+    Ok(ScheduleOptions { every_ms, is_append, keep_ms: keep_ms.or(default_keep_ms) })
 }
 
-struct Change<'a> {
+struct ViewChange<'a> {
     session: &'a Session,
     name: &'a str,
-    state: Arc<State>,
+    state: Arc<ViewsState>,
     /// The user's, on the name.
     rights: Rights,
-    own: Client<'a>,
-    users: Client<'a>,
+    as_process: KafkaClient<'a>,
+    as_user: KafkaClient<'a>,
 }
 
-impl<'a> Change<'a> {
-    async fn new(session: &'a Session, name: &'a str) -> Result<Change<'a>> {
-        let (views, broker) = (&session.engine.views, &session.engine.lake.broker);
-        let is_plain = name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_')
-            && !name.starts_with("pg_");
-        if !is_plain || !name.starts_with(|c: char| c.is_ascii_lowercase()) || name.len() > NAME_BYTES_MAX {
-            return Err(Error::new("42602", format!("\"{name}\" cannot be a view's name")).with_hint(
+impl<'a> ViewChange<'a> {
+    async fn new(session: &'a Session, name: &'a str) -> Result<ViewChange<'a>> {
+        let views = &session.engine.views;
+        let broker = &session.engine.lake.broker;
+        let is_plain =
+            name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
+                && !name.starts_with("pg_");
+        if !is_plain
+            || !name.starts_with(|first: char| first.is_ascii_lowercase())
+            || name.len() > NAME_BYTES_MAX
+        {
+            return Err(Error::new(code::BAD_NAME, format!("\"{name}\" cannot be a view's name")).with_hint(
                 "It begins with a letter, has only a-z, 0-9 and _, and does not begin with pg_.",
             ));
         }
-        let (rights, state) =
-            (Rights::of(broker, &session.login, None, name).await?, views.read(broker).await?);
-        Ok(Change {
+
+        let rights = Rights::of(broker, &session.login, None, name).await?;
+        let state = views.read(broker).await?;
+        Ok(ViewChange {
             session,
             name,
             state,
             rights,
-            own: Client { broker, login: &views.login },
-            users: Client { broker, login: &session.login },
+            as_process: KafkaClient { broker, login: &views.login },
+            as_user: KafkaClient { broker, login: &session.login },
         })
     }
 
     /// The view, if it exists and the user may change it. A refusal does not tell whether it exists.
     fn existing(&self, right: &str, is_materialized: bool) -> Result<Option<&Definition>> {
         let found = self.state.definitions.get(self.name);
-        if !found.is_some_and(|view| view.is_by(&self.session.login))
-            && (found.is_some() || self.rights.need("Create", self.name).is_err())
+        if !found.is_some_and(|view| view.is_created_by(&self.session.login))
+            && (found.is_some() || self.rights.require("Create", self.name).is_err())
         {
-            self.rights.need(right, self.name)?;
+            self.rights.require(right, self.name)?;
         }
+
         match found {
             Some(view) if view.schedule.is_some() != is_materialized => fail!(
                 WRONG_KIND,
@@ -117,50 +125,66 @@ impl<'a> Change<'a> {
         }
     }
 
-    async fn put(&self, view: Option<&Definition>) -> Result<Arc<State>> {
+    /// Writes the view's definition, or for `None` its removal, and waits until that can be read.
+    async fn put(&self, view: Option<&Definition>) -> Result<Arc<ViewsState>> {
         if self.state.topic_id.is_empty() {
             // Small segments, because only closed ones are compacted, and each start reads all.
             let configs = [("cleanup.policy", "compact"), ("lake.mode", "off"), ("segment.bytes", "1048576")]
                 .map(|(name, value)| (name, value.into()));
-            self.own
-                .create_topic(TOPIC, &configs)
-                .await
-                .or_else(|e| if e.code == code::TABLE_EXISTS { Ok(String::new()) } else { Err(e) })?;
+            self.as_process.create_topic(TOPIC, &configs).await.or_else(|error| {
+                if error.code == code::TABLE_EXISTS { Ok(String::new()) } else { Err(error) }
+            })?;
         }
-        let unknown = |e: Error| {
-            if e.code == code::UNAVAILABLE {
-                Error::new(code::UNKNOWN_OUTCOME, format!("the change may be made or not: {e}"))
+
+        let unknown_outcome = |error: Error| {
+            if error.code == code::UNAVAILABLE {
+                Error::new(code::UNKNOWN_OUTCOME, format!("the change may be made or not: {error}"))
             } else {
-                e
+                error
             }
         };
+
         let offset = self
-            .own
+            .as_process
             .put(format!("view/{}", self.name), view.and_then(|view| serde_json::to_string(view).ok()))
             .await
-            .map_err(unknown)?;
-        self.session.engine.views.read_past(self.own.broker, offset, |_| true).await.map_err(unknown)
+            .map_err(unknown_outcome)?;
+        self.session
+            .engine
+            .views
+            .read_past(self.as_process.broker, offset, |_| true)
+            .await
+            .map_err(unknown_outcome)
     }
 
-    fn define(&self, new: &NewView, prepared: &Prepared) -> Result<Definition> {
-        let (mut shape, mut seen) = (
-            Vec::from_iter(prepared.planned.columns.iter().map(|(name, ty)| (name.clone(), ty.full_name()))),
-            BTreeSet::new(),
+    /// The definition to store, once its columns, its sources and its size are checked.
+    fn define(&self, new: &NewView, prepared: &PreparedQuery) -> Result<Definition> {
+        let mut shape = Vec::from_iter(
+            prepared.planned.columns.iter().map(|column| (column.name.clone(), column.ty.full_name())),
         );
+        let mut seen = BTreeSet::new();
         if new.columns.len() > shape.len() {
             fail!(SYNTAX, "there are {} columns, but {} names for them", shape.len(), new.columns.len());
         }
-        shape.iter_mut().zip(&new.columns).for_each(|((own, _), given)| own.clone_from(given));
+        shape.iter_mut().zip(&new.columns).for_each(|((name, _), given)| name.clone_from(given));
+
+        // A scheduled table gets this column in any case.
         seen.extend(new.options.as_ref().map(|_| RUN_AT));
         if let Some((twice, _)) = shape.iter().find(|(name, _)| !seen.insert(name)) {
-            return Err(Error::new("42701", format!("column \"{twice}\" specified more than once"))
-                .with_hint("Give it another name with AS."));
+            return Err(Error::new(
+                code::DUPLICATE_COLUMN,
+                format!("column \"{twice}\" specified more than once"),
+            )
+            .with_hint("Give it another name with AS."));
         }
         if prepared.names.iter().any(|name| name == self.name) {
             fail!(UNSUPPORTED, "the view {} would read itself", self.name);
         }
-        let (sql, names, sources, creator) =
-            (new.sql.clone(), new.columns.clone(), prepared.names.clone(), self.rights.who.clone());
+
+        let sql = new.sql.clone();
+        let names = new.columns.clone();
+        let sources = prepared.names.clone();
+        let creator = self.rights.who.clone();
         let view = Definition { sql, names, shape, sources, creator, schedule: None };
         if serde_json::to_string(&view).map_err(Error::internal)?.len() > DEFINITION_BYTES_MAX {
             fail!(TOO_LARGE, "a view has at most {} KiB", DEFINITION_BYTES_MAX >> 10);
@@ -168,14 +192,16 @@ impl<'a> Change<'a> {
         Ok(view)
     }
 
+    /// Makes a scheduled table: its topic, then its definition, then its first run.
     async fn schedule(
         mut self,
         mut view: Definition,
-        Options { every_ms, is_append, keep_ms }: Options,
+        ScheduleOptions { every_ms, is_append, keep_ms }: ScheduleOptions,
     ) -> Result<()> {
         let stored = encode::stored_names(view.shape.iter().map(|(name, _)| name.as_str()));
         view.schedule =
             Some(Schedule { id: String::new(), created_ms: clock::now_ms(), every_ms, is_append, stored });
+
         let fixed = [
             ("lake.mode", "copy"),
             ("lake.value.format", "json"),
@@ -184,59 +210,72 @@ impl<'a> Change<'a> {
         ];
         let mut configs = Vec::from(fixed.map(|(name, value)| (name, value.to_string())));
         configs.extend([
-            ("lake.columns", encode::lake_columns(&view.stored())),
+            ("lake.columns", encode::lake_columns(&view.stored_columns())),
             ("lake.retention.ms", keep_ms.unwrap_or(-1).to_string()),
         ]);
-        let id = self.users.create_topic(self.name, &configs).await?;
-        view.schedule.iter_mut().for_each(|own| own.id.clone_from(&id));
-        let done = match self.put(Some(&view)).await {
+        let id = self.as_user.create_topic(self.name, &configs).await?;
+        if let Some(schedule) = &mut view.schedule {
+            schedule.id.clone_from(&id);
+        }
+
+        let result = match self.put(Some(&view)).await {
             Ok(state) => {
                 self.state = state.clone();
                 run::run(&self.session.engine, self.name, state, true).await
             }
-            Err(e) => Err(e),
+            Err(error) => Err(error),
         };
-        match done {
-            Err(e) if e.code == FENCED => Ok(()),
+
+        match result {
+            // Another process has taken over the first run.
+            Err(error) if error.code == FENCED => Ok(()),
             // As in PostgreSQL, a query that fails leaves nothing behind.
-            Err(e) if ![code::UNKNOWN_OUTCOME, code::UNAVAILABLE].contains(&e.code) => {
+            Err(error) if ![code::UNKNOWN_OUTCOME, code::UNAVAILABLE].contains(&error.code) => {
                 match self.remove(Some(&id)).await {
-                    Ok(()) => Err(e),
-                    Err(why) => Err(e.with_hint(format!("The topic {} is left behind: {why}.", self.name))),
+                    Ok(()) => Err(error),
+                    Err(why) => {
+                        Err(error.with_hint(format!("The topic {} is left behind: {why}.", self.name)))
+                    }
                 }
             }
-            done => done,
+            result => result,
         }
     }
 
     async fn create(self, new: &NewView) -> Result<()> {
-        let (name, engine, options) =
-            (self.name, &self.session.engine, new.options.as_ref().map(options).transpose()?);
-        ["Create", "Write"]
-            .iter()
-            .take(if options.is_some() { 2 } else { 1 })
-            .try_for_each(|right| self.rights.need(right, name))?;
+        let name = self.name;
+        let engine = &self.session.engine;
+        let options = new.options.as_ref().map(options).transpose()?;
+        self.rights.require("Create", name)?;
+        if options.is_some() {
+            self.rights.require("Write", name)?;
+        }
+
+        // Listed with the process's login, because a table that the user cannot see has taken its name too.
         let tables = engine.lake.list(&engine.views.login, false).await?.tables;
         let is_table = |name: &str| {
             tables.iter().any(|table| table.name == name && (table.topic.is_some() || options.is_none()))
         };
         let is_view = |name: &str| self.state.definitions.contains_key(name);
         let history = format!("{name}{HISTORY}");
-        let hides = name.strip_suffix(HISTORY).is_some_and(|own| self.state.schedule(own).is_some())
-            || (options.is_some() && (is_table(&history) || is_view(&history)));
+        let clashes_with_history =
+            name.strip_suffix(HISTORY).is_some_and(|table| self.state.schedule(table).is_some())
+                || (options.is_some() && (is_table(&history) || is_view(&history)));
+
         if new.replaces && is_view(name) {
             self.existing("Delete", false)?;
         } else if new.if_not_exists && (is_view(name) || is_table(name)) {
             return Ok(());
-        } else if is_view(name) || is_table(name) || hides {
+        } else if is_view(name) || is_table(name) || clashes_with_history {
             fail!(
                 TABLE_EXISTS,
                 "relation \"{name}\"{} already exists",
-                if hides { " or its history" } else { "" }
+                if clashes_with_history { " or its history" } else { "" }
             );
         } else if self.state.definitions.len() >= VIEWS_MAX {
             fail!(TOO_LARGE, "a cluster has at most {VIEWS_MAX} views");
         }
+
         let prepared = engine.prepare(&self.session.request(&new.query, Vec::new())).await?;
         let view = self.define(new, &prepared)?;
         let Some(options) = options else { return self.put(Some(&view)).await.map(drop) };
@@ -244,21 +283,28 @@ impl<'a> Change<'a> {
         self.schedule(view, options).await
     }
 
-    /// `id` is that of a scheduled table's topic.
+    /// Removes the definition. For a scheduled table, whose topic has this `id`, also that topic and the
+    /// records of its runs.
     async fn remove(&self, id: Option<&str>) -> Result<()> {
         self.put(None).await?;
         if let Some(id) = id {
             // Stops a run that is under way.
-            Transaction::begin(self.own, self.name, 1_000).await?;
-            let client = if self.rights.need("Delete", self.name).is_ok() { self.users } else { self.own };
+            Transaction::begin(self.as_process, self.name, 1_000).await?;
+
+            let client =
+                if self.rights.require("Delete", self.name).is_ok() { self.as_user } else { self.as_process };
             // Somebody may have deleted the topic, and made another of that name.
-            if Rights::of(self.own.broker, self.own.login, None, self.name).await?.topic_id.as_deref()
+            if Rights::of(self.as_process.broker, self.as_process.login, None, self.name)
+                .await?
+                .topic_id
+                .as_deref()
                 == Some(id)
             {
                 client.delete_topic(self.name).await?;
             }
+
             for kind in ["run", "attempt"] {
-                self.own.put(format!("{kind}/{}", self.name), None).await?;
+                self.as_process.put(format!("{kind}/{}", self.name), None).await?;
             }
         }
         Ok(())
@@ -267,39 +313,46 @@ impl<'a> Change<'a> {
 
 /// Returns the command's tag.
 pub async fn change(session: &Session, command: &Command) -> Result<&'static str> {
-    let (engine, missing) =
-        (&session.engine, |name: &str| Error::new(code::NO_TABLE, format!("view \"{name}\" does not exist")));
+    let engine = &session.engine;
+    let missing = |name: &str| Error::new(code::NO_TABLE, format!("view \"{name}\" does not exist"));
+
     match command {
         Command::CreateView(new) => {
             let _lock = engine.views.lock_of(&new.name).lock_owned().await;
-            Change::new(session, &new.name).await?.create(new).await?;
+            ViewChange::new(session, &new.name).await?.create(new).await?;
             Ok(if new.options.is_some() { "CREATE MATERIALIZED VIEW" } else { "CREATE VIEW" })
         }
         Command::DropView { names, is_materialized, if_exists } => {
+            // All are checked before any is dropped.
             let mut changes = Vec::new();
             for name in names {
-                let change = Change::new(session, name).await?;
+                let change = ViewChange::new(session, name).await?;
                 match change.existing("Delete", *is_materialized)? {
                     Some(_) => changes.push(change),
                     None if *if_exists => {}
                     None => return Err(missing(name)),
                 }
             }
+
             for change in changes {
-                change.remove(change.state.schedule(change.name).map(|own| own.id.as_str())).await?;
+                change
+                    .remove(change.state.schedule(change.name).map(|schedule| schedule.id.as_str()))
+                    .await?;
             }
             Ok(if *is_materialized { "DROP MATERIALIZED VIEW" } else { "DROP VIEW" })
         }
         Command::Refresh(name) => {
             let _lock = engine.views.lock_of(name).lock_owned().await;
-            let change = Change::new(session, name).await?;
-            let is_own = change.existing("Write", true)?.ok_or_else(|| missing(name))?.is_by(&session.login);
+            let change = ViewChange::new(session, name).await?;
+            let is_creator =
+                change.existing("Write", true)?.ok_or_else(|| missing(name))?.is_created_by(&session.login);
+
             // The error may quote rows that only the creator may read.
-            let hidden = |e: Error| {
-                if is_own {
-                    e
+            let hidden = |error: Error| {
+                if is_creator {
+                    error
                 } else {
-                    Error::new(e.code, "the run has failed").with_hint("lipno_schedules has the reason.")
+                    Error::new(error.code, "the run has failed").with_hint("lipno_schedules has the reason.")
                 }
             };
             run::run(engine, name, change.state, true)

@@ -2,44 +2,48 @@
 //!
 //! Invariant: a value that the table could not hold fails the run, and never becomes null. Only a `numeric` without a scale is rounded.
 
-use super::{Definition, RUN_AT};
+use super::{Definition, RUN_AT, StoredColumn};
 use crate::error::{Result, fail};
+use crate::plan::ResultColumn;
 use crate::values::text::Clock;
-use crate::values::time::Zone;
+use crate::values::time::{DAY, Zone};
 use crate::values::{Ty, Value, array_of, cast, json, numeric, text};
 use base64::Engine;
 use chrono::{DateTime, Datelike};
 use datafusion::arrow::record_batch::RecordBatch;
 
 /// The precision and scale of the column for a `numeric` whose values have scales of their own.
-const NUMERIC: (u8, u8) = (38, 16);
+const NUMERIC_PRECISION: u8 = 38;
+const NUMERIC_SCALE: u8 = 16;
 
 /// Names that the lake takes as they are.
 pub fn stored_names<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let mut all: Vec<String> = Vec::new();
+    let mut taken: Vec<String> = Vec::new();
     for name in names {
         let lower = name.to_lowercase();
-        let plain =
-            Vec::from_iter(lower.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty()))
-                .join("_");
+        let plain = Vec::from_iter(
+            lower.split(|character: char| !character.is_ascii_alphanumeric()).filter(|word| !word.is_empty()),
+        )
+        .join("_");
         let first = match plain.chars().next() {
             None => "column".into(),
             Some('0'..='9') => format!("column_{plain}"),
             _ if plain.starts_with("kafka_") => format!("source_{plain}"),
             _ => plain,
         };
-        let choices = std::iter::once(first.clone()).chain((2..).map(|n| format!("{first}_{n}")));
-        let free = choices.into_iter().find(|own| own != RUN_AT && !all.contains(own));
-        all.extend(free);
+
+        let choices = std::iter::once(first.clone()).chain((2..).map(|number| format!("{first}_{number}")));
+        let free = choices.into_iter().find(|choice| choice != RUN_AT && !taken.contains(choice));
+        taken.extend(free);
     }
-    all
+    taken
 }
 
 fn lake_type(ty: Ty) -> String {
     match ty {
         Ty::Array(element) => format!("list<{}>", lake_type(*element)),
         Ty::Decimal(precision, scale) => format!("decimal({precision},{scale})"),
-        Ty::Numeric => lake_type(Ty::Decimal(NUMERIC.0, NUMERIC.1)),
+        Ty::Numeric => lake_type(Ty::Decimal(NUMERIC_PRECISION, NUMERIC_SCALE)),
         Ty::Bool => "boolean".into(),
         Ty::Int2 | Ty::Int4 => "int".into(),
         Ty::Int8 => "long".into(),
@@ -51,102 +55,116 @@ fn lake_type(ty: Ty) -> String {
     }
 }
 
-pub fn lake_columns(columns: &[(String, String, Ty)]) -> String {
-    columns.iter().map(|(_, stored, ty)| format!("{stored} {}, ", lake_type(*ty))).collect::<String>()
-        + RUN_AT
-        + " timestamptz"
+pub fn lake_columns(columns: &[StoredColumn]) -> String {
+    let declared = columns.iter().map(|column| format!("{} {}, ", column.stored_name, lake_type(column.ty)));
+    declared.collect::<String>() + RUN_AT + " timestamptz"
 }
 
+/// A time as a JSON string. `None` unless its year has four digits at most.
 fn time(micros: Option<i64>, form: &str) -> Option<String> {
     let time = DateTime::from_timestamp_micros(micros?).filter(|time| (1..=9999).contains(&time.year()))?;
     Some(format!("\"{}\"", time.format(form)))
 }
 
-/// `None` if the table cannot hold it.
-fn value(v: &Value<'_>, ty: Ty) -> Option<String> {
-    Some(match (v, ty) {
+/// A value as JSON. `None` if the table cannot hold it.
+fn to_json(value: &Value<'_>, ty: Ty) -> Option<String> {
+    Some(match (value, ty) {
         (Value::Null, _) => "null".into(),
-        (Value::Array(all), Ty::Array(element)) => {
-            format!("[{}]", all.iter().map(|v| value(v, *element)).collect::<Option<Vec<_>>>()?.join(","))
+        (Value::Array(elements), Ty::Array(element)) => {
+            format!(
+                "[{}]",
+                elements.iter().map(|value| to_json(value, *element)).collect::<Option<Vec<_>>>()?.join(",")
+            )
         }
-        (Value::Bool(v), _) => v.to_string(),
-        (Value::Float(v), _) if !v.is_finite() => return None,
-        (Value::Numeric(v), Ty::Numeric) => {
-            numeric::unscaled(v, NUMERIC.0, NUMERIC.1)?;
-            numeric::rounded(v, NUMERIC.1.into()).normalized().to_plain_string()
+        (Value::Bool(value), _) => value.to_string(),
+        (Value::Float(value), _) if !value.is_finite() => return None,
+        (Value::Numeric(value), Ty::Numeric) => {
+            numeric::unscaled(value, NUMERIC_PRECISION, NUMERIC_SCALE)?;
+            numeric::rounded(value, NUMERIC_SCALE.into()).normalized().to_plain_string()
         }
-        (Value::Bytes(v), _) => json::quoted(&base64::prelude::BASE64_STANDARD.encode(v)),
-        (Value::Int(days), Ty::Date) => time(days.checked_mul(86_400_000_000), "%Y-%m-%d")?,
+        (Value::Bytes(value), _) => json::quoted(&base64::prelude::BASE64_STANDARD.encode(value)),
+        (Value::Int(days), Ty::Date) => time(days.checked_mul(DAY), "%Y-%m-%d")?,
         (Value::Int(micros), Ty::Timestamp) => time(Some(*micros), "%Y-%m-%dT%H:%M:%S%.f")?,
         (Value::Int(micros), Ty::Timestamptz) => time(Some(*micros), "%Y-%m-%dT%H:%M:%S%.fZ")?,
-        _ if ty.is_number() => text::of(v, ty, Zone::UTC),
-        _ => json::quoted(&text::of(v, ty, Zone::UTC)),
+        _ if ty.is_number() => text::of(value, ty, Zone::UTC),
+        _ => json::quoted(&text::of(value, ty, Zone::UTC)),
     })
 }
 
+/// A stored column, with its place and its type in the query's result.
+struct MappedColumn {
+    stored: StoredColumn,
+    place: usize,
+    result_ty: Ty,
+}
+
 /// Makes the rows of one run.
-pub struct Encoder {
-    /// As in `Definition::stored`, each with its place and its type in the query's result.
-    columns: Vec<((String, String, Ty), usize, Ty)>,
+pub struct JsonRowEncoder {
+    columns: Vec<MappedColumn>,
     clock: Clock,
 }
 
-impl Encoder {
-    /// `found` are the query's columns now. A `*` may have brought new ones, and a table's may have become wider.
-    pub fn new(view: &Definition, found: &[(String, Ty)], run_ms: i64) -> Result<Encoder> {
-        let one = |(n, column): (usize, (String, String, Ty))| {
-            let is_meant = |(place, (name, _)): &(usize, &(String, Ty))| {
-                if n < view.names.len() {
-                    *place == n
+impl JsonRowEncoder {
+    /// `result_columns` are the query's columns now. A `*` may have brought new ones, and a table's may have become wider.
+    pub fn new(view: &Definition, result_columns: &[ResultColumn], run_ms: i64) -> Result<JsonRowEncoder> {
+        let map_column = |(index, column): (usize, StoredColumn)| {
+            // A column that the view has renamed is found by its place, and any other by its name.
+            let is_meant = |(place, candidate): &(usize, &ResultColumn)| {
+                if index < view.names.len() {
+                    *place == index
                 } else {
-                    *place >= view.names.len() && *name == column.0
+                    *place >= view.names.len() && candidate.name == column.name
                 }
             };
-            match found.iter().enumerate().find(is_meant) {
-                Some((place, (_, ty))) => Ok((column, place, *ty)),
-                None => fail!(NO_COLUMN, "the query has no column {} any more", column.0),
+            match result_columns.iter().enumerate().find(is_meant) {
+                Some((place, result)) => Ok(MappedColumn { stored: column, place, result_ty: result.ty }),
+                None => fail!(NO_COLUMN, "the query has no column {} any more", column.name),
             }
         };
-        let columns = view.stored().into_iter().enumerate().map(one).collect::<Result<_>>()?;
-        Ok(Encoder { columns, clock: Clock { zone: Zone::UTC, now: run_ms * 1_000 } })
+
+        let columns = view.stored_columns().into_iter().enumerate().map(map_column).collect::<Result<_>>()?;
+        Ok(JsonRowEncoder { columns, clock: Clock { zone: Zone::UTC, now: run_ms * 1_000 } })
     }
 
     /// `None` unless it is the same value in the other type.
-    fn exactly(&self, v: &Value<'_>, from: Ty, to: Ty) -> Option<Value<'static>> {
-        let there = cast::is_possible(from, to).then(|| cast::cast(v, from, to, self.clock).ok())??;
+    fn cast_losslessly(&self, value: &Value<'_>, from: Ty, to: Ty) -> Option<Value<'static>> {
+        let converted =
+            cast::is_possible(from, to).then(|| cast::cast(value, from, to, self.clock).ok())??;
         // Only an array rounds it to its type's scale.
-        let there = Value::at(&array_of(to, &[there]).ok()?, 0).into_owned();
-        (cast::cast(&there, to, from, self.clock).ok()? == *v).then_some(there)
+        let converted = Value::at(&array_of(to, &[converted]).ok()?, 0).into_owned();
+        (cast::cast(&converted, to, from, self.clock).ok()? == *value).then_some(converted)
     }
 
     pub fn row(&self, batch: &RecordBatch, row: usize) -> Result<String> {
         let mut out = String::from("{");
-        for ((name, stored, ty), place, found) in &self.columns {
-            let v = Value::at(batch.column(*place), row);
-            let json = if found == ty || v.is_null() {
-                value(&v, *ty)
+        for MappedColumn { stored: StoredColumn { name, stored_name, ty }, place, result_ty } in &self.columns
+        {
+            let value = Value::at(batch.column(*place), row);
+            let json = if result_ty == ty || value.is_null() {
+                to_json(&value, *ty)
             } else {
-                self.exactly(&v, *found, *ty).and_then(|v| value(&v, *ty))
+                self.cast_losslessly(&value, *result_ty, *ty).and_then(|value| to_json(&value, *ty))
             };
             let Some(json) = json else {
-                let cure = if found == ty {
+                let cure = if result_ty == ty {
                     String::new()
                 } else {
-                    format!(", because it is {found} now: drop the table and create it again")
+                    format!(", because it is {result_ty} now: drop the table and create it again")
                 };
                 fail!(
                     OUT_OF_RANGE,
                     "the column {name} of the type {ty} cannot hold {}{cure}",
-                    text::of(&v, *found, Zone::UTC)
+                    text::of(&value, *result_ty, Zone::UTC)
                 );
             };
-            out.extend(["\"", stored, "\":", &json, ","]);
+            out.extend(["\"", stored_name, "\":", &json, ","]);
         }
+
         out.extend([
             "\"",
             RUN_AT,
             "\":",
-            &value(&self.clock.now.into(), Ty::Timestamptz).unwrap_or_default(),
+            &to_json(&self.clock.now.into(), Ty::Timestamptz).unwrap_or_default(),
             "}",
         ]);
         Ok(out)

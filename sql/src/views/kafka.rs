@@ -29,24 +29,35 @@ const TRANSACTION_MS_MAX: u64 = 900_000;
 pub const FENCED: &str = "55P03";
 
 /// An API's key, and a flexible version of it.
-type Api = (i16, i16);
-const PRODUCE: Api = (0, 9);
-const CREATE_TOPICS: Api = (19, 7);
-const DELETE_TOPICS: Api = (20, 5);
-const INIT_PRODUCER_ID: Api = (22, 4);
-const ADD_PARTITIONS_TO_TXN: Api = (24, 3);
-const END_TXN: Api = (26, 3);
+#[derive(Clone, Copy)]
+struct Api {
+    key: i16,
+    version: i16,
+}
 
-/// A key and a value.
-pub type Pair = (Option<String>, Option<String>);
+const PRODUCE: Api = Api { key: 0, version: 9 };
+const CREATE_TOPICS: Api = Api { key: 19, version: 7 };
+const DELETE_TOPICS: Api = Api { key: 20, version: 5 };
+const INIT_PRODUCER_ID: Api = Api { key: 22, version: 4 };
+const ADD_PARTITIONS_TO_TXN: Api = Api { key: 24, version: 3 };
+const END_TXN: Api = Api { key: 26, version: 3 };
+/// The headers of flexible versions.
+const REQUEST_HEADER_VERSION: i16 = 2;
+const RESPONSE_HEADER_VERSION: i16 = 1;
+
+pub struct KeyValue {
+    pub key: Option<String>,
+    pub value: Option<String>,
+}
 
 #[derive(Clone, Copy)]
-pub struct Client<'a> {
+pub struct KafkaClient<'a> {
     pub broker: &'a Broker,
     pub login: &'a Login,
 }
 
-fn checked(number: i16, message: Option<&Str>) -> Result<()> {
+/// Kafka's error code as one of ours. All that are worth another try become `UNAVAILABLE`.
+fn check_error_code(number: i16, message: Option<&Str>) -> Result<()> {
     use ErrorCode as E;
     let code = match ErrorCode(number) {
         E::NONE => return Ok(()),
@@ -66,15 +77,16 @@ fn checked(number: i16, message: Option<&Str>) -> Result<()> {
         E::NOT_ENOUGH_REPLICAS | E::NOT_ENOUGH_REPLICAS_AFTER_APPEND | E::KAFKA_STORAGE_ERROR => {
             code::UNAVAILABLE
         }
-        _ => "55000",
+        _ => code::WRONG_STATE,
     };
-    let said = message.map(|text| format!(": {text}")).unwrap_or_default();
-    Err(Error::new(code, format!("the broker answers {}{said}", ErrorCode(number).name())))
+
+    let detail = message.map(|text| format!(": {text}")).unwrap_or_default();
+    Err(Error::new(code, format!("the broker answers {}{detail}", ErrorCode(number).name())))
 }
 
-fn batch(mut batch: BatchBuilder, records: &[Pair]) -> Result<Bytes> {
+fn batch(mut batch: BatchBuilder, records: &[KeyValue]) -> Result<Bytes> {
     let timestamp = clock::now_ms();
-    for (key, value) in records {
+    for KeyValue { key, value } in records {
         batch.push(NewRecord {
             timestamp,
             key: key.as_deref().map(str::as_bytes),
@@ -85,15 +97,16 @@ fn batch(mut batch: BatchBuilder, records: &[Pair]) -> Result<Bytes> {
     batch.finish().map_err(Error::internal)
 }
 
-impl Client<'_> {
-    /// `to` says which broker must answer.
-    async fn once<A: Message>(
+impl KafkaClient<'_> {
+    /// `route` says which broker must answer.
+    async fn request_once<A: Message>(
         self,
-        (key, version): Api,
-        to: &[(&str, &str)],
+        Api { key, version }: Api,
+        route: &[(&str, &str)],
         request: &impl Message,
     ) -> Result<A> {
-        let (mut frame, mut gaps) = (BytesMut::new(), Vec::new());
+        let mut frame = BytesMut::new();
+        let mut gaps = Vec::new();
         let mut writer = Writer::new(&mut frame, &mut gaps);
         RequestHeader {
             request_api_key: key,
@@ -101,30 +114,31 @@ impl Client<'_> {
             correlation_id: 0,
             client_id: Some("lipno-sql".into()),
         }
-        .encode(&mut writer, 2);
+        .encode(&mut writer, REQUEST_HEADER_VERSION);
         request.encode(&mut writer, version);
-        let answer = self.broker.call(self.login, "/sql/v1/kafka", to, Some(frame.freeze())).await?;
+
+        let answer = self.broker.call(self.login, "/sql/v1/kafka", route, Some(frame.freeze())).await?;
         let mut reader = Reader::new(&answer);
-        ResponseHeader::decode(&mut reader, 1)
+        ResponseHeader::decode(&mut reader, RESPONSE_HEADER_VERSION)
             .and_then(|_| A::decode(&mut reader, version))
             .map_err(Error::internal)
     }
 
     /// Asks again while a leader or a coordinator is changing.
-    async fn until_done<A: Message, T>(
+    async fn request_with_retries<A: Message, T>(
         self,
         api: Api,
-        to: (&str, &str),
+        route: (&str, &str),
         request: impl Message,
         read: impl Fn(A) -> Result<T>,
     ) -> Result<T> {
-        let until = tokio::time::Instant::now() + PAUSE * PAUSES_MAX as u32;
+        let deadline = tokio::time::Instant::now() + PAUSE * PAUSES_MAX as u32;
         loop {
-            match self.once(api, &[to], &request).await.and_then(&read) {
-                Err(e) if e.code == code::UNAVAILABLE && tokio::time::Instant::now() < until => {
+            match self.request_once(api, &[route], &request).await.and_then(&read) {
+                Err(error) if error.code == code::UNAVAILABLE && tokio::time::Instant::now() < deadline => {
                     tokio::time::sleep(PAUSE).await
                 }
-                done => return done,
+                result => return result,
             }
         }
     }
@@ -143,13 +157,15 @@ impl Client<'_> {
             configs,
         }];
         let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
-        let made = self
-            .once::<CreateTopicsResponse>(CREATE_TOPICS, &[], &request)
+
+        let created = self
+            .request_once::<CreateTopicsResponse>(CREATE_TOPICS, &[], &request)
             .await?
             .topics
             .pop()
             .unwrap_or_default();
-        checked(made.error_code, made.error_message.as_ref()).map(|()| made.topic_id.to_string())
+        check_error_code(created.error_code, created.error_message.as_ref())
+            .map(|()| created.topic_id.to_string())
     }
 
     /// A topic that is gone already is no error.
@@ -159,12 +175,13 @@ impl Client<'_> {
             topic_names: vec![name.into()],
             timeout_ms: TIMEOUT_MS,
         };
-        let answer: DeleteTopicsResponse = self.once(DELETE_TOPICS, &[], &request).await?;
+        let answer: DeleteTopicsResponse = self.request_once(DELETE_TOPICS, &[], &request).await?;
+
         let mut failed = answer
             .responses
             .iter()
-            .filter(|one| ErrorCode(one.error_code) != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-        failed.try_for_each(|one| checked(one.error_code, one.error_message.as_ref()))
+            .filter(|topic| ErrorCode(topic.error_code) != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        failed.try_for_each(|topic| check_error_code(topic.error_code, topic.error_message.as_ref()))
     }
 
     /// Returns the first offset.
@@ -177,34 +194,53 @@ impl Client<'_> {
             timeout_ms: TIMEOUT_MS,
             topic_data,
         };
+
         let read = |answer: ProduceResponse| {
-            let only = answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
-            let only = only.ok_or_else(|| Error::internal("the broker's answer has no partition"))?;
-            checked(only.error_code, only.error_message.as_ref()).map(|()| only.base_offset)
+            let partition = answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
+            let partition =
+                partition.ok_or_else(|| Error::internal("the broker's answer has no partition"))?;
+            check_error_code(partition.error_code, partition.error_message.as_ref())
+                .map(|()| partition.base_offset)
         };
-        self.until_done(PRODUCE, ("topic", topic), request, read).await
+        self.request_with_retries(PRODUCE, ("topic", topic), request, read).await
     }
 
     /// Writes a record of `_lipno_sql` outside of a transaction, and returns its offset.
     pub async fn put(self, key: String, value: Option<String>) -> Result<i64> {
-        self.produce(None, TOPIC, batch(BatchBuilder::new(Codec::None), &[(Some(key), value)])?).await
+        self.produce(
+            None,
+            TOPIC,
+            batch(BatchBuilder::new(Codec::None), &[KeyValue { key: Some(key), value }])?,
+        )
+        .await
     }
+}
+
+#[derive(Clone, Copy)]
+struct Producer {
+    id: i64,
+    epoch: i16,
+}
+
+/// A topic that was added to a transaction.
+struct AddedTopic {
+    name: String,
+    next_sequence: i32,
 }
 
 /// One transaction of a scheduled table.
 pub struct Transaction<'a> {
-    client: Client<'a>,
+    client: KafkaClient<'a>,
     id: String,
-    producer: (i64, i16),
-    /// The topics that it has, each with its next sequence number.
-    topics: Vec<(String, i32)>,
+    producer: Producer,
+    topics: Vec<AddedTopic>,
 }
 
 impl<'a> Transaction<'a> {
     /// Returns once the table's earlier transaction has ended. Whoever has begun that one can write no more.
-    pub async fn begin(client: Client<'a>, name: &str, timeout_ms: u64) -> Result<Transaction<'a>> {
-        let (id, transaction_timeout_ms) =
-            (format!("lipno-sql-{name}"), timeout_ms.min(TRANSACTION_MS_MAX) as i32);
+    pub async fn begin(client: KafkaClient<'a>, name: &str, timeout_ms: u64) -> Result<Transaction<'a>> {
+        let id = format!("lipno-sql-{name}");
+        let transaction_timeout_ms = timeout_ms.min(TRANSACTION_MS_MAX) as i32;
         let request = InitProducerIdRequest {
             transactional_id: Some((&id).into()),
             transaction_timeout_ms,
@@ -212,19 +248,22 @@ impl<'a> Transaction<'a> {
             producer_epoch: -1,
             ..Default::default()
         };
+
         let read = |answer: InitProducerIdResponse| {
-            checked(answer.error_code, None).map(|()| (answer.producer_id, answer.producer_epoch))
+            check_error_code(answer.error_code, None)
+                .map(|()| Producer { id: answer.producer_id, epoch: answer.producer_epoch })
         };
-        let producer = client.until_done(INIT_PRODUCER_ID, ("transaction", &id), request, read).await?;
+        let producer =
+            client.request_with_retries(INIT_PRODUCER_ID, ("transaction", &id), request, read).await?;
         Ok(Transaction { client, id, producer, topics: Vec::new() })
     }
 
-    /// Returns the first offset.
-    pub async fn send(&mut self, topic: &str, records: &[Pair]) -> Result<i64> {
-        let (id, epoch) = self.producer;
-        if self.topics.last().is_none_or(|(last, _)| last != topic) {
+    /// Returns the first offset. All records for one topic must be sent before those for the next.
+    pub async fn send(&mut self, topic: &str, records: &[KeyValue]) -> Result<i64> {
+        let Producer { id, epoch } = self.producer;
+        if self.topics.last().is_none_or(|last| last.name != topic) {
             // Before the request, because it may have worked even if no answer comes.
-            self.topics.push((topic.into(), 0));
+            self.topics.push(AddedTopic { name: topic.into(), next_sequence: 0 });
             let request = AddPartitionsToTxnRequest {
                 transactions: Vec::new(),
                 v3_and_below_transactional_id: (&self.id).into(),
@@ -236,14 +275,19 @@ impl<'a> Transaction<'a> {
                 }],
             };
             let read = |answer: AddPartitionsToTxnResponse| {
-                let mut all =
+                let mut partitions =
                     answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
-                all.try_for_each(|one| checked(one.partition_error_code, None))
+                partitions.try_for_each(|partition| check_error_code(partition.partition_error_code, None))
             };
-            self.client.until_done(ADD_PARTITIONS_TO_TXN, ("transaction", &self.id), request, read).await?;
+            self.client
+                .request_with_retries(ADD_PARTITIONS_TO_TXN, ("transaction", &self.id), request, read)
+                .await?;
         }
-        let advance = |(_, next): &mut (String, i32)| {
-            std::mem::replace(next, protocol::records::batch::wrap_sequence(*next, records.len() as i32))
+
+        let advance = |added: &mut AddedTopic| {
+            let first = added.next_sequence;
+            added.next_sequence = protocol::records::batch::wrap_sequence(first, records.len() as i32);
+            first
         };
         let builder = BatchBuilder::new(Codec::None)
             .producer(id, epoch, self.topics.last_mut().map_or(0, advance))
@@ -251,27 +295,30 @@ impl<'a> Transaction<'a> {
         self.client.produce(Some(&self.id), topic, batch(builder, records)?).await
     }
 
+    /// Commits or aborts. The coordinator knows of no transaction until a topic was added.
     pub async fn end(&mut self, committed: bool) -> Result<()> {
         if std::mem::take(&mut self.topics).is_empty() {
             return Ok(());
         }
+
         let request = EndTxnRequest {
             transactional_id: (&self.id).into(),
-            producer_id: self.producer.0,
-            producer_epoch: self.producer.1,
+            producer_id: self.producer.id,
+            producer_epoch: self.producer.epoch,
             committed,
         };
         let ended = self
             .client
-            .until_done(END_TXN, ("transaction", &self.id), request, |answer: EndTxnResponse| {
-                checked(answer.error_code, None)
+            .request_with_retries(END_TXN, ("transaction", &self.id), request, |answer: EndTxnResponse| {
+                check_error_code(answer.error_code, None)
             })
             .await;
-        ended.map_err(|e| {
-            if e.code == code::UNAVAILABLE {
-                Error::new(code::UNKNOWN_OUTCOME, format!("the run may be committed or not: {e}"))
+
+        ended.map_err(|error| {
+            if error.code == code::UNAVAILABLE {
+                Error::new(code::UNKNOWN_OUTCOME, format!("the run may be committed or not: {error}"))
             } else {
-                e
+                error
             }
         })
     }

@@ -14,7 +14,7 @@ mod run;
 pub mod scheduler;
 
 pub use change::change;
-pub use machine::log::{Definition, State};
+pub use machine::log::{Definition, ViewsState};
 
 use crate::error::{Error, Result, code, fail};
 use crate::lake::broker::{Broker, Login};
@@ -31,16 +31,25 @@ const TOPIC: &str = "_lipno_sql";
 pub const HISTORY: &str = "_history";
 pub const RUN_AT: &str = "run_at";
 const PAUSE: Duration = Duration::from_millis(50);
-/// Of reading until a record shows.
+/// How often a wait for a record or for a leader pauses before it gives up.
 const PAUSES_MAX: usize = 600;
 
 pub struct Views {
     login: Arc<Login>,
     /// The name of this process in the records of runs.
     owner: String,
-    state: Mutex<Arc<State>>,
+    state: Mutex<Arc<ViewsState>>,
     /// By a view's name, held while it is changed or run.
     locks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+/// A column of a scheduled table.
+#[derive(Clone)]
+pub struct StoredColumn {
+    pub name: String,
+    /// Its name in the topic's records and table.
+    pub stored_name: String,
+    pub ty: Ty,
 }
 
 /// What somebody may do with a topic.
@@ -63,8 +72,8 @@ impl Rights {
             .await
     }
 
-    fn need(&self, operation: &str, topic: &str) -> Result<()> {
-        if !self.operations.iter().any(|own| own == operation) {
+    fn require(&self, operation: &str, topic: &str) -> Result<()> {
+        if !self.operations.iter().any(|granted| granted == operation) {
             fail!(
                 FORBIDDEN,
                 "permission denied: {} lacks {operation} on the topic {topic}",
@@ -76,7 +85,7 @@ impl Rights {
 }
 
 impl Definition {
-    pub fn is_by(&self, login: &Login) -> bool {
+    pub fn is_created_by(&self, login: &Login) -> bool {
         self.creator.principal == login.principal()
     }
 
@@ -84,10 +93,13 @@ impl Definition {
         self.shape.iter().map(|(name, ty)| (name.as_str(), Ty::named(ty).unwrap_or(Ty::Text)))
     }
 
-    /// Of a scheduled table: each column's name, its name in the topic, and its type.
-    pub fn stored(&self) -> Vec<(String, String, Ty)> {
+    /// Empty unless it is a scheduled table.
+    pub fn stored_columns(&self) -> Vec<StoredColumn> {
         let stored = self.schedule.iter().flat_map(|schedule| &schedule.stored);
-        self.columns().zip(stored).map(|((name, ty), stored)| (name.into(), stored.clone(), ty)).collect()
+        self.columns()
+            .zip(stored)
+            .map(|((name, ty), stored)| StoredColumn { name: name.into(), stored_name: stored.clone(), ty })
+            .collect()
     }
 }
 
@@ -96,28 +108,31 @@ impl Views {
         Views { login, owner, state: Mutex::default(), locks: Mutex::default() }
     }
 
-    pub async fn read(&self, broker: &Broker) -> Result<Arc<State>> {
+    /// The state at the topic's end. Only what is new since the last call is fetched.
+    pub async fn read(&self, broker: &Broker) -> Result<Arc<ViewsState>> {
         let mut state = self.state.lock().clone();
         let mut from = Some(state.cursor());
         while let Some(offset) = from {
             let page: Page = broker
                 .get(&self.login, "/sql/v1/definitions", &[("offset", &offset.to_string())])
                 .await
-                .map_err(|e| match e.code {
+                .map_err(|error| match error.code {
                     code::FORBIDDEN | code::NO_LOGIN => Error::new(
                         code::FORBIDDEN,
                         format!("this process has no login that may read the topic {TOPIC}"),
                     ),
-                    _ => Error::new(e.code, format!("the topic {TOPIC} cannot be read: {e}")),
+                    _ => Error::new(error.code, format!("the topic {TOPIC} cannot be read: {error}")),
                 })?;
             if page.topic_id == state.topic_id && page.end <= offset {
                 break;
             }
             from = Arc::make_mut(&mut state).apply(offset, page);
         }
-        let mut kept = self.state.lock();
-        if state.topic_id != kept.topic_id || state.next >= kept.next {
-            *kept = state.clone();
+
+        // Another statement may have read further meanwhile.
+        let mut shared = self.state.lock();
+        if state.topic_id != shared.topic_id || state.next >= shared.next {
+            *shared = state.clone();
         }
         Ok(state)
     }
@@ -127,26 +142,27 @@ impl Views {
         &self,
         broker: &Broker,
         offset: i64,
-        is_enough: impl Fn(&State) -> bool,
-    ) -> Result<Arc<State>> {
-        let mut why = Error::new(
+        is_enough: impl Fn(&ViewsState) -> bool,
+    ) -> Result<Arc<ViewsState>> {
+        let mut last_error = Error::new(
             code::UNAVAILABLE,
             format!("the topic {TOPIC} has a run that is not decided, or cannot be read"),
         );
+
         for _ in 0..PAUSES_MAX {
             match self.read(broker).await {
                 Ok(state) if state.next > offset && is_enough(&state) => return Ok(state),
-                Err(e) if e.code != code::UNAVAILABLE => return Err(e),
-                other => why = other.err().unwrap_or(why),
+                Err(error) if error.code != code::UNAVAILABLE => return Err(error),
+                other => last_error = other.err().unwrap_or(last_error),
             }
             tokio::time::sleep(PAUSE).await;
         }
-        Err(why)
+        Err(last_error)
     }
 
     fn lock_of(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut all = self.locks.lock();
-        all.retain(|_, lock| Arc::strong_count(lock) > 1);
-        all.entry(name.into()).or_default().clone()
+        let mut locks = self.locks.lock();
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        locks.entry(name.into()).or_default().clone()
     }
 }

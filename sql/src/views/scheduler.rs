@@ -4,43 +4,63 @@ use super::kafka::FENCED;
 use super::machine::schedule::due_ms;
 use crate::clock;
 use crate::engine::Engine;
+use crate::error::Result;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OwnedMutexGuard;
 use tokio::task::JoinSet;
 
 /// The longest that a change by another process stays unseen.
-const LOOK_MS: i64 = 2_000;
+const POLL_MS: i64 = 2_000;
 /// After a failure that may not have been written down.
 const PAUSE: Duration = Duration::from_secs(1);
 
+struct EndedRun {
+    name: String,
+    result: Result<()>,
+    /// Keeps the table from running again until the scheduler has seen the result.
+    _lock: OwnedMutexGuard<()>,
+}
+
 /// Runs until it is dropped. `report` gets the names of the tables whose last run has failed, whenever these change.
 pub async fn serve(engine: Arc<Engine>, report: impl Fn(Vec<String>)) {
-    let (views, mut runs, mut told) = (&engine.views, JoinSet::new(), Vec::new());
+    let views = &engine.views;
+    let mut runs = JoinSet::new();
+    let mut reported = Vec::new();
     // Half of the turns stay for people.
     let runs_max = usize::from(engine.bounds.queries / 2).max(1);
     // The tables whose failure the topic may lack, because it could not be written.
     let mut failures = BTreeSet::<String>::new();
+
     loop {
-        let (state, now_ms) = (views.read(&engine.lake.broker).await.unwrap_or_default(), clock::now_ms());
-        let mut all = Vec::from_iter(
+        let state = views.read(&engine.lake.broker).await.unwrap_or_default();
+        let now_ms = clock::now_ms();
+        let mut by_due_time = Vec::from_iter(
             state.definitions.keys().filter_map(|name| Some((due_ms(&state, name, &views.owner)?, name))),
         );
-        all.sort_unstable();
-        for (_, name) in all.iter().filter(|(due_ms, _)| *due_ms <= now_ms) {
+        by_due_time.sort_unstable();
+
+        // The table that has been due for longest comes first.
+        for (_, name) in by_due_time.iter().filter(|(due_ms, _)| *due_ms <= now_ms) {
             let Some(lock) = views.lock_of(name).try_lock_owned().ok().filter(|_| runs.len() < runs_max)
             else {
                 continue;
             };
-            let (engine, name, state) = (engine.clone(), name.to_string(), state.clone());
+            let engine = engine.clone();
+            let name = name.to_string();
+            let state = state.clone();
             runs.spawn(async move {
-                let done = super::run::run(&engine, &name, state, false).await;
-                tokio::time::sleep(if done.is_ok() { Duration::ZERO } else { PAUSE }).await;
-                (name, done, lock)
+                let result = super::run::run(&engine, &name, state, false).await;
+                tokio::time::sleep(if result.is_ok() { Duration::ZERO } else { PAUSE }).await;
+                EndedRun { name, result, _lock: lock }
             });
         }
+
         failures.retain(|name| {
-            all.iter().any(|(due_ms, own)| *own == name && (*due_ms <= now_ms || state.error(name).is_some()))
+            by_due_time.iter().any(|(due_ms, scheduled)| {
+                *scheduled == name && (*due_ms <= now_ms || state.error(name).is_some())
+            })
         });
         let failing = Vec::from_iter(
             state
@@ -49,24 +69,32 @@ pub async fn serve(engine: Arc<Engine>, report: impl Fn(Vec<String>)) {
                 .filter(|name| state.error(name).is_some() || failures.contains(*name))
                 .cloned(),
         );
-        if failing != told {
-            told.clone_from(&failing);
+        if failing != reported {
+            reported.clone_from(&failing);
             report(failing);
         }
-        let wait_ms =
-            all.iter().map(|(due_ms, _)| due_ms - now_ms).filter(|ms| *ms > 0).fold(LOOK_MS, i64::min);
+
+        let wait_ms = by_due_time
+            .iter()
+            .map(|(due_ms, _)| due_ms - now_ms)
+            .filter(|ms| *ms > 0)
+            .fold(POLL_MS, i64::min);
         let ended = tokio::select! {
             Some(ended) = runs.join_next() => ended.ok(),
             () = tokio::time::sleep(Duration::from_millis(wait_ms as u64)) => None,
         };
         match ended {
-            Some((name, Err(e), _)) if e.code != FENCED => {
+            Some(EndedRun { name, result: Err(error), .. }) if error.code != FENCED => {
                 // Without the message, which may quote a user's values. lipno_schedules has it.
-                failures.insert(name.clone()).then(|| {
-                    tracing::warn!("a run of the scheduled table {name} has failed with the code {}", e.code)
-                });
+                let is_first_failure = failures.insert(name.clone());
+                if is_first_failure {
+                    tracing::warn!(
+                        "a run of the scheduled table {name} has failed with the code {}",
+                        error.code
+                    );
+                }
             }
-            Some((name, ..)) => drop(failures.remove(&name)),
+            Some(EndedRun { name, .. }) => drop(failures.remove(&name)),
             None => {}
         }
     }

@@ -4,6 +4,7 @@
 //! - A length is checked before anything is kept for it, and a field is read only if its bytes are there.
 //! - Reading and writing can be interrupted at any point without losing a byte.
 
+use super::tags::{backend, error_field};
 use crate::error::{Error, Result, code, fail};
 use crate::limits::STATEMENT_BYTES_MAX;
 use crate::session::portal::{CHANGED, CHANGED_ROUTINE};
@@ -15,6 +16,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, Wr
 /// Room for a statement of the largest size with its name and the types of its parameters.
 pub const MESSAGE_BYTES_MAX: usize = STATEMENT_BYTES_MAX + (512 << 10);
 const READ_BYTES: usize = 16 << 10;
+/// A message begins with a byte for its kind, and then a length that counts itself.
+const LENGTH_BYTES: usize = 4;
+pub const HEADER_BYTES: usize = 1 + LENGTH_BYTES;
 
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
@@ -23,45 +27,45 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 pub const GONE: &str = "08006";
 
 impl From<io::Error> for Error {
-    fn from(e: io::Error) -> Error {
-        Error::new(GONE, e)
+    fn from(error: io::Error) -> Error {
+        Error::new(GONE, error)
     }
 }
 
 /// The fields of one message.
-pub struct Fields(pub Bytes);
+pub struct MessageFields(pub Bytes);
 
-fn short() -> Error {
+fn truncated() -> Error {
     Error::new(code::PROTOCOL, "a message is shorter than its content")
 }
 
-impl Fields {
+impl MessageFields {
     pub fn bytes(&mut self, count: usize) -> Result<Bytes> {
-        if count <= self.0.len() { Ok(self.0.split_to(count)) } else { Err(short()) }
+        if count <= self.0.len() { Ok(self.0.split_to(count)) } else { Err(truncated()) }
     }
 
     pub fn byte(&mut self) -> Result<u8> {
-        self.0.try_get_u8().map_err(|_| short())
+        self.0.try_get_u8().map_err(|_| truncated())
     }
 
     pub fn short(&mut self) -> Result<u16> {
-        self.0.try_get_u16().map_err(|_| short())
+        self.0.try_get_u16().map_err(|_| truncated())
     }
 
     pub fn int(&mut self) -> Result<i32> {
-        self.0.try_get_i32().map_err(|_| short())
+        self.0.try_get_i32().map_err(|_| truncated())
     }
 
     pub fn text(&mut self) -> Result<String> {
-        let text = self.bytes(self.0.iter().position(|byte| *byte == 0).ok_or_else(short)?)?;
+        let text = self.bytes(self.0.iter().position(|byte| *byte == 0).ok_or_else(truncated)?)?;
         self.byte()?;
         String::from_utf8(text.into())
             .map_err(|_| Error::new(code::BAD_ENCODING, "invalid byte sequence for encoding \"UTF8\""))
     }
 
     /// A count, and so many items.
-    pub fn list<T>(&mut self, one: impl Fn(&mut Fields) -> Result<T>) -> Result<Vec<T>> {
-        (0..self.short()?).map(|_| one(self)).collect()
+    pub fn list<T>(&mut self, read_item: impl Fn(&mut MessageFields) -> Result<T>) -> Result<Vec<T>> {
+        (0..self.short()?).map(|_| read_item(self)).collect()
     }
 }
 
@@ -83,13 +87,16 @@ impl Input {
     }
 
     /// A message's kind, and its fields unless it has more than `bytes_max`.
-    pub async fn next(&mut self, bytes_max: usize) -> Result<(u8, Option<Fields>)> {
+    pub async fn next(&mut self, bytes_max: usize) -> Result<(u8, Option<MessageFields>)> {
         loop {
             let skipped = self.skipping.min(self.buffer.len());
             self.buffer.advance(skipped);
             self.skipping -= skipped;
-            if let Some(&[kind, a, b, c, d]) = self.buffer.first_chunk().filter(|_| self.skipping == 0) {
-                let length = match i32::from_be_bytes([a, b, c, d]) {
+
+            if let Some(&[kind, ref length @ ..]) =
+                self.buffer.first_chunk::<HEADER_BYTES>().filter(|_| self.skipping == 0)
+            {
+                let length = match i32::from_be_bytes(*length) {
                     length @ 4..=0x3fff_ffff => length as usize + 1,
                     length => fail!(PROTOCOL, "a message cannot have {length} bytes"),
                 };
@@ -98,9 +105,13 @@ impl Input {
                     return Ok((kind, None));
                 }
                 if self.buffer.len() >= length {
-                    return Ok((kind, Some(Fields(self.buffer.split_to(length).freeze().slice(5..)))));
+                    return Ok((
+                        kind,
+                        Some(MessageFields(self.buffer.split_to(length).freeze().slice(HEADER_BYTES..))),
+                    ));
                 }
             }
+
             self.fill().await?;
         }
     }
@@ -112,10 +123,12 @@ impl Input {
     /// Returns when the client has hung up. What it sends meanwhile is kept.
     pub async fn hung_up(&mut self) -> Error {
         while self.buffer.len() < MESSAGE_BYTES_MAX {
-            if let Err(e) = self.fill().await {
-                return e;
+            if let Err(error) = self.fill().await {
+                return error;
             }
         }
+
+        // The buffer is full, so a hang-up shows only when messages are read again.
         std::future::pending().await
     }
 }
@@ -136,7 +149,7 @@ pub fn split(stream: Box<dyn Stream>) -> (Input, Output) {
 
 pub fn message(out: &mut Vec<u8>, kind: u8, write: impl FnOnce(&mut Vec<u8>)) {
     out.push(kind);
-    with_length(out, 4, write);
+    with_length(out, LENGTH_BYTES, write);
 }
 
 /// A zero inside the text would end it early, and is left out.
@@ -150,24 +163,31 @@ impl Output {
     }
 
     /// A message without fields.
-    pub fn say(&mut self, kind: u8) {
+    pub fn send_empty(&mut self, kind: u8) {
         self.send(kind, |_| ());
     }
 
-    pub fn done(&mut self, tag: &str) {
-        self.send(b'C', |out| put_text(out, tag));
+    pub fn send_complete(&mut self, tag: &str) {
+        self.send(backend::COMMAND_COMPLETE, |out| put_text(out, tag));
     }
 
     /// `severity` is `ERROR` or `FATAL`, and `sql` the text that the error's place is in.
-    pub fn error(&mut self, severity: &str, e: &Error, sql: &str) {
-        let (position, routine) =
-            (e.position(sql).map(|n| n.to_string()), (e.message == CHANGED).then_some(CHANGED_ROUTINE));
-        let own = [(b'S', severity), (b'V', severity), (b'C', e.code), (b'M', &e.message)];
-        let more = [(b'H', e.hint.as_deref()), (b'P', position.as_deref()), (b'R', routine)];
-        self.send(b'E', |out| {
-            for (kind, text) in
-                own.into_iter().chain(more.into_iter().filter_map(|(kind, text)| Some((kind, text?))))
-            {
+    pub fn error(&mut self, severity: &str, error: &Error, sql: &str) {
+        let position = error.position(sql).map(|position| position.to_string());
+        let routine = (error.message == CHANGED).then_some(CHANGED_ROUTINE);
+        let fields = [
+            (error_field::SEVERITY, Some(severity)),
+            (error_field::SEVERITY_IN_ENGLISH, Some(severity)),
+            (error_field::CODE, Some(error.code)),
+            (error_field::MESSAGE, Some(error.message.as_str())),
+            (error_field::HINT, error.hint.as_deref()),
+            (error_field::POSITION, position.as_deref()),
+            (error_field::ROUTINE, routine),
+        ];
+
+        self.send(backend::ERROR_RESPONSE, |out| {
+            for (kind, text) in fields {
+                let Some(text) = text else { continue };
                 out.push(kind);
                 put_text(out, text);
             }
@@ -175,12 +195,16 @@ impl Output {
         });
     }
 
+    /// Keeps its progress in `sent`, so that it can be interrupted and called again.
     pub async fn flush(&mut self) -> Result<()> {
         while let Some(rest) = self.buffer.get(self.sent..).filter(|rest| !rest.is_empty()) {
-            self.sent += Some(self.stream.write(rest).await?)
-                .filter(|count| *count > 0)
-                .ok_or(io::Error::from(io::ErrorKind::WriteZero))?;
+            let written = self.stream.write(rest).await?;
+            if written == 0 {
+                return Err(io::Error::from(io::ErrorKind::WriteZero).into());
+            }
+            self.sent += written;
         }
+
         self.sent = 0;
         self.buffer.clear();
         self.buffer.shrink_to(READ_BYTES);

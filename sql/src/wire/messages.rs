@@ -1,11 +1,13 @@
 //! Answers the messages of a client that has logged in: simple queries, and the steps of the extended protocol.
 
-use super::frames::{Fields, GONE, Input, MESSAGE_BYTES_MAX, Output, put_text};
-use super::rows::{self, Form, is_binary};
+use super::frames::{GONE, Input, MESSAGE_BYTES_MAX, MessageFields, Output, put_text};
+use super::rows::{self, RowFormat, is_binary};
+use super::tags::{STATEMENT_TARGET, backend, frontend};
 use crate::error::{Error, Result, code, fail};
 use crate::limits::STATEMENT_BYTES_MAX;
-use crate::plan::Typed;
-use crate::session::portal::{Outcome, Portal, Statement};
+use crate::plan::TypedExpr;
+use crate::session::portal::{CommandOutcome, Portal, Statement};
+use crate::session::settings::Setting;
 use crate::session::{Session, registry};
 use crate::syntax::{self, Command};
 use crate::values::text::Clock;
@@ -21,104 +23,136 @@ struct Conversation {
     sql: Arc<str>,
     /// After an error in the extended protocol, all is skipped until Sync.
     is_skipping: bool,
-    reported: Vec<(String, String)>,
+    /// The settings as the client was last told them.
+    reported: Vec<Setting>,
 }
 
-fn parameter(given: Option<Bytes>, is_binary: bool, ty: Ty, clock: Clock) -> Result<Typed> {
-    let Some(bytes) = given else { return Ok(Typed::null(ty)) };
+/// A value of Bind as a constant.
+fn parameter(given: Option<Bytes>, is_binary: bool, ty: Ty, clock: Clock) -> Result<TypedExpr> {
+    let Some(bytes) = given else { return Ok(TypedExpr::null(ty)) };
     let value = match (is_binary, str::from_utf8(&bytes)) {
         (true, _) => binary::read(&bytes, ty).ok_or_else(|| {
             Error::new(code::BAD_BINARY, format!("incorrect binary data format for type {ty}"))
         })?,
-        (false, Ok(written)) if matches!(ty, Ty::Reg(_)) => return Ok(Typed::text(written, Ty::Unknown)),
+        // Only the planner can look up the name of a catalog's object.
+        (false, Ok(written)) if matches!(ty, Ty::Reg(_)) => return Ok(TypedExpr::text(written, Ty::Unknown)),
         (false, Ok(written)) => text::parse(written, ty, clock)?,
         _ => fail!(BAD_ENCODING, "invalid byte sequence for encoding \"UTF8\""),
     };
-    Typed::of(&value, ty)
+    TypedExpr::of(&value, ty)
 }
 
 impl Conversation {
+    /// Ends an exchange: reports the settings that have changed, and sends ReadyForQuery.
     fn ready(&mut self) {
-        self.session.settle();
-        let now = self.session.settings.lock().reported();
-        for (name, value) in now.iter().filter(|pair| !self.reported.contains(pair)) {
-            self.out.send(b'S', |out| [name, value].iter().for_each(|text| put_text(out, text)));
+        self.session.end_implicit_transaction();
+        let settings = self.session.settings.lock().reported();
+        for Setting { name, value } in settings.iter().filter(|setting| !self.reported.contains(setting)) {
+            self.out.send(backend::PARAMETER_STATUS, |out| {
+                [name, value].iter().for_each(|text| put_text(out, text))
+            });
         }
-        (self.reported, self.is_skipping) = (now, false);
+
+        self.reported = settings;
+        self.is_skipping = false;
         let status = self.session.status();
-        self.out.send(b'Z', |out| out.push(status));
+        self.out.send(backend::READY_FOR_QUERY, |out| out.push(status as u8));
     }
 
-    async fn finish(&mut self, outcome: &mut Outcome, binary: Vec<bool>, most: usize) -> Result<()> {
+    async fn send_outcome(
+        &mut self,
+        outcome: &mut CommandOutcome,
+        binary: Vec<bool>,
+        rows_max: usize,
+    ) -> Result<()> {
         match outcome {
-            Outcome::Done(tag) => self.out.done(tag),
-            Outcome::Rows(cursor) => {
-                rows::send(&self.session, &mut self.out, cursor, Form::Rows(binary), most).await?
+            CommandOutcome::Done(tag) => self.out.send_complete(tag),
+            CommandOutcome::Rows(cursor) => {
+                rows::send(&self.session, &mut self.out, cursor, RowFormat::Rows(binary), rows_max).await?
             }
-            Outcome::Copy(cursor, copy) => {
-                rows::send(&self.session, &mut self.out, cursor, Form::Copy(copy.clone()), usize::MAX).await?
+            CommandOutcome::Copy(cursor, copy) => {
+                rows::send(&self.session, &mut self.out, cursor, RowFormat::Copy(copy.clone()), usize::MAX)
+                    .await?
             }
         }
         Ok(())
     }
 
-    async fn simple(&mut self, command: &Command) -> Result<()> {
+    async fn run_simple(&mut self, command: &Command) -> Result<()> {
         let mut outcome = self.session.execute(command, &self.sql.clone(), Vec::new()).await?;
-        let binary = vec![matches!(&outcome, Outcome::Rows(cursor) if cursor.is_binary)];
-        if let Outcome::Rows(cursor) = &outcome {
+        let binary = vec![matches!(&outcome, CommandOutcome::Rows(cursor) if cursor.is_binary)];
+        if let CommandOutcome::Rows(cursor) = &outcome {
             rows::describe(&mut self.out, &cursor.columns, &binary);
         }
-        self.finish(&mut outcome, binary, usize::MAX).await
+        self.send_outcome(&mut outcome, binary, usize::MAX).await
     }
 
-    async fn query(&mut self, mut fields: Fields) -> Result<()> {
+    /// A simple query, which may have several statements. Each gets the whole timeout.
+    async fn query(&mut self, mut fields: MessageFields) -> Result<()> {
         self.sql = fields.text()?.into();
         self.session.portals.remove("");
-        let (entry, sql) = (self.session.entry.clone(), self.sql.clone());
-        let commands = entry.guard(&sql, self.session.timeout(), self.session.parse(&sql)).await?;
+
+        let entry = self.session.entry.clone();
+        let sql = self.sql.clone();
+        let commands =
+            entry.run_interruptible(&sql, self.session.timeout(), self.session.parse(&sql)).await?;
         if commands.is_empty() {
-            self.out.say(b'I');
+            self.out.send_empty(backend::EMPTY_QUERY_RESPONSE);
         }
+
         for command in &commands {
-            entry.guard(&sql, self.session.timeout(), self.simple(command)).await?;
+            entry.run_interruptible(&sql, self.session.timeout(), self.run_simple(command)).await?;
             if self.out.buffer.len() > MESSAGE_BYTES_MAX {
-                entry.guard(&sql, self.session.timeout(), self.out.flush()).await?;
+                entry.run_interruptible(&sql, self.session.timeout(), self.out.flush()).await?;
             }
         }
         Ok(())
     }
 
-    async fn parse(&mut self, mut fields: Fields) -> Result<()> {
+    async fn parse(&mut self, mut fields: MessageFields) -> Result<()> {
         let name = fields.text()?;
         self.sql = fields.text()?.into();
         // A type that is not known here is taken from where the parameter stands.
         let types = fields.list(|fields| Ok(Ty::of_oid(fields.int()? as u32).unwrap_or(Ty::Unknown)))?;
-        let (mut commands, sql) = (self.session.parse(&self.sql).await?, self.sql.clone());
+
+        let mut commands = self.session.parse(&self.sql).await?;
+        let sql = self.sql.clone();
         if commands.len() > 1 {
             fail!(SYNTAX, "cannot insert multiple commands into a prepared statement");
         }
         commands.iter().try_for_each(|command| self.session.check_transaction(command))?;
-        let has_own = matches!(commands.first(), Some(Command::Prepare { .. })) || !sql.contains('$');
-        let count =
-            if has_own { 0 } else { self.session.engine.think(move || Ok(syntax::parameters(&sql))).await? };
+
+        // The `$n` in a PREPARE belong to the statement that it makes.
+        let takes_none = matches!(commands.first(), Some(Command::Prepare { .. })) || !sql.contains('$');
+        let count = if takes_none {
+            0
+        } else {
+            self.session.engine.run_blocking(move || Ok(syntax::parameters(&sql))).await?
+        };
         self.session.add_statement(name, Statement::new(self.sql.clone(), commands.pop(), types, count))?;
-        self.out.say(b'1');
+        self.out.send_empty(backend::PARSE_COMPLETE);
         Ok(())
     }
 
-    async fn bind(&mut self, mut fields: Fields) -> Result<()> {
-        let (name, statement) = (fields.text()?, self.session.statement(&fields.text()?)?);
+    /// Makes a portal of a prepared statement and values for its parameters.
+    async fn bind(&mut self, mut fields: MessageFields) -> Result<()> {
+        let name = fields.text()?;
+        let statement = self.session.statement(&fields.text()?)?;
         self.sql = statement.sql.clone();
-        let format = |fields: &mut Fields| {
+
+        let format = |fields: &mut MessageFields| {
             fields.short().and_then(|code| {
                 if code < 2 { Ok(code == 1) } else { fail!(BAD_ARGUMENT, "unsupported format code: {code}") }
             })
         };
         let formats = fields.list(format)?;
+
+        // A negative length stands for null.
         let given = fields.list(|fields| {
             usize::try_from(fields.int()?).ok().map(|length| fields.bytes(length)).transpose()
         })?;
-        let (binary, types) = (fields.list(format)?, statement.parameters.lock().clone());
+        let binary = fields.list(format)?;
+        let types = statement.parameters.lock().clone();
         if given.len() != types.len() || (formats.len() > 1 && formats.len() != given.len()) {
             fail!(
                 PROTOCOL,
@@ -127,43 +161,51 @@ impl Conversation {
                 types.len()
             );
         }
+
+        // A binary value cannot be read without its type, which only planning finds.
         if types
             .iter()
             .zip(&given)
             .enumerate()
-            .any(|(n, (ty, value))| *ty == Ty::Unknown && value.is_some() && is_binary(&formats, n))
+            .any(|(index, (ty, value))| *ty == Ty::Unknown && value.is_some() && is_binary(&formats, index))
         {
             self.session.describe(&statement).await?;
         }
-        let (types, clock) = (statement.parameters.lock().clone(), self.session.clock());
-        let all = given
+
+        let types = statement.parameters.lock().clone();
+        let clock = self.session.clock();
+        let decoded = given
             .into_iter()
             .zip(types)
             .enumerate()
-            .map(move |(n, (value, ty))| parameter(value, is_binary(&formats, n), ty, clock));
-        let parameters = if all.len() == 0 {
+            .map(move |(index, (value, ty))| parameter(value, is_binary(&formats, index), ty, clock));
+        let parameters = if decoded.len() == 0 {
             Vec::new()
         } else {
-            self.session.engine.spawn(async { all.collect::<Result<_>>() }).await??
+            self.session.engine.spawn(async { decoded.collect::<Result<_>>() }).await??
         };
+
         self.session
             .add_portal(name, Portal { statement, parameters, binary, outcome: None, is_held: false })?;
-        self.out.say(b'2');
+        self.out.send_empty(backend::BIND_COMPLETE);
         Ok(())
     }
 
     /// Begins a portal if that has not happened.
-    async fn begun(&mut self, name: &str) -> Result<Option<Outcome>> {
+    async fn begin_portal(&mut self, name: &str) -> Result<Option<CommandOutcome>> {
         let portal = self.session.portal(name)?;
-        let (statement, outcome, parameters) =
-            (portal.statement.clone(), portal.outcome.clone(), portal.parameters.clone());
+        let statement = portal.statement.clone();
+        let outcome = portal.outcome.clone();
+        let parameters = portal.parameters.clone();
         self.sql = statement.sql.clone();
+
         let Some(command) = &statement.command else { return Ok(None) };
         self.session.check_transaction(command)?;
         let outcome = match outcome {
             Some(outcome) => outcome,
             None => self.session.execute(command, &statement.sql, parameters).await?,
         };
+
         // The command may have closed its own portal.
         if let Ok(portal) = self.session.portal(name) {
             portal.outcome = Some(outcome.clone());
@@ -171,21 +213,24 @@ impl Conversation {
         Ok(Some(outcome))
     }
 
-    async fn describe(&mut self, mut fields: Fields) -> Result<()> {
-        let (kind, name) = (fields.byte()?, fields.text()?);
-        let (statement, columns, binary) = if kind == b'S' {
+    async fn describe(&mut self, mut fields: MessageFields) -> Result<()> {
+        let kind = fields.byte()?;
+        let name = fields.text()?;
+        let (statement, columns, binary) = if kind == STATEMENT_TARGET {
             let statement = self.session.statement(&name)?;
             self.sql = statement.sql.clone();
-            let (columns, types) =
-                (self.session.describe(&statement).await?, statement.parameters.lock().clone());
-            self.out.send(b't', |out| {
+            let columns = self.session.describe(&statement).await?;
+            let types = statement.parameters.lock().clone();
+            self.out.send(backend::PARAMETER_DESCRIPTION, |out| {
                 out.put_u16(types.len() as u16);
                 types.iter().for_each(|ty| out.put_u32(ty.oid()));
             });
             (statement, columns, Vec::new())
         } else {
-            let (statement, binary) =
-                self.session.portal(&name).map(|portal| (portal.statement.clone(), portal.binary.clone()))?;
+            // A portal's columns are known only once it is begun.
+            let portal = self.session.portal(&name)?;
+            let statement = portal.statement.clone();
+            let binary = portal.binary.clone();
             let has_rows = matches!(
                 statement.command,
                 Some(
@@ -196,35 +241,37 @@ impl Conversation {
                         | Command::Fetch { is_move: false, .. }
                 )
             );
-            let outcome = if has_rows { self.begun(&name).await? } else { None };
-            (
-                statement,
-                if let Some(Outcome::Rows(cursor)) = outcome { Some(cursor.columns) } else { None },
-                binary,
-            )
+            let outcome = if has_rows { self.begin_portal(&name).await? } else { None };
+            let columns =
+                if let Some(CommandOutcome::Rows(cursor)) = outcome { Some(cursor.columns) } else { None };
+            (statement, columns, binary)
         };
+
         match columns {
             Some(columns) => {
                 // A client that binds binary results has chosen them by the columns that it knew.
                 if binary.len() > 1 {
                     statement.check(&columns)?;
                 }
-                statement.tell(&columns);
+                statement.remember_columns(&columns);
                 rows::describe(&mut self.out, &columns, &binary);
             }
-            None => self.out.say(b'n'),
+            None => self.out.send_empty(backend::NO_DATA),
         }
         Ok(())
     }
 
-    async fn execute(&mut self, name: &str, most: i32) -> Result<()> {
-        let (statement, binary) =
-            self.session.portal(name).map(|portal| (portal.statement.clone(), portal.binary.clone()))?;
-        let Some(mut outcome) = self.begun(name).await? else {
-            self.out.say(b'I');
+    /// Sends a portal's next rows: all of them, unless `rows_max` is above zero.
+    async fn execute(&mut self, name: &str, rows_max: i32) -> Result<()> {
+        let portal = self.session.portal(name)?;
+        let statement = portal.statement.clone();
+        let binary = portal.binary.clone();
+        let Some(mut outcome) = self.begin_portal(name).await? else {
+            self.out.send_empty(backend::EMPTY_QUERY_RESPONSE);
             return Ok(());
         };
-        if let Outcome::Rows(cursor) = &outcome {
+
+        if let CommandOutcome::Rows(cursor) = &outcome {
             statement.check(&cursor.columns)?;
             if binary.len() > 1 && binary.len() != cursor.columns.len() {
                 fail!(
@@ -235,48 +282,67 @@ impl Conversation {
                 );
             }
         }
-        self.finish(&mut outcome, binary, if most > 0 { most as usize } else { usize::MAX }).await?;
+
+        self.send_outcome(&mut outcome, binary, if rows_max > 0 { rows_max as usize } else { usize::MAX })
+            .await?;
         if let Ok(portal) = self.session.portal(name) {
             portal.outcome = Some(outcome);
         }
         Ok(())
     }
 
-    async fn step(&mut self, kind: u8, mut fields: Fields) -> Result<()> {
-        let (entry, timeout, mut sql) =
-            (self.session.entry.clone(), self.session.timeout(), self.sql.clone());
+    async fn dispatch(&mut self, kind: u8, mut fields: MessageFields) -> Result<()> {
+        let entry = self.session.entry.clone();
+        let timeout = self.session.timeout();
+        let mut sql = self.sql.clone();
+
         match kind {
-            b'Q' => self.query(fields).await,
-            b'P' => entry.guard(&sql, timeout, self.parse(fields)).await,
-            b'B' => entry.guard(&sql, timeout, self.bind(fields)).await,
-            b'D' => entry.guard(&sql, timeout, self.describe(fields)).await,
-            b'E' => {
-                let (name, most) = (fields.text()?, fields.int()?);
+            frontend::QUERY => self.query(fields).await,
+            frontend::PARSE => entry.run_interruptible(&sql, timeout, self.parse(fields)).await,
+            frontend::BIND => entry.run_interruptible(&sql, timeout, self.bind(fields)).await,
+            frontend::DESCRIBE => entry.run_interruptible(&sql, timeout, self.describe(fields)).await,
+            frontend::EXECUTE => {
+                let name = fields.text()?;
+                let rows_max = fields.int()?;
                 sql = self.session.portal(&name)?.statement.sql.clone();
-                entry.guard(&sql, timeout, self.execute(&name, most)).await
+                entry.run_interruptible(&sql, timeout, self.execute(&name, rows_max)).await
             }
-            b'C' => {
-                let (kind, name) = (fields.byte()?, fields.text()?);
-                if kind == b'S' {
+            frontend::CLOSE => {
+                let kind = fields.byte()?;
+                let name = fields.text()?;
+                if kind == STATEMENT_TARGET {
                     drop(self.session.statements.remove(&name))
                 } else {
                     drop(self.session.portals.remove(&name))
                 }
-                self.out.say(b'3');
+                self.out.send_empty(backend::CLOSE_COMPLETE);
                 Ok(())
             }
             _ => Err(Error::unsupported("a FunctionCall message")),
         }
     }
 
-    /// An error ends the connection.
-    async fn answer(&mut self, kind: u8, fields: Option<Fields>) -> Result<()> {
-        let done = match (kind, fields) {
-            (b'S', _) => Ok(()),
-            (b'H' | b'd' | b'c' | b'f', _) => return Ok(()),
-            (b'Q' | b'P' | b'B' | b'D' | b'E' | b'C' | b'F', _) if self.is_skipping => return Ok(()),
-            (b'Q' | b'P' | b'B' | b'D' | b'E' | b'C' | b'F', fields) => match fields {
-                Some(fields) => self.step(kind, fields).await,
+    /// Answers one message, which has no `fields` if it is too large. Fails only if the connection must end.
+    async fn answer(&mut self, kind: u8, fields: Option<MessageFields>) -> Result<()> {
+        let is_request = matches!(
+            kind,
+            frontend::QUERY
+                | frontend::PARSE
+                | frontend::BIND
+                | frontend::DESCRIBE
+                | frontend::EXECUTE
+                | frontend::CLOSE
+                | frontend::FUNCTION_CALL
+        );
+        let result = match (kind, fields) {
+            (frontend::SYNC, _) => Ok(()),
+            // Outside of COPY FROM, PostgreSQL ignores its messages too.
+            (frontend::FLUSH | frontend::COPY_DATA | frontend::COPY_DONE | frontend::COPY_FAIL, _) => {
+                return Ok(());
+            }
+            _ if is_request && self.is_skipping => return Ok(()),
+            (_, fields) if is_request => match fields {
+                Some(fields) => self.dispatch(kind, fields).await,
                 None => Err(Error::new(
                     code::TOO_LARGE,
                     format!(
@@ -286,42 +352,41 @@ impl Conversation {
             },
             _ => fail!(PROTOCOL, "invalid frontend message type {kind}"),
         };
-        match done {
-            Err(e) if [GONE, code::TERMINATED].contains(&e.code) => return Err(e),
-            Err(e) => {
-                crate::log::failure(&e, &self.sql);
-                self.out.error("ERROR", &e, &self.sql);
+
+        match result {
+            Err(error) if [GONE, code::TERMINATED].contains(&error.code) => return Err(error),
+            Err(error) => {
+                crate::log::failure(&error, &self.sql);
+                self.out.error("ERROR", &error, &self.sql);
                 self.session.note_error();
                 self.session.portals.remove("");
                 self.is_skipping = true;
             }
             Ok(()) => {}
         }
-        if matches!(kind, b'Q' | b'S' | b'F') {
+
+        if matches!(kind, frontend::QUERY | frontend::SYNC | frontend::FUNCTION_CALL) {
             self.ready();
         }
         Ok(())
     }
 
     async fn run(&mut self, input: &mut Input) -> Result<()> {
-        let (terminate, idle) = (
-            self.session.entry.terminate.clone(),
-            Duration::from_millis(self.session.engine.bounds.timeout_ms),
-        );
+        let terminate = self.session.entry.terminate.clone();
+        let idle = Duration::from_millis(self.session.engine.bounds.timeout_ms);
         self.ready();
+
         let mut must_flush = true;
         loop {
             let wait = async {
+                // Answers to messages that came together go out together.
                 if must_flush || !input.has_more() || self.out.buffer.len() > MESSAGE_BYTES_MAX {
                     self.out.flush().await?;
                 }
                 input.next(MESSAGE_BYTES_MAX).await
             };
-            let (kind, fields) = match terminate
-                .run_until_cancelled(tokio::time::timeout(idle, wait))
-                .await
-                .ok_or_else(registry::terminated)?
-            {
+            let received = terminate.run_until_cancelled(tokio::time::timeout(idle, wait)).await;
+            let (kind, fields) = match received.ok_or_else(registry::terminated)? {
                 Ok(message) => message?,
                 // Open cursors hold memory, and files that will not stay.
                 Err(_) => {
@@ -329,15 +394,20 @@ impl Conversation {
                     continue;
                 }
             };
-            if kind == b'X' {
+            if kind == frontend::TERMINATE {
                 return Ok(());
             }
+
+            // The socket is watched meanwhile, so that a client that hangs up stops its query.
             tokio::select! {
                 biased;
-                done = self.answer(kind, fields) => done?,
+                result = self.answer(kind, fields) => result?,
                 gone = input.hung_up() => return Err(gone),
             }
-            must_flush = matches!(kind, b'Q' | b'S' | b'F' | b'H') || self.is_skipping;
+
+            must_flush =
+                matches!(kind, frontend::QUERY | frontend::SYNC | frontend::FUNCTION_CALL | frontend::FLUSH)
+                    || self.is_skipping;
             // A client that sends many messages at once must not keep the thread from the others.
             tokio::task::coop::consume_budget().await;
         }

@@ -25,33 +25,24 @@ impl Tls {
     pub fn set(&self, chain: Vec<Vec<u8>>, key: Vec<u8>) -> Result<()> {
         let builder = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions();
-        let (chain, key) = (
-            chain.into_iter().map(CertificateDer::from).collect(),
-            PrivateKeyDer::try_from(key).map_err(unusable)?,
-        );
-        *self.0.lock() = Some(
-            Arc::new(
-                builder
-                    .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
-                    .map_err(unusable)?,
-            )
-            .into(),
-        );
+        let chain = chain.into_iter().map(CertificateDer::from).collect();
+        let key = PrivateKeyDer::try_from(key).map_err(unusable)?;
+        let config = builder
+            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
+            .map_err(unusable)?;
+
+        *self.0.lock() = Some(Arc::new(config).into());
         Ok(())
     }
 
     /// From PEM with the chain and a key without a password.
     pub fn set_pem(&self, pem: &[u8]) -> Result<()> {
         let chain = CertificateDer::pem_slice_iter(pem)
-            .map(|one| one.map(|one| one.to_vec()))
+            .map(|certificate| certificate.map(|certificate| certificate.to_vec()))
             .collect::<Result<_, _>>()
             .map_err(unusable)?;
-        self.set(
-            chain,
-            PrivateKeyDer::from_pem_slice(pem)
-                .map_err(|_| unusable("there is no key in PEM without a password"))?
-                .secret_der()
-                .to_vec(),
-        )
+        let key = PrivateKeyDer::from_pem_slice(pem)
+            .map_err(|_| unusable("there is no key in PEM without a password"))?;
+        self.set(chain, key.secret_der().to_vec())
     }
 }

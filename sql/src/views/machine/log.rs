@@ -34,7 +34,7 @@ pub struct Schedule {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Definition {
     pub sql: String,
-    /// Those that were given in brackets.
+    /// The names of columns that were given in brackets.
     pub names: Vec<String>,
     /// Names and types at its creation.
     pub shape: Vec<(String, String)>,
@@ -56,7 +56,7 @@ pub struct Run {
     pub id: String,
     pub owner: String,
     pub at_ms: i64,
-    /// Of its rows.
+    /// The offsets of its rows in the table's topic.
     pub offsets: Range<i64>,
     pub position: Option<Position>,
 }
@@ -101,7 +101,7 @@ pub struct Page {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct State {
+pub struct ViewsState {
     pub definitions: BTreeMap<String, Definition>,
     runs: BTreeMap<String, Run>,
     attempts: BTreeMap<String, Attempt>,
@@ -116,17 +116,18 @@ pub struct State {
     pub next: i64,
 }
 
+/// Replaces or removes an entry. False if the value cannot be read, which also leaves no entry.
 fn put<T: serde::de::DeserializeOwned>(
-    all: &mut BTreeMap<String, T>,
+    entries: &mut BTreeMap<String, T>,
     name: &str,
     value: Option<&str>,
 ) -> bool {
-    all.remove(name);
+    entries.remove(name);
     let Some(value) = value else { return true };
-    serde_json::from_str(value).map(|read| all.insert(name.into(), read)).is_ok()
+    serde_json::from_str(value).map(|read| entries.insert(name.into(), read)).is_ok()
 }
 
-impl State {
+impl ViewsState {
     /// Where the next reading begins.
     pub fn cursor(&self) -> i64 {
         self.undecided.keys().next().copied().unwrap_or(self.next)
@@ -134,33 +135,41 @@ impl State {
 
     /// Takes the page that begins at `from`. Returns where to go on, or `None` at the topic's end.
     pub fn apply(&mut self, from: i64, page: Page) -> Option<i64> {
+        // The topic was deleted or made again, so nothing that was read counts.
         if page.topic_id != self.topic_id {
-            *self = State { topic_id: page.topic_id.clone(), ..State::default() };
+            *self = ViewsState { topic_id: page.topic_id.clone(), ..ViewsState::default() };
             if from > 0 {
                 return Some(0);
             }
         }
+
         self.undecided.retain(|offset, _| !(from..page.next).contains(offset));
         for Record { offset, key, value, transaction } in page.records {
             match transaction {
                 Some(Fate::Undecided) => drop(self.undecided.insert(offset, key)),
                 Some(Fate::Aborted) => {}
                 _ if self.newest.get(&key).is_some_and(|newest| *newest >= offset) => {}
-                _ => self.take(offset, key, value.as_deref()),
+                _ => self.apply_record(offset, key, value.as_deref()),
             }
         }
+
         self.next = self.next.max(page.next);
         (page.next < page.end).then_some(page.next)
     }
 
-    fn take(&mut self, offset: i64, key: String, value: Option<&str>) {
+    fn apply_record(&mut self, offset: i64, key: String, value: Option<&str>) {
         let is_read = match key.split_once('/') {
             Some(("view", name)) => put(&mut self.definitions, name, value),
             Some(("run", name)) => put(&mut self.runs, name, value),
             Some(("attempt", name)) => put(&mut self.attempts, name, value),
             _ => return,
         };
-        let _ = if is_read { self.unreadable.remove(&key) } else { self.unreadable.insert(key.clone()) };
+
+        if is_read {
+            self.unreadable.remove(&key);
+        } else {
+            self.unreadable.insert(key.clone());
+        }
         self.newest.insert(key, offset);
     }
 
@@ -168,23 +177,24 @@ impl State {
         self.definitions.get(name)?.schedule.as_ref()
     }
 
+    /// The last run, unless it is that of a dropped table with the same name.
     pub fn run(&self, name: &str) -> Option<&Run> {
-        self.runs.get(name).filter(|run| self.schedule(name).is_some_and(|own| own.id == run.id))
+        self.runs.get(name).filter(|run| self.schedule(name).is_some_and(|schedule| schedule.id == run.id))
     }
 
     /// Whether `run` may lack the last one, so that a new run could repeat its rows.
     pub fn is_run_unknown(&self, name: &str) -> bool {
         let key = format!("run/{name}");
-        self.unreadable.contains(&key) || self.undecided.values().any(|own| *own == key)
+        self.unreadable.contains(&key) || self.undecided.values().any(|undecided| *undecided == key)
     }
 
     /// The attempt after the last run.
     pub fn attempt(&self, name: &str) -> Option<&Attempt> {
-        let own = self
+        let last = self
             .attempts
             .get(name)
-            .filter(|attempt| self.schedule(name).is_some_and(|own| own.id == attempt.id));
-        own.filter(|attempt| self.run(name).is_none_or(|run| run.at_ms < attempt.began_ms))
+            .filter(|attempt| self.schedule(name).is_some_and(|schedule| schedule.id == attempt.id));
+        last.filter(|attempt| self.run(name).is_none_or(|run| run.at_ms < attempt.began_ms))
     }
 
     pub fn error(&self, name: &str) -> Option<&str> {
@@ -217,7 +227,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_run_counts_only_once_it_is_committed_and_is_read_again_until_then() {
-        let mut state = State::default();
+        let mut state = ViewsState::default();
         let first = vec![
             record(0, "view/v", &scheduled("1", None), None),
             record(1, "run/v", &run(10), Some(Fate::Committed)),
@@ -240,11 +250,9 @@ pub(super) mod tests {
 
     #[test]
     fn a_record_that_is_read_again_does_not_undo_a_later_one() {
-        let mut state = State::default();
-        let (made, dropped) = (
-            record(1, "view/v", &scheduled("1", None), None),
-            Record { value: None, ..record(2, "view/v", &0, None) },
-        );
+        let mut state = ViewsState::default();
+        let made = record(1, "view/v", &scheduled("1", None), None);
+        let dropped = Record { value: None, ..record(2, "view/v", &0, None) };
         state.apply(0, page(vec![record(0, "run/w", &run(1), Some(Fate::Undecided)), made.clone(), dropped]));
         assert_eq!(state.apply(0, Page { end: 3, ..page(vec![made]) }), Some(2));
         assert!(state.definitions.is_empty());
@@ -252,7 +260,7 @@ pub(super) mod tests {
 
     #[test]
     fn nothing_is_kept_of_a_dropped_table_or_of_a_deleted_topic() {
-        let mut state = State::default();
+        let mut state = ViewsState::default();
         state.apply(
             0,
             page(vec![record(0, "run/v", &run(1), None), record(1, "view/v", &scheduled("2", None), None)]),
@@ -264,7 +272,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_run_that_cannot_be_read_is_not_taken_for_none() {
-        let mut state = State::default();
+        let mut state = ViewsState::default();
         state.apply(0, page(vec![record(0, "run/v", &"of a later version", None)]));
         assert!(state.is_run_unknown("v"));
     }

@@ -2,7 +2,7 @@
 //!
 //! This only avoids wasted work. If two processes run at once, the transaction of the later one fences the other.
 
-use super::log::State;
+use super::log::ViewsState;
 
 /// Between two signs of life of a run.
 pub const HEARTBEAT_MS: i64 = 5_000;
@@ -12,12 +12,16 @@ const SILENCE_MS: i64 = 3 * HEARTBEAT_MS;
 const GRACE_MS: i64 = 3_000;
 const RETRY_MS_MIN: i64 = 5_000;
 
-/// When the process `me` runs the table next, unless something else is written before. `None` if it does not.
-pub fn due_ms(state: &State, name: &str, me: &str) -> Option<i64> {
-    let (schedule, run) = (state.schedule(name)?, state.run(name));
+/// When the process `process` runs the table next, unless something else is written before. `None` if it does not.
+pub fn due_ms(state: &ViewsState, name: &str, process: &str) -> Option<i64> {
+    let schedule = state.schedule(name)?;
+    let run = state.run(name);
+
     let (owner, due_ms) = match (state.attempt(name), run, schedule.every_ms) {
         // Runs of one process exclude each other, so this attempt is from before a restart.
-        (Some(attempt), ..) if !attempt.has_ended && attempt.owner == me => return Some(attempt.began_ms),
+        (Some(attempt), ..) if !attempt.has_ended && attempt.owner == process => {
+            return Some(attempt.began_ms);
+        }
         (Some(attempt), ..) if !attempt.has_ended => return Some(attempt.seen_ms.saturating_add(SILENCE_MS)),
         // After those, because the transaction of a run that has stopped must be ended.
         (_, Some(_), None) => return None,
@@ -33,7 +37,8 @@ pub fn due_ms(state: &State, name: &str, me: &str) -> Option<i64> {
         }
         (None, None, _) => ("", schedule.created_ms),
     };
-    Some(due_ms.saturating_add(if owner == me { 0 } else { GRACE_MS }))
+
+    Some(due_ms.saturating_add(if owner == process { 0 } else { GRACE_MS }))
 }
 
 #[cfg(test)]
@@ -57,9 +62,9 @@ mod tests {
                 None,
             )
         }));
-        let mut state = State::default();
+        let mut state = ViewsState::default();
         state.apply(0, page(records));
-        ["a", "b"].map(|me| due_ms(&state, "v", me))
+        ["a", "b"].map(|process| due_ms(&state, "v", process))
     }
 
     #[test]
