@@ -71,6 +71,8 @@ pub struct Error {
     pub message: String,
     pub hint: Option<String>,
     pub place: Option<Location>,
+    /// Preparing the statement again will help, because only its columns have changed.
+    pub is_stale_statement: bool,
 }
 
 /// Returns an error with a code of `code` and a formatted message.
@@ -84,7 +86,7 @@ pub(crate) use fail;
 impl Error {
     pub fn new(code: &'static str, message: impl fmt::Display) -> Error {
         let message = message.to_string().chars().take(MESSAGE_CHARS_MAX).collect();
-        Error { code, message, hint: None, place: None }
+        Error { code, message, hint: None, place: None, is_stale_statement: false }
     }
 
     pub fn unsupported(what: impl fmt::Display) -> Error {

@@ -96,6 +96,7 @@ impl QueryJob {
             let mut batches = execute_stream(plan.clone(), context)?;
             while let Some(batch) = batches.next().await.transpose()? {
                 if self.explain.is_none() && batch.num_rows() > 0 {
+                    batch.columns().iter().try_for_each(|column| Value::check_readable(column))?;
                     self.has_sent = true;
                     // Fails only if the rows were dropped, which also ends this task.
                     drop(self.sender.send(batch).await);

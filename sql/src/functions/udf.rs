@@ -124,6 +124,8 @@ pub fn row_wise(
     rule: impl Fn(&[Value<'_>]) -> Result<Value<'static>> + Send + Sync + 'static,
 ) -> Expr {
     let run = move |args: &[Arg], rows: usize| {
+        args.iter().try_for_each(|arg| Value::check_readable(&arg.array))?;
+
         let input_bytes: usize = args.iter().map(|arg| arg.array.get_buffer_memory_size()).sum();
         let mut values = vec![Value::Null; args.len()];
         let mut results = Vec::with_capacity(rows);

@@ -213,7 +213,7 @@ impl<'a> Planner<'a> {
                         .copied()
                         .into())
                 }
-                _ => Ok(Value::Null),
+                _ => fail!(INTERNAL, "a sum of intervals has got another type"),
             };
             let expr =
                 udf::row_wise("part", part, Ty::Int8, CallTraits::default(), vec![value.expr.clone()], rule);

@@ -180,7 +180,7 @@ impl Planner<'_> {
         let rule = move |args: &[Value<'_>]| match (args, from, to) {
             ([Value::Int(oid)], Ty::Reg(kind), _) => Ok(catalog.name_of(kind, *oid).into()),
             ([Value::Text(name)], _, Ty::Reg(kind)) => catalog.oid_of(kind, name).map(Value::Int),
-            _ => Ok(Value::Null),
+            _ => fail!(INTERNAL, "a cast from {from} to {to} has got another type"),
         };
         Ok(TypedExpr {
             expr: udf::row_wise("cast", from, to, CallTraits::default(), vec![value.expr], rule),
@@ -258,7 +258,7 @@ impl Planner<'_> {
             [Value::Interval(interval)] => {
                 Ok(Value::Int(interval.length().clamp(i64::MIN.into(), i64::MAX.into()) as i64))
             }
-            _ => Ok(Value::Null),
+            _ => fail!(INTERNAL, "an order by intervals has got another type"),
         };
         udf::row_wise("length", (), Ty::Int8, CallTraits::default(), vec![value.expr.clone()], length)
     }

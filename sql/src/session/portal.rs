@@ -18,10 +18,6 @@ pub struct Statement {
     described_columns: Mutex<Option<Columns>>,
 }
 
-/// The routine by which pgjdbc knows that preparing a statement again will help.
-pub const CHANGED_ROUTINE: &str = "RevalidateCachedQuery";
-pub const CHANGED: &str = "cached plan must not change result type";
-
 impl Statement {
     /// It has at least `count` parameters; those beyond the given types are unknown.
     pub fn new(
@@ -54,8 +50,9 @@ impl Statement {
             .as_ref()
             .is_some_and(|described_columns| shape(described_columns) != shape(columns));
         if has_changed {
-            Err(Error::new(code::UNSUPPORTED, CHANGED)
-                .with_hint("The table's columns have changed. Prepare the statement again."))
+            let error = Error::new(code::UNSUPPORTED, "cached plan must not change result type")
+                .with_hint("The table's columns have changed. Prepare the statement again.");
+            Err(Error { is_stale_statement: true, ..error })
         } else {
             Ok(())
         }

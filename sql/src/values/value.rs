@@ -27,7 +27,7 @@ pub enum Value<'a> {
 }
 
 impl<'a> Value<'a> {
-    /// Null for structs and maps, which only `json` reads.
+    /// Null for the types that `check_readable` refuses, such as structs and maps, which only `json` reads.
     pub fn at(array: &'a dyn Array, row: usize) -> Value<'a> {
         if array.is_null(row) {
             return Value::Null;
@@ -70,6 +70,18 @@ impl<'a> Value<'a> {
                 )
             }
             _ => Value::Null,
+        }
+    }
+
+    /// Fails if `at` would give null for a value that is there. It is apart, so that it runs once for a batch.
+    pub fn check_readable(array: &dyn Array) -> Result<()> {
+        use DataType::*;
+        match array.data_type() {
+            Boolean | Int16 | Int32 | Int64 | Float32 | Float64 | Decimal128(..) | Decimal256(..) => Ok(()),
+            Utf8View | BinaryView | Date32 | Time64(_) | Timestamp(..) | Interval(_) => Ok(()),
+            List(_) => Value::check_readable(array.as_list::<i32>().values()),
+            _ if array.logical_null_count() == array.len() => Ok(()),
+            other => Err(Error::internal(format!("a column has the unexpected type {other}"))),
         }
     }
 
@@ -252,5 +264,22 @@ pub fn array_of(ty: Ty, values: &[Value<'_>]) -> Result<ArrayRef> {
         Ty::Unknown | Ty::Char | Ty::Name | Ty::Varchar | Ty::Text | Ty::Jsonb => {
             Ok(Arc::new(StringViewArray::from_iter(values.iter().map(Value::text))))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_of_a_foreign_type_is_an_error_and_no_null() {
+        for ty in crate::values::TYPES.iter().map(|row| row.ty).chain([Ty::Decimal(5, 2)]) {
+            let array =
+                datafusion::common::ScalarValue::new_default(&ty.arrow()).unwrap().to_array().unwrap();
+            assert!(Value::check_readable(&array).is_ok() && !Value::at(&array, 0).is_null(), "{ty}");
+        }
+
+        assert!(Value::check_readable(&NullArray::new(1)).is_ok());
+        assert_eq!(Value::check_readable(&UInt64Array::from(vec![1])).unwrap_err().code, code::INTERNAL);
     }
 }

@@ -144,11 +144,9 @@ impl<'a> ViewChange<'a> {
             }
         };
 
-        let offset = self
-            .as_process
-            .put(format!("view/{}", self.name), view.and_then(|view| serde_json::to_string(view).ok()))
-            .await
-            .map_err(unknown_outcome)?;
+        let json = view.map(serde_json::to_string).transpose().map_err(Error::internal)?;
+        let offset =
+            self.as_process.put(format!("view/{}", self.name), json).await.map_err(unknown_outcome)?;
         self.session
             .engine
             .views

@@ -160,13 +160,10 @@ impl JsonRowEncoder {
             out.extend(["\"", stored_name, "\":", &json, ","]);
         }
 
-        out.extend([
-            "\"",
-            RUN_AT,
-            "\":",
-            &to_json(&self.clock.now.into(), Ty::Timestamptz).unwrap_or_default(),
-            "}",
-        ]);
+        let Some(run_at) = to_json(&self.clock.now.into(), Ty::Timestamptz) else {
+            fail!(INTERNAL, "the time of the run is out of range")
+        };
+        out.extend(["\"", RUN_AT, "\":", &run_at, "}"]);
         Ok(out)
     }
 }

@@ -163,7 +163,7 @@ impl KafkaClient<'_> {
             .await?
             .topics
             .pop()
-            .unwrap_or_default();
+            .ok_or_else(|| Error::internal("the broker's answer has no topic"))?;
         check_error_code(created.error_code, created.error_message.as_ref())
             .map(|()| created.topic_id.to_string())
     }

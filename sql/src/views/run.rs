@@ -179,12 +179,19 @@ impl RunJob<'_> {
 
         self.send(transaction, &mut pending).await
     }
+
+    async fn write_run(&self, transaction: &mut Transaction<'_>) -> Result<()> {
+        let json = serde_json::to_string(&self.run).map_err(Error::internal)?;
+        let record = KeyValue { key: Some(format!("run/{}", self.name)), value: Some(json) };
+        transaction.send(TOPIC, &[record]).await.map(drop)
+    }
 }
 
 /// Writes the attempt down with the time of now, and returns the record's offset.
 async fn record_attempt(client: KafkaClient<'_>, name: &str, attempt: &Attempt) -> Result<i64> {
     let attempt = Attempt { seen_ms: clock::now_ms(), ..attempt.clone() };
-    client.put(format!("attempt/{name}"), serde_json::to_string(&attempt).ok()).await
+    let json = serde_json::to_string(&attempt).map_err(Error::internal)?;
+    client.put(format!("attempt/{name}"), Some(json)).await
 }
 
 /// Shows other processes that the run is alive. Returns only if that fails.
@@ -271,9 +278,7 @@ async fn attempt(
 
     // The run's record commits with its rows, so queries see both or neither.
     if result.is_ok() {
-        let record =
-            KeyValue { key: Some(format!("run/{name}")), value: serde_json::to_string(&job.run).ok() };
-        result = transaction.send(TOPIC, &[record]).await.map(drop);
+        result = job.write_run(&mut transaction).await;
     }
     let ended = transaction.end(result.is_ok()).await;
 

@@ -7,7 +7,6 @@
 use super::tags::{backend, error_field};
 use crate::error::{Error, Result, code, fail};
 use crate::limits::STATEMENT_BYTES_MAX;
-use crate::session::portal::{CHANGED, CHANGED_ROUTINE};
 use crate::values::binary::with_length;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::io;
@@ -19,6 +18,8 @@ const READ_BYTES: usize = 16 << 10;
 /// A message begins with a byte for its kind, and then a length that counts itself.
 const LENGTH_BYTES: usize = 4;
 pub const HEADER_BYTES: usize = 1 + LENGTH_BYTES;
+/// The routine by which pgjdbc knows that preparing a statement again will help.
+const STALE_STATEMENT_ROUTINE: &str = "RevalidateCachedQuery";
 
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
@@ -174,7 +175,7 @@ impl Output {
     /// `severity` is `ERROR` or `FATAL`, and `sql` the text that the error's place is in.
     pub fn error(&mut self, severity: &str, error: &Error, sql: &str) {
         let position = error.position(sql).map(|position| position.to_string());
-        let routine = (error.message == CHANGED).then_some(CHANGED_ROUTINE);
+        let routine = error.is_stale_statement.then_some(STALE_STATEMENT_ROUTINE);
         let fields = [
             (error_field::SEVERITY, Some(severity)),
             (error_field::SEVERITY_IN_ENGLISH, Some(severity)),
