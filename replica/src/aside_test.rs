@@ -211,12 +211,14 @@ fn writing() -> Option<Cluster> {
     c.disk(1);
     (0..3).for_each(|_| c.fetch(2, 1));
     assert_eq!((c.at(2).ends().durable_end, c.at(2).ends().log_end), (2, 3));
-    if !c.writes_directly() {
+
+    let is_writing = c.writes_directly();
+    if !is_writing {
         // Not `eprintln!`, whose output is hidden when a test passes.
         let line = format!("SKIPPED {}: no ext4 or XFS\n", std::thread::current().name().unwrap());
         std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes()).unwrap();
     }
-    c.writes_directly().then_some(c)
+    is_writing.then_some(c)
 }
 
 #[test]
