@@ -25,9 +25,8 @@ use tiering::store::Store;
 /// The shortest pause between two checks. The pause is `SLOWNESS` times as long as the last check, because a listing can be
 /// large.
 const PAUSE: Duration = Duration::from_secs(2);
-const SLOWNESS: u32 = 50;
-/// A suspect without a finding waits only this part of the pause, because the status is silent about it meanwhile.
-const HASTE: u32 = 10;
+/// Small, because a finding holds releases back until the next check, also if its file is back.
+const SLOWNESS: u32 = 5;
 /// In a folder, each check looks for the metadata files of this many tables, in rotation.
 const GLANCES: usize = 8;
 
@@ -84,10 +83,6 @@ impl Lost {
     /// Marks a table for the next check, because a part of it could not be read.
     pub fn suspect(&self, topic: TopicId) {
         self.0.lock().entry(topic).or_default();
-    }
-
-    fn shortened(&self, pause: Duration) -> Duration {
-        if self.0.lock().values().any(Option::is_none) { pause / HASTE } else { pause }
     }
 
     /// Takes a finding back, because the table was repaired.
@@ -161,10 +156,10 @@ async fn rest(broker: &Broker, lake: &Lake, pause: Duration) {
     let repairs = || Vec::from_iter(harmed.iter().map(|topic| Some(table(broker, *topic)?.repair.clone())));
     let before = repairs();
 
-    let mut rested = Duration::ZERO;
-    while rested < lake.lost.shortened(pause) && repairs() == before {
-        tokio::time::sleep(PAUSE).await;
-        rested += PAUSE;
+    let mut left = pause;
+    while !left.is_zero() && repairs() == before {
+        tokio::time::sleep(left.min(PAUSE)).await;
+        left = left.saturating_sub(PAUSE);
     }
 }
 
@@ -203,20 +198,6 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_suspect_without_a_finding_shortens_the_pause() {
-        let lost = Lost::default();
-        let topic = TopicId(protocol::ids::Uuid([1; 16]));
-        let pause = Duration::from_secs(300);
-
-        lost.suspect(topic);
-        assert!(lost.shortened(pause) < pause);
-
-        lost.0.lock().insert(topic, Some(Harm { why: "missing".into(), is_given_up: false }));
-        lost.suspect(topic);
-        assert_eq!(lost.shortened(pause), pause);
-    }
 
     #[tokio::test]
     async fn metadata_that_is_missing_is_a_loss_and_a_read_that_fails_is_none() {
