@@ -22,7 +22,6 @@ use std::time::Duration;
 const FLUSH_CHECK: Duration = Duration::from_millis(500);
 
 /// Runs until the returned task is aborted.
-#[inline(never)]
 pub fn start(broker: Arc<Broker>) -> tokio::task::JoinHandle<()> {
     tokio::spawn(run(broker))
 }

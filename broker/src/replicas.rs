@@ -38,28 +38,17 @@ pub type Replica = Partition<RealDisk, Waiters>;
 /// Opens logs and assigns roles. The simulator runs the same type over another disk.
 pub type ReplicaSet = replica::replicas::Replicas<RealDisk, Waiters>;
 
-// The next four are here so that the generic code behind them is compiled in this crate, not in the server's.
-
 /// Opens a log dir and reads its journal.
-#[inline(never)]
 pub fn open_dir(path: &Path, on_failure: Box<dyn Fn(&str) + Send + Sync>) -> Result<Dir, DirError> {
     LogDir::open(Arc::new(RealDisk), path, on_failure, crate::metrics::sync_round)
 }
 
-/// The work of a log dir's thread, until its queue is stopped.
-#[inline(never)]
-pub fn run_dir(dir: Arc<Dir>) {
-    dir.run();
-}
-
 /// The next whole batches of the offsets [from, to), for new rows: see `Partition::chunk_to_convert`.
-#[inline(never)]
 pub fn chunk_at(replica: &Replica, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
     replica.chunk_to_convert(from, to, CHUNK_BYTES)
 }
 
 /// Like `chunk_at`, for verifying a table against the log or rewriting its rows. A damaged batch is always an error.
-#[inline(never)]
 pub fn sound_chunk_at(replica: &Replica, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
     replica.sound_chunk_at(from, to, CHUNK_BYTES)
 }

@@ -14,7 +14,7 @@ use crate::peers::message::Answer;
 use crate::peers::tls::Encryption;
 use crate::peers::wire::{self, Acceptor, Dialer, Failure, Tcp, Wire, pause};
 use crate::peers::{ANSWER_MS, INSIST_MS, PeerPort, listener};
-use crate::types::{Boxed, Membership};
+use crate::types::Membership;
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
@@ -126,51 +126,49 @@ pub async fn meet<D: Disk>(
     meet_over(&folder, &Tcp, socket.map_err(MetadataError::of_port)?, port, newcomer).await
 }
 
-pub fn meet_over<'a>(
-    folder: &'a dyn Folder,
-    dialer: &'a dyn Dialer,
+pub async fn meet_over(
+    folder: &dyn Folder,
+    dialer: &dyn Dialer,
     socket: Option<Box<dyn Acceptor>>,
-    port: &'a PeerPort,
+    port: &PeerPort,
     newcomer: Newcomer,
-) -> Boxed<'a, Result<Met, MetadataError>> {
-    Box::pin(async move {
-        let unopened = |e| MetadataError::open(folder.path(), e);
-        let mut joined = Joined::read(folder).map_err(unopened)?;
-        if joined.had_log {
-            let why = "its meta file is missing: restore that, or empty the data folder and join again";
-            return Err(unopened(io::Error::other(why)));
+) -> Result<Met, MetadataError> {
+    let unopened = |e| MetadataError::open(folder.path(), e);
+    let mut joined = Joined::read(folder).map_err(unopened)?;
+    if joined.had_log {
+        let why = "its meta file is missing: restore that, or empty the data folder and join again";
+        return Err(unopened(io::Error::other(why)));
+    }
+    let listed = port.voters.iter().filter(|(id, _)| Some(*id) != newcomer.broker);
+    let mut asked: Vec<_> = port.join.iter().chain(&joined.through).map(|a| (None, a.clone())).collect();
+    asked.extend(listed.map(|(id, a)| (Some(*id), a.clone())));
+    if asked.is_empty() {
+        return Ok(Met::Founder);
+    }
+    let socket = socket.ok_or_else(|| MetadataError::of_port(io::Error::other("there is none")))?;
+    let directory_id = *joined.directory_id.get_or_insert(newcomer.directory_id);
+    joined.write(folder).map_err(unopened)?;
+    let own = Hello {
+        versions: hello::VERSIONS,
+        cluster: newcomer.cluster_id,
+        is_empty: true,
+        broker: newcomer.broker,
+        disk: raft_node(directory_id),
+        incarnation: newcomer.incarnation,
+        address: port.advertised.clone(),
+        purpose: Purpose::Join,
+        level: newcomer.level,
+        ..Hello::default()
+    };
+    let found = tokio::select! {
+        found = search(dialer, port, &own, &asked, Reminder::begin(&newcomer.waits_for)) => found?,
+        () = listener::accept(socket, |wire| Box::pin(say_empty(wire, port.secret.clone(), port.tls.clone(), port.callers.clone(), own.clone()))) => {
+            return Err(MetadataError::of_port(io::Error::other("it was closed")));
         }
-        let listed = port.voters.iter().filter(|(id, _)| Some(*id) != newcomer.broker);
-        let mut asked: Vec<_> = port.join.iter().chain(&joined.through).map(|a| (None, a.clone())).collect();
-        asked.extend(listed.map(|(id, a)| (Some(*id), a.clone())));
-        if asked.is_empty() {
-            return Ok(Met::Founder);
-        }
-        let socket = socket.ok_or_else(|| MetadataError::of_port(io::Error::other("there is none")))?;
-        let directory_id = *joined.directory_id.get_or_insert(newcomer.directory_id);
-        joined.write(folder).map_err(unopened)?;
-        let own = Hello {
-            versions: hello::VERSIONS,
-            cluster: newcomer.cluster_id,
-            is_empty: true,
-            broker: newcomer.broker,
-            disk: raft_node(directory_id),
-            incarnation: newcomer.incarnation,
-            address: port.advertised.clone(),
-            purpose: Purpose::Join,
-            level: newcomer.level,
-            ..Hello::default()
-        };
-        let found = tokio::select! {
-            found = search(dialer, port, &own, &asked, Reminder::begin(&newcomer.waits_for)) => found?,
-            () = listener::accept(socket, |wire| Box::pin(say_empty(wire, port.secret.clone(), port.tls.clone(), port.callers.clone(), own.clone()))) => {
-                return Err(MetadataError::of_port(io::Error::other("it was closed")));
-            }
-        };
-        let Some(FoundCluster { cluster_id, broker, through }) = found else { return Ok(Met::Founder) };
-        Joined { through: Some(through), ..joined }.write(folder).map_err(unopened)?;
-        Ok(Met::Joined { cluster_id, broker, directory_id })
-    })
+    };
+    let Some(FoundCluster { cluster_id, broker, through }) = found else { return Ok(Met::Founder) };
+    Joined { through: Some(through), ..joined }.write(folder).map_err(unopened)?;
+    Ok(Met::Joined { cluster_id, broker, directory_id })
 }
 
 async fn say_empty(wire: Wire, secret: Vec<u8>, tls: Encryption, callers: Arc<Callers>, own: Hello) {

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use storage::disk::{Disk, read_file, replace_file};
 
-/// A folder on any disk, so that the code above it is compiled once.
+/// A folder on a real or a simulated disk.
 pub trait Folder: Send + Sync {
     fn path(&self) -> &Path;
     /// `None` if there is no such file, an error if it has more than `max` bytes.

@@ -163,53 +163,45 @@ impl Metadata {
 
     /// Commits one command, at most once. `Outcome::Refused` is an answer, not an error. It waits 5 s for a leader, 10 s for the
     /// leader's answer and 10 s for the entry to arrive here. It waits without a limit for the listener, and when alone.
-    pub fn propose(&self, command: Command) -> Boxed<'_, Result<Outcome, MetadataError>> {
-        Box::pin(async move {
-            let (node, ended) = (&self.node, || MetadataError::fatal("Raft has ended"));
-            let (answer, answered) = oneshot::channel();
-            let proposal = Box::new(Proposal { command, at: node.peers.now(), answer });
-            self.asked.send(Asked::Proposal(proposal)).await.map_err(|_| ended())?;
-            let (outcome, end) = propose::result(node, answered.await.map_err(|_| ended())?)?;
-            let is_here = || node.applied_end() >= end;
-            if !is_here() && !node.peers.until(ANSWER_MS, is_here).await {
-                return Err(MetadataError::Unknown(
-                    "it is committed, but has not reached this broker".into(),
-                ));
-            }
-            node.images.reach(end).await.then_some(outcome).ok_or_else(ended)
-        })
+    pub async fn propose(&self, command: Command) -> Result<Outcome, MetadataError> {
+        let (node, ended) = (&self.node, || MetadataError::fatal("Raft has ended"));
+        let (answer, answered) = oneshot::channel();
+        let proposal = Box::new(Proposal { command, at: node.peers.now(), answer });
+        self.asked.send(Asked::Proposal(proposal)).await.map_err(|_| ended())?;
+        let (outcome, end) = propose::result(node, answered.await.map_err(|_| ended())?)?;
+        let is_here = || node.applied_end() >= end;
+        if !is_here() && !node.peers.until(ANSWER_MS, is_here).await {
+            return Err(MetadataError::Unknown("it is committed, but has not reached this broker".into()));
+        }
+        node.images.reach(end).await.then_some(outcome).ok_or_else(ended)
     }
 
     /// Gives the member `disk` a vote, or takes it, in exchange with another one (`votes`). It returns when that is committed,
     /// with the waits of `propose`. The caller must have seen `MOVES_LEVEL`, because an older leader cannot read the request.
-    pub fn exchange_vote(
+    pub async fn exchange_vote(
         &self,
         disk: u64,
         is_to_vote: bool,
-    ) -> Boxed<'_, Result<Result<(), NoExchange>, MetadataError>> {
-        Box::pin(async move {
-            match propose::exchange_vote(&self.node, disk, is_to_vote).await {
-                Answer::NoExchange(why) => Ok(Err(why)),
-                other => {
-                    let (_, end) = propose::result(&self.node, other)?;
-                    // So that this broker's next answer shows it. It is committed, whether or not it arrives in time.
-                    self.node.peers.until(ANSWER_MS, || self.node.applied_end() >= end).await;
-                    Ok(Ok(()))
-                }
+    ) -> Result<Result<(), NoExchange>, MetadataError> {
+        match propose::exchange_vote(&self.node, disk, is_to_vote).await {
+            Answer::NoExchange(why) => Ok(Err(why)),
+            other => {
+                let (_, end) = propose::result(&self.node, other)?;
+                // So that this broker's next answer shows it. It is committed, whether or not it arrives in time.
+                self.node.peers.until(ANSWER_MS, || self.node.applied_end() >= end).await;
+                Ok(Ok(()))
             }
-        })
+        }
     }
 
     /// Commits a controller's command only if this node leads in `term`, because a successor must not commit a stale decision. It
     /// does not wait for the listener; `newest_image` has the change.
-    pub fn propose_here(&self, term: u64, command: Command) -> Boxed<'_, Result<Outcome, MetadataError>> {
-        Box::pin(async move {
-            if self.leads() != Some(term) {
-                return Err(MetadataError::NotLeader);
-            }
-            let answer = propose::append(self.node.clone(), command).await.await;
-            Ok(propose::result(&self.node, answer)?.0)
-        })
+    pub async fn propose_here(&self, term: u64, command: Command) -> Result<Outcome, MetadataError> {
+        if self.leads() != Some(term) {
+            return Err(MetadataError::NotLeader);
+        }
+        let answer = propose::append(self.node.clone(), command).await.await;
+        Ok(propose::result(&self.node, answer)?.0)
     }
 
     /// The term, if this node leads, a majority follows it, and `newest_image` has all that earlier leaders committed.
@@ -331,32 +323,30 @@ impl Metadata {
 
     /// Returns why the process must end: the log or its snapshot has failed, so what was in flight is unknown until a restart,
     /// or the cluster refuses this disk for good. An orderly stop is no failure.
-    pub fn failed(&self) -> Boxed<'_, String> {
-        Box::pin(self.node.failed())
+    pub async fn failed(&self) -> String {
+        self.node.failed().await
     }
 
     /// For a node that is about to stop: if it leads Raft, it lets another voter take over, within a second. True if one did.
     /// That needs three voters; of five, the others elect a leader once this one has stopped.
-    pub fn hand_over(&self) -> Boxed<'_, bool> {
-        Box::pin(succession::hand_over(&self.node))
+    pub async fn hand_over(&self) -> bool {
+        succession::hand_over(&self.node).await
     }
 
     /// Answers earlier proposals, refuses later ones, closes the peer port and releases the folder.
-    pub fn stop(&self) -> Boxed<'_, ()> {
-        Box::pin(async move {
-            let answered = async {
-                let (ended, wait) = oneshot::channel();
-                if self.asked.send(Asked::Stop(ended)).await.is_ok() {
-                    // The sender is dropped to signal the end, so the error is expected.
-                    let _ = wait.await;
-                }
-            };
-            tokio::select! {
-                () = answered => {}
-                () = pause(STOP_MS), if !self.is_alone() => {}
+    pub async fn stop(&self) {
+        let answered = async {
+            let (ended, wait) = oneshot::channel();
+            if self.asked.send(Asked::Stop(ended)).await.is_ok() {
+                // The sender is dropped to signal the end, so the error is expected.
+                let _ = wait.await;
             }
-            self.node.stop().await;
-        })
+        };
+        tokio::select! {
+            () = answered => {}
+            () = pause(STOP_MS), if !self.is_alone() => {}
+        }
+        self.node.stop().await;
     }
 }
 

@@ -12,7 +12,7 @@ use crate::peers::{ALIVE_MS, Table, link};
 use crate::start::Times;
 use crate::state_store::Snapshots;
 use crate::succession::Succession;
-use crate::types::{Boxed, NodeId, StoredMembership, TypeConfig, Vote, end_of};
+use crate::types::{NodeId, StoredMembership, TypeConfig, Vote, end_of};
 use crate::{admission, discovery, election};
 use openraft::error::Fatal;
 use openraft::{Raft, RaftMetrics};
@@ -97,10 +97,6 @@ impl Node {
 
     /// Runs a task until it ends or the node stops.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.spawn_boxed(Box::pin(task));
-    }
-
-    fn spawn_boxed(&self, task: Boxed<'static, ()>) {
         let mut stopped = self.stopped.subscribe();
         tokio::spawn(async move {
             tokio::select! {

@@ -7,7 +7,7 @@ use crate::handle::MetadataError;
 use crate::members::{self, Member};
 use crate::start::Stores;
 use crate::state_store::{Applied, Stored};
-use crate::types::{Boxed, LogId, Membership, StoredMembership, Vote, end_of};
+use crate::types::{LogId, Membership, StoredMembership, Vote, end_of};
 use metadata::image::Image;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{CommittedLeaderId, RaftLogReader};
@@ -50,15 +50,13 @@ impl Survivor {
     }
 
     /// Applies the whole log, because the others may have committed entries without this broker hearing of it.
-    fn applied(mut self) -> Boxed<'static, io::Result<Survivor>> {
-        Box::pin(async move {
-            let Stores { log, state } = &mut self.stores;
-            let entries =
-                log.try_get_log_entries(end_of(state.last_applied())..).await.map_err(io::Error::other)?;
-            state.apply(entries).await.map_err(io::Error::other)?;
-            self.had = state.applied().borrow().clone();
-            Ok(self)
-        })
+    async fn applied(mut self) -> io::Result<Survivor> {
+        let Stores { log, state } = &mut self.stores;
+        let entries =
+            log.try_get_log_entries(end_of(state.last_applied())..).await.map_err(io::Error::other)?;
+        state.apply(entries).await.map_err(io::Error::other)?;
+        self.had = state.applied().borrow().clone();
+        Ok(self)
     }
 
     pub fn image(&self) -> &Image {
@@ -66,11 +64,7 @@ impl Survivor {
     }
 
     /// Makes the disk the only member, as `broker`, with this image. Returns the other members, whose disks are refused from now on.
-    pub fn go_on_alone(
-        self,
-        broker: BrokerId,
-        image: Image,
-    ) -> Boxed<'static, Result<Vec<BrokerId>, MetadataError>> {
+    pub async fn go_on_alone(self, broker: BrokerId, image: Image) -> Result<Vec<BrokerId>, MetadataError> {
         let Survivor { stores: Stores { mut log, state }, had, dir, disk } = self;
         let rewrite = async move {
             let known: BTreeSet<u64> =
@@ -89,6 +83,6 @@ impl Survivor {
             removed.sort();
             Ok(removed)
         };
-        Box::pin(async move { rewrite.await.map_err(|e: io::Error| MetadataError::open(&dir, e)) })
+        rewrite.await.map_err(|e: io::Error| MetadataError::open(&dir, e))
     }
 }

@@ -20,7 +20,7 @@ use crate::peers::message::Answer;
 use crate::peers::wire::{Acceptor, Dialer, Failure, pause};
 use crate::peers::{INSIST_MS, PeerPort, Table, listener};
 use crate::state_store::StateStore;
-use crate::types::{Boxed, end_of};
+use crate::types::end_of;
 use openraft::storage::RaftLogStorage;
 use openraft::{Config, Raft, SnapshotPolicy};
 use parking_lot::Mutex;
@@ -131,43 +131,41 @@ impl<D: Disk> Start<D> {
     }
 }
 
-pub fn start(
+pub async fn start(
     opened: Opened,
     cluster: Cluster,
     dialer: Arc<dyn Dialer>,
     socket: Option<Box<dyn Acceptor>>,
-) -> Boxed<'static, Result<Metadata, MetadataError>> {
-    Box::pin(async move {
-        let folder = opened.stores.folder();
-        let joined = Joined::read(folder).map_err(|e| MetadataError::open(folder.path(), e))?;
-        let is_pristine = opened.stores.log.is_pristine();
-        let founds = is_pristine && joined.through.is_none();
-        if founds && !opened.may_form {
-            return Err(MetadataError::Lost(folder.path().display().to_string()));
-        }
-        if is_pristine && joined.had_log {
-            return Err(MetadataError::Refused(Denial::Outdated.to_string()));
-        }
-        let waits_for = cluster.waits_for.clone();
-        let node = assemble(opened, cluster, dialer, founds).await?;
-        node.spawn(node::observe(node.clone()));
-        if let Some(socket) = socket {
-            node.spawn(listener::run(node.clone(), socket));
-        }
-        let entered = tokio::select! {
-            biased;
-            why = node.failed() => match node.peers.expelled.borrow().is_some() {
-                true => Err(MetadataError::Refused(why)),
-                false => Err(MetadataError::Fatal(why)),
-            },
-            entered = enter(&node, &joined, is_pristine, &waits_for) => entered,
-        };
-        waits_for.lock().clear();
-        if entered.is_err() {
-            node.stop().await;
-        }
-        entered.map(|()| Metadata::of(node))
-    })
+) -> Result<Metadata, MetadataError> {
+    let folder = opened.stores.folder();
+    let joined = Joined::read(folder).map_err(|e| MetadataError::open(folder.path(), e))?;
+    let is_pristine = opened.stores.log.is_pristine();
+    let founds = is_pristine && joined.through.is_none();
+    if founds && !opened.may_form {
+        return Err(MetadataError::Lost(folder.path().display().to_string()));
+    }
+    if is_pristine && joined.had_log {
+        return Err(MetadataError::Refused(Denial::Outdated.to_string()));
+    }
+    let waits_for = cluster.waits_for.clone();
+    let node = assemble(opened, cluster, dialer, founds).await?;
+    node.spawn(node::observe(node.clone()));
+    if let Some(socket) = socket {
+        node.spawn(listener::run(node.clone(), socket));
+    }
+    let entered = tokio::select! {
+        biased;
+        why = node.failed() => match node.peers.expelled.borrow().is_some() {
+            true => Err(MetadataError::Refused(why)),
+            false => Err(MetadataError::Fatal(why)),
+        },
+        entered = enter(&node, &joined, is_pristine, &waits_for) => entered,
+    };
+    waits_for.lock().clear();
+    if entered.is_err() {
+        node.stop().await;
+    }
+    entered.map(|()| Metadata::of(node))
 }
 
 async fn assemble(

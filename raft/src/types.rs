@@ -24,7 +24,7 @@ pub type Membership = openraft::Membership<NodeId, Member>;
 pub type StoredMembership = openraft::StoredMembership<NodeId, Member>;
 pub type SnapshotMeta = openraft::SnapshotMeta<NodeId, Member>;
 
-/// The body of an `async fn` is compiled in each crate that awaits it. Behind this box, openraft is compiled here alone.
+/// A future that a trait object returns, or one of several kinds.
 pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The number of entries that a log has had, given its last one.

@@ -1,8 +1,5 @@
 //! The program: the command line (`cli`), start and stop (`run`), membership in a `cluster`, and the `http` port.
 //!
-//! Invariant: this crate need not be optimised. Generic and async functions are compiled where they are called, so the code that
-//! each request or record runs through is reached by plain functions of `lipno_broker` and `tiering::jobs`.
-//!
 //! The binary runs `program`; tests use this library.
 
 pub mod admin;

@@ -23,7 +23,7 @@ use lipno_broker::connection::listener::{self, NetworkThread};
 use lipno_broker::coordinator::Coordinators;
 use lipno_broker::groups::Groups;
 use lipno_broker::net::admission::Net;
-use lipno_broker::replicas::{Dir, Replicas, open_dir, run_dir};
+use lipno_broker::replicas::{Dir, Replicas, open_dir};
 use lipno_broker::security::{audit, tls};
 use lipno_broker::transactions::{Txns, hanging};
 use lipno_broker::{housekeeping, limits, metrics, peer};
@@ -232,7 +232,7 @@ fn background_tasks(
 fn dir_thread(dir: Arc<Dir>) -> Result<(Arc<Dir>, std::thread::JoinHandle<()>), StartError> {
     let runner = dir.clone();
     let handle =
-        std::thread::Builder::new().name("log-dir".into()).spawn(move || run_dir(runner)).map_err(other)?;
+        std::thread::Builder::new().name("log-dir".into()).spawn(move || runner.run()).map_err(other)?;
     Ok((dir, handle))
 }
 

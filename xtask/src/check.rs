@@ -117,7 +117,7 @@ const CRASHES: [(&str, &[&str]); 4] = [
 
 fn clippy() -> Job {
     let mut command = process::in_idle_time("cargo");
-    command.envs(process::HUGE_PAGES).args([
+    command.args([
         "clippy",
         "--workspace",
         "--all-targets",

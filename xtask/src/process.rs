@@ -40,9 +40,6 @@ pub fn build_for_one_run() {
     IS_FOR_ONE_RUN.store(true, Ordering::Relaxed);
 }
 
-/// A variable for builds: with huge pages, the compiler's allocator saves about a twentieth of the time. Tests must not inherit it.
-pub const HUGE_PAGES: [(&str, &str); 1] = [("MALLOC_CONF", "thp:always,metadata_thp:always")];
-
 /// Takes away what cargo told this program about itself. Build scripts look at it, and would run again, with all that needs
 /// them, whenever a build from here follows one from a shell.
 fn as_from_a_shell(command: &mut Command) -> &mut Command {

@@ -35,11 +35,7 @@ fn program(message: &Value) -> Option<(String, &Path, &str)> {
 pub fn build() -> Result<(Vec<Job>, Vec<Job>), String> {
     let args =
         ["build", "--workspace", "--bins", "--tests", "--locked", "--message-format=json-render-diagnostics"];
-    let mut cargo = Command::new("cargo");
-    if std::env::var_os("RUSTC_WRAPPER").is_none() {
-        cargo.env("RUSTC_WRAPPER", process::root().join("xtask/rustc-for-check"));
-    }
-    let messages = process::output_of(cargo.args(args).envs(process::HUGE_PAGES))?;
+    let messages = process::output("cargo", &args)?;
     let messages: Vec<Value> = messages
         .lines()
         .map(serde_json::from_str)

@@ -17,7 +17,6 @@ fn target() -> PathBuf {
 
 fn for_sql(mut command: Command, args: &[&str]) -> Command {
     command.args(args).args(["--locked", "--manifest-path", MANIFEST, "--target-dir"]).arg(target());
-    command.envs(process::HUGE_PAGES);
     command
 }
 

@@ -92,7 +92,6 @@ fn first(timestamps: impl Iterator<Item = Option<i64>>, is_backward: bool) -> Op
 }
 
 /// Reads up to `limit` messages. There may be fewer although the log has more, because a read is bounded in time.
-#[inline(never)]
 pub fn read(broker: &Broker, q: &Query) -> Page {
     let failed = |why: String| Page { errors: vec![why], ..Page::default() };
     let Some(topic) = broker.topics.by_id(q.topic) else { return failed("the topic was deleted".into()) };

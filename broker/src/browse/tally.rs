@@ -41,7 +41,6 @@ fn tally(broker: &Broker, image: &Image, t: &TopicEntry) -> Tally {
 }
 
 /// Of each topic that has anything to count here. It walks all partitions.
-#[inline(never)]
 pub fn tallies(broker: &Broker) -> Vec<(TopicId, Tally)> {
     let (image, topics) = (broker.metadata.image(), broker.topics.all());
     let all = topics.iter().filter(|t| !t.is_closed).map(|t| (t.id, tally(broker, &image, t)));
@@ -73,7 +72,6 @@ fn has_no_message(replica: &Replica, from: i64, end: i64) -> bool {
 }
 
 /// For each topic, partition and offset; `None` if this broker does not lead the partition.
-#[inline(never)]
 pub fn places(broker: &Broker, asked: &[(TopicId, i32, i64)]) -> Vec<Option<Place>> {
     let now_ms = broker.clock.now().wall_ms;
     let place = |&(topic, partition, offset): &(TopicId, i32, i64)| {

@@ -57,7 +57,6 @@ pub struct NetworkThread {
 }
 
 /// Accepts until the returned task is aborted.
-#[inline(never)]
 pub fn start(
     broker: Arc<Broker>,
     net: Arc<Net>,

@@ -227,7 +227,6 @@ impl ColdReads {
     }
 
     /// `result` has whole batches, and the offset at which the last one ends.
-    #[inline(never)]
     pub fn loaded(&self, broker: &Broker, load: Load, result: Result<(bytes::Bytes, i64), Failure>) {
         match &result {
             Ok((bytes, _)) => COLD_READ_BYTES.counter(&[]).increment(bytes.len() as u64),

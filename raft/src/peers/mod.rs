@@ -18,7 +18,7 @@ pub mod wire;
 use crate::log_store::LogStore;
 use crate::members;
 use crate::state_store::Applied;
-use crate::types::{Boxed, LogId, NodeId, Vote};
+use crate::types::{LogId, NodeId, Vote};
 use hello::{Denial, Hello, Purpose};
 use message::{Answer, Request};
 use parking_lot::Mutex;
@@ -310,13 +310,10 @@ pub struct Peers(pub(crate) Arc<Table>);
 impl Peers {
     /// Calls a broker on the caller's runtime and exchanges hellos, within 5 s. At the peer, the connection replaces this
     /// broker's older one of the same lane. Every error may be temporary.
-    pub fn connect(&self, to: BrokerId, lane: u8) -> Boxed<'_, io::Result<Socket>> {
-        Box::pin(async move {
-            let disk =
-                members::of_broker(self.0.applied.borrow().members.membership(), to).map(|(disk, _)| disk);
-            let disk = disk.ok_or_else(|| io::Error::other(format!("broker {} is not a member", to.0)))?;
-            self.0.open(disk, Purpose::Data(lane)).await?.into_socket()
-        })
+    pub async fn connect(&self, to: BrokerId, lane: u8) -> io::Result<Socket> {
+        let disk = members::of_broker(self.0.applied.borrow().members.membership(), to).map(|(disk, _)| disk);
+        let disk = disk.ok_or_else(|| io::Error::other(format!("broker {} is not a member", to.0)))?;
+        self.0.open(disk, Purpose::Data(lane)).await?.into_socket()
     }
 
     /// Starts probing `broker`, whose connection is silent although an answer is due. The reports show if large packets are lost.
