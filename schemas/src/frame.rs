@@ -31,17 +31,12 @@ pub enum Tag {
 
 /// 16 bytes in the usual groups of hex digits.
 pub fn uuid_text(bytes: [u8; 16]) -> String {
-    let hex = format!("{:032x}", u128::from_be_bytes(bytes));
-    [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| hex.get(part).unwrap_or_default()).join("-")
+    uuid::Uuid::from_bytes(bytes).to_string()
 }
 
 /// The inverse of `uuid_text`.
 pub fn uuid_bytes(text: &str) -> Option<[u8; 16]> {
-    let hex = text.replace('-', "");
-    if hex.len() != 32 {
-        return None;
-    }
-    u128::from_str_radix(&hex, 16).ok().map(u128::to_be_bytes)
+    hex::FromHex::from_hex(text.replace('-', "")).ok()
 }
 
 /// As the column `kafka_schema_id` has it.

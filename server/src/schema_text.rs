@@ -3,9 +3,11 @@
 use registry::Draft;
 use schemas::Format;
 use schemas::json::Json;
+use similar::{ChangeTag, TextDiff};
+use std::time::Duration;
 
-/// The most pairs of lines that are compared. Beyond that, all lines between the equal ends count as changed.
-const PAIRS_MAX: usize = 4_000_000;
+/// The comparison of very different texts is quadratic. What it has not matched by then counts as changed.
+const COMPARISON_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The schema with a line for each field.
 pub fn readable(of: &Draft) -> String {
@@ -18,41 +20,19 @@ pub fn readable(of: &Draft) -> String {
 /// The lines of both texts, each with `-` if only `old` has it, `+` if only `new` has, or a blank. A comma at the end of a line
 /// does not count, because a new last field adds one.
 pub fn differences<'a>(old: &'a str, new: &'a str) -> Vec<(char, &'a str)> {
-    let (old, new) = (Vec::from_iter(old.lines()), Vec::from_iter(new.lines()));
-    let same = |(a, b): &(&&str, &&str)| a.trim_end_matches(',') == b.trim_end_matches(',');
-    let first = old.iter().zip(&new).take_while(same).count();
-    let last = old.iter().skip(first).rev().zip(new.iter().skip(first).rev()).take_while(same).count();
-    let [a, b] = [&old, &new].map(|all| all.get(first..all.len() - last).unwrap_or_default());
-    let (width, is_small) = (b.len() + 1, a.len() * b.len() <= PAIRS_MAX);
-    // How many lines the two have in common from each pair of lines on.
-    let mut common = vec![0_u32; if is_small { (a.len() + 1) * width } else { 0 }];
-    let at = |common: &[u32], i: usize, j: usize| common.get(i * width + j).copied().unwrap_or(0);
-    let are_same = |i: usize, j: usize| a.get(i).zip(b.get(j)).is_some_and(|pair| same(&pair));
-    for (i, j) in
-        (0..if is_small { a.len() } else { 0 }).rev().flat_map(|i| (0..b.len()).rev().map(move |j| (i, j)))
-    {
-        let count = if are_same(i, j) {
-            at(&common, i + 1, j + 1) + 1
-        } else {
-            at(&common, i + 1, j).max(at(&common, i, j + 1))
-        };
-        common.get_mut(i * width + j).into_iter().for_each(|place| *place = count);
-    }
-    let (mut out, mut i, mut j) = (Vec::from_iter(new.iter().take(first).map(|line| (' ', *line))), 0, 0);
-    loop {
-        let (mark, line) = match (a.get(i), b.get(j)) {
-            (_, Some(line)) if are_same(i, j) => (' ', line),
-            (Some(line), next) if next.is_none() || at(&common, i + 1, j) >= at(&common, i, j + 1) => {
-                ('-', line)
-            }
-            (_, Some(line)) => ('+', line),
-            _ => break,
-        };
-        (i, j) = (i + usize::from(mark != '+'), j + usize::from(mark != '-'));
-        out.push((mark, *line));
-    }
-    out.extend(new.iter().skip(new.len() - last).map(|line| (' ', *line)));
-    out
+    let without_commas = |text: &'a str| Vec::from_iter(text.lines().map(|line| line.trim_end_matches(',')));
+    let old_compared = without_commas(old);
+    let new_compared = without_commas(new);
+    let diff = TextDiff::configure().timeout(COMPARISON_TIMEOUT).diff_slices(&old_compared, &new_compared);
+
+    let old_lines = Vec::from_iter(old.lines());
+    let new_lines = Vec::from_iter(new.lines());
+    let marked = diff.iter_all_changes().filter_map(|change| match change.tag() {
+        ChangeTag::Delete => Some(('-', *old_lines.get(change.old_index()?)?)),
+        ChangeTag::Insert => Some(('+', *new_lines.get(change.new_index()?)?)),
+        ChangeTag::Equal => Some((' ', *new_lines.get(change.new_index()?)?)),
+    });
+    marked.collect()
 }
 
 #[cfg(test)]

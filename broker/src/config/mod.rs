@@ -134,27 +134,8 @@ pub fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Option<St
     if key.len() > COMPARED_MAX {
         return None;
     }
-    let (best, distance) = known.map(|k| (k, edits(key, k))).min_by_key(|(_, d)| *d)?;
+    let (best, distance) = known.map(|k| (k, strsim::levenshtein(key, k))).min_by_key(|(_, d)| *d)?;
     (distance <= key.len().div_ceil(3).max(2)).then(|| best.to_string())
-}
-
-/// Levenshtein's distance.
-fn edits(a: &str, b: &str) -> usize {
-    let b: Vec<char> = b.chars().collect();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, ca) in a.chars().enumerate() {
-        let mut diagonal = i;
-        let mut left = i + 1;
-        let mut next = vec![left];
-        for (cb, up) in b.iter().zip(row.iter().skip(1)) {
-            let cost = (diagonal + usize::from(ca != *cb)).min(up + 1).min(left + 1);
-            diagonal = *up;
-            left = cost;
-            next.push(cost);
-        }
-        row = next;
-    }
-    row.last().copied().unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -168,6 +149,5 @@ mod tests {
         assert_eq!(nearest("retention.byte", known.into_iter()).as_deref(), Some("retention.bytes"));
         assert_eq!(nearest("zzz", known.into_iter()), None);
         assert_eq!(nearest(&"retention.ms".repeat(20), known.into_iter()), None);
-        assert_eq!((edits("abc", "abc"), edits("abc", "axc"), edits("", "abc")), (0, 1, 3));
     }
 }

@@ -53,17 +53,14 @@ impl fmt::Debug for Key {
 
 impl Serialize for Key {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
-        let digits = self.0.iter().flat_map(|b| [b >> 4, b & 15]);
-        s.serialize_str(&digits.filter_map(|d| char::from_digit(d.into(), 16)).collect::<String>())
+        s.serialize_str(&hex::encode(&self.0))
     }
 }
 
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Key, D::Error> {
-        let digit = |b: &u8| char::from(*b).to_digit(16);
-        let byte = |pair: &[u8]| Some((digit(pair.first()?)? * 16 + digit(pair.get(1)?)?) as u8);
-        let bytes: Option<Vec<u8>> = String::deserialize(d)?.as_bytes().chunks(2).map(byte).collect();
-        bytes.map(Key).ok_or_else(|| D::Error::custom("a user's key is not hexadecimal"))
+        let bytes = hex::decode(String::deserialize(d)?);
+        bytes.map(Key).map_err(|_| D::Error::custom("a user's key is not hexadecimal"))
     }
 }
 

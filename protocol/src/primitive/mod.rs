@@ -23,6 +23,7 @@ pub use varint::{put_uvarint, put_varint, put_varlong};
 pub use varint::{uvarint_len, varint_decode, varint_len, varlong_decode, varlong_len};
 pub use writer::{Answering, Encoded, Gap, Writer};
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use bytes::Bytes;
 
 /// Why bytes are not a message. The connection is closed: nothing in a broken frame can be trusted.
@@ -69,33 +70,12 @@ impl Uuid {
 
     /// Parses 32 hex digits, hyphens ignored (the form that `Display` writes).
     pub fn parse(text: &str) -> Option<Uuid> {
-        let mut out = [0u8; 16];
-        let mut digits = text.bytes().filter(|b| *b != b'-').map(|b| (b as char).to_digit(16));
-        for byte in &mut out {
-            let hi = digits.next()??;
-            let lo = digits.next()??;
-            *byte = (hi * 16 + lo) as u8;
-        }
-        digits.next().is_none().then_some(Uuid(out))
+        hex::FromHex::from_hex(text.replace('-', "")).ok().map(Uuid)
     }
 
     /// Kafka's own text form: 22 characters of URL-safe base64 without padding.
     pub fn to_base64(self) -> String {
-        const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-        let n = u128::from_be_bytes(self.0);
-        (0..22u32)
-            .map(|i| {
-                // 132 bits in 22 digits: the value is shifted left by 4.
-                let shift = 126 - 6 * i as i32;
-                let six = if shift + 6 > 128 {
-                    (n >> 122) as u8 & 63
-                } else {
-                    let s = shift - 4;
-                    if s >= 0 { (n >> s) as u8 & 63 } else { ((n << -s) as u8) & 63 }
-                };
-                DIGITS.get(six as usize).map_or('A', |d| *d as char)
-            })
-            .collect()
+        BASE64_URL_SAFE_NO_PAD.encode(self.0)
     }
 }
 
@@ -107,13 +87,7 @@ impl std::fmt::Debug for Uuid {
 
 impl std::fmt::Display for Uuid {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        for (i, b) in self.0.iter().enumerate() {
-            if matches!(i, 4 | 6 | 8 | 10) {
-                f.write_str("-")?;
-            }
-            write!(f, "{b:02x}")?;
-        }
-        Ok(())
+        write!(f, "{}", uuid::Uuid::from_bytes(self.0))
     }
 }
 

@@ -75,21 +75,7 @@ impl<'a> Subschema<'a> {
 
 /// Undoes the percent-encoding of a URI, and then the escapes of a JSON Pointer (RFC 6901).
 fn unescape_token(token: &str) -> String {
-    let mut parts = token.split('%');
-    let mut bytes = Vec::from(parts.next().unwrap_or_default());
-    for part in parts {
-        if let Some((hex, rest)) = part.split_at_checked(2)
-            && let Ok(byte) = u8::from_str_radix(hex, 16)
-        {
-            bytes.push(byte);
-            bytes.extend(rest.bytes());
-        } else {
-            bytes.push(b'%');
-            bytes.extend(part.bytes());
-        }
-    }
-
-    String::from_utf8_lossy(&bytes).replace("~1", "/").replace("~0", "~")
+    percent_encoding::percent_decode_str(token).decode_utf8_lossy().replace("~1", "/").replace("~0", "~")
 }
 
 /// The schemas directly inside one.

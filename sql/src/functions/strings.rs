@@ -138,7 +138,7 @@ pub(super) const ALL: FunctionTable = &[
         (text, separator) => check_result_size(text.matches(separator).count() * size_of::<Value>())
             .map(|()| text.split(separator).collect()),
     }),
-    ("md5(text|bytea) text", |call| ok(hex(&Md5::digest(call.bytes(0))))),
+    ("md5(text|bytea) text", |call| ok(hex::encode(Md5::digest(call.bytes(0))))),
     ("sha256(bytea) bytea", |call| {
         ok(ring::digest::digest(&ring::digest::SHA256, call.bytes(0)).as_ref().to_vec())
     }),
@@ -407,12 +407,6 @@ fn regexp_split(call: &Call<'_>) -> Result<Value<'static>> {
     })
 }
 
-fn hex(bytes: &[u8]) -> String {
-    let mut out = String::new();
-    text::write_hex(&mut out, bytes);
-    out
-}
-
 /// The name of an encoding in the second argument, without its variants of spelling.
 fn encoding(call: &Call<'_>) -> String {
     call.text(1).to_uppercase().replace(['-', '_'], "")
@@ -457,7 +451,7 @@ fn encode(call: &Call<'_>) -> Result<Value<'static>> {
     };
 
     match encoding(call).as_str() {
-        "HEX" => ok(hex(call.bytes(0))),
+        "HEX" => ok(hex::encode(call.bytes(0))),
         "BASE64" => ok(String::from_iter(
             call.bytes(0)
                 .chunks(BASE64_LINE_BYTES)

@@ -33,20 +33,9 @@ fn write_float(
     write!(out, "{digits}e{:+03}", exponent.parse::<i32>().unwrap_or(0))
 }
 
-pub fn write_hex(out: &mut String, bytes: &[u8]) {
-    let digit = |half: u8| char::from(if half < 10 { b'0' + half } else { b'a' - 10 + half });
-    out.reserve(2 * bytes.len());
-    out.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
-}
-
+/// Decodes hexadecimal digits, and skips the white space among them.
 pub fn of_hex(text: &str) -> Option<Vec<u8>> {
-    let digits: Vec<u32> = text
-        .chars()
-        .filter(|character| !character.is_whitespace())
-        .map(|character| character.to_digit(16))
-        .collect::<Option<_>>()?;
-    let (pairs, rest) = digits.as_chunks();
-    rest.is_empty().then(|| pairs.iter().map(|[high, low]| (high * 16 + low) as u8).collect())
+    hex::decode(text.replace(char::is_whitespace, "")).ok()
 }
 
 fn write_array(out: &mut String, items: &[Value<'_>], element: Ty, zone: Zone) {
@@ -85,7 +74,7 @@ pub fn write(out: &mut String, value: &Value<'_>, ty: Ty, zone: Zone) {
         (Value::Interval(value), _) => drop(write!(out, "{value}")),
         (Value::Bytes(value), _) => {
             out.push_str("\\x");
-            write_hex(out, value);
+            out.push_str(&hex::encode(value));
         }
         (Value::Array(items), _) => write_array(out, items, ty.element().unwrap_or(ty), zone),
     }

@@ -5,12 +5,11 @@
 //! - A folder comes before its contents.
 
 use std::collections::BTreeMap;
+use std::io;
 
 /// The user and the group of a file.
 pub type Owner = u32;
 pub const ROOT: Owner = 0;
-
-const BLOCK: usize = 512;
 
 enum Kind {
     Folder,
@@ -54,56 +53,54 @@ impl Tree {
 
     /// The tar ball. `before` is put before each path; `seconds` since 1970 is every file's time.
     pub fn tar(&self, before: &str, seconds: u64) -> Result<Vec<u8>, String> {
-        let mut out = Vec::with_capacity(self.size() + (2 * self.0.len() + 2) * BLOCK);
+        let mut archive = tar::Builder::new(Vec::new());
         for (path, node) in &self.0 {
-            let (mark, end, bytes) = match &node.kind {
-                Kind::Folder => ("5", "/", &[][..]),
-                Kind::File(bytes) => ("0", "", bytes.as_slice()),
-            };
-            out.extend(header(&format!("{before}{path}{end}"), mark, node, bytes.len(), seconds)?);
-            out.extend(bytes);
-            out.resize(out.len().next_multiple_of(BLOCK), 0);
+            node.append_to(&mut archive, format!("{before}{path}"), seconds)
+                .map_err(|e| format!("{path}: {e}"))?;
         }
-        out.resize(out.len() + 2 * BLOCK, 0);
-        Ok(out)
+        archive.into_inner().map_err(|e| e.to_string())
     }
 }
 
-/// One block: name 100, mode 8, user 8, group 8, size 12, time 12, sum 8, type 1, link 100, "ustar\0" "00", names of user and
-/// group 32 each, device 16, prefix 155, nothing 12.
-fn header(path: &str, mark: &str, node: &Node, size: usize, seconds: u64) -> Result<Vec<u8>, String> {
-    if path.len() > 100 {
-        return Err(format!("{path}: longer than the 100 bytes of a tar ball's names"));
-    }
-    let owner = format!("{:07o}\0", node.owner);
-    // Debian's tools ask for the name first; other owners are known by their numbers alone.
-    let name = if node.owner == ROOT { "root" } else { "" };
-    let with_sum = |sum: &str| -> Vec<u8> {
-        let fields = [
-            (path, 100),
-            (&format!("{:07o}\0", node.mode), 8),
-            (&owner, 8),
-            (&owner, 8),
-            (&format!("{size:011o}\0"), 12),
-            (&format!("{seconds:011o}\0"), 12),
-            (sum, 8),
-            (mark, 1),
-            ("", 100),
-            ("ustar\x0000", 8),
-            (name, 32),
-            (name, 32),
-            ("", 16 + 155 + 12),
-        ];
-        let padded = |(text, width): (&str, usize)| {
-            let mut field = text.as_bytes().to_vec();
-            field.resize(width, 0);
-            field
+impl Node {
+    fn append_to(
+        &self,
+        archive: &mut tar::Builder<Vec<u8>>,
+        mut path: String,
+        seconds: u64,
+    ) -> io::Result<()> {
+        let mut header = tar::Header::new_ustar();
+        let content: &[u8] = match &self.kind {
+            Kind::File(bytes) => {
+                header.set_entry_type(tar::EntryType::Regular);
+                bytes
+            }
+            Kind::Folder => {
+                header.set_entry_type(tar::EntryType::Directory);
+                path.push('/');
+                &[]
+            }
         };
-        fields.into_iter().flat_map(padded).collect()
-    };
-    // The sum is that of the block with blanks in its own place.
-    let sum: u32 = with_sum("        ").iter().map(|b| u32::from(*b)).sum();
-    Ok(with_sum(&format!("{sum:06o}\0 ")))
+
+        // `set_path` would drop the "./" with which the paths of a Debian package begin.
+        let name = header.as_old_mut().name.get_mut(..path.len());
+        name.ok_or_else(|| io::Error::other("longer than the 100 bytes of a tar ball's names"))?
+            .copy_from_slice(path.as_bytes());
+
+        header.set_uid(self.owner.into());
+        header.set_gid(self.owner.into());
+        // Debian's tools ask for the name first; other owners are known by their numbers alone.
+        if self.owner == ROOT {
+            header.set_username("root")?;
+            header.set_groupname("root")?;
+        }
+
+        header.set_mode(self.mode);
+        header.set_mtime(seconds);
+        header.set_size(content.len() as u64);
+        header.set_cksum();
+        archive.append(&header, content)
+    }
 }
 
 #[cfg(test)]
@@ -118,7 +115,7 @@ mod tests {
         tree.folder("var/lib/lipno", 0o750, 1000);
         tree.file("usr/empty", 0o640, "");
         let tar = tree.tar("./", 1_000_000_000).unwrap();
-        assert_eq!((tree.size(), tar.len() % BLOCK), (513, 0));
+        assert_eq!(tree.size(), 513);
         let list = piped("tar", &["--utc", "--numeric-owner", "-tvf", "-"], &tar).unwrap();
         let list = String::from_utf8(list).unwrap();
         let words = |l: &str| l.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -79,7 +79,7 @@ fn attribute(mut pair: Der<'_>) -> Option<String> {
     };
     let value = match keyword.and(text) {
         Some(text) => escaped(&text),
-        None => whole.iter().fold("#".to_string(), |text, byte| text + &format!("{byte:02x}")),
+        None => format!("#{}", hex::encode(whole)),
     };
     pair.0.is_empty().then(|| format!("{}={value}", keyword.unwrap_or(&number)))
 }

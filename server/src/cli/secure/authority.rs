@@ -44,11 +44,8 @@ fn params(name: &str, hosts: &[String], days: u32) -> Result<CertificateParams, 
 }
 
 fn own_name(key: &KeyPair) -> String {
-    key.public_key_raw()
-        .iter()
-        .rev()
-        .take(8)
-        .fold("Lipno CA ".into(), |name, byte| format!("{name}{byte:02x}"))
+    let last_bytes = Vec::from_iter(key.public_key_raw().iter().rev().take(8).copied());
+    format!("Lipno CA {}", hex::encode(last_bytes))
 }
 
 fn own_params(key: &KeyPair) -> Result<CertificateParams, String> {

@@ -64,29 +64,13 @@ impl Page {
 }
 
 fn token_of(name: &str) -> String {
-    let mut out = String::from(TOKEN_START);
-    for byte in name.bytes() {
-        for half in [byte >> 4, byte & 15] {
-            out.push(char::from_digit(u32::from(half), 16).unwrap_or('0'));
-        }
-    }
-    out
+    format!("{TOKEN_START}{}", hex::encode(name))
 }
 
 fn name_of(token: &str) -> Option<String> {
-    let digits = token.strip_prefix(TOKEN_START)?.as_bytes();
-    let mut bytes = Vec::with_capacity(digits.len() / 2);
-    for pair in digits.chunks(2) {
-        let [high, low] = pair else { return None };
-        bytes.push(hex(*high)? << 4 | hex(*low)?);
-    }
+    let bytes = hex::decode(token.strip_prefix(TOKEN_START)?).ok()?;
     // An empty name would start from the front again, for ever.
     String::from_utf8(bytes).ok().filter(|name| !name.is_empty())
-}
-
-/// The value of a hexadecimal digit.
-pub fn hex(digit: u8) -> Option<u8> {
-    char::from(digit).to_digit(16).and_then(|n| u8::try_from(n).ok())
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@
 //! Called by the router for each request.
 
 use super::errors::{Failure, shown};
-use super::paging::hex;
 use crate::http::Need;
 use axum::http::Method;
 use lipno_broker::security::Op;
@@ -180,14 +179,13 @@ fn names_in<'a>(pattern: &str, path: &'a str) -> Option<Vec<&'a str>> {
     parts.next().is_none().then_some(names)
 }
 
-/// A part of a path, without the escapes.
+/// A part of a path, without the escapes. `None` if one is malformed.
 fn decode(part: &str) -> Option<String> {
-    let mut out = Vec::with_capacity(part.len());
-    let mut bytes = part.bytes();
-    while let Some(byte) = bytes.next() {
-        out.push(if byte == b'%' { hex(bytes.next()?)? << 4 | hex(bytes.next()?)? } else { byte });
-    }
-    String::from_utf8(out).ok()
+    let decoded = percent_encoding::percent_decode_str(part).decode_utf8().ok()?;
+
+    // The library keeps a malformed escape as it is. Each sound one makes the text two bytes shorter.
+    let is_sound = decoded.len() + 2 * part.matches('%').count() == part.len();
+    is_sound.then(|| decoded.into_owned())
 }
 
 #[cfg(test)]
