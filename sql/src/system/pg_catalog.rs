@@ -9,42 +9,128 @@ use crate::values::{TYPES, Ty};
 use sqlparser::keywords::RESERVED_FOR_COLUMN_ALIAS;
 
 /// The first has the id of `pg_class`, and the others count on from there.
-#[rustfmt::skip]
 pub(super) const ALL: &[SystemTable] = &[
-    table_of("pg_class", "oid:oid relname:name relkind:char relnamespace:oid=2200 relowner:oid=10 reltype:oid=0 reloftype:oid=0 relam:oid=0 relfilenode:oid=0
-        reltablespace:oid=0 relpages:int4=0 reltuples:float4=-1 relallvisible:int4=0 reltoastrelid:oid=0 relhasindex:bool=f relisshared:bool=f relpersistence:char=p
-        relnatts:int2 relchecks:int2=0 relhasoids:bool=f relhaspkey:bool=f relhasrules:bool=f relhastriggers:bool=f relhassubclass:bool=f relrowsecurity:bool=f
-        relforcerowsecurity:bool=f relispopulated:bool=t relreplident:char=d relispartition:bool=f relpartbound relacl:text[] reloptions:text[] tableoid:oid=1259 xmin:oid=1",
-        |catalog, _| catalog.all().map(|(oid, relation)| row![oid, &*relation.name, if relation.is_view { "v" } else { "r" }]).collect()),
-    table_of("pg_namespace", "oid:oid nspname:name nspowner:oid=10 nspacl:text[] tableoid:oid=1260 xmin:oid=1", |_, _| SCHEMAS.map(|(oid, name)| row![oid, name]).into()),
-    table_of("pg_attribute", "attrelid:oid attname:name atttypid:oid attnum:int2 atttypmod:int4 attlen:int2 attndims:int4 attnotnull:bool attisdropped:bool=f
-        atthasdef:bool=f attstattarget:int4=-1 attcacheoff:int4=-1 attbyval:bool=f attstorage:char=p attalign:char=i attislocal:bool=t attinhcount:int4=0
-        attcollation:oid=0 attidentity:char= attgenerated:char= attcompression:char= attacl:text[] attoptions:text[] attfdwoptions:text[]",
-        attributes),
-    table_of("pg_type", "oid:oid typname:name typlen:int2 typcategory:char typelem:oid typarray:oid typinput:regproc typreceive:regproc typtype:char typnamespace:oid=11
-        typowner:oid=10 typbyval:bool=f typispreferred:bool=f typisdefined:bool=t typdelim:char=, typrelid:oid=0 typoutput:regproc=0 typsend:regproc=0 typalign:char=i
-        typstorage:char=p typnotnull:bool=f typbasetype:oid=0 typtypmod:int4=-1 typndims:int4=0 typcollation:oid=0 typdefaultbin typdefault typacl:text[]", types),
-    table_of("pg_proc", "oid:oid proname:name pronamespace:oid proowner:oid=10 prolang:oid=12 proargdefaults prokind:char=f proisagg:bool=f proiswindow:bool=f prosecdef:bool=f
-        proisstrict:bool=t proretset:bool=f provolatile:char=i pronargs:int2=0 prorettype:oid=25 proargtypes:oid[]={} proallargtypes:oid[] proargmodes:char[]
-        proargnames:text[] prosrc= proacl:text[]", |_, _| PROCEDURES.map(|(oid, name)| row![oid, name, PG_CATALOG]).into()),
+    table_of(
+        "pg_class",
+        "oid:oid relname:name relkind:char relnamespace:oid=2200 relowner:oid=10 reltype:oid=0
+         reloftype:oid=0 relam:oid=0 relfilenode:oid=0 reltablespace:oid=0 relpages:int4=0
+         reltuples:float4=-1 relallvisible:int4=0 reltoastrelid:oid=0 relhasindex:bool=f
+         relisshared:bool=f relpersistence:char=p relnatts:int2 relchecks:int2=0 relhasoids:bool=f
+         relhaspkey:bool=f relhasrules:bool=f relhastriggers:bool=f relhassubclass:bool=f
+         relrowsecurity:bool=f relforcerowsecurity:bool=f relispopulated:bool=t relreplident:char=d
+         relispartition:bool=f relpartbound relacl:text[] reloptions:text[] tableoid:oid=1259 xmin:oid=1",
+        |catalog, _| {
+            catalog
+                .all()
+                .map(|(oid, relation)| row![oid, &*relation.name, if relation.is_view { "v" } else { "r" }])
+                .collect()
+        },
+    ),
+    table_of(
+        "pg_namespace",
+        "oid:oid nspname:name nspowner:oid=10 nspacl:text[] tableoid:oid=1260 xmin:oid=1",
+        |_, _| SCHEMAS.map(|(oid, name)| row![oid, name]).into(),
+    ),
+    table_of(
+        "pg_attribute",
+        "attrelid:oid attname:name atttypid:oid attnum:int2 atttypmod:int4 attlen:int2 attndims:int4
+         attnotnull:bool attisdropped:bool=f atthasdef:bool=f attstattarget:int4=-1 attcacheoff:int4=-1
+         attbyval:bool=f attstorage:char=p attalign:char=i attislocal:bool=t attinhcount:int4=0
+         attcollation:oid=0 attidentity:char= attgenerated:char= attcompression:char= attacl:text[]
+         attoptions:text[] attfdwoptions:text[]",
+        attributes,
+    ),
+    table_of(
+        "pg_type",
+        "oid:oid typname:name typlen:int2 typcategory:char typelem:oid typarray:oid typinput:regproc
+         typreceive:regproc typtype:char typnamespace:oid=11 typowner:oid=10 typbyval:bool=f
+         typispreferred:bool=f typisdefined:bool=t typdelim:char=, typrelid:oid=0 typoutput:regproc=0
+         typsend:regproc=0 typalign:char=i typstorage:char=p typnotnull:bool=f typbasetype:oid=0
+         typtypmod:int4=-1 typndims:int4=0 typcollation:oid=0 typdefaultbin typdefault typacl:text[]",
+        types,
+    ),
+    table_of(
+        "pg_proc",
+        "oid:oid proname:name pronamespace:oid proowner:oid=10 prolang:oid=12 proargdefaults
+         prokind:char=f proisagg:bool=f proiswindow:bool=f prosecdef:bool=f proisstrict:bool=t
+         proretset:bool=f provolatile:char=i pronargs:int2=0 prorettype:oid=25 proargtypes:oid[]={}
+         proallargtypes:oid[] proargmodes:char[] proargnames:text[] prosrc= proacl:text[]",
+        |_, _| PROCEDURES.map(|(oid, name)| row![oid, name, PG_CATALOG]).into(),
+    ),
     table_of("pg_description", "objoid:oid objsubid:int4 description classoid:oid=1259", descriptions),
-    table_of("pg_database", "datname:name oid:oid=1 datdba:oid=10 encoding:int4=6 datcollate:name=C datctype:name=C.UTF-8 datistemplate:bool=f datallowconn:bool=t
-        datconnlimit:int4=-1 datlastsysoid:oid=16383 dattablespace:oid=1663 datacl:text[]", |_, _| vec![row![DATABASE]]),
-    table_of("pg_roles", "rolname:name oid:oid rolsuper:bool=f rolinherit:bool=t rolcreaterole:bool=f rolcreatedb:bool=f rolcanlogin:bool=t rolreplication:bool=f
-        rolconnlimit:int4=-1 rolpassword rolvaliduntil:timestamptz rolbypassrls:bool=f rolconfig:text[]", user),
-    table_of("pg_user", "usename:name usesysid:oid usecreatedb:bool=f usesuper:bool=f userepl:bool=f usebypassrls:bool=f passwd valuntil:timestamptz useconfig:text[]", user),
-    table_of("pg_tablespace", "oid:oid spcname:name spcowner:oid=10 spcacl:text[] spcoptions:text[]", |_, _| vec![row![1_663, "pg_default"]]),
-    table_of("pg_tables", "tablename:name tableowner:name schemaname:name=public tablespace:name hasindexes:bool=f hasrules:bool=f hastriggers:bool=f rowsecurity:bool=f",
-        |catalog, env| catalog.all().filter(|(_, relation)| !relation.is_view).map(|(_, relation)| row![&*relation.name, &*env.user]).collect()),
-    table_of("pg_views", "viewname:name viewowner:name definition schemaname:name=public",
-        |catalog, env| catalog.all().filter(|(_, relation)| relation.is_view).map(|(_, relation)| row![&*relation.name, &*env.user, relation.definition.as_deref()]).collect()),
-    table_of("pg_settings", "name setting unit category short_desc context=user vartype=string source=default", |_, env| env.settings.lock().all().map(|setting| row![setting.name, setting.value]).collect()),
-    table_of("pg_stat_activity", "pid:int4 usename:name state query query_start:timestamptz application_name datname:name=lipno datid:oid=1 client_addr wait_event
-        wait_event_type backend_start:timestamptz xact_start:timestamptz", |_, env| env.sessions.activity(&env.user)),
-    table_of("pg_get_keywords", "word catcode:char=R catdesc=reserved", |_, _| RESERVED_FOR_COLUMN_ALIAS.iter().map(|word| row![word.to_string().to_lowercase()]).collect()),
-    table_of("pg_timezone_names", "name", |_, _| chrono_tz::TZ_VARIANTS.iter().map(|zone| row![zone.name()]).collect()),
-    table_of("lipno_schedules", "name:name mode every:interval last_run:timestamptz last_rows:int8 error",
-        |catalog, _| catalog.all().filter(|(_, relation)| !relation.schedule.is_empty()).map(|(_, relation)| [row![&*relation.name], relation.schedule.clone()].concat()).collect()),
+    table_of(
+        "pg_database",
+        "datname:name oid:oid=1 datdba:oid=10 encoding:int4=6 datcollate:name=C datctype:name=C.UTF-8
+         datistemplate:bool=f datallowconn:bool=t datconnlimit:int4=-1 datlastsysoid:oid=16383
+         dattablespace:oid=1663 datacl:text[]",
+        |_, _| vec![row![DATABASE]],
+    ),
+    table_of(
+        "pg_roles",
+        "rolname:name oid:oid rolsuper:bool=f rolinherit:bool=t rolcreaterole:bool=f rolcreatedb:bool=f
+         rolcanlogin:bool=t rolreplication:bool=f rolconnlimit:int4=-1 rolpassword
+         rolvaliduntil:timestamptz rolbypassrls:bool=f rolconfig:text[]",
+        user,
+    ),
+    table_of(
+        "pg_user",
+        "usename:name usesysid:oid usecreatedb:bool=f usesuper:bool=f userepl:bool=f usebypassrls:bool=f
+         passwd valuntil:timestamptz useconfig:text[]",
+        user,
+    ),
+    table_of(
+        "pg_tablespace",
+        "oid:oid spcname:name spcowner:oid=10 spcacl:text[] spcoptions:text[]",
+        |_, _| vec![row![1_663, "pg_default"]],
+    ),
+    table_of(
+        "pg_tables",
+        "tablename:name tableowner:name schemaname:name=public tablespace:name hasindexes:bool=f
+         hasrules:bool=f hastriggers:bool=f rowsecurity:bool=f",
+        |catalog, env| {
+            catalog
+                .all()
+                .filter(|(_, relation)| !relation.is_view)
+                .map(|(_, relation)| row![&*relation.name, &*env.user])
+                .collect()
+        },
+    ),
+    table_of("pg_views", "viewname:name viewowner:name definition schemaname:name=public", |catalog, env| {
+        catalog
+            .all()
+            .filter(|(_, relation)| relation.is_view)
+            .map(|(_, relation)| row![&*relation.name, &*env.user, relation.definition.as_deref()])
+            .collect()
+    }),
+    table_of(
+        "pg_settings",
+        "name setting unit category short_desc context=user vartype=string source=default",
+        |_, env| env.settings.lock().all().map(|setting| row![setting.name, setting.value]).collect(),
+    ),
+    table_of(
+        "pg_stat_activity",
+        "pid:int4 usename:name state query query_start:timestamptz application_name datname:name=lipno
+         datid:oid=1 client_addr wait_event wait_event_type backend_start:timestamptz
+         xact_start:timestamptz",
+        |_, env| env.sessions.activity(&env.user),
+    ),
+    table_of("pg_get_keywords", "word catcode:char=R catdesc=reserved", |_, _| {
+        RESERVED_FOR_COLUMN_ALIAS.iter().map(|word| row![word.to_string().to_lowercase()]).collect()
+    }),
+    table_of("pg_timezone_names", "name", |_, _| {
+        chrono_tz::TZ_VARIANTS.iter().map(|zone| row![zone.name()]).collect()
+    }),
+    table_of(
+        "lipno_schedules",
+        "name:name mode every:interval last_run:timestamptz last_rows:int8 error",
+        |catalog, _| {
+            catalog
+                .all()
+                .filter(|(_, relation)| !relation.schedule.is_empty())
+                .map(|(_, relation)| [row![&*relation.name], relation.schedule.clone()].concat())
+                .collect()
+        },
+    ),
     empty("pg_aggregate", "aggfnoid:regproc aggkind:char"),
     empty("pg_available_extensions", "name:name default_version installed_version comment"),
     empty("pg_conversion", "oid:oid conname:name conforencoding:int4 contoencoding:int4"),
@@ -53,40 +139,70 @@ pub(super) const ALL: &[SystemTable] = &[
     empty("pg_attrdef", "oid:oid adrelid:oid adnum:int2 adbin adsrc"),
     empty("pg_auth_members", "roleid:oid member:oid grantor:oid admin_option:bool"),
     empty("pg_cast", "oid:oid castsource:oid casttarget:oid castfunc:oid castcontext:char"),
-    empty("pg_collation", "oid:oid collname:name collnamespace:oid collencoding:int4 collcollate:name collctype:name"),
-    empty("pg_constraint", "oid:oid conname:name connamespace:oid contype:char condeferrable:bool condeferred:bool convalidated:bool conrelid:oid contypid:oid conindid:oid
-        conparentid:oid confrelid:oid confupdtype:char confdeltype:char confmatchtype:char conkey:int2[] confkey:int2[] conbin consrc"),
-    empty("pg_depend", "classid:oid objid:oid objsubid:int4 refclassid:oid refobjid:oid refobjsubid:int4 deptype:char"),
+    empty(
+        "pg_collation",
+        "oid:oid collname:name collnamespace:oid collencoding:int4 collcollate:name collctype:name",
+    ),
+    empty(
+        "pg_constraint",
+        "oid:oid conname:name connamespace:oid contype:char condeferrable:bool condeferred:bool
+         convalidated:bool conrelid:oid contypid:oid conindid:oid conparentid:oid confrelid:oid
+         confupdtype:char confdeltype:char confmatchtype:char conkey:int2[] confkey:int2[] conbin consrc",
+    ),
+    empty(
+        "pg_depend",
+        "classid:oid objid:oid objsubid:int4 refclassid:oid refobjid:oid refobjsubid:int4 deptype:char",
+    ),
     empty("pg_enum", "oid:oid enumtypid:oid enumsortorder:float4 enumlabel:name"),
     empty("pg_event_trigger", "oid:oid evtname:name"),
     empty("pg_extension", "oid:oid extname:name extowner:oid extnamespace:oid extversion"),
     empty("pg_foreign_data_wrapper", "oid:oid fdwname:name"),
     empty("pg_foreign_server", "oid:oid srvname:name srvfdw:oid"),
     empty("pg_foreign_table", "ftrelid:oid ftserver:oid ftoptions:text[]"),
-    empty("pg_index", "indexrelid:oid indrelid:oid indnatts:int2 indnkeyatts:int2 indisunique:bool indisprimary:bool indisexclusion:bool indisclustered:bool indisvalid:bool
-        indisreplident:bool indkey:int2[] indclass:oid[] indoption:int2[] indexprs indpred"),
+    empty(
+        "pg_index",
+        "indexrelid:oid indrelid:oid indnatts:int2 indnkeyatts:int2 indisunique:bool indisprimary:bool
+         indisexclusion:bool indisclustered:bool indisvalid:bool indisreplident:bool indkey:int2[]
+         indclass:oid[] indoption:int2[] indexprs indpred",
+    ),
     empty("pg_indexes", "schemaname:name tablename:name indexname:name tablespace:name indexdef"),
     empty("pg_inherits", "inhrelid:oid inhparent:oid inhseqno:int4"),
     empty("pg_language", "oid:oid lanname:name"),
     empty("pg_locks", "locktype relation:oid pid:int4 mode granted:bool"),
-    empty("pg_matviews", "schemaname:name matviewname:name matviewowner:name tablespace:name hasindexes:bool ispopulated:bool definition"),
+    empty(
+        "pg_matviews",
+        "schemaname:name matviewname:name matviewowner:name tablespace:name hasindexes:bool
+         ispopulated:bool definition",
+    ),
     empty("pg_opclass", "oid:oid opcname:name opcdefault:bool"),
     empty("pg_operator", "oid:oid oprname:name oprnamespace:oid"),
     empty("pg_partitioned_table", "partrelid:oid partstrat:char partattrs:int2[]"),
-    empty("pg_policy", "oid:oid polname:name polrelid:oid polcmd:char polpermissive:bool polroles:oid[] polqual polwithcheck"),
+    empty(
+        "pg_policy",
+        "oid:oid polname:name polrelid:oid polcmd:char polpermissive:bool polroles:oid[] polqual
+         polwithcheck",
+    ),
     empty("pg_publication", "oid:oid pubname:name puballtables:bool"),
     empty("pg_publication_rel", "oid:oid prpubid:oid prrelid:oid"),
     empty("pg_range", "rngtypid:oid rngsubtype:oid rngmultitypid:oid"),
     empty("pg_rewrite", "oid:oid rulename:name ev_class:oid ev_type:char ev_enabled:char"),
     empty("pg_rules", "schemaname:name tablename:name rulename:name definition"),
     empty("pg_seclabel", "objoid:oid classoid:oid objsubid:int4 provider label"),
-    empty("pg_sequence", "seqrelid:oid seqtypid:oid seqstart:int8 seqincrement:int8 seqmax:int8 seqmin:int8 seqcache:int8 seqcycle:bool"),
+    empty(
+        "pg_sequence",
+        "seqrelid:oid seqtypid:oid seqstart:int8 seqincrement:int8 seqmax:int8 seqmin:int8 seqcache:int8
+         seqcycle:bool",
+    ),
     empty("pg_shdescription", "objoid:oid classoid:oid description"),
     empty("pg_stat_all_tables", "relid:oid schemaname:name relname:name n_live_tup:int8"),
     empty("pg_stat_user_tables", "relid:oid schemaname:name relname:name n_live_tup:int8"),
     empty("pg_statistic_ext", "oid:oid stxrelid:oid stxname:name"),
     empty("pg_stats", "schemaname:name tablename:name attname:name null_frac:float4 n_distinct:float4"),
-    empty("pg_trigger", "oid:oid tgrelid:oid tgname:name tgfoid:oid tgenabled:char tgisinternal:bool tgconstraint:oid tgconstrrelid:oid tgargs:bytea tgnargs:int2"),
+    empty(
+        "pg_trigger",
+        "oid:oid tgrelid:oid tgname:name tgfoid:oid tgenabled:char tgisinternal:bool tgconstraint:oid
+         tgconstrrelid:oid tgargs:bytea tgnargs:int2",
+    ),
 ];
 
 fn user(_: &Catalog, env: &StatementEnv) -> Vec<Row> {
