@@ -41,11 +41,21 @@ pub fn run() -> Result<(), String> {
         linters.push(command(Path::new("gofmt"), &["-d", GO]));
     }
     let mut failed: Vec<String> = linters.iter_mut().filter_map(|linter| check(linter).err()).collect();
-    if is_here(has("node") && has("npm"), "node and npm: the types of the console")? {
+    if has_node()? {
         let tools = conform::browser_tools()?;
-        failed.extend([console_types(&tools), console_libraries(&tools)].into_iter().filter_map(Result::err));
+        let results = [console_format(&tools, "--check"), console_types(&tools), console_libraries(&tools)];
+        failed.extend(results.into_iter().filter_map(Result::err));
     }
     if failed.is_empty() { Ok(()) } else { Err(failed.join("\n")) }
+}
+
+fn console_format(tools: &Path, mode: &str) -> Result<(), String> {
+    let prettier = tools.join("node_modules/.bin/prettier");
+    check(&mut command(&prettier, &[mode, "--log-level=warn", "server/web/*.js", "server/web/pages"]))
+}
+
+fn has_node() -> Result<bool, String> {
+    is_here(has("node") && has("npm"), "node and npm: the format and the types of the console")
 }
 
 /// Checks a copy of the console, because TypeScript looks for the libraries' types in the folders above a file.
@@ -81,6 +91,9 @@ pub fn fix() -> Result<(), String> {
     }
     if has_go()? {
         check(&mut command(Path::new("gofmt"), &["-w", GO]))?;
+    }
+    if has_node()? {
+        console_format(&conform::browser_tools()?, "--write")?;
     }
     Ok(())
 }
