@@ -108,9 +108,10 @@ impl Tape {
         self.text_max = (base_text + size * text_per_byte).min(TEXT_MAX);
     }
 
+    /// Only a bug asks for a place that does not exist. Its row then gets an error, where a null would pass for data.
     #[inline]
     pub fn get(&self, place: u32) -> Cell {
-        self.slots.get(place as usize).map_or(Cell::Null, |slot| slot.cell)
+        self.slots.get(place as usize).map_or(Cell::Unfit("the decoder has lost it"), |slot| slot.cell)
     }
 
     #[inline]
@@ -231,5 +232,15 @@ impl Tape {
             self.append_child(&mut distinct, self.get(value))?;
         }
         Ok(Cell::Map(distinct))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_place_that_does_not_exist_is_no_null() {
+        assert!(matches!(Tape::default().get(0), Cell::Unfit(_)));
     }
 }
