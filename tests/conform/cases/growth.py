@@ -1,6 +1,6 @@
 """A cluster's life with real clients: the first release's folder grows to three brokers, and three brokers are upgraded.
 
-An upgrade begins with the program that OLDER_LIPNO names, or with today's, held back by `level.max`.
+An upgrade begins with the last release's program, which OLDER_LIPNO names, or with today's, held back by `level.max`.
 """
 
 import json
@@ -23,8 +23,10 @@ from .matrix import PARTITIONS, create, numbered, say
 from .registry_api import of_confluent
 from .schemas import avro, expect, framed, record, select, send_pairs, settled, types
 
-# The level of the last release.
+# A level before moves of replicas, closed topics, types and schemas.
 HELD_BACK = "level.max=2"
+# The highest level that the last release supports.
+RELEASED_LEVEL = 9
 DELETED_ROWS = 300
 
 
@@ -84,7 +86,7 @@ def fill_and_delete(cluster: Cluster, topic: str) -> None:
 
 
 def add_typed(cluster: Cluster, stage: int) -> None:
-    """Values that the last release reads by other rules, in each partition. The table takes them and equals its log."""
+    """Values that early levels read by other rules, in each partition. The table takes them and equals its log."""
     producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True})
     for n in range(3 * PARTITIONS):
         amount = [str(n), f'"{n}"', str(10**20)][n // PARTITIONS]
@@ -96,12 +98,13 @@ def add_typed(cluster: Cluster, stage: int) -> None:
 
 
 class AvroTopics:
-    """Topics of a Confluent registry's users, who have it keep `_schemas` in this cluster. The last release sees only bytes."""
+    """Topics of a Confluent registry's users, who have it keep `_schemas` in this cluster."""
 
     FORMS = ("raw+typed", "typed")
     SCHEMA = record(n="long")
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, is_held_back: bool) -> None:
+        self.is_held_back = is_held_back
         self.cluster, self.count, self.topics = cluster, 0, [f"avro{n}" for n in range(len(self.FORMS))]
         new = [NewTopic(name, 1, 3, config={"lake.format": form}) for name, form in zip(self.topics, self.FORMS, strict=True)]
         admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
@@ -114,12 +117,15 @@ class AvroTopics:
         return framed(7, avro(self.SCHEMA, {"n": n}))
 
     def add(self, has_columns: bool) -> None:
-        """One more record in each. All rows have their bytes, and all or none of them have the schema's column."""
+        """One more record in each. All rows or none of them have the schema's column."""
         self.count, first = self.count + 1, self.cluster.brokers[0]
-        for topic in self.topics:
+        for topic, form in zip(self.topics, self.FORMS, strict=True):
             send_pairs(self.cluster.bootstrap, topic, [(None, self.value(self.count - 1))])
             settled(first, topic)
-            expect(select(first, topic, "kafka_value"), [(self.value(n),) for n in range(self.count)])
+
+            # `typed` keeps the bytes only in a table that began without the schema.
+            has_bytes = form != "typed" or self.is_held_back
+            expect(select(first, topic, "kafka_value"), [(self.value(n) if has_bytes else None,) for n in range(self.count)])
             found = {name: kind for name, kind in types(first, topic).items() if not (has_columns and name == "value_rest")}
             expect(found, {"n": "BIGINT"} if has_columns else {})
             if has_columns:
@@ -128,17 +134,16 @@ class AvroTopics:
 
 
 def upgrade(context: Context, cluster: Cluster, goes_on) -> None:
-    """One broker after the other, as docs/operate/cluster.md says it. The level rises with the last one, and no sooner. A
-    topic is deleted at each stage."""
-    first_level = max(2, *(s.get("level", 0) for s in cluster.statuses()))
-    with_schemas = AvroTopics(cluster)
+    """One broker after the other, as docs/operate/cluster.md says it. Until the last one, the level stays within what the
+    older brokers support. A topic is deleted at each stage."""
+    is_held_back = HELD_BACK in cluster.settings
+    with_schemas = AvroTopics(cluster, is_held_back)
     for stage, broker in enumerate(cluster.brokers):
         fill_and_delete(cluster, f"brief{stage}")
-        with_schemas.add(has_columns=False)
+        with_schemas.add(has_columns=not is_held_back)
         add_typed(cluster, stage)
-        # The last release does not tell its level.
-        levels = [s.get("level", 0) for s in cluster.statuses()]
-        assert max(levels) <= first_level, levels
+        levels = [s["level"] for s in cluster.statuses()]
+        assert max(levels) <= (2 if is_held_back else RELEASED_LEVEL), levels
         assert broker.stop() == 0
         goes_on()
         broker.binary, broker.settings = context.binary, [s for s in broker.settings if s != HELD_BACK]
