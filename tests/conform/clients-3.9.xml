@@ -1,6 +1,6 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <!-- Kafka 3.9 as people still have it: its Java client for java/Driver.java (JSON comes with the server, logging is the
-       driver's), and the server with MirrorMaker for cases/mirror.py. -->
+       driver's), and the server with MirrorMaker for cases/ecosystem/test_mirror.py. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>lipno</groupId>
   <artifactId>conform-clients-3.9</artifactId>

@@ -1,4 +1,4 @@
-/* Another wall clock for one process: RING_CLOCK_SECONDS are added to what it is told. Preloaded by `cases/lake_days.py`. */
+/* Another wall clock for one process: RING_CLOCK_SECONDS are added to what it is told. Preloaded by `cases/support/clock.py`. */
 #define _GNU_SOURCE
 #include <stdlib.h>
 #include <sys/syscall.h>

@@ -1,5 +1,6 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- An older Apache Spark with the oldest Iceberg that docs/use/tables.md names, for `cases/lake_spark.py`, as spark.xml. -->
+  <!-- An older Apache Spark with the oldest Iceberg that docs/use/tables.md names, for `cases/engines/test_spark.py`,
+       as spark.xml. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>lipno</groupId>
   <artifactId>conform-spark-old</artifactId>

@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Apache Spark with Iceberg's runtime, for `cases/lake_spark.py`; AWS's SDK is there for S3 and Glue. What reading
+  <!-- Apache Spark with Iceberg's runtime, for `cases/engines/test_spark.py`; AWS's SDK is there for S3 and Glue. What reading
        tables in one JVM never loads is left out: 344 MB become 242. The jars go to a folder of their own, as Kafka's
        clients bring other versions of the same libraries. -->
   <modelVersion>4.0.0</modelVersion>

@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Trino with its Iceberg connector in one JVM, for `cases/lake_trino.py`; needs Java 25. In a folder of their own like
+  <!-- Trino with its Iceberg connector in one JVM, for `cases/engines/test_trino.py`; needs Java 25. In a folder of their own like
        Spark's. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>lipno</groupId>

@@ -1,4 +1,4 @@
-//! The audit log's files and topic. tests/conform/cases/audit.py asks its table with SQL.
+//! The audit log's files and topic. tests/conform/cases/security/test_audit.py asks its table with SQL.
 
 use crate::brokers::{ALL, Brokers, eventually};
 use lipno_tests::client::{Client, by_topic, each_record, fetch_request, refusal};

@@ -49,7 +49,8 @@ pub fn compare(args: &[String]) -> Result<(), String> {
 pub fn lake(args: &[String]) -> Result<(), String> {
     let (which, args): (Vec<&String>, Vec<&String>) =
         args.iter().partition(|a| *a == "--beside" || *a == "--convert");
-    let module = format!("cases.lake_{}", which.first().map_or("speed", |flag| flag.trim_start_matches('-')));
+    let module =
+        format!("cases.scripts.lake_{}", which.first().map_or("speed", |flag| flag.trim_start_matches('-')));
     check(conform::module(&module)?.arg("--broker").arg(broker()?).args(args))
 }
 

@@ -1,20 +1,25 @@
 //! `xtask conform [--full] [--cold] [--only TEXT]`: real clients and tools against a broker, `tests/conform`.
 //!
 //! Builds the broker in the dev profile, as the tests do, prepares pinned toolchains in the cache folder (Python
-//! environments, jars through Maven, our Java classes, the drivers in Go and for Node) and runs the client suite, which prints a
-//! table. A missing toolchain is skipped by name on a person's machine and fails under CI. kcat is a Debian package: it is
+//! environments, jars through Maven, our Java classes, the drivers in Go and for Node) and runs the client suite under
+//! pytest. A missing toolchain is skipped by name on a person's machine and fails under CI. kcat is a Debian package: it is
 //! named when missing, never installed. `--full` gives each case three times its time and the main job more kills;
 //! `--clients-table` runs the client libraries alone and writes docs/use/clients.md. `--resume FILE` leaves out the cases that
-//! passed in an earlier run with this file.
+//! passed in an earlier run with this file. `--install` only prepares the toolchains, and prints the path of `pytest`.
 
 use crate::process::{self, cache, check, has, root};
 use crate::tools::{self, lacks};
 use crate::{skips, sql};
+use std::collections::BTreeMap;
 use std::collections::hash_map::DefaultHasher;
 use std::ffi::OsStr;
 use std::hash::{Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+/// Cases mostly wait, for sessions to end and programs to start: they use a processor for a quarter of their time. With five
+/// at once, members of groups come too late on a busy machine.
+const JOBS: &str = "4";
 
 /// A folder of the cache that is complete once its marker stands in it; its name follows what it is made of.
 pub fn prepared(
@@ -166,22 +171,24 @@ pub fn has_python() -> bool {
     has("python3") && process::output("python3", &["-c", is_new]).is_ok()
 }
 
-const KNOWN: &str = "[--full] [--cold] [--only TEXT] [--part NAME] [--clients-table] [--resume FILE]";
+const KNOWN: &str =
+    "[--full] [--cold] [--only TEXT] [--part NAME] [--clients-table] [--resume FILE] [--install]";
 
-/// The client suite's own arguments.
+/// The client suite's own arguments. Values follow a `=`, or pytest would take them for paths when it looks for its settings.
 fn passed_on(args: &[String]) -> Result<Vec<String>, String> {
     let mut words = args.iter();
     let mut out = Vec::new();
     while let Some(word) = words.next() {
         match word.as_str() {
             "--full" | "--cold" => out.push(word.clone()),
+            "--install" => {}
             "--clients-table" => {
                 let table = root().join("docs/use/clients.md");
-                out.extend([word.clone(), table.to_string_lossy().into_owned()]);
+                out.push(format!("{word}={}", table.display()));
             }
             "--only" | "--resume" | "--part" | "--soaked" => {
                 let missing = || format!("conform: {word} needs a value: {KNOWN}");
-                out.extend([word.clone(), words.next().ok_or_else(missing)?.clone()]);
+                out.push(format!("{word}={}", words.next().ok_or_else(missing)?));
             }
             other => {
                 return Err(format!("conform: unknown option '{other}': {KNOWN}"));
@@ -191,56 +198,68 @@ fn passed_on(args: &[String]) -> Result<Vec<String>, String> {
     Ok(out)
 }
 
-/// Prepares what is not missing and tells the client suite where it is.
-fn equip(runner: &mut Command, conform: &Path, full: bool) -> Result<(), String> {
-    if !lacks("java") {
-        let (jars, classes) = java(conform)?;
-        runner.args(["--java", "java", "--jars"]).arg(jars).arg("--classes").arg(classes);
-        runner.arg("--old-jars").arg(self::jars("old-jars", &conform.join("clients-3.9.xml"))?);
-        runner
-            .arg("--rest-catalog-jars")
-            .arg(self::jars("rest-catalog-jars", &conform.join("rest-catalog.xml"))?);
-        runner.arg("--jdbc-jars").arg(self::jars("jdbc-jars", &conform.join("jdbc.xml"))?);
-        runner
-            .arg("--debezium-jars")
-            .arg(self::jars("debezium-jars", &root().join("examples/debezium/pom.xml"))?);
-        runner.arg("--registry-jars").arg(self::jars("registry-jars", &conform.join("registry.xml"))?);
-        if full {
-            runner.arg("--glue-jars").arg(self::jars("glue-jars", &conform.join("glue-serde.xml"))?);
-            runner.arg("--spark-jars").arg(self::jars("spark-jars", &conform.join("spark.xml"))?);
-            runner.arg("--old-spark-jars").arg(self::jars("old-spark-jars", &conform.join("spark-3.5.xml"))?);
-            match java_25() {
-                Some(java) => {
-                    runner
-                        .arg("--trino")
-                        .arg(java)
-                        .arg(self::jars("trino-jars", &conform.join("trino.xml"))?);
-                }
-                None => println!("conform: Trino needs Java 25 (JAVA_HOME, PATH or /usr/lib/jvm)"),
+/// What is installed, by the names that `cases/plugin/tools.py` reads.
+type Tools = BTreeMap<&'static str, PathBuf>;
+
+fn java_tools(conform: &Path, full: bool) -> Result<Tools, String> {
+    let (kafka, classes) = java(conform)?;
+    let mut tools = Tools::from([("java", "java".into()), ("jars", kafka), ("classes", classes)]);
+    let mut poms = vec![
+        ("old_jars", "clients-3.9.xml"),
+        ("rest_catalog_jars", "rest-catalog.xml"),
+        ("jdbc_jars", "jdbc.xml"),
+        ("debezium_jars", "../../examples/debezium/pom.xml"),
+        ("registry_jars", "registry.xml"),
+    ];
+
+    if full {
+        poms.push(("glue_jars", "glue-serde.xml"));
+        poms.extend([("spark_jars", "spark.xml"), ("old_spark_jars", "spark-3.5.xml")]);
+        match java_25() {
+            Some(java) => {
+                tools.insert("trino_java", java);
+                poms.push(("trino_jars", "trino.xml"));
             }
+            None => println!("conform: Trino needs Java 25 (JAVA_HOME, PATH or /usr/lib/jvm)"),
         }
     }
+
+    for (name, pom) in poms {
+        tools.insert(name, jars(&name.replace('_', "-"), &conform.join(pom))?);
+    }
+    Ok(tools)
+}
+
+/// Prepares every tool whose toolchain is not missing.
+fn install(conform: &Path, full: bool) -> Result<Tools, String> {
+    let mut tools = if lacks("java") { Tools::new() } else { java_tools(conform, full)? };
     if has("micromamba") {
-        runner.arg("--prometheus").arg(of_conda(conform, "prometheus")?);
-        runner.arg("--minio").arg(of_conda(conform, "minio")?);
-        runner.arg("--postgres").arg(of_conda(conform, "postgres")?);
+        for program in ["prometheus", "minio", "postgres"] {
+            tools.insert(program, of_conda(conform, program)?);
+        }
     }
     if !lacks("python3.11") {
         let old = conform.join("requirements-librdkafka-2.0.2.txt");
-        runner.arg("--old-python").arg(environment("old-python", "python3.11", old)?);
+        tools.insert("old_python", environment("old-python", "python3.11", old)?);
     }
     if !lacks("go") {
-        runner.arg("--go").arg(go(conform)?);
+        tools.insert("go", go(conform)?);
     }
     if !lacks("node") {
-        runner.arg("--node").arg(node(conform)?).arg("--browser-tools").arg(browser_tools()?);
+        tools.extend([("node", node(conform)?), ("browser_tools", browser_tools()?)]);
     }
-    for program in ["kcat", "cc"] {
-        if !lacks(program) {
-            runner.arg(format!("--{program}"));
-        }
-    }
-    Ok(())
+    Ok(tools)
+}
+
+/// Installs the tools, and lists them beside the suite's `pytest`, which so finds them without options. Returns that program.
+fn equip(full: bool) -> Result<PathBuf, String> {
+    let conform = root().join("tests/conform");
+    let python = python(&conform)?;
+    let list = serde_json::to_string_pretty(&install(&conform, full)?).map_err(|e| e.to_string())?;
+
+    let file = python.with_file_name("tools.json");
+    std::fs::write(&file, list).map_err(|e| format!("{}: {e}", file.display()))?;
+    Ok(python.with_file_name("pytest"))
 }
 
 /// Installs what the client suite needs and what is not there yet. `check` does it while cargo builds: it waits for registries.
@@ -248,8 +267,7 @@ pub fn prepare() -> Result<(), String> {
     if lacks("python3") {
         return Ok(());
     }
-    let conform = root().join("tests/conform");
-    equip(&mut Command::new(python(&conform)?), &conform, false)
+    equip(false).map(drop)
 }
 
 pub fn build() -> Result<(), String> {
@@ -263,8 +281,13 @@ pub fn build_all() -> Result<(), String> {
 }
 
 pub fn run(args: &[String]) -> Result<(), String> {
+    let has_flag = |flag: &str| args.iter().any(|word| word == flag);
     passed_on(args)?;
     tools::announce()?;
+    if has_flag("--install") {
+        return equip(has_flag("--full")).map(|pytest| println!("{}", pytest.display()));
+    }
+
     build_all()?;
     run_built(args, &[])
 }
@@ -272,7 +295,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
 /// `xtask screenshot`: makes the README's picture of the console anew.
 pub fn screenshot() -> Result<(), String> {
     build()?;
-    check(module("cases.console_picture")?.arg(broker()).arg(root().join("docs/use/console.png")))
+    check(module("cases.scripts.console_picture")?.arg(broker()).arg(root().join("docs/use/console.png")))
 }
 
 /// The brokers that a run's cases start.
@@ -309,21 +332,24 @@ fn run_with(brokers: &Brokers, args: &[String], env: &[(&str, &OsStr)]) -> Resul
         skips::note("real clients: no Python 3.11");
         return Ok(());
     }
-    let conform = root().join("tests/conform");
+    equip(passed_on.iter().any(|a| a == "--full"))?;
+
     let logs = logs();
     if logs.exists() {
         std::fs::remove_dir_all(&logs).map_err(|e| format!("{}: {e}", logs.display()))?;
     }
-    let mut runner = module("cases")?;
-    runner.arg("--broker").arg(brokers.plain).arg("--logs").arg(&logs).args(&passed_on);
-    runner.arg("--sql-broker").arg(brokers.with_sql);
-    if let Some(optimised) = brokers.optimised {
-        runner.arg("--released-broker").arg(optimised);
-    }
-    runner.envs(env.iter().copied());
-    equip(&mut runner, &conform, passed_on.iter().any(|a| a == "--full"))?;
 
-    let result = check(&mut runner);
+    let option = |name: &str, path: &Path| format!("--{name}={}", path.display());
+    let mut pytest = module("pytest")?;
+    pytest.arg(root().join("tests/conform/cases")).args(["--numprocesses", JOBS]).args(&passed_on);
+    pytest.args([
+        option("logs", &logs),
+        option("broker", brokers.plain),
+        option("sql-broker", brokers.with_sql),
+    ]);
+    pytest.args(brokers.optimised.map(|broker| option("released-broker", broker)));
+
+    let result = check(pytest.envs(env.iter().copied()));
     // The file is missing only if the suite has failed at its start.
     std::fs::read_to_string(logs.join("skipped")).unwrap_or_default().lines().for_each(skips::note);
     result.map_err(|e| format!("{e}\nthe logs of this run are in {}", logs.display()))

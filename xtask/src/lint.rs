@@ -82,7 +82,7 @@ fn console_libraries(tools: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Formats Python and Go. Of ruff's fixes only the sorting of imports is safe: it would also remove imports that register tests.
+/// Formats Python and Go. Of ruff's fixes it applies only the sorting of imports.
 pub fn fix() -> Result<(), String> {
     if has_python()? {
         let ruff = python()?.with_file_name("ruff");

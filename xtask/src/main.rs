@@ -37,7 +37,7 @@ const USAGE: &str = "usage: cargo xtask <task>
   gen [--check]       writes the generated messages and docs/reference, or compares them
   sim --seeds N --from S
                       the simulator over many seeds
-  conform [--full] [--cold] [--only TEXT] [--clients-table] [--resume FILE]
+  conform [--full] [--cold] [--only TEXT] [--clients-table] [--resume FILE] [--install]
                       real clients and tools against a broker
   screenshot          makes the README's picture of the console anew
   crash --kills N --power-cuts M [--resume FILE]

@@ -10,7 +10,7 @@ use std::process::Command;
 
 /// The commit of the release that upgrades begin with.
 const LAST_RELEASE: &str = "b4b8c98a";
-/// `cases/parts.py` gives each case to one of these, or to `upgrade`.
+/// `cases/plugin/parts.py` gives each case to one of these, or to `upgrade`.
 const CLIENT_PARTS: [&str; 8] =
     ["spark", "trino", "superset", "libraries", "hosts", "outage", "lake", "rest"];
 

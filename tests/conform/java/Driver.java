@@ -1,4 +1,4 @@
-// The driver of Kafka's Java client, in whatever version the class path has: see cases/drivers.py.
+// The driver of Kafka's Java client, in whatever version the class path has: see cases/support/drivers.py.
 
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.BufferedReader;
@@ -58,7 +58,7 @@ public final class Driver {
 
     private Driver() { }
 
-    // The form of cases/records.py: the JSON library writes bytes in base64.
+    // The form of cases/support/records.py: the JSON library writes bytes in base64.
 
     private record Pair(String name, byte[] value) { }
 

@@ -1,4 +1,4 @@
-// The serializer of AWS Glue's schema registry: see cases/schemas_glue.py.
+// The serializer of AWS Glue's schema registry: see cases/schemas/test_glue.py.
 
 import com.amazonaws.services.schemaregistry.serializers.GlueSchemaRegistryKafkaSerializer;
 import com.amazonaws.services.schemaregistry.serializers.json.JsonDataWithSchema;

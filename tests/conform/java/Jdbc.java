@@ -14,7 +14,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
 
-/** Asks through pgjdbc what BI tools ask, and prints a line for each answer: cases/sql_drivers.py compares them with PostgreSQL's. */
+/** Asks through pgjdbc what BI tools ask, and prints a line for each answer: cases/sql/test_drivers.py compares them. */
 public final class Jdbc {
     private static void show(String what, ResultSet rows, String... columns) throws SQLException {
         List<String> all = new ArrayList<>();

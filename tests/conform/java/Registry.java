@@ -1,4 +1,4 @@
-// Confluent's Java client of the schema registry, as Flink uses it: see cases/registry_serializers.py.
+// Confluent's Java client of the schema registry, as Flink uses it: see cases/registry/test_serializers.py.
 
 import java.io.BufferedReader;
 import java.io.ByteArrayInputStream;

@@ -1,9 +1,9 @@
 // What two web interfaces for Kafka ask of a cluster, with the client that both are built on: Kafbat UI and AKHQ.
 //
 // Arguments: `kafbat` or `akhq`, and the cluster's address. There the topic `orders` and the groups `shop`, without members,
-// and `till`, with one, are ready (cases/uis.py). Makes the calls that the pages make, in their order and with their options,
-// and prints what the pages would show as one line of JSON. Where the interface shows an error this ends with an exception.
-// Runs from its source, on Kafka 3.9's client: later ones lack calls that both make.
+// and `till`, with one, are ready (cases/ecosystem/test_uis.py). Makes the calls that the pages make, in their order and with
+// their options, and prints what the pages would show as one line of JSON. Where the interface shows an error this ends with an
+// exception. Runs from its source, on Kafka 3.9's client: later ones lack calls that both make.
 
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.time.Duration;

@@ -1,4 +1,4 @@
--- Statements as BI tools send them, one on each line. cases/sql_oracle.py compares each answer or error with PostgreSQL's.
+-- Statements as BI tools send them, one on each line. cases/sql/test_oracle.py compares each answer or error with PostgreSQL's.
 -- Superset
 SELECT id, customer, country, item, qty, price, weight, share, is_paid, sold, packed, due, tags, address, doc, raw, big FROM public.sales ORDER BY id LIMIT 100
 SELECT DATE_TRUNC('day', sold) AS sold, COUNT(*) AS count FROM public.sales WHERE sold >= TO_TIMESTAMP('2026-03-01 00:00:00.000000', 'YYYY-MM-DD HH24:MI:SS.US') AND sold < TO_TIMESTAMP('2026-04-01 00:00:00.000000', 'YYYY-MM-DD HH24:MI:SS.US') GROUP BY DATE_TRUNC('day', sold) ORDER BY count DESC, 1 LIMIT 10000

@@ -6,11 +6,11 @@ import shutil
 import signal
 import time
 
-from .day import Day
-from .deployment import Deployment, Node, wait_until
-from .judge import Acked, among, in_segments, on_disks, require_none
-from .lakes import Lake
-from .traffic import PATIENCE_S, read_topic, unserved
+from cases.careless.day import Day
+from cases.careless.deployment import Deployment, Node, wait_until
+from cases.careless.judge import Acked, among, in_segments, on_disks, require_none
+from cases.careless.lakes import Lake
+from cases.careless.traffic import PATIENCE_S, read_topic, unserved
 
 RECOVER = "lipno cluster recover"
 REPAIR = "lipno lake repair"

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..ports import free_port
-from .deployment import COLD, Deployment, Node, Ports
-from .judge import Judge, among, require_none
-from .lakes import BucketLake, Buckets, FolderLake, Lake
+from cases.careless.deployment import COLD, Deployment, Node, Ports
+from cases.careless.judge import Judge, among, require_none
+from cases.careless.lakes import BucketLake, Buckets, FolderLake, Lake
+from cases.support.ports import free_port
 
 TOPIC = "orders"
 # A topic that is not cold, and that no default of the brokers may shorten.

@@ -18,10 +18,10 @@ from typing import Any
 
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
 
-from ..broker import Broker
-from .judge import Acked, Judge, Ledger, among, in_segments
-from .lakes import Lake
-from .traffic import CLIENT, PATIENCE_S, Load
+from cases.careless.judge import Acked, Judge, Ledger, among, in_segments
+from cases.careless.lakes import Lake
+from cases.careless.traffic import CLIENT, PATIENCE_S, Load
+from cases.support.broker import Broker
 
 COMMIT_INTERVAL = {"lake.commit.interval.ms": "400"}
 COLD = {"remote.storage.enable": "true", "local.retention.ms": "1", "retention.ms": "-1"}

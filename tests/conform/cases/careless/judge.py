@@ -19,7 +19,7 @@ from pathlib import Path
 import pyarrow
 import pyarrow.parquet
 
-from .lakes import Lake
+from cases.careless.lakes import Lake
 
 VALUE = re.compile(rb'\{"careless":\d+\}')
 # A merge may move a record from a file that was not read yet to one that was not listed.

@@ -6,7 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from pathlib import Path
 
-from .. import s3
+from cases.support import s3
 
 
 class Lake(ABC):

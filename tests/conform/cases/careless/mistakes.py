@@ -3,12 +3,12 @@
 import shutil
 from collections.abc import Callable
 
-from . import advice
-from .day import TOPIC, Day
-from .deployment import COLD, COMMIT_INTERVAL, wait_until
-from .judge import among, on_disks
-from .lakes import FolderLake, Lake
-from .traffic import unserved
+from cases.careless import advice
+from cases.careless.day import TOPIC, Day
+from cases.careless.deployment import COLD, COMMIT_INTERVAL, wait_until
+from cases.careless.judge import among, on_disks
+from cases.careless.lakes import FolderLake, Lake
+from cases.careless.traffic import unserved
 
 # None of these applies to a cold topic, or to one with configs of its own.
 HARSH_DEFAULTS = {

@@ -8,7 +8,7 @@ from typing import Any
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
-from .judge import Acked, BrokenRule, Judge, Ledger, runs
+from cases.careless.judge import Acked, BrokenRule, Judge, Ledger, runs
 
 # Only a failing sequence waits this long.
 PATIENCE_S = 90

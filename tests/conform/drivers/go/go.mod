@@ -1,4 +1,4 @@
-// The drivers of the Go libraries for the suite of real clients (cases/drivers.py).
+// The drivers of the Go libraries for the suite of real clients (cases/support/drivers.py).
 module lipno/drivers
 
 go 1.26.0

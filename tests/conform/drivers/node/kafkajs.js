@@ -1,4 +1,4 @@
-// The driver of kafkajs: see cases/drivers.py.
+// The driver of kafkajs: see cases/support/drivers.py.
 'use strict'
 
 const fs = require('node:fs')

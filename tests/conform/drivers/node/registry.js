@@ -1,4 +1,4 @@
-// Confluent's serializers for Node: see cases/registry_serializers.py.
+// Confluent's serializers for Node: see cases/registry/test_serializers.py.
 'use strict'
 
 const fs = require('node:fs')

@@ -13,8 +13,8 @@ import (
 	"lipno/drivers/line"
 )
 
-// What Redpanda Console asks a cluster for its pages, and what its forms send: see cases/uis.py. An error of a call is an
-// error page.
+// What Redpanda Console asks a cluster for its pages, and what its forms send: see cases/ecosystem/test_uis.py. An error of a
+// call is an error page.
 type console struct {
 	cl    *kgo.Client
 	admin *kadm.Client

@@ -1,4 +1,4 @@
-// The driver of franz-go: see cases/drivers.py.
+// The driver of franz-go: see cases/support/drivers.py.
 package main
 
 import (

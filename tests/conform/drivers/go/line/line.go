@@ -1,4 +1,4 @@
-// Package line is the drivers' side of the client suite's line protocol, which cases/drivers.py describes.
+// Package line is the drivers' side of the client suite's line protocol, which cases/support/drivers.py describes.
 package line
 
 import (
@@ -45,7 +45,7 @@ type Header struct {
 	Value []byte `json:"value"`
 }
 
-// Record in the form of cases/records.py: bytes in base64, null is nil.
+// Record in the form of cases/support/records.py: bytes in base64, null is nil.
 type Record struct {
 	Event     string   `json:"event,omitempty"`
 	Partition int32    `json:"partition"`

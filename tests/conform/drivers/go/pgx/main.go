@@ -1,4 +1,5 @@
-// Reads the shop of cases/sql.py with pgx, which prepares each statement and takes results as binary. Its argument is the URL.
+// Reads the shop of cases/support/sql.py with pgx, which prepares each statement and takes results as binary. Its argument is
+// the URL.
 package main
 
 import (

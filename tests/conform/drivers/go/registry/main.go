@@ -1,4 +1,4 @@
-// franz-go's client of the schema registry, with hamba's Avro: see cases/registry_serializers.py.
+// franz-go's client of the schema registry, with hamba's Avro: see cases/registry/test_serializers.py.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// The driver of sarama: see cases/drivers.py.
+// The driver of sarama: see cases/support/drivers.py.
 package main
 
 import (

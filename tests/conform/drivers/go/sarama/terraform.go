@@ -10,8 +10,8 @@ import (
 	"lipno/drivers/line"
 )
 
-// What Terraform's provider for Kafka sends for a resource `kafka_topic`: see cases/uis.py. After each change it reads the
-// topic until it is as written, so a value that comes back in another form is a change that never ends.
+// What Terraform's provider for Kafka sends for a resource `kafka_topic`: see cases/ecosystem/test_uis.py. After each change it
+// reads the topic until it is as written, so a value that comes back in another form is a change that never ends.
 type provider struct {
 	client sarama.Client
 	topic  string

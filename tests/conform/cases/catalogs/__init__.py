@@ -1,0 +1,1 @@
+"""Outer catalogs, and keys for single tables."""

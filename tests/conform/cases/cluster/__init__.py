@@ -1,0 +1,1 @@
+"""Several brokers that fail, grow and are upgraded."""

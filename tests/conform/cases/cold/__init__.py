@@ -1,0 +1,1 @@
+"""Topics whose older records only the lake has."""

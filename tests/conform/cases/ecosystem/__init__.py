@@ -1,0 +1,1 @@
+"""Kafka's tools, and programs that are built on Kafka."""

@@ -1,0 +1,1 @@
+"""Query engines read tables through the broker's catalog."""

@@ -1,0 +1,1 @@
+"""The examples and the tutorial, as a person runs them."""

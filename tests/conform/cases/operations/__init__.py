@@ -1,0 +1,1 @@
+"""What an operator does, and what a host does to a broker."""

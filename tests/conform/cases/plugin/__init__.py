@@ -1,0 +1,1 @@
+"""What this suite adds to pytest. `pytest.ini` loads `selection` and `session`."""

@@ -1,0 +1,1 @@
+"""Columns from schemas, and state tables."""

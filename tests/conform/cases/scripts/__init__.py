@@ -1,0 +1,1 @@
+"""Programs that use what the cases use: `python -m cases.scripts.NAME`."""

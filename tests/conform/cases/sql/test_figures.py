@@ -1,0 +1,191 @@
+"""How quick `lipno-sql` is beside DuckDB on the same tables, and what it costs producers. Both programs are optimised.
+
+Passes alternate, the first of each is not counted, and figures are medians. `LIPNO_SQL_ROWS` changes the 100 million rows.
+"""
+
+import contextlib
+import multiprocessing
+import os
+import statistics
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+from confluent_kafka import Producer
+
+from cases.sql.tpch import tpch
+from cases.sql.usage import peak, until_quiet
+from cases.support import engines
+from cases.support.broker import Broker
+from cases.support.context import Context
+from cases.support.latency import p99_ms, warm_up
+from cases.support.sql import child_of, connect, port_of, rows, sql_broker
+from cases.support.topics import create, wait_for_lake
+
+NEEDS = ["released", "kcat", "postgres"]
+GROUPED = "SELECT country, count(*), sum(amount) FROM events WHERE amount > 500 GROUP BY country"
+LAST_HOUR = (
+    "SELECT country, count(*), sum(amount) FROM events WHERE happened >= TIMESTAMPTZ '2026-06-01 23:00:00+00' GROUP BY country"
+)
+
+
+def seconds(work: Callable[[], object]) -> float:
+    began = time.perf_counter()
+    work()
+    return time.perf_counter() - began
+
+
+@contextlib.contextmanager
+def released(context: Context) -> Iterator[Broker]:
+    context.values["sql_broker"] = context.values["released_broker"]
+    with sql_broker(context, "write.caching=true", "lake.commit.interval.ms=20000") as broker:
+        yield broker
+
+
+def load(broker: Broker, d: Any, topic: str, query: str) -> None:
+    """kcat produces the rows of a query as JSON."""
+    command = [
+        "kcat",
+        "-P",
+        "-b",
+        broker.bootstrap,
+        "-t",
+        topic,
+        "-z",
+        "lz4",
+        "-X",
+        "enable.idempotence=true",
+        "-X",
+        "linger.ms=50",
+    ]
+    file = broker.folder / "rows.json"
+    d.execute(f"COPY ({query}) TO '{file}' (FORMAT json)")
+    subprocess.run([*command, "-X", "queue.buffering.max.messages=2000000", "-l", file], check=True)
+    file.unlink()
+
+
+def settle(broker: Broker, *topics: str) -> None:
+    for topic in topics:
+        wait_for_lake(broker.lake_command, topic, 1800)
+    until_quiet(broker.process.pid, 100, 20, 1800)
+    os.sync()
+
+
+def beside_duckdb(broker: Broker, queries: list[str], passes: int) -> list[tuple[float, float]]:
+    d = engines.attached(broker.http)
+    d.execute("USE lake.lipno_live")
+    with connect(port_of(broker)) as c:
+
+        def both(sql: str) -> tuple[float, float]:
+            times = [(seconds(lambda: rows(c, sql)), seconds(lambda: d.execute(sql).fetchall())) for _ in range(passes + 1)][1:]
+            return statistics.median(ours for ours, _ in times), statistics.median(theirs for _, theirs in times)
+
+        return [both(sql) for sql in queries]
+
+
+def loop(port: int) -> None:
+    with connect(port) as c:
+        while True:
+            rows(c, GROUPED)
+
+
+def while_querying(context: Context, broker: Broker) -> None:
+    create(broker.bootstrap, "small", write_caching="false", lake_mode="off")
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 0, "socket.nagle.disable": True})
+    warm_up(producer)
+    alone, beside = [], []
+    for _ in range(5):
+        alone.append(p99_ms(producer))
+        process = multiprocessing.get_context("fork").Process(target=loop, args=[port_of(broker)])
+        process.start()
+        beside.append(p99_ms(producer))
+        assert process.is_alive()
+        process.kill()
+        process.join()
+    a, b = statistics.median(alone), statistics.median(beside)
+    context.note(f"p99 of produce {a:.2f} ms alone and {b:.2f} ms beside the query: {b / a:.2f} times")
+
+
+def until_idle(broker: Broker) -> float:
+    """The seconds from a cancel until the query's threads have stopped."""
+    pid = child_of(broker)
+
+    def runs() -> bool:
+        return any(stat.read_text().rpartition(") ")[2][0] == "R" for stat in Path(f"/proc/{pid}/task").glob("*/stat"))
+
+    with contextlib.closing(connect(port_of(broker))) as c:
+        series = b"generate_series(1, 1000000) a, generate_series(1, 1000000) b"
+        c.pgconn.send_query(b"SELECT count(*) FROM %s, events WHERE a + b + id < 0" % series)
+        time.sleep(1)
+        assert runs()
+        began = time.perf_counter()
+        c.cancel_safe()
+        while runs():
+            time.sleep(0.001)
+        return time.perf_counter() - began
+
+
+@pytest.mark.case("sql: figures: 100 million rows")
+@pytest.mark.needs(*NEEDS)
+@pytest.mark.limit(1200)
+@pytest.mark.full
+@pytest.mark.alone
+def test_large(context: Context) -> None:
+    count = int(os.environ.get("LIPNO_SQL_ROWS", "100000000"))
+    with released(context) as broker:
+        port, d = port_of(broker), engines.connect()
+
+        def first_query() -> None:
+            with connect(port) as c:
+                rows(c, "SELECT 1")
+
+        context.note(f"connect and SELECT 1: {1000 * statistics.median(seconds(first_query) for _ in range(200)):.2f} ms")
+        context.note(f"idle: {peak(child_of(broker)) / 1e6:.0f} MB")
+        create(broker.bootstrap, "events", 2, retention_bytes=1 << 28, segment_bytes=1 << 27)
+        at = f"strftime(TIMESTAMP '2026-06-01' + to_milliseconds(i * 86400000 // {count}), '%Y-%m-%dT%H:%M:%S.%gZ')"
+        columns = f"i AS id, {at} AS happened, 'C' || hash(i) % 50 AS country, "
+        columns += "hash(i, 1) % 100000 / 100 AS amount, hash(i, 2) % 1000000 AS customer"
+        for first in range(0, count, 5_000_000):
+            load(broker, d, "events", f"SELECT {columns} FROM range({first}, {min(first + 5_000_000, count)}) t(i)")
+        settle(broker, "events")
+        for name, (ours, theirs) in zip(("grouped", "last hour"), beside_duckdb(broker, [GROUPED, LAST_HOUR], 5), strict=True):
+            context.note(f"{name}: {ours:.3f} s, DuckDB {theirs:.3f} s: {ours / theirs:.2f} times")
+        context.note(f"{peak(child_of(broker)) / 1e6:.0f} MB so far")
+        while_querying(context, broker)
+        psql: list[Any] = [
+            Path(context.values["postgres"]).with_name("psql"),
+            f"postgresql://a@127.0.0.1:{port}/lipno",
+            "-X",
+            "-v",
+            "ON_ERROR_STOP=1",
+        ]
+        copy = "\\copy (SELECT * FROM events) TO PROGRAM 'wc -c' (FORMAT binary)"
+        began, said = (
+            time.monotonic(),
+            subprocess.run([*psql, "-c", copy], capture_output=True, text=True, check=True).stdout.split(),
+        )
+        assert said[:2] == ["COPY", str(count)], said
+        took, most = time.monotonic() - began, peak(child_of(broker))
+        context.note(f"SELECT * of {int(said[2]) / 1e9:.1f} GB in {took:.0f} s: at most {most / 1e6:.0f} MB")
+        context.note(f"a cancelled query is gone after {until_idle(broker):.3f} s")
+
+
+@pytest.mark.case("sql: figures: TPC-H at scale 1")
+@pytest.mark.needs(*NEEDS)
+@pytest.mark.limit(600)
+@pytest.mark.full
+@pytest.mark.alone
+def test_of_tpch(context: Context) -> None:
+    d, columns, queries = tpch(1)
+    with released(context) as broker:
+        for name, own in columns.items():
+            create(broker.bootstrap, name, lake_columns=own.replace(";", ","), lake_format="typed")
+            load(broker, d, name, f"FROM {name}")
+        d.close()
+        settle(broker, *columns)
+        times = beside_duckdb(broker, queries, 3)
+    context.note(" ".join(f"{ours:.2f}/{theirs:.2f}" for ours, theirs in times))
+    context.note(f"geometric mean: {statistics.geometric_mean(ours / theirs for ours, theirs in times):.2f} times DuckDB's time")
