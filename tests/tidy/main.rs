@@ -420,6 +420,20 @@ fn every_fault_names_tests_that_exist() {
     }
 }
 
+#[test]
+fn nothing_imports_a_file_of_cases() {
+    let mut files = Vec::new();
+    walk(&root().join("tests/conform/cases"), "py", &mut files);
+
+    for file in files {
+        let text = std::fs::read_to_string(&file).unwrap();
+        let mut imports =
+            text.lines().map(str::trim).filter(|l| l.starts_with("from ") || l.starts_with("import "));
+        let found = imports.find(|line| line.contains(".test_") || line.contains(" test_"));
+        assert_eq!(found, None, "{}: share it as a fixture or in a module without tests", file.display());
+    }
+}
+
 /// The anchors of a page's headings, as GitHub makes them.
 fn anchors(page: &str) -> BTreeSet<String> {
     let headings = page.lines().filter(|l| l.starts_with('#')).map(|l| l.trim_start_matches('#').trim());
