@@ -6,7 +6,7 @@
 //! - The client is made by the first call.
 
 use super::endpoints::Endpoints;
-use super::settings::{Environment, Settings, checked_url};
+use super::settings::{Environment, S3Settings, checked_url};
 use super::wire::Connector;
 use super::{Bucket, StoreError};
 use crate::LakeError::{self, Refused, Retry};
@@ -24,10 +24,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// A page of 100 wide tables fits.
+/// The size limit of an answer. A page of 100 wide tables fits.
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 
 /// One HTTP request.
+// RENAME: ServiceCall
 pub struct Call<'a> {
     pub method: &'static str,
     pub url: &'a str,
@@ -38,6 +39,8 @@ pub struct Call<'a> {
     pub signed_for: Option<(&'static str, &'a str)>,
 }
 
+/// The answer to one HTTP request.
+// RENAME: ServiceReply
 pub struct Reply {
     pub status: u16,
     /// The header `x-amzn-ErrorType`.
@@ -53,21 +56,22 @@ pub struct SessionKey {
     pub token: String,
 }
 
-/// The way to the services beside a bucket.
+/// The client for the services beside a bucket: Glue, STS and REST catalogs.
+// RENAME: ServiceClient
 pub struct Calls {
     pub bucket: Bucket,
     pub region: String,
     /// The S3 endpoint, unless it is AWS's own.
     pub other_store: Option<String>,
     endpoints: Endpoints,
-    /// Of the bucket's clients.
+    /// The builder of the bucket's clients, from which `may_read` makes one with another key.
     builder: AmazonS3Builder,
     keys: AwsCredentialProvider,
-    caller: Arc<Caller>,
+    sender: Arc<CallSender>,
 }
 
 /// Sends calls with the bucket's proxy and certificates, also those that get its keys.
-pub(super) struct Caller {
+pub(super) struct CallSender {
     env: Environment,
     connector: Connector,
     client: OnceLock<HttpClient>,
@@ -75,34 +79,42 @@ pub(super) struct Caller {
 
 /// An error with its causes, which say what went wrong with a connection.
 pub(super) fn with_causes(e: &dyn std::error::Error) -> String {
-    let mut all: Vec<String> =
+    let mut messages: Vec<String> =
         std::iter::successors(Some(e), |e| e.source()).map(ToString::to_string).collect();
-    all.dedup_by(|cause, before| before.contains(cause.as_str()));
-    all.join(": ")
+    messages.dedup_by(|cause, before| before.contains(cause.as_str()));
+    messages.join(": ")
+}
+
+fn no_answer(url: &str, cause: &dyn std::error::Error) -> LakeError {
+    Retry(format!("no answer from {url}: {}", with_causes(cause)))
 }
 
 impl Calls {
     pub(super) fn new(
         bucket: &Bucket,
-        settings: &Settings,
-        (builder, keys): (AmazonS3Builder, AwsCredentialProvider),
-        caller: Arc<Caller>,
+        settings: &S3Settings,
+        builder: AmazonS3Builder,
+        keys: AwsCredentialProvider,
+        sender: Arc<CallSender>,
     ) -> Calls {
         let endpoints = settings.endpoints.clone();
         let region = settings.region.clone();
-        let is_other =
+        let is_outside_aws =
             |url: &String| !url.contains(".amazonaws.com") && *url != endpoints.at_aws("s3", &region);
-        let other_store = settings.endpoint.clone().filter(is_other);
-        Calls { bucket: bucket.clone(), region, other_store, endpoints, builder, keys, caller }
+        let other_store = settings.endpoint.clone().filter(is_outside_aws);
+        Calls { bucket: bucket.clone(), region, other_store, endpoints, builder, keys, sender }
     }
 
     /// The endpoint of a service such as `glue` that a config names, or else a variable or the profile.
     pub fn endpoint(
         &self,
-        (config, value): (&str, Option<&str>),
+        (config_name, configured_url): (&str, Option<&str>),
         service: &str,
     ) -> Result<Option<String>, StoreError> {
-        value.map_or_else(|| self.endpoints.named(service), |url| checked_url(config, url).map(Some))
+        match configured_url {
+            Some(url) => checked_url(config_name, url).map(Some),
+            None => self.endpoints.named(service),
+        }
     }
 
     /// AWS's own endpoint of a service.
@@ -112,18 +124,19 @@ impl Calls {
 
     /// The KMS key with which the broker has objects encrypted.
     pub fn kms_key(&self) -> Option<&str> {
-        self.caller.env.get("AWS_SSE_KMS_KEY_ID")
+        self.sender.env.get("AWS_SSE_KMS_KEY_ID")
     }
 
     /// Returns any answer, whatever its status. After `Retry` it is unknown whether the call took effect.
     pub async fn send(&self, call: Call<'_>) -> Result<Reply, LakeError> {
         if call.signed_for.is_none() {
-            return self.caller.send(call, None).await;
+            return self.sender.send(call, None).await;
         }
+
         let no_key = |why: String| Retry(format!("there is no key to sign with: {why}"));
         let key = tokio::time::timeout(TIMEOUT, self.keys.get_credential()).await;
         let key = key.map_err(|e| no_key(e.to_string()))?.map_err(|e| no_key(e.to_string()))?;
-        self.caller.send(call, Some(&key)).await
+        self.sender.send(call, Some(&key)).await
     }
 
     /// Whether the store lets this key read an object that exists. `path` is below the lake's root.
@@ -133,6 +146,7 @@ impl Calls {
         let builder = self.builder.clone().with_credentials(Arc::new(keys));
         let builder = builder.with_retry(RetryConfig { max_retries: 2, ..RetryConfig::default() });
         let client = builder.build()?;
+
         let name = ObjectPath::parse(format!("{}/{path}", self.bucket.prefix)).map_err(Error::from)?;
         match client.get(&name).await {
             Ok(_) => Ok(true),
@@ -142,15 +156,16 @@ impl Calls {
     }
 }
 
-impl Caller {
-    pub fn new(env: &Environment, connector: Connector) -> Caller {
-        Caller { env: env.clone(), connector, client: OnceLock::new() }
+impl CallSender {
+    pub fn new(env: &Environment, connector: Connector) -> CallSender {
+        CallSender { env: env.clone(), connector, client: OnceLock::new() }
     }
 
     fn client(&self) -> Result<&HttpClient, Error> {
         if let Some(client) = self.client.get() {
             return Ok(client);
         }
+
         let mut options = ClientOptions::new();
         // Proxies are set as for the bucket.
         for (name, value) in self.env.iter().filter(|(name, _)| name.starts_with("AWS_PROXY_")) {
@@ -158,50 +173,64 @@ impl Caller {
                 options = options.with_config(key, value);
             }
         }
+
         let options = options.with_allow_http(true).with_timeout(TIMEOUT);
         let client = self.connector.connect(&options)?;
         Ok(self.client.get_or_init(|| client))
     }
 
-    fn request(call: Call<'_>, key: Option<&AwsCredential>) -> Result<HttpRequest, LakeError> {
+    fn build_request(call: Call<'_>, key: Option<&AwsCredential>) -> Result<HttpRequest, LakeError> {
         let invalid = |what: &str| Refused(format!("{what} cannot be sent in an HTTP request"));
         let mut request = HttpRequest::new(call.body.into());
         // The signer would panic on a URL that does not parse.
         let url = reqwest::Url::parse(call.url).map_err(|_| invalid(call.url))?;
         *request.uri_mut() = url.as_str().parse().map_err(|_| invalid(call.url))?;
         *request.method_mut() = call.method.parse().map_err(|_| invalid(call.method))?;
+
         for (name, value) in call.headers {
             let value =
                 HeaderValue::from_str(&value).map_err(|_| invalid(&format!("the value for {name}")))?;
             request.headers_mut().insert(name, value);
         }
-        if let Some(((service, region), key)) = call.signed_for.zip(key) {
+
+        if let Some((service, region)) = call.signed_for
+            && let Some(key) = key
+        {
             AwsAuthorizer::new(key, service, region).authorize(&mut request, None);
         }
         Ok(request)
     }
 
-    /// As `Calls::send`, with the key that signs.
+    /// Sends a call once, and returns any answer, whatever its status. `key` signs it, if the call asks for a signature.
     pub async fn send(&self, call: Call<'_>, key: Option<&AwsCredential>) -> Result<Reply, LakeError> {
         let url = call.url;
-        let away = |e: &dyn std::error::Error| Retry(format!("no answer from {url}: {}", with_causes(e)));
-        let exchange = async {
-            let request = Caller::request(call, key)?;
-            let answer = self.client().map_err(|e| Refused(e.to_string()))?.execute(request).await;
-            let (head, body) = answer.map_err(|e| away(&e))?.into_parts();
-            let (mut pieces, mut body) = (body.bytes_stream(), Vec::new());
-            while let Some(piece) = pieces.try_next().await.map_err(|e| away(&e))? {
-                if body.len() + piece.len() > ANSWER_BYTES_MAX {
-                    return Err(Refused(format!(
-                        "the answer of {url} has more than {ANSWER_BYTES_MAX} bytes"
-                    )));
-                }
-                body.extend_from_slice(&piece);
+        match tokio::time::timeout(TIMEOUT, self.exchange(call, key)).await {
+            Ok(reply) => reply,
+            Err(elapsed) => Err(no_answer(url, &elapsed)),
+        }
+    }
+
+    async fn exchange(&self, call: Call<'_>, key: Option<&AwsCredential>) -> Result<Reply, LakeError> {
+        let url = call.url;
+        let request = CallSender::build_request(call, key)?;
+        let client = self.client().map_err(|e| Refused(e.to_string()))?;
+        let response = client.execute(request).await.map_err(|e| no_answer(url, &e))?;
+        let (head, body) = response.into_parts();
+
+        let mut chunks = body.bytes_stream();
+        let mut bytes = Vec::new();
+        while let Some(chunk) = chunks.try_next().await.map_err(|e| no_answer(url, &e))? {
+            if bytes.len() + chunk.len() > ANSWER_BYTES_MAX {
+                return Err(Refused(format!("the answer of {url} has more than {ANSWER_BYTES_MAX} bytes")));
             }
-            let error_type =
-                head.headers.get("x-amzn-errortype").and_then(|v| Some(v.to_str().ok()?.to_string()));
-            Ok(Reply { status: head.status.as_u16(), error_type, body: body.into() })
-        };
-        tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|e| Err(away(&e)))
+            bytes.extend_from_slice(&chunk);
+        }
+
+        let error_type = head.headers.get("x-amzn-errortype").and_then(|value| value.to_str().ok());
+        Ok(Reply {
+            status: head.status.as_u16(),
+            error_type: error_type.map(str::to_string),
+            body: bytes.into(),
+        })
     }
 }

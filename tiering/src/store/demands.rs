@@ -22,26 +22,30 @@ enum Checksum {
 }
 
 /// The checksums that may satisfy a store which has refused a put with this text.
-fn asked_for(refusal: &str) -> &'static [Checksum] {
+fn checksums_asked_for(refusal: &str) -> &'static [Checksum] {
     let refusal = refusal.to_ascii_lowercase();
-    match (refusal.contains("checksum"), refusal.contains("md5") || refusal.contains("object lock")) {
-        (true, _) => &[Checksum::Sha256, Checksum::Md5],
-        (false, true) => &[Checksum::Md5],
-        (false, false) => &[],
+    if refusal.contains("checksum") {
+        &[Checksum::Sha256, Checksum::Md5]
+    } else if refusal.contains("md5") || refusal.contains("object lock") {
+        &[Checksum::Md5]
+    } else {
+        &[]
     }
 }
 
 /// A response's body, which stays in the response.
-async fn peek(response: &mut HttpResponse) -> Result<String, HttpError> {
+async fn peek_body(response: &mut HttpResponse) -> Result<String, HttpError> {
     let body = std::mem::replace(response.body_mut(), String::new().into()).bytes().await?;
     let text = String::from_utf8_lossy(&body).into_owned();
     *response.body_mut() = body.into();
     Ok(text)
 }
 
+/// What a bucket's refusals have shown so far, and the keys to sign a changed request again.
 pub(super) struct BucketDemands {
     keys: AwsCredentialProvider,
     region: String,
+    /// The checksum that every put gets, once the bucket has asked for it and accepted it.
     checksum: OnceLock<Checksum>,
     denies_deletes: AtomicBool,
 }
@@ -56,7 +60,7 @@ impl std::fmt::Debug for BucketDemands {
 impl Store {
     /// Whether the bucket has denied the last delete.
     pub fn denies_deletes(&self) -> bool {
-        matches!(&self.place, Backend::S3(s3) if s3.clients.demands.denies_deletes.load(Ordering::Relaxed))
+        matches!(&self.backend, Backend::S3(s3) if s3.clients.demands.denies_deletes.load(Ordering::Relaxed))
     }
 
     /// The result of a removal that only tidies up after other work. A denial does not fail that work; the status reports it.
@@ -81,12 +85,7 @@ impl BucketDemands {
     {
         if request.method() == "POST" && request.uri().query() == Some("delete") {
             let mut response = send(request).await?;
-            // S3 answers with status 200, and an error for each object.
-            let is_denied =
-                response.status() == 403 || peek(&mut response).await?.contains("<Code>AccessDenied");
-            if is_denied || response.status().is_success() {
-                self.denies_deletes.store(is_denied, Ordering::Relaxed);
-            }
+            self.note_delete_response(&mut response).await?;
             return Ok(response);
         }
 
@@ -97,11 +96,12 @@ impl BucketDemands {
             return send(self.with_checksum(request, *checksum).await?).await;
         }
 
+        // Try without a checksum. If the bucket asks for one, try those that may do, and remember the one that it accepts.
         let mut first = send(request.clone()).await?;
         if first.status() != 400 {
             return Ok(first);
         }
-        for checksum in asked_for(&peek(&mut first).await?) {
+        for checksum in checksums_asked_for(&peek_body(&mut first).await?) {
             let response = send(self.with_checksum(request.clone(), *checksum).await?).await?;
             if response.status().is_success() {
                 self.checksum.get_or_init(|| *checksum);
@@ -113,6 +113,17 @@ impl BucketDemands {
         Ok(first)
     }
 
+    /// Records whether the bucket has denied a delete. Any other failure leaves the record as it is.
+    async fn note_delete_response(&self, response: &mut HttpResponse) -> Result<(), HttpError> {
+        // S3 answers with status 200, and an error for each object.
+        let is_denied = response.status() == 403 || peek_body(response).await?.contains("<Code>AccessDenied");
+        if is_denied || response.status().is_success() {
+            self.denies_deletes.store(is_denied, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
+    /// Adds a header with the checksum of the request's body, and signs the request again.
     async fn with_checksum(
         &self,
         mut request: HttpRequest,
@@ -121,7 +132,9 @@ impl BucketDemands {
         let parts: Vec<_> =
             HttpResponseBody::new(request.body().clone()).bytes_stream().try_collect().await?;
         let mut sha256 = Context::new(&SHA256);
-        parts.iter().for_each(|part| sha256.update(part));
+        for part in &parts {
+            sha256.update(part);
+        }
         let sha256 = sha256.finish();
 
         let (name, value) = match checksum {

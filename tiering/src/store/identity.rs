@@ -5,10 +5,10 @@
 //! - Once the bucket has accepted an identity, that one stays for the life of the process.
 
 use super::Bucket;
-use super::issuers::Issuers;
+use super::issuers::KeyIssuers;
 use super::keys::RenewedKeys;
 use super::profile::{KeyRules, Profiles};
-use super::s3::briefly;
+use super::s3::brief_retries;
 use super::sources::{self, KeySource};
 use futures::future::BoxFuture;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential, AwsCredentialProvider};
@@ -19,12 +19,13 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// While the bucket has accepted neither identity, it is asked again after this long.
-const AGAIN: Duration = Duration::from_secs(10);
-const AGAIN_WITHOUT_KEY: Duration = Duration::from_secs(300);
+const RECHECK_AFTER: Duration = Duration::from_secs(10);
+/// While AWS's identity signs because the earlier one has no key, the earlier one is tried again after this long.
+const RECHECK_WITHOUT_KEY_AFTER: Duration = Duration::from_secs(300);
 const MANUAL: &str = "docs/operate/lake-storage.md, \"Keys\"";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Access {
+enum BucketAccess {
     Granted,
     Refused,
     NoKey,
@@ -37,51 +38,82 @@ struct Identity {
     source: KeySource,
     keys: AwsCredentialProvider,
     /// Signs with this identity, and gives up soon.
-    trial: AmazonS3,
+    trial_client: AmazonS3,
+}
+
+/// The provider of the keys of `source`, which `rules` have chosen. `object_store` gets and renews those of the machine.
+fn key_provider(
+    source: &KeySource,
+    rules: KeyRules,
+    builder: &AmazonS3Builder,
+    issuers: &Arc<KeyIssuers>,
+) -> Result<AwsCredentialProvider, Error> {
+    match source {
+        KeySource::Machine => Ok(builder.clone().build()?.credentials().clone()),
+        _ => Ok(Arc::new(RenewedKeys::new(issuers.clone(), rules, Duration::MAX))),
+    }
 }
 
 impl Identity {
-    async fn access(&self, bucket: &Bucket) -> Access {
-        if self.trial.credentials().get_credential().await.is_err() {
-            return Access::NoKey;
+    fn new(
+        source: KeySource,
+        rules: KeyRules,
+        builder: &AmazonS3Builder,
+        issuers: &Arc<KeyIssuers>,
+    ) -> Result<Identity, Error> {
+        let keys = key_provider(&source, rules, builder, issuers)?;
+
+        let mut trial = builder.clone().with_retry(brief_retries());
+        // The machine's own keys would wait for minutes where there is no instance.
+        if source != KeySource::Machine {
+            trial = trial.with_credentials(keys.clone());
+        }
+        Ok(Identity { source, keys, trial_client: trial.build()? })
+    }
+
+    /// Finds out whether the bucket accepts this identity, by listing one object.
+    async fn try_access(&self, bucket: &Bucket) -> BucketAccess {
+        if self.trial_client.credentials().get_credential().await.is_err() {
+            return BucketAccess::NoKey;
         }
         if *bucket == Bucket::unused() {
-            return Access::Granted;
+            return BucketAccess::Granted;
         }
 
         let prefix = (!bucket.prefix.is_empty()).then(|| format!("{}/", bucket.prefix));
         let options = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
         // The client tells the status of a listing only in its text.
         let refusals = ["400 Bad Request", "401 Unauthorized", "403 Forbidden"];
-        match self.trial.list_paginated(prefix.as_deref(), options).await.map_err(|e| e.to_string()) {
-            Ok(_) => Access::Granted,
-            Err(why) if refusals.iter().any(|status| why.contains(status)) => Access::Refused,
-            Err(_) => Access::Unknown,
+        match self.trial_client.list_paginated(prefix.as_deref(), options).await.map_err(|e| e.to_string()) {
+            Ok(_) => BucketAccess::Granted,
+            Err(why) if refusals.iter().any(|status| why.contains(status)) => BucketAccess::Refused,
+            Err(_) => BucketAccess::Unknown,
         }
     }
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Decision {
+struct IdentityChoice {
     rules: KeyRules,
-    /// `None` if it is final.
+    /// When the choice is made again; `None` if it is final.
     until: Option<Instant>,
 }
 
+/// The keys of a setup in which the two sets of rules choose different sources. The bucket decides between them.
 #[derive(Debug)]
 struct ContestedKeys {
     bucket: Bucket,
     earlier: Identity,
     aws: Identity,
-    decision: tokio::sync::Mutex<Option<Decision>>,
+    choice: tokio::sync::Mutex<Option<IdentityChoice>>,
 }
 
-fn tell(source: &KeySource) {
+fn log_source(source: &KeySource) {
     tracing::info!("the broker uses {source} for the lake's store");
 }
 
 fn warn_of_difference(kept: &KeySource, aws: &KeySource) {
-    let cure = match (kept, aws) {
+    let remedy = match (kept, aws) {
         (KeySource::Stored(_) | KeySource::Process(_), KeySource::Assumed { .. }) => {
             "move the key to another profile, and name that in source_profile beside role_arn"
         }
@@ -91,44 +123,54 @@ fn warn_of_difference(kept: &KeySource, aws: &KeySource) {
         (KeySource::Machine, _) => "take away the former's right to list the bucket",
         _ => "remove the former from its profile",
     };
+
     match aws {
         KeySource::Missing(why) => {
             tracing::warn!("the broker uses {kept} for the lake's store, because {why}: {MANUAL}")
         }
         _ => tracing::warn!(
-            "the broker uses {kept} for the lake's store, but AWS's own tools would use {aws}. To use the latter, {cure}, \
+            "the broker uses {kept} for the lake's store, but AWS's own tools would use {aws}. To use the latter, {remedy}, \
              then restart: {MANUAL}"
         ),
     }
 }
 
 impl ContestedKeys {
-    async fn decide(&self) -> Decision {
-        let for_now = |rules| Decision { rules, until: Some(Instant::now() + AGAIN) };
-        match self.earlier.access(&self.bucket).await {
-            Access::Granted => {
+    async fn choose(&self) -> IdentityChoice {
+        let for_now = |rules| IdentityChoice { rules, until: Some(Instant::now() + RECHECK_AFTER) };
+
+        let earlier_has_key = match self.earlier.try_access(&self.bucket).await {
+            BucketAccess::Granted => {
                 warn_of_difference(&self.earlier.source, &self.aws.source);
-                Decision { rules: KeyRules::Earlier, until: None }
+                return IdentityChoice { rules: KeyRules::Earlier, until: None };
             }
-            Access::Unknown => for_now(KeyRules::Earlier),
-            earlier if self.aws.access(&self.bucket).await == Access::Granted => {
-                tell(&self.aws.source);
-                // The source of the earlier key may only have failed for a moment.
-                let until = (earlier == Access::NoKey).then(|| Instant::now() + AGAIN_WITHOUT_KEY);
-                Decision { rules: KeyRules::Aws, until }
-            }
-            Access::Refused => for_now(KeyRules::Earlier),
-            Access::NoKey => for_now(KeyRules::Aws),
+            BucketAccess::Unknown => return for_now(KeyRules::Earlier),
+            BucketAccess::Refused => true,
+            BucketAccess::NoKey => false,
+        };
+
+        if self.aws.try_access(&self.bucket).await == BucketAccess::Granted {
+            log_source(&self.aws.source);
+            // The source of the earlier key may only have failed for a moment.
+            let until = if earlier_has_key { None } else { Some(Instant::now() + RECHECK_WITHOUT_KEY_AFTER) };
+            return IdentityChoice { rules: KeyRules::Aws, until };
         }
+
+        for_now(if earlier_has_key { KeyRules::Earlier } else { KeyRules::Aws })
     }
 
+    /// The identity that signs now. The lock is held while the bucket is asked, so that only one request asks.
     async fn identity(&self) -> &Identity {
-        let mut last = self.decision.lock().await;
-        let decision = match last.filter(|last| last.until.is_none_or(|until| Instant::now() < until)) {
-            Some(decision) => decision,
-            None => *last.insert(self.decide().await),
+        let mut last_choice = self.choice.lock().await;
+        let choice = match *last_choice {
+            Some(choice) if choice.until.is_none_or(|until| Instant::now() < until) => choice,
+            _ => *last_choice.insert(self.choose().await),
         };
-        if decision.rules == KeyRules::Aws { &self.aws } else { &self.earlier }
+
+        match choice.rules {
+            KeyRules::Aws => &self.aws,
+            KeyRules::Earlier => &self.earlier,
+        }
     }
 }
 
@@ -148,35 +190,22 @@ impl CredentialProvider for ContestedKeys {
 pub(super) fn keys(
     bucket: &Bucket,
     builder: &AmazonS3Builder,
-    issuers: Issuers,
+    issuers: KeyIssuers,
 ) -> Result<AwsCredentialProvider, Error> {
     let issuers = Arc::new(issuers);
     let choose = |rules| sources::choose(&issuers.env, &Profiles::read(&issuers.env, rules), rules);
-    let keys_of = |source: &KeySource, rules| -> Result<AwsCredentialProvider, Error> {
-        Ok(match source {
-            KeySource::Machine => builder.clone().build()?.credentials().clone(),
-            _ => Arc::new(RenewedKeys::new(issuers.clone(), rules, Duration::MAX)),
-        })
-    };
 
     let earlier = choose(KeyRules::Earlier);
     let aws = choose(KeyRules::Aws);
     if earlier == aws || matches!(earlier, KeySource::Missing(_)) {
-        tell(&aws);
-        return keys_of(&aws, KeyRules::Aws);
+        log_source(&aws);
+        return key_provider(&aws, KeyRules::Aws, builder, &issuers);
     }
 
-    let identity = |source: KeySource, rules| -> Result<Identity, Error> {
-        let keys = keys_of(&source, rules)?;
-        let trial = builder.clone().with_retry(briefly());
-        // The machine's own keys would wait for minutes where there is no instance.
-        let trial = if source == KeySource::Machine { trial } else { trial.with_credentials(keys.clone()) };
-        Ok(Identity { source, keys, trial: trial.build()? })
-    };
     Ok(Arc::new(ContestedKeys {
         bucket: bucket.clone(),
-        earlier: identity(earlier, KeyRules::Earlier)?,
-        aws: identity(aws, KeyRules::Aws)?,
-        decision: Default::default(),
+        earlier: Identity::new(earlier, KeyRules::Earlier, builder, &issuers)?,
+        aws: Identity::new(aws, KeyRules::Aws, builder, &issuers)?,
+        choice: Default::default(),
     }))
 }

@@ -4,7 +4,7 @@
 //! - The profiles are read again for each renewal, so that rotated keys are picked up.
 //! - While a renewal runs or fails, as when a file is being rewritten, the previous key stays in use until it expires.
 
-use super::issuers::{IssuedKey, Issuers};
+use super::issuers::{IssuedKey, KeyIssuers};
 use super::profile::{KeyRules, Profiles};
 use super::sources::{self, KeySource};
 use futures::future::BoxFuture;
@@ -21,11 +21,18 @@ const PROCESS_FRESH: Duration = Duration::from_secs(300);
 /// Keeps a source that gives expired keys from being asked for each request.
 const FRESH_MIN: Duration = Duration::from_secs(1);
 /// A key is renewed this long before it expires, or after half of its time.
-const MARGIN: Duration = Duration::from_secs(900);
+const RENEWAL_MARGIN: Duration = Duration::from_secs(900);
 
-/// How long a new key is used that has `left` to live.
-fn fresh_for(source: &KeySource, left: Option<Duration>) -> Duration {
-    let by_expiry = left.map_or(PROCESS_FRESH, |left| (left - MARGIN.min(left / 2)).max(FRESH_MIN));
+/// How long a new key is used before it is renewed. `lifetime` is the time until it expires, if that is known.
+fn fresh_for(source: &KeySource, lifetime: Option<Duration>) -> Duration {
+    let by_expiry = match lifetime {
+        Some(lifetime) => {
+            let margin = RENEWAL_MARGIN.min(lifetime / 2);
+            (lifetime - margin).max(FRESH_MIN)
+        }
+        None => PROCESS_FRESH,
+    };
+
     match source {
         KeySource::Stored(_) => FILE_FRESH,
         KeySource::Process(_) => by_expiry.min(PROCESS_FRESH),
@@ -43,7 +50,8 @@ fn time_until(ms: i64) -> Duration {
 struct CachedKey {
     key: Arc<AwsCredential>,
     expires_ms: Option<i64>,
-    since: Instant,
+    cached_at: Instant,
+    /// The key is renewed this long after `cached_at`.
     fresh: Duration,
 }
 
@@ -52,16 +60,18 @@ impl CachedKey {
         self.expires_ms.is_none_or(|ms| !time_until(ms).is_zero())
     }
 
-    /// Asks the wall clock too, because the other one stands still while a machine sleeps.
+    /// Whether no renewal is due. Asks the wall clock too, because the monotonic one stands still while a machine sleeps.
     fn is_fresh(&self) -> bool {
-        let age = self.since.elapsed();
+        let age = self.cached_at.elapsed();
         age < self.fresh && (age < FRESH_MIN || self.is_valid())
     }
 }
 
+/// A provider of keys that caches one key, and renews it from the source that `rules` choose.
 pub(super) struct RenewedKeys {
-    issuers: Arc<Issuers>,
+    issuers: Arc<KeyIssuers>,
     rules: KeyRules,
+    /// No key is cached for longer than this.
     fresh_max: Duration,
     cached: parking_lot::Mutex<Option<CachedKey>>,
     renewal: tokio::sync::Mutex<()>,
@@ -74,11 +84,11 @@ impl std::fmt::Debug for RenewedKeys {
 }
 
 impl RenewedKeys {
-    pub fn new(issuers: Arc<Issuers>, rules: KeyRules, fresh_max: Duration) -> RenewedKeys {
+    pub fn new(issuers: Arc<KeyIssuers>, rules: KeyRules, fresh_max: Duration) -> RenewedKeys {
         RenewedKeys { issuers, rules, fresh_max, cached: Default::default(), renewal: Default::default() }
     }
 
-    fn cached(&self, is_good: fn(&CachedKey) -> bool) -> Option<CachedKey> {
+    fn cached_if(&self, is_good: fn(&CachedKey) -> bool) -> Option<CachedKey> {
         self.cached.lock().clone().filter(is_good)
     }
 
@@ -90,30 +100,32 @@ impl RenewedKeys {
 
         let IssuedKey { key, expires_ms } = self.issuers.key(&source).await?;
         let fresh = fresh_for(&source, expires_ms.map(time_until));
-        Ok(CachedKey { key: Arc::new(key), expires_ms, since: Instant::now(), fresh })
+        Ok(CachedKey { key: Arc::new(key), expires_ms, cached_at: Instant::now(), fresh })
     }
 
     async fn key(&self) -> Result<Arc<AwsCredential>, Error> {
-        let _renewal = match (self.renewal.try_lock(), self.cached(CachedKey::is_valid)) {
+        // One caller renews at a time. The others wait for it only if they have no key to go on with.
+        let _renewal = match (self.renewal.try_lock(), self.cached_if(CachedKey::is_valid)) {
             (Ok(guard), _) => guard,
             (Err(_), Some(valid)) => return Ok(valid.key),
             (Err(_), None) => self.renewal.lock().await,
         };
-        if let Some(fresh) = self.cached(CachedKey::is_fresh) {
+        if let Some(fresh) = self.cached_if(CachedKey::is_fresh) {
             return Ok(fresh.key);
         }
 
-        let mut next = match (self.issue().await, self.cached(CachedKey::is_valid)) {
+        let mut next = match (self.issue().await, self.cached_if(CachedKey::is_valid)) {
             (Ok(next), _) => next,
             (Err(why), Some(valid)) => {
                 tracing::info!("the key for the lake's store is renewed later: {why}");
-                CachedKey { since: Instant::now(), fresh: FILE_FRESH, ..valid }
+                CachedKey { cached_at: Instant::now(), fresh: FILE_FRESH, ..valid }
             }
             (Err(why), None) => {
                 let why = format!("there is no key for the lake's store: {why}");
                 return Err(Error::Generic { store: "S3", source: why.into() });
             }
         };
+
         next.fresh = next.fresh.min(self.fresh_max);
         Ok(self.cached.lock().insert(next).key.clone())
     }

@@ -4,64 +4,122 @@
 //! - No object is removed.
 //! - A put that loses its staging file or its folder fails, and is repeated under another name.
 //!
-//! Called by table maintenance.
+//! Called by table maintenance, and when a table's leftovers of a crash are cleaned up.
 
-use super::{Store, StoreError, at, blocking};
+use super::{Store, StoreError, io_error_at, run_blocking};
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 /// No table has folders that lie deeper.
 const DEPTH_MAX: usize = 8;
 
-/// `<object>#<n>`, as `object_store` names a put that is under way.
-fn is_staging(path: &Path) -> bool {
-    let number = path.file_name().and_then(|n| n.to_str()?.rsplit_once('#'));
-    number.is_some_and(|(_, n)| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
+/// What a walk does with a folder that it leaves empty.
+#[derive(Clone, Copy)]
+enum EmptyFolders {
+    Keep,
+    Remove,
+}
+
+/// The name of the object that a staging file is to become; `None` for any other file. `object_store` names a put that is
+/// under way `<object>#<n>`.
+fn staged_object(path: &Path) -> Option<&str> {
+    let (object, number) = path.file_name()?.to_str()?.rsplit_once('#')?;
+    let is_number = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
+    is_number.then_some(object)
 }
 
 /// Ignores the errors of a race: another broker may have removed the entry or filled the folder.
-fn raced(done: io::Result<()>) -> io::Result<()> {
-    done.or_else(|e| match e.kind() {
+fn ignore_race(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|e| match e.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::DirectoryNotEmpty => Ok(()),
         _ => Err(e),
     })
 }
 
-fn walk(folder: &Path, depth: usize, before_ms: i64, removes_folders: bool) -> io::Result<()> {
-    let one = |entry: std::fs::DirEntry| {
+/// A walk through a tree of folders that removes old staging files.
+struct StagingSweep {
+    /// Staging files that were last written before this time (since 1970) are removed.
+    before_ms: i64,
+    empty_folders: EmptyFolders,
+}
+
+impl StagingSweep {
+    async fn run(self, folder: PathBuf) -> Result<(), StoreError> {
+        run_blocking(move || ignore_race(self.sweep_folder(&folder, 0)).map_err(io_error_at(&folder))).await
+    }
+
+    fn sweep_folder(&self, folder: &Path, depth: usize) -> io::Result<()> {
+        for entry in std::fs::read_dir(folder)? {
+            ignore_race(self.sweep_entry(&entry?, depth))?;
+        }
+
+        match self.empty_folders {
+            EmptyFolders::Keep => Ok(()),
+            // This fails if an object is left in the folder, which the callers ignore.
+            EmptyFolders::Remove => std::fs::remove_dir(folder),
+        }
+    }
+
+    fn sweep_entry(&self, entry: &std::fs::DirEntry, depth: usize) -> io::Result<()> {
         let path = entry.path();
         if entry.file_type()?.is_dir() && depth < DEPTH_MAX {
-            return walk(&path, depth + 1, before_ms, removes_folders);
+            return self.sweep_folder(&path, depth + 1);
         }
-        if !is_staging(&path) {
+        if staged_object(&path).is_none() {
             return Ok(());
         }
+
         let modified = entry.metadata()?.modified()?.duration_since(UNIX_EPOCH).unwrap_or_default();
-        if (modified.as_millis() as i64) < before_ms { std::fs::remove_file(path) } else { Ok(()) }
-    };
-    for entry in std::fs::read_dir(folder)? {
-        raced(one(entry?))?;
+        if (modified.as_millis() as i64) < self.before_ms {
+            std::fs::remove_file(path)?;
+        }
+        Ok(())
     }
-    if removes_folders { std::fs::remove_dir(folder) } else { Ok(()) }
+}
+
+fn remove_staged_data_files(folder: &Path) -> Result<usize, StoreError> {
+    let mut removed = 0;
+    for entry in std::fs::read_dir(folder).map_err(io_error_at(folder))? {
+        let path = entry.map_err(io_error_at(folder))?.path();
+        if !staged_object(&path).is_some_and(|object| object.ends_with(".parquet")) {
+            continue;
+        }
+
+        match std::fs::remove_file(&path) {
+            Ok(()) => removed += 1,
+            // A rebuild that resumed at start-up has just finished this put.
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+            Err(e) => return Err(io_error_at(&path)(e)),
+        }
+    }
+    Ok(removed)
 }
 
 impl Store {
+    /// Removes the staging files of data files that a crash left directly in `folder`, whatever their age. Returns how many.
+    pub async fn sweep_staging(&self, folder: &str) -> Result<usize, StoreError> {
+        let Some(folder) = self.local_path(folder) else { return Ok(0) };
+        run_blocking(move || remove_staged_data_files(&folder)).await
+    }
+
     /// Removes the staging files below `prefix` that were last written before `before_ms` (since 1970).
     pub async fn sweep_old_staging(&self, prefix: &str, before_ms: i64) -> Result<(), StoreError> {
         let Some(folder) = self.local_path(prefix) else { return Ok(()) };
-        blocking(move || raced(walk(&folder, 0, before_ms, false)).map_err(at(&folder))).await
+        StagingSweep { before_ms, empty_folders: EmptyFolders::Keep }.run(folder).await
     }
 
     /// Removes the staging files below `prefix`, and the folders that are empty then.
     pub async fn remove_folders(&self, prefix: &str) -> Result<(), StoreError> {
         let Some(folder) = self.local_path(prefix) else { return Ok(()) };
-        blocking(move || raced(walk(&folder, 0, i64::MAX, true)).map_err(at(&folder))).await
+        StagingSweep { before_ms: i64::MAX, empty_folders: EmptyFolders::Remove }.run(folder).await
     }
 
-    /// Any broker may have removed folders: their names are synced again when they are next used.
+    /// Forgets which folders are synced, because any broker may have removed some. They are synced again when next used.
     pub fn forget_folders(&self) {
-        self.folder().into_iter().for_each(|local| local.forget_folders());
+        if let Some(local) = self.folder() {
+            local.forget_folders();
+        }
     }
 }
 
@@ -77,12 +135,15 @@ mod tests {
         let staging = dir.path().join("t/b/other#1");
         std::fs::create_dir(dir.path().join("t/b")).unwrap();
         std::fs::write(&staging, "x").unwrap();
+
         store.sweep_old_staging("t", 1).await.unwrap();
         assert!(staging.exists());
         store.sweep_old_staging("t", i64::MAX).await.unwrap();
         assert!(!staging.exists() && dir.path().join("t/b").exists());
+
         store.remove_folders("t").await.unwrap();
         assert_eq!(store.list("t").await.unwrap().folders, ["t/a"]);
+
         store.delete(&crate::store::Evidence::attest(&store), "t/a/object").await.unwrap();
         for _ in 0..2 {
             store.remove_folders("t").await.unwrap();

@@ -32,7 +32,7 @@ use crate::pool::StopFlag;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
-use group::Syncs;
+use group::GroupSync;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path as ObjectPath;
 use object_store::{
@@ -56,7 +56,7 @@ pub enum StoreError {
     Url(String, String),
     #[error("{0}")]
     Setting(String),
-    #[error("{}", s3::explained(.0))]
+    #[error("{}", s3::error_with_advice(.0))]
     Store(#[from] Error),
     #[error("{0}")]
     Refused(String),
@@ -83,6 +83,7 @@ pub enum PutError {
 
 /// What lies directly below a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+// RENAME: FolderListing
 pub struct Listing {
     pub folders: Vec<String>,
     pub objects: Vec<String>,
@@ -90,102 +91,110 @@ pub struct Listing {
 
 /// An object that a listing found.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: ListedObject
 pub struct Found {
     pub path: String,
     pub bytes: u64,
-    /// By the store's clock.
+    /// When the object was last written, by the store's clock.
     pub modified_ms: i64,
 }
 
-struct Local {
+struct LocalBackend {
     objects: LocalFileSystem,
-    syncs: Arc<Syncs>,
+    syncs: Arc<GroupSync>,
 }
 
 enum Backend {
-    Local(Local),
-    S3(Box<S3>),
+    Local(LocalBackend),
+    S3(Box<S3Backend>),
 }
 
-struct S3 {
+struct S3Backend {
     /// The URI of the prefix.
     uri: String,
-    clients: s3::Clients,
+    clients: s3::BucketClients,
     /// The bucket's policy lets nobody put an object without a condition.
     needs_condition: AtomicBool,
 }
 
+/// The lake's objects, in a local folder or below a prefix of a bucket. All paths are relative to that root.
 pub struct Store {
-    place: Backend,
+    backend: Backend,
     is_read_only: bool,
     /// The root that the tables name, if a drill reads a copy of a lake.
-    original: std::sync::OnceLock<String>,
+    original_root: std::sync::OnceLock<String>,
 }
 
 /// Tries of the probe while the store is busy, and the pause between them.
-const PROBES: u32 = 5;
+const PROBE_TRIES: u32 = 5;
 const PROBE_PAUSE: Duration = Duration::from_millis(500);
 
 /// The folder that `lake.url` names: a path, or a file:// URL.
 pub fn folder_of(url: &str) -> Result<PathBuf, StoreError> {
-    let bad = |why: &str| Err(StoreError::Url(url.to_string(), why.to_string()));
-    let Some((scheme, rest)) = url.split_once("://") else {
-        return if url.is_empty() { bad("is empty") } else { Ok(PathBuf::from(url)) };
-    };
-    if !scheme.eq_ignore_ascii_case("file") {
-        return bad("must be s3://bucket/prefix, a file:// URL or a path");
+    let invalid = |why: &str| StoreError::Url(url.to_string(), why.to_string());
+    if url.is_empty() {
+        return Err(invalid("is empty"));
     }
+
+    let Some((scheme, rest)) = url.split_once("://") else { return Ok(PathBuf::from(url)) };
+    if !scheme.eq_ignore_ascii_case("file") {
+        return Err(invalid("must be s3://bucket/prefix, a file:// URL or a path"));
+    }
+
     let path = rest.strip_prefix("localhost").unwrap_or(rest);
     if !path.starts_with('/') {
-        return bad("needs an absolute path, such as file:///data/lake");
+        return Err(invalid("needs an absolute path, such as file:///data/lake"));
     }
-    match percent_decode(path) {
-        Some(p) => Ok(PathBuf::from(p)),
-        None => bad("has an invalid %-escape"),
-    }
+    percent_decode(path).map(PathBuf::from).ok_or_else(|| invalid("has an invalid %-escape"))
 }
 
 fn percent_decode(text: &str) -> Option<String> {
-    let mut out = Vec::with_capacity(text.len());
+    let mut decoded = Vec::with_capacity(text.len());
     let mut bytes = text.bytes();
-    while let Some(b) = bytes.next() {
-        if b == b'%' {
+    while let Some(byte) = bytes.next() {
+        if byte == b'%' {
             let hex = [bytes.next()?, bytes.next()?];
-            out.push(u8::from_str_radix(std::str::from_utf8(&hex).ok()?, 16).ok()?);
+            decoded.push(u8::from_str_radix(std::str::from_utf8(&hex).ok()?, 16).ok()?);
         } else {
-            out.push(b);
+            decoded.push(byte);
         }
     }
-    String::from_utf8(out).ok()
+    String::from_utf8(decoded).ok()
 }
 
-fn at(path: &Path) -> impl Fn(io::Error) -> StoreError + '_ {
+fn io_error_at(path: &Path) -> impl Fn(io::Error) -> StoreError + '_ {
     move |source| StoreError::Io { path: path.display().to_string(), source }
 }
 
+/// Calls fsync on a file or a folder.
 fn sync(path: &Path) -> Result<(), StoreError> {
-    File::open(path).and_then(|f| f.sync_all()).map_err(at(path))
+    File::open(path).and_then(|file| file.sync_all()).map_err(io_error_at(path))
+}
+
+fn not_stored(why: impl ToString) -> PutError {
+    PutError::NotStored(why.to_string())
 }
 
 /// Runs blocking file work of the store. It begins before the result is awaited.
-fn blocking<T: Send + 'static>(
-    f: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
 ) -> impl Future<Output = Result<T, StoreError>> {
-    tokio::task::spawn_blocking(f).map(|ended| match ended {
-        Ok(r) => r,
+    tokio::task::spawn_blocking(work).map(|ended| match ended {
+        Ok(result) => result,
         Err(e) => Err(StoreError::Io { path: "blocking task".into(), source: io::Error::other(e) }),
     })
 }
 
 impl Store {
-    /// Opens the folder, made if it is missing.
+    /// Opens a store in a local folder, and creates the folder if it is missing.
     pub fn open(folder: &Path) -> Result<Store, StoreError> {
         let is_new = !folder.exists();
-        std::fs::create_dir_all(folder).map_err(at(folder))?;
-        let root = folder.canonicalize().map_err(at(folder))?;
+        std::fs::create_dir_all(folder).map_err(io_error_at(folder))?;
+        let root = folder.canonicalize().map_err(io_error_at(folder))?;
         if is_new && let Some(parent) = root.parent() {
             sync(parent)?;
         }
+
         if root.to_string_lossy().contains(['#', '?']) {
             tracing::warn!(
                 "the lake's folder {} has # or ? in its name: PyIceberg takes that for the end of a file's name and \
@@ -193,12 +202,10 @@ impl Store {
                 root.display()
             );
         }
+
         let objects = LocalFileSystem::new_with_prefix(&root)?;
-        Ok(Store {
-            is_read_only: false,
-            original: Default::default(),
-            place: Backend::Local(Local { objects, syncs: Arc::new(Syncs::new(root)) }),
-        })
+        let syncs = Arc::new(GroupSync::new(root));
+        Ok(Store::new(Backend::Local(LocalBackend { objects, syncs })))
     }
 
     /// Opens a prefix of a bucket, without sending a request: see `probe`.
@@ -206,34 +213,33 @@ impl Store {
         Store::open_s3_in(bucket, config, &Environment::of_process())
     }
 
-    /// The same in an environment that is given.
+    /// Like `open_s3`, with the variables in `env` instead of those of the process.
     pub fn open_s3_in(bucket: &Bucket, config: &S3Config, env: &Environment) -> Result<Store, StoreError> {
-        let clients = s3::Clients::new(bucket, config, env)?;
-        Ok(Store {
-            is_read_only: false,
-            original: Default::default(),
-            place: Backend::S3(Box::new(S3 {
-                uri: bucket.uri(),
-                clients,
-                needs_condition: AtomicBool::new(false),
-            })),
-        })
+        let clients = s3::BucketClients::new(bucket, config, env)?;
+        let s3 = S3Backend { uri: bucket.uri(), clients, needs_condition: AtomicBool::new(false) };
+        Ok(Store::new(Backend::S3(Box::new(s3))))
+    }
+
+    fn new(backend: Backend) -> Store {
+        Store { backend, is_read_only: false, original_root: Default::default() }
     }
 
     /// Checks that the store refuses to overwrite an object. A folder always does.
     pub async fn probe(&self, namespace: &str, unique: &str) -> Result<(), StoreError> {
-        let Backend::S3(s3) = &self.place else { return Ok(()) };
-        let view = s3.clients.view().await?;
+        let Backend::S3(s3) = &self.backend else { return Ok(()) };
+        let clients = s3.clients.for_lake().await?;
         let name = ObjectPath::parse(format!("{namespace}/_lipno-probe-{unique}")).map_err(Error::from)?;
-        if let Err(why) = view.try_again(&name, "1", PROBES, PROBE_PAUSE).await {
+
+        if let Err(why) = clients.put_while_busy(&name, "1", PROBE_TRIES, PROBE_PAUSE).await {
             return Err(StoreError::Refused(why.to_string()));
         }
-        let second = view.try_again(&name, "2", PROBES, PROBE_PAUSE).await;
-        if let Err(why) = view.objects.delete(&name).await {
+        let overwrite = clients.put_while_busy(&name, "2", PROBE_TRIES, PROBE_PAUSE).await;
+        if let Err(why) = clients.objects.delete(&name).await {
             tracing::warn!("lake: files cannot be removed from the store, so unused ones stay: {why}");
         }
-        match second {
-            Err(put::Refusal::Taken(_)) => Ok(()),
+
+        match overwrite {
+            Err(put::PutRefusal::Taken(_)) => Ok(()),
             Err(why) => Err(StoreError::Refused(why.to_string())),
             Ok(()) => Err(StoreError::NoConditionalPut(self.uri(""))),
         }
@@ -247,19 +253,19 @@ impl Store {
     /// Lets the URIs of the lake at `root` mean the same paths here. False unless this store is only read, because new files would
     /// be missing there.
     pub fn stand_in_for(&self, root: &str) -> bool {
-        self.is_read_only && self.original.get_or_init(|| root.into()) == root
+        self.is_read_only && self.original_root.get_or_init(|| root.into()) == root
     }
 
     fn check_writable(&self) -> Result<(), StoreError> {
-        match self.is_read_only {
-            true => Err(StoreError::Refused("a drill only reads the lake".into())),
-            false => Ok(()),
+        if self.is_read_only {
+            return Err(StoreError::Refused("a drill only reads the lake".into()));
         }
+        Ok(())
     }
 
-    /// The way to the services beside a bucket; `None` for a folder.
+    /// The client for Glue, STS and REST catalogs, which shares the bucket's keys; `None` for a folder.
     pub fn calls(&self) -> Option<Arc<Calls>> {
-        match &self.place {
+        match &self.backend {
             Backend::Local(_) => None,
             Backend::S3(s3) => Some(s3.clients.calls.clone()),
         }
@@ -269,33 +275,33 @@ impl Store {
         self.folder().is_some()
     }
 
-    /// The folder, if it is one.
-    fn folder(&self) -> Option<&Arc<Syncs>> {
-        match &self.place {
+    /// The root and the sync state of a local store; `None` for a bucket.
+    fn folder(&self) -> Option<&Arc<GroupSync>> {
+        match &self.backend {
             Backend::Local(local) => Some(&local.syncs),
             Backend::S3(_) => None,
         }
     }
 
-    /// For an engine that reads parts of objects, by their paths below the root.
+    /// The client for a query engine that reads parts of objects, by their paths below the root.
     pub async fn reader(&self) -> Result<Arc<dyn ObjectStore>, StoreError> {
-        match &self.place {
+        match &self.backend {
             Backend::Local(local) => Ok(Arc::new(local.objects.clone())),
-            Backend::S3(s3) => Ok(s3.clients.view().await?.reads.clone()),
+            Backend::S3(s3) => Ok(s3.clients.for_lake().await?.reads.clone()),
         }
     }
 
-    /// For lists, deletes and small puts.
+    /// The client for lists, deletes and small puts.
     async fn objects(&self) -> Result<&dyn ObjectStore, StoreError> {
-        match &self.place {
+        match &self.backend {
             Backend::Local(local) => Ok(&local.objects),
-            Backend::S3(s3) => Ok(&*s3.clients.view().await?.objects),
+            Backend::S3(s3) => Ok(&*s3.clients.for_lake().await?.objects),
         }
     }
 
     /// The absolute URI of a path below the root, as table metadata names it.
     pub fn uri(&self, path: &str) -> String {
-        match &self.place {
+        match &self.backend {
             Backend::Local(local) if path.is_empty() => format!("file://{}", local.syncs.root.display()),
             Backend::Local(local) => format!("file://{}/{path}", local.syncs.root.display()),
             Backend::S3(s3) if path.is_empty() => s3.uri.clone(),
@@ -305,8 +311,10 @@ impl Store {
 
     /// The path below the root of a URI that `uri` made.
     pub fn path_of(&self, uri: &str) -> Option<String> {
-        let below = |root: &str| uri.strip_prefix(root)?.strip_prefix('/').filter(|path| !path.is_empty());
-        self.original.get().and_then(|root| below(root)).or_else(|| below(&self.uri(""))).map(str::to_string)
+        let path_below =
+            |root: &str| uri.strip_prefix(root)?.strip_prefix('/').filter(|path| !path.is_empty());
+        let in_original = self.original_root.get().and_then(|root| path_below(root));
+        in_original.or_else(|| path_below(&self.uri(""))).map(str::to_string)
     }
 
     /// The file that holds an object, in a local folder.
@@ -319,10 +327,11 @@ impl Store {
         self.check_writable()?;
         let name = ObjectPath::parse(path).map_err(Error::from)?;
         let objects = self.objects().await?;
-        let Backend::S3(s3) = &self.place else {
+        let Backend::S3(s3) = &self.backend else {
             objects.put(&name, bytes.into()).await?;
             return Ok(());
         };
+
         if !s3.needs_condition.load(Ordering::Relaxed) {
             match objects.put(&name, bytes.clone().into()).await {
                 Ok(_) => return Ok(()),
@@ -331,8 +340,11 @@ impl Store {
                 Err(e) => return Err(e.into()),
             }
         }
+
         let mode = match objects.head(&name).await {
-            Ok(found) => PutMode::Update(UpdateVersion { e_tag: found.e_tag, version: found.version }),
+            Ok(existing) => {
+                PutMode::Update(UpdateVersion { e_tag: existing.e_tag, version: existing.version })
+            }
             Err(Error::NotFound { .. }) => PutMode::Create,
             Err(e) => return Err(e.into()),
         };
@@ -349,14 +361,14 @@ impl Store {
 
     /// The first half of a put: the object is durable only after `settle`.
     pub async fn write(&self, path: &str, parts: Vec<Bytes>) -> Result<(), PutError> {
-        self.check_writable().map_err(|e| PutError::NotStored(e.to_string()))?;
-        let name = ObjectPath::parse(path).map_err(|e| PutError::NotStored(e.to_string()))?;
+        self.check_writable().map_err(not_stored)?;
+        let name = ObjectPath::parse(path).map_err(not_stored)?;
         let payload = PutPayload::from_iter(parts);
-        match &self.place {
+        match &self.backend {
             Backend::Local(local) => put_once(&local.objects, &name, payload).await,
             Backend::S3(s3) => {
-                let view = s3.clients.view().await.map_err(|e| PutError::NotStored(e.to_string()))?;
-                view.put(&name, payload).await
+                let clients = s3.clients.for_lake().await.map_err(not_stored)?;
+                clients.put(&name, payload).await
             }
         }
     }
@@ -364,33 +376,38 @@ impl Store {
     /// Like `write`, but blocks while it writes to a folder. For a job with a thread of its own, because a second thread would
     /// take a second core from the clients.
     pub async fn write_on_this_thread(&self, path: &str, parts: Vec<Bytes>) -> Result<(), PutError> {
-        self.check_writable().map_err(|e| PutError::NotStored(e.to_string()))?;
-        let Backend::Local(local) = &self.place else { return self.write(path, parts).await };
-        let name = ObjectPath::parse(path).map_err(|e| PutError::NotStored(e.to_string()))?;
-        let file = local.objects.path_to_filesystem(&name).map_err(|e| PutError::NotStored(e.to_string()))?;
-        staged::create(&file, &parts).map_err(|e| PutError::Unknown(at(&file)(e).to_string()))
+        self.check_writable().map_err(not_stored)?;
+        let Backend::Local(local) = &self.backend else { return self.write(path, parts).await };
+        let name = ObjectPath::parse(path).map_err(not_stored)?;
+        let file = local.objects.path_to_filesystem(&name).map_err(not_stored)?;
+        staged::create(&file, &parts).map_err(|e| PutError::Unknown(io_error_at(&file)(e).to_string()))
     }
 
     /// Begins at once to send written objects of a folder to the disk, slowly. Await the result before `settle`, which would not
     /// hear of a failure again.
     pub fn write_out(&self, paths: &[String], stop: StopFlag) -> BoxFuture<'static, Result<(), StoreError>> {
         let files = Vec::from_iter(paths.iter().filter_map(|path| self.local_path(path)));
-        let one = move |file: &PathBuf| storage::disk::write_out(file, &|| stop.is_set()).map_err(at(file));
-        Box::pin(blocking(move || files.iter().try_for_each(one)))
+        Box::pin(run_blocking(move || {
+            for file in &files {
+                storage::disk::write_out(file, &|| stop.is_set()).map_err(io_error_at(file))?;
+            }
+            Ok(())
+        }))
     }
 
     /// Returns when written objects are durable.
+    // RENAME: make_durable
     pub async fn settle(&self, paths: &[&str]) -> Result<(), PutError> {
         let Some(local) = self.folder() else { return Ok(()) };
         let files = paths.iter().map(|path| local.root.join(path)).collect();
-        local.settle(files).await.map_err(|e| PutError::Unknown(e.to_string()))
+        local.make_durable(files).await.map_err(|e| PutError::Unknown(e.to_string()))
     }
 
     /// Starts reading an object; `None` if there is none.
     async fn open_object(&self, name: &ObjectPath) -> Result<Option<GetResult>, StoreError> {
-        let found = match &self.place {
+        let found = match &self.backend {
             Backend::Local(local) => local.objects.get(name).await,
-            Backend::S3(s3) => s3.clients.view().await?.reads.get(name).await,
+            Backend::S3(s3) => s3.clients.for_lake().await?.reads.get(name).await,
         };
         match found {
             Ok(found) => Ok(Some(found)),
@@ -399,10 +416,10 @@ impl Store {
         }
     }
 
-    async fn rest(&self, found: GetResult) -> Result<Bytes, Error> {
-        match &self.place {
-            Backend::Local(_) => found.bytes().await,
-            Backend::S3(_) => wire::in_time(found.meta.size, found.bytes()).await,
+    async fn read_body(&self, object: GetResult) -> Result<Bytes, Error> {
+        match &self.backend {
+            Backend::Local(_) => object.bytes().await,
+            Backend::S3(_) => wire::with_transfer_timeout(object.meta.size, object.bytes()).await,
         }
     }
 
@@ -416,12 +433,13 @@ impl Store {
     /// An object's bytes; `None` if it is not there, an error if it has more than `bytes_max`.
     pub async fn get(&self, path: &str, bytes_max: u64) -> Result<Option<Bytes>, StoreError> {
         let name = ObjectPath::parse(path).map_err(Error::from)?;
-        let Some(found) = self.open_object(&name).await? else { return Ok(None) };
-        if found.meta.size > bytes_max {
-            let size = found.meta.size;
+        let Some(object) = self.open_object(&name).await? else { return Ok(None) };
+
+        let size = object.meta.size;
+        if size > bytes_max {
             return Err(StoreError::TooLarge { path: path.to_string(), size, bytes_max });
         }
-        Ok(Some(self.rest(found).await?))
+        Ok(Some(self.read_body(object).await?))
     }
 
     /// Folders and objects directly below `prefix`; nothing if it does not exist.
@@ -432,56 +450,34 @@ impl Store {
             Err(Error::NotFound { .. }) => return Ok(Listing::default()),
             Err(e) => return Err(e.into()),
         };
+
         Ok(Listing {
-            folders: found.common_prefixes.iter().map(|p| p.to_string()).collect(),
-            objects: found.objects.iter().map(|o| o.location.to_string()).collect(),
+            folders: found.common_prefixes.iter().map(|folder| folder.to_string()).collect(),
+            objects: found.objects.iter().map(|object| object.location.to_string()).collect(),
         })
     }
 
     /// Every object below `prefix`.
     pub async fn list_all(&self, prefix: &str) -> Result<Vec<Found>, StoreError> {
         let name = ObjectPath::parse(prefix).map_err(Error::from)?;
-        let one = |o: ObjectMeta| Found {
-            path: o.location.to_string(),
-            bytes: o.size,
-            modified_ms: o.last_modified.timestamp_millis(),
+        let describe = |object: ObjectMeta| Found {
+            path: object.location.to_string(),
+            bytes: object.size,
+            modified_ms: object.last_modified.timestamp_millis(),
         };
         let objects = self.objects().await?;
-        let found: Result<Vec<Found>, Error> = objects.list(Some(&name)).map_ok(one).try_collect().await;
-        match found {
-            Err(Error::NotFound { .. }) => Ok(Vec::new()),
-            found => Ok(found?),
-        }
-    }
+        let listed: Result<Vec<Found>, Error> =
+            objects.list(Some(&name)).map_ok(describe).try_collect().await;
 
-    /// Removes the staging files (`<object>#<n>`) that a crash left in a folder. No listing shows them.
-    pub async fn sweep_staging(&self, folder: &str) -> Result<usize, StoreError> {
-        let Some(local) = self.folder() else { return Ok(0) };
-        let folder = local.root.join(folder);
-        blocking(move || {
-            let mut removed = 0;
-            for entry in std::fs::read_dir(&folder).map_err(at(&folder))? {
-                let path = entry.map_err(at(&folder))?.path();
-                let name = path.file_name().and_then(|n| n.to_str()).unwrap_or_default();
-                let staged = name
-                    .rsplit_once(".parquet#")
-                    .is_some_and(|(_, n)| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()));
-                if !staged {
-                    continue;
-                }
-                match std::fs::remove_file(&path) {
-                    Ok(()) => removed += 1,
-                    // A rebuild that resumed at start-up has just finished this put.
-                    Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-                    Err(e) => return Err(at(&path)(e)),
-                }
-            }
-            Ok(removed)
-        })
-        .await
+        match listed {
+            Ok(listed) => Ok(listed),
+            Err(Error::NotFound { .. }) => Ok(Vec::new()),
+            Err(e) => Err(e.into()),
+        }
     }
 }
 
+/// Creates an object with a single try. Only an error that rules out a write counts as `NotStored`.
 async fn put_once(store: &dyn ObjectStore, name: &ObjectPath, payload: PutPayload) -> Result<(), PutError> {
     let options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
     match store.put_opts(name, payload, options).await {

@@ -21,15 +21,16 @@ pub(super) const BYTES_MAX: u64 = 1 << 20;
 /// The rules by which profiles are read and a source of keys is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyRules {
-    /// Those of boto3 and the AWS CLI.
+    /// The rules of boto3 and the AWS CLI.
     Aws,
-    /// Those of earlier brokers, by which running clusters have their identities.
+    /// The rules of earlier versions of the broker, by which running clusters have their identities.
     Earlier,
 }
 
+/// The settings below one `[heading]`, by their keys.
 pub(super) type Section = BTreeMap<String, String>;
 
-/// Both files, by the names of their sections.
+/// The credentials file and the config file, each by the names of their sections.
 pub(super) struct Profiles {
     /// The profile that the environment names, or `default`.
     pub chosen: String,
@@ -45,6 +46,7 @@ pub(super) struct Profile<'a> {
 }
 
 impl<'a> Profile<'a> {
+    /// A setting of this profile. The credentials file wins over the config file.
     pub fn get(self, key: &str) -> Option<&'a str> {
         self.credentials
             .into_iter()
@@ -54,7 +56,7 @@ impl<'a> Profile<'a> {
     }
 }
 
-/// The error names the file.
+/// Reads at most `BYTES_MAX` bytes of a text file. The error names the file.
 pub(super) fn read_text(path: &Path) -> Result<String, String> {
     let mut text = String::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_string(&mut text));
@@ -63,21 +65,22 @@ pub(super) fn read_text(path: &Path) -> Result<String, String> {
 
 impl Profiles {
     pub fn read(env: &Environment, rules: KeyRules) -> Profiles {
-        let text = |variable: &str, default: &str| {
+        let read_file = |variable: &str, default: &str| {
             let path = match (env.get(variable), rules) {
+                // The earlier rules do not expand `~/` in a variable.
                 (Some(path), KeyRules::Earlier) => path.into(),
                 (path, _) => env.path(path.unwrap_or(default)),
             };
             if path.is_file() { read_text(&path).unwrap_or_default() } else { String::new() }
         };
-        let credentials = text("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials");
-        let config = text("AWS_CONFIG_FILE", "~/.aws/config");
+        let credentials = read_file("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials");
+        let config = read_file("AWS_CONFIG_FILE", "~/.aws/config");
 
         let fallback = env.get("AWS_DEFAULT_PROFILE").filter(|_| rules == KeyRules::Aws);
         Profiles {
             chosen: env.get("AWS_PROFILE").or(fallback).unwrap_or("default").to_string(),
-            credentials: sections(&credentials, "", rules),
-            config: sections(&config, "profile ", rules),
+            credentials: parse_sections(&credentials, "", rules),
+            config: parse_sections(&config, "profile ", rules),
         }
     }
 
@@ -96,27 +99,39 @@ impl Profiles {
     }
 }
 
+/// The name of a section, without `prefix` and with single spaces. `heading` is the text after its `[`.
+fn section_name(heading: &str, prefix: &str, rules: KeyRules) -> String {
+    let in_brackets = heading.split(']').next().unwrap_or_default();
+    let words: Vec<&str> = in_brackets.split_whitespace().collect();
+    let name = words.join(" ");
+    let name = name.strip_prefix(prefix).unwrap_or(&name);
+
+    match rules {
+        KeyRules::Aws => name.trim_matches(['"', '\'']).to_string(),
+        KeyRules::Earlier => name.to_string(),
+    }
+}
+
 /// Parses a file. Sections lose `prefix` from their names.
-fn sections(text: &str, prefix: &str, rules: KeyRules) -> BTreeMap<String, Section> {
+fn parse_sections(text: &str, prefix: &str, rules: KeyRules) -> BTreeMap<String, Section> {
     let is_aws = rules == KeyRules::Aws;
-    let mut all = BTreeMap::<String, Section>::new();
+    let mut sections = BTreeMap::<String, Section>::new();
     let mut section = String::new();
     // A line that is indented more than the last key belongs to that key.
     let mut last_key = String::new();
     let mut last_indent = usize::MAX;
 
-    for whole in text.lines() {
-        let line = whole.trim_start();
-        let indent = whole.len() - line.len();
+    for indented_line in text.lines() {
+        let line = indented_line.trim_start();
+        let indent = indented_line.len() - line.len();
         if line.starts_with(['#', ';']) || (indent > 0 && !is_aws) {
             continue;
         }
 
-        if let Some(name) = line.strip_prefix('[').filter(|_| indent <= last_indent) {
-            let name =
-                Vec::from_iter(name.split(']').next().unwrap_or_default().split_whitespace()).join(" ");
-            let name = name.strip_prefix(prefix).unwrap_or(&name);
-            section = name.trim_matches(|c| is_aws && matches!(c, '"' | '\'')).to_string();
+        if let Some(heading) = line.strip_prefix('[')
+            && indent <= last_indent
+        {
+            section = section_name(heading, prefix, rules);
             last_indent = usize::MAX;
             continue;
         }
@@ -132,8 +147,8 @@ fn sections(text: &str, prefix: &str, rules: KeyRules) -> BTreeMap<String, Secti
 
         let value = value.split(" #").next().unwrap_or_default().trim();
         if !value.is_empty() {
-            all.entry(section.clone()).or_default().insert(key, value.to_string());
+            sections.entry(section.clone()).or_default().insert(key, value.to_string());
         }
     }
-    all
+    sections
 }

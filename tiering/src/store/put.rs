@@ -8,8 +8,8 @@
 //! Called by `Store::put`.
 
 use super::PutError;
-use super::s3::{View, explained};
-use super::wire::{Answer, Told, in_time};
+use super::s3::{PrefixClients, error_with_advice};
+use super::wire::{RequestStatus, StatusRecorder, with_transfer_timeout};
 use object_store::path::Path as ObjectPath;
 use object_store::{Error, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -17,19 +17,19 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long after its first failure a put is tried again.
-const PATIENCE: Duration = Duration::from_secs(120);
+const RETRY_TIME_MAX: Duration = Duration::from_secs(120);
 const PAUSE_FIRST: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// After this many conflicts the name is assumed to be taken.
 const CONFLICTS_MAX: u32 = 4;
 
 /// Prefixes of the transient error codes with status 400: the body arrived too slowly, or there were too many requests.
-const PASSING: [&str; 4] =
+const TRANSIENT_CODES: [&str; 4] =
     ["<Code>RequestTimeout", "<Code>RequestThrottled", "<Code>Throttl", "<Code>SlowDown"];
 
 /// The outcome of one try.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Try {
+pub(super) enum PutOutcome {
     Stored,
     /// An object with this name exists.
     Taken(String),
@@ -44,21 +44,22 @@ pub(super) enum Try {
     Unclear(String),
 }
 
-impl Try {
-    fn of(failure: Option<String>, answer: Answer) -> Try {
-        let Some(why) = failure else { return Try::Stored };
-        match answer {
-            Answer::NotSent => Try::NotSent(why),
-            Answer::Nothing => Try::Unclear(why),
-            Answer::Status(status) => match status {
-                304 | 412 => Try::Taken(why),
-                409 => Try::Conflict(why),
-                429 | 503 => Try::Busy(why),
-                400 if PASSING.iter().any(|code| why.contains(code)) => Try::Busy(why),
+impl PutOutcome {
+    /// `failure` is the client's error message, if the try has failed.
+    fn classify(failure: Option<String>, status: RequestStatus) -> PutOutcome {
+        let Some(why) = failure else { return PutOutcome::Stored };
+        match status {
+            RequestStatus::NotSent => PutOutcome::NotSent(why),
+            RequestStatus::Unanswered => PutOutcome::Unclear(why),
+            RequestStatus::Answered(status) => match status {
+                304 | 412 => PutOutcome::Taken(why),
+                409 => PutOutcome::Conflict(why),
+                429 | 503 => PutOutcome::Busy(why),
+                400 if TRANSIENT_CODES.iter().any(|code| why.contains(code)) => PutOutcome::Busy(why),
                 // A time-out of the store, or a region that is said to be another one.
-                408 | 500 | 502 | 504.. => Try::Unclear(why),
-                300.. => Try::Refused(why),
-                _ => Try::Unclear(why),
+                408 | 500 | 502 | 504.. => PutOutcome::Unclear(why),
+                300.. => PutOutcome::Refused(why),
+                _ => PutOutcome::Unclear(why),
             },
         }
     }
@@ -66,7 +67,7 @@ impl Try {
 
 /// Why a put was not carried out.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Refusal {
+pub(super) enum PutRefusal {
     #[error("{0}")]
     Taken(String),
     #[error("{0}")]
@@ -74,124 +75,141 @@ pub(super) enum Refusal {
 }
 
 /// The backoff before the next try, with jitter so that waiting puts do not all retry at once.
-fn pause(name: &str, tries: u32) -> Duration {
+fn backoff(name: &str, tries: u32) -> Duration {
     let longest = PAUSE_FIRST.saturating_mul(1 << tries.min(10)).min(PAUSE_MAX);
     let mut hasher = DefaultHasher::new();
     (name, tries).hash(&mut hasher);
+
+    // Between half of the longest pause and all of it.
     longest / 2 + longest.mul_f64((hasher.finish() % 1_000) as f64 / 2_000.0)
 }
 
-impl View {
-    /// Puts once, if nothing is there.
-    pub async fn try_put(&self, name: &ObjectPath, payload: PutPayload) -> Try {
-        let told = Told::default();
+/// What reading an object back has shown.
+enum ReadBack {
+    Missing,
+    SameBytes,
+    OtherBytes,
+}
+
+/// What the failed tries of one put have led to.
+#[derive(Default)]
+struct PutRetries {
+    first_failed_at: Option<Instant>,
+    conflicts: u32,
+    /// An earlier try may have stored the object, so a refusal no longer proves that the put has failed.
+    may_be_stored: bool,
+}
+
+impl PutRetries {
+    /// Pauses before the next try. Fails with `why`, the last try's error, if the time for retries is over.
+    async fn wait_or_give_up(&mut self, pause: Duration, why: String) -> Result<(), PutError> {
+        let first_failed_at = *self.first_failed_at.get_or_insert_with(Instant::now);
+        if first_failed_at.elapsed() >= RETRY_TIME_MAX {
+            return Err(if self.may_be_stored { PutError::Unknown(why) } else { PutError::NotStored(why) });
+        }
+
+        tokio::time::sleep(pause).await;
+        Ok(())
+    }
+}
+
+/// Whether the parts of `payload`, one after the other, are exactly `bytes`.
+fn has_same_bytes(payload: &PutPayload, bytes: &[u8]) -> bool {
+    let mut rest = bytes;
+    for part in payload.iter() {
+        let Some(after_part) = rest.strip_prefix(part.as_ref()) else { return false };
+        rest = after_part;
+    }
+    rest.is_empty()
+}
+
+impl PrefixClients {
+    /// Sends one conditional put, which the store refuses if the name is taken.
+    pub async fn try_put(&self, name: &ObjectPath, payload: PutPayload) -> PutOutcome {
+        let recorder = StatusRecorder::default();
         let mut options = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
-        options.extensions.insert(told.clone());
+        options.extensions.insert(recorder.clone());
+
         let failure = self.puts.put_opts(name, payload, options).await.err();
-        Try::of(failure.map(|e| explained(&e)), told.answer())
+        PutOutcome::classify(failure.map(|e| error_with_advice(&e)), recorder.status())
     }
 
-    /// Puts a few times while the store is busy with something else.
-    pub async fn try_again(
+    /// Tries a conditional put up to `times` times, while the store is busy or reports a conflict. Nothing is read back.
+    pub async fn put_while_busy(
         &self,
         name: &ObjectPath,
         text: &'static str,
         times: u32,
         pause: Duration,
-    ) -> Result<(), Refusal> {
-        let mut last = Refusal::Other(format!("{name} was never tried"));
+    ) -> Result<(), PutRefusal> {
+        let mut last_refusal = PutRefusal::Other(format!("{name} was never tried"));
         for _ in 0..times {
-            last = match self.try_put(name, text.into()).await {
-                Try::Stored => return Ok(()),
-                Try::Taken(why) => return Err(Refusal::Taken(why)),
+            last_refusal = match self.try_put(name, text.into()).await {
+                PutOutcome::Stored => return Ok(()),
+                PutOutcome::Taken(why) => return Err(PutRefusal::Taken(why)),
                 // If every try conflicts, that is this store's way of saying that the object exists.
-                Try::Conflict(why) => Refusal::Taken(why),
-                Try::Busy(why) => Refusal::Other(why),
-                Try::Refused(why) | Try::Unclear(why) | Try::NotSent(why) => return Err(Refusal::Other(why)),
+                PutOutcome::Conflict(why) => PutRefusal::Taken(why),
+                PutOutcome::Busy(why) => PutRefusal::Other(why),
+                PutOutcome::Refused(why) | PutOutcome::Unclear(why) | PutOutcome::NotSent(why) => {
+                    return Err(PutRefusal::Other(why));
+                }
             };
             tokio::time::sleep(pause).await;
         }
-        Err(last)
+        Err(last_refusal)
     }
 
-    /// Retries the put until its outcome is known or `PATIENCE` runs out.
+    /// Retries the put until its outcome is known or `RETRY_TIME_MAX` runs out.
     pub async fn put(&self, name: &ObjectPath, payload: PutPayload) -> Result<(), PutError> {
-        let mut failed_first = None;
-        let mut conflicts = 0;
-        // False once an earlier try may have stored the object.
-        let mut is_clear = true;
+        use PutOutcome::{Busy, Conflict, NotSent, Refused, Stored, Taken, Unclear};
+
+        let mut retries = PutRetries::default();
         for tries in 0.. {
-            let mut why = match self.try_put(name, payload.clone()).await {
-                Try::Stored => return Ok(()),
-                Try::Taken(why) | Try::Refused(why) if is_clear => return Err(PutError::NotStored(why)),
-                Try::NotSent(why) => {
-                    self.rest(name, tries, &mut failed_first, why, is_clear).await?;
-                    continue;
-                }
-                Try::Busy(why) => {
+            let why = match self.try_put(name, payload.clone()).await {
+                Stored => return Ok(()),
+                Taken(why) | Refused(why) if !retries.may_be_stored => return Err(PutError::NotStored(why)),
+                NotSent(why) => why,
+                Busy(why) => {
                     // A proxy may have answered "busy" after the store took the object.
-                    is_clear = false;
-                    self.rest(name, tries, &mut failed_first, why, false).await?;
-                    continue;
+                    retries.may_be_stored = true;
+                    why
                 }
-                Try::Conflict(why) if conflicts < CONFLICTS_MAX => {
-                    conflicts += 1;
-                    self.rest(name, tries, &mut failed_first, why, is_clear).await?;
-                    continue;
+                Conflict(why) if retries.conflicts < CONFLICTS_MAX => {
+                    retries.conflicts += 1;
+                    why
                 }
-                Try::Taken(why) | Try::Refused(why) | Try::Conflict(why) | Try::Unclear(why) => why,
+                // This try or an earlier one may have stored the object. Only its bytes can tell.
+                Taken(why) | Refused(why) | Conflict(why) | Unclear(why) => {
+                    retries.may_be_stored = true;
+                    match self.read_back(name, &payload).await {
+                        Ok(ReadBack::SameBytes) => return Ok(()),
+                        Ok(ReadBack::OtherBytes) => {
+                            return Err(PutError::Unknown(format!("{name} exists with other content")));
+                        }
+                        Ok(ReadBack::Missing) => why,
+                        Err(e) => error_with_advice(&e),
+                    }
+                }
             };
-            is_clear = false;
-            match self.holds(name, &payload).await {
-                Ok(Some(true)) => return Ok(()),
-                Ok(Some(false)) => {
-                    return Err(PutError::Unknown(format!("{name} exists with other content")));
-                }
-                Ok(None) => {}
-                Err(e) => why = explained(&e),
-            }
-            self.rest(name, tries, &mut failed_first, why, false).await?;
+
+            retries.wait_or_give_up(backoff(name.as_ref(), tries), why).await?;
         }
         Err(PutError::Unknown(format!("{name} was never tried")))
     }
 
-    /// Waits before the next try, or says why there is none.
-    async fn rest(
-        &self,
-        name: &ObjectPath,
-        tries: u32,
-        failed_first: &mut Option<Instant>,
-        why: String,
-        is_clear: bool,
-    ) -> Result<(), PutError> {
-        let since = *failed_first.get_or_insert_with(Instant::now);
-        if since.elapsed() >= PATIENCE {
-            return Err(if is_clear { PutError::NotStored(why) } else { PutError::Unknown(why) });
-        }
-        tokio::time::sleep(pause(name.as_ref(), tries)).await;
-        Ok(())
-    }
-
-    /// Whether an object has exactly these bytes; `None` if there is none.
-    async fn holds(&self, name: &ObjectPath, payload: &PutPayload) -> Result<Option<bool>, Error> {
+    /// Compares the object of this name with `payload`.
+    async fn read_back(&self, name: &ObjectPath, payload: &PutPayload) -> Result<ReadBack, Error> {
         // Use the client without retries, because the caller retries.
-        let found = match self.puts.get(name).await {
-            Ok(found) => found,
-            Err(Error::NotFound { .. }) => return Ok(None),
+        let object = match self.puts.get(name).await {
+            Ok(object) => object,
+            Err(Error::NotFound { .. }) => return Ok(ReadBack::Missing),
             Err(e) => return Err(e),
         };
-        if found.meta.size != payload.content_length() as u64 {
-            return Ok(Some(false));
+        if object.meta.size != payload.content_length() as u64 {
+            return Ok(ReadBack::OtherBytes);
         }
-        let bytes = in_time(found.meta.size, found.bytes()).await?;
-        let mut rest = bytes.as_ref();
-        let same = payload.iter().all(|part| match rest.split_at_checked(part.len()) {
-            Some((head, tail)) if head == part.as_ref() => {
-                rest = tail;
-                true
-            }
-            _ => false,
-        });
-        Ok(Some(same && rest.is_empty()))
+
+        let bytes = with_transfer_timeout(object.meta.size, object.bytes()).await?;
+        Ok(if has_same_bytes(payload, &bytes) { ReadBack::SameBytes } else { ReadBack::OtherBytes })
     }
 }

@@ -1,6 +1,6 @@
 //! The one place that removes or moves objects of the lake. Each call takes fresh `Evidence`.
 
-use super::{Store, StoreError, blocking, sync};
+use super::{Store, StoreError, run_blocking, sync};
 use crate::LakeError;
 use futures::{StreamExt, stream};
 use object_store::path::Path as ObjectPath;
@@ -15,24 +15,26 @@ const RENEWED_AFTER: Duration = Duration::from_secs(10);
 
 /// Says that the lake is the one that the cluster remembers, and that no newer copy of the cluster has written it.
 #[derive(Clone, Debug)]
+// RENAME: RemovalEvidence
 pub struct Evidence {
     root: String,
     seen_at: Instant,
 }
 
 impl Evidence {
-    /// Only for the code that has looked; a house rule names it.
+    /// Vouches for the lake. Only code that has just checked it may call this; `tests/tidy` lists the callers.
     pub fn attest(store: &Store) -> Evidence {
         Evidence { root: store.uri(""), seen_at: Instant::now() }
     }
 
+    /// Whether the evidence is so young that it need not be renewed yet.
     pub fn is_recent(&self) -> bool {
         self.seen_at.elapsed() < RENEWED_AFTER
     }
 }
 
 impl Store {
-    fn admit(&self, evidence: &Evidence) -> Result<(), StoreError> {
+    fn check_evidence(&self, evidence: &Evidence) -> Result<(), StoreError> {
         self.check_writable()?;
         if evidence.root != self.uri("") || evidence.seen_at.elapsed() >= VALID_FOR {
             return Err(StoreError::Refused("nothing is removed before the lake is checked again".into()));
@@ -42,16 +44,18 @@ impl Store {
 
     /// Removes an object for good; one that is not there is removed already.
     pub async fn delete(&self, evidence: &Evidence, path: &str) -> Result<(), StoreError> {
-        self.admit(evidence)?;
+        self.check_evidence(evidence)?;
 
         let name = ObjectPath::parse(path).map_err(Error::from)?;
         match self.objects().await?.delete(&name).await {
             Ok(()) | Err(Error::NotFound { .. }) => {}
             Err(e) => return Err(e.into()),
         }
+
+        // A file's removal is durable once its folder is synced.
         let Some(local) = self.folder() else { return Ok(()) };
         let file = local.root.join(path);
-        blocking(move || match file.parent().filter(|p| p.exists()) {
+        run_blocking(move || match file.parent().filter(|folder| folder.exists()) {
             Some(folder) => sync(folder),
             None => Ok(()),
         })
@@ -60,20 +64,22 @@ impl Store {
 
     /// Removes the object with which a broker has just tested the store. No other name is taken.
     pub async fn remove_test_file(&self, path: &str) -> Result<(), StoreError> {
-        match path.rsplit('/').next().is_some_and(|name| name.starts_with(crate::layout::PROOF)) {
-            true => self.delete(&Evidence::attest(self), path).await,
-            false => Err(StoreError::NotOurs(path.into())),
+        let is_test_file = path.rsplit('/').next().is_some_and(|name| name.starts_with(crate::layout::PROOF));
+        if !is_test_file {
+            return Err(StoreError::NotOurs(path.into()));
         }
+        self.delete(&Evidence::attest(self), path).await
     }
 
     /// Removes objects in as few requests as possible, without waiting until that is durable.
     pub async fn delete_all(&self, evidence: &Evidence, paths: Vec<String>) -> Result<(), StoreError> {
-        self.admit(evidence)?;
+        self.check_evidence(evidence)?;
 
         let names: Result<Vec<ObjectPath>, _> = paths.iter().map(ObjectPath::parse).collect();
-        let names = names.map_err(Error::from)?;
-        let mut done = self.objects().await?.delete_stream(stream::iter(names.into_iter().map(Ok)).boxed());
-        while let Some(result) = done.next().await {
+        let names = stream::iter(names.map_err(Error::from)?).map(Ok).boxed();
+
+        let mut results = self.objects().await?.delete_stream(names);
+        while let Some(result) = results.next().await {
             match result {
                 Ok(_) | Err(Error::NotFound { .. }) => {}
                 Err(e) => return Err(e.into()),
@@ -84,14 +90,15 @@ impl Store {
 
     /// Gives an object another name, and replaces one that has it. In S3 that is a copy and a delete. It is not synced.
     pub async fn rename(&self, evidence: &Evidence, from: &str, to: &str) -> Result<(), LakeError> {
-        self.admit(evidence)?;
+        self.check_evidence(evidence)?;
 
         let parse = |path: &str| ObjectPath::parse(path).map_err(|e| StoreError::from(Error::from(e)));
         match self.objects().await?.rename(&parse(from)?, &parse(to)?).await {
             // A bucket that requires conditional writes takes no copy.
             Err(Error::PermissionDenied { .. }) => {}
-            done => return Ok(done.map_err(StoreError::from)?),
+            renamed => return Ok(renamed.map_err(StoreError::from)?),
         }
+
         if let Some(bytes) = self.get(from, MOVED_BYTES_MAX).await? {
             self.put_over(to, bytes).await?;
         }

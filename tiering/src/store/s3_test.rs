@@ -2,7 +2,7 @@
 //! store that asks for patience. Every store here is a mock on this machine.
 
 use super::keys::RenewedKeys;
-use super::mock_test::{Mock, Seen};
+use super::mock_test::{MockS3, SeenRequest};
 use super::*;
 use object_store::CredentialProvider;
 use tokio::time::Instant;
@@ -12,14 +12,14 @@ const BUCKET: &str = "lakes";
 fn env(pairs: &[(&str, &str)]) -> Environment {
     // Nothing that a test forgets may ask for an instance's role.
     let safe = ("AWS_EC2_METADATA_DISABLED", "true");
-    Environment::of(pairs.iter().chain([&safe]).map(|(k, v)| (k.to_string(), v.to_string())))
+    Environment::of(pairs.iter().chain([&safe]).map(|(name, value)| (name.to_string(), value.to_string())))
 }
 
 fn bucket(prefix: &str) -> Bucket {
     bucket_of(&format!("s3://{BUCKET}/{prefix}")).unwrap().unwrap()
 }
 
-fn config(mock: &Mock) -> S3Config {
+fn config(mock: &MockS3) -> S3Config {
     S3Config {
         endpoint: Some(mock.url()),
         path_style: Some(true),
@@ -38,7 +38,7 @@ async fn put(store: &Arc<Store>, path: &str) -> Result<(), PutError> {
 }
 
 fn uncached_keys(env: &Environment) -> RenewedKeys {
-    let settings = settings::Settings::new(&bucket("x"), &S3Config::default(), env).unwrap();
+    let settings = settings::S3Settings::new(&bucket("x"), &S3Config::default(), env).unwrap();
     let connector = wire::Connector::new(tokio::runtime::Handle::current(), None);
     RenewedKeys::new(
         Arc::new(s3::issuers(&settings, env, &connector)),
@@ -47,13 +47,14 @@ fn uncached_keys(env: &Environment) -> RenewedKeys {
     )
 }
 
-fn last(mock: &Mock) -> Seen {
+fn last_request(mock: &MockS3) -> SeenRequest {
     mock.seen().pop().unwrap()
 }
 
 #[tokio::test]
 async fn configured_keys_and_endpoint_have_nothing_of_the_environment() {
-    let (mock, other) = (Mock::start(), Mock::start());
+    let mock = MockS3::start();
+    let other = MockS3::start();
     let elsewhere = other.url();
     let store = open(
         "x",
@@ -66,14 +67,14 @@ async fn configured_keys_and_endpoint_have_nothing_of_the_environment() {
         ],
     );
     put(&store, "a").await.unwrap();
-    let seen = last(&mock);
+    let seen = last_request(&mock);
     assert_eq!((seen.key(), seen.headers.get("x-amz-security-token")), ("lake-key", None));
     assert!(other.seen().is_empty());
 }
 
 #[tokio::test]
 async fn the_environment_alone_is_enough_and_empty_variables_are_none() {
-    let mock = Mock::start();
+    let mock = MockS3::start();
     let with_slash = format!("{}/", mock.url());
     let store = open(
         "x",
@@ -89,10 +90,11 @@ async fn the_environment_alone_is_enough_and_empty_variables_are_none() {
         ],
     );
     put(&store, "a").await.unwrap();
-    let seen = last(&mock);
+    let seen = last_request(&mock);
     assert_eq!((seen.key(), seen.path.as_str()), ("env-key", "/lakes/x/a"));
     assert!(!seen.headers.contains_key("x-amz-security-token"), "{seen:?}");
     assert!(seen.headers["authorization"].contains("/eu-west-1/s3/"), "{seen:?}");
+
     // The older name of the client's own.
     let keys = [("AWS_ACCESS_KEY_ID", "env-key"), ("AWS_SECRET_ACCESS_KEY", "env-secret")];
     let url = mock.url();
@@ -100,7 +102,7 @@ async fn the_environment_alone_is_enough_and_empty_variables_are_none() {
     put(&store, "b").await.unwrap();
     let token = [keys[0], keys[1], ("AWS_ENDPOINT", url.as_str()), ("AWS_SESSION_TOKEN", "session")];
     put(&open("x", &S3Config::default(), &token), "c").await.unwrap();
-    assert_eq!(last(&mock).headers["x-amz-security-token"], "session");
+    assert_eq!(last_request(&mock).headers["x-amz-security-token"], "session");
 }
 
 #[tokio::test]
@@ -135,6 +137,7 @@ async fn what_no_request_could_carry_is_refused_with_its_name() {
         let message = opened.err().map(|e| e.to_string()).unwrap_or_default();
         assert!(message.contains(says), "{message:?} does not say {says:?}");
     }
+
     // The half that the config lacks, if the environment has only that.
     let half = S3Config { access_key_id: Some("mine".into()), ..none };
     assert!(Store::open_s3_in(&bucket("x"), &half, &env(&[key[1]])).is_ok());
@@ -142,7 +145,7 @@ async fn what_no_request_could_carry_is_refused_with_its_name() {
 
 #[tokio::test]
 async fn without_any_key_the_request_says_so() {
-    let mock = Mock::start();
+    let mock = MockS3::start();
     let store = open("x", &S3Config::default(), &[("AWS_ENDPOINT_URL", mock.url().as_str())]);
     let why = store.get("a", 10).await.unwrap_err().to_string();
     assert!(
@@ -154,7 +157,8 @@ async fn without_any_key_the_request_says_so() {
 
 #[tokio::test]
 async fn keys_of_a_profile_are_read_again() {
-    let (mock, home) = (Mock::start(), tempfile::tempdir().unwrap());
+    let mock = MockS3::start();
+    let home = tempfile::tempdir().unwrap();
     let file = home.path().join(".aws").join("credentials");
     std::fs::create_dir(home.path().join(".aws")).unwrap();
     std::fs::write(
@@ -169,29 +173,33 @@ async fn keys_of_a_profile_are_read_again() {
         );
         std::fs::write(&file, text).unwrap();
     };
+
     write("first");
     let home = home.path().to_str().unwrap();
     let url = mock.url();
     let variables = [("HOME", home), ("AWS_PROFILE", "work"), ("AWS_ENDPOINT_URL", url.as_str())];
     let store = open("x", &S3Config::default(), &variables);
     put(&store, "a").await.unwrap();
-    let seen = last(&mock);
+    let seen = last_request(&mock);
     assert_eq!((seen.key(), seen.headers["x-amz-security-token"].as_str()), ("first", "t-first"));
     assert!(seen.headers["authorization"].contains("/eu-north-1/s3/"), "{seen:?}");
-    let often = uncached_keys(&env(&variables));
-    let key = async || often.get_credential().await.unwrap().key_id.clone();
+
+    let uncached = uncached_keys(&env(&variables));
+    let key = async || uncached.get_credential().await.unwrap().key_id.clone();
     assert_eq!(key().await, "first");
     write("second");
     assert_eq!(key().await, "second");
+
     // A tool is just writing the file.
     std::fs::write(&file, "[work]\naws_access").unwrap();
     assert_eq!(key().await, "second");
     put(&store, "b").await.unwrap();
-    assert_eq!(last(&mock).key(), "first", "the file is not read with each request");
+    assert_eq!(last_request(&mock).key(), "first", "the file is not read with each request");
+
     // The default profile counts if nobody names one.
     write("third");
     put(&open("x", &S3Config::default(), &[variables[0], variables[2]]), "e").await.unwrap();
-    assert_eq!(last(&mock).key(), "other");
+    assert_eq!(last_request(&mock).key(), "other");
 }
 
 #[tokio::test]
@@ -200,11 +208,13 @@ async fn a_profile_may_have_a_program_that_prints_keys() {
     let at = |name: &str| dir.path().join(name).to_str().unwrap().to_string();
     let config = format!("[default]\ncredential_process = cat '{}'\n", at("key of today"));
     std::fs::write(at("config"), config).unwrap();
-    let (files, none) = (at("config"), at("none"));
+    let files = at("config");
+    let none = at("none");
     let variables = [("AWS_CONFIG_FILE", files.as_str()), ("AWS_SHARED_CREDENTIALS_FILE", none.as_str())];
     let keys = uncached_keys(&env(&variables));
     let why = keys.get_credential().await.unwrap_err().to_string();
     assert!(why.contains("credential_process: it ended with"), "{why}");
+
     for (n, secret) in ["a", "b"].iter().enumerate() {
         let printed = format!(
             r#"{{"Version":1,"AccessKeyId":"k{n}","SecretAccessKey":"{secret}","SessionToken":"t","Expiration":"2027"}}"#
@@ -219,7 +229,7 @@ async fn a_profile_may_have_a_program_that_prints_keys() {
 #[tokio::test]
 async fn the_bucket_is_in_the_host_or_in_the_path() {
     // As a proxy it gets what is meant for any host.
-    let mock = Mock::start();
+    let mock = MockS3::start();
     let url = mock.url();
     let proxy = [("AWS_PROXY_URL", url.as_str())];
     let at = |endpoint: &str, path_style| S3Config {
@@ -239,7 +249,7 @@ async fn the_bucket_is_in_the_host_or_in_the_path() {
         let config = at(endpoint, path_style);
         let store = open("x", &config, &proxy);
         put(&store, "a").await.unwrap();
-        let seen = last(&mock);
+        let seen = last_request(&mock);
         assert_eq!((seen.host.as_str(), seen.path.as_str()), (host, path), "{endpoint}");
         store.delete(&crate::store::Evidence::attest(&store), "a").await.unwrap();
         let told_to = ForClients::new(&bucket("x"), &config, &env(&proxy)).unwrap();
@@ -250,12 +260,12 @@ async fn the_bucket_is_in_the_host_or_in_the_path() {
 
 #[tokio::test]
 async fn options_of_the_http_client_count_and_wrong_ones_do_not_stop_the_start() {
-    let mock = Mock::start();
+    let mock = MockS3::start();
     let url = mock.url();
     let wrong = [("AWS_PROXY_URL", url.as_str()), ("AWS_CONNECT_TIMEOUT", "5"), ("AWS_ALLOW_HTTP", "maybe")];
     let config = S3Config { endpoint: Some("http://nobody.test".into()), ..config(&mock) };
     put(&open("x", &config, &wrong), "a").await.unwrap();
-    assert_eq!(last(&mock).host, "nobody.test");
+    assert_eq!(last_request(&mock).host, "nobody.test");
 }
 
 #[tokio::test]
@@ -263,7 +273,7 @@ async fn objects_lie_under_the_names_that_tables_have() {
     for prefix in
         ["~me/lake", "düne", "100%", "a b", "a%20b", "x[1]*{y}", "it's+&=,;:@$!()", "城市", "^`|<>\"\\"]
     {
-        let mock = Mock::start();
+        let mock = MockS3::start();
         let store = open(prefix, &config(&mock), &[]);
         store.probe("ns", "1").await.unwrap();
         put(&store, "ns/t/a.parquet").await.unwrap();
@@ -278,7 +288,7 @@ async fn objects_lie_under_the_names_that_tables_have() {
 
 #[tokio::test]
 async fn a_lake_under_escaped_names_still_opens() {
-    let mock = Mock::start();
+    let mock = MockS3::start();
     mock.put("/lakes/%7Eme/a%23b/ns/_lipno-cluster.json", b"{\"cluster.id\":\"c1\"}");
     mock.put("/lakes/%7Eme/a%23b/ns/t/old", b"old");
     let store = open("~me/a#b", &config(&mock), &[]);
@@ -286,6 +296,7 @@ async fn a_lake_under_escaped_names_still_opens() {
     assert_eq!(store.get("ns/t/old", 10).await.unwrap().unwrap(), "old");
     put(&store, "ns/t/new").await.unwrap();
     assert!(mock.keys().contains(&"/lakes/%7Eme/a%23b/ns/t/new".to_string()), "{:?}", mock.keys());
+
     // Once the objects were copied, as the warning says, they are read where the tables have them.
     mock.put("/lakes/~me/a#b/ns/_lipno-cluster.json", b"{\"cluster.id\":\"c1\"}");
     mock.put("/lakes/~me/a#b/ns/t/old", b"copied");
@@ -294,7 +305,7 @@ async fn a_lake_under_escaped_names_still_opens() {
 
 #[tokio::test]
 async fn a_new_lake_in_a_prefix_that_engines_cut_off_is_refused() {
-    let mock = Mock::start();
+    let mock = MockS3::start();
     for prefix in ["c#", "a?b"] {
         let e = open(prefix, &config(&mock), &[]).probe("ns", "1").await.unwrap_err();
         assert!(matches!(&e, StoreError::Url(..)) && e.to_string().contains("# or ?"), "{e}");
@@ -304,7 +315,7 @@ async fn a_new_lake_in_a_prefix_that_engines_cut_off_is_refused() {
 
 #[tokio::test]
 async fn a_busy_store_is_waited_for_without_looking() {
-    let mock = Mock::start();
+    let mock = MockS3::start();
     let store = open("x", &config(&mock), &[]);
     for (status, code) in [
         (503, "SlowDown"),
@@ -312,49 +323,56 @@ async fn a_busy_store_is_waited_for_without_looking() {
         (409, "ConditionalRequestConflict"),
         (400, "RequestTimeout"),
     ] {
-        mock.says("PUT", status, code, 2);
-        let (before, path) = (mock.seen().len(), format!("a{status}"));
+        mock.fail_next("PUT", status, code, 2);
+        let before = mock.seen().len();
+        let path = format!("a{status}");
         put(&store, &path).await.unwrap();
-        let methods: Vec<String> = mock.seen()[before..].iter().map(|s| s.method.clone()).collect();
+        let methods: Vec<String> =
+            mock.seen()[before..].iter().map(|request| request.method.clone()).collect();
         assert_eq!(methods, ["PUT", "PUT", "PUT"], "{code}");
     }
+
     // Reads wait for longer than three tries.
-    mock.says("GET", 503, "SlowDown", 4);
+    mock.fail_next("GET", 503, "SlowDown", 4);
     assert_eq!(store.get("a503", 100).await.unwrap().unwrap(), "hello lake");
 }
 
 #[tokio::test]
 async fn a_put_is_stored_refused_or_unknown() {
-    let mock = Mock::start();
+    let mock = MockS3::start();
     let store = open("x", &config(&mock), &[]);
     put(&store, "a").await.unwrap();
     assert!(matches!(put(&store, "a").await, Err(PutError::NotStored(_))), "somebody else's");
+
     // Nobody said what became of it: it is there.
     mock.put("/lakes/x/b", b"hello lake");
-    mock.says("PUT", 500, "InternalError", 1);
+    mock.fail_next("PUT", 500, "InternalError", 1);
     put(&store, "b").await.unwrap();
+
     mock.put("/lakes/x/c", b"other");
-    mock.says("PUT", 0, "", 1);
+    mock.fail_next("PUT", 0, "", 1);
     assert!(matches!(put(&store, "c").await, Err(PutError::Unknown(_))));
+
     // It was done, but somebody on the way said 503.
     mock.put("/lakes/x/d", b"hello lake");
-    mock.says("PUT", 503, "ServiceUnavailable", 1);
+    mock.fail_next("PUT", 503, "ServiceUnavailable", 1);
     put(&store, "d").await.unwrap();
-    mock.says("PUT", 400, "ExpiredToken", 1);
+
+    mock.fail_next("PUT", 400, "ExpiredToken", 1);
     let began = Instant::now();
     let ended = put(&store, "e").await.unwrap_err();
     assert!(matches!(&ended, PutError::NotStored(why) if why.contains("temporary key")), "{ended}");
-    assert!(began.elapsed() < Duration::from_secs(1) && last(&mock).method == "PUT", "not looked up");
-    mock.says("GET", 400, "ExpiredToken", 1);
+    assert!(began.elapsed() < Duration::from_secs(1) && last_request(&mock).method == "PUT", "not looked up");
+    mock.fail_next("GET", 400, "ExpiredToken", 1);
     assert!(store.get("a", 10).await.unwrap_err().to_string().contains("temporary key"));
 }
 
 #[tokio::test]
 async fn a_store_that_overwrites_is_refused_and_409_is_no_proof() {
-    let mock = Mock::start();
+    let mock = MockS3::start();
     let store = open("x", &config(&mock), &[]);
     store.probe("ns", "1").await.unwrap();
-    mock.says("PUT", 409, "ConditionalRequestConflict", 1);
+    mock.fail_next("PUT", 409, "ConditionalRequestConflict", 1);
     store.probe("ns", "2").await.unwrap();
     mock.overwrites();
     assert!(matches!(store.probe("ns", "3").await, Err(StoreError::NoConditionalPut(_))));
@@ -363,7 +381,7 @@ async fn a_store_that_overwrites_is_refused_and_409_is_no_proof() {
 
 #[tokio::test]
 async fn copies_are_replaced_where_every_put_needs_a_condition() {
-    let mock = Mock::start();
+    let mock = MockS3::start();
     mock.needs_condition();
     let store = open("x", &config(&mock), &[]);
     for text in ["1", "2", "3"] {
@@ -374,7 +392,7 @@ async fn copies_are_replaced_where_every_put_needs_a_condition() {
 
 #[tokio::test]
 async fn a_move_needs_no_copy_and_a_short_object_and_a_denial_are_told_from_an_outage() {
-    let mock = Mock::start();
+    let mock = MockS3::start();
     mock.needs_condition();
     let store = open("x", &config(&mock), &[]);
     store.put("a", vec!["rows".into()]).await.unwrap();
@@ -383,9 +401,11 @@ async fn a_move_needs_no_copy_and_a_short_object_and_a_denial_are_told_from_an_o
         (store.get("a", 10).await.unwrap(), store.get("b", 10).await.unwrap()),
         (None, Some("rows".into()))
     );
-    mock.says("GET", 416, "InvalidRange", 1);
+
+    mock.fail_next("GET", 416, "InvalidRange", 1);
     assert_eq!(store.get_range("b", 100..200).await.unwrap(), Some(Default::default()));
-    mock.says("GET", 403, "AccessDenied", 1);
+
+    mock.fail_next("GET", 403, "AccessDenied", 1);
     assert!(crate::LakeError::from(store.list("saves").await.err().unwrap()).is_denied());
 }
 
@@ -401,11 +421,14 @@ fn clients_are_told_where_the_store_is_and_only_keys_that_last() {
         (found.settings["s3.region"].as_str(), found.key["s3.access-key-id"].as_str()),
         ("us-east-1", "k")
     );
+
     let temporary = told(&S3Config::default(), &[keys[0], keys[1], ("AWS_SESSION_TOKEN", "t")]);
     assert!(temporary.key.is_empty());
+
     // Told the path's style alone, DuckDB would talk plain http to AWS.
     let path = S3Config { path_style: Some(true), region: Some("eu-west-1".into()), ..S3Config::default() };
     assert_eq!(told(&path, &keys).settings["s3.endpoint"], "https://s3.eu-west-1.amazonaws.com");
+
     let inside = S3Config {
         endpoint: Some("http://minio:9000".into()),
         client_endpoint: Some("http://localhost:9000".into()),

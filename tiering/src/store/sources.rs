@@ -6,7 +6,7 @@
 
 use super::endpoints::Endpoints;
 use super::profile::{KeyRules, Profile, Profiles, Section};
-use super::settings::{Environment, Pair};
+use super::settings::{AccessKey, Environment};
 use std::fmt;
 
 pub(super) const RELATIVE_URI: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
@@ -18,9 +18,9 @@ const CHAIN_MAX: usize = 16;
 const NO_KEY: &str = "neither lake.s3.access.key.id nor AWS_ACCESS_KEY_ID is set, no profile has one, and \
                       AWS_EC2_METADATA_DISABLED forbids the instance's role";
 
-/// What STS is asked for.
+/// A role for which STS is asked to issue a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Role {
+pub(super) struct StsRole {
     pub arn: String,
     pub session_name: Option<String>,
     pub external_id: Option<String>,
@@ -39,15 +39,15 @@ pub(super) struct SsoRole {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum KeySource {
     /// A key in a profile.
-    Stored(Pair),
+    Stored(AccessKey),
     /// A `credential_process`.
     Process(String),
     Assumed {
-        role: Role,
+        role: StsRole,
         base: Box<KeySource>,
     },
     WebIdentity {
-        role: Role,
+        role: StsRole,
         token_file: String,
     },
     Sso(SsoRole),
@@ -62,7 +62,7 @@ pub(super) enum KeySource {
 impl fmt::Display for KeySource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            KeySource::Stored(pair) => write!(f, "the profile's key {}", pair.id),
+            KeySource::Stored(key) => write!(f, "the profile's key {}", key.id),
             KeySource::Process(_) => f.write_str("the profile's credential_process"),
             KeySource::Assumed { role, .. } | KeySource::WebIdentity { role, .. } => {
                 write!(f, "the role {}", role.arn)
@@ -76,46 +76,57 @@ impl fmt::Display for KeySource {
     }
 }
 
-/// `profiles` must have been read by the same rules.
+/// Chooses the source of keys by `rules`. `profiles` must have been read by the same rules.
 pub(super) fn choose(env: &Environment, profiles: &Profiles, rules: KeyRules) -> KeySource {
-    let found = match rules {
+    let configured = match rules {
         KeyRules::Aws => by_aws_rules(env, profiles).unwrap_or_else(|why| Some(KeySource::Missing(why))),
         KeyRules::Earlier => by_earlier_rules(env, profiles),
     };
-    let has_machine = names_role(env) || !env.is_on("AWS_EC2_METADATA_DISABLED");
-    found.unwrap_or_else(|| if has_machine { KeySource::Machine } else { KeySource::Missing(NO_KEY.into()) })
+    if let Some(source) = configured {
+        return source;
+    }
+
+    let may_use_machine = names_role(env) || !env.is_on("AWS_EC2_METADATA_DISABLED");
+    if may_use_machine { KeySource::Machine } else { KeySource::Missing(NO_KEY.into()) }
 }
 
 fn names_web_identity(env: &Environment) -> bool {
-    env.get("AWS_WEB_IDENTITY_TOKEN_FILE").and(env.get("AWS_ROLE_ARN")).is_some()
+    env.get("AWS_WEB_IDENTITY_TOKEN_FILE").is_some() && env.get("AWS_ROLE_ARN").is_some()
 }
 
 /// Whether variables name a role that `object_store` can get.
 fn names_role(env: &Environment) -> bool {
-    names_web_identity(env) || env.get(RELATIVE_URI).or(env.get(FULL_URI).and(env.get(TOKEN_FILE))).is_some()
+    let names_container =
+        env.get(RELATIVE_URI).is_some() || (env.get(FULL_URI).is_some() && env.get(TOKEN_FILE).is_some());
+    names_web_identity(env) || names_container
 }
 
-fn stored(section: Option<&Section>) -> Option<KeySource> {
+fn stored_key(section: Option<&Section>) -> Option<KeySource> {
     let get = |key: &str| section?.get(key).cloned();
-    Some(KeySource::Stored(Pair {
+    Some(KeySource::Stored(AccessKey {
         id: get("aws_access_key_id")?,
         secret: get("aws_secret_access_key")?,
         token: get("aws_session_token").or_else(|| get("aws_security_token")),
     }))
 }
 
-fn process(section: Option<&Section>) -> Option<KeySource> {
+fn credential_process(section: Option<&Section>) -> Option<KeySource> {
     section?.get("credential_process").cloned().map(KeySource::Process)
 }
 
+/// Takes the chosen profile's key or program, unless the variables name a role and no profile. `None` leaves it to the machine.
 fn by_earlier_rules(env: &Environment, profiles: &Profiles) -> Option<KeySource> {
     if names_role(env) && env.get("AWS_PROFILE").is_none() {
         return None;
     }
     let Profile { credentials, config } = profiles.profile(&profiles.chosen);
-    [credentials, config].into_iter().find_map(|section| stored(section).or_else(|| process(section)))
+    [credentials, config]
+        .into_iter()
+        .find_map(|section| stored_key(section).or_else(|| credential_process(section)))
 }
 
+/// Takes the first of: a role that the profile assumes, a web identity, the profile's own keys, and a container that
+/// `object_store` cannot ask. `None` leaves it to the machine.
 fn by_aws_rules(env: &Environment, profiles: &Profiles) -> Result<Option<KeySource>, String> {
     let setting = |key| env.or_profile(profiles, key).map(str::to_string);
     let assumes_role = profiles.get("source_profile").or(profiles.get("credential_source")).is_some()
@@ -127,28 +138,31 @@ fn by_aws_rules(env: &Environment, profiles: &Profiles) -> Result<Option<KeySour
     {
         // `object_store` calls STS only with TLS, and knows only this variable for its place.
         let sts = Endpoints::new(env, profiles).named("sts").map_err(|e| e.to_string())?;
-        let is_usual =
+        let suits_object_store =
             sts.is_none() || env.get("AWS_ENDPOINT_URL_STS").is_some_and(|url| url.starts_with("https:"));
-        if names_web_identity(env) && is_usual {
+        if names_web_identity(env) && suits_object_store {
             return Ok(Some(KeySource::Machine));
         }
-        let role = Role { arn, session_name: setting("role_session_name"), external_id: None, seconds: None };
+        let role =
+            StsRole { arn, session_name: setting("role_session_name"), external_id: None, seconds: None };
         return Ok(Some(KeySource::WebIdentity { role, token_file }));
     }
 
     let container = (env.get(FULL_URI).is_some() && !names_role(env)).then_some(KeySource::Container);
-    Ok(of_profile(profiles, &profiles.chosen, 0)?.or(container))
+    Ok(source_of_profile(profiles, &profiles.chosen, 0)?.or(container))
 }
 
-/// `depth` counts the roles that this profile's keys are to assume.
-fn of_profile(profiles: &Profiles, name: &str, depth: usize) -> Result<Option<KeySource>, String> {
+/// The source of keys that the profile `name` configures, if any. `depth` counts the roles that its keys are to assume.
+fn source_of_profile(profiles: &Profiles, name: &str, depth: usize) -> Result<Option<KeySource>, String> {
     let profile = profiles.profile(name);
     let get = |key| profile.get(key).map(str::to_string);
-    let has_key = stored(profile.credentials).or_else(|| stored(profile.config)).is_some();
+    let has_key = stored_key(profile.credentials).or_else(|| stored_key(profile.config)).is_some();
 
     // A chain ends at the first key, so a profile can be its own source.
-    if let Some(arn) = get("role_arn").filter(|_| depth == 0 || !has_key) {
-        let role = Role {
+    if let Some(arn) = get("role_arn")
+        && (depth == 0 || !has_key)
+    {
+        let role = StsRole {
             arn,
             session_name: get("role_session_name"),
             external_id: get("external_id"),
@@ -156,27 +170,32 @@ fn of_profile(profiles: &Profiles, name: &str, depth: usize) -> Result<Option<Ke
         };
         return Ok(Some(match get("web_identity_token_file") {
             Some(token_file) => {
-                KeySource::WebIdentity { role: Role { external_id: None, ..role }, token_file }
+                KeySource::WebIdentity { role: StsRole { external_id: None, ..role }, token_file }
             }
-            None => KeySource::Assumed { role, base: Box::new(base_of(profiles, name, depth)?) },
+            None => KeySource::Assumed { role, base: Box::new(base_source_of_role(profiles, name, depth)?) },
         }));
     }
 
     let own = sso_role(profiles, profile)
         .map(KeySource::Sso)
-        .or_else(|| stored(profile.credentials))
-        .or_else(|| process(profile.credentials))
-        .or_else(|| process(profile.config))
-        .or_else(|| stored(profile.config));
-    let login = ["login_session", "sso_account_id"].into_iter().find(|key| profile.get(key).is_some());
-    match (own, login) {
-        (None, Some(key)) => Err(format!("the broker cannot use the {key} of profile {name}")),
-        (own, _) => Ok(own),
+        .or_else(|| stored_key(profile.credentials))
+        .or_else(|| credential_process(profile.credentials))
+        .or_else(|| credential_process(profile.config))
+        .or_else(|| stored_key(profile.config));
+    if own.is_some() {
+        return Ok(own);
+    }
+
+    let unusable_login =
+        ["login_session", "sso_account_id"].into_iter().find(|key| profile.get(key).is_some());
+    match unusable_login {
+        Some(key) => Err(format!("the broker cannot use the {key} of profile {name}")),
+        None => Ok(None),
     }
 }
 
 /// The keys that assume a profile's role.
-fn base_of(profiles: &Profiles, name: &str, depth: usize) -> Result<KeySource, String> {
+fn base_source_of_role(profiles: &Profiles, name: &str, depth: usize) -> Result<KeySource, String> {
     let profile = profiles.profile(name);
     if profile.get("mfa_serial").is_some() {
         return Err(format!("profile {name} has mfa_serial, and the broker cannot ask for a code"));
@@ -185,9 +204,9 @@ fn base_of(profiles: &Profiles, name: &str, depth: usize) -> Result<KeySource, S
         return Err(format!("the source_profile of profile {name} leads in a circle"));
     }
 
-    let kind = profile.get("credential_source").map(str::to_ascii_lowercase);
-    match (profile.get("source_profile"), kind.as_deref()) {
-        (Some(source), None) => of_profile(profiles, source, depth + 1)?
+    let credential_source = profile.get("credential_source").map(str::to_ascii_lowercase);
+    match (profile.get("source_profile"), credential_source.as_deref()) {
+        (Some(source), None) => source_of_profile(profiles, source, depth + 1)?
             .ok_or_else(|| format!("profile {source}, the source_profile of {name}, has no key")),
         (None, Some("ecscontainer")) => Ok(KeySource::Container),
         (None, Some("ec2instancemetadata")) => Ok(KeySource::Instance),
@@ -197,6 +216,7 @@ fn base_of(profiles: &Profiles, name: &str, depth: usize) -> Result<KeySource, S
     }
 }
 
+/// The profile's SSO role, if all of its settings are there. Those of an `[sso-session]` win over the profile's own.
 fn sso_role(profiles: &Profiles, profile: Profile<'_>) -> Option<SsoRole> {
     let session = profile.get("sso_session");
     let region = session.and_then(|name| profiles.section("sso-session", name)?.get("sso_region"));

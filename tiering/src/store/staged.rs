@@ -7,13 +7,19 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
+/// Writes `parts` to a staging file, and then gives it the name `path`. Nothing is synced.
 pub(super) fn create(path: &Path, parts: &[Bytes]) -> io::Result<()> {
     let mut staging = path.as_os_str().to_owned();
     staging.push("#1");
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    if let Some(folder) = path.parent() {
+        fs::create_dir_all(folder)?;
+    }
+
     let mut file = File::create_new(&staging)?;
     let written = parts.iter().try_for_each(|part| file.write_all(part));
     drop(file);
+
+    // Unlike a rename, a link fails if the name is taken.
     let created = written.and_then(|()| fs::hard_link(&staging, path));
     if let Err(e) = fs::remove_file(&staging) {
         tracing::debug!("{} is left for table maintenance: {e}", staging.display());

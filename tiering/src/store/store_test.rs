@@ -29,23 +29,28 @@ async fn objects_come_and_go() {
     assert_eq!(std::fs::read(dir.path().join("new/lake").join(name)).unwrap(), b"hello lake");
     assert!(store.put(name, parts()).await.is_err(), "never overwritten");
     assert_eq!(std::fs::read(dir.path().join("new/lake").join(name)).unwrap(), b"hello lake");
-    let l = store.list("ns/t/data").await.unwrap();
-    assert_eq!((l.folders, l.objects), (vec!["ns/t/data/dt=2026-01-01".to_string()], vec![]));
+
+    let listing = store.list("ns/t/data").await.unwrap();
+    assert_eq!((listing.folders, listing.objects), (vec!["ns/t/data/dt=2026-01-01".to_string()], vec![]));
+
     let folder = "ns/t/data/dt=2026-01-01/kp=00000";
     std::fs::write(dir.path().join("new/lake").join(folder).join("b.parquet#1"), b"x").unwrap();
     std::fs::write(dir.path().join("new/lake").join(folder).join("notes.txt"), b"x").unwrap();
     assert_eq!(store.list(folder).await.unwrap().objects.len(), 2);
     assert_eq!(store.sweep_staging(folder).await.unwrap(), 1);
     assert!(dir.path().join("new/lake").join(folder).join("notes.txt").exists());
+
     let uri = store.uri(name);
     assert!(
         uri.starts_with("file:///") && uri.ends_with("/new/lake/ns/t/data/dt=2026-01-01/kp=00000/a.parquet")
     );
     assert_eq!(store.path_of(&uri).as_deref(), Some(name));
     assert_eq!(store.path_of("file:///elsewhere/a.parquet"), None);
+
     store.put_over("ns/t/hint", Bytes::from_static(b"1")).await.unwrap();
     store.put_over("ns/t/hint", Bytes::from_static(b"2")).await.unwrap();
     assert_eq!(store.get("ns/t/hint", 10).await.unwrap().unwrap(), "2");
+
     store.delete(&crate::store::Evidence::attest(&store), name).await.unwrap();
     store.delete(&crate::store::Evidence::attest(&store), name).await.unwrap();
     assert!(!dir.path().join("new/lake").join(name).exists());

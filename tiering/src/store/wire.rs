@@ -24,16 +24,16 @@ pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const BYTES_PER_SECOND_MIN: u64 = 256 << 10;
 
 /// How long a request may take that carries so many bytes.
-pub(super) fn time_for(bytes: u64) -> Duration {
+pub(super) fn transfer_timeout(bytes: u64) -> Duration {
     REQUEST_TIMEOUT + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
 }
 
 /// Reads a body of `bytes` bytes within the time allowed for that size.
-pub(super) async fn in_time<T>(
+pub(super) async fn with_transfer_timeout<T>(
     bytes: u64,
     request: impl Future<Output = Result<T, Error>>,
 ) -> Result<T, Error> {
-    let limit = time_for(bytes);
+    let limit = transfer_timeout(bytes);
     tokio::time::timeout(limit, request).await.unwrap_or_else(|_| {
         let why = format!("the answer did not end within {} s", limit.as_secs());
         Err(Error::Generic { store: "S3", source: why.into() })
@@ -42,26 +42,28 @@ pub(super) async fn in_time<T>(
 
 /// Attached to a request; records the status of its last response.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Told(Arc<AtomicU16>);
+pub(super) struct StatusRecorder(Arc<AtomicU16>);
 
 /// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum RequestStatus {
     /// It was never sent: there was no key to sign it with, or no connection.
     NotSent,
     /// It was sent, and no answer came.
-    Nothing,
-    Status(u16),
+    Unanswered,
+    Answered(u16),
 }
 
-impl Told {
+impl StatusRecorder {
+    // Neither number is an HTTP status.
+    const NOT_SENT: u16 = 0;
     const SENT: u16 = 1;
 
-    pub fn answer(&self) -> Answer {
+    pub fn status(&self) -> RequestStatus {
         match self.0.load(Ordering::Acquire) {
-            0 => Answer::NotSent,
-            Told::SENT => Answer::Nothing,
-            status => Answer::Status(status),
+            StatusRecorder::NOT_SENT => RequestStatus::NotSent,
+            StatusRecorder::SENT => RequestStatus::Unanswered,
+            status => RequestStatus::Answered(status),
         }
     }
 
@@ -74,10 +76,12 @@ impl Told {
 #[error("no answer after {0} s")]
 struct Overdue(u64);
 
+/// Makes the HTTP clients for a bucket and for the services beside it.
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
+    /// The runtime on which the connections live.
     io: Handle,
-    /// Trusted beside those of the system.
+    /// Certificate authorities that are trusted beside those of the system.
     authorities: Vec<Certificate>,
     demands: Option<Arc<BucketDemands>>,
 }
@@ -86,13 +90,13 @@ impl Connector {
     pub fn new(io: Handle, ca_bundle: Option<&Path>) -> Connector {
         let plain = Connector { io, authorities: Vec::new(), demands: None };
         let Some(path) = ca_bundle else { return plain };
-        plain.trusting(path).unwrap_or_else(|why| {
+        plain.with_ca_bundle(path).unwrap_or_else(|why| {
             tracing::warn!("AWS_CA_BUNDLE, or the profile's ca_bundle, is ignored: {why}");
             plain
         })
     }
 
-    fn trusting(&self, bundle: &Path) -> Result<Connector, String> {
+    fn with_ca_bundle(&self, bundle: &Path) -> Result<Connector, String> {
         let invalid = |e: Error| format!("{}: {e}", bundle.display());
         let authorities = Certificate::from_pem_bundle(read_text(bundle)?.as_bytes()).map_err(invalid)?;
         if authorities.is_empty() {
@@ -105,44 +109,50 @@ impl Connector {
         Ok(connector)
     }
 
-    /// For the clients that write to the bucket.
-    pub fn minding(&self, demands: Arc<BucketDemands>) -> Connector {
+    /// A connector for the clients that write to the bucket. Their requests go through `demands`.
+    pub fn with_demands(&self, demands: Arc<BucketDemands>) -> Connector {
         Connector { demands: Some(demands), ..self.clone() }
     }
 }
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> Result<HttpClient, Error> {
-        let options =
-            self.authorities.iter().cloned().fold(options.clone(), ClientOptions::with_root_certificate);
+        let mut options = options.clone();
+        for authority in &self.authorities {
+            options = options.with_root_certificate(authority.clone());
+        }
+
         let client = SpawnedReqwestConnector::new(self.io.clone()).connect(&options)?;
-        Ok(HttpClient::new(Watched { client, demands: self.demands.clone() }))
+        Ok(HttpClient::new(WatchedClient { client, demands: self.demands.clone() }))
     }
 }
 
+/// An HTTP client that gives each request a deadline, and tells the request's `StatusRecorder` how it ended.
 #[derive(Debug)]
-struct Watched {
+struct WatchedClient {
     client: HttpClient,
     demands: Option<Arc<BucketDemands>>,
 }
 
-impl Watched {
+impl WatchedClient {
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let told = request.extensions().get::<Told>().cloned().unwrap_or_default();
-        let limit = time_for(request.body().content_length() as u64);
-        told.set(Told::SENT);
+        let recorder = request.extensions().get::<StatusRecorder>().cloned().unwrap_or_default();
+        let limit = transfer_timeout(request.body().content_length() as u64);
+
+        recorder.set(StatusRecorder::SENT);
         let overdue = |_| Err(HttpError::new(HttpErrorKind::Timeout, Overdue(limit.as_secs())));
         let answer = tokio::time::timeout(limit, self.client.execute(request)).await.unwrap_or_else(overdue);
+
         match &answer {
-            Ok(response) => told.set(response.status().as_u16()),
-            Err(e) if e.kind() == HttpErrorKind::Connect => told.set(0),
+            Ok(response) => recorder.set(response.status().as_u16()),
+            Err(e) if e.kind() == HttpErrorKind::Connect => recorder.set(StatusRecorder::NOT_SENT),
             Err(_) => {}
         }
         answer
     }
 }
 
-impl HttpService for Watched {
+impl HttpService for WatchedClient {
     fn call<'a, 'b>(
         &'a self,
         request: HttpRequest,
