@@ -8,7 +8,7 @@
 
 /// A thread's priority, the lowest first. Beside one busy thread of ordinary priority it gets about 0.3, 10, 25 and 50 %.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Priority {
+pub enum ThreadPriority {
     Idle,
     #[default]
     Low,
@@ -16,86 +16,113 @@ pub enum Priority {
     Ordinary,
 }
 
-impl Priority {
-    /// Its nice value.
+impl ThreadPriority {
+    /// The nice value of a thread with this priority.
     pub fn nice(self) -> i32 {
         match self {
-            Priority::Idle => 19,
-            Priority::Low => 10,
-            Priority::Middle => 5,
-            Priority::Ordinary => 0,
+            ThreadPriority::Idle => 19,
+            ThreadPriority::Low => 10,
+            ThreadPriority::Middle => 5,
+            ThreadPriority::Ordinary => 0,
         }
     }
 
-    fn higher(self) -> Priority {
+    fn higher(self) -> ThreadPriority {
         match self {
-            Priority::Idle => Priority::Low,
-            Priority::Low => Priority::Middle,
-            Priority::Middle | Priority::Ordinary => Priority::Ordinary,
+            ThreadPriority::Idle => ThreadPriority::Low,
+            ThreadPriority::Low => ThreadPriority::Middle,
+            ThreadPriority::Middle | ThreadPriority::Ordinary => ThreadPriority::Ordinary,
         }
     }
 
-    fn lower(self) -> Priority {
+    fn lower(self) -> ThreadPriority {
         match self {
-            Priority::Idle | Priority::Low => Priority::Idle,
-            Priority::Middle => Priority::Low,
-            Priority::Ordinary => Priority::Middle,
+            ThreadPriority::Idle | ThreadPriority::Low => ThreadPriority::Idle,
+            ThreadPriority::Middle => ThreadPriority::Low,
+            ThreadPriority::Ordinary => ThreadPriority::Middle,
         }
     }
 }
 
-/// A job that waited for so long needs a higher priority, and one that waited a tenth of it keeps its own.
+/// A job that waited so long for a CPU needs a higher priority.
 const LATE_MS: u64 = 500;
+/// Shorter waits are ignored, in a job above `ThreadPriority::Low` and in any other job.
+const RAISED_WAIT_MS_MIN: u64 = LATE_MS / 10;
+const LOW_WAIT_MS_MIN: u64 = 5;
+/// One job that ran so long without much waiting is enough to lower the priority.
+const LONG_RUN_MS: u64 = LATE_MS / 10;
 /// The priority falls after this many consecutive jobs did not need it. A single short job may have been lucky.
 const CALM_JOBS: u32 = 10;
 
+/// The priority that the lake's jobs need, as learned from how long earlier ones waited for a CPU.
 #[derive(Debug, Default)]
-pub struct Share {
-    priority: Priority,
-    calm: u32,
+pub struct CpuShare {
+    priority: ThreadPriority,
+    /// How many jobs in a row have hardly waited, since the priority last fell.
+    calm_jobs: u32,
 }
 
-impl Share {
+impl CpuShare {
     /// The priority for a job that starts now.
-    pub fn priority(&self) -> Priority {
+    pub fn priority(&self) -> ThreadPriority {
         self.priority
     }
 
-    /// Records that a job of priority `had` ran for `ran_ms` and waited `waited_ms` for a CPU.
-    pub fn ran(&mut self, had: Priority, ran_ms: u64, waited_ms: u64) {
+    /// Records that a job ran for `ran_ms` and waited `waited_ms` for a CPU, and adjusts the priority of later jobs.
+    pub fn record_job(&mut self, job_priority: ThreadPriority, ran_ms: u64, waited_ms: u64) {
         // A job that waits over half its run time at a higher priority would hardly run at all in the idle class.
-        let is_crowded =
-            waited_ms > ran_ms / 2 && waited_ms >= if had > Priority::Low { LATE_MS / 10 } else { 5 };
+        let wait_ms_min =
+            if job_priority > ThreadPriority::Low { RAISED_WAIT_MS_MIN } else { LOW_WAIT_MS_MIN };
+        let is_crowded = waited_ms > ran_ms / 2 && waited_ms >= wait_ms_min;
+
         if is_crowded {
-            let needed = if waited_ms >= LATE_MS && waited_ms > ran_ms {
-                had.higher()
-            } else {
-                had.max(Priority::Low)
-            };
-            (self.priority, self.calm) = (self.priority.max(needed), 0);
+            let is_late = waited_ms >= LATE_MS && waited_ms > ran_ms;
+            let needed = if is_late { job_priority.higher() } else { job_priority.max(ThreadPriority::Low) };
+            self.priority = self.priority.max(needed);
+            self.calm_jobs = 0;
             return;
         }
-        self.calm += 1;
-        if self.calm >= CALM_JOBS || ran_ms >= LATE_MS / 10 {
-            (self.priority, self.calm) = (self.priority.lower(), 0);
+
+        self.calm_jobs += 1;
+        if self.calm_jobs >= CALM_JOBS || ran_ms >= LONG_RUN_MS {
+            self.priority = self.priority.lower();
+            self.calm_jobs = 0;
         }
     }
 }
 
 /// Detects starvation of a job in the idle class, whose priority only root could raise.
 #[derive(Debug, Default)]
-pub struct Hunger {
-    /// Since when the job has been runnable at every check, and its CPU time at that moment.
-    since: Option<(i64, u64)>,
+pub struct StarvationDetector {
+    /// The check since which the job has always been runnable, and has had at most a tenth of a CPU.
+    waiting_since: Option<CpuSample>,
 }
 
-impl Hunger {
-    /// `ran_ms` is the job's CPU time so far. Returns how long it has waited, if it starves.
-    pub fn look(&mut self, now_ms: i64, is_runnable: bool, ran_ms: u64) -> Option<u64> {
-        let is_fed = |(ms, ran): (i64, u64)| ran_ms.saturating_sub(ran) * 10 > now_ms.abs_diff(ms);
-        self.since =
-            self.since.filter(|since| !is_fed(*since)).or(Some((now_ms, ran_ms))).filter(|_| is_runnable);
-        self.since.map(|(ms, _)| now_ms.abs_diff(ms)).filter(|ms| *ms >= LATE_MS)
+/// How much CPU time a job had used at some moment.
+#[derive(Clone, Copy, Debug)]
+struct CpuSample {
+    at_ms: i64,
+    ran_ms: u64,
+}
+
+impl StarvationDetector {
+    /// Returns how long the job has waited, if it starves. `ran_ms` is its CPU time so far.
+    pub fn check(&mut self, now_ms: i64, is_runnable: bool, ran_ms: u64) -> Option<u64> {
+        if !is_runnable {
+            self.waiting_since = None;
+            return None;
+        }
+
+        let now = CpuSample { at_ms: now_ms, ran_ms };
+        let since = *self.waiting_since.get_or_insert(now);
+        let waited_ms = now_ms.abs_diff(since.at_ms);
+
+        let had_over_a_tenth = ran_ms.saturating_sub(since.ran_ms) * 10 > waited_ms;
+        if had_over_a_tenth {
+            self.waiting_since = Some(now);
+            return None;
+        }
+        (waited_ms >= LATE_MS).then_some(waited_ms)
     }
 }
 
@@ -104,42 +131,47 @@ mod tests {
     use super::*;
 
     /// The priorities of so many jobs that need `ran_ms` each, beside `busy` threads of ordinary priority.
-    fn run(share: &mut Share, jobs: usize, ran_ms: u64, busy: u64) -> Vec<Priority> {
-        let mut one = || {
-            let had = share.priority();
-            share.ran(had, ran_ms, ran_ms * busy * 1_024 / [3, 110, 335, 1_024][had as usize]);
-            had
-        };
-        (0..jobs).map(|_| one()).collect()
+    fn run(share: &mut CpuShare, jobs: usize, ran_ms: u64, busy: u64) -> Vec<ThreadPriority> {
+        let mut priorities = Vec::new();
+        for _ in 0..jobs {
+            let priority = share.priority();
+            let scheduler_weight = [3, 110, 335, 1_024][priority as usize];
+            share.record_job(priority, ran_ms, ran_ms * busy * 1_024 / scheduler_weight);
+            priorities.push(priority);
+        }
+        priorities
     }
 
     #[test]
     fn the_priority_grows_with_the_wait_and_stays_while_it_is_needed() {
-        let mut share = Share::default();
-        assert!(run(&mut share, 100, 20, 1).iter().all(|p| *p == Priority::Low));
+        let mut share = CpuShare::default();
+        assert!(run(&mut share, 100, 20, 1).iter().all(|priority| *priority == ThreadPriority::Low));
         assert_eq!(
             run(&mut share, 4, 300, 1),
-            [Priority::Low, Priority::Middle, Priority::Ordinary, Priority::Ordinary]
+            [ThreadPriority::Low, ThreadPriority::Middle, ThreadPriority::Ordinary, ThreadPriority::Ordinary]
         );
-        assert!(run(&mut share, 100, 20, 1).iter().all(|p| *p > Priority::Idle));
-        assert_eq!(share.priority(), Priority::Middle);
+        assert!(run(&mut share, 100, 20, 1).iter().all(|priority| *priority > ThreadPriority::Idle));
+        assert_eq!(share.priority(), ThreadPriority::Middle);
     }
 
     #[test]
     fn a_machine_with_idle_time_gives_only_that() {
-        let mut share = Share::default();
-        assert_eq!(run(&mut share, 3, 100, 0), [Priority::Low, Priority::Idle, Priority::Idle]);
-        assert_eq!(run(&mut share, 2, 1, 1), [Priority::Idle, Priority::Low]);
-        assert_eq!(run(&mut share, 11, 1, 0)[9..], [Priority::Low, Priority::Idle]);
+        let mut share = CpuShare::default();
+        assert_eq!(
+            run(&mut share, 3, 100, 0),
+            [ThreadPriority::Low, ThreadPriority::Idle, ThreadPriority::Idle]
+        );
+        assert_eq!(run(&mut share, 2, 1, 1), [ThreadPriority::Idle, ThreadPriority::Low]);
+        assert_eq!(run(&mut share, 11, 1, 0)[9..], [ThreadPriority::Low, ThreadPriority::Idle]);
     }
 
     #[test]
     fn a_job_starves_only_while_it_wants_to_run_and_hardly_does() {
-        let mut hunger = Hunger::default();
+        let mut starvation = StarvationDetector::default();
         let looks =
             [(0, true, 0), (600, true, 300), (1_200, false, 300), (1_800, true, 300), (2_400, true, 303)];
         assert_eq!(
-            looks.map(|(ms, is_runnable, ran)| hunger.look(ms, is_runnable, ran)),
+            looks.map(|(ms, is_runnable, ran)| starvation.check(ms, is_runnable, ran)),
             [None, None, None, None, Some(600)]
         );
     }

@@ -13,9 +13,9 @@
 mod scheduler;
 
 use crate::LakeError::{self, Retry};
-use crate::machine::share::{Hunger, Priority, Share};
+use crate::machine::share::{CpuShare, StarvationDetector, ThreadPriority};
 use parking_lot::Mutex;
-use scheduler::Thread;
+use scheduler::ProcThread;
 use std::future::Future;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,83 +25,116 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// How long a job may take to end once it was told to.
-const END: Duration = Duration::from_secs(3);
+const STOP_GRACE: Duration = Duration::from_secs(3);
 
 /// Tells a running job to stop, because the broker is stopping or the job is to be restarted.
 #[derive(Clone, Debug, Default)]
-pub struct StopFlag(Arc<(AtomicBool, Notify)>, Option<Arc<Job>>);
+pub struct StopFlag {
+    signal: Arc<StopSignal>,
+    /// The flag also counts as set once this job starves.
+    job: Option<Arc<JobState>>,
+}
+
+#[derive(Debug, Default)]
+struct StopSignal {
+    is_set: AtomicBool,
+    waiters: Notify,
+}
 
 /// The state of one job for starvation checks.
 #[derive(Debug, Default)]
-struct Job {
+struct JobState {
     /// Set only if the job is in the idle scheduling class.
-    thread: OnceLock<Thread>,
-    hunger: Mutex<Hunger>,
+    thread: OnceLock<ProcThread>,
+    starvation: Mutex<StarvationDetector>,
     is_starved: AtomicBool,
     is_awaited: AtomicBool,
 }
 
 impl StopFlag {
     pub fn is_set(&self) -> bool {
-        self.0.0.load(Ordering::Acquire)
-            || self.1.as_ref().is_some_and(|job| job.is_starved.load(Ordering::Acquire))
+        self.signal.is_set.load(Ordering::Acquire)
+            || self.job.as_ref().is_some_and(|job| job.is_starved.load(Ordering::Acquire))
     }
 
     pub fn set(&self) {
-        self.0.0.store(true, Ordering::Release);
-        self.0.1.notify_waiters();
+        self.signal.is_set.store(true, Ordering::Release);
+        self.signal.waiters.notify_waiters();
     }
 
     /// Returns when the flag is set.
     async fn wait(&self) {
-        let told = self.0.1.notified();
-        tokio::pin!(told);
+        let notified = self.signal.waiters.notified();
+        tokio::pin!(notified);
         // Register before the check, so that a flag set in between still wakes us.
-        told.as_mut().enable();
+        notified.as_mut().enable();
         if !self.is_set() {
-            told.await;
+            notified.await;
         }
     }
 }
 
+/// Runs each job on a thread of its own, and limits how many run at once.
+// RENAME: JobPool
 pub struct Pool {
-    free: Arc<Semaphore>,
+    conversion_slots: Arc<Semaphore>,
+    /// How many conversion slots there are, free or taken.
     size: u32,
-    upkeep: Arc<Semaphore>,
+    /// The single slot for maintenance.
+    maintenance: Arc<Semaphore>,
     stop: StopFlag,
-    share: Arc<Mutex<Share>>,
+    share: Arc<Mutex<CpuShare>>,
     /// No job has a lower priority.
-    floor: Priority,
-    jobs: Mutex<Vec<Weak<Job>>>,
+    priority_min: ThreadPriority,
+    /// The jobs that are stopped if they starve.
+    watched_jobs: Mutex<Vec<Weak<JobState>>>,
 }
 
 /// The right to run one job, and the lowest priority that the job may get.
-pub struct Slot(OwnedSemaphorePermit, Arc<Job>, Priority);
+// RENAME: JobSlot
+pub struct Slot {
+    _permit: OwnedSemaphorePermit,
+    job: Arc<JobState>,
+    priority_min: ThreadPriority,
+}
 
 impl Slot {
+    fn new(permit: OwnedSemaphorePermit, priority_min: ThreadPriority) -> Slot {
+        Slot { _permit: permit, job: Arc::default(), priority_min }
+    }
+
     /// Somebody waits for the job, so it runs at ordinary priority.
     pub fn hurry(&self) {
-        self.1.is_awaited.store(true, Ordering::Relaxed);
+        self.job.is_awaited.store(true, Ordering::Relaxed);
     }
 }
 
-/// Blocking calls of tasks that run at once.
+/// How many blocking calls of commits run at once.
 const TASK_THREADS: usize = 4;
 
 /// Threads of low priority for tasks that wait for the store most of the time: commits of tables. Started when first
 /// needed.
 #[derive(Default)]
+// RENAME: CommitRuntime
 pub struct Tasks(OnceLock<Option<Runtime>>);
 
 impl Tasks {
-    /// Where to spawn; the caller's own runtime if no thread can be started.
+    /// The runtime to spawn on; the caller's own if no thread can be started.
     pub fn handle(&self) -> Handle {
-        let start = || {
-            let mut threads = tokio::runtime::Builder::new_multi_thread();
-            threads.worker_threads(1).max_blocking_threads(TASK_THREADS).thread_name("lake-commit");
-            threads.on_thread_start(|| scheduler::take(Priority::Low)).enable_time().build().ok()
-        };
-        self.0.get_or_init(start).as_ref().map_or_else(Handle::current, |rt| rt.handle().clone())
+        match self.0.get_or_init(|| Self::start().ok()) {
+            Some(runtime) => runtime.handle().clone(),
+            None => Handle::current(),
+        }
+    }
+
+    fn start() -> io::Result<Runtime> {
+        tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .max_blocking_threads(TASK_THREADS)
+            .thread_name("lake-commit")
+            .on_thread_start(|| scheduler::set_priority(ThreadPriority::Low))
+            .enable_time()
+            .build()
     }
 }
 
@@ -116,11 +149,11 @@ impl Drop for Tasks {
 
 /// Starts a thread for each core to read tables for consumers. They give way to the threads that serve clients, but get a quarter
 /// of a busy core, because a consumer waits for them.
+// RENAME: reader_runtime
 pub fn readers() -> io::Result<Runtime> {
-    let mut threads = tokio::runtime::Builder::new_multi_thread();
-    threads
+    tokio::runtime::Builder::new_multi_thread()
         .thread_name("lake-read")
-        .on_thread_start(|| scheduler::take(Priority::Middle))
+        .on_thread_start(|| scheduler::set_priority(ThreadPriority::Middle))
         .enable_all()
         .build()
 }
@@ -128,19 +161,20 @@ pub fn readers() -> io::Result<Runtime> {
 impl Pool {
     pub fn new(size: u32) -> Pool {
         let size = size.max(1);
-        let slots = |n: u32| Arc::new(Semaphore::new(n as usize));
+        let slots = |count: u32| Arc::new(Semaphore::new(count as usize));
         Pool {
-            free: slots(size),
+            conversion_slots: slots(size),
             size,
-            upkeep: slots(1),
+            maintenance: slots(1),
             stop: StopFlag::default(),
             share: Arc::default(),
-            floor: Priority::Idle,
-            jobs: Mutex::default(),
+            priority_min: ThreadPriority::Idle,
+            watched_jobs: Mutex::default(),
         }
     }
 
     /// A pool for one job at a time that shares this pool's CPU priority state.
+    // RENAME: side_pool
     pub fn beside(&self) -> Pool {
         Pool { share: self.share.clone(), ..Pool::new(1) }
     }
@@ -148,27 +182,28 @@ impl Pool {
     /// A pool for jobs that rows or a query wait for. Such a job cannot be restarted when it starves, so it has the priority of
     /// the thread that calls `run`.
     pub fn awaited(size: u32) -> Pool {
-        Pool { floor: Priority::Ordinary, ..Pool::new(size) }
+        Pool { priority_min: ThreadPriority::Ordinary, ..Pool::new(size) }
     }
 
     /// Like `stop_flag`, but also set if the slot's job starves. For a job that is restarted after it was stopped.
     pub fn stop_flag_of(&self, slot: &Slot) -> StopFlag {
-        let mut jobs = self.jobs.lock();
-        jobs.retain(|job| job.strong_count() > 0);
-        jobs.push(Arc::downgrade(&slot.1));
-        StopFlag(self.stop.0.clone(), Some(slot.1.clone()))
+        let mut watched_jobs = self.watched_jobs.lock();
+        watched_jobs.retain(|job| job.strong_count() > 0);
+        watched_jobs.push(Arc::downgrade(&slot.job));
+        StopFlag { signal: self.stop.signal.clone(), job: Some(slot.job.clone()) }
     }
 
     /// Stops starving jobs that use `stop_flag_of`, so that they restart at a higher priority. Call it at least once a second.
     pub fn stop_starved(&self, now_ms: i64) {
-        let jobs: Vec<Arc<Job>> = self.jobs.lock().iter().filter_map(Weak::upgrade).collect();
-        for job in jobs {
-            let Some((thread, (ran_ms, _))) = job.thread.get().and_then(|t| Some((t, t.times()?))) else {
-                continue;
-            };
-            if let Some(waited_ms) = job.hunger.lock().look(now_ms, thread.is_runnable(), ran_ms) {
+        let watched_jobs: Vec<Arc<JobState>> =
+            self.watched_jobs.lock().iter().filter_map(Weak::upgrade).collect();
+        for job in watched_jobs {
+            let Some(thread) = job.thread.get() else { continue };
+            let Some(times) = thread.cpu_times() else { continue };
+
+            if let Some(waited_ms) = job.starvation.lock().check(now_ms, thread.is_runnable(), times.ran_ms) {
                 job.is_starved.store(true, Ordering::Release);
-                self.share.lock().ran(Priority::Idle, 0, waited_ms);
+                self.share.lock().record_job(ThreadPriority::Idle, 0, waited_ms);
             }
         }
     }
@@ -182,26 +217,31 @@ impl Pool {
         if self.stop.is_set() {
             return None;
         }
-        self.free.clone().try_acquire_owned().ok().map(|permit| Slot(permit, Arc::default(), self.floor))
+        let permit = self.conversion_slots.clone().try_acquire_owned().ok()?;
+        Some(Slot::new(permit, self.priority_min))
     }
 
     /// Waits for a free slot; `None` if the pool is stopping.
     pub async fn next_slot(&self) -> Option<Slot> {
-        self.slot_of(&self.free, self.floor).await
+        self.wait_for_slot(&self.conversion_slots, self.priority_min).await
     }
 
     /// Waits for the maintenance slot; `None` if the pool is stopping.
     ///
     /// Its job never gets the idle class, because it runs for seconds or minutes. Linux would take its core for free and wake the
     /// machine's other programs there, but let them wait for its time slice if they are in another session or cgroup.
+    // RENAME: maintenance_slot
     pub async fn upkeep_slot(&self) -> Option<Slot> {
-        self.slot_of(&self.upkeep, self.floor.max(Priority::Low)).await
+        self.wait_for_slot(&self.maintenance, self.priority_min.max(ThreadPriority::Low)).await
     }
 
-    async fn slot_of(&self, slots: &Arc<Semaphore>, floor: Priority) -> Option<Slot> {
+    async fn wait_for_slot(&self, slots: &Arc<Semaphore>, priority_min: ThreadPriority) -> Option<Slot> {
         // The semaphore is never closed.
-        let slot = slots.clone().acquire_owned().await.ok();
-        slot.filter(|_| !self.stop.is_set()).map(|permit| Slot(permit, Arc::default(), floor))
+        let permit = slots.clone().acquire_owned().await.ok()?;
+        if self.stop.is_set() {
+            return None;
+        }
+        Some(Slot::new(permit, priority_min))
     }
 
     /// Like `run`, and waits for the job's result. The job goes on if the caller stops waiting.
@@ -210,10 +250,10 @@ impl Pool {
         slot: Slot,
         job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
     ) -> Result<T, LakeError> {
-        let (tell, told) = oneshot::channel();
-        let run = move || async move { drop(tell.send(job().await)) };
+        let (sender, receiver) = oneshot::channel();
+        let run = move || async move { drop(sender.send(job().await)) };
         self.run(slot, run).map_err(|e| Retry(format!("a thread could not be started: {e}")))?;
-        told.await.unwrap_or_else(|_| Err(Retry("it was interrupted".into())))
+        receiver.await.unwrap_or_else(|_| Err(Retry("it was interrupted".into())))
     }
 
     /// Runs a job to its end on a thread of its own.
@@ -221,48 +261,77 @@ impl Pool {
     where
         F: Future<Output = ()>,
     {
-        let (stop, share) = (self.stop.clone(), self.share.clone());
-        let floor = if slot.1.is_awaited.load(Ordering::Relaxed) { Priority::Ordinary } else { slot.2 };
-        let overdue = async move {
-            stop.wait().await;
-            tokio::time::sleep(END).await;
-        };
+        let stop = self.stop.clone();
+        let share = self.share.clone();
+        let is_awaited = slot.job.is_awaited.load(Ordering::Relaxed);
+        let priority_min = if is_awaited { ThreadPriority::Ordinary } else { slot.priority_min };
+
+        // The thread for spills starts here, because it would inherit the low priority of a job that started it.
         storage::disk::Spill::start_thread();
-        std::thread::Builder::new()
-            .name("lake".into())
-            .spawn(move || {
-                let (Slot(_held, watched, _), priority, thread) =
-                    (slot, share.lock().priority().max(floor), Thread::own());
-                if let Some(thread) = thread.clone().filter(|_| priority == Priority::Idle) {
-                    watched.thread.get_or_init(|| thread);
-                }
-                scheduler::take(priority);
-                match tokio::runtime::Builder::new_current_thread().enable_time().build() {
-                    Ok(rt) => rt.block_on(async {
-                        tokio::select! {
-                            biased;
-                            () = job() => {}
-                            () = overdue => tracing::info!("lake: a job was interrupted by the stop"),
-                        }
-                    }),
-                    Err(e) => tracing::error!("a lake thread has no runtime: {e}"),
-                }
-                let times =
-                    thread.and_then(|t| t.times()).filter(|_| !watched.is_starved.load(Ordering::Acquire));
-                if let Some((ran_ms, waited_ms)) = times {
-                    share.lock().ran(priority, ran_ms, waited_ms);
-                }
-            })
-            .map(|_| ())
+        std::thread::Builder::new().name("lake".into()).spawn(move || {
+            run_at_shared_priority(&share, priority_min, &slot.job, || block_on_job(job, &stop));
+            // This moves the whole slot into the thread, so that its permit is held until the job has ended.
+            drop(slot);
+        })?;
+        Ok(())
     }
 
     /// Tells running jobs to end and waits until they have.
     pub async fn stop(&self) {
         self.stop.set();
         // The semaphores are never closed.
-        drop(self.free.acquire_many(self.size).await);
-        drop(self.upkeep.acquire().await);
+        drop(self.conversion_slots.acquire_many(self.size).await);
+        drop(self.maintenance.acquire().await);
     }
+}
+
+/// Gives this thread the priority that `share` advises, does the work, and tells `share` how long it waited for a CPU.
+fn run_at_shared_priority(
+    share: &Mutex<CpuShare>,
+    priority_min: ThreadPriority,
+    job: &JobState,
+    work: impl FnOnce(),
+) {
+    let priority = share.lock().priority().max(priority_min);
+    let thread = ProcThread::current();
+    if priority == ThreadPriority::Idle
+        && let Some(thread) = &thread
+    {
+        job.thread.get_or_init(|| thread.clone());
+    }
+    scheduler::set_priority(priority);
+
+    work();
+
+    // `stop_starved` has already recorded the wait of a starved job.
+    if let Some(times) = thread.and_then(|thread| thread.cpu_times())
+        && !job.is_starved.load(Ordering::Acquire)
+    {
+        share.lock().record_job(priority, times.ran_ms, times.waited_ms);
+    }
+}
+
+/// Runs a job on this thread. It is cancelled if it still waits for something `STOP_GRACE` after the stop.
+fn block_on_job<F: Future<Output = ()>>(job: impl FnOnce() -> F, stop: &StopFlag) {
+    let runtime = match tokio::runtime::Builder::new_current_thread().enable_time().build() {
+        Ok(runtime) => runtime,
+        Err(e) => {
+            tracing::error!("a lake thread has no runtime: {e}");
+            return;
+        }
+    };
+
+    let overdue = async {
+        stop.wait().await;
+        tokio::time::sleep(STOP_GRACE).await;
+    };
+    runtime.block_on(async {
+        tokio::select! {
+            biased;
+            () = job() => {}
+            () = overdue => tracing::info!("lake: a job was interrupted by the stop"),
+        }
+    });
 }
 
 #[cfg(test)]
@@ -276,7 +345,7 @@ mod tests {
     /// A pool that has seen idle time.
     fn idle_pool() -> Pool {
         let pool = Pool::new(1);
-        pool.share.lock().ran(Priority::Low, 1_000, 0);
+        pool.share.lock().record_job(ThreadPriority::Low, 1_000, 0);
         pool
     }
 
@@ -304,14 +373,16 @@ mod tests {
             tx.send(-1).unwrap();
         })
         .unwrap();
-        assert_eq!(rx.recv().unwrap(), Priority::Idle.nice());
+
+        assert_eq!(rx.recv().unwrap(), ThreadPriority::Idle.nice());
         assert_eq!(rx.recv().unwrap(), if cfg!(target_os = "linux") { IDLE_CLASS } else { 0 });
         assert_ne!(
             rustix::process::getpriority_process(None).unwrap(),
-            Priority::Idle.nice(),
+            ThreadPriority::Idle.nice(),
             "only the thread's own"
         );
         assert_eq!(class(), 0, "only the thread's own");
+
         pool.stop().await;
         assert_eq!(rx.try_recv(), Ok(-1), "stop waits for the job");
         assert!(pool.slot().is_none(), "and nothing starts any more");
@@ -321,7 +392,8 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_job_that_starves_is_stopped_and_the_next_gets_a_share() {
-        let (pool, (tx, rx)) = (idle_pool(), std::sync::mpsc::channel());
+        let pool = idle_pool();
+        let (tx, rx) = std::sync::mpsc::channel();
         let slot = pool.slot().unwrap();
         let stop = pool.stop_flag_of(&slot);
         let spin = move || async move {
@@ -331,15 +403,21 @@ mod tests {
             tx.send(()).unwrap();
         };
         pool.run(slot, spin).unwrap();
+
         // By a clock that races, it hardly runs.
-        (0..).map(|hours| pool.stop_starved(hours * 3_600_000)).find(|()| rx.try_recv().is_ok());
-        assert!(!pool.stop_flag().is_set() && pool.beside().share.lock().priority() > Priority::Idle);
+        for hours in 0.. {
+            pool.stop_starved(hours * 3_600_000);
+            if rx.try_recv().is_ok() {
+                break;
+            }
+        }
+        assert!(!pool.stop_flag().is_set() && pool.beside().share.lock().priority() > ThreadPriority::Idle);
     }
 
     #[tokio::test]
     async fn a_job_that_rows_wait_for_does_not_rely_on_idle_time() {
-        let (pool, (tx, rx)) =
-            (Pool { share: idle_pool().share, ..Pool::awaited(1) }, std::sync::mpsc::channel());
+        let pool = Pool { share: idle_pool().share, ..Pool::awaited(1) };
+        let (tx, rx) = std::sync::mpsc::channel();
         let nice = || rustix::process::getpriority_process(None).unwrap();
         pool.run(pool.slot().unwrap(), move || async move { tx.send((nice(), class())).unwrap() }).unwrap();
         assert_eq!(
@@ -372,23 +450,24 @@ mod tests {
         let slot = pool.slot().unwrap();
         pool.run(slot, std::future::pending).unwrap();
         pool.stop().await;
-        assert!(pool.free.try_acquire().is_ok(), "its thread is gone");
+        assert!(pool.conversion_slots.try_acquire().is_ok(), "its thread is gone");
     }
 
     #[tokio::test]
     async fn upkeep_takes_no_slot_of_conversions() {
         let pool = Pool::new(1);
-        let upkeep = pool.upkeep_slot().await.unwrap();
+        let maintenance = pool.upkeep_slot().await.unwrap();
         assert!(pool.slot().is_some(), "a conversion need not wait for it");
-        let (stop, (tx, rx)) = (pool.stop_flag(), std::sync::mpsc::channel());
-        pool.run(upkeep, move || async move {
+        let stop = pool.stop_flag();
+        let (tx, rx) = std::sync::mpsc::channel();
+        pool.run(maintenance, move || async move {
             while !stop.is_set() {
                 tokio::task::yield_now().await;
             }
             tx.send(()).unwrap();
         })
         .unwrap();
-        assert!(pool.upkeep.clone().try_acquire_owned().is_err(), "one job of upkeep at a time");
+        assert!(pool.maintenance.clone().try_acquire_owned().is_err(), "one job of upkeep at a time");
         pool.stop().await;
         assert_eq!(rx.try_recv(), Ok(()), "stop waits for it");
     }
