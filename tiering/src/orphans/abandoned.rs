@@ -30,11 +30,21 @@ pub struct RestorePoint {
     pub undone_epoch: Option<i32>,
 }
 
+impl RestorePoint {
+    /// Whether this restore has abandoned a record of its partition: one from before the restore whose offset was given to
+    /// a new record, or one that followed an undone restore.
+    fn abandons(&self, offset: i64, leader_epoch: i32) -> bool {
+        let is_before_restore = leader_epoch < self.leader_epoch;
+        let is_undone = self.undone_epoch.is_some_and(|undone| undone <= leader_epoch);
+        is_before_restore && (self.offset <= offset || is_undone)
+    }
+}
+
 /// The points of all restores that have led to one table.
 #[derive(Serialize, Deserialize)]
 pub struct RestorePoints {
     pub topic: String,
-    /// The time of the last one.
+    /// The time of the last restore.
     pub at_ms: i64,
     pub points: Vec<RestorePoint>,
 }
@@ -44,7 +54,7 @@ impl RestorePoints {
         RestorePoints { topic: topic.to_string(), at_ms: 0, points: Vec::new() }
     }
 
-    /// Empty for a topic that was never restored.
+    /// Reads the note in a table's folder. It has no points for a topic that was never restored.
     pub async fn read(store: &Store, location: &str, topic: TopicId) -> Result<RestorePoints, LakeError> {
         let path = layout::restore_note(location);
         let empty = RestorePoints::empty(topic);
@@ -73,30 +83,27 @@ pub struct TableHistory {
     pub restores: RestorePoints,
     /// The ids of its topic, and of those from whose tables a repair has copied files.
     pub topics: Vec<String>,
-    /// `None` if the topic is deleted.
+    /// How many partitions the topic has; `None` if it is deleted.
     pub partitions: Option<i32>,
 }
 
 impl TableHistory {
+    /// Whether a record, in a file of this day, may belong to an abandoned history and not to this one.
     fn lacks_record(&self, day: Day, partition: i32, offset: i64, leader_epoch: i32) -> bool {
-        let mut later = self
-            .restores
-            .points
-            .iter()
-            .filter(|point| point.partition == partition && leader_epoch < point.leader_epoch);
-        let is_passed = later.any(|point| {
-            point.offset <= offset || point.undone_epoch.is_some_and(|undone| undone <= leader_epoch)
-        });
-
-        is_passed || self.may_lack_partition(day, partition)
+        let mut points = self.restores.points.iter().filter(|point| point.partition == partition);
+        points.any(|point| point.abandons(offset, leader_epoch)) || self.may_lack_partition(day, partition)
     }
 
     /// Both clusters may add a partition after the save, and then give it the same epochs. Only time tells their files apart.
     fn may_lack_partition(&self, day: Day, partition: i32) -> bool {
         let is_added = self.restores.points.iter().all(|point| point.partition != partition);
-        is_added
-            && (day <= Day::of_ms(self.restores.at_ms)
-                || self.partitions.is_some_and(|count| partition >= count))
+        if !is_added {
+            return false;
+        }
+
+        let may_predate_restore = day <= Day::of_ms(self.restores.at_ms);
+        let is_unknown_to_topic = self.partitions.is_some_and(|count| partition >= count);
+        may_predate_restore || is_unknown_to_topic
     }
 
     /// Whether an object may have abandoned rows. Its end is read, unless its name tells.
@@ -106,8 +113,12 @@ impl TableHistory {
         let Some(day) = day else { return Ok(false) };
 
         // Without points the topic is newer than the restore, and may have got the folder of one that no save names.
-        if let Some(name) = name.filter(|name| !name.is_shared() && !self.restores.points.is_empty()) {
-            return Ok(self.lacks_record(day, name.partition, name.end.saturating_sub(1), name.leader_epoch));
+        if let Some(name) = name
+            && !name.is_shared()
+            && !self.restores.points.is_empty()
+        {
+            let last_offset = name.end.saturating_sub(1);
+            return Ok(self.lacks_record(day, name.partition, last_offset, name.leader_epoch));
         }
 
         match self.lacks_rows_of(store, object, day).await {
@@ -117,10 +128,12 @@ impl TableHistory {
         }
     }
 
+    /// Reads a data file to find out whether it is of another topic, or has a row that this history lacks.
     async fn lacks_rows_of(&self, store: &Store, object: &Found, day: Day) -> Result<bool, LakeError> {
         let file =
             DataFile { path: store.uri(&object.path), bytes: object.bytes as i64, ..DataFile::default() };
         let footer = Footer::read(store, &file).await?;
+
         let is_foreign = footer.pair(TOPIC_ID).is_some_and(|id| self.topics.iter().all(|own| own != id));
         if is_foreign || self.restores.points.is_empty() {
             return Ok(is_foreign);
@@ -128,16 +141,19 @@ impl TableHistory {
 
         // Row by row, because partitions differ in their epochs, and an arranged file names the ranges of its whole lot.
         let mut lacks_any = false;
-        let mut judge = |batch: &RecordBatch| {
+        let mut check_batch = |batch: &RecordBatch| {
             let epochs =
                 batch.column_by_name(LEADER_EPOCH).and_then(|column| column.as_primitive_opt::<Int32Type>());
             let epochs = epochs.ok_or_else(|| input::damaged(&file, "it has no leader epochs"))?;
+
             let mut rows = places(batch)?.zip(epochs.values());
             lacks_any |=
                 rows.any(|((partition, offset), epoch)| self.lacks_record(day, partition, offset, *epoch));
             Ok(())
         };
-        footer.columns(store, &file, &[PARTITION, OFFSET, LEADER_EPOCH].map(id_by_name), &mut judge).await?;
+        footer
+            .columns(store, &file, &[PARTITION, OFFSET, LEADER_EPOCH].map(id_by_name), &mut check_batch)
+            .await?;
         Ok(lacks_any)
     }
 }

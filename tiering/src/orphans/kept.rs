@@ -17,25 +17,27 @@ use std::collections::BTreeMap;
 /// As much of a metadata file as any writer's has.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct Version {
+struct MinimalMetadata {
     current_snapshot_id: i64,
-    snapshots: Vec<Listed>,
+    snapshots: Vec<KeptSnapshot>,
 }
 
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct Listed {
+struct KeptSnapshot {
     snapshot_id: i64,
     sequence_number: i64,
     manifest_list: String,
 }
 
-/// The current snapshot of each kept version that was read, by the URI of its metadata file.
 #[derive(Default)]
-pub(super) struct Kept(BTreeMap<String, Option<Listed>>);
+pub(super) struct KeptVersions {
+    /// The current snapshot of each kept version that was read, by the URI of its metadata file.
+    snapshots: BTreeMap<String, Option<KeptSnapshot>>,
+}
 
-/// `None` if the object is missing, too large to be ours, or outside of the lake.
-async fn read(store: &Store, uri: &str) -> Result<Option<bytes::Bytes>, StoreError> {
+/// Reads an object; `None` if it is missing, too large to be ours, or outside of the lake.
+async fn read_if_ours(store: &Store, uri: &str) -> Result<Option<bytes::Bytes>, StoreError> {
     let Some(path) = store.path_of(uri).filter(|path| object_store::path::Path::parse(path).is_ok()) else {
         return Ok(None);
     };
@@ -45,49 +47,54 @@ async fn read(store: &Store, uri: &str) -> Result<Option<bytes::Bytes>, StoreErr
     }
 }
 
-async fn current(store: &Store, uri: &str) -> Result<Option<Listed>, StoreError> {
-    let version = read(store, uri).await?.and_then(|bytes| serde_json::from_slice::<Version>(&bytes).ok());
-    let snapshot =
-        version.and_then(|v| v.snapshots.into_iter().find(|s| s.snapshot_id == v.current_snapshot_id));
-    Ok(snapshot.filter(|s| layout::is_manifest(&s.manifest_list)))
+/// The current snapshot in the metadata file at `uri`; `None` if the file is unreadable, or the snapshot is another writer's.
+async fn current_snapshot(store: &Store, uri: &str) -> Result<Option<KeptSnapshot>, StoreError> {
+    let Some(bytes) = read_if_ours(store, uri).await? else { return Ok(None) };
+    let Ok(MinimalMetadata { current_snapshot_id, snapshots }) = serde_json::from_slice(&bytes) else {
+        return Ok(None);
+    };
+
+    let current = snapshots.into_iter().find(|snapshot| snapshot.snapshot_id == current_snapshot_id);
+    Ok(current.filter(|snapshot| layout::is_manifest(&snapshot.manifest_list)))
 }
 
 /// Whether a manifest list and all of its manifests are there.
-async fn is_whole(store: &Store, list: &str) -> Result<bool, StoreError> {
-    let Some(Ok(manifests)) = read(store, list).await?.map(|bytes| manifest::read_list(&bytes)) else {
-        return Ok(false);
-    };
+async fn is_list_complete(store: &Store, list: &str) -> Result<bool, StoreError> {
+    let Some(bytes) = read_if_ours(store, list).await? else { return Ok(false) };
+    let Ok(manifests) = manifest::read_list(&bytes) else { return Ok(false) };
+
     for manifest in manifests {
-        if read(store, &manifest.path).await?.is_none() {
+        if read_if_ours(store, &manifest.path).await?.is_none() {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-impl Kept {
-    /// Adds the versions whose metadata files are at `uris` to what `table` refers to. `seen` says whether an earlier sweep
+impl KeptVersions {
+    /// Adds the versions whose metadata files are at `uris` to what `table` refers to. `was_read` says whether an earlier sweep
     /// has read a manifest list.
     pub async fn add_to(
         &mut self,
         store: &Store,
         table: &mut TableMetadata,
         uris: &[String],
-        seen: impl Fn(&str) -> bool,
+        was_read: impl Fn(&str) -> bool,
     ) -> Result<(), StoreError> {
-        self.0.retain(|uri, _| uris.contains(uri));
+        self.snapshots.retain(|uri, _| uris.contains(uri));
+
         for uri in uris {
             table.metadata_log.push(MetadataLog { metadata_file: uri.clone(), timestamp_ms: 0 });
-            if !self.0.contains_key(uri) {
-                self.0.insert(uri.clone(), current(store, uri).await?);
+
+            if !self.snapshots.contains_key(uri) {
+                self.snapshots.insert(uri.clone(), current_snapshot(store, uri).await?);
             }
-            let Some(Listed { snapshot_id, sequence_number, manifest_list }) =
-                self.0.get(uri).cloned().flatten()
-            else {
-                continue;
-            };
-            let is_new = table.snapshots.iter().all(|s| s.manifest_list != manifest_list);
-            if is_new && (seen(&manifest_list) || is_whole(store, &manifest_list).await?) {
+            let Some(Some(current)) = self.snapshots.get(uri) else { continue };
+            let KeptSnapshot { snapshot_id, sequence_number, manifest_list } = current.clone();
+
+            // A snapshot that has lost a manifest is left out, because it would make every sweep fail.
+            let is_new = table.snapshots.iter().all(|snapshot| snapshot.manifest_list != manifest_list);
+            if is_new && (was_read(&manifest_list) || is_list_complete(store, &manifest_list).await?) {
                 table.snapshots.push(Snapshot {
                     snapshot_id,
                     sequence_number,

@@ -11,7 +11,7 @@
 
 use crate::iceberg::manifest::{self, Status};
 use crate::iceberg::metadata::{Snapshot, TableMetadata};
-use crate::orphans::kept::Kept;
+use crate::orphans::kept::KeptVersions;
 use crate::orphans::sweep::{SweepError, read};
 use crate::pool::StopFlag;
 use crate::store::Store;
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Lists and manifests that are read at once.
-const AT_ONCE: usize = 8;
+const CONCURRENT_READS: usize = 8;
 
 fn hash(uri: &str) -> u64 {
     let mut hasher = DefaultHasher::new();
@@ -28,41 +28,46 @@ fn hash(uri: &str) -> u64 {
     hasher.finish()
 }
 
-/// A manifest: the sequence numbers of the first and the last snapshot that list it, and the live files that it names.
-struct Listed {
-    first: i64,
-    last: i64,
+struct CachedManifest {
+    /// The sequence numbers of the first and the last snapshot that list the manifest.
+    first_sequence: i64,
+    last_sequence: i64,
+    /// The hashes of the URIs of its live data files.
     files: Box<[u64]>,
 }
 
-/// What was read of one table.
+/// What earlier sweeps have read of one table's manifest lists and manifests.
 #[derive(Default)]
+// RENAME: SweepCache
 pub struct Seen {
-    table: String,
+    table_uuid: String,
     /// Hashes of the manifest lists already read. Not snapshot ids, because a snapshot may get another list.
     lists: BTreeSet<u64>,
-    manifests: BTreeMap<u64, Listed>,
-    kept: Kept,
+    /// The manifests in those lists, by the hashes of their URIs.
+    manifests: BTreeMap<u64, CachedManifest>,
+    kept: KeptVersions,
 }
 
 /// Everything that a version of a table refers to.
-pub struct Live<'a> {
+pub struct ReferencedObjects<'a> {
+    /// The URIs that the metadata file itself has: earlier metadata files, and manifest lists.
     named: BTreeSet<&'a str>,
+    /// The hashes of the URIs of the live data files.
     files: BTreeSet<u64>,
-    manifests: &'a BTreeMap<u64, Listed>,
+    manifests: &'a BTreeMap<u64, CachedManifest>,
 }
 
-impl Live<'_> {
-    pub fn has(&self, uri: &str) -> bool {
-        let name = hash(uri);
-        self.named.contains(uri) || self.files.contains(&name) || self.manifests.contains_key(&name)
+impl ReferencedObjects<'_> {
+    pub fn contains(&self, uri: &str) -> bool {
+        let uri_hash = hash(uri);
+        self.named.contains(uri) || self.files.contains(&uri_hash) || self.manifests.contains_key(&uri_hash)
     }
 }
 
 impl Seen {
-    /// About how many bytes it takes.
+    /// About how many bytes of memory the cache takes.
     pub fn bytes(&self) -> usize {
-        let manifests = self.manifests.values().map(|m| 64 + m.files.len() * 8);
+        let manifests = self.manifests.values().map(|manifest| 64 + manifest.files.len() * 8);
         self.lists.len() * 16 + manifests.sum::<usize>()
     }
 
@@ -76,74 +81,120 @@ impl Seen {
         Ok(self.kept.add_to(store, table, uris, |list| self.lists.contains(&hash(list))).await?)
     }
 
-    /// Reads what is new, forgets what is gone.
-    pub async fn live<'a>(
+    /// Brings the cache up to date with `table`, and returns every object that the table refers to.
+    pub async fn referenced_by<'a>(
         &'a mut self,
         store: &Store,
         table: &'a TableMetadata,
         stop: &StopFlag,
-    ) -> Result<Live<'a>, SweepError> {
-        if self.table != table.table_uuid {
+    ) -> Result<ReferencedObjects<'a>, SweepError> {
+        if self.table_uuid != table.table_uuid {
             let kept = std::mem::take(&mut self.kept);
-            *self = Seen { table: table.table_uuid.clone(), kept, ..Seen::default() };
+            *self = Seen { table_uuid: table.table_uuid.clone(), kept, ..Seen::default() };
         }
-        let new: Vec<&Snapshot> =
-            table.snapshots.iter().filter(|s| !self.lists.contains(&hash(&s.manifest_list))).collect();
-        let mut lists = stream::iter(new).map(|s| list(store, s)).buffered(AT_ONCE);
-        while let Some(found) = lists.next().await {
-            let (s, manifests) = found?;
-            self.add(store, s, manifests, stop).await?;
+        self.read_new_snapshots(store, &table.snapshots, stop).await?;
+        self.retain_snapshots(&table.snapshots);
+
+        let metadata_files = table.metadata_log.iter().map(|entry| entry.metadata_file.as_str());
+        let lists = table.snapshots.iter().map(|snapshot| snapshot.manifest_list.as_str());
+        Ok(ReferencedObjects {
+            named: metadata_files.chain(lists).collect(),
+            files: self.manifests.values().flat_map(|manifest| manifest.files.iter().copied()).collect(),
+            manifests: &self.manifests,
+        })
+    }
+
+    async fn read_new_snapshots(
+        &mut self,
+        store: &Store,
+        snapshots: &[Snapshot],
+        stop: &StopFlag,
+    ) -> Result<(), SweepError> {
+        let unread: Vec<&Snapshot> = snapshots
+            .iter()
+            .filter(|snapshot| !self.lists.contains(&hash(&snapshot.manifest_list)))
+            .collect();
+
+        let mut reads =
+            stream::iter(unread).map(|snapshot| read_list(store, snapshot)).buffered(CONCURRENT_READS);
+        while let Some(list) = reads.next().await {
+            self.add_snapshot(store, list?, stop).await?;
         }
-        let there: BTreeSet<u64> = table.snapshots.iter().map(|s| hash(&s.manifest_list)).collect();
-        let sequences: BTreeSet<i64> = table.snapshots.iter().map(|s| s.sequence_number).collect();
-        self.lists.retain(|list| there.contains(list));
-        self.manifests.retain(|_, m| sequences.range(m.first..=m.last).next().is_some());
-        let lists = table.snapshots.iter().map(|s| s.manifest_list.as_str());
-        let named = table.metadata_log.iter().map(|m| m.metadata_file.as_str()).chain(lists).collect();
-        let files = self.manifests.values().flat_map(|m| m.files.iter().copied()).collect();
-        Ok(Live { named, files, manifests: &self.manifests })
+        Ok(())
+    }
+
+    /// Forgets the lists and manifests that none of these snapshots has.
+    fn retain_snapshots(&mut self, snapshots: &[Snapshot]) {
+        let lists: BTreeSet<u64> = snapshots.iter().map(|snapshot| hash(&snapshot.manifest_list)).collect();
+        self.lists.retain(|list| lists.contains(list));
+
+        // A manifest is listed by consecutive snapshots, so any snapshot between its first and its last one needs it.
+        let sequences: BTreeSet<i64> = snapshots.iter().map(|snapshot| snapshot.sequence_number).collect();
+        self.manifests.retain(|_, manifest| {
+            sequences.range(manifest.first_sequence..=manifest.last_sequence).next().is_some()
+        });
     }
 
     /// Records a snapshot's manifests, and reads the files of those not seen before.
-    async fn add(
+    async fn add_snapshot(
         &mut self,
         store: &Store,
-        s: &Snapshot,
-        manifests: Vec<String>,
+        list: SnapshotManifests<'_>,
         stop: &StopFlag,
     ) -> Result<(), SweepError> {
         if stop.is_set() {
             return Err(SweepError::Stopped);
         }
-        let at = s.sequence_number;
-        let (known, new): (Vec<_>, Vec<_>) =
-            manifests.into_iter().partition(|uri| self.manifests.contains_key(&hash(uri)));
-        for uri in known {
-            if let Some(m) = self.manifests.get_mut(&hash(&uri)) {
-                (m.first, m.last) = (m.first.min(at), m.last.max(at));
+
+        let sequence = list.snapshot.sequence_number;
+        let mut unread = Vec::new();
+        for uri in list.manifest_uris {
+            if let Some(known) = self.manifests.get_mut(&hash(&uri)) {
+                known.first_sequence = known.first_sequence.min(sequence);
+                known.last_sequence = known.last_sequence.max(sequence);
+            } else {
+                unread.push(uri);
             }
         }
-        let mut read = stream::iter(new).map(|uri| files(store, uri)).buffered(AT_ONCE);
-        while let Some(found) = read.next().await {
-            let (name, files) = found?;
-            self.manifests.insert(name, Listed { first: at, last: at, files });
+
+        let mut reads = stream::iter(unread).map(|uri| read_manifest(store, uri)).buffered(CONCURRENT_READS);
+        while let Some(manifest) = reads.next().await {
+            let ManifestHashes { uri, files } = manifest?;
+            self.manifests
+                .insert(uri, CachedManifest { first_sequence: sequence, last_sequence: sequence, files });
         }
-        self.lists.insert(hash(&s.manifest_list));
+
+        // The list counts as read only now, so that the next sweep reads it again after a failure above.
+        self.lists.insert(hash(&list.snapshot.manifest_list));
         Ok(())
     }
 }
 
-/// The manifests of a snapshot.
-async fn list<'a>(store: &Store, s: &'a Snapshot) -> Result<(&'a Snapshot, Vec<String>), SweepError> {
-    let list = manifest::read_list(&read(store, &s.manifest_list).await?)
-        .map_err(|e| SweepError::Unreadable(s.manifest_list.clone(), e.to_string()))?;
-    Ok((s, list.into_iter().map(|m| m.path).collect()))
+/// A snapshot with what its manifest list names.
+struct SnapshotManifests<'a> {
+    snapshot: &'a Snapshot,
+    manifest_uris: Vec<String>,
 }
 
-/// The live files of a manifest.
-async fn files(store: &Store, uri: String) -> Result<(u64, Box<[u64]>), SweepError> {
-    let entries = manifest::read(&read(store, &uri).await?)
-        .map_err(|e| SweepError::Unreadable(uri.clone(), e.to_string()))?;
-    let live = entries.iter().filter(|e| e.status != Status::Deleted);
-    Ok((hash(&uri), live.map(|e| hash(&e.file.path)).collect()))
+async fn read_list<'a>(store: &Store, snapshot: &'a Snapshot) -> Result<SnapshotManifests<'a>, SweepError> {
+    let bytes = read(store, &snapshot.manifest_list).await?;
+    let manifests = manifest::read_list(&bytes)
+        .map_err(|e| SweepError::Unreadable(snapshot.manifest_list.clone(), e.to_string()))?;
+
+    let manifest_uris = manifests.into_iter().map(|manifest| manifest.path).collect();
+    Ok(SnapshotManifests { snapshot, manifest_uris })
+}
+
+/// The hashes of a manifest's own URI and of those of its live data files.
+struct ManifestHashes {
+    uri: u64,
+    files: Box<[u64]>,
+}
+
+async fn read_manifest(store: &Store, uri: String) -> Result<ManifestHashes, SweepError> {
+    let bytes = read(store, &uri).await?;
+    let entries = manifest::read(&bytes).map_err(|e| SweepError::Unreadable(uri.clone(), e.to_string()))?;
+
+    let live = entries.iter().filter(|entry| entry.status != Status::Deleted);
+    Ok(ManifestHashes { uri: hash(&uri), files: live.map(|entry| hash(&entry.file.path)).collect() })
 }

@@ -35,21 +35,25 @@ pub enum SweepError {
 
 /// Minimum ages of the objects that may be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: SweepAges
 pub struct Ages {
-    /// `lake.orphan.age.ms`: what nothing refers to.
+    /// The age from which an object that nothing refers to is removed: `lake.orphan.age.ms`.
     pub orphan_ms: i64,
-    /// Metadata files of versions that were current once.
+    /// The age from which the metadata file of an earlier version is removed.
     pub former_ms: i64,
 }
 
+/// How much a sweep has removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+// RENAME: SweepTotals
 pub struct Swept {
     pub objects: u64,
     pub bytes: u64,
 }
 
-/// What a sweep goes by.
+/// The versions of a table that a sweep must leave readable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+// RENAME: NeededVersions
 pub struct Current {
     /// The table's version and the path of its metadata file, from the Raft record.
     pub version: u64,
@@ -59,45 +63,55 @@ pub struct Current {
 }
 
 /// True if an object that nothing refers to may be removed at `now_ms`. Pure.
-pub fn may_go(found: &Found, now_ms: i64, ages: &Ages, current: u64) -> bool {
-    let age_ms = now_ms.saturating_sub(found.modified_ms);
-    if let Some(version) = layout::parse_metadata_file(&found.path) {
+// RENAME: is_removable
+pub fn may_go(object: &Found, now_ms: i64, ages: &Ages, current_version: u64) -> bool {
+    let age_ms = now_ms.saturating_sub(object.modified_ms);
+    if let Some(version) = layout::parse_metadata_file(&object.path) {
         // A version above the current one may be about to be proposed.
-        return age_ms >= if version < current { ages.former_ms } else { ages.orphan_ms };
+        let age_ms_min = if version < current_version { ages.former_ms } else { ages.orphan_ms };
+        return age_ms >= age_ms_min;
     }
-    let is_data = FileName::parse(&found.path).is_some()
-        || ArrangedName::parse(&found.path).is_some()
-        || layout::is_latest_file(&found.path);
-    age_ms >= ages.orphan_ms && (is_data || layout::is_manifest(&found.path))
+
+    let is_data = FileName::parse(&object.path).is_some()
+        || ArrangedName::parse(&object.path).is_some()
+        || layout::is_latest_file(&object.path);
+    age_ms >= ages.orphan_ms && (is_data || layout::is_manifest(&object.path))
 }
 
+/// Reads a metadata file, manifest list or manifest that must exist.
 pub(crate) async fn read(store: &Store, uri: &str) -> Result<bytes::Bytes, SweepError> {
-    let missing = |why: &str| SweepError::Unreadable(uri.to_string(), why.to_string());
-    let path = store.path_of(uri).ok_or_else(|| missing("is not below the lake"))?;
-    store.get(&path, OBJECT_BYTES_MAX).await?.ok_or_else(|| missing("is missing"))
+    let unreadable = |why: &str| SweepError::Unreadable(uri.to_string(), why.to_string());
+    let path = store.path_of(uri).ok_or_else(|| unreadable("is not below the lake"))?;
+    store.get(&path, OBJECT_BYTES_MAX).await?.ok_or_else(|| unreadable("is missing"))
 }
 
 /// The `candidates` that are old enough, not held, and not needed by the version `current`. The caller must list them first,
 /// collect `held` next, and read the version last.
+// RENAME: unused_objects
 pub async fn unused(
     store: &Store,
     mut candidates: Vec<Found>,
     held: &BTreeSet<String>,
     current: Option<Current>,
     (now_ms, ages): (i64, &Ages),
-    (seen, stop): (&mut Seen, &StopFlag),
+    (cache, stop): (&mut Seen, &StopFlag),
 ) -> Result<Vec<Found>, SweepError> {
     let Some(Current { version, metadata, kept }) = current else { return Ok(Vec::new()) };
-    candidates.retain(|f| may_go(f, now_ms, ages, version));
+    candidates.retain(|object| may_go(object, now_ms, ages, version));
     if candidates.is_empty() {
         return Ok(candidates);
     }
+
     let uri = store.uri(&metadata);
     let mut table: TableMetadata = serde_json::from_slice(&read(store, &uri).await?)
         .map_err(|e| SweepError::Unreadable(uri.clone(), e.to_string()))?;
-    seen.add_kept(store, &mut table, &kept).await?;
-    let live = seen.live(store, &table, stop).await?;
-    candidates.retain(|f| f.path != metadata && !live.has(&store.uri(&f.path)) && !held.contains(&f.path));
+    cache.add_kept(store, &mut table, &kept).await?;
+    let referenced = cache.referenced_by(store, &table, stop).await?;
+
+    candidates.retain(|object| {
+        let is_needed = object.path == metadata || referenced.contains(&store.uri(&object.path));
+        !is_needed && !held.contains(&object.path)
+    });
     Ok(candidates)
 }
 

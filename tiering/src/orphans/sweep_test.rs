@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 const AGES: Ages = Ages { orphan_ms: 1_000_000, former_ms: 100_000 };
 
-struct Lake {
+struct TestTable {
     _dir: tempfile::TempDir,
     store: Arc<Store>,
     base: Base,
@@ -21,14 +21,14 @@ struct Lake {
     kept: Vec<String>,
 }
 
-impl Lake {
-    fn new() -> Lake {
+impl TestTable {
+    fn new() -> TestTable {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
         let table = TableMetadata::new("u", &store.uri("ns/t"), 0, "t", "id");
         let base = Base { table, at: None, manifests: vec![] };
         let keep = Retention { all_ms: 0, min: 2, hourly_ms: 0, ..Retention::default() };
-        Lake { _dir: dir, store, base, version: 0, keep, seen: Seen::default(), kept: Vec::new() }
+        TestTable { _dir: dir, store, base, version: 0, keep, seen: Seen::default(), kept: Vec::new() }
     }
 
     async fn put(&self, path: &str) {
@@ -42,12 +42,13 @@ impl Lake {
         let path = name.path("ns/t");
         self.put(&path).await;
         let file = DataFile { path: self.store.uri(&path), day: 1, rows: 1, bytes: 1, ..Default::default() };
+
         let mut merged = std::collections::BTreeMap::new();
         for uri in to_merge(&self.base.manifests) {
             let entries = manifest::read(&read(&self.store, &uri).await.unwrap()).unwrap();
             merged.insert(uri, entries);
         }
-        let a = Addition {
+        let addition = Addition {
             merged,
             location: "ns/t".into(),
             location_uri: self.store.uri("ns/t"),
@@ -60,11 +61,12 @@ impl Lake {
             keep: self.keep,
             ..Addition::default()
         };
-        let p = append(&self.base, &a).unwrap();
-        for o in p.objects.iter().chain([&p.metadata]) {
-            self.store.put(&o.path, vec![o.bytes.clone()]).await.unwrap();
+
+        let prepared = append(&self.base, &addition).unwrap();
+        for object in prepared.objects.iter().chain([&prepared.metadata]) {
+            self.store.put(&object.path, vec![object.bytes.clone()]).await.unwrap();
         }
-        self.base = p.next;
+        self.base = prepared.next;
         path
     }
 
@@ -88,17 +90,17 @@ impl Lake {
     }
 
     async fn paths(&self) -> BTreeSet<String> {
-        self.store.list_all("ns/t").await.unwrap().into_iter().map(|f| f.path).collect()
+        self.store.list_all("ns/t").await.unwrap().into_iter().map(|file| file.path).collect()
     }
 
     async fn newest_ms(&self) -> i64 {
-        self.store.list_all("ns/t").await.unwrap().iter().map(|f| f.modified_ms).max().unwrap()
+        self.store.list_all("ns/t").await.unwrap().iter().map(|file| file.modified_ms).max().unwrap()
     }
 }
 
 #[tokio::test]
 async fn only_old_things_of_ours_that_nothing_names_go() {
-    let mut lake = Lake::new();
+    let mut lake = TestTable::new();
     let mut data = Vec::new();
     for _ in 0..25 {
         data.push(lake.commit().await);
@@ -114,28 +116,31 @@ async fn only_old_things_of_ours_that_nothing_names_go() {
     }
     let all = lake.paths().await;
     let now_ms = lake.newest_ms().await;
+
     // Everything is young.
     assert_eq!(lake.sweep(now_ms, &[]).await.unwrap(), Swept::default());
     assert_eq!(lake.paths().await, all);
+
     // Old enough for a former version's metadata file, for nothing else.
     lake.sweep(now_ms + 500_000, &[]).await.unwrap();
     let left = lake.paths().await;
     let gone: Vec<&String> = all.difference(&left).collect();
-    assert!(gone.iter().all(|p| p.ends_with(".metadata.json")), "{gone:?}");
+    assert!(gone.iter().all(|path| path.ends_with(".metadata.json")), "{gone:?}");
     assert_eq!(gone.len(), 4, "those that the current version no longer logs");
+
     // Old enough for all: two snapshots and what they name stay.
     lake.sweep(now_ms + 2_000_000, &[held]).await.unwrap();
     let left = lake.paths().await;
     assert!(!left.contains(orphan) && !left.contains(next), "nobody will ever commit them");
-    assert!(left.contains(held) && foreign.iter().all(|f| left.contains(*f)));
-    assert!(data.iter().all(|d| left.contains(d)), "every row is live");
-    assert_eq!(left.iter().filter(|p| p.contains("/snap-")).count(), 2);
+    assert!(left.contains(held) && foreign.iter().all(|file| left.contains(*file)));
+    assert!(data.iter().all(|path| left.contains(path)), "every row is live");
+    assert_eq!(left.iter().filter(|path| path.contains("/snap-")).count(), 2);
     assert_eq!(lake.sweep(now_ms + 2_000_000, &[held]).await.unwrap(), Swept::default());
 }
 
 #[tokio::test]
 async fn what_is_committed_and_let_go_while_the_sweep_begins_stays() {
-    let mut lake = Lake::new();
+    let mut lake = TestTable::new();
     lake.commit().await;
     let before = lake.current();
     let committed_now = lake.commit().await;
@@ -152,7 +157,7 @@ async fn what_is_committed_and_let_go_while_the_sweep_begins_stays() {
 
 #[tokio::test]
 async fn a_table_that_cannot_be_read_loses_nothing() {
-    let mut lake = Lake::new();
+    let mut lake = TestTable::new();
     lake.commit().await;
     lake.commit().await;
     let now_ms = lake.newest_ms().await + 10_000_000;
@@ -166,44 +171,58 @@ async fn a_table_that_cannot_be_read_loses_nothing() {
 
 #[tokio::test]
 async fn sweeps_one_after_the_other_keep_what_one_alone_would() {
-    let (mut lake, mut data) = (Lake::new(), Vec::new());
+    let mut lake = TestTable::new();
+    let mut data = Vec::new();
     lake.keep.min = 5;
     for _ in 0..80 {
         data.push(lake.commit().await);
         let now_ms = lake.newest_ms().await + 2_000_000;
         lake.sweep(now_ms, &[]).await.unwrap();
         let left = lake.paths().await;
-        lake.seen = if data.len() % 16 == 0 { Seen::default() } else { std::mem::take(&mut lake.seen) };
+        if data.len() % 16 == 0 {
+            lake.seen = Seen::default();
+        }
         assert_eq!(lake.sweep(now_ms, &[]).await.unwrap(), Swept::default());
-        assert!(data.iter().all(|d| left.contains(d)), "every row is live");
-        let lists = left.iter().filter(|p| p.contains("/snap-")).count();
+        assert!(data.iter().all(|path| left.contains(path)), "every row is live");
+        let lists = left.iter().filter(|path| path.contains("/snap-")).count();
         assert_eq!(lists, data.len().min(5));
         // No manifest that only expired snapshots had.
-        assert!(left.iter().filter(|p| p.contains("-m")).count() <= 40, "{left:?}");
+        assert!(left.iter().filter(|path| path.contains("-m")).count() <= 40, "{left:?}");
     }
     assert!(lake.seen.bytes() < 20_000, "{}", lake.seen.bytes());
 }
 
 #[tokio::test]
 async fn a_snapshot_that_got_another_list_keeps_what_that_one_names() {
-    let mut lake = Lake::new();
+    let mut lake = TestTable::new();
     lake.keep.min = 5;
     lake.commit().await;
     lake.commit().await;
+
     // From here on the sweep knows both snapshots.
     let now_ms = lake.newest_ms().await + 2_000_000;
     lake.sweep(now_ms, &[]).await.unwrap();
+
     // What the beginning of a history with complete files does to the snapshot behind its root (`expire::begin_complete`).
     let uuid = "0a1b2c3d-0000-4000-8000-000000000099";
-    let s = lake.base.table.snapshots[0].clone();
-    let m = manifest::read_list(&read(&lake.store, &s.manifest_list).await.unwrap()).unwrap().remove(0);
-    let entries = manifest::read(&read(&lake.store, &m.path).await.unwrap()).unwrap();
-    let (own, list) = (layout::manifest("ns/t", 0, uuid), layout::manifest_list("ns/t", s.snapshot_id, uuid));
+    let snapshot = lake.base.table.snapshots[0].clone();
+    let listed =
+        manifest::read_list(&read(&lake.store, &snapshot.manifest_list).await.unwrap()).unwrap().remove(0);
+    let entries = manifest::read(&read(&lake.store, &listed.path).await.unwrap()).unwrap();
+    let own = layout::manifest("ns/t", 0, uuid);
+    let list = layout::manifest_list("ns/t", snapshot.snapshot_id, uuid);
     let bytes = manifest::write(&entries, lake.base.table.current_schema().unwrap(), [9; 16]);
     lake.store.put(&own, vec![bytes.into()]).await.unwrap();
-    let m = manifest::ManifestFile { path: lake.store.uri(&own), ..m };
-    let says = std::collections::BTreeMap::new();
-    let bytes = manifest::write_list(&[m], s.snapshot_id, None, s.sequence_number, [8; 16], &says);
+    let listed = manifest::ManifestFile { path: lake.store.uri(&own), ..listed };
+    let properties = std::collections::BTreeMap::new();
+    let bytes = manifest::write_list(
+        &[listed],
+        snapshot.snapshot_id,
+        None,
+        snapshot.sequence_number,
+        [8; 16],
+        &properties,
+    );
     lake.store.put(&list, vec![bytes.into()]).await.unwrap();
     lake.base.table.snapshots[0].manifest_list = lake.store.uri(&list);
     lake.commit().await;
@@ -211,6 +230,7 @@ async fn a_snapshot_that_got_another_list_keeps_what_that_one_names() {
     lake.sweep(now_ms, &[]).await.unwrap();
     let left = lake.paths().await;
     assert!(left.contains(&list) && left.contains(&own), "the snapshot can still be read");
+
     // As after a restart: nothing is known, and everything can be read.
     lake.seen = Seen::default();
     lake.sweep(now_ms, &[]).await.unwrap();
@@ -218,12 +238,14 @@ async fn a_snapshot_that_got_another_list_keeps_what_that_one_names() {
 
 #[tokio::test]
 async fn a_version_that_an_outer_catalog_names_stays_readable() {
-    let mut lake = Lake::new();
+    let mut lake = TestTable::new();
     lake.commit().await;
-    let (named, list) = (lake.base.at.clone().unwrap(), lake.base.table.snapshots[0].manifest_list.clone());
+    let named = lake.base.at.clone().unwrap();
+    let list = lake.base.table.snapshots[0].manifest_list.clone();
     let manifest = lake.base.manifests[0].path.clone();
     let needed = [&named, &list, &manifest].map(|uri| lake.store.path_of(uri).unwrap());
     lake.put("ns/t/metadata/of-somebody.metadata.json").await;
+
     // Versions that are broken or foreign keep no sweep from working.
     let others = ["ns/t/metadata/gone.metadata.json", "ns/t/metadata/of-somebody.metadata.json", "ns/t/../x"];
     lake.kept =
@@ -235,6 +257,7 @@ async fn a_version_that_an_outer_catalog_names_stays_readable() {
     assert!(lake.sweep(now_ms, &[]).await.unwrap().objects > 100);
     let left = lake.paths().await;
     assert!(needed.iter().all(|path| left.contains(path)), "{left:?}");
+
     // Without its manifest the version is lost, and only its metadata file stays.
     lake.store.delete(&Evidence::attest(&lake.store), &needed[2]).await.unwrap();
     lake.seen = Seen::default();
