@@ -47,7 +47,7 @@ pub fn content(cluster_id: &str) -> String {
     format!("{{\"cluster.id\":\"{cluster_id}\"}}")
 }
 
-fn read(bytes: &[u8]) -> Option<String> {
+fn parse_cluster_id(bytes: &[u8]) -> Option<String> {
     let text = str::from_utf8(bytes).ok()?;
     let (_, rest) = text.split_once("\"cluster.id\"")?;
     let value = rest.trim_start().strip_prefix(':')?.trim_start().strip_prefix('"')?;
@@ -63,12 +63,16 @@ pub fn marker(namespace: &str) -> String {
 pub async fn take_over(store: &Store, namespace: &str, cluster_id: &str) -> Result<(), ClaimError> {
     let object = marker(namespace);
     store.put_over(&object, Bytes::from(content(cluster_id))).await?;
-    store.settle(&[&object]).await.map_err(|e| ClaimError::Put(store.uri(&object), e))
+    sync_marker(store, &object).await
+}
+
+async fn sync_marker(store: &Store, object: &str) -> Result<(), ClaimError> {
+    store.settle(&[object]).await.map_err(|e| ClaimError::Put(store.uri(object), e))
 }
 
 /// The cluster that a namespace's marker names; `None` if the marker is missing or names none.
 pub async fn owner(store: &Store, namespace: &str) -> Result<Option<String>, StoreError> {
-    Ok(store.get(&marker(namespace), BYTES_MAX).await?.and_then(|found| read(&found)))
+    Ok(store.get(&marker(namespace), BYTES_MAX).await?.and_then(|bytes| parse_cluster_id(&bytes)))
 }
 
 /// Whether any cluster has marked the namespace.
@@ -85,30 +89,33 @@ pub async fn claim(
 ) -> Result<(), ClaimError> {
     let object = marker(namespace);
     let path = store.uri(&object);
-    if let Some(found) = store.get(&object, BYTES_MAX).await? {
-        match read(&found) {
+
+    if let Some(bytes) = store.get(&object, BYTES_MAX).await? {
+        match parse_cluster_id(&bytes) {
             Some(id) if id == cluster_id => {}
             Some(theirs) => return Err(ClaimError::Foreign { path, theirs, ours: cluster_id.to_string() }),
             // A power cut before the sync can keep a file's name without its bytes.
-            None if store.is_folder() && found.iter().all(|b| *b == 0) => {
+            None if store.is_folder() && bytes.iter().all(|byte| *byte == 0) => {
                 store.put_over(&object, Bytes::from(content(cluster_id))).await?;
             }
             None => return Err(ClaimError::Unreadable(path)),
         }
         // Sync it, because its writer may have been killed before the sync.
-        return store.settle(&[&object]).await.map_err(|e| ClaimError::Put(path, e));
+        return sync_marker(store, &object).await;
     }
+
     let content = content(cluster_id);
     if has_rows {
         return Err(ClaimError::Missing { path, content });
     }
-    let Err(e) = store.put(&object, vec![Bytes::from(content)]).await else { return Ok(()) };
+    let Err(put_error) = store.put(&object, vec![Bytes::from(content)]).await else { return Ok(()) };
+
     // Another table of this cluster was quicker, or the put's outcome is unknown: read the marker to find out.
     match store.get(&object, BYTES_MAX).await? {
-        Some(found) if read(&found).as_deref() == Some(cluster_id) => {
-            store.settle(&[&object]).await.map_err(|e| ClaimError::Put(path, e))
+        Some(bytes) if parse_cluster_id(&bytes).as_deref() == Some(cluster_id) => {
+            sync_marker(store, &object).await
         }
-        _ => Err(ClaimError::Put(path, e)),
+        _ => Err(ClaimError::Put(path, put_error)),
     }
 }
 
@@ -121,10 +128,10 @@ mod tests {
         for _ in 0..20 {
             let dir = tempfile::tempdir().unwrap();
             let store = Arc::new(Store::open(dir.path()).unwrap());
-            let one = |store: Arc<Store>| async move { claim(&store, "ns", "c1", false).await };
-            let all: Vec<_> = (0..8).map(|_| tokio::spawn(one(store.clone()))).collect();
-            for t in all {
-                t.await.unwrap().unwrap();
+            let claim_once = |store: Arc<Store>| async move { claim(&store, "ns", "c1", false).await };
+            let all: Vec<_> = (0..8).map(|_| tokio::spawn(claim_once(store.clone()))).collect();
+            for task in all {
+                task.await.unwrap().unwrap();
             }
         }
     }
@@ -153,11 +160,13 @@ mod tests {
         claim(&store, "ns", "c1", false).await.unwrap();
         claim(&store, "ns", "c1", true).await.unwrap();
         assert!(text.contains(&std::fs::read_to_string(&file).unwrap()), "the way out is what is written");
+
         claim(&store, "other", "c2", false).await.unwrap();
         for has_rows in [false, true] {
             let foreign = claim(&store, "ns", "c2", has_rows).await.unwrap_err();
             assert!(matches!(&foreign, ClaimError::Foreign { theirs, .. } if theirs == "c1"), "{foreign}");
         }
+
         for other in ["x", "{}", "{\"cluster.id\": 1}"] {
             std::fs::write(&file, other).unwrap();
             assert!(

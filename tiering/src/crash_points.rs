@@ -49,30 +49,31 @@ pub const STEPS: [&str; 17] = [
 /// The environment variable with the order: `step` or `step:n`.
 pub const ORDER: &str = "LIPNO_CRASH_AT";
 
-struct Order {
+struct CrashOrder {
     step: &'static str,
-    left: AtomicU32,
+    /// The process dies when it has reached the step this many more times.
+    visits_left: AtomicU32,
 }
 
-static ORDERED: OnceLock<Order> = OnceLock::new();
+static CRASH_ORDER: OnceLock<CrashOrder> = OnceLock::new();
 
 /// Sets the crash order. Call it at most once, before anything starts.
 pub fn crash_at(order: &str) -> Result<(), String> {
-    let (step, n) = order.split_once(':').unwrap_or((order, "1"));
-    let step = STEPS.iter().find(|s| **s == step);
-    match (step, n.parse::<u32>()) {
-        (Some(step), Ok(n @ 1..)) => {
-            let order = Order { step, left: AtomicU32::new(n) };
-            ORDERED.set(order).map_err(|_| format!("{ORDER} is given twice"))
-        }
-        _ => Err(format!("{ORDER}={order}: it must be one of {} with :n, a number from 1", STEPS.join(", "))),
-    }
+    let invalid =
+        || format!("{ORDER}={order}: it must be one of {} with :n, a number from 1", STEPS.join(", "));
+
+    let (step_name, visits) = order.split_once(':').unwrap_or((order, "1"));
+    let step = STEPS.into_iter().find(|step| *step == step_name).ok_or_else(invalid)?;
+    let Ok(visits @ 1..) = visits.parse::<u32>() else { return Err(invalid()) };
+
+    let order = CrashOrder { step, visits_left: AtomicU32::new(visits) };
+    CRASH_ORDER.set(order).map_err(|_| format!("{ORDER} is given twice"))
 }
 
 /// Says that a step is reached. Returns unless this is where the process was ordered to die.
 pub fn reached(step: &'static str) {
-    let Some(order) = ORDERED.get() else { return };
-    if order.step == step && order.left.fetch_sub(1, Relaxed) == 1 {
+    let Some(order) = CRASH_ORDER.get() else { return };
+    if order.step == step && order.visits_left.fetch_sub(1, Relaxed) == 1 {
         // SIGKILL, so that nothing is flushed.
         if kill_process(getpid(), Signal::KILL).is_err() {
             std::process::abort();

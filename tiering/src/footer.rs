@@ -7,7 +7,9 @@
 //! Written by the conversion, kept by merges, read by `verify` and by the code that adds columns to a file.
 
 use crate::LakeError;
-use crate::columns::{Column, Columns, CsvFormat, Decoder, Format, Framing, HeaderError, ValueFormat};
+use crate::columns::{
+    Column, Columns, CsvFormat, Decoder, FIRST_ID, Format, Framing, HeaderError, ValueFormat,
+};
 use crate::iceberg::manifest::DataFile;
 use crate::store::Store;
 use object_store::ObjectStoreExt;
@@ -19,9 +21,9 @@ use std::collections::BTreeSet;
 
 /// Footer key: the version of the rules by which values go into columns. A file without it follows format version 1.
 const RULES: &str = "lipno.value.rules";
-const TODAY: &str = "4";
-const INEXACT: &str = "3";
-/// In a file of earlier rules: comma-separated ids of the columns that were added by today's.
+const CURRENT_RULES: &str = "4";
+const INEXACT_RULES: &str = "3";
+/// In a file of earlier rules: comma-separated ids of the columns that were added by the current rules.
 const LATER: &str = "lipno.columns.later";
 /// Comma-separated ids of the columns that were filled by the rules before version 3.
 const EARLIER: &str = "lipno.columns.earlier";
@@ -37,41 +39,100 @@ const ASKED: &str = "lipno.columns.asked";
 const DERIVED: &str = "lipno.columns.derived";
 /// A `Framing` as JSON.
 const SCHEMAS: &str = "lipno.schemas";
+
+/// So much of a file's end is read in the hope that it has the whole footer.
 const FOOTER_BYTES_USUAL: u64 = 64 << 10;
 const FOOTER_BYTES_MAX: usize = 64 << 20;
 
 /// How a file's rows were made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Provenance {
-    /// `None`: the values were not decoded.
+    /// The format in which the values were decoded; `None` if they were not.
     pub format: Option<ValueFormat>,
+    /// The schemas by which the records were decoded.
     pub framing: Framing,
+    /// Columns that cast values to a type which the user named.
     asked: BTreeSet<i32>,
     /// Columns computed from other columns because the file has no raw values. Their text may be formatted differently.
     pub derived: BTreeSet<i32>,
-    /// By the rules of format version 1.
+    /// The file follows the rules of format version 1.
+    // RENAME: has_v1_rules
     pub is_old: bool,
     /// Columns filled by the rules before version 3: a time with escapes is not a time, any number in a string counts from 1970,
     /// and a double takes only 64-bit integers that it holds exactly.
     pub earlier: BTreeSet<i32>,
-    /// By the rules before version 4, apart from the columns in `later`: values may be null or rounded without a reason.
+    /// The file follows the rules before version 4: values may be null or rounded without a reason.
     pub is_inexact: bool,
+    /// Columns that were added to an inexact file by the current rules, and so are exact.
     later: BTreeSet<i32>,
 }
 
 /// The file's typed columns for which the rules before version 3 differ. Only these are marked, so that other files still merge
 /// with new ones.
-fn ruled(file: &ParquetMetaData, asked: &BTreeSet<i32>) -> BTreeSet<i32> {
-    let is_time = |t| matches!(t, ConvertedType::DATE | ConvertedType::TIMESTAMP_MICROS);
-    let fields = file.file_metadata().schema_descr().root_schema().get_fields();
-    let typed = fields.iter().map(|f| f.get_basic_info()).filter(|f| f.has_id() && f.id() >= 100);
-    typed.filter(|f| asked.contains(&f.id()) || is_time(f.converted_type())).map(|f| f.id()).collect()
+fn columns_with_changed_rules(file: &ParquetMetaData, asked: &BTreeSet<i32>) -> BTreeSet<i32> {
+    let mut ids = BTreeSet::new();
+    for field in file.file_metadata().schema_descr().root_schema().get_fields() {
+        let field = field.get_basic_info();
+        let is_typed = field.has_id() && field.id() >= FIRST_ID;
+        let is_time = matches!(field.converted_type(), ConvertedType::DATE | ConvertedType::TIMESTAMP_MICROS);
+        if is_typed && (is_time || asked.contains(&field.id())) {
+            ids.insert(field.id());
+        }
+    }
+    ids
+}
+
+fn footer_value<'a>(file: &'a ParquetMetaData, key: &str) -> Option<&'a str> {
+    let pairs = file.file_metadata().key_value_metadata()?;
+    pairs.iter().find(|pair| pair.key == key)?.value.as_deref()
+}
+
+/// The comma-separated column ids under a footer key; none if the key is missing.
+fn footer_ids(file: &ParquetMetaData, key: &str) -> BTreeSet<i32> {
+    let list = footer_value(file, key).unwrap_or_default();
+    list.split(',').filter_map(|id| id.parse().ok()).collect()
+}
+
+/// The format that a footer names. An unknown one, and CSV without a header, count as JSON.
+fn footer_format(file: &ParquetMetaData) -> Option<ValueFormat> {
+    Some(match footer_value(file, FORMAT)? {
+        "csv" => footer_csv_format(file).map_or(ValueFormat::Json, ValueFormat::Csv),
+        "registry" => ValueFormat::Registry,
+        "connect" => ValueFormat::Connect,
+        "bytes" => ValueFormat::Bytes,
+        _ => ValueFormat::Json,
+    })
+}
+
+fn footer_csv_format(file: &ParquetMetaData) -> Option<CsvFormat> {
+    let first_char = |key| footer_value(file, key)?.chars().next();
+    // Format version 1, whose footers name no rules, defaults to a comma.
+    let default_delimiter = footer_value(file, RULES).is_none().then_some(',');
+
+    Some(CsvFormat {
+        header: footer_value(file, CSV_HEADER)?.to_string(),
+        delimiter: first_char(CSV_DELIMITER).or(default_delimiter),
+        decimal: first_char(CSV_DECIMAL),
+        quote: footer_value(file, CSV_QUOTE).unwrap_or_default().to_string(),
+        null: footer_value(file, CSV_NULL).unwrap_or_default().to_string(),
+    })
+}
+
+fn format_name(format: &ValueFormat) -> &'static str {
+    match format {
+        ValueFormat::Auto | ValueFormat::Json => "json",
+        ValueFormat::Registry => "registry",
+        ValueFormat::Connect => "connect",
+        ValueFormat::Bytes => "bytes",
+        ValueFormat::Csv(_) => "csv",
+    }
 }
 
 impl Provenance {
     /// Describes rows that are decoded in this format into these columns.
+    // RENAME: for_format
     pub fn by(format: &Format, columns: &Columns) -> Provenance {
-        let asked = columns.list().iter().filter(|c| c.is_asked).map(|c| c.id).collect();
+        let asked = columns.list().iter().filter(|column| column.is_asked).map(|column| column.id).collect();
         Provenance {
             format: Some(format.value.clone()),
             framing: Framing::default(),
@@ -84,47 +145,31 @@ impl Provenance {
         }
     }
 
-    /// What a footer says.
+    /// Reads from a file's footer how its rows were made.
+    // RENAME: from_footer
     pub fn of(file: &ParquetMetaData) -> Provenance {
-        let pairs = file.file_metadata().key_value_metadata();
-        let pair = |key: &str| pairs?.iter().find(|p| p.key == key)?.value.clone();
-        let one = |key: &str| pair(key).and_then(|v| v.chars().next());
-        let is_old = pair(RULES).is_none();
-        let format = match (pair(FORMAT).as_deref(), pair(CSV_HEADER)) {
-            (None, _) => None,
-            (Some("csv"), Some(header)) => {
-                // Format version 1 defaults to a comma.
-                let delimiter = one(CSV_DELIMITER).or(is_old.then_some(','));
-                let [quote, null] = [CSV_QUOTE, CSV_NULL].map(|key| pair(key).unwrap_or_default());
-                Some(ValueFormat::Csv(CsvFormat {
-                    header,
-                    delimiter,
-                    decimal: one(CSV_DECIMAL),
-                    quote,
-                    null,
-                }))
-            }
-            (Some("registry"), _) => Some(ValueFormat::Registry),
-            (Some("connect"), _) => Some(ValueFormat::Connect),
-            (Some("bytes"), _) => Some(ValueFormat::Bytes),
-            (Some(_), _) => Some(ValueFormat::Json),
-        };
-        let ids = |key| pair(key).unwrap_or_default().split(',').filter_map(|id| id.parse().ok()).collect();
-        let asked: BTreeSet<i32> = ids(ASKED);
-        let is_inexact = pair(RULES).as_deref() != Some(TODAY);
-        let is_said = pair(EARLIER).is_some() || !is_inexact || pair(RULES).as_deref() == Some(INEXACT);
-        let earlier = if is_said { ids(EARLIER) } else { ruled(file, &asked) };
+        let rules = footer_value(file, RULES);
+        let asked = footer_ids(file, ASKED);
+
+        // From version 3 on, a missing list is an empty one. In an older file without it, all columns follow the earlier rules.
+        let lists_earlier =
+            matches!(rules, Some(CURRENT_RULES | INEXACT_RULES)) || footer_value(file, EARLIER).is_some();
+        let earlier =
+            if lists_earlier { footer_ids(file, EARLIER) } else { columns_with_changed_rules(file, &asked) };
+
         // Without its schemas no row decodes, which `verify` reports.
-        let framing = pair(SCHEMAS).and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default();
+        let framing =
+            footer_value(file, SCHEMAS).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
+
         Provenance {
-            format,
+            format: footer_format(file),
             framing,
             asked,
-            derived: ids(DERIVED),
-            is_old,
+            derived: footer_ids(file, DERIVED),
+            is_old: rules.is_none(),
             earlier,
-            is_inexact,
-            later: ids(LATER),
+            is_inexact: rules != Some(CURRENT_RULES),
+            later: footer_ids(file, LATER),
         }
     }
 
@@ -138,11 +183,15 @@ impl Provenance {
     pub fn joined(&self, others: Option<&Provenance>) -> Option<Provenance> {
         let others = others.unwrap_or(self);
         let framing = self.framing.joined(&others.framing)?;
-        Some(Provenance { framing: framing.clone(), ..self.clone() })
-            .filter(|all| *all == Provenance { framing, ..others.clone() })
+
+        // The schemas are joined. Everything else must be equal.
+        let ours = Provenance { framing: framing.clone(), ..self.clone() };
+        let theirs = Provenance { framing, ..others.clone() };
+        (ours == theirs).then_some(ours)
     }
 
     /// Whether the values were not decoded, so that `kafka_error` does not say which of them fail to parse.
+    // RENAME: is_undecoded
     pub fn is_unread(&self) -> bool {
         matches!(self.format, None | Some(ValueFormat::Bytes))
     }
@@ -156,104 +205,132 @@ impl Provenance {
             *self =
                 Provenance { format: Some(value), framing, ..Provenance::by(format, &Columns::default()) };
         }
-        for c in columns {
-            // A container keeps its id when it is written again.
-            for (ids, is_in) in
-                [(&mut self.asked, c.is_asked), (&mut self.later, self.is_inexact && !c.is_inexact)]
-            {
-                let _ = if is_in { ids.insert(c.id) } else { ids.remove(&c.id) };
+
+        // A container keeps its id when it is written again, so its id may have to leave a list.
+        for column in columns {
+            if column.is_asked {
+                self.asked.insert(column.id);
+            } else {
+                self.asked.remove(&column.id);
+            }
+
+            if self.is_inexact && !column.is_inexact {
+                self.later.insert(column.id);
+            } else {
+                self.later.remove(&column.id);
             }
         }
     }
 
     /// The footer's key-value pairs.
     pub fn pairs(&self) -> Vec<(&'static str, String)> {
-        let mut out = Vec::new();
-        let Some(format) = &self.format else { return out };
+        let mut pairs = Vec::new();
+        let Some(format) = &self.format else { return pairs };
+
         if !self.is_old {
-            out.push((RULES, if self.is_inexact { INEXACT } else { TODAY }.to_string()));
+            let rules = if self.is_inexact { INEXACT_RULES } else { CURRENT_RULES };
+            pairs.push((RULES, rules.to_string()));
         }
-        match format {
-            ValueFormat::Auto | ValueFormat::Json => out.push((FORMAT, "json".to_string())),
-            ValueFormat::Registry => out.push((FORMAT, "registry".to_string())),
-            ValueFormat::Connect => out.push((FORMAT, "connect".to_string())),
-            ValueFormat::Bytes => out.push((FORMAT, "bytes".to_string())),
-            ValueFormat::Csv(csv) => {
-                out.push((FORMAT, "csv".to_string()));
-                out.push((CSV_HEADER, csv.header.clone()));
-                let delimiter = csv.delimiter.filter(|_| !self.is_old);
-                out.extend(delimiter.map(|d| (CSV_DELIMITER, d.to_string())));
-                out.extend(csv.decimal.map(|d| (CSV_DECIMAL, d.to_string())));
-                let set = [(CSV_QUOTE, &csv.quote), (CSV_NULL, &csv.null)].into_iter();
-                out.extend(set.filter(|(_, text)| !text.is_empty()).map(|(key, text)| (key, text.clone())));
+
+        pairs.push((FORMAT, format_name(format).to_string()));
+        if let ValueFormat::Csv(csv) = format {
+            pairs.extend(self.csv_pairs(csv));
+        }
+        if !self.framing.is_empty()
+            && let Ok(json) = serde_json::to_string(&self.framing)
+        {
+            pairs.push((SCHEMAS, json));
+        }
+
+        let id_lists =
+            [(ASKED, &self.asked), (DERIVED, &self.derived), (EARLIER, &self.earlier), (LATER, &self.later)];
+        for (key, ids) in id_lists {
+            // A footer without `RULES` needs `EARLIER` even if it is empty, because its reader would otherwise derive the list.
+            let is_required = self.is_old && key == EARLIER;
+            if is_required || !ids.is_empty() {
+                let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
+                pairs.push((key, ids.join(",")));
             }
         }
-        out.extend(
-            serde_json::to_string(&self.framing)
-                .ok()
-                .filter(|_| !self.framing.is_empty())
-                .map(|json| (SCHEMAS, json)),
-        );
-        let lists =
-            [(ASKED, &self.asked), (DERIVED, &self.derived), (EARLIER, &self.earlier), (LATER, &self.later)];
-        // A footer without `RULES` needs `EARLIER` even if it is empty, because `of` would otherwise derive the list.
-        for (key, ids) in
-            lists.into_iter().filter(|(key, ids)| !ids.is_empty() || (self.is_old && *key == EARLIER))
+        pairs
+    }
+
+    fn csv_pairs(&self, csv: &CsvFormat) -> Vec<(&'static str, String)> {
+        let mut pairs = vec![(CSV_HEADER, csv.header.clone())];
+        if !self.is_old
+            && let Some(delimiter) = csv.delimiter
         {
-            out.push((key, ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")));
+            pairs.push((CSV_DELIMITER, delimiter.to_string()));
         }
-        out
+        if let Some(decimal) = csv.decimal {
+            pairs.push((CSV_DECIMAL, decimal.to_string()));
+        }
+        if !csv.quote.is_empty() {
+            pairs.push((CSV_QUOTE, csv.quote.clone()));
+        }
+        if !csv.null.is_empty() {
+            pairs.push((CSV_NULL, csv.null.clone()));
+        }
+        pairs
     }
 
     /// The file's columns as they were filled.
     pub fn columns(&self, columns: impl Iterator<Item = Column>) -> Columns {
-        let one = |c: Column| {
-            let is_inexact = self.is_inexact && !self.later.contains(&c.id);
-            Column { is_asked: self.asked.contains(&c.id), is_inexact, is_retired: false, ..c }
+        let as_filled = |column: Column| {
+            let is_inexact = self.is_inexact && !self.later.contains(&column.id);
+            Column { is_asked: self.asked.contains(&column.id), is_inexact, is_retired: false, ..column }
         };
-        Columns::new(columns.map(one).collect())
+        Columns::new(columns.map(as_filled).collect())
     }
 
     /// A decoder that fills these columns as the file did; `None` if its values were never decoded.
     pub fn decoder(&self, columns: &Columns) -> Option<Result<Decoder, HeaderError>> {
-        let rest = columns.rest().is_some();
+        let has_rest_column = columns.rest().is_some();
         let value = self.format.as_ref()?;
         let decoder = match value {
-            ValueFormat::Csv(format) => Decoder::csv(columns, rest, format),
-            _ => Ok(Decoder::json(columns, rest)),
+            ValueFormat::Csv(format) => Decoder::csv(columns, has_rest_column, format),
+            _ => Ok(Decoder::json(columns, has_rest_column)),
         };
-        Some(
-            decoder
-                .map(|d| d.with_earlier(&self.earlier).inexact(self.is_inexact).framed(value, &self.framing)),
-        )
+        Some(decoder.map(|decoder| {
+            decoder.with_earlier(&self.earlier).inexact(self.is_inexact).framed(value, &self.framing)
+        }))
     }
 }
 
 /// The schemas in the footer of a stored file; none if it is missing or damaged. Fails if the store does not answer.
 pub async fn framing_of(store: &Store, file: &DataFile) -> Result<Framing, LakeError> {
+    match read_footer(store, file).await? {
+        Some(footer) => Ok(Provenance::of(&footer).framing),
+        None => Ok(Framing::default()),
+    }
+}
+
+/// Reads the footer of a stored file; `None` if the file is missing or damaged.
+async fn read_footer(store: &Store, file: &DataFile) -> Result<Option<ParquetMetaData>, LakeError> {
     let failed = |e: &dyn std::fmt::Display| LakeError::Retry(format!("reading {}: {e}", file.path));
-    let path = store.path_of(&file.path).and_then(|path| ObjectPath::parse(path).ok());
-    let Some((path, size)) = path.zip(u64::try_from(file.bytes).ok()) else { return Ok(Framing::default()) };
-    let (objects, mut reader) = (store.reader().await.map_err(|e| failed(&e))?, ParquetMetaDataReader::new());
-    let mut needed = FOOTER_BYTES_USUAL;
+    let Some(path) = store.path_of(&file.path) else { return Ok(None) };
+    let Ok(path) = ObjectPath::parse(path) else { return Ok(None) };
+    let Ok(size) = u64::try_from(file.bytes) else { return Ok(None) };
+    let objects = store.reader().await.map_err(|e| failed(&e))?;
+
+    // The first read guesses the footer's size. If that was too little, it has shown how much the second one needs.
+    let mut reader = ParquetMetaDataReader::new();
+    let mut tail_bytes = FOOTER_BYTES_USUAL;
     for _ in 0..2 {
-        let end = match objects.get_range(&path, size.saturating_sub(needed)..size).await {
-            Ok(end) => end,
-            Err(e)
-                if objects.head(&path).await.is_ok_and(|found| found.size != size)
-                    || matches!(e, object_store::Error::NotFound { .. }) =>
-            {
-                break;
+        let tail = match objects.get_range(&path, size.saturating_sub(tail_bytes)..size).await {
+            Ok(tail) => tail,
+            Err(e) => {
+                let has_other_size = objects.head(&path).await.is_ok_and(|object| object.size != size);
+                let is_missing = matches!(e, object_store::Error::NotFound { .. });
+                return if has_other_size || is_missing { Ok(None) } else { Err(failed(&e)) };
             }
-            Err(e) => return Err(failed(&e)),
         };
-        match reader.try_parse_sized(&end, size) {
-            Err(ParquetError::NeedMoreData(bytes)) if bytes <= FOOTER_BYTES_MAX => needed = bytes as u64,
-            parsed => {
-                let footer = parsed.and_then(|()| reader.finish());
-                return Ok(footer.map(|footer| Provenance::of(&footer).framing).unwrap_or_default());
-            }
+
+        match reader.try_parse_sized(&tail, size) {
+            Ok(()) => return Ok(reader.finish().ok()),
+            Err(ParquetError::NeedMoreData(bytes)) if bytes <= FOOTER_BYTES_MAX => tail_bytes = bytes as u64,
+            Err(_) => return Ok(None),
         }
     }
-    Ok(Framing::default())
+    Ok(None)
 }

@@ -31,22 +31,23 @@ pub enum ImportError {
 pub async fn committed_files(
     store: &Store,
     location: &str,
-    offsets: &BTreeMap<i32, i64>,
+    next_offsets: &BTreeMap<i32, i64>,
 ) -> Result<Vec<DataFile>, ImportError> {
-    let mut found = Vec::new();
-    for day in store.list(&layout::data_prefix(location)).await?.folders {
-        for folder in store.list(&day).await?.folders {
-            for path in store.list(&folder).await?.objects {
+    let mut files = Vec::new();
+    for day_folder in store.list(&layout::data_prefix(location)).await?.folders {
+        for partition_folder in store.list(&day_folder).await?.folders {
+            for path in store.list(&partition_folder).await?.objects {
                 let Some(name) = FileName::parse(&path) else { continue };
-                if offsets.get(&name.partition).is_some_and(|next| name.end <= *next) {
-                    found.push(describe(store, path, name).await?);
+                if next_offsets.get(&name.partition).is_some_and(|next| name.end <= *next) {
+                    files.push(describe(store, path, name).await?);
                 }
             }
         }
     }
-    Ok(found)
+    Ok(files)
 }
 
+/// Reads a data file, and describes it for a manifest with the statistics in its footer.
 async fn describe(store: &Store, path: String, name: FileName) -> Result<DataFile, ImportError> {
     let bytes = store.get(&path, FILE_BYTES_MAX).await?;
     let bytes = bytes.ok_or_else(|| ImportError::Gone(path.clone()))?;
@@ -68,9 +69,9 @@ mod tests {
 
     async fn put(store: &Arc<Store>, partition: i32, end: i64) -> String {
         let mut file = FileBuilder::new(TopicId(Uuid([1; 16])), partition, 0, &Columns::default()).unwrap();
-        let mut b = BatchBuilder::new(Codec::None);
-        b.push(NewRecord { value: Some(b"v"), ..NewRecord::default() });
-        let batch = b.finish().unwrap();
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.push(NewRecord { value: Some(b"v"), ..NewRecord::default() });
+        let batch = builder.finish().unwrap();
         file.push(&BatchHeader::read(&batch).unwrap(), &batch, 5_000).unwrap();
         let parts = file.finish(end).unwrap().parts;
         let name = FileName { day: Day(3), partition, base: 0, end, leader_epoch: 0, random: 7 };
@@ -82,12 +83,15 @@ mod tests {
     async fn committed_files_are_found_and_described() {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
-        let (committed, _later, _other) =
-            (put(&store, 0, 10).await, put(&store, 0, 11).await, put(&store, 1, 1).await);
-        let found = committed_files(&store, "ns/t", &[(0, 10)].into()).await.unwrap();
-        assert_eq!(found.len(), 1);
-        let one = &found[0];
-        assert_eq!((one.path.as_str(), one.day, one.rows), (store.uri(&committed).as_str(), 3, 1));
+        let committed = put(&store, 0, 10).await;
+        let _later = put(&store, 0, 11).await;
+        let _other = put(&store, 1, 1).await;
+
+        let files = committed_files(&store, "ns/t", &[(0, 10)].into()).await.unwrap();
+        assert_eq!(files.len(), 1);
+        let file = &files[0];
+        assert_eq!((file.path.as_str(), file.day, file.rows), (store.uri(&committed).as_str(), 3, 1));
+
         let broken =
             "ns/t/data/dt=1970-01-04/kp=00000/00000000000000000002-00000000000000000003-0-00000007.parquet";
         store.put(broken, vec![bytes::Bytes::from_static(b"no footer")]).await.unwrap();

@@ -15,19 +15,24 @@
 use chrono::NaiveDate;
 use std::fmt;
 
-/// Kinds of files below a table's location.
+/// The folder of a table's data files, below its location.
 const DATA: &str = "data";
 const SUFFIX: &str = ".parquet";
+/// Stands for the partition in the path of a file that has rows of several.
 const MANY: &str = "many";
+/// The length of a UUID as text.
+const UUID_LEN: usize = 36;
+const MS_PER_DAY: i64 = 86_400_000;
 
 /// A calendar day in UTC: days since 1970-01-01.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Day(pub i32);
 
 impl Day {
+    /// The day of a time in milliseconds since 1970, clamped to the years 1970 to 9999.
     pub fn of_ms(wall_ms: i64) -> Day {
         let last = i64::from(LAST_DAY);
-        Day(wall_ms.div_euclid(86_400_000).clamp(0, last) as i32)
+        Day(wall_ms.div_euclid(MS_PER_DAY).clamp(0, last) as i32)
     }
 
     fn parse(text: &str) -> Option<Day> {
@@ -50,6 +55,7 @@ pub const SHARED: i32 = -1;
 
 /// What a data file's name says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: OrderedFileName
 pub struct FileName {
     /// Day of the rows' append time.
     pub day: Day,
@@ -64,44 +70,51 @@ pub struct FileName {
 }
 
 impl FileName {
-    /// Path below the table's location.
-    fn below(&self) -> String {
+    /// The file's path below the table's data folder.
+    fn relative_path(&self) -> String {
         let FileName { day, partition, base, end, leader_epoch, random } = self;
         let partition = if self.is_shared() { MANY.to_string() } else { format!("{partition:05}") };
         format!("dt={day}/kp={partition}/{base:020}-{end:020}-{leader_epoch}-{random:08x}{SUFFIX}")
     }
 
-    /// It has rows of several partitions.
+    /// Whether the file has rows of several partitions.
     pub fn is_shared(&self) -> bool {
         self.partition == SHARED
     }
 
     pub fn path(&self, location: &str) -> String {
-        format!("{}/{}", data_prefix(location), self.below())
+        format!("{}/{}", data_prefix(location), self.relative_path())
     }
 
-    /// Reads the last three parts of a path back.
+    /// Parses the last three parts of a path; `None` unless they are exactly as `path` writes them.
     pub fn parse(path: &str) -> Option<FileName> {
         let mut parts = path.rsplitn(4, '/');
-        let (file, kp, dt) = (parts.next()?, parts.next()?, parts.next()?);
+        let file = parts.next()?;
+        let partition_folder = parts.next()?;
+        let day_folder = parts.next()?;
+
         let mut fields = file.strip_suffix(SUFFIX)?.splitn(4, '-');
         let name = FileName {
-            day: Day::parse(dt.strip_prefix("dt=")?)?,
-            partition: match kp.strip_prefix("kp=")? {
+            day: Day::parse(day_folder.strip_prefix("dt=")?)?,
+            partition: match partition_folder.strip_prefix("kp=")? {
                 MANY => SHARED,
-                one => one.parse().ok()?,
+                number => number.parse().ok()?,
             },
             base: fields.next()?.parse().ok()?,
             end: fields.next()?.parse().ok()?,
             leader_epoch: fields.next()?.parse().ok()?,
             random: u32::from_str_radix(fields.next()?, 16).ok()?,
         };
-        (name.below() == format!("{dt}/{kp}/{file}")).then_some(name)
+
+        // Numbers also parse with a sign or with other padding, which no name of ours has.
+        let is_exact = name.relative_path() == format!("{day_folder}/{partition_folder}/{file}");
+        is_exact.then_some(name)
     }
 }
 
 /// What the name of an arranged file says. It has no partition values, because those would need escaping and may be personal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: ArrangedFileName
 pub struct ArrangedName {
     pub day: Day,
     /// The spec by which its lot was arranged, also for a rest file.
@@ -110,37 +123,45 @@ pub struct ArrangedName {
 }
 
 impl ArrangedName {
-    fn below(&self) -> String {
+    fn relative_path(&self) -> String {
         format!("dt={}/by={}/{:016x}{SUFFIX}", self.day, self.spec_id, self.random)
     }
 
     pub fn path(&self, location: &str) -> String {
-        format!("{}/{}", data_prefix(location), self.below())
+        format!("{}/{}", data_prefix(location), self.relative_path())
     }
 
-    /// Reads the last three parts of a path back.
+    /// Parses the last three parts of a path; `None` unless they are exactly as `path` writes them.
     pub fn parse(path: &str) -> Option<ArrangedName> {
         let mut parts = path.rsplitn(4, '/');
-        let (file, by, dt) = (parts.next()?, parts.next()?, parts.next()?);
+        let file = parts.next()?;
+        let spec_folder = parts.next()?;
+        let day_folder = parts.next()?;
+
         let name = ArrangedName {
-            spec_id: by.strip_prefix("by=")?.parse().ok()?,
-            day: Day::parse(dt.strip_prefix("dt=")?)?,
+            spec_id: spec_folder.strip_prefix("by=")?.parse().ok()?,
+            day: Day::parse(day_folder.strip_prefix("dt=")?)?,
             random: u64::from_str_radix(file.strip_suffix(SUFFIX)?, 16).ok()?,
         };
-        path.ends_with(&name.below()).then_some(name)
+        path.ends_with(&name.relative_path()).then_some(name)
     }
 }
 
 /// The location of the table whose ordered or arranged file has this path.
 pub fn location_of(path: &str) -> &str {
+    // Four parts follow the location: `data`, the day, the partition or spec, and the file.
     path.rsplitn(5, '/').nth(4).unwrap_or_default()
 }
 
 /// The path of a file that replaces the ordered or arranged one at `path` with the same rows.
 pub fn successor(path: &str, random: u64) -> Option<String> {
-    let ordered =
-        FileName::parse(path).map(|name| FileName { random: random as u32, ..name }.path(location_of(path)));
-    ordered.or_else(|| Some(ArrangedName { random, ..ArrangedName::parse(path)? }.path(location_of(path))))
+    let location = location_of(path);
+    if let Some(ordered) = FileName::parse(path) {
+        return Some(FileName { random: random as u32, ..ordered }.path(location));
+    }
+
+    let arranged = ArrangedName::parse(path)?;
+    Some(ArrangedName { random, ..arranged }.path(location))
 }
 
 /// Folder of a table's data files.
@@ -162,13 +183,14 @@ pub fn metadata_file(location: &str, version: u64, uuid: &str) -> String {
 pub fn parse_metadata_file(path: &str) -> Option<u64> {
     let (_, name) = path.rsplit_once("/metadata/")?;
     let (version, uuid) = name.strip_suffix(".metadata.json")?.split_once('-')?;
-    let is_ours = version.len() >= 5 && version.bytes().all(|b| b.is_ascii_digit()) && is_uuid(uuid);
-    is_ours.then(|| version.parse().ok()).flatten()
+    let is_ours = version.len() >= 5 && version.bytes().all(|byte| byte.is_ascii_digit()) && is_uuid(uuid);
+    if is_ours { version.parse().ok() } else { None }
 }
 
 /// Whether one commit has written this metadata file and this manifest list: their names end with the same UUID.
 pub fn is_same_commit(metadata_file: &str, manifest_list: &str) -> bool {
-    let uuid = manifest_list.strip_suffix(".avro").and_then(|name| name.get(name.len().checked_sub(36)?..));
+    let Some(stem) = manifest_list.strip_suffix(".avro") else { return false };
+    let uuid = stem.len().checked_sub(UUID_LEN).and_then(|start| stem.get(start..));
     uuid.is_some_and(|uuid| metadata_file.ends_with(&format!("{uuid}.metadata.json")))
 }
 
@@ -184,24 +206,29 @@ pub fn restore_note(location: &str) -> String {
 
 /// True for manifests and manifest lists of ours.
 pub fn is_manifest(path: &str) -> bool {
-    let Some(name) = path.rsplit_once("/metadata/").and_then(|(_, name)| name.strip_suffix(".avro")) else {
-        return false;
-    };
-    if let Some((snapshot, uuid)) = name.strip_prefix("snap-").and_then(|n| n.split_once('-')) {
-        return snapshot.parse::<i64>().is_ok() && is_uuid(uuid);
+    let Some((_, name)) = path.rsplit_once("/metadata/") else { return false };
+    let Some(stem) = name.strip_suffix(".avro") else { return false };
+
+    // A manifest list is `snap-<snapshot id>-<uuid>`.
+    if let Some((snapshot_id, uuid)) = stem.strip_prefix("snap-").and_then(|rest| rest.split_once('-')) {
+        return snapshot_id.parse::<i64>().is_ok() && is_uuid(uuid);
     }
-    let name = name.strip_suffix(FULL).unwrap_or(name);
-    name.rsplit_once("-m").is_some_and(|(uuid, n)| is_uuid(uuid) && n.parse::<u32>().is_ok())
+
+    // A manifest is `<uuid>-m<number>`, and may be marked as full.
+    let stem = stem.strip_suffix(FULL).unwrap_or(stem);
+    stem.rsplit_once("-m").is_some_and(|(uuid, number)| is_uuid(uuid) && number.parse::<u32>().is_ok())
 }
 
 fn is_uuid(text: &str) -> bool {
-    text.len() == 36 && text.bytes().all(|b| b == b'-' || b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
+    text.len() == UUID_LEN && text.bytes().all(|byte| matches!(byte, b'-' | b'0'..=b'9' | b'a'..=b'f'))
 }
 
 /// The copy of a metadata file for readers without a catalog. `version_hint` names the newest copy.
 pub fn metadata_copy(location: &str, version: u64) -> String {
     format!("{}/v{version}.metadata.json", metadata_prefix(location))
 }
+
+/// The file that tells readers without a catalog the version of the newest `metadata_copy`.
 pub fn version_hint(location: &str) -> String {
     format!("{}/version-hint.text", metadata_prefix(location))
 }
@@ -246,7 +273,7 @@ pub fn live_object(location: &str, uuid: &str, suffix: &str) -> String {
 
 /// True for what `live_object` named.
 pub fn is_live_object(path: &str) -> bool {
-    path.rsplit_once("/live/").and_then(|(_, name)| name.get(..36)).is_some_and(is_uuid)
+    path.rsplit_once("/live/").and_then(|(_, name)| name.get(..UUID_LEN)).is_some_and(is_uuid)
 }
 
 /// The folder of a namespace's saves. It is outside the namespace, where no engine reads.
@@ -271,11 +298,11 @@ pub fn lost_and_found(path: &str) -> String {
 }
 
 /// Characters of a table's name that go into its folder name. File systems allow 255, and a suffix may follow.
-const PLACE_MAX: usize = 200;
+const FOLDER_NAME_MAX: usize = 200;
 
 /// Where a table lives, below the lake's root.
 pub fn location(namespace: &str, table: &str) -> String {
-    format!("{namespace}/{}", table.get(..PLACE_MAX).unwrap_or(table))
+    format!("{namespace}/{}", table.get(..FOLDER_NAME_MAX).unwrap_or(table))
 }
 
 /// The namespace in which a location is.
@@ -284,37 +311,42 @@ pub fn namespace(location: &str) -> &str {
 }
 
 /// A location that is unique to this topic id, for when the usual one is occupied.
-pub fn location_apart(location: &str, topic: &str) -> String {
-    let short: String = topic.chars().filter(char::is_ascii_hexdigit).take(8).collect();
-    format!("{location}__{short}")
+pub fn location_apart(location: &str, topic_id: &str) -> String {
+    format!("{location}__{}", short_id(topic_id))
+}
+
+/// The first eight hex digits of a topic id.
+fn short_id(topic_id: &str) -> String {
+    topic_id.chars().filter(char::is_ascii_hexdigit).take(8).collect()
 }
 
 /// The location of a table's dead letters: beside the table, because everything below it belongs to the table. Part of the topic
 /// id makes it unique.
-pub fn dead_letters(location: &str, topic: &str) -> String {
-    let short: String = topic.chars().filter(char::is_ascii_hexdigit).take(8).collect();
-    format!("{location}__dlq_{short}")
+pub fn dead_letters(location: &str, topic_id: &str) -> String {
+    format!("{location}__dlq_{}", short_id(topic_id))
 }
 
-/// The same for the ordered copies of its arranged rows.
-pub fn log_table(location: &str, topic: &str) -> String {
-    location_apart(&format!("{location}__log"), topic)
+/// The location of the ordered copies of a table's arranged rows, beside the table at `location`.
+pub fn log_table(location: &str, topic_id: &str) -> String {
+    location_apart(&format!("{location}__log"), topic_id)
 }
 
-/// The same for its state table.
-pub fn latest(location: &str, topic: &str) -> String {
-    location_apart(&format!("{location}__latest"), topic)
+/// The location of a topic's state table, beside the table at `location`.
+// RENAME: state_table
+pub fn latest(location: &str, topic_id: &str) -> String {
+    location_apart(&format!("{location}__latest"), topic_id)
 }
 
-/// The name of a state table's data file, in its folder for these.
+/// The name of a state table's data file, directly in that table's data folder.
 pub fn latest_name(uuid: &str, number: usize) -> String {
     format!("{uuid}-{number}{SUFFIX}")
 }
 
 /// True for the path of what `latest_name` named.
 pub fn is_latest_file(path: &str) -> bool {
-    let name = path.rsplit_once("/data/").and_then(|(_, name)| name.strip_suffix(SUFFIX)?.rsplit_once('-'));
-    name.is_some_and(|(uuid, number)| is_uuid(uuid) && number.parse::<u32>().is_ok())
+    let Some((_, name)) = path.rsplit_once("/data/") else { return false };
+    let Some(stem) = name.strip_suffix(SUFFIX) else { return false };
+    stem.rsplit_once('-').is_some_and(|(uuid, number)| is_uuid(uuid) && number.parse::<u32>().is_ok())
 }
 
 /// A topic's table name: lower case, `_` for every other character. Never empty, never a path.
@@ -323,8 +355,10 @@ pub fn table_name(topic: &str) -> String {
 }
 
 /// True for names that every engine takes: `[a-z0-9_]+`.
+// RENAME: is_plain_name
 pub fn is_plain(name: &str) -> bool {
-    !name.is_empty() && name.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'_')
+    !name.is_empty()
+        && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
 }
 
 #[cfg(test)]
@@ -353,7 +387,7 @@ mod tests {
 
     #[test]
     fn names_are_as_documented() {
-        let n = FileName {
+        let name = FileName {
             day: Day::of_ms(1_773_014_400_000),
             partition: 3,
             base: 17,
@@ -363,8 +397,8 @@ mod tests {
         };
         let path = "lipno/flights/data/dt=2026-03-09/kp=00003/\
                     00000000000000000017-00000000000000004711-2-0000beef.parquet";
-        assert_eq!(n.path("lipno/flights"), path);
-        assert_eq!(FileName::parse(path), Some(n));
+        assert_eq!(name.path("lipno/flights"), path);
+        assert_eq!(FileName::parse(path), Some(name));
         for other in [
             "lipno/flights/data/dt=2026-03-09/kp=3/00000000000000000017-00000000000000004711-2-0000beef.parquet",
             "lipno/flights/data/dt=2026-03-09/kp=00003/17-4711-2-0000beef.parquet",
@@ -419,8 +453,8 @@ mod tests {
             leader_epoch in 0i32.., random: u32,
         ) {
             let end = base.saturating_add(len);
-            let n = FileName { day: Day(day), partition, base, end, leader_epoch, random };
-            prop_assert_eq!(FileName::parse(&n.path("ns/t")), Some(n));
+            let name = FileName { day: Day(day), partition, base, end, leader_epoch, random };
+            prop_assert_eq!(FileName::parse(&name.path("ns/t")), Some(name));
         }
     }
 }

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 /// The size limit for any object of a table's metadata. A metadata file is normally below 1 MiB.
 pub const METADATA_BYTES_MAX: u64 = 64 << 20;
 
+/// Reads a metadata file, manifest list or manifest that must exist.
 pub async fn fetch(store: &Store, uri: &str) -> Result<bytes::Bytes, LakeError> {
     let path = store
         .path_of(uri)
@@ -27,104 +28,133 @@ pub async fn fetch(store: &Store, uri: &str) -> Result<bytes::Bytes, LakeError> 
     found.ok_or_else(|| Damaged(format!("{uri} is missing")))
 }
 
-pub async fn manifests(store: &Store, s: &Snapshot) -> Result<Vec<ManifestFile>, LakeError> {
-    let bytes = fetch(store, &s.manifest_list).await?;
-    manifest::read_list(&bytes).map_err(|e| Damaged(format!("{}: {e}", s.manifest_list)))
+/// Reads a snapshot's manifest list.
+pub async fn manifests(store: &Store, snapshot: &Snapshot) -> Result<Vec<ManifestFile>, LakeError> {
+    let bytes = fetch(store, &snapshot.manifest_list).await?;
+    manifest::read_list(&bytes).map_err(|e| Damaged(format!("{}: {e}", snapshot.manifest_list)))
 }
 
 /// Manifests that are read at once.
-const AT_ONCE: usize = 8;
+const CONCURRENT_READS: usize = 8;
 
 /// The entries of manifests, by their URIs.
 pub async fn entries(store: &Store, uris: Vec<String>) -> Result<BTreeMap<String, Vec<Entry>>, LakeError> {
-    let one = async |uri: String| -> Result<(String, Vec<Entry>), LakeError> {
+    let read_manifest = async |uri: String| -> Result<(String, Vec<Entry>), LakeError> {
         let bytes = fetch(store, &uri).await?;
         let entries = manifest::read(&bytes).map_err(|e| Damaged(format!("{uri}: {e}")))?;
         Ok((uri, entries))
     };
-    stream::iter(uris).map(one).buffered(AT_ONCE).try_collect().await
+    stream::iter(uris).map(read_manifest).buffered(CONCURRENT_READS).try_collect().await
 }
 
 /// The data files of a snapshot.
-pub async fn live_files(store: &Store, s: &Snapshot) -> Result<Vec<DataFile>, LakeError> {
-    let all: Vec<String> = manifests(store, s).await?.into_iter().map(|m| m.path).collect();
-    let mut found = entries(store, all.clone()).await?;
-    // In the order of the list.
-    let all = all.iter().filter_map(|uri| found.remove(uri)).flatten();
-    Ok(all.filter(|e| e.status != Status::Deleted).map(|e| e.file).collect())
+pub async fn live_files(store: &Store, snapshot: &Snapshot) -> Result<Vec<DataFile>, LakeError> {
+    let uris: Vec<String> =
+        manifests(store, snapshot).await?.into_iter().map(|manifest| manifest.path).collect();
+    let mut entries_by_uri = entries(store, uris.clone()).await?;
+
+    let in_list_order = uris.iter().filter_map(|uri| entries_by_uri.remove(uri)).flatten();
+    Ok(in_list_order.filter(|entry| entry.status != Status::Deleted).map(|entry| entry.file).collect())
 }
 
 /// The offset properties in a snapshot's manifest list or summary, as text by key.
-pub async fn offsets(store: &Store, s: &Snapshot) -> Result<BTreeMap<String, String>, LakeError> {
-    let list = fetch(store, &s.manifest_list).await?;
-    offsets_of(&list, s).map_err(|e| Damaged(format!("{}: {e}", s.manifest_list)))
+pub async fn offsets(store: &Store, snapshot: &Snapshot) -> Result<BTreeMap<String, String>, LakeError> {
+    let list = fetch(store, &snapshot.manifest_list).await?;
+    offsets_of(&list, snapshot).map_err(|e| Damaged(format!("{}: {e}", snapshot.manifest_list)))
 }
 
-/// The rows that a snapshot added, in the files that hold them now. `None` if some are no longer in a file of their own, or if
-/// such a file lacks a column that the snapshot shows.
-async fn last_as_it_is(
+/// A data file's name without its random part, which changes when the file gets more columns.
+fn stable_name(store: &Store, file: &DataFile) -> String {
+    match store.path_of(&file.path).and_then(|path| FileName::parse(&path)) {
+        Some(name) => FileName { random: 0, ..name }.path(""),
+        None => file.path.clone(),
+    }
+}
+
+fn has_all_columns_of(file: &DataFile, original: &DataFile) -> bool {
+    original.value_counts.keys().all(|id| file.value_counts.contains_key(id))
+}
+
+fn snapshot_by_id(table: &TableMetadata, id: i64) -> Option<&Snapshot> {
+    table.snapshots.iter().find(|snapshot| snapshot.snapshot_id == id)
+}
+
+/// The offset properties at which a snapshot's rows begin; `None` if the table no longer has its parent.
+async fn offsets_before(
     store: &Store,
     table: &TableMetadata,
-    s: &Snapshot,
-    files: &[DataFile],
-) -> Result<Option<Last>, LakeError> {
-    // Ignore the random part of a name, because it changes when a file gets more columns.
-    let name = |f: &DataFile| {
-        let parsed = store.path_of(&f.path).and_then(|path| FileName::parse(&path));
-        parsed.map_or_else(|| f.path.clone(), |n| FileName { random: 0, ..n }.path(""))
+    snapshot: &Snapshot,
+) -> Result<Option<BTreeMap<String, String>>, LakeError> {
+    let Some(parent_id) = snapshot.parent_snapshot_id else {
+        return Ok(Some([(OFFSETS.to_string(), String::new())].into()));
     };
-    let today: BTreeMap<String, &DataFile> = files.iter().map(|f| (name(f), f)).collect();
+    let Some(parent) = snapshot_by_id(table, parent_id) else { return Ok(None) };
+    Ok(Some(offsets(store, parent).await?))
+}
+
+/// Finds those of `files_at_cut` that hold the rows which `snapshot` added. `None` if some rows are no longer in a file of their
+/// own, or if such a file lacks a column that the snapshot shows.
+async fn locate_added_rows(
+    store: &Store,
+    table: &TableMetadata,
+    snapshot: &Snapshot,
+    files_at_cut: &[DataFile],
+) -> Result<Option<Last>, LakeError> {
+    let files_by_name: BTreeMap<String, &DataFile> =
+        files_at_cut.iter().map(|file| (stable_name(store, file), file)).collect();
     // Shared files of the same millisecond differ only in the random part, so they cannot be told apart.
-    if today.len() < files.len() {
+    if files_by_name.len() < files_at_cut.len() {
         return Ok(None);
     }
-    let list = manifests(store, s).await?;
-    let own = list.iter().filter(|m| m.added_snapshot_id == s.snapshot_id).map(|m| m.path.clone());
-    let mut own = entries(store, own.collect()).await?;
-    let (mut now, mut others) = (Vec::new(), Vec::new());
-    for m in list {
-        let entries = own.remove(&m.path).unwrap_or_default();
-        if !entries.iter().any(|e| e.status == Status::Added) {
-            others.push(m);
+
+    let list = manifests(store, snapshot).await?;
+    let own_manifests = list.iter().filter(|manifest| manifest.added_snapshot_id == snapshot.snapshot_id);
+    let own_uris = own_manifests.map(|manifest| manifest.path.clone()).collect();
+    let mut own_entries = entries(store, own_uris).await?;
+
+    let mut successors = Vec::new();
+    let mut other_manifests = Vec::new();
+    for manifest in list {
+        let entries = own_entries.remove(&manifest.path).unwrap_or_default();
+        if !entries.iter().any(|entry| entry.status == Status::Added) {
+            other_manifests.push(manifest);
             continue;
         }
-        for e in entries {
-            let has_all =
-                |f: &&&DataFile| e.file.value_counts.keys().all(|id| f.value_counts.contains_key(id));
-            let Some(f) = today.get(&name(&e.file)).filter(has_all) else { return Ok(None) };
-            now.push((**f).clone());
+
+        for entry in entries {
+            match files_by_name.get(&stable_name(store, &entry.file)) {
+                Some(&file) if has_all_columns_of(file, &entry.file) => successors.push(file.clone()),
+                _ => return Ok(None),
+            }
         }
     }
-    let before = match s.parent_snapshot_id {
-        None => [(OFFSETS.to_string(), String::new())].into(),
-        Some(id) => match table.snapshots.iter().find(|b| b.snapshot_id == id) {
-            Some(before) => offsets(store, before).await?,
-            // Without the parent it is unknown where the snapshot's rows begin, so the root covers them too.
-            None => return Ok(None),
-        },
+
+    // Without the parent it is unknown where the snapshot's rows begin, so the root covers them too.
+    let Some(before) = offsets_before(store, table, snapshot).await? else { return Ok(None) };
+    let offsets = offsets(store, snapshot).await?;
+    if successors.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(Last { files: successors, others: other_manifests, offsets, before }))
+}
+
+/// Reads the files and offsets that the table had in the snapshot at which its history is cut.
+async fn state_at_cut(store: &Store, table: &TableMetadata, cut: Cut) -> Result<Then, LakeError> {
+    let snapshot =
+        snapshot_by_id(table, cut.at).ok_or_else(|| Conflict("the table no longer has it".into()))?;
+    let files = live_files(store, snapshot).await?;
+
+    let last = match cut.last.and_then(|id| snapshot_by_id(table, id)) {
+        Some(last_append) => locate_added_rows(store, table, last_append, &files).await?,
+        None => None,
     };
-    let offsets = offsets(store, s).await?;
-    Ok((!now.is_empty()).then_some(Last { files: now, others, offsets, before }))
+    Ok(Then { files, offsets: offsets(store, snapshot).await?, last })
 }
 
 /// Reads what a root snapshot needs to replace the snapshot at which the history is cut.
 pub async fn root(store: &Store, table: &TableMetadata, cut: Cut) -> Root {
-    let read = async || -> Result<Then, LakeError> {
-        let at = table
-            .snapshots
-            .iter()
-            .find(|s| s.snapshot_id == cut.at)
-            .ok_or_else(|| Conflict("the table no longer has it".into()))?;
-        let files = live_files(store, at).await?;
-        let last = table.snapshots.iter().find(|s| Some(s.snapshot_id) == cut.last);
-        let last = match last {
-            Some(s) => last_as_it_is(store, table, s, &files).await?,
-            None => None,
-        };
-        Ok(Then { files, offsets: offsets(store, at).await?, last })
-    };
-    let then = read().await;
-    if let Err(e) = &then {
+    let state = state_at_cut(store, table, cut).await;
+    if let Err(e) = &state {
         // Do not fail the commit over history that may never be read. The history begins later, and the next commit tries again.
         tracing::warn!(
             "lake: {}: snapshot {} cannot be read, so readers of changes cannot begin there: {e}",
@@ -132,5 +162,5 @@ pub async fn root(store: &Store, table: &TableMetadata, cut: Cut) -> Root {
             cut.at
         );
     }
-    Root { cut, then: then.ok() }
+    Root { cut, then: state.ok() }
 }

@@ -21,11 +21,12 @@ const NAMES: &str = "header names are not UTF-8, in hex: ";
 /// The separator between two errors of a row.
 pub const AND: &str = "; ";
 
+/// The error of a row that stands for a whole batch, with the offsets `base` to `last`, which cannot be decoded.
 pub fn of_batch(base: i64, last: i64, why: &str) -> String {
     format!("{BATCH}{base}..{last}{BATCH_END}{why}")
 }
 
-/// For the timestamp `base + delta`, in milliseconds.
+/// The error of a record whose timestamp, `base + delta` in milliseconds, does not fit its column.
 pub fn of_timestamp(base: i64, delta: i64) -> String {
     match base.checked_add(delta) {
         Some(ms) => format!("{TIMESTAMP}{ms}{TIMESTAMP_END}"),
@@ -33,6 +34,7 @@ pub fn of_timestamp(base: i64, delta: i64) -> String {
     }
 }
 
+/// The error of a record with header names that are not UTF-8. It keeps their bytes, in hex.
 pub fn of_header_names(record: &Record<'_>) -> String {
     let mut text = NAMES.to_string();
     for (name, _) in record.raw_headers().flatten() {
@@ -42,6 +44,8 @@ pub fn of_header_names(record: &Record<'_>) -> String {
             text.push(',');
         }
     }
+
+    // Drop the last comma.
     text.pop();
     text
 }
@@ -59,13 +63,18 @@ pub struct RowError<'a> {
     pub reasons: &'a str,
     /// The row stands for a whole batch.
     pub is_batch: bool,
+    /// The record's timestamp, if it does not fit its column.
     pub timestamp_ms: Option<i64>,
+    /// The header names that `kafka_headers` cannot show, in hex and separated by commas.
     names_hex: Option<&'a str>,
 }
 
+/// Whether `error` has the form that `of_batch` writes.
 pub fn is_of_batch(error: &str) -> bool {
-    let offsets = || error.strip_prefix(BATCH)?.split_once(BATCH_END)?.0.split_once("..");
-    offsets().is_some_and(|(base, last)| base.parse::<i64>().is_ok() && last.parse::<i64>().is_ok())
+    let Some(rest) = error.strip_prefix(BATCH) else { return false };
+    let Some((offsets, _why)) = rest.split_once(BATCH_END) else { return false };
+    let Some((base, last)) = offsets.split_once("..") else { return false };
+    base.parse::<i64>().is_ok() && last.parse::<i64>().is_ok()
 }
 
 /// The timestamp that `error` begins with, and the text after it.
@@ -74,6 +83,7 @@ fn split_timestamp(error: &str) -> Option<(i64, &str)> {
     let ms = match number.split_once(" + ") {
         // Clients add these two without a check, too.
         Some((base, delta)) => base.parse::<i64>().ok()?.wrapping_add(delta.parse().ok()?),
+        // A timestamp is out of range only if it overflows as microseconds.
         None => number.parse::<i64>().ok().filter(|ms| ms.checked_mul(1000).is_none())?,
     };
     Some((ms, rest.strip_prefix(AND).unwrap_or(rest)))
@@ -118,7 +128,7 @@ impl<'a> RowError<'a> {
     }
 }
 
-/// The errors of some rows. Both lists are in the order of their rows.
+/// Joins the errors of records with the reasons from decoding. Each list has pairs of a row's index and a text, in row order.
 pub fn join(of_records: Vec<(usize, String)>, mut reasons: Vec<(usize, String)>) -> Vec<(usize, String)> {
     // A reason may begin with the name of a field, which can be any text.
     for (_, reason) in &mut reasons {

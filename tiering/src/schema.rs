@@ -27,7 +27,7 @@ pub const PRODUCER_EPOCH: &str = "kafka_producer_epoch";
 pub const BASE_SEQUENCE: &str = "kafka_base_sequence";
 pub const SCHEMA_ID: &str = "kafka_schema_id";
 pub const ERROR: &str = "kafka_error";
-/// Only in state tables.
+// The next three columns are only in state tables.
 pub const CHANGE_TIME: &str = "kafka_change_time";
 pub const CHANGE_POSITION: &str = "kafka_change_position";
 pub const KEY_TEXT: &str = "kafka_key_text";
@@ -35,58 +35,61 @@ pub const KEY_TEXT: &str = "kafka_key_text";
 /// Arrow's key for a Parquet field id.
 const FIELD_ID: &str = "PARQUET:field_id";
 
-fn field(id: u8, name: &str, data_type: DataType, required: bool) -> Field {
-    Field::new(name, data_type, !required)
-        .with_metadata(HashMap::from([(FIELD_ID.to_string(), id.to_string())]))
+fn optional(id: u8, name: &str, data_type: DataType) -> Field {
+    Field::new(name, data_type, true).with_metadata(HashMap::from([(FIELD_ID.to_string(), id.to_string())]))
 }
 
-/// Microseconds in UTC.
+fn required(id: u8, name: &str, data_type: DataType) -> Field {
+    optional(id, name, data_type).with_nullable(false)
+}
+
+/// The type of the frozen time columns: microseconds in UTC.
 pub fn timestamp() -> DataType {
     DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into()))
 }
 
 /// Key and value of one header.
 pub static HEADER_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
-    Fields::from(vec![field(11, "key", DataType::Utf8, false), field(12, "value", DataType::Binary, false)])
+    Fields::from(vec![optional(11, "key", DataType::Utf8), optional(12, "value", DataType::Binary)])
 });
 
 /// One header in the list.
 pub static HEADER: LazyLock<Arc<Field>> =
-    LazyLock::new(|| Arc::new(field(10, "element", DataType::Struct(HEADER_FIELDS.clone()), false)));
+    LazyLock::new(|| Arc::new(optional(10, "element", DataType::Struct(HEADER_FIELDS.clone()))));
 
-/// All columns, in the order of the file.
+/// The frozen columns of a topic's table, in the order of the file.
 pub static TABLE: LazyLock<Arc<Schema>> = LazyLock::new(|| {
     Arc::new(Schema::new(vec![
-        field(1, PARTITION, DataType::Int32, true),
-        field(2, OFFSET, DataType::Int64, true),
-        field(3, TIMESTAMP, timestamp(), false),
-        field(4, APPEND_TIME, timestamp(), true),
-        field(5, LEADER_EPOCH, DataType::Int32, false),
-        field(6, ATTRIBUTES, DataType::Int32, true),
-        field(13, BATCH_BASE_OFFSET, DataType::Int64, false),
-        field(14, PRODUCER_ID, DataType::Int64, false),
-        field(15, PRODUCER_EPOCH, DataType::Int32, false),
-        field(16, BASE_SEQUENCE, DataType::Int32, false),
-        field(17, SCHEMA_ID, DataType::Utf8, false),
-        field(18, ERROR, DataType::Utf8, false),
-        field(7, KEY, DataType::Binary, false),
-        field(8, VALUE, DataType::Binary, false),
-        field(9, HEADERS, DataType::List(HEADER.clone()), false),
+        required(1, PARTITION, DataType::Int32),
+        required(2, OFFSET, DataType::Int64),
+        optional(3, TIMESTAMP, timestamp()),
+        required(4, APPEND_TIME, timestamp()),
+        optional(5, LEADER_EPOCH, DataType::Int32),
+        required(6, ATTRIBUTES, DataType::Int32),
+        optional(13, BATCH_BASE_OFFSET, DataType::Int64),
+        optional(14, PRODUCER_ID, DataType::Int64),
+        optional(15, PRODUCER_EPOCH, DataType::Int32),
+        optional(16, BASE_SEQUENCE, DataType::Int32),
+        optional(17, SCHEMA_ID, DataType::Utf8),
+        optional(18, ERROR, DataType::Utf8),
+        optional(7, KEY, DataType::Binary),
+        optional(8, VALUE, DataType::Binary),
+        optional(9, HEADERS, DataType::List(HEADER.clone())),
     ]))
 });
 
 /// The frozen columns of a state table.
 pub static LATEST: LazyLock<Fields> = LazyLock::new(|| {
     Fields::from(vec![
-        field(1, PARTITION, DataType::Int32, true),
-        field(2, OFFSET, DataType::Int64, true),
-        field(3, TIMESTAMP, timestamp(), false),
-        field(19, CHANGE_TIME, timestamp(), true),
-        field(20, CHANGE_POSITION, DataType::Int64, false),
-        field(18, ERROR, DataType::Utf8, false),
-        field(21, KEY_TEXT, DataType::Utf8, false),
-        field(7, KEY, DataType::Binary, false),
-        field(8, VALUE, DataType::Binary, false),
+        required(1, PARTITION, DataType::Int32),
+        required(2, OFFSET, DataType::Int64),
+        optional(3, TIMESTAMP, timestamp()),
+        required(19, CHANGE_TIME, timestamp()),
+        optional(20, CHANGE_POSITION, DataType::Int64),
+        optional(18, ERROR, DataType::Utf8),
+        optional(21, KEY_TEXT, DataType::Utf8),
+        optional(7, KEY, DataType::Binary),
+        optional(8, VALUE, DataType::Binary),
     ])
 });
 
@@ -95,16 +98,19 @@ pub fn of_latest(columns: &Columns) -> Fields {
     columns.fields().into_iter().map(Arc::new).chain(LATEST.iter().cloned()).collect()
 }
 
-/// Frozen columns that come after the typed ones.
+/// How many frozen columns come after the typed ones: the key, the value and the headers.
 pub const BLOBS: usize = 3;
 
 /// The columns of a file with these typed columns.
+// RENAME: with_typed_columns
 pub fn with(columns: &Columns) -> Arc<Schema> {
     if columns.is_empty() {
         return TABLE.clone();
     }
+
     let frozen = TABLE.fields();
     let (small, blobs) = frozen.split_at(frozen.len().saturating_sub(BLOBS));
     let typed = columns.fields().into_iter().map(Arc::new);
-    Arc::new(Schema::new(Fields::from_iter(small.iter().cloned().chain(typed).chain(blobs.iter().cloned()))))
+    let fields: Fields = small.iter().cloned().chain(typed).chain(blobs.iter().cloned()).collect();
+    Arc::new(Schema::new(fields))
 }
