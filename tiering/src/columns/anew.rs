@@ -6,14 +6,14 @@
 //!
 //! Called by the rebuild of a table.
 
-use super::decide::{self, Type};
+use super::decide::{self, ColumnType, InferenceOptions};
 use super::decode::json::CsvFormat;
 use super::format::{Format, ValueFormat};
 use super::kind::Kind;
 use super::list::{Column, Columns, EVERY_KEY, NewColumn, Role};
-use super::observed::{Observed, Sort};
-use super::revise::after;
-use super::tree::ROOT;
+use super::notes::AMBIGUOUS;
+use super::observed::{Counts, Observed, Sort};
+use super::revise::heir_of;
 use crate::footer::Provenance;
 use crate::rewrite::compact::BATCH_ROWS;
 use crate::schema;
@@ -24,84 +24,130 @@ use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::errors::ParquetError;
 use std::collections::BTreeSet;
 
+// RENAME: ValuePaths
 pub type Paths = BTreeSet<Vec<String>>;
 
-/// Columns whose type the broker may choose.
-fn free(format: &Format, all: &Columns) -> Vec<Column> {
-    let has_heir = |c: &Column| all.living().any(|h| h.takes_name && h.after == Some(c.id));
-    let is_key = |c: &Column| c.path.last().is_some_and(|k| k != EVERY_KEY);
-    let is_free =
-        |c: &&Column| c.role == Role::Plain && !c.is_asked && !c.is_declared && is_key(c) && !has_heir(c);
-    format
-        .marked(all)
-        .outer()
-        .filter(is_free)
-        .filter(|c| !c.kind.is_container() && !c.keeps_type)
-        .cloned()
-        .collect()
+/// The columns whose type the broker may choose.
+fn retypable_columns(format: &Format, all: &Columns) -> Vec<Column> {
+    let mut retypable = Vec::new();
+    for column in format.marked(all).outer() {
+        let is_inferred = column.role == Role::Plain && !column.is_asked && !column.is_declared;
+        let is_scalar = column.path.last().is_some_and(|key| key != EVERY_KEY) && !column.kind.is_container();
+        if !is_inferred || !is_scalar || column.keeps_type {
+            continue;
+        }
+
+        let has_heir = all.living().any(|heir| heir.takes_name && heir.after == Some(column.id));
+        if !has_heir {
+            retypable.push(column.clone());
+        }
+    }
+    retypable
 }
 
-fn is_unwanted_date(format: &Format, c: &Column) -> bool {
-    !format.dates && matches!(c.kind, Kind::Date | Kind::Timestamptz)
+/// Whether the column holds dates or times although the format infers none.
+fn is_unwanted_date(format: &Format, column: &Column) -> bool {
+    !format.dates && matches!(column.kind, Kind::Date | Kind::Timestamptz)
 }
 
-/// Paths whose columns this data file filled under settings that differ from `format`.
-pub fn outdated(format: &Format, all: &Columns, file: Bytes) -> Result<Paths, ParquetError> {
-    let provenance = Provenance::of(ParquetRecordBatchReaderBuilder::try_new(file)?.metadata());
-    let is_other = match (&provenance.format, &format.value) {
-        (Some(ValueFormat::Csv(then)), ValueFormat::Csv(now)) => {
+/// Whether the topic has changed to CSV, from CSV, or to another CSV format since a file was written.
+fn has_csv_format_changed(file: &Provenance, format: &Format) -> bool {
+    match (&file.format, &format.value) {
+        (Some(ValueFormat::Csv(written)), ValueFormat::Csv(current)) => {
             // Format version 1 did not say whether its delimiter was set.
-            let delimiter = if provenance.is_old { now.delimiter } else { then.delimiter };
-            *now != CsvFormat { delimiter, ..then.clone() }
+            let delimiter = if file.is_old { current.delimiter } else { written.delimiter };
+            *current != CsvFormat { delimiter, ..written.clone() }
         }
         (Some(ValueFormat::Csv(_)), _) | (Some(_), ValueFormat::Csv(_)) => true,
         _ => false,
-    };
-    let then = provenance.columns(free(format, all).into_iter());
-    let is_outdated = |c: &&Column| {
-        is_other || c.is_asked || (c.is_inexact && !format.is_held_back) || is_unwanted_date(format, c)
-    };
-    Ok(then.living().filter(is_outdated).map(|c| c.path.clone()).collect())
+    }
 }
 
-/// The sorts of values that a data file has at these paths.
+/// The paths whose columns this data file filled under settings that differ from `format`.
+// RENAME: outdated_paths
+pub fn outdated(format: &Format, all: &Columns, file: Bytes) -> Result<Paths, ParquetError> {
+    let provenance = Provenance::of(ParquetRecordBatchReaderBuilder::try_new(file)?.metadata());
+    let has_format_changed = has_csv_format_changed(&provenance, format);
+    let as_written = provenance.columns(retypable_columns(format, all).into_iter());
+
+    let mut paths = Paths::new();
+    for column in as_written.living() {
+        let had_older_rules = column.is_inexact && !format.is_held_back;
+        if has_format_changed || column.is_asked || had_older_rules || is_unwanted_date(format, column) {
+            paths.insert(column.path.clone());
+        }
+    }
+    Ok(paths)
+}
+
+/// Counts the sorts of values that a data file's raw values have at these paths.
+// RENAME: count_sorts
 pub fn sorts(format: &Format, paths: &Paths, file: Bytes) -> Result<Observed, ParquetError> {
-    let mut out = Observed::default();
-    let Some(mut decoder) = format.decoder(&Columns::default()) else { return Ok(out) };
+    let mut observed = Observed::default();
+
+    // A decoder counts the values that no column takes, so this one gets no columns.
+    let Some(mut decoder) = format.decoder(&Columns::default()) else { return Ok(observed) };
     for path in paths {
-        path.iter().fold(ROOT, |at, key| decoder.tree.child(at, key));
+        decoder.tree.track_path(path);
     }
     let mut decoder = decoder.closed();
+
     let builder = ParquetRecordBatchReaderBuilder::try_new(file)?;
-    let mask = ProjectionMask::roots(builder.parquet_schema(), [builder.schema().index_of(schema::VALUE)?]);
-    let rows = crate::write::parquet::batch_rows(builder.metadata(), BATCH_ROWS);
-    for batch in builder.with_projection(mask).with_batch_size(rows).build()? {
+    let only_values =
+        ProjectionMask::roots(builder.parquet_schema(), [builder.schema().index_of(schema::VALUE)?]);
+    let batch_rows = crate::write::parquet::batch_rows(builder.metadata(), BATCH_ROWS);
+    for batch in builder.with_projection(only_values).with_batch_size(batch_rows).build()? {
         let batch = batch?;
-        let values = batch.column_by_name(schema::VALUE).and_then(|a| a.as_binary_opt::<i32>());
-        decoder.decode(values.ok_or_else(|| ParquetError::General("it has no values".into()))?, |_| true);
-        out.add(decoder.finish()?.unfit);
+        let values = batch
+            .column_by_name(schema::VALUE)
+            .and_then(|array| array.as_binary_opt::<i32>())
+            .ok_or_else(|| ParquetError::General("it has no values".into()))?;
+        decoder.decode(values, |_| true);
+        observed.add(decoder.finish()?.unfit);
     }
-    out.seen.retain(|s| paths.contains(&s.path));
-    Ok(out)
+
+    observed.seen.retain(|seen| paths.contains(&seen.path));
+    Ok(observed)
 }
 
-/// Replacement columns for those that need another type. `seen` covers all of their values.
-pub fn retyped(format: &Format, all: &Columns, seen: &Observed) -> Vec<NewColumn> {
-    let (mut names, options) = (all.names(None), format.options(all));
-    let one = |c: &Column| {
-        let counts = &seen.seen.iter().find(|s| s.path == c.path)?.counts;
-        let (new, has_text) = decide::first(counts, options);
-        // Only a string column can hold these values.
-        let new = if has_text || counts.sum(&[Sort::Object, Sort::Word]) > 0 { Type::default() } else { new };
-        let is_wrong = match c.kind {
-            // Keep a numeric column that has any numbers, because queries may sum them.
-            kind if kind.is_number() => decide::numbers(counts, options) == 0,
-            Kind::String => true,
-            _ => is_unwanted_date(format, c),
-        };
-        let turns = c.kind.is_number() && new.reading.mark.is_some_and(|mark| Some(mark) != c.reading.mark);
-        ((is_wrong && new.kind != c.kind) || (turns && counts.sum(&super::notes::AMBIGUOUS) > 0))
-            .then(|| after(c, new, &mut names))
+/// Replacement columns for those that need another type. `observed` covers all of their values.
+pub fn retyped(format: &Format, all: &Columns, observed: &Observed) -> Vec<NewColumn> {
+    let mut names = all.taken_names(None);
+    let options = format.options(all);
+
+    let mut heirs = Vec::new();
+    for column in retypable_columns(format, all) {
+        if let Some(seen) = observed.seen.iter().find(|seen| seen.path == column.path)
+            && let Some(new_type) = better_type(format, &column, &seen.counts, options)
+        {
+            heirs.push(heir_of(&column, new_type, &mut names));
+        }
+    }
+    heirs
+}
+
+/// The type that a column with these values should have instead of its own, if any.
+fn better_type(
+    format: &Format,
+    column: &Column,
+    counts: &Counts,
+    options: InferenceOptions,
+) -> Option<ColumnType> {
+    let choice = decide::first_type(counts, options);
+    let only_text_holds_all = choice.needs_text || counts.sum(&[Sort::Object, Sort::Word]) > 0;
+    let new_type = if only_text_holds_all { ColumnType::text() } else { choice.column_type };
+
+    let may_change_kind = match column.kind {
+        // Keep a numeric column that has any numbers, because queries may sum them.
+        kind if kind.is_number() => decide::count_numbers(counts, options) == 0,
+        Kind::String => true,
+        _ => is_unwanted_date(format, column),
     };
-    free(format, all).iter().filter_map(one).collect()
+    let changes_kind = may_change_kind && new_type.kind != column.kind;
+
+    let changes_decimal_mark = column.kind.is_number()
+        && new_type.reading.mark.is_some_and(|mark| Some(mark) != column.reading.mark);
+    let changes_meaning = changes_decimal_mark && counts.sum(&AMBIGUOUS) > 0;
+
+    (changes_kind || changes_meaning).then_some(new_type)
 }

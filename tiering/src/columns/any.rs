@@ -1,4 +1,4 @@
-//! A type-erased `ColumnSource`, so that `jobs` need not be generic.
+//! A type-erased `ColumnSource`, so that its users need not be generic.
 
 use super::{Change, ColumnSource, Columns, Passed, Tally};
 use crate::LakeError;
@@ -6,22 +6,27 @@ use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-type Added = Result<(Columns, Passed), LakeError>;
+type AddResult = Result<(Columns, Passed), LakeError>;
 
 /// `ColumnSource` with boxed futures, which `dyn` needs.
-trait Boxed {
+trait DynColumnSource {
     fn columns(&self) -> (Columns, Passed);
     fn tally(&self) -> Arc<Mutex<Tally>>;
     fn has_rows(&self) -> bool;
     fn is_exact(&self, id: i32) -> LocalBoxFuture<'_, Result<bool, LakeError>>;
-    fn add<'a>(&'a self, have: usize, change: Change, passed: &'a Passed) -> LocalBoxFuture<'a, Added>;
+    fn add<'a>(
+        &'a self,
+        expected_len: usize,
+        change: Change,
+        passed: &'a Passed,
+    ) -> LocalBoxFuture<'a, AddResult>;
     fn upgrade(&self) -> LocalBoxFuture<'_, Result<(), LakeError>>;
     fn crowded(&self, keys: usize);
 }
 
-struct Boxing<S>(S);
+struct DynAdapter<S>(S);
 
-impl<S: ColumnSource + 'static> Boxed for Boxing<S> {
+impl<S: ColumnSource + 'static> DynColumnSource for DynAdapter<S> {
     fn columns(&self) -> (Columns, Passed) {
         self.0.columns()
     }
@@ -38,8 +43,13 @@ impl<S: ColumnSource + 'static> Boxed for Boxing<S> {
         Box::pin(self.0.is_exact(id))
     }
 
-    fn add<'a>(&'a self, have: usize, change: Change, passed: &'a Passed) -> LocalBoxFuture<'a, Added> {
-        Box::pin(self.0.add(have, change, passed))
+    fn add<'a>(
+        &'a self,
+        expected_len: usize,
+        change: Change,
+        passed: &'a Passed,
+    ) -> LocalBoxFuture<'a, AddResult> {
+        Box::pin(self.0.add(expected_len, change, passed))
     }
 
     fn upgrade(&self) -> LocalBoxFuture<'_, Result<(), LakeError>> {
@@ -51,12 +61,13 @@ impl<S: ColumnSource + 'static> Boxed for Boxing<S> {
     }
 }
 
-/// Any `ColumnSource`.
-pub struct AnyColumns(Box<dyn Boxed>);
+/// A `ColumnSource` of any type, in a box.
+// RENAME: AnyColumnSource
+pub struct AnyColumns(Box<dyn DynColumnSource>);
 
 impl AnyColumns {
     pub fn new(source: impl ColumnSource + 'static) -> AnyColumns {
-        AnyColumns(Box::new(Boxing(source)))
+        AnyColumns(Box::new(DynAdapter(source)))
     }
 }
 
@@ -77,8 +88,8 @@ impl ColumnSource for AnyColumns {
         self.0.is_exact(id).await
     }
 
-    async fn add(&self, have: usize, change: Change, passed: &Passed) -> Added {
-        self.0.add(have, change, passed).await
+    async fn add(&self, expected_len: usize, change: Change, passed: &Passed) -> AddResult {
+        self.0.add(expected_len, change, passed).await
     }
 
     async fn upgrade(&self) -> Result<(), LakeError> {

@@ -16,26 +16,27 @@ use std::sync::Arc;
 #[inline(always)]
 pub fn push_short(out: &mut Vec<u8>, rest: &[u8], len: usize) {
     match rest.first_chunk::<32>().filter(|_| len <= 32) {
-        Some(more) => {
+        Some(chunk) => {
             let end = out.len() + len;
-            out.extend_from_slice(more);
+            out.extend_from_slice(chunk);
             out.truncate(end);
         }
         None => out.extend_from_slice(rest.get(..len).unwrap_or_default()),
     }
 }
 
-pub struct Scalars<T> {
+/// Builds a column of fixed-size values.
+pub struct ScalarBuilder<T> {
     values: Vec<T>,
     nulls: NullBufferBuilder,
 }
 
-impl<T: Copy + Default> Scalars<T> {
+impl<T: Copy + Default> ScalarBuilder<T> {
     pub fn new() -> Self {
-        Scalars { values: Vec::new(), nulls: NullBufferBuilder::new(0) }
+        ScalarBuilder { values: Vec::new(), nulls: NullBufferBuilder::new(0) }
     }
 
-    /// Makes `row` the next one.
+    /// Makes `row` the next one: appends nulls up to it, or removes the rows from it on.
     #[inline(never)]
     fn pad(&mut self, row: usize) {
         if self.values.len() < row {
@@ -45,16 +46,18 @@ impl<T: Copy + Default> Scalars<T> {
         self.undo(row);
     }
 
+    /// Sets the row's value. Always true, so that it can end a caller's chain of conditions.
     #[inline(always)]
-    pub fn set(&mut self, row: usize, v: T) -> bool {
+    pub fn set(&mut self, row: usize, value: T) -> bool {
         if self.values.len() != row {
             self.pad(row);
         }
-        self.values.push(v);
+        self.values.push(value);
         self.nulls.append_non_null();
         true
     }
 
+    /// Removes `row` and all later rows.
     #[inline]
     pub fn undo(&mut self, row: usize) {
         if self.values.len() > row {
@@ -63,15 +66,21 @@ impl<T: Copy + Default> Scalars<T> {
         }
     }
 
+    /// Returns the values and nulls of `rows` rows, and starts the next batch.
     pub fn take(&mut self, rows: usize) -> (Vec<T>, Option<NullBuffer>) {
         self.pad(rows);
+
+        // With some more room, so that the next batch is not copied for its last rows.
         let next = Vec::with_capacity(rows / 8 * 9);
         (std::mem::replace(&mut self.values, next), self.nulls.finish())
     }
 }
 
+/// Builds a column of strings or bytes.
+// RENAME: TextBuilder
 pub struct Text {
     data: Vec<u8>,
+    /// Arrow's offsets: a zero, and then where each row ends in `data`.
     ends: Vec<i32>,
     nulls: NullBufferBuilder,
 }
@@ -89,6 +98,7 @@ impl Text {
         self.data.len()
     }
 
+    /// Makes `row` the next one: appends nulls up to it, or removes the rows from it on.
     #[inline(never)]
     fn pad(&mut self, row: usize) {
         let rows = self.rows();
@@ -99,7 +109,7 @@ impl Text {
         self.undo(row);
     }
 
-    /// Sets the row's text to what `write` appends.
+    /// Sets the row's text to what `write` appends. Always true, so that it can end a caller's chain of conditions.
     #[inline(always)]
     pub fn set(&mut self, row: usize, write: impl FnOnce(&mut Vec<u8>)) -> bool {
         if self.ends.len() != row + 1 {
@@ -111,41 +121,47 @@ impl Text {
         true
     }
 
+    /// Removes `row` and all later rows.
     pub fn undo(&mut self, row: usize) {
         if self.rows() > row {
             self.ends.truncate(row + 1);
-            self.data.truncate(self.ends.last().map_or(0, |e| *e as usize));
+            self.data.truncate(self.ends.last().map_or(0, |end| *end as usize));
             self.nulls.truncate(row);
         }
     }
 
+    /// Returns `rows` rows as an array of strings, and starts the next batch.
     pub fn finish(&mut self, rows: usize) -> Result<ArrayRef, ArrowError> {
         Ok(Arc::new(StringArray::try_from_binary(self.finish_bytes(rows)?)?))
     }
 
+    /// Returns `rows` rows as an array of bytes, and starts the next batch.
     pub fn finish_bytes(&mut self, rows: usize) -> Result<BinaryArray, ArrowError> {
         self.pad(rows);
+
         let ends = std::mem::replace(&mut self.ends, Vec::with_capacity(rows + rows / 8 + 1));
         self.ends.push(0);
+
         // With some more room, so that the next batch is not copied for its last rows.
         let next = Vec::with_capacity(self.data.len() / 8 * 9);
         let data = std::mem::replace(&mut self.data, next);
+
         let offsets = OffsetBuffer::new(ScalarBuffer::from(ends));
         BinaryArray::try_new(offsets, Buffer::from_vec(data), self.nulls.finish())
     }
 }
 
 /// The rows of a container: where the children of each one end among those of all rows.
-pub struct Spans {
+pub struct SpanBuilder {
     ends: Vec<i32>,
     nulls: NullBufferBuilder,
     /// The row that was set last.
     last: Option<usize>,
 }
 
-impl Spans {
-    pub fn new() -> Spans {
-        Spans { ends: vec![0], nulls: NullBufferBuilder::new(0), last: None }
+impl SpanBuilder {
+    pub fn new() -> SpanBuilder {
+        SpanBuilder { ends: vec![0], nulls: NullBufferBuilder::new(0), last: None }
     }
 
     /// Makes `row` the next one, and returns the row of its first child.
@@ -157,6 +173,7 @@ impl Spans {
         end as usize
     }
 
+    /// Ends a row that has this many children.
     pub fn set(&mut self, row: usize, children: usize) {
         let end = self.begin(row) + children;
         self.ends.push(end as i32);
@@ -164,10 +181,12 @@ impl Spans {
         self.last = Some(row);
     }
 
+    /// Whether `row` is the one that was set last.
     pub fn has(&self, row: usize) -> bool {
         self.last == Some(row)
     }
 
+    /// Removes `row` and all later rows.
     pub fn undo(&mut self, row: usize) {
         if self.ends.len() > row + 1 {
             self.ends.truncate(row + 1);
@@ -176,9 +195,12 @@ impl Spans {
         }
     }
 
+    /// Returns the offsets and nulls of `rows` rows, and starts the next batch.
     pub fn take(&mut self, rows: usize) -> (OffsetBuffer<i32>, Option<NullBuffer>) {
         self.begin(rows);
         self.last = None;
-        (OffsetBuffer::new(std::mem::replace(&mut self.ends, vec![0]).into()), self.nulls.finish())
+
+        let ends = std::mem::replace(&mut self.ends, vec![0]);
+        (OffsetBuffer::new(ends.into()), self.nulls.finish())
     }
 }

@@ -21,7 +21,7 @@ pub enum Cell {
     Long(i64),
     Float(f32),
     Double(f64),
-    /// Without its point.
+    /// The unscaled value: its digits without the point.
     Decimal(i128),
     Timestamp(i64),
     Date(i32),
@@ -35,50 +35,63 @@ const DAY_US: i64 = 86_400_000_000;
 /// Maximum length of a formatted number, without its group separators.
 const MARKED_MAX: usize = 64;
 
-/// The integer that `text` stands for, if it is one. `v` is `text` parsed as a double.
+/// The integer that `text` stands for, if it is one. `parsed` is `text` parsed as a double.
 #[inline]
-pub fn whole(v: f64, text: &[u8]) -> Option<i64> {
-    match v.fract() == 0.0 {
-        // Numbers of so few digits are never rounded to another one.
-        true if text.len() <= 15 && v.abs() <= EXACT_MAX as f64 => Some(v as i64),
-        true => whole_of_digits(v, text),
-        false => None,
+pub fn whole(parsed: f64, text: &[u8]) -> Option<i64> {
+    if parsed.fract() != 0.0 {
+        return None;
     }
+
+    // Numbers of so few digits are never rounded to another one.
+    if text.len() <= 15 && parsed.abs() <= EXACT_MAX as f64 {
+        return Some(parsed as i64);
+    }
+    whole_of_digits(parsed, text)
 }
 
 /// Like `whole`, but from the digits, because a double rounds `9007199254740993.0`. Separators are ignored.
 #[cold]
-fn whole_of_digits(v: f64, text: &[u8]) -> Option<i64> {
-    let size = v.abs();
-    if size > i64::MAX as f64 {
+fn whole_of_digits(parsed: f64, text: &[u8]) -> Option<i64> {
+    let magnitude = parsed.abs();
+    if magnitude > i64::MAX as f64 {
         return None;
     }
-    let mantissa = text.iter().take_while(|b| !matches!(b, b'e' | b'E'));
-    let digits = mantissa.filter(|b| b.is_ascii_digit()).map(|b| u64::from(b - b'0'));
-    let mut digits = digits.skip_while(|d| *d == 0);
-    let count = (size as u64).checked_ilog10().map_or(0, |n| n + 1);
-    let n = (0..count).try_fold(0u64, |n, _| n.checked_mul(10)?.checked_add(digits.next().unwrap_or(0)))?;
-    if n as f64 != size || digits.any(|d| d != 0) {
+
+    let mut digits = text
+        .iter()
+        .take_while(|byte| !matches!(byte, b'e' | b'E'))
+        .filter(|byte| byte.is_ascii_digit())
+        .map(|byte| u64::from(byte - b'0'))
+        .skip_while(|digit| *digit == 0);
+
+    // The double tells how many digits are before the point, so the exponent need not be read.
+    let whole_digits = (magnitude as u64).checked_ilog10().map_or(0, |log| log + 1);
+    let mut exact = 0u64;
+    for _ in 0..whole_digits {
+        exact = exact.checked_mul(10)?.checked_add(digits.next().unwrap_or(0))?;
+    }
+
+    if exact as f64 != magnitude || digits.any(|digit| digit != 0) {
         return None;
     }
-    if v < 0.0 { 0i64.checked_sub_unsigned(n) } else { i64::try_from(n).ok() }
+    if parsed < 0.0 { 0i64.checked_sub_unsigned(exact) } else { i64::try_from(exact).ok() }
 }
 
 /// Casts a number to `kind`. `written` is its original text.
-pub fn number(kind: Kind, n: Number, written: &[u8]) -> Option<Cell> {
-    match (kind, n) {
-        (Kind::Boolean, Number::Int(v @ (0 | 1))) => Some(Cell::Bool(v == 1)),
-        (Kind::Long, Number::Int(v)) => Some(Cell::Long(v)),
-        (Kind::Long, Number::Float(v)) => whole(v, written).map(Cell::Long),
-        (Kind::Double, Number::Int(v)) => {
-            let near = v as f64;
-            (near as i128 == i128::from(v)).then_some(Cell::Double(near))
+pub fn number(kind: Kind, parsed: Number, written: &[u8]) -> Option<Cell> {
+    match (kind, parsed) {
+        (Kind::Boolean, Number::Int(value @ (0 | 1))) => Some(Cell::Bool(value == 1)),
+        (Kind::Long, Number::Int(value)) => Some(Cell::Long(value)),
+        (Kind::Long, Number::Float(value)) => whole(value, written).map(Cell::Long),
+        (Kind::Double, Number::Int(value)) => {
+            let nearest = value as f64;
+            (nearest as i128 == i128::from(value)).then_some(Cell::Double(nearest))
         }
-        (Kind::Double, Number::Float(v)) => Some(Cell::Double(v)),
+        (Kind::Double, Number::Float(value)) => Some(Cell::Double(value)),
         (Kind::Timestamptz, Number::Int(ms)) => moment(ms.checked_mul(1_000)?),
         (Kind::Timestamptz, Number::Float(ms)) => {
             let us = (ms * 1_000.0).round();
-            (us.abs() < 1e18).then_some(us as i64).and_then(moment)
+            if us.abs() < 1e18 { moment(us as i64) } else { None }
         }
         (Kind::Date, Number::Int(days)) => day(i32::try_from(days).ok()?),
         _ => None,
@@ -99,29 +112,42 @@ pub fn day(days: i32) -> Option<Cell> {
 pub fn text(kind: Kind, text: &str) -> Option<Cell> {
     let text = text.trim();
     match kind {
-        Kind::Boolean => {
-            let is = |words: &[&str]| words.iter().any(|w| text.eq_ignore_ascii_case(w));
-            match () {
-                () if is(&["true", "t", "yes", "y", "on", "1"]) => Some(Cell::Bool(true)),
-                () if is(&["false", "f", "no", "n", "off", "0"]) => Some(Cell::Bool(false)),
-                () => None,
-            }
-        }
+        Kind::Boolean => boolean_of_text(text),
         Kind::Long | Kind::Double => number(kind, parse(text)?, text.as_bytes()),
         Kind::Timestamptz => match parse(text) {
-            Some(n) => number(kind, n, text.as_bytes()),
+            Some(millis) => number(kind, millis, text.as_bytes()),
             None => time::moment(text.as_bytes()).and_then(moment),
         },
-        Kind::Date => match (time::date(text.as_bytes()), parse(text)) {
-            (Some(days), _) => day(days),
-            (None, Some(n)) => number(kind, n, text.as_bytes()),
-            (None, None) => {
-                let us = time::local(text.as_bytes())?;
-                (us % DAY_US == 0).then(|| i32::try_from(us / DAY_US).ok()).flatten().and_then(day)
-            }
-        },
+        Kind::Date => date_of_text(text),
         _ => None,
     }
+}
+
+fn boolean_of_text(text: &str) -> Option<Cell> {
+    let is_one_of = |words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+    if is_one_of(&["true", "t", "yes", "y", "on", "1"]) {
+        Some(Cell::Bool(true))
+    } else if is_one_of(&["false", "f", "no", "n", "off", "0"]) {
+        Some(Cell::Bool(false))
+    } else {
+        None
+    }
+}
+
+/// Reads `YYYY-MM-DD`, a number of days since 1970, or a time that is midnight in its own zone.
+fn date_of_text(text: &str) -> Option<Cell> {
+    if let Some(days) = time::date(text.as_bytes()) {
+        return day(days);
+    }
+    if let Some(days) = parse(text) {
+        return number(Kind::Date, days, text.as_bytes());
+    }
+
+    let local_us = time::local(text.as_bytes())?;
+    if local_us % DAY_US != 0 {
+        return None;
+    }
+    day(i32::try_from(local_us / DAY_US).ok()?)
 }
 
 /// Whether digits are unlikely to be milliseconds or days since 1970: they look like a year (`2026`), a day or a time without
@@ -129,70 +155,81 @@ pub fn text(kind: Kind, text: &str) -> Option<Cell> {
 pub fn is_unlikely_time(kind: Kind, text: &str) -> bool {
     let text = text.trim();
     let begins_with_year = text.starts_with("19") || text.starts_with("20");
-    let looks_so = match (kind, text.len()) {
+    let has_unlikely_shape = match (kind, text.len()) {
         (Kind::Timestamptz | Kind::Timestamp | Kind::Date, 4 | 8 | 14) => begins_with_year,
         (Kind::Timestamptz | Kind::Timestamp, 10) | (Kind::Date, 6) => true,
         _ => false,
     };
-    looks_so && text.bytes().all(|b| b.is_ascii_digit())
+    has_unlikely_shape && text.bytes().all(|byte| byte.is_ascii_digit())
 }
 
 /// Casts a large integer to a double, if that double prints with the same digits.
 pub fn large(text: &str) -> Option<Cell> {
     let text = text.trim();
-    let v = text.parse::<f64>().ok().filter(|v| v.is_finite())?;
-    (v.abs().to_string() == text.trim_start_matches(['+', '-', '0'])).then_some(Cell::Double(v))
+    let value = text.parse::<f64>().ok().filter(|value| value.is_finite())?;
+    (value.abs().to_string() == text.trim_start_matches(['+', '-', '0'])).then_some(Cell::Double(value))
 }
 
 /// Parses a number by JSON's grammar.
 pub fn strict(text: &str) -> Option<Number> {
-    let mut s = Scanner::new(text);
-    s.number().ok().filter(|_| s.at == text.len())
+    let mut scanner = Scanner::new(text);
+    scanner.number().ok().filter(|_| scanner.at == text.len())
 }
 
-/// Whether `c` can be a group separator or a decimal mark.
-pub fn is_mark(c: char) -> bool {
-    matches!(c, '.' | ',' | ' ' | '\u{a0}' | '\u{202f}' | '\'' | '\u{2019}')
+/// Whether `character` can be a group separator or a decimal mark.
+pub fn is_mark(character: char) -> bool {
+    matches!(character, '.' | ',' | ' ' | '\u{a0}' | '\u{202f}' | '\'' | '\u{2019}')
 }
 
 /// Parses a number with the decimal mark `decimal` and at most one kind of group separator, which must be placed correctly.
 /// `read` gets the text without separators and with a decimal point.
 pub fn marked<T>(text: &str, decimal: char, read: impl FnOnce(&str) -> Option<T>) -> Option<T> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-    let end = unsigned.find(decimal).or_else(|| unsigned.find(['e', 'E'])).unwrap_or(unsigned.len());
-    let (whole, fraction) = unsigned.split_at_checked(end)?;
-    let mark = whole.chars().find(|c| !c.is_ascii_digit());
-    if let Some(mark) = mark {
-        let mut groups = whole.split(mark);
-        let is_first = |g: &str| (1..=3).contains(&g.len()) && !g.starts_with('0');
-        if !is_mark(mark) || !groups.next().is_some_and(is_first) || !groups.all(|g| g.len() == 3) {
-            return None;
-        }
+    let whole_len = unsigned.find(decimal).or_else(|| unsigned.find(['e', 'E'])).unwrap_or(unsigned.len());
+    let (whole, fraction) = unsigned.split_at_checked(whole_len)?;
+
+    let separator = whole.chars().find(|character| !character.is_ascii_digit());
+    if separator.is_some_and(|separator| !separates_thousands(separator, whole)) {
+        return None;
     }
+
     let sign = text.chars().take(text.len() - unsigned.len());
-    let whole = whole.chars().filter(|c| Some(*c) != mark);
-    let fraction = fraction.chars().map(|c| if c == decimal { '.' } else { c });
-    let (mut plain, mut len) = ([0; MARKED_MAX], 0);
-    for c in sign.chain(whole).chain(fraction) {
-        *plain.get_mut(len)? = u8::try_from(c).ok().filter(u8::is_ascii)?;
+    let whole = whole.chars().filter(|character| Some(*character) != separator);
+    let fraction = fraction.chars().map(|character| if character == decimal { '.' } else { character });
+
+    let mut plain = [0; MARKED_MAX];
+    let mut len = 0;
+    for character in sign.chain(whole).chain(fraction) {
+        *plain.get_mut(len)? = u8::try_from(character).ok().filter(u8::is_ascii)?;
         len += 1;
     }
     read(std::str::from_utf8(plain.get(..len)?).ok()?)
 }
 
+/// Whether `separator` divides `whole` into groups as the comma does in `12,345,678`.
+fn separates_thousands(separator: char, whole: &str) -> bool {
+    let mut groups = whole.split(separator);
+    is_mark(separator)
+        && groups.next().is_some_and(|first| (1..=3).contains(&first.len()) && !first.starts_with('0'))
+        && groups.all(|group| group.len() == 3)
+}
+
 /// Parses a number leniently: also with a plus sign, leading zeros or no digit before the point.
 pub fn parse(text: &str) -> Option<Number> {
-    if let Some(n) = strict(text) {
-        return Some(n);
+    if let Some(number) = strict(text) {
+        return Some(number);
     }
-    let is_number = |b: u8| b.is_ascii_digit() || matches!(b, b'+' | b'-' | b'.' | b'e' | b'E');
-    if !text.bytes().all(is_number) {
+
+    let is_number_byte = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'+' | b'-' | b'.' | b'e' | b'E');
+    if !text.bytes().all(is_number_byte) {
         return None;
     }
+
     match text.parse::<i64>() {
-        Ok(v) => Some(Number::Int(v)),
-        Err(_) if text.bytes().all(|b| b.is_ascii_digit()) => None,
-        Err(_) => text.parse::<f64>().ok().filter(|v| v.is_finite()).map(Number::Float),
+        Ok(value) => Some(Number::Int(value)),
+        // An integer beyond 64 bits, which a double might round.
+        Err(_) if text.bytes().all(|byte| byte.is_ascii_digit()) => None,
+        Err(_) => text.parse::<f64>().ok().filter(|value| value.is_finite()).map(Number::Float),
     }
 }
 
@@ -202,11 +239,11 @@ mod tests {
 
     #[test]
     fn text_becomes_what_was_asked_for_or_nothing() {
-        let d = Cell::Double;
+        let double = Cell::Double;
         for (kind, from, want) in [
-            (Kind::Double, "12.50", Some(d(12.5))),
-            (Kind::Double, " +.5 ", Some(d(0.5))),
-            (Kind::Double, "1e3", Some(d(1_000.0))),
+            (Kind::Double, "12.50", Some(double(12.5))),
+            (Kind::Double, " +.5 ", Some(double(0.5))),
+            (Kind::Double, "1e3", Some(double(1_000.0))),
             (Kind::Double, "12,50", None),
             (Kind::Double, "NaN", None),
             (Kind::Double, "9007199254740993", None),

@@ -8,7 +8,7 @@
 
 use super::kind::Kind;
 use super::list::{Column, Columns, NewColumn};
-use super::names::Names;
+use super::names::ColumnNames;
 use super::path;
 use arrow_schema::{DataType, Field, Fields};
 use std::collections::{BTreeSet, HashMap};
@@ -24,124 +24,164 @@ impl Column {
 impl Columns {
     /// The columns that are in no container.
     pub fn roots(&self) -> impl Iterator<Item = &Column> {
-        self.list().iter().filter(|c| c.parent.is_none())
+        self.list().iter().filter(|column| column.parent.is_none())
     }
 
     /// The roots that are not retired.
+    // RENAME: living_roots
     pub fn outer(&self) -> impl Iterator<Item = &Column> {
-        self.living().filter(|c| c.parent.is_none())
+        self.living().filter(|column| column.parent.is_none())
     }
 
-    /// Places in `list` of the columns in a container.
-    pub(super) fn places_in(&self, id: i32) -> &[usize] {
+    /// The indices in `list` of the columns in the container with this id.
+    pub(super) fn child_indices(&self, id: i32) -> &[usize] {
         self.children.get(&id).map_or(&[], Vec::as_slice)
     }
 
+    /// The columns directly in the container with this id.
     pub fn children(&self, id: i32) -> impl Iterator<Item = &Column> {
-        self.places_in(id).iter().filter_map(|at| self.list().get(*at))
+        self.child_indices(id).iter().filter_map(|index| self.list().get(*index))
     }
 
-    pub fn parent(&self, c: &Column) -> Option<&Column> {
-        self.by_id(c.parent?)
+    /// The columns directly in the container with this id that are neither retired nor being replaced.
+    pub(super) fn current_children(&self, id: i32) -> impl Iterator<Item = &Column> {
+        self.children(id).filter(|child| !child.is_retired && !self.is_replaced(child))
+    }
+
+    pub fn parent(&self, column: &Column) -> Option<&Column> {
+        self.by_id(column.parent?)
     }
 
     /// The column and the containers around it, from the inside.
-    pub fn upwards<'a>(&'a self, c: &'a Column) -> impl Iterator<Item = &'a Column> {
-        std::iter::successors(Some(c), |c| self.parent(c))
+    pub fn upwards<'a>(&'a self, column: &'a Column) -> impl Iterator<Item = &'a Column> {
+        std::iter::successors(Some(column), |column| self.parent(column))
     }
 
-    pub fn root<'a>(&'a self, c: &'a Column) -> &'a Column {
-        self.upwards(c).last().unwrap_or(c)
+    /// The outermost container around a column, or else the column itself.
+    pub fn root<'a>(&'a self, column: &'a Column) -> &'a Column {
+        self.upwards(column).last().unwrap_or(column)
     }
 
     /// The names that are taken in a struct, or among the roots. Retired columns keep theirs, because files may still have them.
-    pub(super) fn names(&self, parent: Option<i32>) -> Names {
-        Names::new(self.list().iter().filter(|c| c.parent == parent).map(|c| c.name.as_str()))
+    pub(super) fn taken_names(&self, parent: Option<i32>) -> ColumnNames {
+        ColumnNames::new(
+            self.list().iter().filter(|column| column.parent == parent).map(|column| column.name.as_str()),
+        )
     }
 
     /// The name for messages, such as `items__list[].sku`.
-    pub fn full_name(&self, c: &Column) -> String {
-        match self.parent(c) {
-            None => c.name.clone(),
-            Some(parent) if parent.kind == Kind::Struct => format!("{}.{}", self.full_name(parent), c.name),
+    pub fn full_name(&self, column: &Column) -> String {
+        match self.parent(column) {
+            None => column.name.clone(),
+            Some(parent) if parent.kind == Kind::Struct => {
+                format!("{}.{}", self.full_name(parent), column.name)
+            }
             Some(parent) => format!("{}[]", self.full_name(parent)),
         }
     }
 
     /// How many arrays get a row for each child of this container.
-    pub(super) fn width(&self, c: &Column) -> usize {
-        self.children(c.id).map(|c| if c.kind == Kind::Struct { 1 + self.width(c) } else { 1 }).sum()
+    pub(super) fn width(&self, container: &Column) -> usize {
+        self.children(container.id)
+            .map(|child| if child.kind == Kind::Struct { 1 + self.width(child) } else { 1 })
+            .sum()
     }
 
     /// The Arrow fields of the roots.
     pub fn fields(&self) -> Vec<Field> {
-        self.roots().map(|c| self.field(c)).collect()
+        self.roots().map(|column| self.field(column)).collect()
     }
 
     /// A column in an Arrow schema, with its id for Parquet. Only the key of a map cannot be null.
-    pub fn field(&self, c: &Column) -> Field {
-        let mut children = self.children(c.id).map(|c| self.field(c));
-        let data_type = match (c.kind.data_type(), c.kind) {
-            (Some(data_type), _) => data_type,
-            (None, Kind::List) => children.next().map_or(DataType::Null, |f| DataType::List(Arc::new(f))),
-            (None, Kind::Map) => {
-                let pair: Fields =
-                    children.zip([false, true]).map(|(f, null)| f.with_nullable(null)).collect();
-                DataType::Map(Arc::new(Field::new("key_value", DataType::Struct(pair), false)), false)
+    pub fn field(&self, column: &Column) -> Field {
+        let data_type = column.kind.data_type().unwrap_or_else(|| self.container_type(column));
+        let metadata = HashMap::from([("PARQUET:field_id".to_string(), column.id.to_string())]);
+        Field::new(&column.name, data_type, true).with_metadata(metadata)
+    }
+
+    /// The Arrow type of a struct, list or map.
+    fn container_type(&self, container: &Column) -> DataType {
+        let mut children = self.children(container.id).map(|child| self.field(child));
+        match container.kind {
+            Kind::List => children.next().map_or(DataType::Null, |element| DataType::List(Arc::new(element))),
+            Kind::Map => {
+                let key = children.next().map(|key| key.with_nullable(false));
+                let value = children.next();
+                let entry: Fields = key.into_iter().chain(value).collect();
+                DataType::Map(Arc::new(Field::new("key_value", DataType::Struct(entry), false)), false)
             }
-            (None, _) => DataType::Struct(children.collect()),
-        };
-        Field::new(&c.name, data_type, true)
-            .with_metadata(HashMap::from([("PARQUET:field_id".to_string(), c.id.to_string())]))
+            _ => DataType::Struct(children.collect()),
+        }
     }
 
     /// Ids of the containers around the columns that `has` names.
     pub(super) fn containers_with(&self, has: impl Fn(i32) -> bool) -> BTreeSet<i32> {
-        let mut out = BTreeSet::new();
-        for c in self.list().iter().rev().filter(|c| c.parent.is_some()) {
-            if has(c.id) || out.contains(&c.id) {
-                out.extend(c.parent);
+        let mut containers = BTreeSet::new();
+        // Backwards, because a container comes before the columns in it.
+        for column in self.list().iter().rev() {
+            if let Some(parent) = column.parent
+                && (has(column.id) || containers.contains(&column.id))
+            {
+                containers.insert(parent);
             }
         }
-        out
+        containers
     }
 
     /// The columns that `keeps` chooses, without containers that would be incomplete and without what is in the others.
     pub fn only(&self, keeps: impl Fn(&Column) -> bool) -> Columns {
         let mut kept = BTreeSet::new();
-        for c in self.list().iter().rev().filter(|c| keeps(c)) {
-            let needed = usize::from(c.kind.is_container()) + usize::from(c.kind == Kind::Map);
-            if self.children(c.id).filter(|c| kept.contains(&c.id)).count() >= needed {
-                kept.insert(c.id);
+
+        // From the inside out: a container stays only if enough of its children do.
+        for column in self.list().iter().rev().filter(|column| keeps(column)) {
+            let children_needed = match column.kind {
+                Kind::Map => 2,
+                Kind::Struct | Kind::List => 1,
+                _ => 0,
+            };
+            if self.children(column.id).filter(|child| kept.contains(&child.id)).count() >= children_needed {
+                kept.insert(column.id);
             }
         }
-        for c in self.list() {
-            if c.parent.is_some_and(|parent| !kept.contains(&parent)) {
-                kept.remove(&c.id);
+
+        // From the outside in: a column goes with its container.
+        for column in self.list() {
+            if column.parent.is_some_and(|parent| !kept.contains(&parent)) {
+                kept.remove(&column.id);
             }
         }
-        Columns::new(self.list().iter().filter(|c| kept.contains(&c.id)).cloned().collect())
+
+        Columns::new(self.list().iter().filter(|column| kept.contains(&column.id)).cloned().collect())
     }
 
-    /// The living columns of a file. `has` is as for `lacking`.
+    /// The living columns of a file. `has` tells which ids the file has; it is not asked about containers.
     pub fn of_file(&self, has: impl Fn(i32) -> bool) -> Columns {
-        self.only(|c| !c.is_retired && (c.kind.is_container() || has(c.id)))
+        self.only(|column| !column.is_retired && (column.kind.is_container() || has(column.id)))
     }
 
     /// The living columns of the roots that these columns are in, because a file gets a container only as a whole.
-    pub fn trees_of(&self, some: &[Column]) -> Columns {
-        let roots: BTreeSet<i32> = some.iter().map(|c| self.root(c).id).collect();
-        self.only(|c| !c.is_retired && (c.parent.is_some() || roots.contains(&c.id)))
+    pub fn trees_of(&self, columns: &[Column]) -> Columns {
+        let roots: BTreeSet<i32> = columns.iter().map(|column| self.root(column).id).collect();
+        self.only(|column| !column.is_retired && (column.parent.is_some() || roots.contains(&column.id)))
     }
 
     /// Whether a column has exactly the type, and the names in it, that `wanted` has.
-    pub(super) fn has_type(&self, c: &Column, wanted: &NewColumn) -> bool {
-        let children: Vec<&Column> =
-            self.children(c.id).filter(|c| !c.is_retired && !self.is_replaced(c)).collect();
-        let has = |w: &NewColumn| {
-            let has_unit = |c: &Column| w.reading.unit.is_none() || w.reading.unit == c.reading.unit;
-            children.iter().any(|c| c.path.last() == w.path.last() && has_unit(c) && self.has_type(c, w))
-        };
-        c.kind == wanted.kind && children.len() == wanted.children.len() && wanted.children.iter().all(has)
+    pub(super) fn has_type(&self, column: &Column, wanted: &NewColumn) -> bool {
+        let children: Vec<&Column> = self.current_children(column.id).collect();
+        if column.kind != wanted.kind || children.len() != wanted.children.len() {
+            return false;
+        }
+
+        wanted.children.iter().all(|wanted_child| {
+            children.iter().any(|child| {
+                child.path.last() == wanted_child.path.last() && self.has_type_and_unit(child, wanted_child)
+            })
+        })
+    }
+
+    /// Whether a column has the type of `wanted`, and also its unit of time if it names one.
+    pub(super) fn has_type_and_unit(&self, column: &Column, wanted: &NewColumn) -> bool {
+        let has_unit = wanted.reading.unit.is_none() || wanted.reading.unit == column.reading.unit;
+        has_unit && self.has_type(column, wanted)
     }
 }

@@ -21,19 +21,30 @@ use std::ops::Range;
 
 /// The years 2000 to 2099 in seconds since 1970.
 const CENTURY: Range<i128> = 946_684_800..4_102_444_800;
-/// The part of them that is in January 1970 if it is read as milliseconds.
+/// The part of `CENTURY` that is in January 1970 if it is read as milliseconds.
 const SECONDS_IN_JANUARY: Range<i128> = CENTURY.start..31 * 86_400_000;
 /// Numbers that are more likely a year, or a spreadsheet's day of the years 2000 to 2099, than days since 1970.
 const UNLIKELY_DAYS: [Range<i128>; 2] = [1_900..2_101, 36_526..73_051];
 
-/// A converted value, and whether it is sure to be what was written.
-pub type Converted = Option<(Cell, bool)>;
+/// A value in the type of its column.
+pub struct ConvertedCell {
+    pub cell: Cell,
+    /// The cell is sure to be what was written: it is neither rounded nor a doubtful reading.
+    pub is_exact: bool,
+}
 
-/// What a column wants.
+impl ConvertedCell {
+    pub fn exact(cell: Cell) -> ConvertedCell {
+        ConvertedCell { cell, is_exact: true }
+    }
+}
+
+/// The type that a column's values are converted to, and the rules for it.
 #[derive(Clone, Copy)]
-pub struct Target {
+pub struct ConversionTarget {
     pub kind: Kind,
     pub reading: Reading,
+    /// The user named the column's type, so values are read more leniently.
     pub is_asked: bool,
     /// Digits in a string are a count like any number (`Provenance::earlier`).
     pub is_earlier: bool,
@@ -46,6 +57,7 @@ fn is_calendar(digits: &str) -> bool {
     let digits = digits.as_bytes();
     let Some((&[y0, y1, y2, y3, m0, m1, d0, d1], clock)) = digits.split_first_chunk() else { return false };
     let is_below = |at: usize, limit: &[u8]| clock.get(at..at + 2).is_none_or(|two| two < limit);
+
     matches!(&[y0, y1], b"19" | b"20")
         && matches!(clock.len(), 0 | 4 | 6 | 9)
         && time::date(&[y0, y1, y2, y3, b'-', m0, m1, b'-', d0, d1]).is_some()
@@ -54,39 +66,50 @@ fn is_calendar(digits: &str) -> bool {
         && is_below(4, b"60")
 }
 
-/// What a count says about its unit.
-fn count_sort(kind: Kind, d: Digits<'_>) -> Sort {
-    let is_in = |power: i64, range: &Range<i128>| d.scaled(power).is_some_and(|(n, _)| range.contains(&n));
-    match () {
-        () if d.bare().is_some_and(is_calendar) => Sort::Text,
-        () if kind == Kind::Date && UNLIKELY_DAYS.iter().any(|days| is_in(0, days)) => Sort::NoDays,
-        () if kind == Kind::Date => Sort::Count,
-        () if is_in(0, &SECONDS_IN_JANUARY) => Sort::Seconds,
-        () if is_in(-6, &CENTURY) => Sort::Micros,
-        () if is_in(-9, &CENTURY) => Sort::Nanos,
-        () => Sort::Count,
+/// What a number in a column of dates or times says about its unit. `Text`: it is no count since 1970 at all.
+fn count_sort(kind: Kind, digits: Digits<'_>) -> Sort {
+    if digits.bare().is_some_and(is_calendar) {
+        return Sort::Text;
+    }
+
+    let is_in = |power_of_ten: i64, range: &Range<i128>| {
+        digits.scaled(power_of_ten).is_some_and(|scaled| range.contains(&scaled.value))
+    };
+    if kind == Kind::Date {
+        let is_unlikely = UNLIKELY_DAYS.iter().any(|days| is_in(0, days));
+        if is_unlikely { Sort::NoDays } else { Sort::Count }
+    } else if is_in(0, &SECONDS_IN_JANUARY) {
+        Sort::Seconds
+    } else if is_in(-6, &CENTURY) {
+        Sort::Micros
+    } else if is_in(-9, &CENTURY) {
+        Sort::Nanos
+    } else {
+        Sort::Count
     }
 }
 
-/// Bytes in Base64, as Connect and Protobuf write them into JSON.
-pub fn bytes(value: Value<'_>) -> Option<Vec<u8>> {
+/// Decodes bytes from Base64, as Connect and Protobuf write them into JSON.
+pub fn decode_base64(value: Value<'_>) -> Option<Vec<u8>> {
     const ANY_PADDING: GeneralPurposeConfig =
         GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
     const ENGINES: [GeneralPurpose; 2] =
         [GeneralPurpose::new(&STANDARD, ANY_PADDING), GeneralPurpose::new(&URL_SAFE, ANY_PADDING)];
+
     let text = value.scalar()?;
     ENGINES.iter().find_map(|engine| engine.decode(text.as_bytes()).ok())
 }
 
-impl Target {
-    /// `None` if the column cannot hold the value. Strings, bytes and containers are not converted here.
-    pub fn convert(&self, value: Value<'_>) -> Converted {
+impl ConversionTarget {
+    /// Converts a value; `None` if the column cannot hold it. Strings, bytes and containers are not converted here.
+    pub fn convert(&self, value: Value<'_>) -> Option<ConvertedCell> {
         match self.kind {
-            Kind::Boolean if self.is_asked => value.cast(Kind::Boolean, false).map(|cell| (cell, true)),
-            Kind::Date | Kind::Timestamp | Kind::Timestamptz => self.time(value),
+            Kind::Boolean if self.is_asked => value.cast(Kind::Boolean, false).map(ConvertedCell::exact),
+            Kind::Date | Kind::Timestamp | Kind::Timestamptz => self.convert_time(value),
             kind if kind.is_number() => {
-                let (cell, is_exact) = self.digits(value, |d| self.number(d))?;
-                Some((cell, is_exact && !self.is_unsure(value)))
+                let ConvertedCell { cell, is_exact } =
+                    self.with_digits(value, |digits| self.convert_number(digits))?;
+                Some(ConvertedCell { cell, is_exact: is_exact && !self.is_unsure(value) })
             }
             _ => None,
         }
@@ -107,7 +130,7 @@ impl Target {
     pub fn sort(&self, value: Value<'_>) -> Sort {
         match self.kind {
             Kind::Date | Kind::Timestamp | Kind::Timestamptz => {
-                self.digits(value, |d| Some(count_sort(self.kind, d))).unwrap_or(Sort::Text)
+                self.with_digits(value, |digits| Some(count_sort(self.kind, digits))).unwrap_or(Sort::Text)
             }
             // It stays text when the user no longer names it.
             Kind::String if self.is_asked => Sort::Text,
@@ -116,22 +139,31 @@ impl Target {
     }
 
     /// Gives the value's digits to `read`, if it is a number for this column.
-    fn digits<T>(&self, value: Value<'_>, read: impl FnOnce(Digits<'_>) -> Option<T>) -> Option<T> {
-        if let Value::Bool(v, _) = value {
-            let is_number = self.is_asked && self.kind.is_number();
-            return read(Digits::parse(if v { "1" } else { "0" }).filter(|_| is_number)?);
+    fn with_digits<T>(&self, value: Value<'_>, read: impl FnOnce(Digits<'_>) -> Option<T>) -> Option<T> {
+        if let Value::Bool(is_true, _) = value {
+            if !self.is_asked || !self.kind.is_number() {
+                return None;
+            }
+            return read(Digits::parse(if is_true { "1" } else { "0" })?);
         }
+
         let text = value.scalar()?;
-        let Some(dialect) = self.dialect.filter(|d| value.is_field(*d)) else {
-            let is_number = self.is_asked || value.is_number() || cast::strict(&text).is_some();
-            return read(Digits::parse(text.trim()).filter(|_| is_number)?);
+        let may_be_number = match self.dialect.filter(|dialect| value.is_field(*dialect)) {
+            Some(dialect) => match CsvNumber::of(&text, dialect) {
+                Some(number) if self.takes_csv_number(number.sort, dialect) => {
+                    return number.read(dialect.chosen(self.reading.mark), read);
+                }
+                Some(_) => false,
+                None => self.is_asked && dialect.usual() == Mark::Point,
+            },
+            None => self.is_asked || value.is_number() || cast::strict(&text).is_some(),
         };
-        let Some(n) = CsvNumber::of(&text, dialect) else {
-            return read(
-                Digits::parse(text.trim()).filter(|_| self.is_asked && dialect.usual() == Mark::Point)?,
-            );
-        };
-        let is_number = match n.sort {
+        if may_be_number { read(Digits::parse(text.trim())?) } else { None }
+    }
+
+    /// Whether a CSV field of this sort is a number for this column.
+    fn takes_csv_number(&self, sort: Sort, dialect: Dialect) -> bool {
+        match sort {
             // A column without a mark cannot tell its readers that it guessed.
             Sort::PointOrGroup if self.reading.mark.is_none() => dialect.usual() == Mark::Point,
             Sort::CommaOrGroup if self.reading.mark.is_none() => dialect.usual() == Mark::Comma,
@@ -140,79 +172,100 @@ impl Target {
             Sort::Pair => self.reading.mark.map_or(self.kind != Kind::Long, |mark| mark != Mark::Point),
             Sort::Power => matches!(self.kind, Kind::Float | Kind::Double),
             _ => true,
-        };
-        n.read(dialect.chosen(self.reading.mark), |d| read(Some(d).filter(|_| is_number)?))
+        }
     }
 
-    fn number(&self, d: Digits<'_>) -> Converted {
-        let exact = |cell| (cell, true);
+    /// Converts digits for a numeric column. Only floats and doubles may round.
+    fn convert_number(&self, digits: Digits<'_>) -> Option<ConvertedCell> {
         match self.kind {
-            Kind::Int => d.whole()?.try_into().ok().map(Cell::Int).map(exact),
-            // Above `EXACT_MAX`, a number written with a point is left to a double column.
-            Kind::Long => {
-                let fits = |v: &i64| self.is_asked || d.is_integer() || v.unsigned_abs() <= EXACT_MAX;
-                d.whole().filter(fits).map(Cell::Long).map(exact)
+            Kind::Int => {
+                let whole = i32::try_from(digits.whole()?).ok()?;
+                Some(ConvertedCell::exact(Cell::Int(whole)))
             }
-            Kind::Decimal(precision, scale) => d.decimal(precision, scale).map(Cell::Decimal).map(exact),
-            Kind::Float => d.float().map(|(v, is_back)| (Cell::Float(v), is_back)),
+            Kind::Long => {
+                let whole = digits.whole()?;
+                // Above `EXACT_MAX`, a number written with a point is left to a double column.
+                let fits = self.is_asked || digits.is_integer() || whole.unsigned_abs() <= EXACT_MAX;
+                fits.then_some(ConvertedCell::exact(Cell::Long(whole)))
+            }
+            Kind::Decimal(precision, scale) => {
+                let unscaled = digits.decimal(precision, scale)?;
+                Some(ConvertedCell::exact(Cell::Decimal(unscaled)))
+            }
+            Kind::Float => {
+                let nearest = digits.float()?;
+                Some(ConvertedCell { cell: Cell::Float(nearest.value), is_exact: nearest.is_exact })
+            }
             Kind::Double => {
-                let (v, is_back) = d.double()?;
+                let nearest = digits.double()?;
                 // A whole number may be an id, which is useless if it is rounded.
-                let is_held = || d.scaled(0).is_some_and(|(n, _)| n == v as i128 && n != i128::MAX);
-                (self.is_asked || !d.is_integer() || is_held()).then_some((Cell::Double(v), is_back))
+                if !self.is_asked && digits.is_integer() {
+                    let whole = digits.scaled(0)?.value;
+                    // The cast saturates, so equality at the maximum proves nothing.
+                    if whole != nearest.value as i128 || whole == i128::MAX {
+                        return None;
+                    }
+                }
+                Some(ConvertedCell { cell: Cell::Double(nearest.value), is_exact: nearest.is_exact })
             }
             _ => None,
         }
     }
 
-    fn time(&self, value: Value<'_>) -> Converted {
+    /// Converts text, or a count since 1970, for a column of dates or times.
+    fn convert_time(&self, value: Value<'_>) -> Option<ConvertedCell> {
         let text = value.scalar()?;
         if !self.is_asked && self.kind != Kind::Timestamp {
             return None;
         }
-        let is_count = self.digits(value, |_| Some(())).is_some();
+
+        let is_count = self.with_digits(value, |_| Some(())).is_some();
         if !is_count {
             let kind = if self.kind == Kind::Date { Kind::Date } else { Kind::Timestamptz };
-            return cast::text(kind, &text).map(|cell| (cell, true));
+            return cast::text(kind, &text).map(ConvertedCell::exact);
         }
-        let has_unit = self.reading.unit.is_some() || self.is_earlier || value.is_number();
-        if !has_unit && cast::is_unlikely_time(self.kind, &text) {
+
+        let is_meant_as_count = self.reading.unit.is_some() || self.is_earlier || value.is_number();
+        if !is_meant_as_count && cast::is_unlikely_time(self.kind, &text) {
             return None;
         }
-        self.digits(value, |d| self.count(d))
+        self.with_digits(value, |digits| self.convert_count(digits))
     }
 
-    /// A number of days or of the column's unit since 1970.
-    fn count(&self, d: Digits<'_>) -> Converted {
-        let sort = count_sort(self.kind, d);
+    /// Converts a number of days, or of the column's unit, since 1970.
+    fn convert_count(&self, digits: Digits<'_>) -> Option<ConvertedCell> {
+        let sort = count_sort(self.kind, digits);
         if sort == Sort::Text {
             return None;
         }
         if self.kind == Kind::Date {
-            return cast::day(d.whole()?.try_into().ok()?).map(|cell| (cell, true));
+            let days = i32::try_from(digits.whole()?).ok()?;
+            return cast::day(days).map(ConvertedCell::exact);
         }
-        let (us, _) = d.scaled(self.reading.unit.unwrap_or(Unit::Millis).power())?;
+
+        let unit = self.reading.unit.unwrap_or(Unit::Millis);
+        let micros = digits.scaled(unit.power())?.value;
         let is_likely = match self.reading.unit {
             None => sort != Sort::Seconds,
-            Some(_) => !self.reading.is_guess || CENTURY.contains(&(us / 1_000_000)),
+            Some(_) => !self.reading.is_guess || CENTURY.contains(&(micros / 1_000_000)),
         };
-        cast::moment(us.try_into().ok()?).map(|cell| (cell, is_likely))
+
+        let cell = cast::moment(micros.try_into().ok()?)?;
+        Some(ConvertedCell { cell, is_exact: is_likely })
     }
 
     /// Why the column's value may not be the one that was meant.
     pub fn doubt(&self, value: Value<'_>) -> String {
         let shown = value.shown();
-        match self.kind.is_timestamp() {
-            true => {
-                let unit = self.reading.unit.unwrap_or(Unit::Millis).name();
-                format!(
-                    "'{shown}' was read as {unit} since 1970, which is unlikely: name its unit in lake.columns"
-                )
-            }
-            false if self.is_unsure(value) => {
-                format!("'{shown}' can be a thousand or a fraction: set lake.csv.decimal")
-            }
-            false => format!("'{shown}' has more digits than a {} holds, so it is rounded", self.kind),
+        if self.kind.is_timestamp() {
+            let unit = self.reading.unit.unwrap_or(Unit::Millis).name();
+            format!(
+                "'{shown}' was read as {unit} since 1970, which is unlikely: name its unit in lake.columns"
+            )
+        } else if self.is_unsure(value) {
+            format!("'{shown}' can be a thousand or a fraction: set lake.csv.decimal")
+        } else {
+            format!("'{shown}' has more digits than a {} holds, so it is rounded", self.kind)
         }
     }
 }

@@ -47,7 +47,8 @@ impl Place {
     }
 
     pub(super) fn convert(&self, format: Format, batches: &[Vec<u8>]) -> Result<Converted, ConvertError> {
-        let (mut end, mut placed) = (0, Vec::new());
+        let mut end = 0;
+        let mut placed = Vec::new();
         for b in batches {
             let mut b = b.clone();
             b.splice(..8, i64::to_be_bytes(end));
@@ -69,7 +70,8 @@ impl Place {
             Ok(next.map(|(_, b)| Chunk::new(b.clone().into(), vec![(0, 1_000)])))
         };
         let shaper = Shaper::new(Arc::new(format), &self.columns);
-        let (attempts, stop) = (Attempts::default(), StopFlag::default());
+        let attempts = Attempts::default();
+        let stop = StopFlag::default();
         self.rt.block_on(convert(&range, shaper, read, &self.store, &attempts, &stop))
     }
 
@@ -89,16 +91,16 @@ impl Place {
     }
 }
 
-fn longs(b: &RecordBatch, name: &str) -> Vec<Option<i64>> {
-    b.column_by_name(name).unwrap().as_primitive::<Int64Type>().iter().collect()
+fn longs(batch: &RecordBatch, name: &str) -> Vec<Option<i64>> {
+    batch.column_by_name(name).unwrap().as_primitive::<Int64Type>().iter().collect()
 }
 
-pub(super) fn texts(b: &RecordBatch, name: &str) -> Vec<Option<String>> {
-    b.column_by_name(name).unwrap().as_string::<i32>().iter().map(|t| t.map(str::to_string)).collect()
+pub(super) fn texts(batch: &RecordBatch, name: &str) -> Vec<Option<String>> {
+    batch.column_by_name(name).unwrap().as_string::<i32>().iter().map(|t| t.map(str::to_string)).collect()
 }
 
-fn blobs(b: &RecordBatch, name: &str) -> Vec<Option<Vec<u8>>> {
-    b.column_by_name(name).unwrap().as_binary::<i32>().iter().map(|t| t.map(<[u8]>::to_vec)).collect()
+fn blobs(batch: &RecordBatch, name: &str) -> Vec<Option<Vec<u8>>> {
+    batch.column_by_name(name).unwrap().as_binary::<i32>().iter().map(|t| t.map(<[u8]>::to_vec)).collect()
 }
 
 #[test]
@@ -111,14 +113,14 @@ fn the_first_rows_have_their_columns_and_values_stay() {
         )
         .unwrap();
     assert_eq!(place.names(), ["a", "b"]);
-    let b = place.read(&done.files[0]);
-    assert_eq!(longs(&b, "a"), [Some(1), None, None, Some(2)]);
-    assert_eq!(texts(&b, "b"), [Some("x".into()), None, None, None]);
-    assert_eq!(blobs(&b, "kafka_value")[2].as_deref(), Some(&b"nonsense"[..]));
-    let errors = texts(&b, "kafka_error");
+    let read = place.read(&done.files[0]);
+    assert_eq!(longs(&read, "a"), [Some(1), None, None, Some(2)]);
+    assert_eq!(texts(&read, "b"), [Some("x".into()), None, None, None]);
+    assert_eq!(blobs(&read, "kafka_value")[2].as_deref(), Some(&b"nonsense"[..]));
+    let errors = texts(&read, "kafka_error");
     assert!(errors[2].as_ref().unwrap().contains("JSON object") && errors[1].is_none(), "{errors:?}");
     let attributes: Vec<i32> =
-        b.column_by_name("kafka_attributes").unwrap().as_primitive::<Int32Type>().values().to_vec();
+        read.column_by_name("kafka_attributes").unwrap().as_primitive::<Int32Type>().values().to_vec();
     assert!(attributes.iter().all(|a| a & (VALUE_WAS_NULL | KEY_WAS_NULL) == 0), "the value itself says it");
     assert_eq!(done.data[0].null_counts[&100], 2);
 }
@@ -133,7 +135,8 @@ fn a_new_column_begins_a_new_file() {
         place.convert(Format::default(), &[log(&many), log(&[Some(r#"{"a":1.5,"new":true}"#)])]).unwrap();
     assert_eq!(place.names(), ["a", "text", "a__2", "new"]);
     assert_eq!((done.files.len(), done.rows, done.end), (2, 40_001, 40_001));
-    let (first, second) = (place.read(&done.files[0]), place.read(&done.files[1]));
+    let first = place.read(&done.files[0]);
+    let second = place.read(&done.files[1]);
     assert!(first.column_by_name("new").is_none());
     assert_eq!(longs(&second, "kafka_offset"), [Some(40_000)]);
     let double = second.column_by_name("a__2").unwrap().as_primitive::<Float64Type>();
@@ -149,9 +152,9 @@ fn values_that_are_no_objects_are_left_alone() {
     let place = Place::new();
     let done =
         place.convert(Format::default(), &[log(&[Some("a"), Some("{\"a\":1}"), Some("b"), None])]).unwrap();
-    let b = place.read(&done.files[0]);
+    let read = place.read(&done.files[0]);
     assert!(place.names().is_empty());
-    assert_eq!(texts(&b, "kafka_error"), [None, None, None, None]);
+    assert_eq!(texts(&read, "kafka_error"), [None, None, None, None]);
     let json = Format { value: ValueFormat::Json, ..Format::default() };
     let done = place.convert(json, &[log(&[Some("a"), Some("{\"a\":1}"), Some("b"), None])]).unwrap();
     assert_eq!(texts(&place.read(&done.files[0]), "kafka_error").iter().flatten().count(), 2);
@@ -166,12 +169,13 @@ fn typed_alone_keeps_what_no_column_took() {
     let typed = Format { raw: false, ..Format::default() };
     let done = place.convert(typed, &[log(&values)]).unwrap();
     assert_eq!(place.names(), ["a", "value_rest"]);
-    let b = place.read(&done.files[0]);
-    let (rest, values) = (texts(&b, "value_rest"), blobs(&b, "kafka_value"));
+    let read = place.read(&done.files[0]);
+    let rest = texts(&read, "value_rest");
+    let values = blobs(&read, "kafka_value");
     assert_eq!((rest[0].clone(), rest[300].as_deref()), (None, Some(r#"{"rare":[1,2]}"#)));
     assert_eq!(values.iter().flatten().count(), 1, "only what did not decode");
     assert_eq!(values[302].as_deref(), Some(&b"broken"[..]));
-    let attributes = b.column_by_name("kafka_attributes").unwrap().as_primitive::<Int32Type>();
+    let attributes = read.column_by_name("kafka_attributes").unwrap().as_primitive::<Int32Type>();
     assert_eq!(attributes.value(0), 4 | KEY_WAS_NULL);
     assert_eq!(attributes.value(301), 4 | KEY_WAS_NULL | VALUE_WAS_NULL);
 }
@@ -183,9 +187,9 @@ fn values_that_are_no_objects_after_empty_ones_are_rows_with_an_error() {
     place.convert(typed(), &[log(&[Some("{}"), Some("{}")])]).unwrap();
     assert_eq!(place.names(), ["value_rest"]);
     let done = place.convert(typed(), &[log(&[Some("text"), Some("more")])]).unwrap();
-    let b = place.read(&done.files[0]);
-    assert_eq!(texts(&b, "kafka_error").iter().flatten().count(), 2);
-    assert_eq!(blobs(&b, "kafka_value")[0].as_deref(), Some(&b"text"[..]));
+    let read = place.read(&done.files[0]);
+    assert_eq!(texts(&read, "kafka_error").iter().flatten().count(), 2);
+    assert_eq!(blobs(&read, "kafka_value")[0].as_deref(), Some(&b"text"[..]));
 }
 
 #[test]
@@ -195,9 +199,9 @@ fn bad_records_are_dropped_or_stop_the_partition() {
     let drop = Format { bad: BadRecords::Drop, ..Format::default() };
     let done = place.convert(drop, std::slice::from_ref(&values)).unwrap();
     assert_eq!((done.rows, done.dropped, done.end), (3, 1, 4));
-    let b = place.read(&done.files[0]);
-    assert_eq!(longs(&b, "kafka_offset"), [Some(0), Some(2), Some(3)]);
-    assert_eq!(longs(&b, "a"), [Some(1), Some(3), Some(4)]);
+    let read = place.read(&done.files[0]);
+    assert_eq!(longs(&read, "kafka_offset"), [Some(0), Some(2), Some(3)]);
+    assert_eq!(longs(&read, "a"), [Some(1), Some(3), Some(4)]);
     let suspend = Format { bad: BadRecords::Suspend, ..Format::default() };
     let e = Place::new().convert(suspend, &[values]).unwrap_err().to_string();
     assert!(e.contains("offset 1") && e.contains("lake.bad.records"), "{e}");
@@ -212,8 +216,8 @@ fn pinned_columns_and_csv() {
         .convert(format, &[log(&[Some(r#"{"id":1,"b":{"c":"x"},"more":2}"#), Some(r#"{"id":"?"}"#)])])
         .unwrap();
     assert_eq!(place.names(), ["id", "c"]);
-    let b = place.read(&done.files[0]);
-    assert_eq!((longs(&b, "id"), texts(&b, "c")), (vec![Some(1), None], vec![Some("x".into()), None]));
+    let read = place.read(&done.files[0]);
+    assert_eq!((longs(&read, "id"), texts(&read, "c")), (vec![Some(1), None], vec![Some("x".into()), None]));
     // Unpinned again, the same columns go on and others come.
     place.convert(Format::default(), &[log(&[Some(r#"{"id":"?","more":2}"#)])]).unwrap();
     assert_eq!(place.names(), ["id", "c", "id__2", "more"]);
@@ -221,9 +225,9 @@ fn pinned_columns_and_csv() {
     let place = Place::new();
     let csv = Format { value: ValueFormat::Csv("carrier,name".into()), ..Format::default() };
     let done = place.convert(csv, &[log(&[Some("UA,\"United, Inc\""), Some("one")])]).unwrap();
-    let b = place.read(&done.files[0]);
-    assert_eq!(texts(&b, "name"), [Some("United, Inc".into()), None]);
-    assert!(texts(&b, "kafka_error")[1].as_ref().unwrap().contains("one field, not 2"));
+    let read = place.read(&done.files[0]);
+    assert_eq!(texts(&read, "name"), [Some("United, Inc".into()), None]);
+    assert!(texts(&read, "kafka_error")[1].as_ref().unwrap().contains("one field, not 2"));
 }
 
 /// The first file of a conversion, stored again with what it lacks.
@@ -234,13 +238,15 @@ fn filled(place: &Place, done: &Converted, format: &Format) -> RecordBatch {
         all.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect::<Vec<_>>();
     assert!(!lacking.is_empty());
     let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format, registry: None };
-    let (attempts, stop) = (Attempts::default(), StopFlag::default());
+    let attempts = Attempts::default();
+    let stop = StopFlag::default();
     let path = format!("ns/t/data/filled-{}.parquet", NEXT.fetch_add(1, Relaxed));
     let filled = crate::rewrite::fill::fill(file, &path, &wanted, &place.store, &attempts, &stop);
     let (new, _) = place.rt.block_on(filled).unwrap();
     assert_eq!((new.rows, new.day, attempts.lock().len()), (file.rows, file.day, 1));
     assert!(all.lacking(|id| new.value_counts.contains_key(&id)).is_empty());
-    let (before, after) = (place.read(&done.files[0]), place.read(&path));
+    let before = place.read(&done.files[0]);
+    let after = place.read(&path);
     // What cannot be converted to a type that was asked for has a reason then.
     let stays = |name: &str| name != "kafka_error" || format.pinned.is_none();
     for f in before.schema().fields().iter().filter(|f| stays(f.name())) {
@@ -252,24 +258,26 @@ fn filled(place: &Place, done: &Converted, format: &Format) -> RecordBatch {
 #[test]
 fn older_files_get_the_columns_that_they_lack() {
     for raw in [true, false] {
-        let (place, format) = (Place::new(), Format { raw, ..Format::default() });
+        let place = Place::new();
+        let format = Format { raw, ..Format::default() };
         let many: Vec<String> =
             (0..5_000).map(|i| format!(r#"{{"price":{i},"day":"2026-01-02","text":"x{i}"}}"#)).collect();
         let many: Vec<Option<&str>> =
             many.iter().map(|s| Some(s.as_str())).chain([None, Some("broken")]).collect();
         let first = place.convert(format.clone(), &[log(&many)]).unwrap();
         place.convert(format.clone(), &[log(&[Some(r#"{"price":0.5,"day":"soon"}"#)])]).unwrap();
-        let b = filled(&place, &first, &format);
-        let price = b.column_by_name("price__2").unwrap().as_primitive::<Float64Type>();
+        let read = filled(&place, &first, &format);
+        let price = read.column_by_name("price__2").unwrap().as_primitive::<Float64Type>();
         assert_eq!((price.value(4_999), price.null_count()), (4_999.0, 2));
-        assert_eq!(texts(&b, "day__2")[7].as_deref(), Some("2026-01-02"));
-        assert_eq!(texts(&b, "kafka_error").iter().flatten().count(), 1);
+        assert_eq!(texts(&read, "day__2")[7].as_deref(), Some("2026-01-02"));
+        assert_eq!(texts(&read, "kafka_error").iter().flatten().count(), 1);
     }
 }
 
 #[test]
 fn older_files_get_keys_that_had_been_passed_over() {
-    let (place, format) = (Place::new(), Format::default());
+    let place = Place::new();
+    let format = Format::default();
     let rare: Vec<String> = (0..300)
         .map(|i| if i == 7 { r#"{"a":1,"late":7}"#.to_string() } else { r#"{"a":1}"#.into() })
         .collect();
@@ -278,9 +286,9 @@ fn older_files_get_keys_that_had_been_passed_over() {
     assert_eq!(place.names(), ["a"]);
     place.convert(format.clone(), &[log(&[Some(r#"{"late":8,"new":1}"#)])]).unwrap();
     assert_eq!(place.names(), ["a", "late", "new"]);
-    let b = filled(&place, &first, &format);
-    assert_eq!((longs(&b, "late")[7], longs(&b, "late").iter().flatten().count()), (Some(7), 1));
-    assert!(b.column_by_name("new").is_none(), "nobody had that key before");
+    let read = filled(&place, &first, &format);
+    assert_eq!((longs(&read, "late")[7], longs(&read, "late").iter().flatten().count()), (Some(7), 1));
+    assert!(read.column_by_name("new").is_none(), "nobody had that key before");
 }
 
 #[test]
@@ -295,7 +303,8 @@ fn a_type_that_is_asked_for_later_has_its_reasons_in_older_rows() {
     let lacking =
         all.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect::<Vec<_>>();
     let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &asked, registry: None };
-    let (attempts, stop) = (Attempts::default(), StopFlag::default());
+    let attempts = Attempts::default();
+    let stop = StopFlag::default();
     place
         .rt
         .block_on(crate::rewrite::fill::fill(
@@ -307,9 +316,9 @@ fn a_type_that_is_asked_for_later_has_its_reasons_in_older_rows() {
             &stop,
         ))
         .unwrap();
-    let b = place.read("ns/t/data/f.parquet");
-    assert_eq!(longs(&b, "n__2"), [Some(5), None]);
-    assert_eq!(texts(&b, "kafka_error"), [None, Some("n: 'x' is not a long".into())]);
+    let read = place.read("ns/t/data/f.parquet");
+    assert_eq!(longs(&read, "n__2"), [Some(5), None]);
+    assert_eq!(texts(&read, "kafka_error"), [None, Some("n: 'x' is not a long".into())]);
     place.columns.settle();
     assert_eq!((&place.columns).columns().0.living().map(|c| c.name.clone()).collect::<Vec<_>>(), ["n", "m"]);
 }
@@ -325,7 +334,8 @@ fn a_second_name_that_is_given_up_again_asks_for_no_other_column() {
     let lacking = vec![all.list()[1].clone()];
     let wanted =
         crate::rewrite::fill::Wanted { table: &all, lacking, format: &Format::default(), registry: None };
-    let (attempts, stop) = (Attempts::default(), StopFlag::default());
+    let attempts = Attempts::default();
+    let stop = StopFlag::default();
     let filled = crate::rewrite::fill::fill(
         &first.data[0],
         "ns/t/data/f.parquet",
@@ -350,34 +360,36 @@ fn columns_that_are_asked_for_later_have_what_was_written_in_tables_without_valu
         place.convert(then.clone(), &[log(&[Some(next)])]).unwrap();
         filled(&place, &done, then)
     };
-    let micros = |b: &RecordBatch, name: &str| {
+    let micros = |read: &RecordBatch, name: &str| {
         let times =
-            b.column_by_name(name).unwrap().as_primitive::<arrow_array::types::TimestampMicrosecondType>();
+            read.column_by_name(name).unwrap().as_primitive::<arrow_array::types::TimestampMicrosecondType>();
         times.iter().collect::<Vec<_>>()
     };
-    let (ms, written) = (Some(r#"{"at":1767225600000}"#), Some(r#"{"at":"2026-01-01 00:00:00"}"#));
-    let b = after(&kept, &[ms], &json("at timestamptz, *"), r#"{"at":1}"#);
-    assert_eq!(micros(&b, "at__2"), [Some(1_767_225_600_000_000)], "numbers are milliseconds");
-    let b = after(&kept, &[written, Some(r#"{"at":"soon"}"#)], &json("at timestamptz, *"), r#"{"at":1}"#);
-    assert_eq!(micros(&b, "at__2"), [Some(1_767_225_600_000_000), None]);
-    assert_eq!(texts(&b, "kafka_error"), [None, Some("at: 'soon' is not a timestamptz".into())]);
-    let b = after(&kept, &[Some(r#"{"q":10.5}"#), Some(r#"{"q":7.0}"#)], &json("q long, *"), r#"{"q":1}"#);
-    assert_eq!(longs(&b, "q__2"), [None, Some(7)]);
-    assert_eq!(texts(&b, "kafka_error"), [Some("q: '10.5' is not a long".into()), None]);
+    let ms = Some(r#"{"at":1767225600000}"#);
+    let written = Some(r#"{"at":"2026-01-01 00:00:00"}"#);
+    let read = after(&kept, &[ms], &json("at timestamptz, *"), r#"{"at":1}"#);
+    assert_eq!(micros(&read, "at__2"), [Some(1_767_225_600_000_000)], "numbers are milliseconds");
+    let read = after(&kept, &[written, Some(r#"{"at":"soon"}"#)], &json("at timestamptz, *"), r#"{"at":1}"#);
+    assert_eq!(micros(&read, "at__2"), [Some(1_767_225_600_000_000), None]);
+    assert_eq!(texts(&read, "kafka_error"), [None, Some("at: 'soon' is not a timestamptz".into())]);
+    let read = after(&kept, &[Some(r#"{"q":10.5}"#), Some(r#"{"q":7.0}"#)], &json("q long, *"), r#"{"q":1}"#);
+    assert_eq!(longs(&read, "q__2"), [None, Some(7)]);
+    assert_eq!(texts(&read, "kafka_error"), [Some("q: '10.5' is not a long".into()), None]);
 }
 
 #[test]
 fn older_records_of_csv_without_values_are_whole() {
     let csv = ValueFormat::Csv("id,refund".into());
-    let (place, format) = (Place::new(), Format { raw: false, value: csv, ..Format::default() });
+    let place = Place::new();
+    let format = Format { raw: false, value: csv, ..Format::default() };
     let many: Vec<String> =
         (0..200).map(|i| if i == 7 { "7,99.5".into() } else { format!("{i},") }).collect();
     let many: Vec<Option<&str>> = many.iter().map(|s| Some(s.as_str())).collect();
     let first = place.convert(format.clone(), &[log(&many)]).unwrap();
     assert_eq!(place.names().iter().filter(|n| *n == "refund").count(), 0, "{:?}", place.names());
     place.convert(format.clone(), &[log(&[Some("200,1"), Some("201,2")])]).unwrap();
-    let b = filled(&place, &first, &format);
-    let refund = b.column_by_name("refund").unwrap().as_primitive::<Float64Type>();
+    let read = filled(&place, &first, &format);
+    let refund = read.column_by_name("refund").unwrap().as_primitive::<Float64Type>();
     assert_eq!((refund.value(7), refund.null_count()), (99.5, 199));
 }
 
@@ -413,7 +425,8 @@ fn a_key_that_is_rare_in_one_conversion_while_another_gives_it_a_column_keeps_it
         place.convert(Format::default(), &[log(&[Some(r#"{"id":1}"#)])]).unwrap();
         // Both begin before either hears of the other's keys, as conversions of two partitions do.
         let new = || Shaper::new(Arc::new(Format::default()), &place.columns);
-        let (mut rare, mut often) = (new(), new());
+        let mut rare = new();
+        let mut often = new();
         let shape = |s: &mut Shaper<&OwnColumns>, values: &[String]| {
             place.rt.block_on(s.shape(&rows(values))).unwrap();
         };
@@ -436,7 +449,8 @@ fn a_key_that_is_rare_in_one_conversion_while_another_gives_it_a_column_keeps_it
 
 #[test]
 fn a_conversion_fills_the_named_columns_that_another_has_added_since_it_began() {
-    let (place, pinned) = (Place::new(), Some(explicit::parse("id long").unwrap()));
+    let place = Place::new();
+    let pinned = Some(explicit::parse("id long").unwrap());
     let format = Arc::new(Format { pinned, ..Format::default() });
     // Both begin before the table has a column, as conversions of two partitions do.
     for mut shaper in [0, 1].map(|_| Shaper::new(format.clone(), &place.columns)) {
@@ -448,14 +462,16 @@ fn a_conversion_fills_the_named_columns_that_another_has_added_since_it_began() 
 /// Planners and the end of a retention go by what a manifest says of a file (`fill::splice::copy` without its statistics).
 #[test]
 fn what_is_known_of_a_file_stays_known_when_it_gets_columns() {
-    let (place, format) = (Place::new(), Format::default());
+    let place = Place::new();
+    let format = Format::default();
     let first = place.convert(format.clone(), &[log(&[Some(r#"{"price":1,"city":"Brno"}"#), None])]).unwrap();
     place.convert(format.clone(), &[log(&[Some(r#"{"price":1.5}"#)])]).unwrap();
     let all = format.marked(&(&place.columns).columns().0);
     let had = &first.data[0];
     let lacking = all.lacking(|id| had.value_counts.contains_key(&id)).into_iter().cloned().collect();
     let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &format, registry: None };
-    let (attempts, stop) = (Attempts::default(), StopFlag::default());
+    let attempts = Attempts::default();
+    let stop = StopFlag::default();
     let filled =
         crate::rewrite::fill::fill(had, "ns/t/data/f.parquet", &wanted, &place.store, &attempts, &stop);
     let (has, _) = place.rt.block_on(filled).unwrap();
@@ -492,7 +508,8 @@ fn dead_letters_of_two_days_tile_their_range() {
     };
     let format = Format { bad: BadRecords::Dlq, ..Format::default() };
     let shaper = Shaper::new(Arc::new(format), &place.columns);
-    let (attempts, stop) = (Attempts::default(), StopFlag::default());
+    let attempts = Attempts::default();
+    let stop = StopFlag::default();
     let done = place.rt.block_on(convert(&range, shaper, read, &place.store, &attempts, &stop)).unwrap();
     let names = done.dead.iter().map(|f| {
         let name = crate::layout::FileName::parse(&place.store.path_of(&f.path).unwrap()).unwrap();
@@ -516,13 +533,13 @@ fn a_merged_file_says_what_was_dropped_and_files_of_two_sorts_stay_apart() {
         let file = done.data[0].clone();
         (crate::layout::FileName::parse(&place.store.path_of(&file.path).unwrap()).unwrap(), file)
     };
-    let (x, y) = (
-        named(&place.convert(drop(None), &some).unwrap()),
-        named(&place.convert(drop(None), &some).unwrap()),
-    );
+    let x = named(&place.convert(drop(None), &some).unwrap());
+    let y = named(&place.convert(drop(None), &some).unwrap());
     // The same columns, but this one converts what does not fit.
     let asked = named(&place.convert(drop(Some("a long, *")), &some).unwrap());
-    let (attempts, stop, columns) = (Attempts::default(), StopFlag::default(), (&place.columns).columns().0);
+    let attempts = Attempts::default();
+    let stop = StopFlag::default();
+    let columns = (&place.columns).columns().0;
     let merge = |inputs: &[_]| {
         let random = NEXT.fetch_add(1, Relaxed);
         let topic = TopicId(Uuid([7; 16]));
@@ -544,7 +561,8 @@ fn a_merged_file_says_what_was_dropped_and_files_of_two_sorts_stay_apart() {
 /// A merged file, like a new one, gets the columns that came meanwhile just before it is committed.
 #[test]
 fn text_that_looks_like_a_number_stays_text_in_a_merged_file() {
-    let (place, format) = (Place::new(), Format { raw: false, ..Format::default().held_back() });
+    let place = Place::new();
+    let format = Format { raw: false, ..Format::default().held_back() };
     let values = [r#"{"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#, r#"{"n":"12.50"}"#, r#"{"n":"7"}"#];
     let some = [log(&values.map(Some))];
     let one = || {
@@ -553,9 +571,11 @@ fn text_that_looks_like_a_number_stays_text_in_a_merged_file() {
     };
     let inputs = [one(), one()];
     place.convert(format.clone(), &[log(&[Some(r#"{"n":0.5}"#)])]).unwrap();
-    let (attempts, stop, all) =
-        (Attempts::default(), StopFlag::default(), format.marked(&(&place.columns).columns().0));
-    let (topic, random) = (TopicId(Uuid([7; 16])), NEXT.fetch_add(1, Relaxed));
+    let attempts = Attempts::default();
+    let stop = StopFlag::default();
+    let all = format.marked(&(&place.columns).columns().0);
+    let topic = TopicId(Uuid([7; 16]));
+    let random = NEXT.fetch_add(1, Relaxed);
     let merged =
         crate::rewrite::compact::merge(&place.store, topic, "ns/t", &inputs, &all, random, &attempts, &stop);
     let merged = place.rt.block_on(merged).unwrap();

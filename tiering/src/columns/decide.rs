@@ -17,8 +17,9 @@ use super::observed::{Counts, Sort, Sorts};
 /// A JSON column with codes such as `"01067"` is text if fewer than one in so many of its values are written as numbers.
 const NUMBERS_SHARE: u64 = 10;
 
+/// The settings of a topic that inference depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Options {
+pub struct InferenceOptions {
     /// Whether strings that are dates or times become columns of dates and times.
     pub dates: bool,
     /// The limit on inferred columns.
@@ -28,124 +29,198 @@ pub struct Options {
     pub dialect: Option<Dialect>,
     /// New columns must be such that brokers before format version 8 understand them.
     pub is_held_back: bool,
-    /// See `Format`.
+    /// A key gets a column however few rows have it.
     pub takes_rare: bool,
 }
 
 /// What a column is, apart from its name and place.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Type {
+pub struct ColumnType {
     pub kind: Kind,
     pub reading: Reading,
     pub sorts: Sorts,
 }
 
+impl ColumnType {
+    /// A string column, which holds every value.
+    pub fn text() -> ColumnType {
+        ColumnType { kind: Kind::String, ..ColumnType::default() }
+    }
+}
+
+/// The columns that a path gets for its first values.
+pub(super) struct TypeChoice {
+    pub column_type: ColumnType,
+    /// That type does not hold all values, so a text column must be beside it.
+    pub needs_text: bool,
+}
+
 /// What an existing column needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Revision {
+pub struct ColumnRevision {
     /// A column that replaces it.
-    pub heir: Option<Type>,
+    pub heir: Option<ColumnType>,
     /// A text column beside it, for values that it does not hold.
     pub needs_text: bool,
     /// Its sorts from now on.
     pub sorts: Sorts,
 }
 
-/// How many values are of each class, if the decimal mark is known.
-struct Classes {
+/// How many values are of each class of numbers, once the decimal mark is known.
+struct NumberCounts {
+    /// All integers, including `big` and `wide`.
     wholes: u64,
+    /// Integers of 64 bits that a double may round.
     big: u64,
+    /// Integers beyond 64 bits.
     wide: u64,
     fractions: u64,
-    /// All that are no numbers.
+    /// Values that are no numbers.
     others: u64,
 }
 
-/// The decimal mark that a CSV column's values show, or else the usual one.
-fn mark(c: &Counts, dialect: Option<Dialect>) -> Option<Mark> {
+/// Whether a column has numbers apart from the values that are being counted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EarlierNumbers {
+    Absent,
+    Present,
+}
+
+/// The decimal mark that a CSV column's values show, or else the usual one. `None` for JSON.
+fn decimal_mark(counts: &Counts, dialect: Option<Dialect>) -> Option<Mark> {
     let dialect = dialect?;
-    let points = c.sum(&[Sort::Number, Sort::GroupedNumber, Sort::CommaGroups]) > 0;
-    let commas = c.sum(&[Sort::CommaNumber, Sort::GroupedCommaNumber, Sort::PointGroups]) > 0;
-    let has_only_pairs = c.get(Sort::Pair) > 0 && c.sum(&[Sort::Int, Sort::BigInt, Sort::Wide]) == 0;
-    Some(match (points, commas) {
-        _ if dialect.decimal.is_some() => dialect.usual(),
-        (true, true) => Mark::Both,
-        (true, false) => Mark::Point,
-        (false, _) if commas || has_only_pairs => Mark::Comma,
-        (false, _) => dialect.usual(),
-    })
+    if dialect.decimal.is_some() {
+        return Some(dialect.usual());
+    }
+
+    let shows_point = counts.sum(&[Sort::Number, Sort::GroupedNumber, Sort::CommaGroups]) > 0;
+    let shows_comma = counts.sum(&[Sort::CommaNumber, Sort::GroupedCommaNumber, Sort::PointGroups]) > 0;
+    let has_only_pairs =
+        counts.get(Sort::Pair) > 0 && counts.sum(&[Sort::Int, Sort::BigInt, Sort::Wide]) == 0;
+
+    if shows_point && shows_comma {
+        Some(Mark::Both)
+    } else if shows_point {
+        Some(Mark::Point)
+    } else if shows_comma || has_only_pairs {
+        Some(Mark::Comma)
+    } else {
+        Some(dialect.usual())
+    }
 }
 
 /// The reading of a number column with this mark. One stray `2,5` is enough to make every `1.250` a thousand, so that is a guess
 /// until a value shows its thousands.
-fn reading(mark: Option<Mark>, c: &Counts, o: Options) -> Reading {
-    let is_unusual = mark.zip(o.dialect).is_some_and(|(mark, d)| mark != d.usual() && mark != Mark::Both);
-    Reading { mark, is_guess: is_unusual && c.sum(&Sort::GROUPED) == 0, unit: None }
+fn reading_with(mark: Option<Mark>, counts: &Counts, options: InferenceOptions) -> Reading {
+    let is_unusual = mark
+        .zip(options.dialect)
+        .is_some_and(|(mark, dialect)| mark != dialect.usual() && mark != Mark::Both);
+    Reading { mark, is_guess: is_unusual && counts.sum(&Sort::GROUPED) == 0, unit: None }
 }
 
-/// `is_numeric`: the column has numbers apart from these values.
-fn classes(c: &Counts, mark: Option<Mark>, o: Options, is_numeric: bool) -> Classes {
-    let (fractions, groups) = match o.dialect.map_or(Mark::Point, |d| d.chosen(mark)) {
-        Mark::Comma => (c.get(Sort::CommaOrGroup), c.get(Sort::PointOrGroup)),
-        _ => (c.get(Sort::PointOrGroup), c.get(Sort::CommaOrGroup)),
-    };
-    let pairs = if mark.unwrap_or_default() == Mark::Point { 0 } else { c.get(Sort::Pair) };
-    let fractions = fractions + pairs + c.sum(&Sort::FRACTIONS);
-    let counts_weak = is_numeric || fractions + c.sum(&[Sort::Int, Sort::BigInt, Sort::Wide]) > 0;
-    let weak = |n: u64| if counts_weak { n } else { 0 };
-    let fractions = fractions + weak(c.get(Sort::WeakNumber));
-    let fractions = fractions + if fractions > 0 { c.get(Sort::Power) } else { 0 };
-    let big = c.get(Sort::BigInt) + weak(c.get(Sort::WeakBigInt));
-    let wide = c.get(Sort::Wide) + weak(c.get(Sort::WeakWide));
-    let small =
-        c.get(Sort::Int) + weak(groups + c.sum(&[Sort::WeakInt, Sort::PointGroups, Sort::CommaGroups]));
+/// Divides values into classes of numbers, as a column with this decimal mark would read them.
+fn classify(
+    counts: &Counts,
+    mark: Option<Mark>,
+    options: InferenceOptions,
+    earlier: EarlierNumbers,
+) -> NumberCounts {
+    // Of `1.200` and `1,200`, the mark makes one a fraction and the other a thousand.
+    let reads_comma = options.dialect.is_some_and(|dialect| dialect.chosen(mark) == Mark::Comma);
+    let read_as_fraction = if reads_comma { Sort::CommaOrGroup } else { Sort::PointOrGroup };
+    let read_as_thousand = if reads_comma { Sort::PointOrGroup } else { Sort::CommaOrGroup };
+
+    let mut small = counts.get(Sort::Int);
+    let mut big = counts.get(Sort::BigInt);
+    let mut wide = counts.get(Sort::Wide);
+    let mut fractions = counts.get(read_as_fraction) + counts.sum(&Sort::FRACTIONS);
+    if matches!(mark, Some(Mark::Comma | Mark::Both)) {
+        fractions += counts.get(Sort::Pair);
+    }
+
+    // Values that may also be text, such as "30" in quotes, are numbers only beside other numbers.
+    if earlier == EarlierNumbers::Present || small + big + wide + fractions > 0 {
+        small += counts.sum(&[read_as_thousand, Sort::WeakInt, Sort::PointGroups, Sort::CommaGroups]);
+        big += counts.get(Sort::WeakBigInt);
+        wide += counts.get(Sort::WeakWide);
+        fractions += counts.get(Sort::WeakNumber);
+    }
+
+    // `12E3` may be a code, so it is a number only beside fractions.
+    if fractions > 0 {
+        fractions += counts.get(Sort::Power);
+    }
+
     let wholes = small + big + wide;
-    Classes { wholes, big, wide, fractions, others: c.deciding() - wholes - fractions }
+    NumberCounts { wholes, big, wide, fractions, others: counts.deciding() - wholes - fractions }
 }
 
 /// How many of the values are numbers.
-pub(super) fn numbers(c: &Counts, o: Options) -> u64 {
-    let k = classes(c, mark(c, o.dialect), o, false);
-    k.wholes + k.fractions
+pub(super) fn count_numbers(counts: &Counts, options: InferenceOptions) -> u64 {
+    let classes = classify(counts, decimal_mark(counts, options.dialect), options, EarlierNumbers::Absent);
+    classes.wholes + classes.fractions
 }
 
-/// An inferred column of this kind that has had these values.
-fn inferred(kind: Kind, c: &Counts, o: Options) -> Type {
-    let mark = mark(c, o.dialect).filter(|_| kind.is_number() && !o.is_held_back);
-    let is_open_text =
-        kind == Kind::String && !o.is_held_back && c.sum(&[Sort::Text, Sort::Code, Sort::Json]) == 0;
-    let sorts = if mark.is_some() || is_open_text { Sorts::FRESH.with(c) } else { Sorts::default() };
-    Type { kind, reading: reading(mark, c, o), sorts }
+/// The type of an inferred column of this kind that has had these values.
+fn inferred_type(kind: Kind, counts: &Counts, options: InferenceOptions) -> ColumnType {
+    let has_mark = kind.is_number() && !options.is_held_back;
+    let mark = if has_mark { decimal_mark(counts, options.dialect) } else { None };
+
+    // A column remembers its sorts only if further ones may change its decimal mark or its kind.
+    let is_undecided_text = kind == Kind::String
+        && !options.is_held_back
+        && counts.sum(&[Sort::Text, Sort::Code, Sort::Json]) == 0;
+    let sorts =
+        if mark.is_some() || is_undecided_text { Sorts::FRESH.with(counts) } else { Sorts::default() };
+
+    ColumnType { kind, reading: reading_with(mark, counts, options), sorts }
 }
 
-/// The type of a path's plain column, and whether it needs a text column beside it.
-pub(super) fn first(c: &Counts, o: Options) -> (Type, bool) {
-    let k = classes(c, mark(c, o.dialect), o, false);
-    let (numbers, large) = (k.wholes + k.fractions, k.big + k.wide);
-    let all = numbers + k.others;
-    let (number, held) = match () {
-        () if k.fractions > large => (Kind::Double, numbers - large),
-        () if k.wide > 0 => (Kind::WIDE, k.wholes),
-        () => (Kind::Long, k.wholes),
+/// Chooses the type of a path's first column from its values.
+pub(super) fn first_type(counts: &Counts, options: InferenceOptions) -> TypeChoice {
+    let classes = classify(counts, decimal_mark(counts, options.dialect), options, EarlierNumbers::Absent);
+    let numbers = classes.wholes + classes.fractions;
+    let total = numbers + classes.others;
+
+    // No inferred type holds both fractions and large integers, so the more frequent ones win.
+    let large = classes.big + classes.wide;
+    let number_kind = if classes.fractions > large {
+        Kind::Double
+    } else if classes.wide > 0 {
+        Kind::WIDE
+    } else {
+        Kind::Long
     };
+    let held = if number_kind == Kind::Double { numbers - large } else { classes.wholes };
+
     // Codes are digits too, so a numeric column of only the other values would give meaningless sums.
     // JSON tells numbers from strings, so there it takes a column of nearly only strings.
-    let is_quoted = c.sum(&[Sort::Int, Sort::BigInt, Sort::Wide, Sort::Number]) * NUMBERS_SHARE < all;
-    let has_codes = c.get(Sort::Code) > 0 && (o.dialect.is_some() || o.is_held_back || is_quoted);
-    let is_mostly_held = !has_codes && held > all - held && !(o.is_held_back && held < numbers);
-    let kind = match () {
-        () if all == 0 => Kind::String,
-        () if c.get(Sort::Bool) == all => Kind::Boolean,
-        () if is_mostly_held => number,
-        () if o.dates && c.get(Sort::Date) == all => Kind::Date,
-        () if o.dates && c.get(Sort::Time) == all => Kind::Timestamptz,
-        () => Kind::String,
+    let is_quoted = counts.sum(&[Sort::Int, Sort::BigInt, Sort::Wide, Sort::Number]) * NUMBERS_SHARE < total;
+    let has_codes =
+        counts.get(Sort::Code) > 0 && (options.dialect.is_some() || options.is_held_back || is_quoted);
+    let is_mostly_held = !has_codes && held > total - held && !(options.is_held_back && held < numbers);
+
+    let kind = if total == 0 {
+        Kind::String
+    } else if counts.get(Sort::Bool) == total {
+        Kind::Boolean
+    } else if is_mostly_held {
+        number_kind
+    } else if options.dates && counts.get(Sort::Date) == total {
+        Kind::Date
+    } else if options.dates && counts.get(Sort::Time) == total {
+        Kind::Timestamptz
+    } else {
+        Kind::String
     };
-    (inferred(kind, c, o), kind.is_number() && held < all)
+    TypeChoice {
+        column_type: inferred_type(kind, counts, options),
+        needs_text: kind.is_number() && held < total,
+    }
 }
 
 /// The sorts that a column always holds. They are among its unfit ones only if it was added after they were counted.
-fn held(kind: Kind) -> &'static [Sort] {
+fn sorts_held_by(kind: Kind) -> &'static [Sort] {
     match kind {
         Kind::Long => &[Sort::Int, Sort::BigInt, Sort::WeakInt, Sort::WeakBigInt, Sort::NoValue],
         Kind::Double => {
@@ -158,67 +233,116 @@ fn held(kind: Kind) -> &'static [Sort] {
     }
 }
 
-/// The unit in which a new column's first numbers are likely times, if milliseconds are not.
-fn guessed_unit(c: &Column, taken: &Counts) -> Option<Unit> {
+/// The unit in which all of a new column's first numbers are likely times, if milliseconds are not.
+fn guessed_unit(column: &Column, taken: &Counts) -> Option<Unit> {
+    let number_sorts = [Sort::Seconds, Sort::Micros, Sort::Nanos, Sort::Count];
+    let had_no_numbers = column.sorts.is_complete() && !column.sorts.has_any(&number_sorts);
+    let numbers = taken.sum(&number_sorts);
+    if !column.kind.is_timestamp() || column.reading.unit.is_some() || !had_no_numbers || numbers == 0 {
+        return None;
+    }
+
     let units = [(Sort::Seconds, Unit::Seconds), (Sort::Micros, Unit::Micros), (Sort::Nanos, Unit::Nanos)];
-    let counts = [Sort::Seconds, Sort::Micros, Sort::Nanos, Sort::Count];
-    let is_new = c.sorts.is_complete() && !c.sorts.has_any(&counts) && c.reading.unit.is_none();
-    let only =
-        units.into_iter().find(|(sort, _)| taken.get(*sort) > 0 && taken.get(*sort) == taken.sum(&counts));
-    only.filter(|_| is_new && c.kind.is_timestamp()).map(|(_, unit)| unit)
+    units.into_iter().find(|(sort, _)| taken.get(*sort) == numbers).map(|(_, unit)| unit)
 }
 
+/// Whether `mark` changes what some of a column's values mean, or whether that meaning is a guess.
+fn changes_reading(column: &Column, mark: Option<Mark>, counts: &Counts, options: InferenceOptions) -> bool {
+    let is_other_guess =
+        column.sorts.is_complete() && reading_with(mark, counts, options).is_guess != column.reading.is_guess;
+    (mark != column.reading.mark && counts.sum(&AMBIGUOUS) > 0)
+        || (is_other_guess && counts.sum(&[Sort::PointOrGroup, Sort::CommaOrGroup]) > 0)
+}
+
+/// What a numeric column needs after a batch. The arguments are those of `revise`.
 fn revise_number(
-    c: &Column,
+    column: &Column,
     unfit: &Counts,
-    all: &Counts,
-    o: Options,
-    is_exact: bool,
-) -> (Option<Type>, bool) {
-    let now = if c.sorts.is_complete() { mark(all, o.dialect).or(c.reading.mark) } else { c.reading.mark };
-    let mark = now.or(mark(&all.plus(&Sorts(1 << Sort::Int as u32).counts()), o.dialect));
-    let k = classes(unfit, mark, o, true);
-    let is_other_guess = c.sorts.is_complete() && reading(now, all, o).is_guess != c.reading.is_guess;
-    let turns = (now != c.reading.mark && all.sum(&AMBIGUOUS) > 0)
-        || (is_other_guess && all.sum(&[Sort::PointOrGroup, Sort::CommaOrGroup]) > 0);
-    let has_numbers = c.sorts.has_any(&[Sort::Int, Sort::Number, Sort::GroupedNumber]);
-    let (kind, others) = match c.kind {
-        _ if c.is_asked => (c.kind, 0),
-        // Its numbers were `2,4` and the like, which turn out to be lists.
-        _ if turns && !has_numbers && !first(all, o).0.kind.is_number() => (Kind::String, 0),
-        Kind::Long if k.fractions > 0 && is_exact => (Kind::Double, k.others + k.big + k.wide),
-        Kind::Long if k.wide > 0 => (Kind::WIDE, k.others + k.fractions),
-        _ if turns => (c.kind, 0),
-        _ => (c.kind, unfit.values()),
+    taken: &Counts,
+    options: InferenceOptions,
+    fits_double: bool,
+) -> ColumnRevision {
+    let all = column.sorts.counts().plus(taken).plus(unfit);
+
+    // Only a column that has noted all of its sorts can tell that another decimal mark suits it better.
+    let known_mark = if column.sorts.is_complete() {
+        decimal_mark(&all, options.dialect).or(column.reading.mark)
+    } else {
+        column.reading.mark
     };
-    let heir = (turns || kind != c.kind).then(|| {
-        let new = inferred(kind, all, o);
-        Type { reading: reading(new.reading.mark.and(mark), all, o), ..new }
+    let reads_otherwise = changes_reading(column, known_mark, &all, options);
+
+    // One integer stands for the numbers that the column has, so that `2,4` alone does not make the mark a comma.
+    let mut with_integer = all;
+    with_integer.add(Sort::Int, 1);
+    let mark = known_mark.or(decimal_mark(&with_integer, options.dialect));
+    let classes = classify(unfit, mark, options, EarlierNumbers::Present);
+
+    let had_sure_numbers = column.sorts.has_any(&[Sort::Int, Sort::Number, Sort::GroupedNumber]);
+    let mut kind = column.kind;
+    let mut still_unfit = 0;
+    if !column.is_asked {
+        if reads_otherwise && !had_sure_numbers && !first_type(&all, options).column_type.kind.is_number() {
+            // Its numbers were `2,4` and the like, which turn out to be lists.
+            kind = Kind::String;
+        } else if kind == Kind::Long && classes.fractions > 0 && fits_double {
+            kind = Kind::Double;
+            still_unfit = classes.others + classes.big + classes.wide;
+        } else if kind == Kind::Long && classes.wide > 0 {
+            kind = Kind::WIDE;
+            still_unfit = classes.others + classes.fractions;
+        } else if !reads_otherwise {
+            still_unfit = unfit.values();
+        }
+    }
+
+    let heir = (reads_otherwise || kind != column.kind).then(|| {
+        let inferred = inferred_type(kind, &all, options);
+        ColumnType { reading: reading_with(inferred.reading.mark.and(mark), &all, options), ..inferred }
     });
-    (heir, others > 0)
+    ColumnRevision { heir, needs_text: still_unfit > 0, sorts: column.sorts.with(taken) }
 }
 
-/// What a column needs after a batch. `unfit`: values that it does not hold. `taken`: its values of new sorts. `is_exact`: a
+/// The type for a string column that was undecided, if its values of new sorts (`taken`) decide for another.
+fn narrowed_text(column: &Column, taken: &Counts, options: InferenceOptions) -> Option<ColumnType> {
+    if !column.is_watched() || taken.is_zero() {
+        return None;
+    }
+
+    let earlier = column.sorts.counts();
+    let choice = first_type(&earlier.plus(taken), options);
+    // Without the counts of older rows, a majority is known only if they had no values.
+    let is_known = !choice.needs_text || earlier.deciding() == 0;
+    (is_known && choice.column_type.kind != Kind::String).then_some(choice.column_type)
+}
+
+/// What a column needs after a batch. `unfit`: values that it does not hold. `taken`: its values of new sorts. `fits_double`: a
 /// double holds every integer that it has.
-pub(super) fn revise(c: &Column, unfit: &Counts, taken: &Counts, o: Options, is_exact: bool) -> Revision {
-    let unfit = if c.is_asked { Counts::default() } else { unfit.without(held(c.kind)) };
-    let all = c.sorts.counts().plus(taken);
-    let sorts = c.sorts.with(taken);
-    let (heir, needs_text) = match c.kind {
-        kind if kind.is_number() => revise_number(c, &unfit, &all.plus(&unfit), o, is_exact),
-        _ if c.is_asked => {
-            let reading = |unit| Reading { unit: Some(unit), is_guess: true, mark: None };
-            (guessed_unit(c, taken).map(|unit| Type { kind: c.kind, reading: reading(unit), sorts }), false)
+pub(super) fn revise(
+    column: &Column,
+    unfit: &Counts,
+    taken: &Counts,
+    options: InferenceOptions,
+    fits_double: bool,
+) -> ColumnRevision {
+    let unfit = if column.is_asked { Counts::default() } else { unfit.without(sorts_held_by(column.kind)) };
+    if column.kind.is_number() {
+        return revise_number(column, &unfit, taken, options, fits_double);
+    }
+
+    let sorts = column.sorts.with(taken);
+    let mut revision = ColumnRevision { heir: None, needs_text: false, sorts };
+    if column.is_asked {
+        if let Some(unit) = guessed_unit(column, taken) {
+            let reading = Reading { unit: Some(unit), is_guess: true, mark: None };
+            revision.heir = Some(ColumnType { kind: column.kind, reading, sorts });
         }
-        Kind::String if c.is_watched() && !taken.is_zero() => {
-            let (new, has_text) = first(&all, o);
-            // Without the counts of older rows, a majority is known only if they had no values.
-            let is_known = !has_text || c.sorts.counts().deciding() == 0;
-            (Some(new).filter(|new| new.kind != Kind::String && is_known), false)
-        }
-        Kind::String => (None, false),
-        kind if kind.is_container() => (None, unfit.values() > 0),
-        _ => ((unfit.deciding() > 0).then(Type::default), false),
-    };
-    Revision { heir, needs_text, sorts }
+    } else if column.kind == Kind::String {
+        revision.heir = narrowed_text(column, taken, options);
+    } else if column.kind.is_container() {
+        revision.needs_text = unfit.values() > 0;
+    } else if unfit.deciding() > 0 {
+        revision.heir = Some(ColumnType::text());
+    }
+    revision
 }

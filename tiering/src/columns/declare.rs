@@ -13,11 +13,11 @@ use super::framing::Side;
 use super::infer::had_objects;
 use super::kind::{Kind, Nesting, PRECISION_MAX};
 use super::list::{COLUMNS_MAX, Column, Columns, DEPTH_MAX, NewColumn, Role};
-use super::names::Names;
+use super::names::ColumnNames;
 use super::observed::{Observed, Used};
 use super::passed::Passed;
 use super::path::{self, ELEMENT, KEY, LEVELS_MAX, OF_KEY, VALUE};
-use super::revise::{Inferred, Reviser};
+use super::revise::{ColumnReviser, Inferred};
 use super::tree::KEY_MAX;
 use schemas::types::{Type, TypeId, Types};
 
@@ -51,28 +51,49 @@ pub(super) fn lone_key(side: Side, ty: &Type) -> &'static str {
     if side == Side::Key && *ty == Type::String { "text" } else { "value" }
 }
 
-/// A kind for the values of a column and for those of another kind.
-fn holding(have: Kind, more: Kind) -> Kind {
-    let digits = |kind| match kind {
-        Kind::Int => Some((10, 0)),
-        Kind::Long => Some((19, 0)),
-        Kind::Decimal(precision, scale) => Some((precision - scale, scale)),
+/// How many digits an integer or decimal type has on each side of the point.
+struct DecimalDigits {
+    whole: u8,
+    scale: u8,
+}
+
+fn decimal_digits(kind: Kind) -> Option<DecimalDigits> {
+    match kind {
+        Kind::Int => Some(DecimalDigits { whole: 10, scale: 0 }),
+        Kind::Long => Some(DecimalDigits { whole: 19, scale: 0 }),
+        Kind::Decimal(precision, scale) => Some(DecimalDigits { whole: precision - scale, scale }),
         _ => None,
-    };
+    }
+}
+
+/// A kind for both the values of an existing column and those of an incoming kind.
+fn common_kind(existing: Kind, incoming: Kind) -> Kind {
+    if existing == incoming {
+        return existing;
+    }
+    if matches!((existing, incoming), (Kind::Int | Kind::Long, Kind::Int | Kind::Long)) {
+        return Kind::Long;
+    }
+    if let Some(existing) = decimal_digits(existing)
+        && let Some(incoming) = decimal_digits(incoming)
+    {
+        let whole = existing.whole.max(incoming.whole);
+        let scale = existing.scale.max(incoming.scale);
+        return Kind::Decimal((whole + scale).min(PRECISION_MAX), scale);
+    }
+
+    // As Avro promotes them. A number that a double cannot hold gets a reason and a text column, as in JSON.
     let is_plain_number = |kind| matches!(kind, Kind::Int | Kind::Long | Kind::Float | Kind::Double);
-    match (have, more, digits(have).zip(digits(more))) {
-        _ if have == more => have,
-        (Kind::Int | Kind::Long, Kind::Int | Kind::Long, _) => Kind::Long,
-        (.., Some((a, b))) => Kind::Decimal((a.0.max(b.0) + a.1.max(b.1)).min(PRECISION_MAX), a.1.max(b.1)),
-        // As Avro promotes them. A number that a double cannot hold gets a reason and a text column, as in JSON.
-        (Kind::Double, Kind::Decimal(..), _) => have,
-        _ if is_plain_number(have) && is_plain_number(more) => Kind::Double,
+    match (existing, incoming) {
+        (Kind::Double, Kind::Decimal(..)) => Kind::Double,
+        _ if is_plain_number(existing) && is_plain_number(incoming) => Kind::Double,
         _ => Kind::String,
     }
 }
 
-/// What the table is like.
+/// The table in which schemas get their columns.
 #[derive(Clone, Copy)]
+// RENAME: DeclaringTable
 pub struct Table<'a> {
     pub format: &'a Format,
     pub all: &'a Columns,
@@ -84,211 +105,287 @@ pub struct Table<'a> {
     pub keeps_json: bool,
 }
 
-struct Declaring<'a> {
-    r: Reviser<'a>,
+/// Walks one schema, and collects the columns that the table lacks for it.
+struct SchemaWalker<'a> {
+    reviser: ColumnReviser<'a>,
     types: &'a Types,
     passed: &'a Passed,
     nesting: Nesting,
+    /// Older files may have values for any new column.
     is_late: bool,
     keeps_json: bool,
-    /// The structs on the way to the current field.
-    open: Vec<TypeId>,
+    /// The structs on the way to the current field. One that comes again is recursive.
+    enclosing: Vec<TypeId>,
+    /// How many more columns may be made.
     room: usize,
+    /// How many fields were looked at.
     steps: usize,
 }
 
 /// The columns to add for rows that used these schemas.
-pub fn declared(t: Table<'_>, used: &[Used]) -> Inferred {
-    let (mut out, mut all, nothing) = (Inferred::default(), t.all.clone(), Observed::default());
-    for used in used {
-        let (is_key, is_json) = (used.side == Side::Key, used.schema.is_json());
-        let of_side = |c: &&Column| c.is_key() == is_key && !c.path.is_empty();
-        let first = all.list().iter().find(of_side);
-        // Values with a JSON Schema have had inferred columns all along.
-        if !(is_key || t.format.infers()) || (is_json && first.map_or(t.has_rows, |c| !c.is_declared)) {
-            continue;
+// RENAME: declared_columns
+pub fn declared(table: Table<'_>, schemas: &[Used]) -> Inferred {
+    let mut changes = Inferred::default();
+    let mut all = table.all.clone();
+    for used in schemas {
+        let Some(mut more) = changes_for_schema(table, &all, used) else { continue };
+        for column in &mut more.new {
+            column.is_declared = true;
         }
-        let is_first = !t.all.list().iter().filter(of_side).any(|c| c.is_declared);
-        let follows_latest = t.format.plain(used.side).at(i64::MAX).is_some();
-        let usual =
-            first.map_or(if is_json { Nesting::Lists } else { Nesting::Nested }, |_| all.usual_nesting());
-        let (have, most) = (t.format.marked(&all), if is_key { KEY_COLUMNS_MAX } else { COLUMNS_MAX });
-        let mut d = Declaring {
-            r: Reviser::new(&have, &nothing, t.format.options(&all), &|_| true),
-            types: used.schema.types(),
-            passed: t.passed,
-            nesting: if is_key { Nesting::Flat } else { t.format.nesting.unwrap_or(usual) },
-            is_late: t.is_filling || (t.has_rows && (is_first || follows_latest)),
-            keeps_json: t.keeps_json,
-            open: Vec::new(),
-            room: most
-                .saturating_sub(all.living().filter(of_side).count())
-                .min(COLUMNS_MAX.saturating_sub(all.living().count())),
-            steps: 0,
-        };
-        d.root(used);
-        let Inferred { mut new, passed, crowded, .. } = d.r.out;
-        new.iter_mut().for_each(|c| c.is_declared = true);
-        all = all.with(&new, all.next_id());
-        out.new.extend(new);
-        out.passed.extend(passed);
-        out.crowded += crowded;
+
+        // The next schema must see these columns, or it would add them again.
+        all = all.with(&more.new, all.next_id());
+        changes.new.extend(more.new);
+        changes.passed.extend(more.passed);
+        changes.crowded += more.crowded;
     }
-    out
+    changes
 }
 
-impl Declaring<'_> {
-    fn root(&mut self, used: &Used) {
-        let above = Vec::from_iter((used.side == Side::Key).then(|| OF_KEY.to_string()));
+/// What one schema needs beyond `all`, which are the table's columns and those for the schemas before it. `None` if the table
+/// takes no columns from this schema.
+fn changes_for_schema(table: Table<'_>, all: &Columns, used: &Used) -> Option<Inferred> {
+    let is_key = used.side == Side::Key;
+    if !is_key && !table.format.infers() {
+        return None;
+    }
+
+    let is_on_side = |column: &&Column| column.is_key() == is_key && !column.path.is_empty();
+    let first_column = all.list().iter().find(is_on_side);
+    // Values with a JSON Schema have had inferred columns all along.
+    if used.schema.is_json() && first_column.map_or(table.has_rows, |column| !column.is_declared) {
+        return None;
+    }
+
+    let usual_nesting = match first_column {
+        Some(_) => all.usual_nesting(),
+        None if used.schema.is_json() => Nesting::Lists,
+        None => Nesting::Nested,
+    };
+    let is_first_schema = !table.all.list().iter().filter(is_on_side).any(|column| column.is_declared);
+    let follows_latest = table.format.plain(used.side).at(i64::MAX).is_some();
+
+    let side_max = if is_key { KEY_COLUMNS_MAX } else { COLUMNS_MAX };
+    let room_on_side = side_max.saturating_sub(all.living().filter(is_on_side).count());
+    let room_in_table = COLUMNS_MAX.saturating_sub(all.living().count());
+
+    let marked = table.format.marked(all);
+    let no_values = Observed::default();
+    let mut walker = SchemaWalker {
+        reviser: ColumnReviser::new(&marked, &no_values, table.format.options(all), &|_| true),
+        types: used.schema.types(),
+        passed: table.passed,
+        nesting: if is_key { Nesting::Flat } else { table.format.nesting.unwrap_or(usual_nesting) },
+        is_late: table.is_filling || (table.has_rows && (is_first_schema || follows_latest)),
+        keeps_json: table.keeps_json,
+        enclosing: Vec::new(),
+        room: room_on_side.min(room_in_table),
+        steps: 0,
+    };
+    walker.visit_root(used);
+    Some(walker.reviser.changes)
+}
+
+/// `column` as the element of a declared list, or as the key or value of a declared map.
+fn declared_child(key: &str, column: NewColumn) -> NewColumn {
+    NewColumn { is_declared: true, ..column.into_child(key) }
+}
+
+impl SchemaWalker<'_> {
+    /// Visits the type of a whole key or value.
+    fn visit_root(&mut self, used: &Used) {
+        let prefix = match used.side {
+            Side::Key => vec![OF_KEY.to_string()],
+            Side::Value => Vec::new(),
+        };
+
         match self.types.get(used.root) {
-            Type::Struct(_) => self.fields(None, &above, used.root),
+            Type::Struct(_) => self.visit_fields(None, &prefix, used.root),
             _ if used.schema.is_json() => {}
-            ty => self.field(None, path::joined(&above, &[lone_key(used.side, ty)]), used.root),
+            lone => self.visit_field(None, path::joined(&prefix, &[lone_key(used.side, lone)]), used.root),
         }
     }
 
-    /// The fields of a struct whose column is `parent`, or else whose fields are flattened below `above`.
-    fn fields(&mut self, parent: Option<&Column>, above: &[String], ty: TypeId) {
-        self.open.push(ty);
-        for f in self.types.fields(ty).iter().filter(|f| !path::is_step(&f.name) && f.name.len() <= KEY_MAX) {
+    /// Visits the fields of a struct whose column is `parent`, or else whose fields are flattened below `prefix`.
+    fn visit_fields(&mut self, parent: Option<&Column>, prefix: &[String], type_id: TypeId) {
+        self.enclosing.push(type_id);
+        for field in self.types.fields(type_id) {
+            if path::is_step(&field.name) || field.name.len() > KEY_MAX {
+                continue;
+            }
+
             self.steps += 1;
             if self.steps <= STEPS_MAX {
-                self.field(
-                    parent,
-                    parent.map_or_else(|| path::joined(above, &[&f.name]), |p| p.path_of(&f.name)),
-                    f.ty,
-                );
+                let path = match parent {
+                    Some(parent) => parent.path_of(&field.name),
+                    None => path::joined(prefix, &[&field.name]),
+                };
+                self.visit_field(parent, path, field.ty);
             }
         }
-        self.open.pop();
+        self.enclosing.pop();
     }
 
-    fn field(&mut self, parent: Option<&Column>, path: Vec<String>, ty: TypeId) {
-        let (existing, wanted) = (self.r.plain(&path), self.types.get(ty));
-        let is_flat = parent.is_none() && self.nesting != Nesting::Nested;
-        let may_flatten = is_flat && path.len() < DEPTH_MAX && !self.open.contains(&ty);
-        match existing {
-            Some(c) if c.is_asked => {}
-            None if may_flatten && matches!(wanted, Type::Struct(_)) => self.fields(None, &path, ty),
-            Some(c) => self.merge(c, ty),
-            None if self.room == 0 => {
-                self.r.out.crowded += 1;
-                self.r.out.passed.push(path);
+    /// Whether structs are flattened here, instead of getting a column of their own.
+    fn is_flat(&self, parent: Option<&Column>) -> bool {
+        parent.is_none() && self.nesting != Nesting::Nested
+    }
+
+    /// Widens the column that a field has, or flattens the field, or gives it a column if there is room.
+    fn visit_field(&mut self, parent: Option<&Column>, path: Vec<String>, type_id: TypeId) {
+        if let Some(existing) = self.reviser.plain_column(&path) {
+            if !existing.is_asked {
+                self.widen(existing, type_id);
             }
-            None => self.add(parent, path, ty, is_flat),
+            return;
+        }
+
+        let may_flatten =
+            self.is_flat(parent) && path.len() < DEPTH_MAX && !self.enclosing.contains(&type_id);
+        if may_flatten && matches!(self.types.get(type_id), Type::Struct(_)) {
+            self.visit_fields(None, &path, type_id);
+        } else if self.room == 0 {
+            self.reviser.changes.crowded += 1;
+            self.reviser.changes.passed.push(path);
+        } else {
+            self.add_column(parent, path, type_id);
         }
     }
 
-    fn add(&mut self, parent: Option<&Column>, path: Vec<String>, ty: TypeId, is_flat: bool) {
-        let (have, level) = (self.r.have, parent.map_or(0, |p| self.r.have.upwards(p).count()));
-        let tree = self.fitting(
-            ty,
-            if is_flat && !(self.nesting == Nesting::Lists && matches!(self.types.get(ty), Type::List(_))) {
-                LEVELS_MAX
-            } else {
-                level
-            },
-        );
+    /// Adds the first column of a field. In a flat table, a list comes with a column of its JSON text.
+    fn add_column(&mut self, parent: Option<&Column>, path: Vec<String>, type_id: TypeId) {
+        let existing = self.reviser.existing;
+        let is_flat = self.is_flat(parent);
+        let gets_list = self.nesting == Nesting::Lists && matches!(self.types.get(type_id), Type::List(_));
+        let level = if is_flat && !gets_list {
+            // At the deepest level, every container is JSON text.
+            LEVELS_MAX
+        } else {
+            parent.map_or(0, |parent| existing.upwards(parent).count())
+        };
+        let NewColumn { kind, children, .. } = self.column_tree_or_text(type_id, level);
+
         let is_late = self.is_late
             || self.passed.has(&path)
-            || (parent.is_none() && had_objects(&path, have, self.passed));
-        let (parent, nesting) = (parent.map(|p| p.id), parent.is_none().then_some(self.nesting));
+            || (parent.is_none() && had_objects(&path, existing, self.passed));
+        let parent = parent.map(|parent| parent.id);
+        let nesting = parent.is_none().then_some(self.nesting);
         // The user may have named a column for this path under another name.
-        let after = have.living().filter(|c| c.path == path).last().map(|c| c.id);
-        let names = self.r.names(parent);
-        let name = match path.split_first() {
-            Some((first, keys)) if parent.is_none() && first == OF_KEY => names.of_key(keys),
-            _ if parent.is_some() => names.primary(path.get(path.len() - 1..).unwrap_or_default()),
+        let after = existing.living().filter(|column| column.path == path).last().map(|column| column.id);
+
+        let names = self.reviser.names(parent);
+        let name = match path.as_slice() {
+            [.., key] if parent.is_some() => names.primary(std::slice::from_ref(key)),
+            [first, keys @ ..] if first == OF_KEY => names.of_key(keys),
             _ => names.primary(&path),
         };
-        let place = NewColumn { name, path, parent, nesting, after, is_late, ..NewColumn::default() };
-        let NewColumn { kind, children, .. } = tree;
+
+        let as_text = NewColumn { name, path, parent, nesting, after, is_late, ..NewColumn::text() };
         if is_flat && kind == Kind::List {
-            let list = NewColumn {
-                name: names.list(&place.name),
-                role: Role::List,
-                kind,
-                children,
-                ..place.clone()
-            };
-            return self.r.out.new.extend([place, list]);
+            let name = names.list(&as_text.name);
+            let list = NewColumn { name, role: Role::List, kind, children, ..as_text.clone() };
+            self.reviser.changes.new.extend([as_text, list]);
+        } else {
+            self.reviser.changes.new.push(NewColumn { kind, children, ..as_text });
         }
-        self.r.out.new.push(NewColumn { kind, children, ..place });
     }
 
     /// The tree of columns for a type, or JSON text if there is no room for that.
-    fn fitting(&mut self, ty: TypeId, level: usize) -> NewColumn {
-        let room = self.room;
-        self.tree(ty, level).unwrap_or_else(|| {
-            self.room = room.saturating_sub(1);
-            NewColumn::default()
-        })
+    fn column_tree_or_text(&mut self, type_id: TypeId, level: usize) -> NewColumn {
+        let room_before = self.room;
+        if let Some(tree) = self.column_tree(type_id, level) {
+            return tree;
+        }
+
+        self.room = room_before.saturating_sub(1);
+        NewColumn::text()
     }
 
-    /// Its name and path are left to the caller. `level` counts the containers around it.
-    fn tree(&mut self, ty: TypeId, level: usize) -> Option<NewColumn> {
-        (self.room, self.steps) =
-            (self.room.checked_sub(1).filter(|_| self.steps <= STEPS_MAX)?, self.steps + 1);
-        let named = |name: String, key: &str, c: NewColumn| NewColumn {
-            name,
-            path: vec![key.into()],
-            is_declared: true,
-            ..c
-        };
-        let children = match self.types.get(ty) {
-            wanted if kind_of(wanted).is_container() && (level >= LEVELS_MAX || self.open.contains(&ty)) => {
-                return Some(NewColumn::default());
-            }
-            Type::List(element) => vec![named(ELEMENT.into(), ELEMENT, self.tree(*element, level + 1)?)],
+    /// The tree of columns for a type; `None` if it exceeds a limit. Its name and path are left to the caller. `level` counts
+    /// the containers around it.
+    fn column_tree(&mut self, type_id: TypeId, level: usize) -> Option<NewColumn> {
+        if self.room == 0 || self.steps > STEPS_MAX {
+            return None;
+        }
+        self.room -= 1;
+        self.steps += 1;
+
+        let wanted = self.types.get(type_id);
+        let kind = kind_of(wanted);
+        if kind.is_container() && (level >= LEVELS_MAX || self.enclosing.contains(&type_id)) {
+            return Some(NewColumn::text());
+        }
+
+        let children = match wanted {
+            Type::List(element) => vec![declared_child(ELEMENT, self.column_tree(*element, level + 1)?)],
             Type::Map(value) => vec![
-                named(KEY.into(), KEY, NewColumn::default()),
-                named(VALUE.into(), VALUE, self.tree(*value, level + 1)?),
+                declared_child(KEY, NewColumn::text()),
+                declared_child(VALUE, self.column_tree(*value, level + 1)?),
             ],
-            Type::Struct(fields) if fields.iter().any(|f| path::is_step(&f.name)) => {
-                return Some(NewColumn::default());
+            Type::Struct(fields) if fields.iter().any(|field| path::is_step(&field.name)) => {
+                return Some(NewColumn::text());
             }
-            Type::Struct(fields) => {
-                let mut names = Names::new(std::iter::empty());
-                self.open.push(ty);
-                let all = fields.iter().map(|f| {
-                    Some(named(
-                        names.primary(std::slice::from_ref(&f.name)),
-                        &f.name,
-                        self.tree(f.ty, level + 1)?,
-                    ))
-                });
-                let all: Option<Vec<_>> = all.collect();
-                self.open.pop();
-                all?
+            Type::Struct(_) => {
+                self.enclosing.push(type_id);
+                let fields = self.field_trees(type_id, level + 1);
+                self.enclosing.pop();
+                fields?
             }
             _ => Vec::new(),
         };
-        Some(NewColumn { kind: kind_of(self.types.get(ty)), children, ..NewColumn::default() })
+        Some(NewColumn { kind, children, ..NewColumn::default() })
+    }
+
+    /// The columns in a new struct; `None` if they exceed a limit.
+    fn field_trees(&mut self, struct_id: TypeId, level: usize) -> Option<Vec<NewColumn>> {
+        let mut names = ColumnNames::default();
+        let mut columns = Vec::new();
+        for field in self.types.fields(struct_id) {
+            let path = vec![field.name.clone()];
+            let name = names.primary(&path);
+            let tree = self.column_tree(field.ty, level)?;
+            columns.push(NewColumn { name, path, is_declared: true, ..tree });
+        }
+        Some(columns)
     }
 
     /// Adds what an existing column needs to hold a type.
-    fn merge(&mut self, c: &Column, ty: TypeId) {
-        let (have, wanted) = (self.r.have, self.types.get(ty));
-        let inner = |c: &Column, key| {
-            have.children(c.id).filter(|child| child.path.last().is_some_and(|k| k == key)).last()
-        };
-        match (c.kind, wanted) {
-            (Kind::Struct, Type::Struct(_)) => self.fields(Some(c), &[], ty),
-            (Kind::List, Type::List(ty)) => inner(c, ELEMENT).into_iter().for_each(|c| self.merge(c, *ty)),
-            (Kind::Map, Type::Map(ty)) => inner(c, VALUE).into_iter().for_each(|c| self.merge(c, *ty)),
+    fn widen(&mut self, column: &Column, type_id: TypeId) {
+        let existing = self.reviser.existing;
+        let wanted = self.types.get(type_id);
+
+        match (column.kind, wanted) {
+            (Kind::Struct, Type::Struct(_)) => self.visit_fields(Some(column), &[], type_id),
+            (Kind::List, Type::List(element)) => self.widen_child(column, ELEMENT, *element),
+            (Kind::Map, Type::Map(value)) => self.widen_child(column, VALUE, *value),
             (Kind::String, Type::List(_)) => {
-                let is_list = |l: &&Column| l.role == Role::List && l.path == c.path && !have.is_replaced(l);
-                have.outer().filter(is_list).for_each(|list| self.merge(list, ty));
-            }
-            (Kind::Binary, Type::String | Type::Json) if !self.keeps_json => {}
-            (own, _) => {
-                let kind = holding(own, kind_of(wanted));
-                // Text may well fit an inferred column, such as one of times. If it does not, inference widens that.
-                let is_open = !c.is_declared && kind == Kind::String && !own.is_container();
-                if kind != own && !is_open {
-                    self.r.replace_once(c, &NewColumn { kind, is_declared: true, ..NewColumn::default() });
+                // The text holds any array, but the list beside it may not.
+                for list in existing.outer() {
+                    if list.role == Role::List && list.path == column.path && !existing.is_replaced(list) {
+                        self.widen(list, type_id);
+                    }
                 }
             }
+            (Kind::Binary, Type::String | Type::Json) if !self.keeps_json => {}
+            _ => {
+                let kind = common_kind(column.kind, kind_of(wanted));
+                // Text may well fit an inferred column, such as one of times. If it does not, inference widens that.
+                let is_left_to_inference =
+                    !column.is_declared && kind == Kind::String && !column.kind.is_container();
+                if kind != column.kind && !is_left_to_inference {
+                    let wider = NewColumn { kind, is_declared: true, ..NewColumn::default() };
+                    self.reviser.replace_once(column, &wider);
+                }
+            }
+        }
+    }
+
+    /// Widens the newest column with this key in a list or map.
+    fn widen_child(&mut self, container: &Column, key: &str, type_id: TypeId) {
+        let children = self.reviser.existing.children(container.id);
+        let newest = children.filter(|child| child.path.last().is_some_and(|last| last == key)).last();
+        if let Some(child) = newest {
+            self.widen(child, type_id);
         }
     }
 }

@@ -8,7 +8,9 @@ use proptest::prelude::*;
 fn tables(format: &Format, values: &[String]) -> [Table; 3] {
     [(true, values.len()), (true, 1), (false, 1)].map(|(raw, size)| {
         let mut table = Table::new(Format { raw, ..format.clone() });
-        values.chunks(size).for_each(|some| table.commit(some));
+        for some in values.chunks(size) {
+            table.commit(some);
+        }
         table
     })
 }
@@ -83,7 +85,8 @@ fn named_types_convert_exactly() {
 
 #[test]
 fn the_unit_of_a_time_is_named_or_guessed_once() {
-    let (at, later) = (r#""2026-03-01T10:00:00Z""#, r#""2026-03-01T10:00:00.250Z""#);
+    let at = r#""2026-03-01T10:00:00Z""#;
+    let later = r#""2026-03-01T10:00:00.250Z""#;
     for (unit, values, comment) in [
         ("", r#"1772359200 "1772359200.25""#, "numbers are seconds since 1970 (guessed)"),
         ("", "1772359200000 1772359200250", ""),
@@ -213,9 +216,12 @@ proptest! {
         raw: bool,
     ) {
         let mut table = Table::new(Format { raw, ..Format::default() });
-        json(&values.join(" ")).chunks(size).for_each(|some| table.commit(some));
+        for some in json(&values.join(" ")).chunks(size) {
+            table.commit(some);
+        }
         for ((value, cell), reason) in values.iter().zip(table.cells("v")).zip(table.reasons()) {
-            let (value, cell) = (value.trim_matches('"'), cell.trim_matches('"'));
+            let value = value.trim_matches('"');
+            let cell = cell.trim_matches('"');
             let is_null = cell == "null" && ["", "-", "NULL"].contains(&value);
             let is_held = cell.parse::<f64>().is_ok_and(|v| format!("{v:.*}", value.split_once('.').map_or(0, |(_, f)| f.len())) == value);
             prop_assert!(cell == value || is_null || is_held || reason.is_some(), "{value} is {cell}: {}", table.schema());

@@ -12,7 +12,7 @@
 
 use super::kind::{Kind, PRECISION_MAX, Unit};
 use super::list::{COLUMNS_MAX, Column, Columns, DEPTH_MAX, EVERY_KEY, NewColumn, Role};
-use super::names::{NAME_MAX, Names, is_reserved};
+use super::names::{ColumnNames, NAME_MAX, is_reserved};
 use super::path::{ELEMENT, KEY, LEVELS_MAX, VALUE};
 
 const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -21,12 +21,15 @@ const SIGNS: &str = ",<>()";
 
 /// A parsed `lake.columns`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+// RENAME: PinnedColumns
 pub struct Pinned {
     pub columns: Vec<NewColumn>,
     /// Columns for other keys are inferred, as if none were named.
+    // RENAME: infers_others
     pub others: bool,
 }
 
+/// Why a `lake.columns` is invalid. The number in a variant is the column's position, from 1.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExplicitError {
     #[error("no columns are named")]
@@ -76,110 +79,135 @@ pub enum ExplicitError {
     Duplicate(usize, String),
 }
 
-use ExplicitError as E;
-
-/// Splits outside of quotes.
-fn split(text: &str, at: impl Fn(char) -> bool) -> impl Iterator<Item = &str> {
+/// Splits at the separators that are outside of quotes.
+fn split_unquoted(text: &str, is_separator: impl Fn(char) -> bool) -> impl Iterator<Item = &str> {
     let mut is_quoted = false;
-    text.split(move |c| {
-        is_quoted ^= c == '"';
-        !is_quoted && at(c)
+    text.split(move |character| {
+        if character == '"' {
+            is_quoted = !is_quoted;
+        }
+        !is_quoted && is_separator(character)
     })
 }
 
 /// The columns that `text` names, in its order.
 pub fn parse(text: &str) -> Result<Pinned, ExplicitError> {
     if text.len() > TEXT_BYTES_MAX {
-        return Err(E::TooLong);
+        return Err(ExplicitError::TooLong);
     }
     if text.trim().is_empty() {
-        return Err(E::Empty);
+        return Err(ExplicitError::Empty);
     }
-    let (mut parser, mut out) = (Parser { rest: text, n: 0, count: 0 }, Pinned::default());
-    let mut names = Names::new(std::iter::empty());
+
+    let mut parser = Parser { rest: text, position: 0, count: 0 };
+    let mut pinned = Pinned::default();
+    let mut names = ColumnNames::default();
     loop {
-        parser.n += 1;
+        parser.position += 1;
         match parser.column(&mut names)? {
-            Some(column) => out.columns.push(column),
-            None => out.others = true,
+            Some(column) => pinned.columns.push(column),
+            None => pinned.others = true,
         }
         if !parser.takes(',') {
-            return Ok(out);
+            return Ok(pinned);
         }
     }
 }
 
 struct Parser<'a> {
+    /// The text that is not read yet.
     rest: &'a str,
-    /// The number of the current column.
-    n: usize,
+    /// The position of the current column, from 1, for errors.
+    position: usize,
     /// Columns so far, with those in containers.
     count: usize,
 }
 
 impl<'a> Parser<'a> {
-    fn takes(&mut self, c: char) -> bool {
-        let rest = self.rest.trim_start().strip_prefix(c);
-        self.rest = rest.unwrap_or(self.rest);
-        rest.is_some()
+    /// Consumes `sign` if it comes next, after any blanks.
+    fn takes(&mut self, sign: char) -> bool {
+        let Some(rest) = self.rest.trim_start().strip_prefix(sign) else { return false };
+        self.rest = rest;
+        true
     }
 
-    fn expects(&mut self, c: char) -> Result<(), ExplicitError> {
-        if self.takes(c) { Ok(()) } else { Err(E::Missing(self.n, c)) }
+    fn expects(&mut self, sign: char) -> Result<(), ExplicitError> {
+        if self.takes(sign) { Ok(()) } else { Err(ExplicitError::Missing(self.position, sign)) }
     }
 
-    /// The text up to a blank or one of `ends`, outside of quotes.
+    /// Consumes the text up to a blank or one of `ends`, outside of quotes.
     fn word(&mut self, ends: &str) -> Result<&'a str, ExplicitError> {
         let text = self.rest.trim_start();
-        let word = split(text, |c| c.is_whitespace() || ends.contains(c)).next().unwrap_or_default();
+        let word = split_unquoted(text, |sign| sign.is_whitespace() || ends.contains(sign))
+            .next()
+            .unwrap_or_default();
         self.rest = text.get(word.len()..).unwrap_or_default();
-        if word.matches('"').count() % 2 == 1 { Err(E::OpenQuote(self.n)) } else { Ok(word) }
+
+        if word.matches('"').count() % 2 == 1 {
+            Err(ExplicitError::OpenQuote(self.position))
+        } else {
+            Ok(word)
+        }
     }
 
+    /// Whether the current column has no more text.
     fn is_at_end(&self) -> bool {
-        self.rest.trim_start().chars().next().is_none_or(|c| c == ',')
+        self.rest.trim_start().chars().next().is_none_or(|sign| sign == ',')
     }
 
-    /// `None` for `*` alone.
-    fn column(&mut self, names: &mut Names) -> Result<Option<NewColumn>, ExplicitError> {
-        let n = self.n;
+    /// Parses `PATH TYPE [as NAME]`, or gives `None` for `*` alone.
+    fn column(&mut self, names: &mut ColumnNames) -> Result<Option<NewColumn>, ExplicitError> {
+        let position = self.position;
         let path = match self.word(",")? {
-            "" => return Err(E::EmptyColumn(n)),
+            "" => return Err(ExplicitError::EmptyColumn(position)),
             EVERY_KEY if self.is_at_end() => return Ok(None),
-            path => keys(path, n)?,
+            path => parse_path(path, position)?,
         };
-        let new = self.of_type(0)?;
-        if path.last().is_some_and(|k| k == EVERY_KEY) && new.kind != Kind::String {
-            return Err(E::WholeKind(n, new.kind));
+
+        let new = self.column_type(0)?;
+        if path.last().is_some_and(|key| key == EVERY_KEY) && new.kind != Kind::String {
+            return Err(ExplicitError::WholeKind(position, new.kind));
         }
-        let name = match (self.word(",")?, self.word(",")?) {
-            ("", _) => super::sanitise(&path),
-            (word, name) if word.eq_ignore_ascii_case("as") && !name.is_empty() && self.is_at_end() => {
-                check(name, n)?
-            }
-            (word, _) => return Err(E::Trailing(n, word.into())),
+
+        let keyword = self.word(",")?;
+        let alias = self.word(",")?;
+        let name = if keyword.is_empty() {
+            super::sanitise(&path)
+        } else if keyword.eq_ignore_ascii_case("as") && !alias.is_empty() && self.is_at_end() {
+            checked_name(alias, position)?
+        } else {
+            return Err(ExplicitError::Trailing(position, keyword.into()));
         };
+
         if !names.take(&name) {
-            return Err(E::Duplicate(n, name));
+            return Err(ExplicitError::Duplicate(position, name));
         }
+
         let role = if name == super::sanitise(&path) { Role::Plain } else { Role::Extra };
         Ok(Some(NewColumn { name, path, role, ..new }))
     }
 
     /// A column of the type that follows, without name and path. `level`: how many containers are around it.
-    fn of_type(&mut self, level: usize) -> Result<NewColumn, ExplicitError> {
-        let (n, word) = (self.n, self.word(SIGNS)?);
+    fn column_type(&mut self, level: usize) -> Result<NewColumn, ExplicitError> {
+        let position = self.position;
+        let word = self.word(SIGNS)?;
         self.count += 1;
-        match () {
-            () if word.is_empty() => return Err(E::NoKind(n)),
-            () if self.count > COLUMNS_MAX => return Err(E::TooMany),
-            () if level > LEVELS_MAX => return Err(E::Levels(n)),
-            () => {}
+
+        if word.is_empty() {
+            return Err(ExplicitError::NoKind(position));
         }
+        if self.count > COLUMNS_MAX {
+            return Err(ExplicitError::TooMany);
+        }
+        if level > LEVELS_MAX {
+            return Err(ExplicitError::Levels(position));
+        }
+
         let kind = match word.to_ascii_lowercase().as_str() {
             "decimal" => self.decimal()?,
-            name => Kind::from_name(name).ok_or_else(|| E::UnknownKind(n, word.into()))?,
+            name => Kind::from_name(name).ok_or_else(|| ExplicitError::UnknownKind(position, word.into()))?,
         };
+
         let mut new = NewColumn { kind, ..NewColumn::default() };
         if kind.is_timestamp() {
             new.reading.unit = self.unit()?;
@@ -192,50 +220,75 @@ impl<'a> Parser<'a> {
         Ok(new)
     }
 
+    /// Parses the `(precision)` or `(precision, scale)` of a decimal.
     fn decimal(&mut self) -> Result<Kind, ExplicitError> {
-        let wrong = E::Decimal(self.n);
-        self.expects('(').map_err(|_| wrong.clone())?;
+        let invalid = ExplicitError::Decimal(self.position);
+        if !self.takes('(') {
+            return Err(invalid);
+        }
+
         let precision = self.word(SIGNS)?;
         let scale = if self.takes(',') { self.word(SIGNS)? } else { "0" };
         self.expects(')')?;
-        precision.parse().ok().zip(scale.parse().ok()).and_then(|(p, s)| Kind::decimal(p, s)).ok_or(wrong)
+
+        match (precision.parse(), scale.parse()) {
+            (Ok(precision), Ok(scale)) => Kind::decimal(precision, scale).ok_or(invalid),
+            _ => Err(invalid),
+        }
     }
 
-    /// `seconds` or `(seconds)`, if it follows.
+    /// Parses a timestamp's unit, such as `seconds` or `(seconds)`, if one follows.
     fn unit(&mut self) -> Result<Option<Unit>, ExplicitError> {
-        let (before, has_bracket) = (self.rest, self.takes('('));
+        let before = self.rest;
+        let has_bracket = self.takes('(');
         let word = self.word(SIGNS)?;
+
         let unit = Unit::from_name(&word.to_ascii_lowercase());
         match unit {
             Some(_) if has_bracket => self.expects(')')?,
             Some(_) => {}
             None if word.is_empty() || word.eq_ignore_ascii_case("as") => self.rest = before,
-            None => return Err(E::Unit(self.n, word.into())),
+            None => return Err(ExplicitError::Unit(self.position, word.into())),
         }
         Ok(unit)
     }
 
+    /// Parses what is between the `<` and `>` of a container.
     fn children(&mut self, kind: Kind, level: usize) -> Result<Vec<NewColumn>, ExplicitError> {
-        let named = |key: &str, new| NewColumn { name: key.into(), path: vec![key.into()], ..new };
-        if kind == Kind::List {
-            return Ok(vec![named(ELEMENT, self.of_type(level)?)]);
+        match kind {
+            Kind::List => Ok(vec![self.column_type(level)?.into_child(ELEMENT)]),
+            Kind::Map => self.map_entry(level),
+            _ => self.struct_fields(level),
         }
-        if kind == Kind::Map {
-            let key =
-                Some(self.of_type(level)?).filter(|key| key.kind == Kind::String).ok_or(E::MapKey(self.n))?;
-            self.expects(',')?;
-            return Ok(vec![named(KEY, key), named(VALUE, self.of_type(level)?)]);
+    }
+
+    /// Parses `string, TYPE`.
+    fn map_entry(&mut self, level: usize) -> Result<Vec<NewColumn>, ExplicitError> {
+        let key = self.column_type(level)?;
+        if key.kind != Kind::String {
+            return Err(ExplicitError::MapKey(self.position));
         }
-        let (mut names, mut fields) = (Names::new(std::iter::empty()), Vec::new());
+
+        self.expects(',')?;
+        let value = self.column_type(level)?;
+        Ok(vec![key.into_child(KEY), value.into_child(VALUE)])
+    }
+
+    /// Parses `KEY: TYPE, ...`, in which the colons are optional.
+    fn struct_fields(&mut self, level: usize) -> Result<Vec<NewColumn>, ExplicitError> {
+        let mut names = ColumnNames::default();
+        let mut fields = Vec::new();
         loop {
             // A field has one key, so a dot is part of it.
-            let path = vec![keys(self.word(":,<>")?, self.n)?.join(".")];
+            let parts = parse_path(self.word(":,<>")?, self.position)?;
+            let path = vec![parts.join(".")];
             let name = super::sanitise(&path);
             if !names.take(&name) {
-                return Err(E::Duplicate(self.n, name));
+                return Err(ExplicitError::Duplicate(self.position, name));
             }
+
             self.takes(':');
-            fields.push(NewColumn { name, path, ..self.of_type(level)? });
+            fields.push(NewColumn { name, path, ..self.column_type(level)? });
             if !self.takes(',') {
                 return Ok(fields);
             }
@@ -243,49 +296,73 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// A type as `lake.columns` has it. The column `id` in it gets the type `other`.
-pub(super) fn type_text(all: &Columns, c: &Column, (id, other): (i32, &str)) -> String {
-    let children =
-        all.children(c.id).filter(|c| c.role != Role::Text && !c.is_retired && !all.is_replaced(c));
-    let child = |child: &Column| match (c.kind, child.path.last()) {
-        (Kind::Struct, Some(key)) => format!("{}: {}", key_text(key), type_text(all, child, (id, other))),
-        _ => type_text(all, child, (id, other)),
-    };
-    match c.reading.unit {
-        _ if c.id == id => other.to_string(),
-        _ if c.kind.is_container() => {
-            format!("{}<{}>", c.kind, children.map(child).collect::<Vec<_>>().join(", "))
-        }
-        Some(unit) => format!("{} {}", c.kind, unit.name()),
-        None => c.kind.to_string(),
-    }
+/// The type to write for one column in place of its own.
+#[derive(Clone, Copy)]
+pub(super) struct TypeOverride<'a> {
+    pub column_id: i32,
+    pub type_text: &'a str,
 }
 
-/// A key as `lake.columns` has it.
+/// Writes a column's type as `lake.columns` has it. `changed` may apply to the column or to one in it.
+pub(super) fn type_text(all: &Columns, column: &Column, changed: Option<TypeOverride<'_>>) -> String {
+    if let Some(changed) = changed
+        && changed.column_id == column.id
+    {
+        return changed.type_text.to_string();
+    }
+    if !column.kind.is_container() {
+        return match column.reading.unit {
+            Some(unit) => format!("{} {}", column.kind, unit.name()),
+            None => column.kind.to_string(),
+        };
+    }
+
+    let mut children = Vec::new();
+    for child in all.current_children(column.id).filter(|child| child.role != Role::Text) {
+        let child_type = type_text(all, child, changed);
+        children.push(match child.path.last() {
+            Some(key) if column.kind == Kind::Struct => format!("{}: {child_type}", key_text(key)),
+            _ => child_type,
+        });
+    }
+    format!("{}<{}>", column.kind, children.join(", "))
+}
+
+/// Writes a key as `lake.columns` has it: in quotes, unless it is a word.
 pub(super) fn key_text(key: &str) -> String {
-    let is_word = !key.is_empty() && key.chars().all(|c| c.is_alphanumeric() || matches!(c, '_' | '-' | '*'));
+    let is_word = !key.is_empty()
+        && key.chars().all(|character| character.is_alphanumeric() || matches!(character, '_' | '-' | '*'));
     if is_word { key.to_string() } else { format!("\"{}\"", key.replace('"', "\"\"")) }
 }
 
-fn keys(path: &str, n: usize) -> Result<Vec<String>, ExplicitError> {
-    let key = |key: &str| match key.strip_prefix('"').and_then(|k| k.strip_suffix('"')) {
-        Some(inside) => Some(inside.replace("\"\"", "\"")),
-        None => (!key.is_empty() && !key.contains('"')).then(|| key.to_string()),
-    };
-    let keys: Option<Vec<String>> = split(path, |c| c == '.').map(key).collect();
-    let keys = keys.ok_or_else(|| E::Path(n, path.into()))?;
-    if keys.len() > DEPTH_MAX { Err(E::TooDeep(n)) } else { Ok(keys) }
+/// Splits a path such as `a."b.c"` into its keys, without their quotes.
+fn parse_path(path: &str, position: usize) -> Result<Vec<String>, ExplicitError> {
+    let mut keys = Vec::new();
+    for key in split_unquoted(path, |character| character == '.') {
+        if let Some(quoted) = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+            keys.push(quoted.replace("\"\"", "\""));
+        } else if key.is_empty() || key.contains('"') {
+            return Err(ExplicitError::Path(position, path.into()));
+        } else {
+            keys.push(key.to_string());
+        }
+    }
+
+    if keys.len() > DEPTH_MAX { Err(ExplicitError::TooDeep(position)) } else { Ok(keys) }
 }
 
-fn check(name: &str, n: usize) -> Result<String, ExplicitError> {
-    let is_name = name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
-        && !name.starts_with(|c: char| c.is_ascii_digit())
+/// The name after `as`, if a column may have it.
+fn checked_name(name: &str, position: usize) -> Result<String, ExplicitError> {
+    let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        && !name.starts_with(|first: char| first.is_ascii_digit())
         && name.len() <= NAME_MAX;
-    match is_name {
-        false => Err(E::Name(n, name.into())),
-        true if is_reserved(name) => Err(E::Reserved(n, name.into())),
-        true => Ok(name.into()),
+    if !is_name {
+        return Err(ExplicitError::Name(position, name.into()));
     }
+    if is_reserved(name) {
+        return Err(ExplicitError::Reserved(position, name.into()));
+    }
+    Ok(name.into())
 }
 
 #[cfg(test)]
@@ -325,44 +402,47 @@ mod tests {
         ] {
             let named = parse(&format!("price(<usd {text}, *")).unwrap();
             let all = Columns::default().with(&named.columns, 100);
-            assert_eq!((type_text(&all, &all.list()[0], (0, "")).as_str(), named.others), (want, true));
+            assert_eq!((type_text(&all, &all.list()[0], None).as_str(), named.others), (want, true));
         }
     }
 
     #[test]
     fn others_may_be_found_out() {
-        let p = parse("price double, *").unwrap();
-        assert_eq!((p.columns.len(), p.others), (1, true));
-        let p = parse("*").unwrap();
-        assert_eq!((p.columns.len(), p.others), (0, true));
-        let p = parse("* string as everything").unwrap();
-        assert_eq!((p.columns.len(), p.others), (1, false));
+        let pinned = parse("price double, *").unwrap();
+        assert_eq!((pinned.columns.len(), pinned.others), (1, true));
+        let pinned = parse("*").unwrap();
+        assert_eq!((pinned.columns.len(), pinned.others), (0, true));
+        let pinned = parse("* string as everything").unwrap();
+        assert_eq!((pinned.columns.len(), pinned.others), (1, false));
     }
 
     #[test]
     fn what_is_wrong_is_told() {
         let err = |text: &str| parse(text).unwrap_err();
-        assert_eq!(err("  "), E::Empty);
-        assert_eq!(err("a long,,b long"), E::EmptyColumn(2));
-        assert_eq!(err("a"), E::NoKind(1));
-        assert_eq!(err("a time"), E::UnknownKind(1, "time".into()));
-        assert_eq!(err("a long b"), E::Trailing(1, "b".into()));
-        assert_eq!(err("a long as 1b"), E::Name(1, "1b".into()));
-        assert_eq!(err("a long as kafka_a"), E::Reserved(1, "kafka_a".into()));
-        assert_eq!(err("a long, A string"), E::Duplicate(2, "a".into()));
-        assert_eq!(err("\"a long"), E::OpenQuote(1));
-        assert_eq!(err("a..b long"), E::Path(1, "a..b".into()));
-        assert_eq!(err("a.b.c.d.e.f long"), E::TooDeep(1));
-        assert_eq!(err("a.* long"), E::WholeKind(1, Kind::Long));
-        assert_eq!(err(&(0..3_000).map(|n| format!("a{n} long")).collect::<Vec<_>>().join(",")), E::TooMany);
+        assert_eq!(err("  "), ExplicitError::Empty);
+        assert_eq!(err("a long,,b long"), ExplicitError::EmptyColumn(2));
+        assert_eq!(err("a"), ExplicitError::NoKind(1));
+        assert_eq!(err("a time"), ExplicitError::UnknownKind(1, "time".into()));
+        assert_eq!(err("a long b"), ExplicitError::Trailing(1, "b".into()));
+        assert_eq!(err("a long as 1b"), ExplicitError::Name(1, "1b".into()));
+        assert_eq!(err("a long as kafka_a"), ExplicitError::Reserved(1, "kafka_a".into()));
+        assert_eq!(err("a long, A string"), ExplicitError::Duplicate(2, "a".into()));
+        assert_eq!(err("\"a long"), ExplicitError::OpenQuote(1));
+        assert_eq!(err("a..b long"), ExplicitError::Path(1, "a..b".into()));
+        assert_eq!(err("a.b.c.d.e.f long"), ExplicitError::TooDeep(1));
+        assert_eq!(err("a.* long"), ExplicitError::WholeKind(1, Kind::Long));
+        assert_eq!(
+            err(&(0..3_000).map(|n| format!("a{n} long")).collect::<Vec<_>>().join(",")),
+            ExplicitError::TooMany
+        );
         assert!(err("a time").to_string().contains("unknown type 'time'"));
         for text in ["a decimal", "a decimal(39,0)", "a decimal(2,3)", "a decimal(x)"] {
-            assert_eq!(err(text), E::Decimal(1), "{text}");
+            assert_eq!(err(text), ExplicitError::Decimal(1), "{text}");
         }
-        assert_eq!(err("a list<long"), E::Missing(1, '>'));
-        assert_eq!(err("a map<long, long>"), E::MapKey(1));
-        assert_eq!(err("a struct<b: long, B: long>"), E::Duplicate(1, "b".into()));
-        assert_eq!(err("a timestamp ms"), E::Unit(1, "ms".into()));
-        assert_eq!(err(&format!("a {}", "list<".repeat(9_000))), E::Levels(1));
+        assert_eq!(err("a list<long"), ExplicitError::Missing(1, '>'));
+        assert_eq!(err("a map<long, long>"), ExplicitError::MapKey(1));
+        assert_eq!(err("a struct<b: long, B: long>"), ExplicitError::Duplicate(1, "b".into()));
+        assert_eq!(err("a timestamp ms"), ExplicitError::Unit(1, "ms".into()));
+        assert_eq!(err(&format!("a {}", "list<".repeat(9_000))), ExplicitError::Levels(1));
     }
 }

@@ -2,18 +2,17 @@
 //!
 //! A `Format` is plain data, validated when it is built from a topic's configs. Used by the conversion and by `verify`.
 
-use super::decide::Options;
+use super::decide::InferenceOptions;
 use super::decode::json::{CsvFormat, Decoder};
-use super::explicit::Pinned;
-use super::explicit::{key_text, type_text};
+use super::explicit::{Pinned, TypeOverride, key_text, type_text};
 use super::framing::{Framing, KeyFormat, Plain, Side};
-use super::kind::{Kind, Nesting, Reading};
+use super::kind::{Kind, Nesting};
 use super::list::{COLUMNS_USUAL, Column, Columns, EVERY_KEY, NewColumn, Role};
-use super::names::{Names, sanitise};
+use super::names::{ColumnNames, sanitise};
 use super::observed::Sorts;
 use std::collections::BTreeSet;
 
-/// `lake.value.format`.
+/// How a topic's values are encoded: `lake.value.format`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ValueFormat {
     /// Values that name a schema of the topic's; and JSON objects, if most values are.
@@ -30,7 +29,7 @@ pub enum ValueFormat {
     Bytes,
 }
 
-/// `lake.bad.records`.
+/// What happens to a record that cannot be decoded: `lake.bad.records`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BadRecords {
     /// The row keeps its raw value and gets an error instead of typed columns.
@@ -46,21 +45,23 @@ pub enum BadRecords {
 
 /// How a topic's values become columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: TopicFormat
 pub struct Format {
     /// `kafka_value` holds every value, not only those that did not decode.
     pub raw: bool,
+    /// Records are decoded into typed columns.
     pub typed: bool,
     pub value: ValueFormat,
     pub bad: BadRecords,
     /// Strings that are dates or times get date or timestamp columns.
     pub dates: bool,
-    /// `lake.columns`.
+    /// The columns that the user named in `lake.columns`.
     pub pinned: Option<Pinned>,
     /// `lake.columns.max`: the limit on inferred columns.
     pub columns_max: usize,
-    /// `None`: the table's default.
+    /// `lake.nesting`, or `None` for the table's default.
     pub nesting: Option<Nesting>,
-    /// See `held_back`.
+    /// Only what brokers before format version 8 know may be used.
     pub is_held_back: bool,
     /// A key gets a column however few rows have it, because the keys are the columns of a database.
     pub takes_rare: bool,
@@ -100,23 +101,26 @@ impl Format {
 
     /// This format without what brokers before format version 8 do not know, for as long as one is in the cluster.
     pub fn held_back(&self) -> Format {
-        let mut out = Format { nesting: Some(Nesting::Flat), is_held_back: true, ..self.clone() };
-        if let Some(pinned) = &mut out.pinned {
-            pinned.columns.retain(|c| c.kind.is_old() && c.reading.unit.is_none());
+        let mut format = Format { nesting: Some(Nesting::Flat), is_held_back: true, ..self.clone() };
+        if let Some(pinned) = &mut format.pinned {
+            pinned.columns.retain(|column| column.kind.is_old() && column.reading.unit.is_none());
         }
-        if let ValueFormat::Csv(csv) = &mut out.value {
-            (csv.quote, csv.null) = Default::default();
+        if let ValueFormat::Csv(csv) = &mut format.value {
+            csv.quote = Default::default();
+            csv.null = Default::default();
         }
-        out
+        format
     }
 
-    /// Whether it needs brokers of format version 10.
+    /// Whether it has a setting about schemas or keys, which needs brokers of format version 10.
     pub fn names_schemas(&self) -> bool {
         matches!(self.value, ValueFormat::Registry | ValueFormat::Connect)
             || !matches!(self.key, KeyFormat::Auto | KeyFormat::Bytes)
             || Side::BOTH.iter().any(|side| !self.plain(*side).schemas.is_empty())
     }
 
+    /// The schemas that the configs set for keys or values which name none.
+    // RENAME: configured_schemas
     pub fn plain(&self, side: Side) -> &Plain {
         if side == Side::Key { &self.key_schema } else { &self.value_schema }
     }
@@ -132,6 +136,7 @@ impl Format {
         // A table that exists does not get columns for its text keys by itself, because all of its files would be written again.
         let is_guessed =
             all.living().any(Column::is_key) || (self.is_compacted && all.is_empty() && !has_rows);
+
         let mut framing = Framing::default();
         if self.fills_keys() {
             framing.keys.plain = self.key_schema.clone();
@@ -141,6 +146,7 @@ impl Format {
                 key => key,
             };
         }
+
         if matches!(self.value, ValueFormat::Auto | ValueFormat::Registry) {
             framing.values.plain = self.value_schema.clone();
         }
@@ -148,24 +154,26 @@ impl Format {
     }
 
     /// `lake.bad.records`, as it counts for a table with these columns.
+    // RENAME: bad_records_in
     pub fn bad_in(&self, all: &Columns) -> BadRecords {
         if self.spares(all) { BadRecords::Raw } else { self.bad }
     }
 
     /// Whether schemas have given a table its first columns when it had rows already, without the user asking. Its values were
     /// never bad and always kept, so that stays.
+    // RENAME: spares_bad_records
     pub fn spares(&self, all: &Columns) -> bool {
-        let first = all.list().iter().find(|c| !c.is_key());
+        let first = all.list().iter().find(|column| !column.is_key());
         self.value == ValueFormat::Auto
             && self.value_schema.schemas.is_empty()
-            && first.is_some_and(|c| c.is_declared && c.had_rows)
+            && first.is_some_and(|column| column.is_declared && column.had_rows)
     }
 
     /// What inference needs to know, for a table with these columns.
-    pub fn options(&self, all: &Columns) -> Options {
+    pub fn options(&self, all: &Columns) -> InferenceOptions {
         let dialect = if let ValueFormat::Csv(csv) = &self.value { Some(csv.dialect()) } else { None };
         let nesting = self.nesting.unwrap_or_else(|| all.usual_nesting());
-        Options {
+        InferenceOptions {
             dates: self.dates,
             columns_max: self.columns_max,
             nesting,
@@ -175,212 +183,291 @@ impl Format {
         }
     }
 
+    /// A decoder that fills these columns; `None` without typed columns, or without a valid CSV header.
     pub fn decoder(&self, columns: &Columns) -> Option<Decoder> {
-        let rest = columns.rest().is_some();
+        if !self.typed {
+            return None;
+        }
+
+        let has_rest = columns.rest().is_some();
         let decoder = match &self.value {
-            _ if !self.typed => return None,
-            ValueFormat::Csv(format) => Decoder::csv(columns, rest, format).ok()?,
-            _ => Decoder::json(columns, rest),
+            ValueFormat::Csv(format) => Decoder::csv(columns, has_rest, format).ok()?,
+            _ => Decoder::json(columns, has_rest),
         };
+
         let decoder = decoder.inexact(self.is_held_back).framed(&self.value, &Framing::default());
         // Keys without a column matter only for inference and for `value_rest`.
-        Some(if self.infers() || rest { decoder } else { decoder.closed() })
+        Some(if self.infers() || has_rest { decoder } else { decoder.closed() })
     }
 
     /// Whether values are decoded at all: a CSV header may be missing or invalid.
-    fn reads(&self) -> bool {
+    fn decodes_values(&self) -> bool {
         self.decoder(&Columns::default()).is_some()
     }
 
     /// Whether every key of new rows is seen.
     pub fn sees_all(&self) -> bool {
-        self.infers() && self.reads()
+        self.infers() && self.decodes_values()
     }
 
     /// Whether columns are inferred.
     pub fn infers(&self) -> bool {
-        self.pinned.as_ref().is_none_or(|p| p.others)
+        self.pinned.as_ref().is_none_or(|pinned| pinned.others)
+    }
+
+    /// The columns of `lake.columns`, as the user wrote them.
+    fn written_pins(&self) -> impl Iterator<Item = &NewColumn> {
+        self.pinned.iter().flat_map(|pinned| &pinned.columns)
     }
 
     /// The columns that the user named, resolved to the table's keys: `price` may be the column name of the key `Price`.
-    fn pinned(&self, all: &Columns) -> Vec<NewColumn> {
-        let of = |p: &NewColumn| {
-            let p =
-                &NewColumn { name: self.object_name(p, all).unwrap_or_else(|| p.name.clone()), ..p.clone() };
-            let is_shown = |c: &&Column| {
-                c.role == Role::Plain && c.name == p.name && sanitise(&c.path) == sanitise(&p.path)
-            };
-            let shown = all.outer().find(is_shown);
-            // Once that column has or will get the requested type, it stays the match even if a record has the exact key.
-            let is_made = |s: &Column| {
-                let is_it = |c: &Column| c.path == s.path && c.kind == p.kind;
-                all.living().any(|c| is_it(c) && (c.id == s.id || (c.takes_name && c.after == Some(s.id))))
-            };
-            let has_key = all.living().any(|c| c.path == p.path);
-            let shown = shown.filter(|s| !has_key || is_made(s));
-            NewColumn { path: shown.map_or(&p.path, |c| &c.path).clone(), ..p.clone() }
-        };
+    fn resolved_pins(&self, all: &Columns) -> Vec<NewColumn> {
         let header = match &self.value {
             ValueFormat::Csv(csv) if self.pinned.is_some() => csv.names(),
             _ => Vec::new(),
         };
-        self.pinned.iter().flat_map(|p| &p.columns).map(|p| as_in_header(of(p), &header)).collect()
+
+        let mut pins = Vec::new();
+        for mut pin in self.written_pins().cloned() {
+            if let Some(name) = self.object_name(&pin, all) {
+                pin.name = name;
+            }
+            if let Some(column) = column_meant_by_name(&pin, all) {
+                pin.path = column.path.clone();
+            }
+            pins.push(as_in_header(pin, &header));
+        }
+        pins
     }
 
-    /// `m` for `m.*`, unless that name is another column's, or the table has the column as `m__`.
-    fn object_name(&self, p: &NewColumn, all: &Columns) -> Option<String> {
-        let (_, keys) = p.path.split_last().filter(|(last, keys)| *last == EVERY_KEY && !keys.is_empty())?;
-        let name = sanitise(keys);
-        let is_named =
-            self.pinned.iter().flat_map(|p| &p.columns).any(|c| c.name.eq_ignore_ascii_case(&name));
-        let is_in_the_way = |c: &Column| match c.name.eq_ignore_ascii_case(&name) {
-            true => c.is_retired || sanitise(&c.path) != p.name,
-            false => c.name == p.name,
+    /// The name `m` for a pinned `m.*`, unless that name is another column's, or the table has the column as `m__`.
+    fn object_name(&self, pin: &NewColumn, all: &Columns) -> Option<String> {
+        let (last_key, object_path) = pin.path.split_last()?;
+        if last_key != EVERY_KEY || object_path.is_empty() || pin.role != Role::Plain {
+            return None;
+        }
+
+        let name = sanitise(object_path);
+        let is_pinned = self.written_pins().any(|other| other.name.eq_ignore_ascii_case(&name));
+        let is_in_the_way = |column: &Column| {
+            if column.name.eq_ignore_ascii_case(&name) {
+                column.is_retired || sanitise(&column.path) != pin.name
+            } else {
+                column.name == pin.name
+            }
         };
-        (p.role == Role::Plain && !is_named && !all.roots().any(is_in_the_way)).then_some(name)
+        (!is_pinned && !all.roots().any(is_in_the_way)).then_some(name)
     }
 
     /// The table's columns, with `is_asked` set on those whose type the user named.
     pub fn marked(&self, all: &Columns) -> Columns {
-        let pinned = self.pinned(all);
-        let asked: BTreeSet<i32> = all.roots().filter(|c| names(&pinned, all, c)).map(|c| c.id).collect();
-        let one = |c: &Column| Column {
-            is_asked: asked.contains(&all.root(c).id),
-            is_inexact: self.is_held_back,
-            ..c.clone()
-        };
-        Columns::new(all.list().iter().map(one).collect())
+        let pins = self.resolved_pins(all);
+        let pinned_roots: BTreeSet<i32> =
+            all.roots().filter(|root| is_pinned(&pins, all, root)).map(|root| root.id).collect();
+
+        let mut marked = all.list().to_vec();
+        for column in &mut marked {
+            column.is_asked = pinned_roots.contains(&all.root(column).id);
+            column.is_inexact = self.is_held_back;
+        }
+        Columns::new(marked)
     }
 
     /// The table's columns that this format fills.
     pub fn active(&self, all: &Columns) -> Columns {
-        let pinned = self.pinned(all);
-        let is_wanted = |c: &Column| match c.path.is_empty() {
-            true => !self.raw,
-            false if c.is_key() => self.fills_keys(),
-            false => self.infers() || c.parent.is_some() || is_kept(&pinned, all, c),
-        };
-        self.marked(all).only(|c| !c.is_retired && is_wanted(c))
+        let pins = self.resolved_pins(all);
+        self.marked(all).only(|column| {
+            if column.is_retired {
+                false
+            } else if column.path.is_empty() {
+                // This is `value_rest`, which a table with raw values does not need.
+                !self.raw
+            } else if column.is_key() {
+                self.fills_keys()
+            } else {
+                self.infers() || column.parent.is_some() || is_always_filled(&pins, all, column)
+            }
+        })
     }
 
     /// Ids of columns that new files do not have because of this format, although their values may have such keys.
     pub fn leaves_out(&self, all: &Columns) -> Vec<i32> {
-        let (pinned, reads) = (self.pinned(all), self.reads());
-        let is_wanted = |c: &Column| {
-            if c.is_key() { self.fills_keys() } else { self.infers() || is_kept(&pinned, all, all.root(c)) }
-        };
-        let is_filled = |c: &Column| reads && is_wanted(c);
-        all.living().filter(|c| !c.path.is_empty() && !is_filled(c)).map(|c| c.id).collect()
+        let pins = self.resolved_pins(all);
+        let decodes_values = self.decodes_values();
+
+        let mut left_out = Vec::new();
+        for column in all.living().filter(|column| !column.path.is_empty()) {
+            let is_wanted = if column.is_key() {
+                self.fills_keys()
+            } else {
+                self.infers() || is_always_filled(&pins, all, all.root(column))
+            };
+            if !decodes_values || !is_wanted {
+                left_out.push(column.id);
+            }
+        }
+        left_out
     }
 
-    /// Pinned columns that the table does not have.
+    /// The columns to add for those of `lake.columns` that the table does not have.
     pub fn missing(&self, all: &Columns) -> Vec<NewColumn> {
-        let mut names = all.names(None);
-        let open: Vec<i32> = all.living().filter(|c| c.is_open).map(|c| c.id).collect();
-        let then = all.settled(&open);
-        let mut new: Vec<_> = self.pinned(all).iter().filter_map(|p| missing(p, &then, &mut names)).collect();
+        // Compare with the names that columns will have after their backfill, so that none is added twice.
+        let open: Vec<i32> = all.living().filter(|column| column.is_open).map(|column| column.id).collect();
+        let settled = all.settled(&open);
+
+        let mut names = all.taken_names(None);
+        let pins = self.resolved_pins(all);
+        let mut new: Vec<_> =
+            pins.iter().filter_map(|pin| column_for_pin(pin, &settled, &mut names)).collect();
+
         if !self.is_held_back {
-            watch(&mut new, self.options(all));
+            watch_sorts(&mut new, self.options(all));
         }
         new
     }
 
     /// The columns that keep their type or unit although the user has named another.
     pub fn overruled<'a>(&self, all: &'a Columns) -> Vec<&'a Column> {
-        let pinned = self.pinned(all);
-        let is_named = |c: &Column| pinned.iter().any(|p| p.name.eq_ignore_ascii_case(&c.name));
-        let is_as_named =
-            |c: &Column| pinned.iter().any(|p| p.path == c.path && has_type_and_unit(all, c, p));
-        all.roots().filter(|c| c.keeps_type && is_named(c) && !is_as_named(c)).collect()
+        let pins = self.resolved_pins(all);
+
+        let mut overruled = Vec::new();
+        for column in all.roots().filter(|column| column.keeps_type) {
+            let is_named = pins.iter().any(|pin| pin.name.eq_ignore_ascii_case(&column.name));
+            let is_as_named =
+                pins.iter().any(|pin| pin.path == column.path && all.has_type_and_unit(column, pin));
+            if is_named && !is_as_named {
+                overruled.push(column);
+            }
+        }
+        overruled
     }
 
     /// The value for `lake.columns` that keeps the named columns and gives the column `id` this type; `None` if that column's
     /// guessed unit is named by now.
-    pub fn naming(&self, all: &Columns, id: i32, other: &str) -> Option<String> {
-        let (all, pinned) = (self.marked(all), self.pinned(all));
+    // RENAME: columns_config_with
+    pub fn naming(&self, all: &Columns, id: i32, new_type: &str) -> Option<String> {
+        let pins = self.resolved_pins(all);
+        let all = self.marked(all);
         let column = all.by_id(id)?;
-        if pinned.iter().any(|p| p.path == column.path && p.reading.unit.is_some()) {
+        if pins.iter().any(|pin| pin.path == column.path && pin.reading.unit.is_some()) {
             return None;
         }
-        let root = Some(all.root(column).id);
-        let one = |c: &Column| {
-            let path = c.path.iter().map(|key| key_text(key)).collect::<Vec<_>>().join(".");
-            let name = if c.role == Role::Extra { format!(" as {}", c.name) } else { String::new() };
-            format!("{path} {}{name}", type_text(&all, c, (id, other)))
-        };
-        let named = all.outer().filter(|c| (c.is_asked || Some(c.id) == root) && !all.is_replaced(c));
-        Some(
-            named.map(one).chain(self.infers().then(|| EVERY_KEY.to_string())).collect::<Vec<_>>().join(", "),
-        )
+
+        let changed = TypeOverride { column_id: id, type_text: new_type };
+        let changed_root = all.root(column).id;
+        let mut entries = Vec::new();
+        for root in all.outer() {
+            if (root.is_asked || root.id == changed_root) && !all.is_replaced(root) {
+                let path = root.path.iter().map(|key| key_text(key)).collect::<Vec<_>>().join(".");
+                let alias =
+                    if root.role == Role::Extra { format!(" as {}", root.name) } else { String::new() };
+                entries.push(format!("{path} {}{alias}", type_text(&all, root, Some(changed))));
+            }
+        }
+
+        if self.infers() {
+            entries.push(EVERY_KEY.to_string());
+        }
+        Some(entries.join(", "))
     }
 }
 
+/// The column that the user meant by writing its name in place of its key, such as `price` for the key `Price`.
+fn column_meant_by_name<'a>(pin: &NewColumn, all: &'a Columns) -> Option<&'a Column> {
+    let namesake = all.outer().find(|column| {
+        column.role == Role::Plain && column.name == pin.name && sanitise(&column.path) == sanitise(&pin.path)
+    })?;
+
+    let has_exact_key = all.living().any(|column| column.path == pin.path);
+    if !has_exact_key {
+        return Some(namesake);
+    }
+
+    // Once that column has or will get the requested type, it stays the match even if a record has the exact key.
+    let gets_pinned_type = all.living().any(|column| {
+        let is_heir = column.takes_name && column.after == Some(namesake.id);
+        (column.id == namesake.id || is_heir) && column.path == namesake.path && column.kind == pin.kind
+    });
+    gets_pinned_type.then_some(namesake)
+}
+
 /// Has named columns note the sorts of their values, from which a unit or a decimal mark is decided.
-fn watch(columns: &mut [NewColumn], o: Options) {
-    for c in columns {
-        let mark = o.dialect.filter(|_| c.kind.is_number()).map(|d| d.usual());
-        (c.sorts, c.reading) = (Sorts::FRESH, Reading { mark, ..c.reading });
-        watch(&mut c.children, o);
+fn watch_sorts(columns: &mut [NewColumn], options: InferenceOptions) {
+    let usual_mark = options.dialect.map(|dialect| dialect.usual());
+    for column in columns {
+        column.sorts = Sorts::FRESH;
+        column.reading.mark = if column.kind.is_number() { usual_mark } else { None };
+        watch_sorts(&mut column.children, options);
     }
 }
 
 /// Gives a named column the CSV header's spelling of its field. JSON has no header, so there the exact key may still arrive.
-fn as_in_header(p: NewColumn, header: &[String]) -> NewColumn {
-    if header.iter().any(|field| matches!(&p.path[..], [key] if key.trim() == field)) {
-        return p;
+fn as_in_header(pin: NewColumn, header: &[String]) -> NewColumn {
+    if let [key] = pin.path.as_slice()
+        && header.iter().any(|field| key.trim() == field)
+    {
+        return pin;
     }
-    let name = sanitise(&p.path);
+
+    let name = sanitise(&pin.path);
     match header.iter().find(|field| sanitise(std::slice::from_ref(*field)) == name) {
-        Some(field) => NewColumn { path: vec![field.clone()], ..p },
-        None => p,
+        Some(field) => NewColumn { path: vec![field.clone()], ..pin },
+        None => pin,
     }
 }
 
-/// Whether the column is about to take another's name. Further columns may be waiting for that.
-fn is_heir(c: &Column) -> bool {
-    c.is_open && c.takes_name
+/// Whether a column is filled even without inference.
+fn is_always_filled(pins: &[NewColumn], all: &Columns, column: &Column) -> bool {
+    // Further columns may be waiting for it to take its name.
+    let is_heir = column.is_open && column.takes_name;
+    // The text column beside a named one promises all values.
+    let is_text_of_pin = column.role == Role::Text && pins.iter().any(|pin| pin.path == column.path);
+
+    is_pinned(pins, all, column) || is_heir || column.keeps_type || is_text_of_pin
 }
 
-/// Whether a column is filled even without inference. The text column beside a named one is, because it promises all values.
-fn is_kept(pinned: &[NewColumn], all: &Columns, c: &Column) -> bool {
-    names(pinned, all, c)
-        || is_heir(c)
-        || c.keeps_type
-        || (c.role == Role::Text && pinned.iter().any(|p| p.path == c.path))
+/// Whether `lake.columns` names this column's path with this column's type.
+fn is_pinned(pins: &[NewColumn], all: &Columns, column: &Column) -> bool {
+    pins.iter().any(|pin| pin.path == column.path && all.has_type(column, pin))
 }
 
-fn names(pinned: &[NewColumn], all: &Columns, c: &Column) -> bool {
-    pinned.iter().any(|p| p.path == c.path && all.has_type(c, p))
+/// Whether a column, or one in its unbroken line of predecessors of the same kind, is late.
+fn descends_from_late(all: &Columns, column: &Column) -> bool {
+    let predecessor = |heir: &&Column| all.by_id(heir.after?).filter(|before| before.kind == heir.kind);
+    std::iter::successors(Some(column), predecessor).any(|column| column.is_late)
 }
 
-fn has_type_and_unit(all: &Columns, c: &Column, named: &NewColumn) -> bool {
-    all.has_type(c, named) && (named.reading.unit.is_none() || named.reading.unit == c.reading.unit)
-}
-
-/// The column to add for the named column `p`, unless the table has it. An existing column with that name but another type or key
+/// The column to add for a named one, unless the table has it. An existing column with that name but another type or key
 /// hands the name over once the new one is filled for all rows. `all`: the columns as they will be when no file lacks any.
-fn missing(p: &NewColumn, all: &Columns, names: &mut Names) -> Option<NewColumn> {
-    let Some(o) = all.outer().find(|c| c.name.eq_ignore_ascii_case(&p.name)) else {
-        let last = all.living().filter(|c| c.path == p.path).last().map(|c| c.id);
-        return names.take(&p.name).then(|| NewColumn { after: last, ..p.clone() });
+fn column_for_pin(pin: &NewColumn, all: &Columns, names: &mut ColumnNames) -> Option<NewColumn> {
+    let Some(namesake) = all.outer().find(|column| column.name.eq_ignore_ascii_case(&pin.name)) else {
+        let after = all.living().filter(|column| column.path == pin.path).last().map(|column| column.id);
+        return names.take(&pin.name).then(|| NewColumn { after, ..pin.clone() });
     };
-    // A text column beside it holds values that were never cast, so the column is recreated even if its type stays. The recreated
-    // one differs from an inferred one by being late and newer than the text column.
-    let converts = o.role == Role::Plain && p.kind != Kind::String;
-    let is_remade = |c: &Column| {
-        std::iter::successors(Some(c), |c| all.by_id(c.after?).filter(|before| before.kind == c.kind))
-            .any(|c| c.is_late)
-    };
-    let text = all.living().find(|t| converts && t.role == Role::Text && t.path == p.path);
-    let has_type = has_type_and_unit(all, o, p);
-    if o.keeps_type || (o.path == p.path && has_type && text.is_none_or(|t| o.id > t.id && is_remade(o))) {
+    if namesake.keeps_type {
         return None;
     }
-    let heir = NewColumn { after: Some(o.id), takes_name: true, ..p.clone() };
-    Some(match o.path == p.path {
-        true => NewColumn { name: names.conflict(&p.name, 2), role: o.role, is_late: text.is_some(), ..heir },
+
+    let heir = NewColumn { after: Some(namesake.id), takes_name: true, ..pin.clone() };
+    if namesake.path != pin.path {
         // Start with the name that the other key's column gets when the two swap names. No file has this key's values yet.
-        false => NewColumn { name: names.primary(&o.path), is_late: true, ..heir },
+        return Some(NewColumn { name: names.primary(&namesake.path), is_late: true, ..heir });
+    }
+
+    // A text column beside it holds values that were never cast, so the column is recreated even if its type stays. The recreated
+    // one differs from an inferred one by being late and newer than the text column.
+    let casts = namesake.role == Role::Plain && pin.kind != Kind::String;
+    let text = all.living().find(|text| casts && text.role == Role::Text && text.path == pin.path);
+    let has_cast_all = text.is_none_or(|text| namesake.id > text.id && descends_from_late(all, namesake));
+    if has_cast_all && all.has_type_and_unit(namesake, pin) {
+        return None;
+    }
+
+    Some(NewColumn {
+        name: names.conflict(&pin.name, 2),
+        role: namesake.role,
+        is_late: text.is_some(),
+        ..heir
     })
 }
 
@@ -390,14 +477,14 @@ mod tests {
     use crate::columns::parse_explicit;
 
     fn table(columns: &[(&str, &str, Kind)]) -> Columns {
-        let one = |(id, (name, path, kind)): (i32, &(&str, &str, Kind))| Column {
+        let column = |(id, (name, path, kind)): (i32, &(&str, &str, Kind))| Column {
             id,
             name: name.to_string(),
             path: vec![path.to_string()],
             kind: *kind,
             ..Column::default()
         };
-        Columns::new((100..).zip(columns).map(one).collect())
+        Columns::new((100..).zip(columns).map(column).collect())
     }
 
     /// What a table gets for `lake.columns`: names with types, those that take another's name with `>`.
@@ -406,8 +493,9 @@ mod tests {
         let new = format.missing(all);
         let more = all.with(&new, 200);
         assert!(format.missing(&more).is_empty(), "they are asked for once");
-        let of = |c: &NewColumn| format!("{}{}:{}", if c.takes_name { ">" } else { "" }, c.name, c.kind);
-        new.iter().map(of).collect()
+        let describe =
+            |c: &NewColumn| format!("{}{}:{}", if c.takes_name { ">" } else { "" }, c.name, c.kind);
+        new.iter().map(describe).collect()
     }
 
     #[test]
@@ -429,6 +517,7 @@ mod tests {
         let have = table(&[("amount", "amount", Kind::Long), ("total", "total", Kind::Long)]);
         let text = "total double as amount, amount long as amount_2, *";
         assert_eq!(added(text, &have), [">amount_2:double"], "the other one will have its name by that");
+
         // A key that becomes wider just then.
         let price =
             |name: &str| NewColumn { name: name.into(), path: vec!["amount".into()], ..NewColumn::default() };
@@ -448,17 +537,19 @@ mod tests {
     #[test]
     fn a_column_is_named_as_the_table_shows_it() {
         let mut have = table(&[("price", "Price", Kind::Long), ("user_id", "", Kind::Long)]).list().to_vec();
-        have.iter_mut().skip(1).for_each(|c| c.path = vec!["user".into(), "id".into()]);
+        have[1].path = vec!["user".into(), "id".into()];
         let have = Columns::new(have);
         assert_eq!(added("price double, *", &have), [">price__2:double"]);
         assert_eq!(added("user_id string", &have), [">user_id__2:string"]);
         assert_eq!(added("user_id long", &have), [""; 0]);
+
         // The key itself is there, too.
         let have = have.with(
             &[NewColumn { name: "price_2".into(), path: vec!["price".into()], ..Default::default() }],
             110,
         );
         assert_eq!(added("price string, *", &have), [">price_3:string"]);
+
         // It comes when the column has been made already.
         let have = table(&[("price", "Price", Kind::Double), ("price_2", "price", Kind::Long)]);
         assert_eq!(added("price double, *", &have), [""; 0]);
@@ -467,23 +558,31 @@ mod tests {
     #[test]
     fn what_is_left_out_is_known() {
         let have = table(&[("a", "a", Kind::Long), ("b", "b", Kind::Long)]);
-        let of = |text: &str| Format { pinned: Some(parse_explicit(text).unwrap()), ..Format::default() };
-        assert_eq!(of("a long").leaves_out(&have), [101]);
-        assert_eq!(of("a long, *").leaves_out(&have), [0; 0]);
+        let pinning =
+            |text: &str| Format { pinned: Some(parse_explicit(text).unwrap()), ..Format::default() };
+        assert_eq!(pinning("a long").leaves_out(&have), [101]);
+        assert_eq!(pinning("a long, *").leaves_out(&have), [0; 0]);
         assert_eq!(Format::raw().leaves_out(&have), [100, 101]);
         assert_eq!(Format::default().leaves_out(&have), [0; 0]);
+
         let csv =
             |header: &str| ValueFormat::Csv(CsvFormat { header: header.into(), ..CsvFormat::default() });
         let without = Format { value: csv("a,a"), ..Format::default() };
         assert_eq!((without.leaves_out(&have), without.sees_all()), (vec![100, 101], false));
-        assert!(Format { value: csv("a,b"), ..Format::default() }.sees_all() && !of("a long").sees_all());
+        assert!(
+            Format { value: csv("a,b"), ..Format::default() }.sees_all() && !pinning("a long").sees_all()
+        );
+
         // One that is to give its name on is filled although nobody names it.
         let path = vec!["b".to_string()];
         let heir =
             NewColumn { name: "b__2".into(), path, after: Some(101), takes_name: true, ..Default::default() };
         let have = have.with(&[heir], 102);
-        assert_eq!(of("a long").leaves_out(&have), [101]);
-        assert_eq!(of("a long").active(&have).list().iter().map(|c| c.id).collect::<Vec<_>>(), [100, 102]);
+        assert_eq!(pinning("a long").leaves_out(&have), [101]);
+        assert_eq!(
+            pinning("a long").active(&have).list().iter().map(|c| c.id).collect::<Vec<_>>(),
+            [100, 102]
+        );
     }
 
     #[test]
@@ -491,8 +590,8 @@ mod tests {
         let have = table(&[("price", "price", Kind::Double), ("name", "name", Kind::String)]);
         let filled = |text: &str| {
             let format = Format { pinned: Some(parse_explicit(text).unwrap()), ..Format::default() };
-            let of = |c: &Column| (c.name.clone(), c.is_asked);
-            format.active(&have).list().iter().map(of).collect::<Vec<_>>()
+            let describe = |c: &Column| (c.name.clone(), c.is_asked);
+            format.active(&have).list().iter().map(describe).collect::<Vec<_>>()
         };
         assert_eq!(filled("price double"), [("price".to_string(), true)]);
         assert_eq!(filled("price double, *"), [("price".to_string(), true), ("name".to_string(), false)]);

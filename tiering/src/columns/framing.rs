@@ -15,7 +15,9 @@ use std::sync::{Arc, OnceLock};
 /// The most bytes of schemas for the keys of one file, and as many for its values.
 const SOURCES_BYTES_MAX: usize = 8 << 20;
 
+/// The key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+// RENAME: RecordSide
 pub enum Side {
     Key,
     Value,
@@ -24,7 +26,7 @@ pub enum Side {
 impl Side {
     pub const BOTH: [Side; 2] = [Side::Key, Side::Value];
 
-    /// As in the names of subjects and configs.
+    /// The word for this side in the names of subjects and configs.
     pub fn name(self) -> &'static str {
         if self == Side::Key { "key" } else { "value" }
     }
@@ -33,19 +35,22 @@ impl Side {
 /// What a schema is asked for by.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
+// RENAME: SchemaName
 pub enum Name {
     Tag(Tag),
-    /// With its version, or else the latest.
+    /// A subject with its version, or else its latest.
     Subject(String, Option<i32>),
 }
 
 impl Name {
     /// Reads `SUBJECT[:VERSION]`.
     pub fn subject(text: &str) -> Name {
-        match text.rsplit_once(':').and_then(|(subject, n)| Some((subject, n.parse().ok()?))) {
-            Some((subject, version)) => Name::Subject(subject.into(), Some(version)),
-            None => Name::Subject(text.into(), None),
+        if let Some((subject, version)) = text.rsplit_once(':')
+            && let Ok(version) = version.parse()
+        {
+            return Name::Subject(subject.into(), Some(version));
         }
+        Name::Subject(text.into(), None)
     }
 }
 
@@ -85,6 +90,7 @@ impl TryFrom<String> for Name {
 /// A schema's texts, which are parsed at their first use.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
+// RENAME: KnownSchema
 pub struct Known {
     pub source: Source,
     #[serde(skip)]
@@ -96,6 +102,7 @@ impl Known {
         Arc::new(Known { source, parsed: OnceLock::new() })
     }
 
+    /// The parsed schema, or the error text for rows that use it.
     pub fn schema(&self) -> Result<&Arc<Schema>, String> {
         let parsed = self.parsed.get_or_init(|| Schema::parse(&self.source).map(Arc::new));
         parsed.as_ref().map_err(|why| format!("its schema cannot be read: {why}"))
@@ -118,26 +125,33 @@ impl fmt::Debug for Known {
 
 /// `lake.value.schema` or `lake.key.schema`: the schema of bytes that name none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+// RENAME: ConfiguredSchemas
 pub struct Plain {
     /// Each counts for the records that were appended before its time, in ms since 1970. The times ascend to `i64::MAX`.
     pub schemas: Vec<(Name, i64)>,
-    /// Of a Protobuf schema; empty for its first.
+    /// The message to use in a Protobuf schema; empty for its first.
     pub message: String,
 }
 
 impl Plain {
-    /// `earlier` is a list of `SUBJECT:VERSION@MS`; `None` if it is malformed.
+    /// Parses the configs. `earlier` is a list of `SUBJECT:VERSION@MS`; `None` if it is malformed.
+    // RENAME: from_configs
     pub fn of(current: &str, earlier: &str, message: &str) -> Option<Plain> {
-        let one = |entry: &str| {
-            entry.trim().rsplit_once('@').and_then(|(name, ms)| Some((Name::subject(name), ms.parse().ok()?)))
-        };
-        let mut schemas: Vec<_> =
-            earlier.split(',').filter(|entry| !entry.trim().is_empty()).map(one).collect::<Option<_>>()?;
+        let mut schemas = Vec::new();
+        for entry in earlier.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
+            let (subject, until_ms) = entry.rsplit_once('@')?;
+            schemas.push((Name::subject(subject), until_ms.parse().ok()?));
+        }
+        if current.is_empty() {
+            return Some(Plain::default());
+        }
+
         schemas.sort_by_key(|(_, until_ms)| *until_ms);
         schemas.push((Name::subject(current), i64::MAX));
-        Some(if current.is_empty() { Plain::default() } else { Plain { schemas, message: message.into() } })
+        Some(Plain { schemas, message: message.into() })
     }
 
+    /// The schema of a record that was appended at this time.
     pub fn at(&self, append_us: i64) -> Option<&Name> {
         self.schemas.iter().find(|(_, until_ms)| append_us / 1000 < *until_ms).map(|(name, _)| name)
     }
@@ -163,6 +177,7 @@ pub enum KeyFormat {
 
 /// The schemas of keys, or those of values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+// RENAME: SideSchemas
 pub struct Schemas {
     pub known: BTreeMap<Name, Arc<Known>>,
     pub plain: Plain,
@@ -171,11 +186,15 @@ pub struct Schemas {
 }
 
 impl Schemas {
-    /// Adds or replaces a schema, if there is room.
+    /// Adds or replaces a schema; false if there is no room for it.
     pub fn add(&mut self, name: &Name, schema: &Arc<Known>) -> bool {
         let bytes: usize = self.known.values().chain([schema]).map(|known| known.source.bytes() + 100).sum();
-        self.known.extend((bytes <= SOURCES_BYTES_MAX).then(|| (name.clone(), schema.clone())));
-        bytes <= SOURCES_BYTES_MAX
+        if bytes > SOURCES_BYTES_MAX {
+            return false;
+        }
+
+        self.known.insert(name.clone(), schema.clone());
+        true
     }
 
     fn is_empty(&self) -> bool {
@@ -186,13 +205,22 @@ impl Schemas {
     fn joined(&self, other: &Schemas) -> Option<Schemas> {
         let mut all = Schemas { has_unknown: self.has_unknown || other.has_unknown, ..self.clone() };
         for (name, schema) in &other.known {
-            self.known.get(name).map_or_else(|| all.add(name, schema), |own| own == schema).then_some(())?;
+            let fits = match self.known.get(name) {
+                Some(own) => own == schema,
+                None => all.add(name, schema),
+            };
+            if !fits {
+                return None;
+            }
         }
-        let stays = |part: &Schemas| !part.has_unknown || part.known.len() == all.known.len();
-        (self.plain == other.plain && stays(self) && stays(other)).then_some(all)
+
+        // A further schema might be the one that some rows named in vain.
+        let decodes_as_before = |part: &Schemas| !part.has_unknown || part.known.len() == all.known.len();
+        (self.plain == other.plain && decodes_as_before(self) && decodes_as_before(other)).then_some(all)
     }
 }
 
+/// The key format and the schemas with which some rows are decoded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Framing {
     pub key_format: KeyFormat,
@@ -219,7 +247,10 @@ impl Framing {
     /// One framing for the rows of both, if there is one.
     pub fn joined(&self, other: &Framing) -> Option<Framing> {
         // An empty one does not say whether its rows name schemas.
-        (self.key_format == other.key_format && self.is_empty() == other.is_empty()).then_some(())?;
+        if self.key_format != other.key_format || self.is_empty() != other.is_empty() {
+            return None;
+        }
+
         Some(Framing {
             key_format: self.key_format,
             keys: self.keys.joined(&other.keys)?,
@@ -230,6 +261,7 @@ impl Framing {
 
 /// The parts of some records that decoding looks at. Those that are `None` or empty count as missing in all.
 #[derive(Clone, Copy)]
+// RENAME: RecordArrays
 pub struct Records<'a> {
     pub values: &'a BinaryArray,
     pub keys: Option<&'a BinaryArray>,
@@ -239,6 +271,7 @@ pub struct Records<'a> {
 
 /// The key or the value of one record.
 #[derive(Clone, Copy)]
+// RENAME: RecordPart
 pub struct Part<'a> {
     pub bytes: &'a [u8],
     pub framed: Option<Framed<'a>>,
@@ -246,20 +279,26 @@ pub struct Part<'a> {
 }
 
 impl<'a> Part<'a> {
-    /// Of a record without headers, which was appended just now.
+    /// The key or value of a record without headers, which was appended just now.
     pub fn alone(bytes: &'a [u8]) -> Part<'a> {
         Part { bytes, framed: Framed::of(bytes, None), append_us: i64::MAX }
     }
 }
 
 impl<'a> Records<'a> {
-    /// `None` if it is null.
+    /// The key or the value of the record in this row; `None` if it is null.
     #[inline]
     pub fn part(&self, side: Side, row: usize) -> Option<Part<'a>> {
-        let all = if side == Side::Key { self.keys? } else { self.values };
-        let bytes = all.is_valid(row).then(|| all.value(row))?;
-        let header =
-            self.headers.filter(|all| all.value_length(row) > 0).and_then(|all| header(all, side, row));
+        let array = if side == Side::Key { self.keys? } else { self.values };
+        if !array.is_valid(row) {
+            return None;
+        }
+
+        let bytes = array.value(row);
+        let header = match self.headers {
+            Some(headers) if headers.value_length(row) > 0 => schema_header(headers, side, row),
+            _ => None,
+        };
         Some(Part {
             bytes,
             framed: Framed::of(bytes, header),
@@ -268,15 +307,15 @@ impl<'a> Records<'a> {
     }
 }
 
-fn header(all: &ListArray, side: Side, row: usize) -> Option<&[u8]> {
-    let ([names, values], &[from, to]) =
-        (all.values().as_struct_opt()?.columns(), all.offsets().get(row..row + 2)?)
-    else {
-        return None;
-    };
-    let (names, values) = (names.as_string_opt::<i32>()?, values.as_binary_opt::<i32>()?);
+/// The value of a record's last header that names the schema of this side.
+fn schema_header(headers: &ListArray, side: Side, row: usize) -> Option<&[u8]> {
+    let [names, values] = headers.values().as_struct_opt()?.columns() else { return None };
+    let names = names.as_string_opt::<i32>()?;
+    let values = values.as_binary_opt::<i32>()?;
+    let &[start, end] = headers.offsets().get(row..row + 2)? else { return None };
+
     let wanted = if side == Side::Key { KEY_HEADER } else { VALUE_HEADER };
-    (from as usize..to as usize)
-        .rfind(|at| names.is_valid(*at) && names.value(*at) == wanted)
-        .map(|at| values.value(at))
+    let index = (start as usize..end as usize)
+        .rfind(|index| names.is_valid(*index) && names.value(*index) == wanted)?;
+    Some(values.value(index))
 }

@@ -23,7 +23,8 @@ const RECORDS: [&str; 3] = [
 ];
 
 fn described(table: &Table) -> String {
-    let (columns, mut out) = (table.columns(), String::new());
+    let columns = table.columns();
+    let mut out = String::new();
     let file = std::fs::File::open(table.files[0].0.path.strip_prefix("file://").unwrap()).unwrap();
     let footer = ParquetRecordBatchReaderBuilder::try_new(file).unwrap().metadata().clone();
     let entry = stats::data_file(String::new(), 0, 0, &footer);
@@ -31,25 +32,32 @@ fn described(table: &Table) -> String {
         .as_array()
         .unwrap()
         .iter()
-        .filter(|f| f["id"].as_i64() >= Some(100))
+        .filter(|field| field["id"].as_i64() >= Some(100))
     {
         writeln!(out, "{field}\n  {}", table.cells(field["name"].as_str().unwrap())[..3].join("  ")).unwrap();
     }
     let hex = |b: Option<&Vec<u8>>| {
         b.map_or("none".into(), |b| b.iter().map(|b| format!("{b:02x}")).collect::<String>())
     };
-    for c in footer
+    for column in footer
         .file_metadata()
         .schema_descr()
         .columns()
         .iter()
-        .filter(|c| c.self_type().get_basic_info().id() >= 100)
+        .filter(|column| column.self_type().get_basic_info().id() >= 100)
     {
-        let (id, levels) = (c.self_type().get_basic_info().id(), (c.max_def_level(), c.max_rep_level()));
-        let (physical, length, converted) = (c.physical_type(), c.type_length(), c.converted_type());
+        let id = column.self_type().get_basic_info().id();
+        let levels = (column.max_def_level(), column.max_rep_level());
+        let physical = column.physical_type();
+        let length = column.type_length();
+        let converted = column.converted_type();
         let bounds = (hex(entry.lower.get(&id)), hex(entry.upper.get(&id)));
-        writeln!(out, "{id} {} {physical}({length}) {converted} {levels:?}, bounds {bounds:?}", c.path())
-            .unwrap();
+        writeln!(
+            out,
+            "{id} {} {physical}({length}) {converted} {levels:?}, bounds {bounds:?}",
+            column.path()
+        )
+        .unwrap();
     }
     out
 }
@@ -57,8 +65,8 @@ fn described(table: &Table) -> String {
 #[test]
 fn every_type_is_stored_as_format_version_8_stored_it() {
     let mut table = Table::of(named(COLUMNS), &[&RECORDS]);
-    let (path, golden) =
-        (table.files[0].0.path.replace("file://", ""), concat!(env!("CARGO_MANIFEST_DIR"), "/golden"));
+    let path = table.files[0].0.path.replace("file://", "");
+    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/golden");
     let wanted = std::fs::read_to_string(format!("{golden}/types.txt")).unwrap();
     assert_eq!(described(&table), wanted);
     std::fs::copy(format!("{golden}/types.parquet"), path).unwrap();
@@ -76,8 +84,11 @@ fn a_decimal_of_one_digit_has_32_bits() {
     for (file, _) in &table.files {
         let file = std::fs::File::open(file.path.strip_prefix("file://").unwrap()).unwrap();
         let builder = ParquetRecordBatchReaderBuilder::try_new(file).unwrap();
-        let small = builder.parquet_schema().columns().iter().filter(|c| c.type_precision() == 1);
-        assert_eq!(small.map(|c| c.physical_type()).collect::<Vec<_>>(), [parquet::basic::Type::INT32; 2]);
+        let small = builder.parquet_schema().columns().iter().filter(|column| column.type_precision() == 1);
+        assert_eq!(
+            small.map(|column| column.physical_type()).collect::<Vec<_>>(),
+            [parquet::basic::Type::INT32; 2]
+        );
     }
     table.merge();
     assert_eq!((table.shown("v").as_str(), table.shown("l").as_str()), ("-7 9", "[0.5] []"));

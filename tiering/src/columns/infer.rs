@@ -11,17 +11,17 @@
 //! Called for each batch that is written. `revise` has the changes to existing columns, and `inner` what is in containers.
 
 use super::decide;
-pub use super::decide::Options;
-use super::inner::{Inferrer, Survey};
-use super::keys::{JUDGED_OBJECTS, Keys, SHARE, is_id, is_made_up};
+pub use super::decide::InferenceOptions;
+use super::inner::{ChildPlace, ContainerInferrer, PathSurvey};
+use super::keys::{JUDGED_OBJECTS, ObjectKeys, SHARE, is_id, is_made_up};
 use super::kind::{Kind, Nesting};
 use super::list::{COLUMNS_MAX, Column, Columns, EVERY_KEY, NewColumn, Role};
 use super::names::VALUE_REST;
 use super::observed::{Counts, Observed, Seen, Sort};
 use super::passed::Passed;
-use super::path::{entered, is_inner, joined};
+use super::path::{entered, is_below, is_inner, joined};
 pub use super::revise::Inferred;
-use super::revise::{Reviser, after, container_of};
+use super::revise::{ColumnReviser, container_of, heir_of};
 use super::tally::Tally;
 use std::collections::BTreeSet;
 
@@ -30,302 +30,441 @@ const FREQUENT_ROOM: usize = 4;
 /// Rows needed before a key can be judged frequent.
 const JUDGED_ROWS: u64 = 20;
 /// A key that this many rows have is recurring.
-const BACK_ROWS: u64 = 3;
+const RECURRING_ROWS: u64 = 3;
 /// In an object that may be a map, a key repeats if one in so many of these objects has it.
 const REPEATING_SHARE: u64 = 20;
 
-/// A bit set of coarse value types, used to tell whether an object's values are alike.
-fn class(c: &Counts) -> u8 {
-    let (bools, numbers) = (c.get(Sort::Bool), c.sum(&[Sort::Int, Sort::BigInt, Sort::Number]));
-    let bits = [bools, numbers, c.values() - bools - numbers, c.get(Sort::Object)];
-    bits.iter().enumerate().fold(0, |all, (i, n)| all | u8::from(*n > 0) << i)
+// The bits of a set of coarse value types, used to tell whether an object's values are alike.
+const CLASS_BOOL: u8 = 1;
+const CLASS_NUMBER: u8 = 2;
+const CLASS_OTHER: u8 = 4;
+const CLASS_OBJECT: u8 = 8;
+
+/// The set of coarse types among these values.
+fn classes_of_values(counts: &Counts) -> u8 {
+    let bools = counts.get(Sort::Bool);
+    let numbers = counts.sum(&[Sort::Int, Sort::BigInt, Sort::Number]);
+    let others = counts.values() - bools - numbers;
+    let objects = counts.get(Sort::Object);
+
+    let mut classes = 0;
+    for (class, count) in
+        [(CLASS_BOOL, bools), (CLASS_NUMBER, numbers), (CLASS_OTHER, others), (CLASS_OBJECT, objects)]
+    {
+        if count > 0 {
+            classes |= class;
+        }
+    }
+    classes
 }
 
-fn class_of(kind: Kind) -> u8 {
+/// The coarse type of a column's values.
+fn class_of_kind(kind: Kind) -> u8 {
     match kind {
-        Kind::Boolean => 1,
-        kind if kind.is_number() => 2,
-        _ => 4,
+        Kind::Boolean => CLASS_BOOL,
+        kind if kind.is_number() => CLASS_NUMBER,
+        _ => CLASS_OTHER,
     }
 }
 
+/// How many of the values could go into a column at their own path, which flattened objects cannot.
+fn storable_values(counts: &Counts) -> u64 {
+    counts.values() + counts.get(Sort::Struct)
+}
+
 /// The input of inference.
-pub struct Evidence<'a> {
-    /// Marked (`Format::marked`).
-    pub have: &'a Columns,
-    /// Values of this batch that no column took. `objects` counts the batch's rows that decoded.
+pub struct InferenceEvidence<'a> {
+    /// The table's columns, with the named ones marked (`Format::marked`).
+    pub existing: &'a Columns,
+    /// Values of this batch that no column took.
     pub unfit: &'a Observed,
+    /// How many of the batch's rows decoded.
     pub objects: u64,
-    /// The same over the batches so far, this one included.
+    /// Values that no column took in the batches so far, this one included.
     pub tally: &'a Tally,
     /// Paths that had values before and got no column.
     pub passed: &'a Passed,
 }
 
-type Maps<'a> = BTreeSet<&'a [String]>;
+type PathSet<'a> = BTreeSet<&'a [String]>;
 
-/// The map that a path is in.
-fn map_of<'a>(maps: &Maps<'a>, path: &[String]) -> Option<&'a [String]> {
-    (1..path.len()).find_map(|n| maps.get(path.get(..n)?).copied())
+/// The outermost of `maps` that a path is in.
+fn enclosing_map<'a>(maps: &PathSet<'a>, path: &[String]) -> Option<&'a [String]> {
+    (1..path.len()).find_map(|len| maps.get(path.get(..len)?).copied())
 }
 
-impl<'a> Evidence<'a> {
-    /// The values outside containers.
-    fn outer(&self) -> impl Iterator<Item = &'a Seen> + use<'a> {
-        self.unfit.seen.iter().filter(|s| !is_inner(&s.path))
+impl<'a> InferenceEvidence<'a> {
+    /// The unfit values outside containers.
+    fn outer_values(&self) -> impl Iterator<Item = &'a Seen> + use<'a> {
+        self.unfit.seen.iter().filter(|seen| !is_inner(&seen.path))
     }
 
     /// Paths of objects that have a column as a whole or need one, the outermost ones.
-    fn maps(&self) -> Maps<'a> {
-        let whole = |c: &'a Column| c.path.split_last().filter(|(k, _)| *k == EVERY_KEY && !c.is_asked);
-        let mut out: Maps<'a> = self.have.outer().filter_map(whole).map(|(_, keys)| keys).collect();
-        let parents = |s: &'a Seen| (1..s.path.len()).filter_map(|at| s.path.get(..at));
-        let parents: Maps<'a> = self.outer().flat_map(parents).collect();
-        for parent in parents {
-            if !out.contains(parent) && map_of(&out, parent).is_none() && self.is_map(parent) {
-                out.insert(parent);
+    fn map_paths(&self) -> PathSet<'a> {
+        let mut maps = PathSet::new();
+        for column in self.existing.outer().filter(|column| !column.is_asked) {
+            if let Some((last_key, object)) = column.path.split_last()
+                && last_key == EVERY_KEY
+            {
+                maps.insert(object);
             }
         }
-        out
+
+        let mut objects = PathSet::new();
+        for seen in self.outer_values() {
+            objects.extend((1..seen.path.len()).filter_map(|len| seen.path.get(..len)));
+        }
+
+        // The set is sorted, so an object is judged before those in it.
+        for object in objects {
+            if !maps.contains(object) && enclosing_map(&maps, object).is_none() && self.is_map(object) {
+                maps.insert(object);
+            }
+        }
+        maps
     }
 
-    fn is_map(&self, parent: &[String]) -> bool {
-        let objects = self.tally.of(parent).get(Sort::Object);
+    /// Whether the object at this path may be a map, judged by its keys in the tally, in this batch and among the columns.
+    fn is_map(&self, object: &[String]) -> bool {
+        let objects = self.tally.of(object).get(Sort::Object);
         let is_common = objects * SHARE >= self.tally.rows;
-        let mut keys = Keys { objects: if is_common { objects } else { 0 }, ..Keys::default() };
-        let below = |path: &[String]| path.len() > parent.len() && path.starts_with(parent);
-        let counted = self
-            .tally
-            .below(parent)
-            .chain(self.outer().filter(|s| below(&s.path)).map(|s| (&s.path, &s.counts)));
-        let counted = counted.map(|(path, c)| (path, class(c), c.values() + c.get(Sort::Object)));
-        let is_one = |c: &&Column| {
-            below(&c.path) && c.role != Role::List && c.path.last().is_some_and(|k| k != EVERY_KEY)
-        };
-        for (path, class, count) in
-            counted.chain(self.have.outer().filter(is_one).map(|c| (&c.path, class_of(c.kind), 0)))
-        {
-            if let Some((key, rest)) = path.get(parent.len()..).and_then(<[_]>::split_first) {
+        let mut keys = ObjectKeys { objects: if is_common { objects } else { 0 }, ..ObjectKeys::default() };
+
+        let in_batch = self.outer_values().map(|seen| (&seen.path, &seen.counts));
+        for (path, counts) in self.tally.below(object).chain(in_batch) {
+            let count = counts.values() + counts.get(Sort::Object);
+            match path.strip_prefix(object) {
+                Some([key]) => keys.add(key, classes_of_values(counts), count),
                 // A deeper path means that this key holds an object.
-                keys.add(key, if rest.is_empty() { class } else { 8 }, count);
+                Some([key, ..]) => keys.add(key, CLASS_OBJECT, count),
+                _ => {}
             }
         }
+
+        for column in self.existing.outer().filter(|column| column.role != Role::List) {
+            match column.path.strip_prefix(object) {
+                Some([.., last_key]) if last_key == EVERY_KEY => {}
+                Some([key]) => keys.add(key, class_of_kind(column.kind), 0),
+                Some([key, ..]) => keys.add(key, CLASS_OBJECT, 0),
+                _ => {}
+            }
+        }
+
         keys.is_map() || keys.has_many()
     }
 
-    fn has_only_empty_objects(&self, s: &Seen) -> bool {
-        let is_below = |other: &Seen| other.path.len() > s.path.len() && other.path.starts_with(&s.path);
-        s.counts.get(Sort::Object) > 0
-            && !had_objects(&s.path, self.have, self.passed)
-            && !self.outer().any(is_below)
+    /// Whether a path has objects, but no key in them is known from this batch or an earlier one.
+    fn has_only_empty_objects(&self, seen: &Seen) -> bool {
+        seen.counts.get(Sort::Object) > 0
+            && !had_objects(&seen.path, self.existing, self.passed)
+            && !self.outer_values().any(|other| is_below(&other.path, &seen.path))
     }
 
-    /// Whether a key in an object that may be a map comes again and again.
-    fn repeats(&self, s: &Seen, map: &[String]) -> bool {
-        let share =
-            if s.path.iter().skip(map.len()).any(|key| is_made_up(key)) { 2 } else { REPEATING_SHARE };
-        let often = |count: u64, objects: u64| count >= BACK_ROWS && count * share >= objects;
-        let objects =
-            self.outer().find(|o| o.path == map).map_or(self.objects, |o| o.counts.get(Sort::Object));
-        often(s.counts.values(), objects)
-            || often(self.tally.of(&s.path).values(), self.tally.of(map).get(Sort::Object))
+    /// Whether a key in an object that may be a map comes again and again, in this batch or over all of them.
+    fn repeats(&self, seen: &Seen, map: &[String]) -> bool {
+        let has_made_up_key = seen.path.iter().skip(map.len()).any(|key| is_made_up(key));
+        let share = if has_made_up_key { 2 } else { REPEATING_SHARE };
+        let is_often = |count: u64, objects: u64| count >= RECURRING_ROWS && count * share >= objects;
+
+        let map_in_batch = self.outer_values().find(|other| other.path == map);
+        let objects_in_batch = map_in_batch.map_or(self.objects, |map| map.counts.get(Sort::Object));
+        is_often(seen.counts.values(), objects_in_batch)
+            || is_often(self.tally.of(&seen.path).values(), self.tally.of(map).get(Sort::Object))
     }
 
     /// Whether enough rows have a path for a column of its own.
-    fn is_wanted(&self, s: &Seen) -> bool {
-        let count = |c: &Counts| c.values() + c.get(Sort::Struct);
-        let (here, ever) = (count(&s.counts), count(&self.tally.of(&s.path)));
+    fn is_common_enough(&self, seen: &Seen) -> bool {
+        let in_batch = storable_values(&seen.counts);
+        let in_tally = storable_values(&self.tally.of(&seen.path));
+
         // If keys are ids, every record may have different ones, and a few hundred records would fill the table. The outermost
         // object cannot become a map, so there recurring ids are treated as ordinary keys: they may name devices.
-        if s.path.iter().any(|key| is_id(key)) && !(s.path.len() == 1 && ever >= BACK_ROWS) {
-            return ever * 2 >= self.tally.objects;
+        let recurs_at_top = seen.path.len() == 1 && in_tally >= RECURRING_ROWS;
+        if seen.path.iter().any(|key| is_id(key)) && !recurs_at_top {
+            return in_tally * 2 >= self.tally.objects;
         }
-        here * SHARE >= self.objects || ever * SHARE >= self.tally.objects
+        in_batch * SHARE >= self.objects || in_tally * SHARE >= self.tally.objects
     }
 
-    /// The new paths that fit beside `had` existing columns, the most frequent first.
-    fn admitted(&self, mut new: Vec<&'a Seen>, had: usize, o: Options) -> Maps<'a> {
-        let ever = |s: &Seen| self.tally.of(&s.path).values();
-        new.sort_by_key(|s| std::cmp::Reverse(s.counts.values().max(ever(s))));
-        let has_room = |(n, s): &(usize, &Seen)| {
-            let is_frequent = ever(s) * 2 >= self.tally.objects && self.tally.objects >= JUDGED_ROWS;
-            let room = if is_frequent { o.columns_max.saturating_mul(FREQUENT_ROOM) } else { o.columns_max };
-            had + n < room.min(COLUMNS_MAX)
-        };
-        new.into_iter().enumerate().filter(has_room).map(|(_, s)| s.path.as_slice()).collect()
+    /// The candidates that fit under the column limit beside `used` columns. The most frequent are served first.
+    fn admitted(&self, mut candidates: Vec<&'a Seen>, used: usize, options: InferenceOptions) -> PathSet<'a> {
+        let in_tally = |seen: &Seen| self.tally.of(&seen.path).values();
+        candidates.sort_by_key(|seen| std::cmp::Reverse(seen.counts.values().max(in_tally(seen))));
+
+        let mut admitted = PathSet::new();
+        for (rank, seen) in candidates.into_iter().enumerate() {
+            let is_frequent = in_tally(seen) * 2 >= self.tally.objects && self.tally.objects >= JUDGED_ROWS;
+            let factor = if is_frequent { FREQUENT_ROOM } else { 1 };
+            if used + rank < options.columns_max.saturating_mul(factor).min(COLUMNS_MAX) {
+                admitted.insert(&seen.path);
+            }
+        }
+        admitted
     }
 }
 
 /// The inference for one batch.
-struct Batch<'a> {
-    e: &'a Evidence<'a>,
-    r: Reviser<'a>,
-    inner: Inferrer,
-    survey: Survey,
-    maps: Maps<'a>,
+struct BatchInference<'a> {
+    evidence: &'a InferenceEvidence<'a>,
+    options: InferenceOptions,
+    reviser: ColumnReviser<'a>,
+    containers: ContainerInferrer,
+    survey: PathSurvey,
+    /// The objects that are one column of JSON text, because they may be maps.
+    maps: PathSet<'a>,
 }
 
-/// The columns to add for values that no column took. `is_exact`: a double holds all values of the column with this id.
-pub fn infer(e: &Evidence<'_>, o: Options, is_exact: impl Fn(i32) -> bool) -> Inferred {
-    let counted = |c: &&Column| c.parent.is_none() && c.role != Role::List;
-    let had = e.have.living().filter(counted).filter(|c| !c.path.is_empty()).count();
-    let room = o.columns_max.saturating_mul(FREQUENT_ROOM).min(COLUMNS_MAX);
-    let room = room.saturating_sub(e.have.living().filter(|c| !counted(c)).count());
-    let mut b = Batch {
-        e,
-        r: Reviser::new(e.have, e.unfit, o, &is_exact),
-        inner: Inferrer { options: o, objects: e.objects, room },
-        survey: Survey::of(e.unfit),
-        maps: if o.nesting == Nesting::Nested { Maps::new() } else { e.maps() },
+/// The columns to add for values that no column took. `fits_double`: a double holds all values of the column with this id.
+pub fn infer(
+    evidence: &InferenceEvidence<'_>,
+    options: InferenceOptions,
+    fits_double: impl Fn(i32) -> bool,
+) -> Inferred {
+    // The columns in containers and the lists beside text have a limit of their own.
+    let mut outer_columns = 0;
+    let mut inner_room = options.columns_max.saturating_mul(FREQUENT_ROOM).min(COLUMNS_MAX);
+    for column in evidence.existing.living() {
+        if column.parent.is_some() || column.role == Role::List {
+            inner_room = inner_room.saturating_sub(1);
+        } else if !column.path.is_empty() {
+            outer_columns += 1;
+        }
+    }
+
+    let mut batch = BatchInference {
+        evidence,
+        options,
+        reviser: ColumnReviser::new(evidence.existing, evidence.unfit, options, &fits_double),
+        containers: ContainerInferrer { options, objects: evidence.objects, room: inner_room },
+        survey: PathSurvey::of(evidence.unfit),
+        maps: if options.nesting == Nesting::Nested { PathSet::new() } else { evidence.map_paths() },
     };
-    // This comes alone, because the columns in the struct need no changes then.
-    if e.unfit.seen.iter().any(|s| b.struct_to_map(s).is_some()) {
-        return b.r.out;
-    }
-    for map in &b.maps {
-        let path = joined(map, &[EVERY_KEY]);
-        if !b.r.paths.contains_key(path.as_slice()) {
-            let is_late = e.passed.has(&path) || e.have.outer().any(|c| c.path.starts_with(map));
-            let name = b.r.names(None).primary(map);
-            b.r.out.new.push(NewColumn { name, path, is_late, ..NewColumn::default() });
+
+    for seen in &evidence.unfit.seen {
+        // This change comes alone, because the columns in the struct need no changes then.
+        if batch.replace_struct_by_map(seen) {
+            return batch.reviser.changes;
         }
     }
-    let admitted = e.admitted(e.outer().filter(|s| b.is_wanted(s)).collect(), had + b.r.out.new.len(), o);
-    for s in &e.unfit.seen {
-        match b.r.plain(&s.path) {
-            Some(plain) => b.existing(plain, s),
-            None if entered(&s.path).is_some() && s.counts.values() == 0 => {}
-            None if is_inner(&s.path) => b.field(s),
-            None if admitted.contains(s.path.as_slice()) => b.first(s),
-            // Any column in a map is filled for all rows, so its keys need not be remembered.
-            None if map_of(&b.maps, &s.path).is_some() => {}
-            None if s.counts.values() + s.counts.get(Sort::Struct) == 0 => {
-                // A later text column must hold these objects, and no key in them will tell that they were there.
-                if e.has_only_empty_objects(s) {
-                    b.r.out.passed.push(s.path.clone());
-                }
-            }
-            None => {
-                b.r.out.crowded += usize::from(b.is_wanted(s));
-                b.r.out.passed.push(s.path.clone());
-            }
+
+    batch.add_map_columns();
+    outer_columns += batch.reviser.changes.new.len();
+
+    let candidates = evidence.outer_values().filter(|seen| batch.needs_first_column(seen)).collect();
+    let admitted = evidence.admitted(candidates, outer_columns, options);
+    for seen in &evidence.unfit.seen {
+        match batch.reviser.plain_column(&seen.path) {
+            Some(plain) => batch.revise_existing(plain, seen),
+            // This only counts the objects that went into a container.
+            None if entered(&seen.path).is_some() && seen.counts.values() == 0 => {}
+            None if is_inner(&seen.path) => batch.add_field(seen),
+            None if admitted.contains(seen.path.as_slice()) => batch.add_first_columns(seen),
+            None => batch.pass_over(seen),
         }
     }
-    b.r.finish()
+    batch.reviser.finish()
 }
 
-impl Batch<'_> {
+/// Whether most values at a path are arrays, or most are objects. Arrays are also counted as text there.
+fn is_mostly_containers(counts: &Counts) -> bool {
+    let arrays = counts.get(Sort::Array);
+    let objects = counts.get(Sort::Struct);
+    arrays.max(objects) * 2 > counts.deciding() + objects
+}
+
+impl BatchInference<'_> {
+    /// Gives each object that may be a map its column of JSON text, unless it has one.
+    fn add_map_columns(&mut self) {
+        let InferenceEvidence { existing, passed, .. } = self.evidence;
+        for map in &self.maps {
+            let path = joined(map, &[EVERY_KEY]);
+            if !self.reviser.by_path.contains_key(path.as_slice()) {
+                let is_late =
+                    passed.has(&path) || existing.outer().any(|column| column.path.starts_with(map));
+                let name = self.reviser.names(None).primary(map);
+                self.reviser.changes.new.push(NewColumn { name, path, is_late, ..NewColumn::text() });
+            }
+        }
+    }
+
+    /// Remembers a path that gets no column, so that older rows are backfilled if it gets one later.
+    fn pass_over(&mut self, seen: &Seen) {
+        // Any column in a map is filled for all rows, so its keys need not be remembered.
+        if enclosing_map(&self.maps, &seen.path).is_some() {
+            return;
+        }
+
+        if self.needs_first_column(seen) {
+            self.reviser.changes.crowded += 1;
+        }
+        // A later text column must hold empty objects, too, and no key in them will tell that they were there.
+        if storable_values(&seen.counts) > 0 || self.evidence.has_only_empty_objects(seen) {
+            self.reviser.changes.passed.push(seen.path.clone());
+        }
+    }
+
     /// Whether a path outside containers needs its first column.
-    fn is_wanted(&self, s: &Seen) -> bool {
-        let is_nested = self.inner.options.nesting == Nesting::Nested;
-        let has_values = s.counts.values() + s.counts.get(Sort::Struct) > 0;
-        let is_new = has_values && self.r.plain(&s.path).is_none() && (!is_nested || s.path.len() == 1);
-        is_new
-            && map_of(&self.maps, &s.path).is_none_or(|map| self.e.repeats(s, map))
-            && (self.inner.options.takes_rare || self.e.is_wanted(s))
+    fn needs_first_column(&self, seen: &Seen) -> bool {
+        if storable_values(&seen.counts) == 0 || self.reviser.plain_column(&seen.path).is_some() {
+            return false;
+        }
+        if self.options.nesting == Nesting::Nested && seen.path.len() != 1 {
+            return false;
+        }
+
+        enclosing_map(&self.maps, &seen.path).is_none_or(|map| self.evidence.repeats(seen, map))
+            && (self.options.takes_rare || self.evidence.is_common_enough(seen))
     }
 
-    /// Whether most values at a path were surveyed. Arrays are also counted as text there.
-    fn is_container(s: &Seen) -> bool {
-        let (arrays, objects) = (s.counts.get(Sort::Array), s.counts.get(Sort::Struct));
-        arrays.max(objects) * 2 > s.counts.deciding() + objects
-    }
-
-    fn container(&mut self, s: &Seen) -> Option<NewColumn> {
-        self.inner.container(self.survey.at(&s.path)?)
+    /// A struct, list or map for the values at a path, without its name and path.
+    fn infer_container(&mut self, seen: &Seen) -> Option<NewColumn> {
+        self.containers.container(self.survey.at(&seen.path)?)
     }
 
     /// Revises the plain column of a path. If it or the one beside it has arrays or objects as text, they may get a container.
-    fn existing(&mut self, plain: &Column, s: &Seen) {
-        let text = self.r.paths.get(s.path.as_slice()).and_then(|p| p.text).unwrap_or(plain);
-        let is_surveyed = s.counts.sum(&[Sort::Array, Sort::Struct]) > 0;
-        let has_list = self.e.have.outer().any(|c| c.path == s.path && c.kind.is_container());
-        let new = (is_surveyed && !has_list && !plain.keeps_type && text.kind == Kind::String)
-            .then(|| self.container(s))
-            .flatten();
-        match new {
-            Some(new) if plain.parent.is_some() => return self.r.replace_once(plain, &new),
-            Some(new) if self.inner.options.nesting == Nesting::Nested => {
-                let heir = after(plain, new, self.r.names(None));
-                return self.r.out.new.push(NewColumn { nesting: Some(Nesting::Nested), ..heir });
+    fn revise_existing(&mut self, plain: &Column, seen: &Seen) {
+        let text = self.reviser.text_column(&seen.path).unwrap_or(plain);
+        let is_surveyed = seen.counts.sum(&[Sort::Array, Sort::Struct]) > 0;
+        let has_container = self
+            .evidence
+            .existing
+            .outer()
+            .any(|column| column.path == seen.path && column.kind.is_container());
+        let may_get_container =
+            is_surveyed && !has_container && !plain.keeps_type && text.kind == Kind::String;
+
+        if may_get_container && let Some(container) = self.infer_container(seen) {
+            if plain.parent.is_some() {
+                self.reviser.replace_once(plain, &container);
+                return;
             }
-            Some(new) => {
-                let (name, path) = (self.r.names(None).list(&plain.name), s.path.clone());
-                self.r.out.new.push(NewColumn { name, path, role: Role::List, after: Some(text.id), ..new });
+            if self.options.nesting == Nesting::Nested {
+                let heir = heir_of(plain, container, self.reviser.names(None));
+                self.reviser.changes.new.push(NewColumn { nesting: Some(Nesting::Nested), ..heir });
+                return;
             }
-            None => {}
+
+            // In a flat table the text stays, and the list comes beside it.
+            let name = self.reviser.names(None).list(&plain.name);
+            let path = seen.path.clone();
+            let list = NewColumn { name, path, role: Role::List, after: Some(text.id), ..container };
+            self.reviser.changes.new.push(list);
         }
-        self.r.column(plain, &s.counts);
+
+        self.reviser.revise(plain, &seen.counts);
     }
 
-    /// Replaces a struct by a map if `s` is the step into it and its objects keep bringing new keys.
-    fn struct_to_map(&mut self, s: &Seen) -> Option<()> {
-        let old = self.e.have.by_id(entered(&s.path)?).filter(|c| !c.is_asked && self.r.is_current(c))?;
-        let (ever, rows, both) = (self.e.tally.of(&s.path), self.e.tally.rows, [Sort::Object, Sort::Struct]);
-        let is_often = |objects: u64, share: u64| objects >= JUDGED_OBJECTS && objects * share >= rows;
+    /// Replaces a struct by a map if `seen` is the step into it and its objects keep bringing new keys. True if they do.
+    fn replace_struct_by_map(&mut self, seen: &Seen) -> bool {
+        let InferenceEvidence { existing, tally, .. } = self.evidence;
+        let Some(old) = entered(&seen.path).and_then(|id| existing.by_id(id)) else { return false };
+        if old.is_asked || !self.reviser.is_current(old) {
+            return false;
+        }
+
         // A real struct gets a new field now and then, but its objects have the old ones, too.
-        let is_ever_new = is_often(ever.sum(&both), 2) || is_often(ever.get(Sort::Struct), SHARE);
-        let (members, objects) = (self.survey.at(&s.path)?, s.counts.sum(&both));
-        let is_map = is_ever_new && objects > 0 && members.keys(objects).single() * 2 >= objects;
-        let new = is_map.then(|| self.inner.map(members))??;
-        self.r.replace_once(old, &new);
-        Some(())
+        let in_tally = tally.of(&seen.path);
+        let with_new_keys = in_tally.sum(&[Sort::Object, Sort::Struct]);
+        let with_only_new_keys = in_tally.get(Sort::Struct);
+        let is_often = |objects: u64, share: u64| objects >= JUDGED_OBJECTS && objects * share >= tally.rows;
+        if !is_often(with_new_keys, 2) && !is_often(with_only_new_keys, SHARE) {
+            return false;
+        }
+
+        let Some(members) = self.survey.at(&seen.path) else { return false };
+        let objects = seen.counts.sum(&[Sort::Object, Sort::Struct]);
+        if objects == 0 || members.keys(objects).seen_once() * 2 < objects {
+            return false;
+        }
+
+        let Some(map) = self.containers.map(members) else { return false };
+        self.reviser.replace_once(old, &map);
+        true
     }
 
     /// Adds a field to an existing struct. Deeper paths are part of that field's survey.
-    fn field(&mut self, s: &Seen) {
-        let Some(parent) = container_of(&s.path).and_then(|id| self.e.have.by_id(id)) else { return };
-        let (Some((key, step)), Some(survey)) = (s.path.split_last(), self.survey.at(&s.path)) else {
-            return;
-        };
-        let is_field = parent.kind == Kind::Struct && s.path == parent.path_of(key) && !parent.is_asked;
-        let is_wanted = is_field && self.r.is_current(parent) && self.inner.is_wanted(key, survey);
-        match is_wanted.then(|| self.inner.column(key, survey, false)).flatten() {
-            Some(new) => {
-                let name = self.r.names(Some(parent.id)).primary(&new.path);
-                // The step itself is passed if the struct had more keys than were counted.
-                let is_late = self.e.passed.has(&s.path) || self.e.passed.has(step);
-                self.r.out.new.push(NewColumn { name, parent: Some(parent.id), is_late, ..new });
-            }
-            None => self.r.out.passed.push(s.path.clone()),
+    fn add_field(&mut self, seen: &Seen) {
+        let InferenceEvidence { existing, passed, .. } = self.evidence;
+        let Some(parent) = container_of(&seen.path).and_then(|id| existing.by_id(id)) else { return };
+        let Some((key, step)) = seen.path.split_last() else { return };
+        let Some(survey) = self.survey.at(&seen.path) else { return };
+
+        let is_field = parent.kind == Kind::Struct && seen.path == parent.path_of(key) && !parent.is_asked;
+        let is_wanted =
+            is_field && self.reviser.is_current(parent) && self.containers.is_common_enough(key, survey);
+        if is_wanted && let Some(field) = self.containers.column(key, survey, ChildPlace::InStruct) {
+            let name = self.reviser.names(Some(parent.id)).primary(&field.path);
+            // The step itself is passed if the struct had more keys than were counted.
+            let is_late = passed.has(&seen.path) || passed.has(step);
+            self.reviser.changes.new.push(NewColumn { name, parent: Some(parent.id), is_late, ..field });
+        } else {
+            self.reviser.changes.passed.push(seen.path.clone());
         }
     }
 
-    /// Adds the first columns of a path.
-    fn first(&mut self, s: &Seen) {
-        let e = self.e;
-        let is_late = e.passed.has(&s.path);
-        // Include the values of older rows, as far as the tally remembers them.
-        let mut ever = if is_late { s.counts.plus(&e.tally.of(&s.path)) } else { s.counts };
-        let is_late =
-            is_late || had_objects(&s.path, e.have, e.passed) || map_of(&self.maps, &s.path).is_some();
-        ever.add(Sort::Json, u32::from(ever.get(Sort::Struct) > 0));
-        let (t, has_text) = decide::first(&ever, self.inner.options);
-        let (new, has_text) =
-            if Self::is_container(s) { (self.container(s), false) } else { (Some(t.into()), has_text) };
-        let Some(new) = new else { return self.r.out.passed.push(s.path.clone()) };
+    /// Chooses a type that is no container for a path's first column.
+    fn choose_scalar_type(&self, seen: &Seen) -> decide::TypeChoice {
+        let mut counts = seen.counts;
+        if self.evidence.passed.has(&seen.path) {
+            // Include the values of older rows, as far as the tally remembers them.
+            counts = counts.plus(&self.evidence.tally.of(&seen.path));
+        }
+        if counts.get(Sort::Struct) > 0 {
+            // Objects that get no container need a column of text.
+            counts.add(Sort::Json, 1);
+        }
+        decide::first_type(&counts, self.options)
+    }
+
+    /// Adds the first column of a path, and a text column beside it if it does not hold all values.
+    fn add_first_columns(&mut self, seen: &Seen) {
+        let InferenceEvidence { existing, passed, .. } = self.evidence;
+        let path = &seen.path;
+
+        let mut needs_text = false;
+        let typed = if is_mostly_containers(&seen.counts) {
+            self.infer_container(seen)
+        } else {
+            let choice = self.choose_scalar_type(seen);
+            needs_text = choice.needs_text;
+            Some(choice.column_type.into())
+        };
+        let Some(typed) = typed else {
+            self.reviser.changes.passed.push(path.clone());
+            return;
+        };
+
+        let is_late = passed.has(path)
+            || had_objects(path, existing, passed)
+            || enclosing_map(&self.maps, path).is_some();
         // The user may have named a column for this path under another name.
-        let after = e.have.outer().filter(|c| c.path == s.path).last().map(|c| c.id);
-        let names = self.r.names(None);
-        let plain = NewColumn { name: names.primary(&s.path), path: s.path.clone(), after, is_late, ..new };
-        let text = has_text.then(|| {
-            let (name, path) = (names.conflict(&plain.name, 2), s.path.clone());
-            NewColumn { name, path, role: Role::Text, after, is_late, ..NewColumn::default() }
-        });
-        self.r.out.new.extend([plain].into_iter().chain(text));
+        let after = existing.outer().filter(|column| column.path == *path).last().map(|column| column.id);
+        let name = self.reviser.names(None).primary(path);
+        let plain = NewColumn { name: name.clone(), path: path.clone(), after, is_late, ..typed };
+        self.reviser.changes.new.push(plain);
+
+        if needs_text {
+            let name = self.reviser.names(None).conflict(&name, 2);
+            let text =
+                NewColumn { name, path: path.clone(), role: Role::Text, after, is_late, ..NewColumn::text() };
+            self.reviser.changes.new.push(text);
+        }
     }
 }
 
 /// Whether older rows may have objects at this path, which a string column would also hold.
-pub(super) fn had_objects(path: &[String], have: &Columns, passed: &Passed) -> bool {
-    let keys = path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(path);
-    let is_below = |c: &Column| c.path.len() > keys.len() && c.path.starts_with(keys);
+pub(super) fn had_objects(path: &[String], existing: &Columns, passed: &Passed) -> bool {
+    let object = path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(path);
+    if passed.has(&joined(object, &[EVERY_KEY])) {
+        return true;
+    }
+
     // Below a container or an object that is one column, no key was counted.
-    let is_above = |c: &Column| match c.path.split_last() {
-        Some((last, above)) if last == EVERY_KEY => keys.starts_with(above),
-        _ => c.kind.is_container() && keys.starts_with(&c.path),
+    let encloses_it = |column: &Column| match column.path.split_last() {
+        Some((last_key, whole)) if last_key == EVERY_KEY => object.starts_with(whole),
+        _ => column.kind.is_container() && object.starts_with(&column.path),
     };
-    passed.has(&joined(keys, &[EVERY_KEY])) || have.outer().any(|c| is_below(c) || is_above(c))
+    existing.outer().any(|column| is_below(&column.path, object) || encloses_it(column))
 }
 
 /// The `value_rest` column: it holds what no other column took, in a table without raw values.

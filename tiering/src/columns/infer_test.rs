@@ -4,7 +4,7 @@ use super::*;
 use crate::columns::decode::json::Decoder;
 use crate::columns::overdue;
 
-const OPTIONS: Options = Options {
+const OPTIONS: InferenceOptions = InferenceOptions {
     dates: true,
     columns_max: 256,
     nesting: Nesting::Flat,
@@ -25,49 +25,63 @@ struct Table {
 
 impl Table {
     fn decode(&self, batch: &[&str]) -> crate::columns::Decoded {
-        let mut d = Decoder::json(&self.have, false);
-        batch.iter().for_each(|v| d.push(Some(v.as_bytes())));
-        d.finish().unwrap()
+        let mut decoder = Decoder::json(&self.have, false);
+        for value in batch {
+            decoder.push(Some(value.as_bytes()));
+        }
+        decoder.finish().unwrap()
     }
 
-    fn infer(&self, d: &crate::columns::Decoded, o: Options) -> Inferred {
+    fn infer(&self, decoded: &crate::columns::Decoded, options: InferenceOptions) -> Inferred {
         let Table { have, tally, passed, big } = self;
-        infer(&Evidence { have, unfit: &d.unfit, objects: d.objects, tally, passed }, o, |id| {
-            !big.contains(&id)
-        })
+        infer(
+            &InferenceEvidence {
+                existing: have,
+                unfit: &decoded.unfit,
+                objects: decoded.objects,
+                tally,
+                passed,
+            },
+            options,
+            |id| !big.contains(&id),
+        )
     }
 
-    fn write(&mut self, batch: &[&str], o: Options) {
-        let d = self.decode(batch);
-        self.tally.add(&d.unfit, d.objects);
-        let got = self.infer(&d, o);
-        self.have = self.have.with(&got.new, 100 + self.have.len() as i32);
-        got.passed.iter().for_each(|p| self.passed.add(p));
-        let again = self.infer(&self.decode(batch), o);
+    fn write(&mut self, batch: &[&str], options: InferenceOptions) {
+        let decoded = self.decode(batch);
+        self.tally.add(&decoded.unfit, decoded.objects);
+        let inferred = self.infer(&decoded, options);
+        self.have = self.have.with(&inferred.new, 100 + self.have.len() as i32);
+        for path in &inferred.passed {
+            self.passed.add(path);
+        }
+        let again = self.infer(&self.decode(batch), options);
         assert!(again.new.is_empty(), "{:?}", again.new);
     }
 
     /// `name:kind`, with `+` where older rows have values for it.
     fn names(&self) -> Vec<String> {
-        let of = |c: &Column| format!("{}{}:{}", c.name, if c.is_open { "+" } else { "" }, c.kind);
-        self.have.living().map(of).collect()
+        let describe = |c: &Column| format!("{}{}:{}", c.name, if c.is_open { "+" } else { "" }, c.kind);
+        self.have.living().map(describe).collect()
     }
 }
 
 fn after(batches: &[&[&str]]) -> Vec<String> {
-    let mut t = Table::default();
-    batches.iter().for_each(|b| t.write(b, OPTIONS));
-    t.names()
+    let mut table = Table::default();
+    for batch in batches {
+        table.write(batch, OPTIONS);
+    }
+    table.names()
 }
 
 #[test]
 fn values_have_the_kinds_that_people_expect() {
-    let got = after(&[&[
+    let inferred = after(&[&[
         r#"{"i":1,"d":1.5,"s":"x","b":true,"n":null,"o":{"x":1,"y":{"z":"q"}},"a":[1,2],"e":{}}"#,
         r#"{"i":2,"d":2,"day":"2013-01-01","at":"2013-01-01T05:00:00Z","big":9007199254740993}"#,
     ]]);
     assert_eq!(
-        got,
+        inferred,
         [
             "i:long",
             "d:double",
@@ -120,23 +134,23 @@ fn a_type_that_is_too_narrow_gets_a_wider_column() {
 
 #[test]
 fn whole_numbers_that_no_double_holds_stay_as_they_are() {
-    let mut t = Table { big: vec![100], ..Table::default() };
-    t.write(&[r#"{"a":9007199254740993}"#], OPTIONS);
-    t.write(&[r#"{"a":1.5}"#], OPTIONS);
-    assert_eq!(t.names(), ["a:long", "a__2+:string"]);
-    t.write(&[r#"{"a":2.5}"#], OPTIONS);
-    assert_eq!(t.have.len(), 2, "nothing better can be had");
+    let mut table = Table { big: vec![100], ..Table::default() };
+    table.write(&[r#"{"a":9007199254740993}"#], OPTIONS);
+    table.write(&[r#"{"a":1.5}"#], OPTIONS);
+    assert_eq!(table.names(), ["a:long", "a__2+:string"]);
+    table.write(&[r#"{"a":2.5}"#], OPTIONS);
+    assert_eq!(table.have.len(), 2, "nothing better can be had");
 }
 
 #[test]
 fn once_settled_a_column_goes_on_from_its_new_type() {
-    let mut t = Table::default();
-    t.write(&[r#"{"a":1}"#], OPTIONS);
-    t.write(&[r#"{"a":1.5}"#], OPTIONS);
-    t.have = t.have.settled(&[101]);
-    assert_eq!(t.names(), ["a:double"]);
-    t.write(&[r#"{"a":"x"}"#], OPTIONS);
-    assert_eq!(t.names(), ["a:double", "a__3+:string"], "files may still have a column a__2");
+    let mut table = Table::default();
+    table.write(&[r#"{"a":1}"#], OPTIONS);
+    table.write(&[r#"{"a":1.5}"#], OPTIONS);
+    table.have = table.have.settled(&[101]);
+    assert_eq!(table.names(), ["a:double"]);
+    table.write(&[r#"{"a":"x"}"#], OPTIONS);
+    assert_eq!(table.names(), ["a:double", "a__3+:string"], "files may still have a column a__2");
 }
 
 #[test]
@@ -150,12 +164,12 @@ fn rare_keys_and_maps_make_no_columns() {
 #[test]
 fn keys_that_are_ids_are_a_map_at_first_sight() {
     let item = r#"{"qty":1,"name":"x"}"#;
-    let mut t = Table::default();
+    let mut table = Table::default();
     for id in ["0b9a0c52-1f0c-4f5e-9d5f-3f1d2c7b8a10", "2f6f4d1e-0a51-4c39-8f5e-aa0f1b2c3d4e"] {
-        t.write(&[&format!(r#"{{"order":1,"items":{{"{id}":{item}}}}}"#)], OPTIONS);
+        table.write(&[&format!(r#"{{"order":1,"items":{{"{id}":{item}}}}}"#)], OPTIONS);
     }
-    t.write(&[r#"{"order":1,"items":{},"status":"new"}"#], OPTIONS);
-    assert_eq!(t.names(), ["items:string", "order:long", "status:string"]);
+    table.write(&[r#"{"order":1,"items":{},"status":"new"}"#], OPTIONS);
+    assert_eq!(table.names(), ["items:string", "order:long", "status:string"]);
     for key in
         ["5f9d88b9c2a1b0001c8e4d2a", "2026-11-01", "10293", "cus_N8s2Kd91Qa0", "01ARZ3NDEKTSV4RRFFQ69G5FAV"]
     {
@@ -178,9 +192,9 @@ fn keys_that_are_ids_are_a_map_at_first_sight() {
 
 #[test]
 fn keys_become_a_map_over_many_batches_and_older_rows_have_some() {
-    let mut t = Table::default();
+    let mut table = Table::default();
     for i in 0..80 {
-        t.write(
+        table.write(
             &[&format!(
                 r#"{{"votes":{{"user{}":{i}}}}}"#,
                 char::from(b'a' + i % 26).to_string().repeat(1 + i as usize / 26)
@@ -188,34 +202,34 @@ fn keys_become_a_map_over_many_batches_and_older_rows_have_some() {
             OPTIONS,
         );
     }
-    let names = t.names();
+    let names = table.names();
     assert!(names.contains(&"votes+:string".to_string()) && names.len() <= 66, "{names:?}");
 }
 
 #[test]
 fn keys_that_most_rows_have_get_columns_even_if_others_came_first() {
-    let o = Options { columns_max: 20, ..OPTIONS };
-    let mut t = Table::default();
+    let options = InferenceOptions { columns_max: 20, ..OPTIONS };
+    let mut table = Table::default();
     for i in 0..30 {
         let own: Vec<String> = (0..5).map(|k| format!(r#""e{i}x{k}":1"#)).collect();
-        t.write(&[&format!(r#"{{{},"sender":"x"}}"#, own.join(","))], o);
+        table.write(&[&format!(r#"{{{},"sender":"x"}}"#, own.join(","))], options);
     }
-    let names = t.names();
+    let names = table.names();
     assert!(names.iter().any(|n| n.starts_with("sender")), "{names:?}");
     // What all rows of a batch have comes before what one has.
-    let mut t = Table::default();
+    let mut table = Table::default();
     let few = [r#"{"a1":1,"a2":1,"all":1}"#, r#"{"b1":1,"b2":1,"all":2}"#];
-    t.write(&few, Options { columns_max: 2, ..OPTIONS });
-    assert_eq!(t.names(), ["a1:long", "all:long"]);
+    table.write(&few, InferenceOptions { columns_max: 2, ..OPTIONS });
+    assert_eq!(table.names(), ["a1:long", "all:long"]);
     // One that had been passed over: older rows have it.
-    let mut t = Table::default();
+    let mut table = Table::default();
     let wide: Vec<String> = (0..20).map(|k| format!(r#""c{k}":1"#)).collect();
-    t.write(&[&format!("{{{}}}", wide.join(","))], o);
+    table.write(&[&format!("{{{}}}", wide.join(","))], options);
     for _ in 0..40 {
-        t.write(&[r#"{"late":"x"}"#], o);
+        table.write(&[r#"{"late":"x"}"#], options);
     }
-    assert_eq!(t.names().last().unwrap(), "late+:string");
-    assert_eq!(t.have.len(), 21);
+    assert_eq!(table.names().last().unwrap(), "late+:string");
+    assert_eq!(table.have.len(), 21);
 }
 
 #[test]
@@ -261,25 +275,28 @@ fn tables_of_the_first_version_get_what_they_lack() {
 
 #[test]
 fn ids_that_one_record_has_as_keys_leave_room() {
-    let mut t = Table::default();
+    let mut table = Table::default();
     let id = |n: usize| format!("{:08x}-4000-8000-{:012x}", n * 2_654_435_761 % 4_294_967_291, n * 7_919);
     for batch in 0..60 {
         let more = if batch >= 35 { r#","important":1"# } else { "" };
         let rows: Vec<String> =
             (0..8).map(|n| format!(r#"{{"n":1,"{}":2{more}}}"#, id(batch * 8 + n))).collect();
-        t.write(&rows.iter().map(String::as_str).collect::<Vec<_>>(), Options { columns_max: 20, ..OPTIONS });
+        table.write(
+            &rows.iter().map(String::as_str).collect::<Vec<_>>(),
+            InferenceOptions { columns_max: 20, ..OPTIONS },
+        );
     }
-    assert_eq!(t.names(), ["n:long", "important:long"]);
+    assert_eq!(table.names(), ["n:long", "important:long"]);
 }
 
 #[test]
 fn devices_as_keys_get_columns_once_they_come_back() {
-    let mut t = Table::default();
+    let mut table = Table::default();
     let row = |i: usize| format!(r#"{{"ts":{i},"4001234{}":21.5}}"#, i % 10);
     let rows: Vec<String> = (0..10).map(row).collect();
-    t.write(&rows.iter().map(String::as_str).collect::<Vec<_>>(), OPTIONS);
-    assert_eq!(t.names(), ["ts:long"]);
+    table.write(&rows.iter().map(String::as_str).collect::<Vec<_>>(), OPTIONS);
+    assert_eq!(table.names(), ["ts:long"]);
     let rows: Vec<String> = (0..50).map(row).collect();
-    t.write(&rows.iter().map(String::as_str).collect::<Vec<_>>(), OPTIONS);
-    assert_eq!(t.names().len(), 11, "{:?}", t.names());
+    table.write(&rows.iter().map(String::as_str).collect::<Vec<_>>(), OPTIONS);
+    assert_eq!(table.names().len(), 11, "{:?}", table.names());
 }

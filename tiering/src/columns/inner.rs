@@ -7,135 +7,181 @@
 //!
 //! Called by `infer`.
 
-use super::decide::{self, Options};
-use super::keys::{Keys, SHARE, is_made_up};
+use super::decide::{self, InferenceOptions};
+use super::keys::{ObjectKeys, SHARE, is_made_up};
 use super::kind::Kind;
 use super::list::NewColumn;
-use super::names::Names;
+use super::names::ColumnNames;
 use super::observed::{Counts, Observed, Sort};
 use super::path::{ELEMENT, IN_ARRAY, IN_OBJECT, KEY, VALUE};
 use std::collections::BTreeMap;
 
 /// What was seen at a path and below it.
 #[derive(Clone, Default)]
-pub(super) struct Survey {
+pub(super) struct PathSurvey {
     pub counts: Counts,
-    /// By key: when it was first seen, and what it held.
-    below: BTreeMap<String, (usize, Survey)>,
+    /// The rank of this path in the order of first sight, which becomes the order of a struct's fields.
+    first_seen: usize,
+    below: BTreeMap<String, PathSurvey>,
 }
 
-impl Survey {
-    pub fn of(observed: &Observed) -> Survey {
-        let mut all = Survey::default();
-        for (order, s) in observed.seen.iter().enumerate() {
-            let at = s.path.iter().fold(&mut all, |at, key| {
-                &mut at.below.entry(key.clone()).or_insert_with(|| (order, Survey::default())).1
-            });
-            at.counts = at.counts.plus(&s.counts);
+impl PathSurvey {
+    /// Arranges the observed paths as a tree.
+    pub fn of(observed: &Observed) -> PathSurvey {
+        let mut root = PathSurvey::default();
+        for (rank, seen) in observed.seen.iter().enumerate() {
+            let mut node = &mut root;
+            for key in &seen.path {
+                node = node.child_or_new(key, rank);
+            }
+            node.counts = node.counts.plus(&seen.counts);
         }
-        all
+        root
     }
 
-    pub fn at<K: AsRef<str>>(&self, path: &[K]) -> Option<&Survey> {
-        path.iter().try_fold(self, |at, key| at.below.get(key.as_ref()).map(|(_, below)| below))
+    fn child_or_new(&mut self, key: &str, first_seen: usize) -> &mut PathSurvey {
+        self.below
+            .entry(key.to_string())
+            .or_insert_with(|| PathSurvey { first_seen, ..PathSurvey::default() })
     }
 
-    fn add(&mut self, other: &Survey) {
+    /// The part of the survey that these keys lead to.
+    pub fn at<K: AsRef<str>>(&self, path: &[K]) -> Option<&PathSurvey> {
+        path.iter().try_fold(self, |node, key| node.below.get(key.as_ref()))
+    }
+
+    /// Adds the counts of another survey, at every level.
+    fn merge(&mut self, other: &PathSurvey) {
         self.counts = self.counts.plus(&other.counts);
-        for (key, (order, below)) in &other.below {
-            self.below.entry(key.clone()).or_insert_with(|| (*order, Survey::default())).1.add(below);
+        for (key, child) in &other.below {
+            self.child_or_new(key, child.first_seen).merge(child);
         }
     }
 
-    /// The keys below it, which came in so many objects.
-    pub fn keys(&self, objects: u64) -> Keys<'_> {
-        let mut keys = Keys { objects, ..Keys::default() };
-        self.below.iter().for_each(|(key, (_, below))| keys.add(key, 0, below.counts.total()));
+    /// The keys directly below this path, which came in so many objects.
+    pub fn keys(&self, objects: u64) -> ObjectKeys<'_> {
+        let mut keys = ObjectKeys { objects, ..ObjectKeys::default() };
+        for (key, child) in &self.below {
+            keys.add(key, 0, child.counts.total());
+        }
         keys
     }
 
-    /// Its values with the containers among them as text.
+    /// The values at this path, with the arrays and objects among them counted as JSON text.
     pub fn as_text(&self) -> Counts {
-        let mut all = self.counts;
-        all.add(Sort::Json, u32::try_from(all.sum(&[Sort::Array, Sort::Struct])).unwrap_or(u32::MAX));
-        all
+        let containers = self.counts.sum(&[Sort::Array, Sort::Struct]);
+        let mut counts = self.counts;
+        counts.add(Sort::Json, u32::try_from(containers).unwrap_or(u32::MAX));
+        counts
     }
 }
 
-fn named(key: &str, c: NewColumn) -> NewColumn {
-    NewColumn { name: key.into(), path: vec![key.into()], ..c }
+/// The kind of container that a column is in.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ChildPlace {
+    /// A text column can be beside it, so its type need only hold most values.
+    InStruct,
+    /// No column can be beside it, so its type must hold all values.
+    InListOrMap,
 }
 
-pub(super) struct Inferrer {
-    pub options: Options,
-    /// The records of the batch.
+/// Infers containers and the columns in them, up to a limit.
+pub(super) struct ContainerInferrer {
+    pub options: InferenceOptions,
+    /// How many of the batch's rows decoded.
     pub objects: u64,
     /// How many more columns may be made.
     pub room: usize,
 }
 
-impl Inferrer {
+impl ContainerInferrer {
     /// Whether a key is frequent enough for a field.
-    pub fn is_wanted(&self, key: &str, s: &Survey) -> bool {
-        let count = s.counts.total();
+    pub fn is_common_enough(&self, key: &str, survey: &PathSurvey) -> bool {
+        let count = survey.counts.total();
         if is_made_up(key) { count >= 3 && count * 2 >= self.objects } else { count * SHARE >= self.objects }
     }
 
-    /// A column with this key for the values. Its name is left to the caller. `is_strict`: no text column can be beside it.
-    pub fn column(&mut self, key: &str, s: &Survey, is_strict: bool) -> Option<NewColumn> {
-        let (arrays, objects) = (s.counts.get(Sort::Array), s.counts.get(Sort::Struct));
-        let all = s.as_text().deciding();
-        let is_container = if is_strict { arrays.max(objects) == all } else { arrays.max(objects) * 2 > all };
-        let mut new = match all > 0 && is_container {
-            true => self.container(s)?,
-            false if s.as_text().values() == 0 => return None,
-            false => {
-                let (t, has_text) = decide::first(&s.as_text(), self.options);
-                self.room = self.room.checked_sub(1)?;
-                if has_text && is_strict { NewColumn::default() } else { t.into() }
-            }
+    /// A column with this key for the surveyed values; `None` without values or room. Its name is left to the caller.
+    pub fn column(&mut self, key: &str, survey: &PathSurvey, place: ChildPlace) -> Option<NewColumn> {
+        let counts = survey.as_text();
+        let total = counts.deciding();
+        let containers = survey.counts.get(Sort::Array).max(survey.counts.get(Sort::Struct));
+        let is_container = match place {
+            ChildPlace::InStruct => containers * 2 > total,
+            ChildPlace::InListOrMap => containers == total,
         };
-        new.path = vec![key.to_string()];
-        Some(new)
+
+        let column =
+            if total > 0 && is_container { self.container(survey)? } else { self.scalar(&counts, place)? };
+        Some(NewColumn { path: vec![key.to_string()], ..column })
+    }
+
+    /// A column that is no container; `None` without values or room.
+    fn scalar(&mut self, counts: &Counts, place: ChildPlace) -> Option<NewColumn> {
+        if counts.values() == 0 {
+            return None;
+        }
+        self.room = self.room.checked_sub(1)?;
+
+        let choice = decide::first_type(counts, self.options);
+        if choice.needs_text && place == ChildPlace::InListOrMap {
+            Some(NewColumn::text())
+        } else {
+            Some(choice.column_type.into())
+        }
     }
 
     /// A list, if most of the values are arrays, or else a struct or a map. Its name and path are left to the caller.
-    pub fn container(&mut self, s: &Survey) -> Option<NewColumn> {
-        let (kind, children) = if s.counts.get(Sort::Array) >= s.counts.get(Sort::Struct) {
-            (Kind::List, vec![named(ELEMENT, self.column(ELEMENT, s.at(&[IN_ARRAY, ELEMENT])?, true)?)])
-        } else {
-            let members = s.at(&[IN_OBJECT])?;
-            if members.keys(s.counts.get(Sort::Struct)).is_only_map() {
-                return self.map(members);
-            }
-            (Kind::Struct, self.fields(&members.below))
-        };
+    pub fn container(&mut self, survey: &PathSurvey) -> Option<NewColumn> {
+        let objects = survey.counts.get(Sort::Struct);
+        if survey.counts.get(Sort::Array) >= objects {
+            let element = self.column(ELEMENT, survey.at(&[IN_ARRAY, ELEMENT])?, ChildPlace::InListOrMap)?;
+            return self.container_around(Kind::List, vec![element.into_child(ELEMENT)]);
+        }
+
+        let members = survey.at(&[IN_OBJECT])?;
+        if members.keys(objects).is_only_map() {
+            return self.map(members);
+        }
+
+        let fields = self.fields(members);
+        self.container_around(Kind::Struct, fields)
+    }
+
+    /// A map for the keys below `members`. Its name and path are left to the caller.
+    pub fn map(&mut self, members: &PathSurvey) -> Option<NewColumn> {
+        let mut values = PathSurvey::default();
+        for member in members.below.values() {
+            values.merge(member);
+        }
+
+        let key = NewColumn::text().into_child(KEY);
+        let value = self.column(VALUE, &values, ChildPlace::InListOrMap)?.into_child(VALUE);
+        self.container_around(Kind::Map, vec![key, value])
+    }
+
+    /// Counts a container against the limit, and makes it unless it would be empty.
+    fn container_around(&mut self, kind: Kind, children: Vec<NewColumn>) -> Option<NewColumn> {
         self.room = self.room.saturating_sub(1);
         (!children.is_empty()).then(|| NewColumn { kind, children, ..NewColumn::default() })
     }
 
-    /// A map for the keys below `members`. Its name and path are left to the caller.
-    pub fn map(&mut self, members: &Survey) -> Option<NewColumn> {
-        let mut values = Survey::default();
-        members.below.values().for_each(|(_, below)| values.add(below));
-        let children =
-            vec![named(KEY, NewColumn::default()), named(VALUE, self.column(VALUE, &values, true)?)];
-        self.room = self.room.saturating_sub(1);
-        Some(NewColumn { kind: Kind::Map, children, ..NewColumn::default() })
-    }
+    /// The fields of a struct for the keys below `members`, in the order of first sight.
+    fn fields(&mut self, members: &PathSurvey) -> Vec<NewColumn> {
+        let highest_count = members.below.values().map(|member| member.counts.total()).max().unwrap_or(0);
+        let mut members: Vec<_> = members.below.iter().collect();
+        members.sort_by_key(|(_, member)| member.first_seen);
 
-    fn fields(&mut self, members: &BTreeMap<String, (usize, Survey)>) -> Vec<NewColumn> {
-        let mut members: Vec<_> = members.iter().collect();
-        members.sort_by_key(|(_, (order, _))| *order);
-        // Within a rare container, a field is rare only if few of its objects have it.
-        let most = members.iter().map(|(_, (_, s))| s.counts.total()).max().unwrap_or(0);
-        let (mut names, mut out) = (Names::new(std::iter::empty()), Vec::new());
-        for (key, (_, s)) in members {
-            let is_wanted = self.is_wanted(key, s) || (!is_made_up(key) && s.counts.total() == most);
-            if let Some(new) = is_wanted.then(|| self.column(key, s, false)).flatten() {
-                out.push(NewColumn { name: names.primary(&new.path), ..new });
+        let mut names = ColumnNames::default();
+        let mut fields = Vec::new();
+        for (key, member) in members {
+            // Within a rare container, a field is rare only if few of its objects have it.
+            let is_wanted = self.is_common_enough(key, member)
+                || (!is_made_up(key) && member.counts.total() == highest_count);
+            if is_wanted && let Some(field) = self.column(key, member, ChildPlace::InStruct) {
+                fields.push(NewColumn { name: names.primary(&field.path), ..field });
             }
         }
-        out
+        fields
     }
 }

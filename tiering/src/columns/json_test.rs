@@ -24,15 +24,17 @@ fn inexact(columns: Columns) -> Columns {
 }
 
 fn decode(columns: &Columns, values: &[&[u8]]) -> Decoded {
-    let mut d = Decoder::json(columns, true);
-    values.iter().for_each(|v| d.push(Some(v)));
-    d.finish().unwrap()
+    let mut decoder = Decoder::json(columns, true);
+    for value in values {
+        decoder.push(Some(value));
+    }
+    decoder.finish().unwrap()
 }
 
 #[test]
 fn values_go_to_their_columns_and_the_rest_is_kept() {
     let c = columns(&[("a", Kind::Long), ("o.s", Kind::String), ("m.*", Kind::String)]);
-    let d = decode(
+    let decoded = decode(
         &c,
         &[
             br#"{"a":7,"o":{"s":"x\ny"},"m":{"k": [1, 2]},"other":{"deep" : 1}}"#,
@@ -43,20 +45,20 @@ fn values_go_to_their_columns_and_the_rest_is_kept() {
             br#"{"o":{"s":"z","t":1}}"#,
         ],
     );
-    let a = d.columns[0].as_primitive::<Int64Type>();
+    let a = decoded.columns[0].as_primitive::<Int64Type>();
     assert_eq!(
         (0..6).map(|i| a.is_valid(i).then(|| a.value(i))).collect::<Vec<_>>(),
         [Some(7), Some(8), None, None, None, None]
     );
-    assert_eq!(d.columns[1].as_string::<i32>().value(0), "x\ny");
-    assert_eq!(d.columns[2].as_string::<i32>().value(0), r#"{"k":[1,2]}"#);
-    let rest = d.rest.unwrap();
+    assert_eq!(decoded.columns[1].as_string::<i32>().value(0), "x\ny");
+    assert_eq!(decoded.columns[2].as_string::<i32>().value(0), r#"{"k":[1,2]}"#);
+    let rest = decoded.rest.unwrap();
     let rest = rest.as_string::<i32>();
     assert_eq!(rest.value(0), r#"{"other":{"deep":1}}"#);
     assert!(rest.is_null(1), "the last of equal keys counts");
     assert_eq!((rest.value(2), rest.value(5)), (r#"{"a":"nine"}"#, r#"{"o":{"s":"z","t":1}}"#));
-    assert_eq!(d.problems.iter().map(|(row, _)| *row).collect::<Vec<_>>(), [3, 4]);
-    assert!(d.problems[0].1.contains("array") && d.objects == 4);
+    assert_eq!(decoded.problems.iter().map(|(row, _)| *row).collect::<Vec<_>>(), [3, 4]);
+    assert!(decoded.problems[0].1.contains("array") && decoded.objects == 4);
 }
 
 #[test]
@@ -74,10 +76,10 @@ fn a_value_is_in_every_column_that_holds_it() {
         "18446744073709551615",
     ];
     let values: Vec<String> = values.iter().map(|v| format!("{{\"a\":{v}}}")).collect();
-    let d = decode(&c, &values.iter().map(|v| v.as_bytes()).collect::<Vec<_>>());
-    let long: Vec<_> = d.columns[0].as_primitive::<Int64Type>().iter().collect();
-    let double: Vec<_> = d.columns[1].as_primitive::<Float64Type>().iter().collect();
-    let text: Vec<_> = d.columns[2].as_string::<i32>().iter().flatten().collect();
+    let decoded = decode(&c, &values.iter().map(|v| v.as_bytes()).collect::<Vec<_>>());
+    let long: Vec<_> = decoded.columns[0].as_primitive::<Int64Type>().iter().collect();
+    let double: Vec<_> = decoded.columns[1].as_primitive::<Float64Type>().iter().collect();
+    let text: Vec<_> = decoded.columns[2].as_string::<i32>().iter().flatten().collect();
     assert_eq!(long[..5], [Some(7), None, Some(8), Some(9_007_199_254_740_993), None]);
     assert_eq!(double[..5], [Some(7.0), Some(7.5), Some(8.0), None, None]);
     assert_eq!(
@@ -89,7 +91,7 @@ fn a_value_is_in_every_column_that_holds_it() {
 #[test]
 fn one_odd_token_costs_one_column() {
     let c = columns(&[("n", Kind::Double), ("s", Kind::String), ("x", Kind::Long)]);
-    let d = decode(
+    let decoded = decode(
         &c,
         &[
             br#"{"n":NaN,"s":"a","x":1}"#,
@@ -99,15 +101,15 @@ fn one_odd_token_costs_one_column() {
             b"{\"n\":1,\"x\":5,\"s\":'no'}",
         ],
     );
-    let x: Vec<_> = d.columns[2].as_primitive::<Int64Type>().iter().collect();
+    let x: Vec<_> = decoded.columns[2].as_primitive::<Int64Type>().iter().collect();
     assert_eq!(x, [Some(1), Some(2), Some(3), Some(4), None]);
-    assert_eq!(d.columns[0].null_count(), 4);
-    let s: Vec<_> = d.columns[1].as_string::<i32>().iter().flatten().collect();
+    assert_eq!(decoded.columns[0].null_count(), 4);
+    let s: Vec<_> = decoded.columns[1].as_string::<i32>().iter().flatten().collect();
     assert_eq!(s, ["a", "cut \u{fffd}", "undefined", "M\u{fffd}nchen"]);
     let rows = |of: &[(usize, String)]| of.iter().map(|(row, _)| *row).collect::<Vec<_>>();
-    assert_eq!((rows(&d.problems), rows(&d.notes)), (vec![4], vec![0, 1, 2, 3]));
-    assert_eq!(d.notes[0].1, "n: NaN is not a JSON value");
-    let rest = d.rest.unwrap();
+    assert_eq!((rows(&decoded.problems), rows(&decoded.notes)), (vec![4], vec![0, 1, 2, 3]));
+    assert_eq!(decoded.notes[0].1, "n: NaN is not a JSON value");
+    let rest = decoded.rest.unwrap();
     let rest: serde_json::Value = serde_json::from_str(rest.as_string::<i32>().value(2)).unwrap();
     assert_eq!(rest, serde_json::json!({"n": "007", "more": ["NaN", "None"]}));
 }
@@ -115,7 +117,7 @@ fn one_odd_token_costs_one_column() {
 #[test]
 fn an_odd_character_costs_nothing() {
     let c = columns(&[("ua", Kind::String), ("n", Kind::Long), ("o.*", Kind::String)]);
-    let d = decode(
+    let decoded = decode(
         &c,
         &[
             br#"{"ua":"curl \x22x\x22","n":1}"#,
@@ -125,12 +127,17 @@ fn an_odd_character_costs_nothing() {
             br#"{"ua":"C:\","n":5}"#,
         ],
     );
-    assert_eq!(d.problems.iter().map(|(row, _)| *row).collect::<Vec<_>>(), [3, 4], "{:?}", d.problems);
-    assert!(d.notes.is_empty(), "{:?}", d.notes);
-    let ua: Vec<_> = d.columns[0].as_string::<i32>().iter().flatten().collect();
+    assert_eq!(
+        decoded.problems.iter().map(|(row, _)| *row).collect::<Vec<_>>(),
+        [3, 4],
+        "{:?}",
+        decoded.problems
+    );
+    assert!(decoded.notes.is_empty(), "{:?}", decoded.notes);
+    let ua: Vec<_> = decoded.columns[0].as_string::<i32>().iter().flatten().collect();
     assert_eq!(ua, ["curl \"x\"", "a\tb\nc", "C:\\Users"]);
-    assert_eq!(d.columns[2].as_string::<i32>().value(2), r#"{"p":"D:\\Games"}"#);
-    let rest = d.rest.unwrap();
+    assert_eq!(decoded.columns[2].as_string::<i32>().value(2), r#"{"p":"D:\\Games"}"#);
+    let rest = decoded.rest.unwrap();
     let rest = rest.as_string::<i32>();
     assert_eq!((rest.value(1), rest.value(2)), (r#"{"more":"a\tb"}"#, r#"{"\\odd":[1,"\\user"]}"#));
 }
@@ -138,11 +145,14 @@ fn an_odd_character_costs_nothing() {
 #[test]
 fn what_a_program_puts_before_a_value_is_no_part_of_it() {
     let c = columns(&[("a", Kind::Long)]);
-    let d =
+    let decoded =
         decode(&c, &[b"\xef\xbb\xbf{\"a\":1}", b"\0\0\0\x01\x02{\"a\":2}", b"", b" \n", b"\xff\xfe{\0}\0"]);
-    let a: Vec<_> = d.columns[0].as_primitive::<Int64Type>().iter().collect();
+    let a: Vec<_> = decoded.columns[0].as_primitive::<Int64Type>().iter().collect();
     assert_eq!(a, [Some(1), Some(2), None, None, None]);
-    assert_eq!((d.schema_ids, d.problems.len(), d.objects), (vec![(1, schemas::frame::Tag::Id(258))], 0, 3));
+    assert_eq!(
+        (decoded.schema_ids, decoded.problems.len(), decoded.objects),
+        (vec![(1, schemas::frame::Tag::Id(258))], 0, 3)
+    );
 }
 
 #[test]
@@ -155,7 +165,7 @@ fn columns_that_were_asked_for_convert_or_say_why_not() {
         asked("paid", Kind::Boolean),
         asked("zip", Kind::String),
     ]);
-    let d = decode(
+    let decoded = decode(
         &c,
         &[
             br#"{"id":"17","amount":"12.50","at":1767225600000,"paid":"true","zip":12345}"#,
@@ -163,14 +173,14 @@ fn columns_that_were_asked_for_convert_or_say_why_not() {
             br#"{"id":"x","id":"5","amount":null}"#,
         ],
     );
-    assert!(d.columns.iter().all(|a| a.is_valid(0)), "{:?}", d.notes);
-    assert_eq!(d.columns[4].as_string::<i32>().value(1), "{\"a\":1}");
+    assert!(decoded.columns.iter().all(|a| a.is_valid(0)), "{:?}", decoded.notes);
+    assert_eq!(decoded.columns[4].as_string::<i32>().value(1), "{\"a\":1}");
     assert_eq!(
-        d.notes,
+        decoded.notes,
         [(1, "id: 'x' is not a long; amount: '[1]' is not a double; at: 'soon' is not a timestamptz; and 1 more".into())]
     );
-    assert_eq!(d.columns[0].as_primitive::<Int64Type>().value(2), 5, "the last of equal keys counts");
-    assert!(d.unfit.seen.is_empty() && d.problems.is_empty());
+    assert_eq!(decoded.columns[0].as_primitive::<Int64Type>().value(2), 5, "the last of equal keys counts");
+    assert!(decoded.unfit.seen.is_empty() && decoded.problems.is_empty());
 }
 
 fn asked(of: &[(&str, Kind)]) -> Columns {
@@ -179,9 +189,9 @@ fn asked(of: &[(&str, Kind)]) -> Columns {
 
 #[test]
 fn true_is_one_in_a_column_of_numbers() {
-    let d = decode(&asked(&[("l", Kind::Long), ("d", Kind::Double)]), &[br#"{"l":true,"d":true}"#]);
-    assert!(d.notes.is_empty(), "{:?}", d.notes);
-    assert_eq!(d.columns[1].as_primitive::<Float64Type>().value(0), 1.0);
+    let decoded = decode(&asked(&[("l", Kind::Long), ("d", Kind::Double)]), &[br#"{"l":true,"d":true}"#]);
+    assert!(decoded.notes.is_empty(), "{:?}", decoded.notes);
+    assert_eq!(decoded.columns[1].as_primitive::<Float64Type>().value(0), 1.0);
 }
 
 #[test]
@@ -202,8 +212,8 @@ fn whole_numbers_with_a_point_are_exact_or_refused() {
     for (text, plain, wanted) in numbers {
         let value = format!("{{\"n\":{text}}}");
         let got = |c: &Columns, value: &str| {
-            let d = decode(c, &[value.as_bytes()]);
-            d.columns[0].as_primitive::<Int64Type>().iter().next().unwrap()
+            let decoded = decode(c, &[value.as_bytes()]);
+            decoded.columns[0].as_primitive::<Int64Type>().iter().next().unwrap()
         };
         assert_eq!(got(&columns(&[("n", Kind::Long)]), &value), plain, "{text}");
         assert_eq!(got(&asked(&[("n", Kind::Long)]), &value), wanted, "{text} for whoever asks");
@@ -220,15 +230,18 @@ fn an_object_in_a_column_of_another_type_has_a_reason() {
         br#"{"amount":{"value":8},"amount":1}"#,
         br#"{"amount":{"value":null}}"#,
     ];
-    let d = decode(&asked(&[("amount", Kind::Double)]), value);
+    let decoded = decode(&asked(&[("amount", Kind::Double)]), value);
     let why = |row, text: &str| (row, format!("amount: '{text}' is not a double"));
-    assert_eq!(d.notes, [why(0, r#"{"value":7}"#), why(1, "{}"), why(3, r#"{"value":null}"#)]);
-    assert_eq!((d.objects, d.rest.unwrap().as_string::<i32>().value(0)), (4, r#"{"amount":{"value":7}}"#));
+    assert_eq!(decoded.notes, [why(0, r#"{"value":7}"#), why(1, "{}"), why(3, r#"{"value":null}"#)]);
+    assert_eq!(
+        (decoded.objects, decoded.rest.unwrap().as_string::<i32>().value(0)),
+        (4, r#"{"amount":{"value":7}}"#)
+    );
     for more in ["amount.value", "amount.*", "*"] {
         let [one, other] = [asked(&[("amount", Kind::Double)]), columns(&[(more, Kind::String)])];
         let c = Columns::new([one.list(), other.list()].concat());
-        let d = decode(&c, &[value[0], value[2], value[3]]);
-        assert!(d.notes.is_empty(), "{more}: {:?}", d.notes);
+        let decoded = decode(&c, &[value[0], value[2], value[3]]);
+        assert!(decoded.notes.is_empty(), "{more}: {:?}", decoded.notes);
     }
     let inferred = columns(&[("amount", Kind::Double)]);
     assert_eq!(decode(&inferred, value).notes, decode(&asked(&[("amount", Kind::Double)]), value).notes);
@@ -242,9 +255,9 @@ fn an_object_in_a_column_of_another_type_has_a_reason() {
 fn reasons_name_the_key_while_a_column_waits_for_its_name() {
     let mut list = asked(&[("p", Kind::Long), ("user.id", Kind::Long)]).list().to_vec();
     (list[0].name, list[0].takes_name) = ("p__2".into(), true);
-    let d = decode(&Columns::new(list), &[br#"{"p":1.5,"user":{"id":"x"}}"#, br#"{"p":NaN}"#]);
-    assert_eq!(d.notes[0].1, "p: '1.5' is not a long; user_id: 'x' is not a long");
-    assert!(d.notes[1].1.starts_with("p: "), "{:?}", d.notes);
+    let decoded = decode(&Columns::new(list), &[br#"{"p":1.5,"user":{"id":"x"}}"#, br#"{"p":NaN}"#]);
+    assert_eq!(decoded.notes[0].1, "p: '1.5' is not a long; user_id: 'x' is not a long");
+    assert!(decoded.notes[1].1.starts_with("p: "), "{:?}", decoded.notes);
 }
 
 #[test]
@@ -482,7 +495,8 @@ fn check(text: &str) {
         ("c.a", Kind::Boolean),
         ("c.b", Kind::Double),
     ]);
-    let (today, c) = (decode(&c, &[text.as_bytes()]), inexact(c));
+    let today = decode(&c, &[text.as_bytes()]);
+    let c = inexact(c);
     let d = decode(&c, &[text.as_bytes()]);
     // Today's rules only convert more.
     assert_eq!(today.problems, d.problems, "{text}");

@@ -18,21 +18,29 @@ pub const JUDGED_OBJECTS: u64 = 8;
 /// Whether a key is made by a machine: a UUID, a hash, a long number, a date, a random id.
 pub fn is_id(key: &str) -> bool {
     let digits = key.bytes().filter(u8::is_ascii_digit).count();
-    let is_hex = key.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-');
-    let b = key.as_bytes();
-    // Count switches between letters and digits per word, so that `co2_h2o` is not an id.
-    let turns = |word: &[u8]| {
-        word.windows(2).filter(|w| w.iter().filter(|b| b.is_ascii_digit()).count() == 1).count()
-    };
-    let turns = b.split(|b| !b.is_ascii_alphanumeric()).map(turns).max().unwrap_or(0);
-    let is_whole = !b.is_empty() && b.iter().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_'));
+    let is_hex = key.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+
     match key.len() {
         5.. if digits == key.len() => true,
-        10 => super::time::date(b).is_some(),
+        10 => super::time::date(key.as_bytes()).is_some(),
         16.. if is_hex && digits > 0 => true,
-        12.. => is_whole && turns >= 4,
+        12.. => looks_random(key.as_bytes()),
         _ => false,
     }
+}
+
+/// Whether a key is one token that often switches between letters and digits.
+fn looks_random(key: &[u8]) -> bool {
+    let is_token = key.iter().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
+
+    // Switches are counted per word, so that `co2_h2o` is not an id.
+    let mut words = key.split(|byte| !byte.is_ascii_alphanumeric());
+    is_token && words.any(|word| letter_digit_switches(word) >= 4)
+}
+
+fn letter_digit_switches(word: &[u8]) -> usize {
+    let neighbours = word.iter().zip(word.iter().skip(1));
+    neighbours.filter(|(left, right)| left.is_ascii_digit() != right.is_ascii_digit()).count()
 }
 
 /// Whether a key is an id or an address, and so no name of a field.
@@ -43,8 +51,8 @@ pub fn is_made_up(key: &str) -> bool {
 
 /// The keys of an object.
 #[derive(Default)]
-pub struct Keys<'a> {
-    /// How often each came.
+pub struct ObjectKeys<'a> {
+    /// How often each key came.
     pub counts: BTreeMap<&'a str, u64>,
     /// A bit for each coarse type of their values.
     pub classes: u8,
@@ -52,24 +60,26 @@ pub struct Keys<'a> {
     pub objects: u64,
 }
 
-impl<'a> Keys<'a> {
-    /// A key may be added several times, once for each path through it.
-    pub fn add(&mut self, key: &'a str, class: u8, count: u64) {
-        let most = self.counts.entry(key).or_default();
-        (*most, self.classes) = (count.max(*most), self.classes | class);
+impl<'a> ObjectKeys<'a> {
+    /// Notes a key. It may be added several times, once for each path through it, and keeps its highest count.
+    pub fn add(&mut self, key: &'a str, classes: u8, count: u64) {
+        let highest = self.counts.entry(key).or_default();
+        *highest = count.max(*highest);
+        self.classes |= classes;
     }
 
     /// How many keys came only once.
-    pub fn single(&self) -> u64 {
+    pub fn seen_once(&self) -> u64 {
         self.counts.values().filter(|count| **count == 1).count() as u64
     }
 
     /// Whether its keys are made up, or do not repeat from object to object.
     pub fn is_map(&self) -> bool {
         let ids = self.counts.keys().filter(|key| is_made_up(key)).count();
-        let single = self.single();
-        let is_ever_new = self.objects.min(single) >= JUDGED_OBJECTS && single * 2 >= self.objects;
-        is_ever_new || ids >= MAP_IDS || (ids > 0 && ids == self.counts.len())
+        let seen_once = self.seen_once();
+        let keeps_bringing_keys =
+            self.objects.min(seen_once) >= JUDGED_OBJECTS && seen_once * 2 >= self.objects;
+        keeps_bringing_keys || ids >= MAP_IDS || (ids > 0 && ids == self.counts.len())
     }
 
     /// Whether a map may take the place of a struct. Keys that most objects have would lose their own types in it, so beside them

@@ -8,7 +8,9 @@ use std::fmt;
 /// The most digits of a decimal.
 pub const PRECISION_MAX: u8 = 38;
 
+/// The Iceberg type of a column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+// RENAME: ColumnKind
 pub enum Kind {
     Boolean,
     Int,
@@ -51,7 +53,7 @@ impl Kind {
         (Kind::Map, "map"),
     ];
 
-    /// `None` if Iceberg has no such decimal.
+    /// A decimal type; `None` if Iceberg has no such decimal.
     pub fn decimal(precision: u8, scale: u8) -> Option<Kind> {
         let is_valid = (1..=PRECISION_MAX).contains(&precision) && scale <= precision;
         is_valid.then_some(Kind::Decimal(precision, scale))
@@ -79,6 +81,7 @@ impl Kind {
     }
 
     /// Whether brokers before format version 8 know it.
+    // RENAME: predates_version_8
     pub fn is_old(self) -> bool {
         matches!(
             self,
@@ -86,7 +89,7 @@ impl Kind {
         )
     }
 
-    /// `None` for a container, whose type depends on its children (`Columns::field`).
+    /// The Arrow type; `None` for a container, whose type depends on its children (`Columns::field`).
     pub fn data_type(self) -> Option<DataType> {
         Some(match self {
             Kind::Boolean => DataType::Boolean,
@@ -116,6 +119,7 @@ impl fmt::Display for Kind {
 
 /// What a number counts since 1970 in a column of timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+// RENAME: EpochUnit
 pub enum Unit {
     Seconds,
     Millis,
@@ -134,7 +138,7 @@ impl Unit {
     }
 
     pub fn from_name(name: &str) -> Option<Unit> {
-        [Unit::Seconds, Unit::Millis, Unit::Micros, Unit::Nanos].into_iter().find(|u| u.name() == name)
+        [Unit::Seconds, Unit::Millis, Unit::Micros, Unit::Nanos].into_iter().find(|unit| unit.name() == name)
     }
 
     /// The power of ten that turns a count into microseconds.
@@ -150,6 +154,7 @@ impl Unit {
 
 /// The decimal mark of a CSV column. It decides what `1.200` and `1,200` mean.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+// RENAME: DecimalMark
 pub enum Mark {
     #[default]
     Point,
@@ -168,12 +173,13 @@ impl Mark {
     }
 
     pub fn from_name(name: &str) -> Option<Mark> {
-        [Mark::Point, Mark::Comma, Mark::Both].into_iter().find(|m| m.name() == name)
+        [Mark::Point, Mark::Comma, Mark::Both].into_iter().find(|mark| mark.name() == name)
     }
 }
 
 /// How a column reads numbers. It never changes; another decision needs another column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+// RENAME: NumberReading
 pub struct Reading {
     /// `None`: milliseconds, because nothing else was named or guessed.
     pub unit: Option<Unit>,
@@ -184,7 +190,7 @@ pub struct Reading {
     pub mark: Option<Mark>,
 }
 
-/// `lake.nesting`.
+/// How objects and arrays become columns: `lake.nesting`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Nesting {
     /// Each field of an object has a column, and an array is JSON text.
@@ -206,7 +212,7 @@ impl Nesting {
     }
 
     pub fn from_name(name: &str) -> Option<Nesting> {
-        [Nesting::Flat, Nesting::Lists, Nesting::Nested].into_iter().find(|n| n.name() == name)
+        [Nesting::Flat, Nesting::Lists, Nesting::Nested].into_iter().find(|nesting| nesting.name() == name)
     }
 }
 

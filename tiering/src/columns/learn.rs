@@ -15,12 +15,14 @@ use schemas::frame::Tag;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The most names that are counted in some rows, and the most that are asked for. Bytes that only look like ids have thousands.
+/// The most schema names that are counted in some rows. Bytes that only look like ids have thousands.
 const COUNTED_MAX: usize = 4_096;
+/// The most schema names that a registry is asked about for some rows.
 const ASKED_MAX: usize = 256;
 
 /// What is known of the rows that name a schema.
 #[derive(Clone, Copy, Debug, Default)]
+// RENAME: SchemaNeed
 pub struct Need {
     rows: u64,
     /// When the newest was appended, in ms since 1970.
@@ -32,10 +34,11 @@ pub struct Need {
 }
 
 /// Where one topic's schemas come from. After an error, rows wait.
+// RENAME: TopicSchemaSource
 pub trait Registry: Send + Sync {
     /// Whether the subject `<topic>-key` or `<topic>-value` exists.
     fn has_subject(&self, side: Side) -> BoxFuture<'_, Result<bool, LakeError>>;
-    /// `None`: there is no such schema.
+    /// Looks a schema up; `None` if there is no such schema.
     fn schema<'a>(
         &'a self,
         name: &'a Name,
@@ -47,68 +50,96 @@ pub trait Registry: Send + Sync {
 
 /// The schemas that some rows name.
 #[derive(Default)]
+// RENAME: SchemaNeeds
 pub struct Needs(BTreeMap<(Side, Name), Need>);
 
+/// Consecutive rows that name the same schema. They are counted together, which spares a look-up for each row.
+struct SchemaRun {
+    name: Name,
+    need: Need,
+}
+
 impl Needs {
+    /// Counts the schemas that the keys and values of these rows need, in the rows for which `is_record` is true.
     pub fn add(&mut self, framing: &Framing, records: &Records<'_>, is_record: impl Fn(usize) -> bool) {
         for side in Side::BOTH {
-            let plain = &framing.side(side).plain;
-            let mut run: Option<(Name, Need)> = None;
+            let configured = &framing.side(side).plain;
+            let mut run: Option<SchemaRun> = None;
+
             for row in 0..arrow_array::Array::len(records.values) {
                 let Some(part) = records.part(side, row) else { continue };
                 let tagged = part.framed.map(|framed| Name::Tag(framed.tag));
-                let Some(name) = plain.at(part.append_us).or(tagged.as_ref()).filter(|_| is_record(row))
-                else {
+                let Some(name) = configured.at(part.append_us).or(tagged.as_ref()) else { continue };
+                if !is_record(row) {
                     continue;
-                };
-                if run.as_ref().is_some_and(|(last, _)| last != name) {
-                    self.count(side, run.take());
                 }
-                let (_, need) = run.get_or_insert_with(|| (name.clone(), Need::default()));
-                (need.rows, need.newest_ms) = (need.rows + 1, need.newest_ms.max(part.append_us / 1000));
+
+                if let Some(ended) = run.take_if(|run| run.name != *name) {
+                    self.add_run(side, ended);
+                }
+                let SchemaRun { need, .. } =
+                    run.get_or_insert_with(|| SchemaRun { name: name.clone(), need: Need::default() });
+                need.rows += 1;
+                need.newest_ms = need.newest_ms.max(part.append_us / 1000);
                 need.has_binary =
                     need.has_binary || !part.framed.is_some_and(|framed| framed.looks_like_json());
             }
-            self.count(side, run);
+
+            if let Some(last) = run {
+                self.add_run(side, last);
+            }
         }
     }
 
-    fn count(&mut self, side: Side, run: Option<(Name, Need)>) {
-        let Some((name, more)) = run else { return };
+    /// Counts a run, unless too many names are counted already.
+    fn add_run(&mut self, side: Side, run: SchemaRun) {
         if self.0.len() == COUNTED_MAX {
-            // Real ids repeat.
+            // Real ids repeat, so those of a single row make room.
             self.0.retain(|_, need| need.rows > 1);
         }
+
         if self.0.len() < COUNTED_MAX {
-            let need = self.0.entry((side, name)).or_default();
-            *need = Need {
-                rows: need.rows + more.rows,
-                newest_ms: need.newest_ms.max(more.newest_ms),
-                has_binary: need.has_binary || more.has_binary,
-                ..*need
-            };
+            let need = self.0.entry((side, run.name)).or_default();
+            need.rows += run.need.rows;
+            need.newest_ms = need.newest_ms.max(run.need.newest_ms);
+            need.has_binary |= run.need.has_binary;
         }
     }
 }
 
 /// Asks a registry, and remembers what it did not have.
+// RENAME: SchemaLearner
 pub struct Learner {
     pub registry: Arc<dyn Registry>,
     has_subject: BTreeMap<Side, bool>,
     missing: BTreeSet<(Side, Name)>,
 }
 
-/// Whether the format looks at the schemas that this side names, and whether it says that they all do.
-pub(super) fn reads(format: &Format, side: Side) -> (bool, bool) {
-    match side {
-        Side::Key => (
-            matches!(format.key, KeyFormat::Auto | KeyFormat::Registry) && format.fills_keys(),
-            format.key == KeyFormat::Registry,
-        ),
-        Side::Value => (
-            matches!(format.value, ValueFormat::Auto | ValueFormat::Registry),
-            format.value == ValueFormat::Registry,
-        ),
+/// What a format makes of the schema ids in keys, or of those in values.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum SchemaIds {
+    Ignored,
+    /// Records may name a schema.
+    Possible,
+    /// The configs say that all records name a schema.
+    Expected,
+}
+
+impl SchemaIds {
+    pub fn of(format: &Format, side: Side) -> SchemaIds {
+        match side {
+            Side::Key if !format.fills_keys() => SchemaIds::Ignored,
+            Side::Key => match format.key {
+                KeyFormat::Auto => SchemaIds::Possible,
+                KeyFormat::Registry => SchemaIds::Expected,
+                _ => SchemaIds::Ignored,
+            },
+            Side::Value => match format.value {
+                ValueFormat::Auto => SchemaIds::Possible,
+                ValueFormat::Registry => SchemaIds::Expected,
+                _ => SchemaIds::Ignored,
+            },
+        }
     }
 }
 
@@ -125,46 +156,53 @@ impl Learner {
         needs: Needs,
         renews: impl Fn(&Name) -> bool,
     ) -> Result<(), LakeError> {
-        let mut all = Vec::from_iter(needs.0);
-        all.sort_by_key(|(_, need)| std::cmp::Reverse(need.rows));
-        for (n, ((side, name), need)) in all.into_iter().enumerate() {
-            let is_doubted = framing.side(side).known.contains_key(&name);
-            if is_doubted && !renews(&name) {
+        let mut by_frequency = Vec::from_iter(needs.0);
+        by_frequency.sort_by_key(|(_, need)| std::cmp::Reverse(need.rows));
+
+        for (rank, ((side, name), need)) in by_frequency.into_iter().enumerate() {
+            let is_known = framing.side(side).known.contains_key(&name);
+            if is_known && !renews(&name) {
                 continue;
             }
-            let found = match n < ASKED_MAX
+
+            let should_ask = rank < ASKED_MAX
                 && !self.missing.contains(&(side, name.clone()))
-                && self.counts(format, side, &name).await?
-            {
-                true => self.registry.schema(&name, Need { is_doubted, ..need }).await?,
-                false => None,
-            };
+                && self.is_credible(format, side, &name).await?;
+            let need = Need { is_doubted: is_known, ..need };
+            let schema = if should_ask { self.registry.schema(&name, need).await? } else { None };
+
             let schemas = framing.side_mut(side);
-            if !found.is_some_and(|found| schemas.add(&name, &found)) && !is_doubted {
+            let is_added = schema.is_some_and(|schema| schemas.add(&name, &schema));
+            if !is_added && !is_known {
                 schemas.has_unknown = true;
-                self.missing
-                    .extend((n < ASKED_MAX && self.missing.len() < COUNTED_MAX).then_some((side, name)));
+                if rank < ASKED_MAX && self.missing.len() < COUNTED_MAX {
+                    self.missing.insert((side, name));
+                }
             }
         }
         Ok(())
     }
 
-    /// Whether a name is taken for one.
-    async fn counts(&mut self, format: &Format, side: Side, name: &Name) -> Result<bool, LakeError> {
-        let (is_read, is_said) = reads(format, side);
+    /// Whether `name` is taken for a schema's name, and not for bytes that happen to look like one.
+    async fn is_credible(&mut self, format: &Format, side: Side, name: &Name) -> Result<bool, LakeError> {
+        let ids = SchemaIds::of(format, side);
         match name {
             Name::Subject(..) => Ok(true),
-            Name::Tag(Tag::Id(_) | Tag::Guid(_)) if is_read && !is_said => {
-                match self.has_subject.get(&side) {
-                    Some(has) => Ok(*has),
-                    None => self
-                        .registry
-                        .has_subject(side)
-                        .await
-                        .inspect(|has| _ = self.has_subject.insert(side, *has)),
-                }
+            Name::Tag(Tag::Id(_) | Tag::Guid(_)) if ids == SchemaIds::Possible => {
+                self.topic_has_subject(side).await
             }
-            Name::Tag(_) => Ok(is_read),
+            Name::Tag(_) => Ok(ids != SchemaIds::Ignored),
         }
+    }
+
+    /// Whether the registry has the topic's subject for this side. Its first answer is remembered.
+    async fn topic_has_subject(&mut self, side: Side) -> Result<bool, LakeError> {
+        if let Some(exists) = self.has_subject.get(&side) {
+            return Ok(*exists);
+        }
+
+        let exists = self.registry.has_subject(side).await?;
+        self.has_subject.insert(side, exists);
+        Ok(exists)
     }
 }

@@ -29,6 +29,7 @@ pub const EVERY_KEY: &str = "*";
 
 /// The role of a column among the columns of its path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+// RENAME: ColumnRole
 pub enum Role {
     /// Has the path's name, or will get it: the last one of a path holds every value, or every number.
     #[default]
@@ -41,6 +42,7 @@ pub enum Role {
     List,
 }
 
+/// A typed column of a table, or a column inside a struct, list or map.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Column {
     pub id: i32,
@@ -89,21 +91,29 @@ impl Column {
 
     /// Whether a value of a sort that the column has not had may change its type, its reading or its comment.
     pub fn is_watched(&self) -> bool {
-        let is_time = self.kind.is_timestamp() || self.kind == Kind::Date;
-        let is_undecided =
-            self.sorts.is_complete() && !self.sorts.has_any(&[Sort::Text, Sort::Code, Sort::Json]);
-        match self.is_asked {
-            _ if self.is_inexact => false,
-            true => is_time || self.reading.mark.is_some() || self.sorts == Sorts::FRESH,
-            false => self.reading.mark.is_some() || (self.kind == Kind::String && is_undecided),
+        if self.is_inexact {
+            return false;
+        }
+        if self.reading.mark.is_some() {
+            return true;
+        }
+
+        if self.is_asked {
+            let is_time = self.kind.is_timestamp() || self.kind == Kind::Date;
+            is_time || self.sorts == Sorts::FRESH
+        } else {
+            let is_undecided =
+                self.sorts.is_complete() && !self.sorts.has_any(&[Sort::Text, Sort::Code, Sort::Json]);
+            self.kind == Kind::String && is_undecided
         }
     }
 
     /// Whether brokers before format version 8 would misread it.
+    // RENAME: needs_version_8
     pub fn is_new(&self) -> bool {
-        let has_more =
+        let uses_newer_fields =
             self.nesting.is_some() || self.sorts != Sorts::default() || self.reading != Reading::default();
-        has_more || !self.kind.is_old()
+        uses_newer_fields || !self.kind.is_old()
     }
 }
 
@@ -128,31 +138,48 @@ pub struct NewColumn {
 }
 
 impl NewColumn {
-    /// Appends it and its children to `all`, with ids from `next` on.
-    fn number(&self, parent: Option<i32>, next: &mut i32, all: &mut Vec<Column>) {
-        let NewColumn {
-            kind, role, after, takes_name, is_late, reading, sorts, nesting, is_declared, ..
-        } = *self;
-        let (id, name, is_open) = (*next, self.name.clone(), is_late || after.is_some());
-        let path = match parent.and_then(|id| all.iter().rfind(|c| c.id == id)) {
-            Some(parent) => parent.path_of(self.path.last().map_or("", String::as_str)),
+    /// A string column, which holds every value. Its name and path are left to the caller.
+    pub(super) fn text() -> NewColumn {
+        NewColumn { kind: Kind::String, ..NewColumn::default() }
+    }
+
+    /// This column as the `element` of a list, or as the `key` or `value` of a map.
+    pub(super) fn into_child(self, key: &str) -> NewColumn {
+        NewColumn { name: key.into(), path: vec![key.into()], ..self }
+    }
+
+    /// Appends this column and its children to `all`, with ids from `next_id` on.
+    fn append_to(&self, all: &mut Vec<Column>, parent: Option<i32>, next_id: &mut i32) {
+        let id = *next_id;
+        *next_id += 1;
+
+        let container = parent.and_then(|parent| all.iter().rfind(|column| column.id == parent));
+        let path = match container {
+            Some(container) => container.path_of(self.path.last().map_or("", String::as_str)),
             None => self.path.clone(),
         };
-        let told = Column {
-            role,
-            after,
-            takes_name,
-            is_late,
-            reading,
-            sorts,
-            nesting,
-            is_declared,
-            had_rows: is_declared && is_late,
+        all.push(Column {
+            id,
+            parent,
+            name: self.name.clone(),
+            path,
+            kind: self.kind,
+            role: self.role,
+            after: self.after,
+            takes_name: self.takes_name,
+            is_late: self.is_late,
+            is_open: self.is_late || self.after.is_some(),
+            reading: self.reading,
+            sorts: self.sorts,
+            nesting: self.nesting,
+            is_declared: self.is_declared,
+            had_rows: self.is_declared && self.is_late,
             ..Column::default()
-        };
-        all.push(Column { id, parent, name, path, kind, is_open, ..told });
-        *next += 1;
-        self.children.iter().for_each(|child| child.number(Some(id), next, all));
+        });
+
+        for child in &self.children {
+            child.append_to(all, Some(id), next_id);
+        }
     }
 }
 
@@ -164,6 +191,7 @@ pub struct SortsChange {
     pub to: Sorts,
 }
 
+/// An immutable set of typed columns, ordered by id and cheap to clone.
 #[derive(Clone)]
 pub struct Columns {
     list: Arc<[Column]>,
@@ -193,36 +221,49 @@ impl std::fmt::Debug for Columns {
 }
 
 /// If a path has no plain column, an `Extra` column that has the path's own name becomes the plain one.
-fn find_plain(list: &mut [Column]) {
-    let has_name = |c: &Column| c.role == Role::Extra && !c.is_retired && c.name == sanitise(&c.path);
-    let named: Vec<usize> = (0..).zip(&*list).filter(|(_, c)| has_name(c)).map(|(at, _)| at).collect();
-    for at in named {
-        let is_plain = |c: &Column| c.role == Role::Plain && !c.is_retired;
-        let has_plain = |new: &Column| list.iter().any(|c| is_plain(c) && c.path == new.path);
-        if list.get(at).is_some_and(|c| !has_plain(c)) {
-            list.iter_mut().skip(at).take(1).for_each(|c| c.role = Role::Plain);
+fn promote_extra_columns(list: &mut [Column]) {
+    for index in 0..list.len() {
+        if list.get(index).is_some_and(|column| should_become_plain(column, list))
+            && let Some(column) = list.get_mut(index)
+        {
+            column.role = Role::Plain;
         }
     }
 }
 
+fn should_become_plain(column: &Column, list: &[Column]) -> bool {
+    let has_paths_name =
+        column.role == Role::Extra && !column.is_retired && column.name == sanitise(&column.path);
+    has_paths_name
+        && !list
+            .iter()
+            .any(|other| other.role == Role::Plain && !other.is_retired && other.path == column.path)
+}
+
 impl Columns {
+    /// Indexes columns that are ordered by id. Those in a retired container retire with it.
     pub fn new(mut list: Vec<Column>) -> Columns {
-        find_plain(&mut list);
-        let (mut children, mut retired) = (BTreeMap::<i32, Vec<usize>>::new(), BTreeSet::new());
-        for (at, c) in list.iter_mut().enumerate() {
-            if let Some(parent) = c.parent {
-                children.entry(parent).or_default().push(at);
-                c.is_retired |= retired.contains(&parent);
+        promote_extra_columns(&mut list);
+
+        let mut children = BTreeMap::<i32, Vec<usize>>::new();
+        let mut retired = BTreeSet::new();
+        for (index, column) in list.iter_mut().enumerate() {
+            if let Some(parent) = column.parent {
+                children.entry(parent).or_default().push(index);
+                column.is_retired |= retired.contains(&parent);
             }
-            retired.extend(c.is_retired.then_some(c.id));
+            if column.is_retired {
+                retired.insert(column.id);
+            }
         }
+
         let tree = Tree::new(&list);
         Columns { list: list.into(), tree: Arc::new(tree), children: Arc::new(children) }
     }
 
     /// The id after the last column's.
     pub fn next_id(&self) -> i32 {
-        self.list.last().map_or(FIRST_ID, |c| c.id + 1)
+        self.list.last().map_or(FIRST_ID, |column| column.id + 1)
     }
 
     /// These columns plus `new`, whose ids count from `first_id`.
@@ -230,11 +271,14 @@ impl Columns {
     /// One of `new` may name an earlier one as its `parent` or `after`, by the id that counts from `next_id`. `first_id` is higher
     /// than that in a state table that is computed again, because ids are not used twice.
     pub fn with(&self, new: &[NewColumn], first_id: i32) -> Columns {
-        let (mut all, mut next, assumed) = (self.list.to_vec(), first_id, self.next_id());
-        let real = |id: i32| if id < assumed { id } else { id - assumed + first_id };
-        for c in new {
-            let c = NewColumn { after: c.after.map(real), ..c.clone() };
-            c.number(c.parent.map(real), &mut next, &mut all);
+        let assumed_first_id = self.next_id();
+        let real_id = |id: i32| if id < assumed_first_id { id } else { id - assumed_first_id + first_id };
+
+        let mut all = self.list.to_vec();
+        let mut next_id = first_id;
+        for column in new {
+            let column = NewColumn { after: column.after.map(real_id), ..column.clone() };
+            column.append_to(&mut all, column.parent.map(real_id), &mut next_id);
         }
         Columns::new(all)
     }
@@ -243,18 +287,21 @@ impl Columns {
     pub fn with_sorts(&self, changes: &[SortsChange]) -> Option<Columns> {
         let mut all = self.list.to_vec();
         for change in changes {
-            all.iter_mut().find(|c| c.id == change.id && c.sorts == change.from)?.sorts = change.to;
+            let column =
+                all.iter_mut().find(|column| column.id == change.id && column.sorts == change.from)?;
+            column.sorts = change.to;
         }
         Some(Columns::new(all))
     }
 
     /// These columns, with `ids` marked late and open, because new files omit them although their rows may have such values.
     pub fn left_out(&self, ids: &[i32]) -> Columns {
-        let one = |c: &Column| match ids.contains(&c.id) {
-            true => Column { is_late: true, is_open: true, ..c.clone() },
-            false => c.clone(),
-        };
-        Columns::new(self.list.iter().map(one).collect())
+        let mut all = self.list.to_vec();
+        for column in all.iter_mut().filter(|column| ids.contains(&column.id)) {
+            column.is_late = true;
+            column.is_open = true;
+        }
+        Columns::new(all)
     }
 
     pub fn list(&self) -> &[Column] {
@@ -271,11 +318,11 @@ impl Columns {
 
     /// The columns that are not retired.
     pub fn living(&self) -> impl Iterator<Item = &Column> {
-        self.list.iter().filter(|c| !c.is_retired)
+        self.list.iter().filter(|column| !column.is_retired)
     }
 
     pub fn by_id(&self, id: i32) -> Option<&Column> {
-        self.list.iter().find(|c| c.id == id)
+        self.list.iter().find(|column| column.id == id)
     }
 
     /// The columns that a file lacks although its rows may have values for them. `has` tells which ids the file has,
@@ -283,31 +330,36 @@ impl Columns {
     pub fn lacking(&self, has: impl Fn(i32) -> bool) -> Vec<&Column> {
         let containers = self.containers_with(&has);
         let has = |id: i32| has(id) || containers.contains(&id);
-        let mut out: Vec<&Column> = Vec::new();
+
+        let mut lacking: Vec<&Column> = Vec::new();
         // Follow chains: a column is also lacking if its predecessor is.
-        for c in self.list.iter().filter(|c| !has(c.id)) {
-            let follows = |id: i32| has(id) || out.iter().any(|c| c.id == id);
-            if c.is_late || c.after.is_some_and(follows) {
-                out.push(c);
+        for column in self.list.iter().filter(|column| !has(column.id)) {
+            let has_values_for = |id: i32| has(id) || lacking.iter().any(|column| column.id == id);
+            if column.is_late || column.after.is_some_and(has_values_for) {
+                lacking.push(column);
             }
         }
-        out.retain(|c| !c.is_retired);
-        out
+
+        lacking.retain(|column| !column.is_retired);
+        lacking
     }
 
     /// The columns of `full` (no file lacks them any more) that can settle now. One that takes a name waits for earlier columns
     /// that take the same name first.
+    // RENAME: ready_to_settle
     pub fn in_turn(&self, full: &[i32]) -> Vec<i32> {
-        let mut out: Vec<i32> = Vec::new();
-        for c in self.living().filter(|c| c.is_open && full.contains(&c.id)) {
-            let is_before = |e: &Column| {
-                e.id < c.id && e.is_open && e.takes_name && (Some(e.id) == c.after || e.after == c.after)
+        let mut ready: Vec<i32> = Vec::new();
+        for column in self.living().filter(|column| column.is_open && full.contains(&column.id)) {
+            let must_wait_for = |other: &Column| {
+                let is_earlier_heir = other.id < column.id && other.is_open && other.takes_name;
+                let wants_same_name = Some(other.id) == column.after || other.after == column.after;
+                is_earlier_heir && wants_same_name && !ready.contains(&other.id)
             };
-            if !c.takes_name || self.living().filter(|e| is_before(e)).all(|e| out.contains(&e.id)) {
-                out.push(c.id);
+            if !column.takes_name || !self.living().any(must_wait_for) {
+                ready.push(column.id);
             }
         }
-        out
+        ready
     }
 
     /// These columns after `full` have settled, in that order: each takes the name that it waits for, and the previous holder
@@ -315,47 +367,61 @@ impl Columns {
     pub fn settled(&self, full: &[i32]) -> Columns {
         let mut list = self.list.to_vec();
         for id in full {
-            let Some(mut new) = list.iter().find(|c| c.id == *id && c.is_open).cloned() else { continue };
-            if let Some(old) = list.iter_mut().find(|b| new.takes_name && Some(b.id) == new.after) {
+            let Some(mut new) = list.iter().find(|column| column.id == *id && column.is_open).cloned() else {
+                continue;
+            };
+
+            if new.takes_name
+                && let Some(old) = list.iter_mut().find(|old| Some(old.id) == new.after)
+            {
                 std::mem::swap(&mut old.name, &mut new.name);
                 old.is_retired |= old.path == new.path;
             }
-            (new.is_open, new.takes_name) = (false, false);
-            list.iter_mut().filter(|c| c.id == new.id).for_each(|c| *c = new.clone());
+            new.is_open = false;
+            new.takes_name = false;
+
+            if let Some(column) = list.iter_mut().find(|column| column.id == new.id) {
+                *column = new;
+            }
         }
         Columns::new(list)
     }
 
     /// Whether files with these columns are alike: the same ids, filled in the same way.
     pub fn fills_like(&self, other: &Columns) -> bool {
-        let shape = |c: &Column| (c.id, c.is_asked);
+        let shape = |column: &Column| (column.id, column.is_asked);
         self.list.iter().map(shape).eq(other.list.iter().map(shape))
     }
 
     /// The `value_rest` column and its place among the roots, if there is one.
     pub fn rest(&self) -> Option<(usize, &Column)> {
-        self.roots().enumerate().find(|(_, c)| c.path.is_empty())
+        self.roots().enumerate().find(|(_, column)| column.path.is_empty())
     }
 
     /// Whether a later column takes this one's place, or has taken it.
-    pub fn is_replaced(&self, c: &Column) -> bool {
-        let is_alike = |h: &Column| h.role == c.role && (c.role != Role::Extra || h.kind == c.kind);
-        self.living().any(|h| h.after == Some(c.id) && h.path == c.path && is_alike(h))
+    pub fn is_replaced(&self, column: &Column) -> bool {
+        let is_alike = |heir: &Column| {
+            heir.role == column.role && (column.role != Role::Extra || heir.kind == column.kind)
+        };
+        self.living().any(|heir| heir.after == Some(column.id) && heir.path == column.path && is_alike(heir))
     }
 
     /// Whether any column holds a part of the value.
     pub fn has_values(&self) -> bool {
-        self.list.iter().any(|c| !c.is_key())
+        self.list.iter().any(|column| !column.is_key())
     }
 
     /// Whether any column was made for a schema.
     pub fn has_declared(&self) -> bool {
-        self.list.iter().any(|c| c.is_declared)
+        self.list.iter().any(|column| column.is_declared)
     }
 
     /// The table's `lake.nesting` if the topic sets none.
     pub fn usual_nesting(&self) -> Nesting {
-        self.list.iter().find(|c| !c.is_key()).map_or(Nesting::Lists, |c| c.nesting.unwrap_or(Nesting::Flat))
+        match self.list.iter().find(|column| !column.is_key()) {
+            Some(first) => first.nesting.unwrap_or(Nesting::Flat),
+            None => Nesting::Lists,
+        }
     }
 
     pub(super) fn tree(&self) -> &Tree {
@@ -383,12 +449,14 @@ mod tests {
         let lacking = |c: &Columns, has: &[i32]| {
             c.lacking(|id| has.contains(&id)).iter().map(|c| c.id).collect::<Vec<_>>()
         };
+
         assert_eq!(lacking(&c, &[100]), [101]);
         assert!(lacking(&c, &[100, 101]).is_empty() && lacking(&c, &[]).is_empty(), "nobody had that key");
         assert_eq!(c.settled(&[]), c);
         let c = c.settled(&[101]);
         let shown: Vec<_> = c.living().map(|c| (c.id, c.name.as_str(), c.is_open)).collect();
         assert_eq!(shown, [(101, "price", false)]);
+
         // One that somebody had begun before: it still lacks the column. And a chain of two.
         assert_eq!(lacking(&c, &[100]), [101]);
         let text = Column { id: 102, role: Role::Text, after: Some(101), ..price(102, Kind::String, true) };
@@ -398,7 +466,7 @@ mod tests {
 
     #[test]
     fn keys_swap_their_names() {
-        let one =
+        let column =
             |id, key: &str| Column { id, name: key.into(), path: vec![key.into()], ..Column::default() };
         let heir = |id, key: &str, name: &str, after| Column {
             role: Role::Extra,
@@ -406,17 +474,19 @@ mod tests {
             after: Some(after),
             takes_name: true,
             is_open: true,
-            ..one(id, key)
+            ..column(id, key)
         };
         let shown = |c: &Columns| {
-            let of = |c: &Column| format!("{}={}:{:?}", c.name, c.path.join("."), c.role);
-            c.living().map(of).collect::<Vec<_>>()
+            let describe = |c: &Column| format!("{}={}:{:?}", c.name, c.path.join("."), c.role);
+            c.living().map(describe).collect::<Vec<_>>()
         };
-        let c = Columns::new(vec![one(1, "x"), one(2, "y"), heir(3, "y", "x_2", 1)]);
+
+        let c = Columns::new(vec![column(1, "x"), column(2, "y"), heir(3, "y", "x_2", 1)]);
         assert_eq!(shown(&c.settled(&[3])), ["x_2=x:Plain", "y=y:Plain", "x=y:Extra"]);
         let c = Columns::new([c.list(), &[heir(4, "x", "y_2", 2)]].concat());
         let both = ["x_2=x:Plain", "y_2=y:Plain", "x=y:Extra", "y=x:Extra"];
         assert_eq!(shown(&c.settled(&[3, 4])), both);
+
         // One that will take its name from a column that waits for it, too.
         let c = Columns::new([c.list(), &[heir(5, "z", "x_3", 3), heir(6, "z", "z", 2)]].concat());
         assert_eq!(c.in_turn(&[4, 5]), [4], "3 has no name to give yet");
@@ -426,15 +496,19 @@ mod tests {
 
     #[test]
     fn a_column_that_gets_its_keys_name_is_the_plain_one() {
-        let one = |id, name: &str, role| {
-            let (name, path) = (name.to_string(), vec!["y".to_string()]);
+        let column = |id, name: &str, role| {
+            let name = name.to_string();
+            let path = vec!["y".to_string()];
             Column { id, name, path, role, ..Column::default() }
         };
         let roles = |all: &[Column]| Columns::new(all.to_vec()).living().map(|c| c.role).collect::<Vec<_>>();
-        assert_eq!(roles(&[one(1, "x", Role::Extra)]), [Role::Extra], "its user calls it something else");
-        assert_eq!(roles(&[one(1, "x", Role::Extra), one(2, "y", Role::Extra)]), [Role::Extra, Role::Plain]);
+        assert_eq!(roles(&[column(1, "x", Role::Extra)]), [Role::Extra], "its user calls it something else");
         assert_eq!(
-            roles(&[one(1, "y_2", Role::Plain), one(2, "y", Role::Extra)]),
+            roles(&[column(1, "x", Role::Extra), column(2, "y", Role::Extra)]),
+            [Role::Extra, Role::Plain]
+        );
+        assert_eq!(
+            roles(&[column(1, "y_2", Role::Plain), column(2, "y", Role::Extra)]),
             [Role::Plain, Role::Extra]
         );
     }
@@ -442,8 +516,8 @@ mod tests {
     #[test]
     fn a_field_has_its_id_and_is_nullable() {
         let c = Column { id: 100, name: "at".into(), kind: Kind::Timestamptz, ..Column::default() };
-        let f = Columns::default().field(&c);
-        assert_eq!((crate::iceberg::schema::id_of(&f), f.is_nullable()), (100, true));
-        assert_eq!(f.data_type(), &crate::schema::timestamp());
+        let field = Columns::default().field(&c);
+        assert_eq!((crate::iceberg::schema::id_of(&field), field.is_nullable()), (100, true));
+        assert_eq!(field.data_type(), &crate::schema::timestamp());
     }
 }

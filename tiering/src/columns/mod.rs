@@ -6,6 +6,13 @@
 //! names them. A string column whose path ends in `*` takes the whole object as JSON text. `learn` gets the schemas that rows name,
 //! `framing` holds them, and `declare` makes their columns.
 //!
+//! Words used throughout:
+//! - A *path* is the keys that lead to a value. Its *plain* column is the one that has the path's name.
+//! - A *sort* is a class of values, finer than a type, such as "an integer that a double holds".
+//! - A *pinned* or *asked* column is named in `lake.columns`; a *declared* one comes from a schema.
+//! - An *heir* is a column that replaces another, and takes its name once older rows are backfilled.
+//! - A path was *passed* if it had values but got no column. A column is *late* if any older file may lack its values.
+//!
 //! Invariants:
 //! - The code is pure: no IO, clock or randomness.
 //! - A column's kind and path never change.

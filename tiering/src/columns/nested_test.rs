@@ -71,7 +71,9 @@ fn a_struct_whose_keys_never_repeat_becomes_a_map() {
             let values: Vec<String> = cells.iter().map(|cell| format!(r#"{{"v":{cell}}}"#)).collect();
             let mut table = Table::new(nested(raw));
             table.commit(&values[..first]);
-            values[first..].chunks(size).for_each(|some| table.commit(some));
+            for some in values[first..].chunks(size) {
+                table.commit(some);
+            }
             assert_eq!((table.schema(), table.shown("v")), (format!("v {kind}"), cells.join(" ")));
         }
     }
@@ -208,7 +210,9 @@ proptest! {
     ) {
         let values: Vec<String> = arrays.iter().map(|all| serde_json::json!({ "v": all }).to_string()).collect();
         let mut table = Table::new(Format::default());
-        values.chunks(size).for_each(|some| table.commit(some));
+        for some in values.chunks(size) {
+            table.commit(some);
+        }
         let cells = if table.schema().contains("v__list") { table.cells("v__list") } else { vec!["null".into(); values.len()] };
         for ((all, cell), reason) in arrays.into_iter().zip(cells).zip(table.reasons()) {
             let value = Value::from(all);

@@ -12,6 +12,7 @@ pub(super) const AMBIGUOUS: [Sort; 3] = [Sort::PointOrGroup, Sort::CommaOrGroup,
 
 /// Something about a column that its owner should check.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: ColumnDoubt
 pub struct Doubt {
     pub column: String,
     pub text: String,
@@ -20,6 +21,7 @@ pub struct Doubt {
 
 /// The setting that ends a doubt.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: DoubtRepair
 pub enum Repair {
     /// The column with this id needs this type in `lake.columns`.
     Type(i32, String),
@@ -30,118 +32,165 @@ pub enum Repair {
 }
 
 /// Whether the column's values leave room for another decimal mark.
-fn is_mark_guessed(c: &Column) -> bool {
-    let is_shown = c.sorts.has_any(&Sort::FRACTIONS) || c.sorts.has_any(&Sort::GROUPED);
-    let is_disputed = c.reading.is_guess || c.reading.mark == Some(Mark::Both);
-    !is_shown || (is_disputed && c.sorts.has_any(&[Sort::PointOrGroup, Sort::CommaOrGroup]))
+fn is_mark_guessed(column: &Column) -> bool {
+    let is_shown = column.sorts.has_any(&Sort::FRACTIONS) || column.sorts.has_any(&Sort::GROUPED);
+    let is_disputed = column.reading.is_guess || column.reading.mark == Some(Mark::Both);
+    !is_shown || (is_disputed && column.sorts.has_any(&[Sort::PointOrGroup, Sort::CommaOrGroup]))
 }
 
 /// What was decided for a column, if its type does not say it.
-fn decision(c: &Column) -> Option<String> {
-    let has_numbers =
-        c.sorts.has_any(&AMBIGUOUS) || c.sorts.has_any(&[Sort::CommaNumber, Sort::GroupedCommaNumber]);
+fn describe_decision(column: &Column) -> Option<String> {
+    let Column { sorts, reading, .. } = column;
     let guessed = |is_guess| if is_guess { " (guessed)" } else { "" };
-    match (c.reading.unit, c.reading.mark) {
-        (Some(unit), _) => {
-            Some(format!("numbers are {} since 1970{}", unit.name(), guessed(c.reading.is_guess)))
-        }
-        (_, Some(Mark::Both)) => Some("both decimal marks occur, so 1.200 and 1,200 are guessed".into()),
-        (_, Some(mark)) if has_numbers => {
-            Some(format!("the decimal mark is a {}{}", mark.name(), guessed(is_mark_guessed(c))))
-        }
-        _ if c.kind != Kind::String || c.is_asked || c.sorts.has(Sort::Text) => None,
-        _ if c.sorts.has(Sort::Power) => Some("values such as 12E3 are codes (guessed)".into()),
-        _ if c.sorts.has_any(&AMBIGUOUS) => Some("values such as 2,4 and 1,200 are text (guessed)".into()),
-        _ => None,
+
+    if let Some(unit) = reading.unit {
+        return Some(format!("numbers are {} since 1970{}", unit.name(), guessed(reading.is_guess)));
+    }
+    if reading.mark == Some(Mark::Both) {
+        return Some("both decimal marks occur, so 1.200 and 1,200 are guessed".into());
+    }
+
+    let mark_matters =
+        sorts.has_any(&AMBIGUOUS) || sorts.has_any(&[Sort::CommaNumber, Sort::GroupedCommaNumber]);
+    if mark_matters && let Some(mark) = reading.mark {
+        return Some(format!("the decimal mark is a {}{}", mark.name(), guessed(is_mark_guessed(column))));
+    }
+
+    let is_text_by_guess = column.kind == Kind::String && !column.is_asked && !sorts.has(Sort::Text);
+    if is_text_by_guess && sorts.has(Sort::Power) {
+        Some("values such as 12E3 are codes (guessed)".into())
+    } else if is_text_by_guess && sorts.has_any(&AMBIGUOUS) {
+        Some("values such as 2,4 and 1,200 are text (guessed)".into())
+    } else {
+        None
     }
 }
 
-fn doubt(c: &Column) -> Option<(String, Repair)> {
-    let named = |what: &str| Repair::Type(c.id, format!("{} {what}", c.kind));
-    let units = [(Sort::Seconds, "seconds"), (Sort::Micros, "micros"), (Sort::Nanos, "nanos")];
-    let likely = units.into_iter().find(|(sort, _)| c.sorts.has(*sort)).filter(|_| c.is_asked);
-    match (c.reading.unit, likely) {
-        (Some(unit), _) => return Some((decision(c).filter(|_| c.reading.is_guess)?, named(unit.name()))),
-        (None, Some((_, unit))) => {
-            return Some((
-                format!("numbers are read as millis since 1970, but some look like {unit}"),
-                named(unit),
-            ));
+/// The first thing about a column that its owner should check, if there is any.
+fn doubt_about(column: &Column, all: &Columns) -> Option<Doubt> {
+    let Column { id, sorts, reading, .. } = *column;
+    let doubt = |text: String, repair: Repair| Doubt { column: all.full_name(column), text, repair };
+    let name_unit = |unit: &str| Repair::Type(id, format!("{} {unit}", column.kind));
+
+    if let Some(unit) = reading.unit {
+        if !reading.is_guess {
+            return None;
         }
-        (None, None) => {}
+        return Some(doubt(describe_decision(column)?, name_unit(unit.name())));
     }
-    if c.is_asked && c.sorts == Sorts::FRESH && c.parent.is_none() && !c.is_open {
-        return Some(("no record has had this field".into(), Repair::Name));
+
+    for (sort, unit) in [(Sort::Seconds, "seconds"), (Sort::Micros, "micros"), (Sort::Nanos, "nanos")] {
+        if column.is_asked && sorts.has(sort) {
+            let text = format!("numbers are read as millis since 1970, but some look like {unit}");
+            return Some(doubt(text, name_unit(unit)));
+        }
     }
-    if c.sorts.has(Sort::NoDays) && !c.sorts.has(Sort::Count) {
+
+    if column.is_asked && sorts == Sorts::FRESH && column.parent.is_none() && !column.is_open {
+        return Some(doubt("no record has had this field".into(), Repair::Name));
+    }
+
+    if sorts.has(Sort::NoDays) && !sorts.has(Sort::Count) {
         let text = "numbers are read as days since 1970, but they look like years or a spreadsheet's days";
-        return Some((text.into(), Repair::Type(c.id, Kind::Long.to_string())));
+        return Some(doubt(text.into(), Repair::Type(id, Kind::Long.to_string())));
     }
-    let repair = match c.reading.mark {
+
+    if reading.mark.is_some() && !is_mark_guessed(column) {
+        return None;
+    }
+    // The repair is the setting that would have decided the other way.
+    let repair = match reading.mark {
         Some(Mark::Comma) => Repair::Decimal('.'),
-        None if c.sorts.has(Sort::Power) => Repair::Type(c.id, Kind::Double.to_string()),
+        None if sorts.has(Sort::Power) => Repair::Type(id, Kind::Double.to_string()),
         _ => Repair::Decimal(','),
     };
-    let is_guess = c.reading.mark.is_none() || is_mark_guessed(c);
-    Some((decision(c).filter(|_| is_guess)?, repair))
+    Some(doubt(describe_decision(column)?, repair))
+}
+
+/// The `price` of a reason such as "price: NaN is not a JSON value"; `None` for any other reason.
+fn key_of_bare_word(reason: &str) -> Option<&str> {
+    let (key, _word) = reason.strip_suffix(super::value::NO_JSON)?.rsplit_once(": ")?;
+    Some(key)
+}
+
+/// The keys that a column's values come from, unless its name shows them.
+fn describe_source(column: &Column) -> Option<String> {
+    let last_key = column.path.last()?;
+    let source = if column.parent.is_some() { last_key.clone() } else { super::path::shown(&column.path) };
+    (source != column.name).then_some(source)
 }
 
 impl Columns {
+    /// Whether `name` is the column's path or its full name.
+    fn is_called(&self, column: &Column, name: &str) -> bool {
+        column.path.join(".") == name || self.full_name(column) == name
+    }
+
     /// Whether a part of `kafka_error` is about a bare word such as `NaN` under a key that none of these columns is for. Only a
     /// decoder that looks for new columns gives that reason.
     pub fn is_about_other_key(&self, reason: &str) -> bool {
-        let name = reason.strip_suffix(super::value::NO_JSON).and_then(|rest| rest.rsplit_once(": "));
-        name.is_some_and(|(name, _)| {
-            self.list().iter().all(|c| c.path.join(".") != name && self.full_name(c) != name)
-        })
+        let Some(key) = key_of_bare_word(reason) else { return false };
+        !self.list().iter().any(|column| self.is_called(column, key))
     }
 
-    /// Whether it is about a bare word that one of these columns cannot hold.
+    /// Whether a part of `kafka_error` is about a bare word such as `NaN` that one of these columns cannot hold.
     pub fn is_about_refused_word(&self, reason: &str) -> bool {
-        let name = reason.strip_suffix(super::value::NO_JSON).and_then(|rest| rest.rsplit_once(": "));
-        let refuses = |c: &&Column| c.kind != Kind::String && !c.kind.is_container() && !self.is_replaced(c);
-        name.is_some_and(|(name, _)| {
-            self.living().filter(refuses).any(|c| c.path.join(".") == name || self.full_name(c) == name)
+        let Some(key) = key_of_bare_word(reason) else { return false };
+        self.living().any(|column| {
+            let refuses_words = column.kind != Kind::String && !column.kind.is_container();
+            refuses_words && !self.is_replaced(column) && self.is_called(column, key)
         })
     }
 
-    /// Which values a column lacks.
-    pub fn missing(&self, c: &Column) -> Option<String> {
-        let text = self.living().find(|t| t.role == Role::Text && t.path == c.path && t.id != c.id);
-        // Until a wider column takes the name, this one lacks what does not fit it.
-        let heir =
-            self.living().find(|h| h.is_open && h.takes_name && h.after == Some(c.id) && h.path == c.path);
-        match (heir, text) {
-            _ if c.is_open && c.is_late => Some("some rows lack values that they should have".into()),
-            _ if c.is_open => Some("older rows are still being filled in".into()),
-            (Some(Column { name, .. }), _) => Some(format!(
-                "newer values may be in {name} alone, which takes this name once it is complete"
-            )),
-            (None, Some(text)) if c.role == Role::Plain && c.kind != Kind::String => {
-                let held = if c.kind.is_number() { "numbers".into() } else { format!("{}s", c.kind) };
-                Some(format!("{held} only, all values are in {}", text.name))
-            }
-            _ => None,
+    /// Tells a reader which values a column lacks, if any.
+    // RENAME: describe_missing_values
+    pub fn missing(&self, column: &Column) -> Option<String> {
+        if column.is_open && column.is_late {
+            return Some("some rows lack values that they should have".into());
         }
+        if column.is_open {
+            return Some("older rows are still being filled in".into());
+        }
+
+        // Until a wider column takes the name, this one lacks what does not fit it.
+        let heir = self.living().find(|heir| {
+            heir.is_open && heir.takes_name && heir.after == Some(column.id) && heir.path == column.path
+        });
+        if let Some(Column { name, .. }) = heir {
+            return Some(format!(
+                "newer values may be in {name} alone, which takes this name once it is complete"
+            ));
+        }
+
+        if column.role != Role::Plain || column.kind == Kind::String {
+            return None;
+        }
+        let text = self
+            .living()
+            .find(|text| text.role == Role::Text && text.path == column.path && text.id != column.id)?;
+        let held = if column.kind.is_number() { "numbers".into() } else { format!("{}s", column.kind) };
+        Some(format!("{held} only, all values are in {}", text.name))
     }
 
     /// Column docs for the schema, by id: the source path if the name does not show it, the decisions by which it reads values,
     /// and which values it lacks.
     pub fn notes(&self) -> BTreeMap<i32, String> {
-        let one = |c: &Column| {
-            let keys =
-                if c.parent.is_some() { c.path.last().cloned() } else { Some(super::path::shown(&c.path)) };
-            let source = keys.filter(|keys| !c.path.is_empty() && *keys != c.name);
-            let parts: Vec<String> = [source, decision(c), self.missing(c)].into_iter().flatten().collect();
-            (!parts.is_empty()).then(|| (c.id, parts.join("; ")))
-        };
-        self.living().filter_map(one).collect()
+        let mut notes = BTreeMap::new();
+        for column in self.living() {
+            let parts = [describe_source(column), describe_decision(column), self.missing(column)];
+            let parts: Vec<String> = parts.into_iter().flatten().collect();
+            if !parts.is_empty() {
+                notes.insert(column.id, parts.join("; "));
+            }
+        }
+        notes
     }
 
     /// The guesses, and the columns that look wrong. The columns must be marked (`Format::marked`).
     pub fn doubts(&self) -> Vec<Doubt> {
-        let one =
-            |c: &Column| doubt(c).map(|(text, repair)| Doubt { column: self.full_name(c), text, repair });
-        self.living().filter(|c| !self.is_replaced(c)).filter_map(one).collect()
+        self.living()
+            .filter(|column| !self.is_replaced(column))
+            .filter_map(|column| doubt_about(column, self))
+            .collect()
     }
 }

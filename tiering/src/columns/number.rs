@@ -14,11 +14,19 @@ use std::fmt::LowerExp;
 /// No double has more significant digits than this.
 const DIGITS_MAX: usize = 800;
 
+/// A written number in a type that may not hold all of its digits.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct RoundedNumber<T> {
+    pub value: T,
+    /// The value gives the written digits back.
+    pub is_exact: bool,
+}
+
 /// A number as it is written: `-12.50e3`, also `+7`, `007` and `.5`.
 #[derive(Clone, Copy, Debug)]
 pub struct Digits<'a> {
     is_negative: bool,
-    /// Without the sign.
+    /// The whole text but for the sign.
     text: &'a str,
     whole: &'a str,
     fraction: &'a str,
@@ -26,23 +34,28 @@ pub struct Digits<'a> {
 }
 
 impl<'a> Digits<'a> {
+    /// Splits a number into its parts; `None` if the text is no number.
     pub fn parse(signed: &'a str) -> Option<Digits<'a>> {
         let text = signed.strip_prefix(['-', '+']).unwrap_or(signed);
-        let is_digits = |part: &str| part.bytes().all(|b| b.is_ascii_digit());
         let (mantissa, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let size = power.strip_prefix(['-', '+']).unwrap_or(power);
+        let power_digits = power.strip_prefix(['-', '+']).unwrap_or(power);
+
+        let is_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
         if whole.len() + fraction.len() == 0
-            || size.is_empty()
-            || ![whole, fraction, size].into_iter().all(is_digits)
+            || power_digits.is_empty()
+            || ![whole, fraction, power_digits].into_iter().all(is_digits)
         {
             return None;
         }
-        let size = size.parse::<i32>().map_or(i64::from(i32::MAX), i64::from);
-        let exponent = if power.starts_with('-') { -size } else { size };
+
+        // Only digits are left, so parsing fails only if the exponent is huge.
+        let magnitude = power_digits.parse::<i32>().map_or(i64::from(i32::MAX), i64::from);
+        let exponent = if power.starts_with('-') { -magnitude } else { magnitude };
         Some(Digits { is_negative: signed.starts_with('-'), text, whole, fraction, exponent })
     }
 
+    /// This number, made negative if `is_negative`. A negative one stays so.
     pub fn negated(self, is_negative: bool) -> Digits<'a> {
         Digits { is_negative: self.is_negative || is_negative, ..self }
     }
@@ -61,76 +74,103 @@ impl<'a> Digits<'a> {
         self.whole.len() > 1 && self.whole.starts_with('0')
     }
 
-    fn all(&self) -> impl Iterator<Item = u8> + Clone + use<'a> {
+    /// The ASCII digits before and after the point.
+    fn mantissa(&self) -> impl Iterator<Item = u8> + Clone + use<'a> {
         self.whole.bytes().chain(self.fraction.bytes())
     }
 
-    /// The number times 10 to the `power`, rounded down, and whether that is exact. `None` beyond 127 bits.
-    pub fn scaled(&self, power: i64) -> Option<(i128, bool)> {
-        let (mut digits, mut n) = (self.all().map(|b| i128::from(b - b'0')), 0i128);
-        for _ in 0..self.whole.len() as i64 + self.exponent + power {
-            match digits.next() {
-                None if n == 0 => break,
-                next => n = n.checked_mul(10)?.checked_add(next.unwrap_or(0))?,
+    /// The number times 10 to the `power`, rounded down. `None` beyond 127 bits.
+    pub fn scaled(&self, power: i64) -> Option<RoundedNumber<i128>> {
+        let mut digits = self.mantissa().map(|digit| i128::from(digit - b'0'));
+        let whole_digits = self.whole.len() as i64 + self.exponent + power;
+
+        let mut magnitude = 0i128;
+        for _ in 0..whole_digits {
+            let digit = digits.next();
+            // Zero never overflows, so a huge exponent would keep the loop going.
+            if digit.is_none() && magnitude == 0 {
+                break;
             }
+            magnitude = magnitude.checked_mul(10)?.checked_add(digit.unwrap_or(0))?;
         }
-        let is_exact = digits.all(|d| d == 0);
-        Some((if self.is_negative { -n - i128::from(!is_exact) } else { n }, is_exact))
+
+        let is_exact = digits.all(|digit| digit == 0);
+        // Rounding down takes a negative number away from zero.
+        let value = if self.is_negative { -magnitude - i128::from(!is_exact) } else { magnitude };
+        Some(RoundedNumber { value, is_exact })
     }
 
     /// The unscaled value of a decimal, if it holds the number exactly.
     pub fn decimal(&self, precision: u8, scale: u8) -> Option<i128> {
-        let (n, is_exact) = self.scaled(scale.into())?;
-        (is_exact && n.unsigned_abs() < 10u128.checked_pow(precision.into())?).then_some(n)
+        let RoundedNumber { value, is_exact } = self.scaled(scale.into())?;
+        (is_exact && value.unsigned_abs() < 10u128.checked_pow(precision.into())?).then_some(value)
     }
 
+    /// The number as an integer of 64 bits, if it is exactly one.
     pub fn whole(&self) -> Option<i64> {
         self.decimal(PRECISION_MAX, 0)?.try_into().ok()
     }
 
-    /// The nearest double, and whether it gives the number back. `None` if the number is too large.
-    pub fn double(&self) -> Option<(f64, bool)> {
-        let v = self.text.parse::<f64>().ok().filter(|v| v.is_finite())?;
-        let sure = if v.is_normal() { f64::DIGITS } else { 0 };
-        Some((
-            if self.is_negative { -v } else { v },
-            self.rounds_to_it(v) == Some(true) || self.is_given_back(v, sure),
-        ))
+    /// The nearest double; `None` if the number is too large.
+    pub fn double(&self) -> Option<RoundedNumber<f64>> {
+        let magnitude = self.text.parse::<f64>().ok().filter(|parsed| parsed.is_finite())?;
+        let sure_digits = if magnitude.is_normal() { f64::DIGITS } else { 0 };
+        Some(RoundedNumber {
+            value: if self.is_negative { -magnitude } else { magnitude },
+            is_exact: self.rounds_to_it(magnitude) == Some(true)
+                || self.is_given_back(magnitude, sure_digits),
+        })
     }
 
-    /// Whether `v`, rounded to the written decimal places, is this number. This spares printing the usual 16 or 17 digits, and is
-    /// `None` where 128 bits do not tell.
-    fn rounds_to_it(&self, v: f64) -> Option<bool> {
+    /// Whether `magnitude`, rounded to the written decimal places, is this number. This spares printing the usual 16 or 17
+    /// digits, and is `None` where 128 bits do not tell.
+    fn rounds_to_it(&self, magnitude: f64) -> Option<bool> {
+        // This number is written / 10^places.
         let places = u32::try_from(self.fraction.len() as i64 - self.exponent).ok()?;
-        let written =
-            self.all().try_fold(0u64, |n, b| n.checked_mul(10)?.checked_add(u64::from(b - b'0')))?;
-        // v is mantissa / 2^shift.
-        let (mantissa, shift) =
-            (v.to_bits() & ((1 << 52) - 1) | 1 << 52, 1075u32.checked_sub((v.to_bits() >> 52) as u32)?);
-        let (exact, unit) =
-            (u128::from(mantissa).checked_mul(10u128.checked_pow(places)?)?, 1u128.checked_shl(shift)?);
-        Some(exact.abs_diff(u128::from(written).checked_mul(unit)?) < unit / 2)
+        let mut written = 0u64;
+        for digit in self.mantissa() {
+            written = written.checked_mul(10)?.checked_add(u64::from(digit - b'0'))?;
+        }
+
+        // The double is significand / 2^shift: IEEE 754 stores 52 bits after an implied 1, and biases the exponent by 1023.
+        let bits = magnitude.to_bits();
+        let significand = (bits & ((1 << 52) - 1)) | (1 << 52);
+        let shift = (1023u32 + 52).checked_sub((bits >> 52) as u32)?;
+
+        // Times both denominators they are integers, which must differ by less than half of the last written place.
+        let last_place = 1u128.checked_shl(shift)?;
+        let scaled_double = u128::from(significand).checked_mul(10u128.checked_pow(places)?)?;
+        let scaled_written = u128::from(written).checked_mul(last_place)?;
+        Some(scaled_double.abs_diff(scaled_written) < last_place / 2)
     }
 
-    /// The same for a float.
-    pub fn float(&self) -> Option<(f32, bool)> {
-        let v = self.text.parse::<f32>().ok().filter(|v| v.is_finite())?;
-        let sure = if v.is_normal() { f32::DIGITS } else { 0 };
-        Some((if self.is_negative { -v } else { v }, self.is_given_back(v, sure)))
+    /// The nearest float; `None` if the number is too large.
+    pub fn float(&self) -> Option<RoundedNumber<f32>> {
+        let magnitude = self.text.parse::<f32>().ok().filter(|parsed| parsed.is_finite())?;
+        let sure_digits = if magnitude.is_normal() { f32::DIGITS } else { 0 };
+        Some(RoundedNumber {
+            value: if self.is_negative { -magnitude } else { magnitude },
+            is_exact: self.is_given_back(magnitude, sure_digits),
+        })
     }
 
-    /// Whether `v` prints as these digits: in its shortest form, or with as many as were written. Up to `sure` digits it does.
-    fn is_given_back(&self, v: impl LowerExp, sure: u32) -> bool {
-        let written = self.all().skip_while(|b| *b == b'0');
+    /// Whether `magnitude` prints as these digits: in its shortest form, or with as many as were written. Up to `sure_digits`
+    /// it does.
+    fn is_given_back(&self, magnitude: impl LowerExp, sure_digits: u32) -> bool {
+        let written = self.mantissa().skip_while(|digit| *digit == b'0');
         let count = written.clone().count();
-        if count <= sure as usize {
+        if count <= sure_digits as usize {
             return true;
         }
-        let is_same = |printed: String| {
-            let mut printed = printed.bytes().take_while(|b| *b != b'e').filter(u8::is_ascii_digit);
-            written.clone().all(|b| b == printed.next().unwrap_or(b'0')) && printed.all(|b| b == b'0')
+
+        // Trailing zeros on either side make no difference.
+        let has_same_digits = |printed: String| {
+            let mut printed = printed.bytes().take_while(|byte| *byte != b'e').filter(u8::is_ascii_digit);
+            written.clone().all(|digit| digit == printed.next().unwrap_or(b'0'))
+                && printed.all(|digit| digit == b'0')
         };
-        is_same(format!("{v:e}")) || (count <= DIGITS_MAX && is_same(format!("{v:.*e}", count - 1)))
+        has_same_digits(format!("{magnitude:e}"))
+            || (count <= DIGITS_MAX && has_same_digits(format!("{magnitude:.*e}", count - 1)))
     }
 
     /// `Number`, or the size of a whole number; `Text` if no inferred column holds it.
@@ -138,9 +178,10 @@ impl<'a> Digits<'a> {
         if !self.is_integer() {
             return if self.text.parse().is_ok_and(f64::is_finite) { Sort::Number } else { Sort::Text };
         }
+
         match self.decimal(PRECISION_MAX, 0) {
-            Some(n) if n.unsigned_abs() <= EXACT_MAX.into() => Sort::Int,
-            Some(n) if i64::try_from(n).is_ok() => Sort::BigInt,
+            Some(whole) if whole.unsigned_abs() <= EXACT_MAX.into() => Sort::Int,
+            Some(whole) if i64::try_from(whole).is_ok() => Sort::BigInt,
             Some(_) => Sort::Wide,
             None => Sort::Text,
         }
@@ -151,7 +192,7 @@ impl<'a> Digits<'a> {
 mod tests {
     use super::*;
 
-    fn of(text: &str) -> Digits<'_> {
+    fn digits(text: &str) -> Digits<'_> {
         Digits::parse(text).unwrap()
     }
 
@@ -169,21 +210,22 @@ mod tests {
             ("1e-999999999999", None),
             ("1e999999999999", None),
         ] {
-            assert_eq!(of(text).decimal(5, 2), want, "{text}");
+            assert_eq!(digits(text).decimal(5, 2), want, "{text}");
         }
-        assert_eq!(of(&"9".repeat(38)).sort(), Sort::Wide);
-        assert_eq!(of(&format!("1{}", "0".repeat(38))).sort(), Sort::Text);
-        assert_eq!((of("-1.5").scaled(0), of("1.5").scaled(0)), (Some((-2, false)), Some((1, false))));
+        assert_eq!(digits(&"9".repeat(38)).sort(), Sort::Wide);
+        assert_eq!(digits(&format!("1{}", "0".repeat(38))).sort(), Sort::Text);
+        assert_eq!(digits("-1.5").scaled(0), Some(RoundedNumber { value: -2, is_exact: false }));
+        assert_eq!(digits("1.5").scaled(0), Some(RoundedNumber { value: 1, is_exact: false }));
         assert!(
             ["", ".", "-", "1e", "e1", "1.2.3", "--1", "1 ", "NaN"]
                 .iter()
-                .all(|t| Digits::parse(t).is_none())
+                .all(|text| Digits::parse(text).is_none())
         );
     }
 
     #[test]
     fn a_double_gives_its_digits_back_or_not() {
-        let is_back = |text: &&str| of(text).double().unwrap().1;
+        let is_back = |text: &&str| digits(text).double().unwrap().is_exact;
         let back =
             ["0.0", "0.30000000000000004", "0.10000000000000001", "0.1000000000000000000000", "5e-324"];
         assert!(back.iter().all(is_back));
@@ -195,10 +237,8 @@ mod tests {
             "9007199254740993",
         ];
         assert!(!lost.iter().any(is_back));
-        assert_eq!(
-            (of("-0.1").float(), of("16777217").float()),
-            (Some((-0.1, true)), Some((16_777_216.0, false)))
-        );
-        assert_eq!((of("1e39").float(), of("1e309").double()), (None, None));
+        assert_eq!(digits("-0.1").float(), Some(RoundedNumber { value: -0.1, is_exact: true }));
+        assert_eq!(digits("16777217").float(), Some(RoundedNumber { value: 16_777_216.0, is_exact: false }));
+        assert_eq!((digits("1e39").float(), digits("1e309").double()), (None, None));
     }
 }

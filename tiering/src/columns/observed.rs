@@ -15,11 +15,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The result of decoding a batch.
+// RENAME: DecodedBatch
 pub struct Decoded {
     pub rows: usize,
     /// Rows that decoded: the denominator for how frequent a key is.
     pub objects: u64,
-    /// In the order of `Columns::roots`.
+    /// The typed arrays, in the order of `Columns::roots`.
     pub columns: Vec<ArrayRef>,
     /// Of each row, the JSON object of the keys whose value no column took, or not all of it; only if asked for.
     pub rest: Option<ArrayRef>,
@@ -31,11 +32,13 @@ pub struct Decoded {
     pub schema_ids: Vec<(usize, Tag)>,
     /// If `rest` is asked for: the rows that a schema has decoded, each with whether its columns have all of it.
     pub by_schema: Vec<(usize, bool)>,
+    /// The values that no column took.
     pub unfit: Observed,
 }
 
 /// Sorts of values that make a difference for a column. Their numbers are stored in Raft (`Sorts`), so new ones come last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: ValueSort
 pub enum Sort {
     Bool,
     /// An integer that a double holds exactly.
@@ -120,36 +123,46 @@ impl Sort {
 
 /// The sorts of values that a column has had, so that its type does not depend on how they fell into batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+// RENAME: ValueSorts
 pub struct Sorts(pub u64);
 
 impl Sorts {
     /// No sorts yet, but all will be noted. A column without this bit may have had any.
     pub const FRESH: Sorts = Sorts(1 << 63);
 
+    /// Whether the column has noted its sorts from its first value on.
     pub fn is_complete(self) -> bool {
         self.0 & Sorts::FRESH.0 != 0
     }
 
     pub fn has(self, sort: Sort) -> bool {
-        self.0 >> sort as u32 & 1 == 1
+        self.0 & (1 << sort as u32) != 0
     }
 
     pub fn has_any(self, sorts: &[Sort]) -> bool {
         sorts.iter().any(|sort| self.has(*sort))
     }
 
-    /// These and the counted ones.
+    /// These sorts and those that occur in `counts`.
     pub fn with(self, counts: &Counts) -> Sorts {
-        Sorts((0..).zip(counts.0).fold(self.0, |all, (bit, n)| all | u64::from(n > 0) << bit))
+        let mut bits = self.0;
+        for (bit, count) in counts.0.iter().enumerate() {
+            if *count > 0 {
+                bits |= 1 << bit;
+            }
+        }
+        Sorts(bits)
     }
 
-    /// One value of each sort.
+    /// Counts with one value of each of these sorts.
     pub fn counts(self) -> Counts {
         Counts(std::array::from_fn(|bit| (self.0 >> bit & 1) as u32))
     }
 }
 
+/// How many values there were of each sort.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: SortCounts
 pub struct Counts([u32; Sort::COUNT]);
 
 impl Default for Counts {
@@ -160,38 +173,43 @@ impl Default for Counts {
 
 impl Counts {
     pub fn get(&self, sort: Sort) -> u64 {
-        self.0.get(sort as usize).map_or(0, |n| u64::from(*n))
+        self.0.get(sort as usize).map_or(0, |count| u64::from(*count))
     }
 
-    pub fn add(&mut self, sort: Sort, n: u32) {
-        if let Some(c) = self.0.get_mut(sort as usize) {
-            *c = c.saturating_add(n);
+    pub fn add(&mut self, sort: Sort, more: u32) {
+        if let Some(count) = self.0.get_mut(sort as usize) {
+            *count = count.saturating_add(more);
         }
     }
 
     pub fn halve(&mut self) {
-        self.0.iter_mut().for_each(|n| *n /= 2);
+        for count in &mut self.0 {
+            *count /= 2;
+        }
     }
 
-    /// Both together.
+    /// The sum of both counts, sort by sort.
     pub fn plus(mut self, other: &Counts) -> Counts {
-        for (a, b) in self.0.iter_mut().zip(other.0) {
-            *a = a.saturating_add(b);
+        for (count, more) in self.0.iter_mut().zip(other.0) {
+            *count = count.saturating_add(more);
         }
         self
     }
 
     pub fn sum(&self, sorts: &[Sort]) -> u64 {
-        sorts.iter().map(|s| self.get(*s)).sum()
+        sorts.iter().map(|sort| self.get(*sort)).sum()
     }
 
     pub fn total(&self) -> u64 {
         self.0.iter().copied().map(u64::from).sum()
     }
 
+    /// These counts with the given sorts set to zero.
     pub fn without(mut self, sorts: &[Sort]) -> Counts {
         for sort in sorts {
-            self.0.iter_mut().skip(*sort as usize).take(1).for_each(|n| *n = 0);
+            if let Some(count) = self.0.get_mut(*sort as usize) {
+                *count = 0;
+            }
         }
         self
     }
@@ -201,7 +219,7 @@ impl Counts {
         self.without(&[Sort::Object, Sort::Word, Sort::Array, Sort::Struct]).total()
     }
 
-    /// Those of them that have a say in the column's type.
+    /// How many values have a say in a column's type: the `values` that do not stand for "no value".
     pub fn deciding(&self) -> u64 {
         self.without(&[Sort::NoValue, Sort::NoValueWord]).values()
     }
@@ -213,12 +231,13 @@ impl Counts {
     }
 
     pub fn is_zero(&self) -> bool {
-        self.0.iter().all(|n| *n == 0)
+        self.0.iter().all(|count| *count == 0)
     }
 }
 
 /// Values at a path that no column took.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: PathCounts
 pub struct Seen {
     pub path: Vec<String>,
     pub counts: Counts,
@@ -226,6 +245,7 @@ pub struct Seen {
 
 /// A schema by which keys or values were decoded, and their type in it.
 #[derive(Clone)]
+// RENAME: UsedSchema
 pub struct Used {
     pub side: Side,
     pub schema: Arc<Schema>,
@@ -246,14 +266,16 @@ impl std::fmt::Debug for Used {
     }
 }
 
+/// What a decoder saw that may call for other columns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+// RENAME: ObservedValues
 pub struct Observed {
     pub seen: Vec<Seen>,
     /// Values whose path was not remembered: too many paths, or too long a key.
     pub untracked: u64,
     /// By id of a watched column (`Column::is_watched`): its values of sorts that it had not had.
     pub taken: BTreeMap<i32, Counts>,
-    /// In the order of their first use.
+    /// The schemas by which rows were decoded, in the order of their first use.
     pub used: Vec<Used>,
 }
 
@@ -262,19 +284,22 @@ impl Observed {
         self.seen.is_empty() && self.untracked == 0 && self.taken.is_empty()
     }
 
-    /// Both together.
+    /// Adds what was observed in further rows.
     pub fn add(&mut self, other: Observed) {
         self.untracked += other.untracked;
-        let new = Vec::from_iter(other.used.into_iter().filter(|used| !self.used.contains(used)));
-        self.used.extend(new);
+
+        let new_schemas = Vec::from_iter(other.used.into_iter().filter(|used| !self.used.contains(used)));
+        self.used.extend(new_schemas);
+
         for (id, counts) in other.taken {
             let all = self.taken.entry(id).or_default();
             *all = all.plus(&counts);
         }
-        for s in other.seen {
-            match self.seen.iter_mut().find(|had| had.path == s.path) {
-                Some(had) => had.counts = had.counts.plus(&s.counts),
-                None => self.seen.push(s),
+
+        for seen in other.seen {
+            match self.seen.iter_mut().find(|earlier| earlier.path == seen.path) {
+                Some(earlier) => earlier.counts = earlier.counts.plus(&seen.counts),
+                None => self.seen.push(seen),
             }
         }
     }

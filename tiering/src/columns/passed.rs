@@ -9,21 +9,37 @@
 
 const WORDS: usize = 128;
 /// Index of the word after the filter that means "all paths", set when paths went unobserved. A rebuild can clear it.
+// RENAME: ALL_PATHS_WORD
 pub const ALL: usize = WORDS;
-/// Bits of one path.
+/// How many bits each path sets.
 const BITS: u64 = 3;
 
 /// FNV-1a. It must be the same in every build, because the filter is stored in Raft records.
 fn hash(path: &[String]) -> u64 {
-    let bytes = path.iter().flat_map(|key| key.bytes().chain([0xff]));
-    bytes.fold(0xcbf2_9ce4_8422_2325, |h, b| (h ^ u64::from(b)).wrapping_mul(0x0100_0000_01b3))
+    let mut hash = 0xcbf2_9ce4_8422_2325;
+    for key in path {
+        // UTF-8 has no byte 0xff, so it can end a key.
+        for byte in key.bytes().chain([0xff]) {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+        }
+    }
+    hash
+}
+
+/// One bit of the filter.
+struct FilterBit {
+    word: usize,
+    mask: u64,
 }
 
 /// A Bloom filter of paths.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+// RENAME: PassedPaths
 pub struct Passed(Vec<u64>);
 
 impl Passed {
+    /// The filter whose `words` were stored.
+    // RENAME: from_words
     pub fn of(words: &[u64]) -> Passed {
         Passed(words.iter().copied().take(ALL + 1).collect())
     }
@@ -32,48 +48,50 @@ impl Passed {
         &self.0
     }
 
-    /// Word and bit of each hash of a path.
-    fn places(path: &[String]) -> impl Iterator<Item = (usize, u64)> {
+    /// The bits of a path, by double hashing.
+    fn bits_of(path: &[String]) -> impl Iterator<Item = FilterBit> {
         let hash = hash(path);
         let step = hash.rotate_left(32) | 1;
-        (0..BITS).map(move |i| {
-            let bit = hash.wrapping_add(step.wrapping_mul(i)) % (WORDS as u64 * 64);
-            ((bit / 64) as usize, 1 << (bit % 64))
+        (0..BITS).map(move |round| {
+            let bit = hash.wrapping_add(step.wrapping_mul(round)) % (WORDS as u64 * 64);
+            FilterBit { word: (bit / 64) as usize, mask: 1 << (bit % 64) }
         })
     }
 
-    fn has_all(&self) -> bool {
-        self.0.get(ALL).is_some_and(|w| *w != 0)
+    /// A word of the filter. Those that are not stored are zero.
+    fn word(&self, index: usize) -> u64 {
+        self.0.get(index).copied().unwrap_or(0)
     }
 
+    /// Whether the path may have been added.
     pub fn has(&self, path: &[String]) -> bool {
-        self.has_all() || Self::places(path).all(|(word, bit)| self.0.get(word).is_some_and(|w| w & bit != 0))
+        self.word(ALL) != 0 || Self::bits_of(path).all(|bit| self.word(bit.word) & bit.mask != 0)
     }
 
     pub fn add(&mut self, path: &[String]) {
         self.0.resize(self.0.len().max(WORDS), 0);
-        for (word, bit) in Self::places(path) {
-            if let Some(w) = self.0.get_mut(word) {
-                *w |= bit;
+        for bit in Self::bits_of(path) {
+            if let Some(word) = self.0.get_mut(bit.word) {
+                *word |= bit.mask;
             }
         }
     }
 
-    /// Whether all paths of the other are in it.
+    /// Whether this filter has every bit of the other.
     pub fn covers(&self, other: &Passed) -> bool {
-        other.0.iter().enumerate().all(|(i, w)| w & !self.0.get(i).copied().unwrap_or(0) == 0)
+        other.0.iter().enumerate().all(|(index, word)| word & !self.word(index) == 0)
     }
 
-    /// The paths of both.
+    /// The union of both filters.
     pub fn with(&self, other: &Passed) -> Passed {
-        let word = |i| self.0.get(i).unwrap_or(&0) | other.0.get(i).unwrap_or(&0);
-        Passed((0..self.0.len().max(other.0.len())).map(word).collect())
+        let len = self.0.len().max(other.0.len());
+        Passed((0..len).map(|index| self.word(index) | other.word(index)).collect())
     }
 
     /// Marks every path as passed, for when paths went unrecorded.
     pub fn add_all(&mut self) {
-        self.0.resize(ALL + 1, 0);
-        self.0.iter_mut().skip(ALL).for_each(|w| *w = 1);
+        self.0.resize(ALL, 0);
+        self.0.push(1);
     }
 }
 
@@ -87,21 +105,24 @@ mod tests {
 
     #[test]
     fn what_was_passed_is_found() {
-        let mut p = Passed::default();
-        assert!(!p.has(&path(0)));
-        (0..500).for_each(|i| p.add(&path(i)));
-        assert!((0..500).all(|i| p.has(&path(i))));
-        let wrong = (500..10_500).filter(|i| p.has(&path(*i))).count();
+        let mut passed = Passed::default();
+        assert!(!passed.has(&path(0)));
+        for i in 0..500 {
+            passed.add(&path(i));
+        }
+        assert!((0..500).all(|i| passed.has(&path(i))));
+        let wrong = (500..10_500).filter(|i| passed.has(&path(*i))).count();
         assert!(wrong < 200, "{wrong}");
-        assert_eq!(Passed::of(p.words()), p);
+        assert_eq!(Passed::of(passed.words()), passed);
+
         let mut all = Passed::default();
         all.add_all();
         assert!(
-            all.has(&path(7_000)) && !all.covers(&p) && !p.covers(&all),
+            all.has(&path(7_000)) && !all.covers(&passed) && !passed.covers(&all),
             "single ones are kept beside it"
         );
-        p.add_all();
-        assert!(p.covers(&all) && Passed::of(p.words()).has(&path(7_000)));
+        passed.add_all();
+        assert!(passed.covers(&all) && Passed::of(passed.words()).has(&path(7_000)));
     }
 
     #[test]

@@ -24,6 +24,7 @@ pub fn inside(id: i32) -> String {
     format!("{STEP}{id}")
 }
 
+/// Whether a part of a path is one of our steps, and not a key of the value.
 pub fn is_step(key: &str) -> bool {
     key.starts_with(STEP)
 }
@@ -43,6 +44,11 @@ pub fn is_inner(path: &[String]) -> bool {
     path.iter().any(|key| is_step(key))
 }
 
+/// Whether `path` continues `ancestor` by at least one key.
+pub(super) fn is_below(path: &[String], ancestor: &[String]) -> bool {
+    path.len() > ancestor.len() && path.starts_with(ancestor)
+}
+
 /// A path outside of containers as people write it.
 pub fn shown(path: &[String]) -> String {
     path.join(".").replace(OF_KEY, "kafka_key")
@@ -56,21 +62,26 @@ pub fn joined(path: &[String], more: &[&str]) -> Vec<String> {
 /// The other paths that read the same with dots between their keys: `["log.level"]` for `["log", "level"]`.
 pub fn spellings(path: &[String]) -> Vec<Vec<String>> {
     let parts: Vec<&str> = path.iter().flat_map(|key| key.split('.')).collect();
-    if !(2..=PARTS_MAX).contains(&parts.len()) || parts.iter().any(|p| p.is_empty() || *p == super::EVERY_KEY)
-    {
+    let has_odd_part = parts.iter().any(|part| part.is_empty() || *part == super::EVERY_KEY);
+    if !(2..=PARTS_MAX).contains(&parts.len()) || has_odd_part {
         return Vec::new();
     }
-    let spelled = |dots: u32| {
-        let mut keys: Vec<String> = Vec::new();
-        for (at, part) in parts.iter().enumerate() {
-            match keys.last_mut().filter(|_| (dots << 1) >> at & 1 == 1) {
-                Some(key) => key.extend([".", part]),
-                None => keys.push((*part).to_string()),
-            }
+
+    // Each dot is either inside a key or between two.
+    let combinations = 1 << (parts.len() - 1);
+    (0..combinations).map(|inner_dots| join_parts(&parts, inner_dots)).filter(|keys| keys != path).collect()
+}
+
+/// Makes keys of parts. If bit `n` of `inner_dots` is set, the parts `n` and `n + 1` are in one key, with a dot between them.
+fn join_parts(parts: &[&str], inner_dots: u32) -> Vec<String> {
+    let mut keys: Vec<String> = Vec::new();
+    for (index, part) in parts.iter().enumerate() {
+        match keys.last_mut() {
+            Some(key) if inner_dots & (1 << (index - 1)) != 0 => key.extend([".", part]),
+            _ => keys.push((*part).to_string()),
         }
-        keys
-    };
-    (0..1 << (parts.len() - 1)).map(spelled).filter(|keys| keys != path).collect()
+    }
+    keys
 }
 
 #[cfg(test)]
@@ -79,10 +90,13 @@ mod tests {
 
     #[test]
     fn a_dot_may_be_in_a_key_or_between_two() {
-        let of =
-            |keys: &[&str]| spellings(&joined(&[], keys)).iter().map(|p| p.join("/")).collect::<Vec<_>>();
-        assert_eq!(of(&["a", "b", "c"]), ["a.b/c", "a/b.c", "a.b.c"]);
-        assert_eq!(of(&["log.level"]), ["log/level"]);
-        assert!(of(&["a"]).is_empty() && of(&["m", "*"]).is_empty() && of(&["No."]).is_empty());
+        let spelled = |keys: &[&str]| {
+            spellings(&joined(&[], keys)).iter().map(|path| path.join("/")).collect::<Vec<_>>()
+        };
+        assert_eq!(spelled(&["a", "b", "c"]), ["a.b/c", "a/b.c", "a.b.c"]);
+        assert_eq!(spelled(&["log.level"]), ["log/level"]);
+        assert!(
+            spelled(&["a"]).is_empty() && spelled(&["m", "*"]).is_empty() && spelled(&["No."]).is_empty()
+        );
     }
 }

@@ -7,16 +7,17 @@
 //!
 //! Called by `infer` for new rows, and after older rows were filled.
 
-use super::decide::{self, Options, Type};
+use super::decide::{self, ColumnType, InferenceOptions};
 use super::kind::Kind;
 use super::list::{Column, Columns, NewColumn, Role, SortsChange};
-use super::names::{self, Names};
+use super::names::{self, ColumnNames};
 use super::observed::{Counts, Observed, Sort};
 use super::path;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The changes that values need in their table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+// RENAME: InferredChanges
 pub struct Inferred {
     pub new: Vec<NewColumn>,
     /// Paths that got no column.
@@ -28,162 +29,207 @@ pub struct Inferred {
     pub left_out: Vec<i32>,
 }
 
-impl From<Type> for NewColumn {
-    fn from(t: Type) -> NewColumn {
-        NewColumn { kind: t.kind, reading: t.reading, sorts: t.sorts, ..NewColumn::default() }
+impl From<ColumnType> for NewColumn {
+    fn from(ColumnType { kind, reading, sorts }: ColumnType) -> NewColumn {
+        NewColumn { kind, reading, sorts, ..NewColumn::default() }
     }
 }
 
 /// The columns of one path.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Path<'a> {
+pub(super) struct PathColumns<'a> {
     pub plain: Option<&'a Column>,
     pub text: Option<&'a Column>,
 }
 
-pub(super) fn paths(have: &Columns) -> BTreeMap<&[String], Path<'_>> {
-    let mut paths: BTreeMap<&[String], Path<'_>> = BTreeMap::new();
-    for c in have.living() {
-        let path = paths.entry(&c.path).or_default();
-        match c.role {
-            Role::Plain => path.plain = Some(c),
-            Role::Text => path.text = Some(c),
+/// The newest plain column and the newest text column of each path.
+fn columns_by_path(existing: &Columns) -> BTreeMap<&[String], PathColumns<'_>> {
+    let mut paths: BTreeMap<&[String], PathColumns<'_>> = BTreeMap::new();
+    for column in existing.living() {
+        let path = paths.entry(&column.path).or_default();
+        match column.role {
+            Role::Plain => path.plain = Some(column),
+            Role::Text => path.text = Some(column),
             Role::Extra | Role::List => {}
         }
     }
     paths
 }
 
-/// A column that will take this one's name.
-pub(super) fn after(old: &Column, new: impl Into<NewColumn>, names: &mut Names) -> NewColumn {
-    let Column { id, parent, role, nesting, .. } = *old;
-    let (name, path) = (names.conflict(&old.name, 2), old.path.clone());
-    NewColumn { name, path, parent, role, nesting, after: Some(id), takes_name: true, ..new.into() }
+/// A column of the type `new` that replaces `old`, and takes its name once older rows are backfilled.
+pub(super) fn heir_of(old: &Column, new: impl Into<NewColumn>, names: &mut ColumnNames) -> NewColumn {
+    NewColumn {
+        name: names.conflict(&old.name, 2),
+        path: old.path.clone(),
+        parent: old.parent,
+        role: old.role,
+        nesting: old.nesting,
+        after: Some(old.id),
+        takes_name: true,
+        ..new.into()
+    }
 }
 
 /// A text column beside `plain`, which holds every value of the path.
-fn beside(plain: &Column, names: &mut Names) -> NewColumn {
-    NewColumn { role: Role::Text, takes_name: false, ..after(plain, Type::default(), names) }
+fn text_beside(plain: &Column, names: &mut ColumnNames) -> NewColumn {
+    NewColumn { role: Role::Text, takes_name: false, ..heir_of(plain, ColumnType::text(), names) }
 }
 
-/// Collects the changes for one batch.
-pub(super) struct Reviser<'a> {
-    pub have: &'a Columns,
-    pub paths: BTreeMap<&'a [String], Path<'a>>,
-    pub out: Inferred,
-    seen: &'a Observed,
-    options: Options,
-    is_exact: &'a dyn Fn(i32) -> bool,
-    names: BTreeMap<Option<i32>, Names>,
-    /// Columns that were looked at, or get an heir.
-    done: BTreeSet<i32>,
+/// Collects the changes to a table's columns for one batch.
+pub(super) struct ColumnReviser<'a> {
+    pub existing: &'a Columns,
+    pub by_path: BTreeMap<&'a [String], PathColumns<'a>>,
+    pub changes: Inferred,
+    observed: &'a Observed,
+    options: InferenceOptions,
+    /// Whether a double holds all values of the column with this id.
+    fits_double: &'a dyn Fn(i32) -> bool,
+    names_by_parent: BTreeMap<Option<i32>, ColumnNames>,
+    /// Ids of the columns that were looked at, or get an heir.
+    revised: BTreeSet<i32>,
 }
 
-impl<'a> Reviser<'a> {
+impl<'a> ColumnReviser<'a> {
     pub fn new(
-        have: &'a Columns,
-        seen: &'a Observed,
-        options: Options,
-        is_exact: &'a dyn Fn(i32) -> bool,
+        existing: &'a Columns,
+        observed: &'a Observed,
+        options: InferenceOptions,
+        fits_double: &'a dyn Fn(i32) -> bool,
     ) -> Self {
-        let (out, names, done) = Default::default();
-        Reviser { have, paths: paths(have), out, seen, options, is_exact, names, done }
+        ColumnReviser {
+            existing,
+            by_path: columns_by_path(existing),
+            changes: Inferred::default(),
+            observed,
+            options,
+            fits_double,
+            names_by_parent: BTreeMap::new(),
+            revised: BTreeSet::new(),
+        }
     }
 
-    pub fn names(&mut self, parent: Option<i32>) -> &mut Names {
-        self.names.entry(parent).or_insert_with(|| self.have.names(parent))
+    /// The names that existing and new columns have taken in a struct, or among the roots.
+    pub fn names(&mut self, parent: Option<i32>) -> &mut ColumnNames {
+        self.names_by_parent.entry(parent).or_insert_with(|| self.existing.taken_names(parent))
     }
 
-    pub fn plain(&self, path: &[String]) -> Option<&'a Column> {
-        self.paths.get(path)?.plain
+    /// The column that has, or will have, the path's name.
+    pub fn plain_column(&self, path: &[String]) -> Option<&'a Column> {
+        self.by_path.get(path)?.plain
+    }
+
+    /// The column beside the plain one that holds all of the path's values as text.
+    pub fn text_column(&self, path: &[String]) -> Option<&'a Column> {
+        self.by_path.get(path)?.text
     }
 
     /// Whether neither the column nor a container around it is being replaced.
-    pub fn is_current(&self, c: &Column) -> bool {
-        !c.is_retired && self.have.upwards(c).all(|c| !self.have.is_replaced(c))
+    pub fn is_current(&self, column: &Column) -> bool {
+        !column.is_retired && self.existing.upwards(column).all(|outer| !self.existing.is_replaced(outer))
     }
 
     /// Adds what a column needs for the values that it does not hold, and for those of new sorts.
-    pub fn column(&mut self, c: &Column, unfit: &Counts) {
-        if !self.is_current(c) || !self.done.insert(c.id) {
+    pub fn revise(&mut self, column: &Column, unfit: &Counts) {
+        if !self.is_current(column) || !self.revised.insert(column.id) {
             return;
         }
-        let mut unfit = *unfit;
+
         // Without columns for its keys, an object needs text.
-        if c.kind.is_container() || self.options.nesting == super::Nesting::Nested {
-            unfit.add(Sort::Json, u32::from(unfit.get(Sort::Object) > 0 && !self.has_keys(c)));
+        let mut unfit = *unfit;
+        let is_nested = column.kind.is_container() || self.options.nesting == super::Nesting::Nested;
+        if is_nested && unfit.get(Sort::Object) > 0 && !self.has_columns_below(column) {
+            unfit.add(Sort::Json, 1);
         }
-        let taken = self.seen.taken.get(&c.id).copied().unwrap_or_default();
-        let mut r = decide::revise(c, &unfit, &taken, self.options, (self.is_exact)(c.id));
-        if c.keeps_type && r.heir.take().is_some() {
-            r.needs_text |= c.kind != Kind::String && unfit.deciding() > 0;
+
+        let taken = self.observed.taken.get(&column.id).copied().unwrap_or_default();
+        let fits_double = (self.fits_double)(column.id);
+        let mut revision = decide::revise(column, &unfit, &taken, self.options, fits_double);
+        if column.keeps_type && revision.heir.is_some() {
+            // A partition spec names the column, so what it cannot hold goes into a text column instead.
+            revision.heir = None;
+            revision.needs_text |= column.kind != Kind::String && unfit.deciding() > 0;
         }
-        // Also with an heir, which is then refused if another writer has seen further sorts.
-        if r.sorts != c.sorts || (r.heir.is_some() && c.is_watched() && !self.options.is_held_back) {
-            self.out.sorts.push(SortsChange { id: c.id, from: c.sorts, to: r.sorts });
+
+        // Unchanged sorts are sent with an heir, too, which is then refused if another writer has seen further sorts.
+        let guards_heir = revision.heir.is_some() && column.is_watched() && !self.options.is_held_back;
+        if revision.sorts != column.sorts || guards_heir {
+            self.changes.sorts.push(SortsChange { id: column.id, from: column.sorts, to: revision.sorts });
         }
-        let is_named = self.named(c).is_some_and(|named| named.id == c.id);
-        if is_named && r.needs_text && self.paths.get(c.path.as_slice()).is_none_or(|p| p.text.is_none()) {
-            let text = beside(c, self.names(c.parent));
-            self.out.new.push(text);
+
+        if revision.needs_text {
+            if !self.has_own_name(column) {
+                // Nothing can be beside the child of a list or map, so it becomes text itself.
+                if unfit.deciding() > 0 {
+                    revision.heir = Some(ColumnType::text());
+                }
+            } else if self.text_column(&column.path).is_none() {
+                let text = text_beside(column, self.names(column.parent));
+                self.changes.new.push(text);
+            }
         }
-        let is_text = !is_named && r.needs_text && unfit.deciding() > 0;
-        if let Some(new) = if is_text { Some(Type::default()) } else { r.heir } {
-            self.replace(c, &new.into());
+
+        if let Some(heir) = revision.heir {
+            self.replace(column, &heir.into());
         }
     }
 
-    /// The column itself, or else the nearest list or map around it that has a name.
-    fn named<'c>(&self, c: &'c Column) -> Option<&'c Column>
-    where
-        'a: 'c,
-    {
-        self.have.upwards(c).find(|c| self.have.parent(c).is_none_or(|p| p.kind == Kind::Struct))
+    /// Whether a column is a root or a struct's field, and not the child of a list or map.
+    fn has_own_name(&self, column: &Column) -> bool {
+        self.existing.parent(column).is_none_or(|parent| parent.kind == Kind::Struct)
     }
 
     /// Gives a column an heir in place of any other change, unless it is being replaced already.
-    pub fn replace_once(&mut self, c: &Column, new: &NewColumn) {
-        if !c.keeps_type && self.is_current(c) && self.done.insert(c.id) {
-            self.replace(c, new);
+    pub fn replace_once(&mut self, column: &Column, new: &NewColumn) {
+        if !column.keeps_type && self.is_current(column) && self.revised.insert(column.id) {
+            self.replace(column, new);
         }
     }
 
-    fn replace(&mut self, c: &Column, new: &NewColumn) {
-        let Some(named) = self.named(c) else { return };
-        let copy = self.copy(named, c.id, new);
-        let heir = after(named, copy, self.names(named.parent));
-        self.out.new.push(heir);
+    /// Gives a column an heir of the type `new`. For the child of a list or map, that container is replaced as a whole.
+    fn replace(&mut self, column: &Column, new: &NewColumn) {
+        let Some(replaced) = self.existing.upwards(column).find(|outer| self.has_own_name(outer)) else {
+            return;
+        };
+
+        let copy = self.copy_replacing(replaced, column.id, new);
+        let heir = heir_of(replaced, copy, self.names(replaced.parent));
+        self.changes.new.push(heir);
     }
 
-    fn has_keys(&self, c: &Column) -> bool {
-        let is_key = |o: &Column| o.path.len() > c.path.len() && o.path.starts_with(&c.path);
-        self.have.outer().any(is_key)
+    /// Whether keys of the objects at this column's path have flattened columns.
+    fn has_columns_below(&self, column: &Column) -> bool {
+        self.existing.outer().any(|other| path::is_below(&other.path, &column.path))
     }
 
-    /// A column like `c`, in which the column `id` is `new`.
-    fn copy(&self, c: &Column, id: i32, new: &NewColumn) -> NewColumn {
-        let kept = || {
-            let children = self.have.children(c.id).filter(|c| !c.is_retired && !self.have.is_replaced(c));
-            let children = children.map(|c| self.copy(c, id, new)).collect();
+    /// A copy of `column` and its children, in which the one with `replaced_id` has the type of `new`.
+    fn copy_replacing(&self, column: &Column, replaced_id: i32, new: &NewColumn) -> NewColumn {
+        let typed = if column.id == replaced_id {
+            new.clone()
+        } else {
+            let children = self.existing.current_children(column.id);
             NewColumn {
-                children,
-                is_declared: c.is_declared,
-                ..Type { kind: c.kind, reading: c.reading, sorts: c.sorts }.into()
+                kind: column.kind,
+                reading: column.reading,
+                sorts: column.sorts,
+                is_declared: column.is_declared,
+                children: children.map(|child| self.copy_replacing(child, replaced_id, new)).collect(),
+                ..NewColumn::default()
             }
         };
-        NewColumn {
-            name: if c.takes_name { names::plain(&c.name).to_string() } else { c.name.clone() },
-            path: c.path.clone(),
-            role: c.role,
-            ..if c.id == id { new.clone() } else { kept() }
-        }
+
+        // The copy has no replaced columns, so an heir gets the name that it waits for at once.
+        let name = if column.takes_name { names::plain(&column.name) } else { &column.name };
+        NewColumn { name: name.to_string(), path: column.path.clone(), role: column.role, ..typed }
     }
 
-    /// Looks at the columns that only had values of new sorts, and ends.
+    /// Revises the columns that only had values of new sorts, and returns all changes.
     pub fn finish(mut self) -> Inferred {
-        let (have, seen) = (self.have, self.seen);
-        seen.taken.keys().filter_map(|id| have.by_id(*id)).for_each(|c| self.column(c, &Counts::default()));
-        self.out
+        for id in self.observed.taken.keys() {
+            if let Some(column) = self.existing.by_id(*id) {
+                self.revise(column, &Counts::default());
+            }
+        }
+        self.changes
     }
 }
 
@@ -193,52 +239,76 @@ pub(super) fn container_of(path: &[String]) -> Option<i32> {
 }
 
 /// The changes for values that were decoded without inference: older rows in a fill, or rows of a topic whose columns are all
-/// named. `have` must be marked. `is_exact`: a double holds all values of the column with this id.
-pub fn widened(have: &Columns, unfit: &Observed, o: Options, is_exact: impl Fn(i32) -> bool) -> Inferred {
-    let mut r = Reviser::new(have, unfit, o, &is_exact);
-    for s in &unfit.seen {
-        match r.plain(&s.path) {
-            Some(c) => {
-                r.column(c, &s.counts);
-                // The field may have been added during the fill, by a writer that did not know of these values.
-                let is_field = have.parent(c).is_some_and(|p| p.kind == Kind::Struct);
-                r.out.left_out.extend((is_field && !c.is_late && c.after.is_none()).then_some(c.id));
+/// named. `existing` must be marked. `fits_double`: a double holds all values of the column with this id.
+pub fn widened(
+    existing: &Columns,
+    unfit: &Observed,
+    options: InferenceOptions,
+    fits_double: impl Fn(i32) -> bool,
+) -> Inferred {
+    let mut reviser = ColumnReviser::new(existing, unfit, options, &fits_double);
+    for seen in &unfit.seen {
+        let Some(column) = reviser.plain_column(&seen.path) else {
+            let only_counts_objects = path::entered(&seen.path).is_some() && seen.counts.values() == 0;
+            if !only_counts_objects && container_of(&seen.path).is_some() {
+                reviser.changes.passed.push(seen.path.clone());
             }
-            None if path::entered(&s.path).is_some() && s.counts.values() == 0 => {}
-            None => r.out.passed.extend(container_of(&s.path).map(|_| s.path.clone())),
+            continue;
+        };
+        reviser.revise(column, &seen.counts);
+
+        // The field may have been added during the fill, by a writer that did not know of these values.
+        let is_field = existing.parent(column).is_some_and(|parent| parent.kind == Kind::Struct);
+        if is_field && !column.is_late && column.after.is_none() {
+            reviser.changes.left_out.push(column.id);
         }
     }
-    r.finish()
+    reviser.finish()
+}
+
+/// Whether `column` is one like `price__2`, into which format version 1 put the values that did not fit `plain`.
+fn is_overflow_of(column: &Column, plain: &Column) -> bool {
+    let number = column.name.strip_prefix(&plain.name).and_then(|rest| rest.strip_prefix("__"));
+    column.role == Role::Extra
+        && column.path == plain.path
+        && number.is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
 /// The columns that a table of format version 1 needs to be complete. That version put values that did not fit a path's first
 /// column into further columns, so no column has them all.
-pub fn overdue(have: &Columns, is_exact: impl Fn(i32) -> bool) -> Vec<NewColumn> {
-    let mut names = have.names(None);
-    let (paths, mut out) = (paths(have), Vec::new());
-    for path in paths.values() {
+// RENAME: version_1_repairs
+pub fn overdue(existing: &Columns, fits_double: impl Fn(i32) -> bool) -> Vec<NewColumn> {
+    let mut names = existing.taken_names(None);
+    let mut new = Vec::new();
+
+    for columns in columns_by_path(existing).values() {
+        let Some(plain) = columns.plain else { continue };
         // Columns of later versions have no such further columns, unless the user named one so.
-        let Some(plain) = path.plain.filter(|c| c.kind.is_old() && c.parent.is_none() && !c.keeps_type)
-        else {
+        if !plain.kind.is_old() || plain.parent.is_some() || plain.keeps_type {
             continue;
-        };
-        let is_rest = |c: &&Column| {
-            let number = c.name.strip_prefix(&plain.name).and_then(|rest| rest.strip_prefix("__"));
-            c.role == Role::Extra && c.path == plain.path && number.is_some_and(|n| n.parse::<u32>().is_ok())
-        };
-        let rest: Vec<Kind> = have.living().filter(is_rest).map(|c| c.kind).collect();
-        let (has_double, has_string) = (rest.contains(&Kind::Double), rest.contains(&Kind::String));
-        let is_number = matches!(plain.kind, Kind::Long | Kind::Double);
-        if !is_number && !rest.is_empty() && plain.after.is_none() {
-            out.push(after(plain, Type::default(), &mut names));
         }
-        let is_wide = plain.kind != Kind::Long || !has_double;
-        if is_number && path.text.is_none() && (has_string || (!is_wide && !is_exact(plain.id))) {
-            out.push(beside(plain, &mut names));
+
+        let overflow: Vec<Kind> = existing
+            .living()
+            .filter(|column| is_overflow_of(column, plain))
+            .map(|column| column.kind)
+            .collect();
+        if !matches!(plain.kind, Kind::Long | Kind::Double) {
+            if !overflow.is_empty() && plain.after.is_none() {
+                new.push(heir_of(plain, ColumnType::text(), &mut names));
+            }
+            continue;
         }
-        if is_number && !is_wide && is_exact(plain.id) {
-            out.push(after(plain, Type { kind: Kind::Double, ..Type::default() }, &mut names));
+
+        let lacks_fractions = plain.kind == Kind::Long && overflow.contains(&Kind::Double);
+        let becomes_double = lacks_fractions && fits_double(plain.id);
+        let needs_text = overflow.contains(&Kind::String) || (lacks_fractions && !becomes_double);
+        if needs_text && columns.text.is_none() {
+            new.push(text_beside(plain, &mut names));
+        }
+        if becomes_double {
+            new.push(heir_of(plain, ColumnType { kind: Kind::Double, ..ColumnType::default() }, &mut names));
         }
     }
-    out
+    new
 }

@@ -33,7 +33,8 @@ fn files_of_several_row_groups_are_filled_merged_and_rebuilt_like_those_of_one()
             states
         });
         assert_eq!(one, several, "raw: {raw}");
-        let (before, merged) = (&one[2], &one[5]);
+        let before = &one[2];
+        let merged = &one[5];
         assert_eq!(before, merged, "a merge changes no cell");
         assert_eq!(one[4].len(), 60);
     }
@@ -67,7 +68,8 @@ fn a_late_column_has_each_older_value_or_a_reason() {
         table.commit(&vec![format!(r#"{{"n":1,"k":{new}}}"#); 10]);
         // The fields of an object have columns of their own, so the two may stay apart.
         let name = if new.starts_with('{') { "k_a" } else { "k" };
-        let (cells, is_apart) = (table.cells(name), old.starts_with('{') != new.starts_with('{'));
+        let cells = table.cells(name);
+        let is_apart = old.starts_with('{') != new.starts_with('{');
         let is_told = table.reasons()[0].is_some();
         assert!(
             is_apart || is_told || cells[0] != "null",

@@ -7,7 +7,7 @@
 //! Called by `shape`.
 
 use super::decode::json::{Decoded, Decoder};
-use super::tree::{CHILDREN_MAX, ROOT};
+use super::tree::CHILDREN_MAX;
 use crate::write::rows::Rows;
 use arrow_array::Array;
 use arrow_schema::ArrowError;
@@ -19,36 +19,46 @@ const NEIGHBOURS: usize = 16;
 /// Sampled rows that must have a key to make decoding the batch again worthwhile.
 const FREQUENT: u64 = 3;
 
-/// Paths without a column in rows from all over the batch, and how many of these have them.
-fn paths(decoder: &mut Decoder, rows: &Rows) -> Result<BTreeMap<Vec<String>, u64>, ArrowError> {
-    let (values, mut out) = (rows.values(), BTreeMap::new());
-    for from in (0..values.len()).step_by(values.len().div_ceil(PLACES).max(NEIGHBOURS)) {
-        let some = values.slice(from, NEIGHBOURS.min(values.len() - from));
-        decoder.decode(&some, |row| rows.is_record(from + row));
-        for s in decoder.finish()?.unfit.seen {
-            *out.entry(s.path).or_insert(0) += s.counts.total();
+/// The paths without a column that are frequent in rows from all over the batch, the most frequent first.
+fn frequent_paths(decoder: &mut Decoder, rows: &Rows) -> Result<Vec<Vec<String>>, ArrowError> {
+    let values = rows.values();
+    let stride = values.len().div_ceil(PLACES).max(NEIGHBOURS);
+
+    let mut counts = BTreeMap::new();
+    for start in (0..values.len()).step_by(stride) {
+        let sample = values.slice(start, NEIGHBOURS.min(values.len() - start));
+        decoder.decode(&sample, |row| rows.is_record(start + row));
+        for seen in decoder.finish()?.unfit.seen {
+            *counts.entry(seen.path).or_insert(0) += seen.counts.total();
         }
     }
-    Ok(out)
+
+    let mut frequent: Vec<_> = counts.into_iter().filter(|(_, count)| *count >= FREQUENT).collect();
+    frequent.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    Ok(frequent.into_iter().take(CHILDREN_MAX).map(|(path, _)| path).collect())
 }
 
-/// Decodes a batch. With `infers`, if it has more keys than the decoder tracks, the frequent ones are kept instead of the first.
-pub fn decode(decoder: &mut Decoder, rows: &Rows, infers: bool) -> Result<Decoded, ArrowError> {
-    decoder.decode_records(&rows.records(), |row| rows.is_record(row));
-    let decoded = decoder.finish()?;
-    if !infers || decoded.unfit.untracked == 0 {
-        return Ok(decoded);
-    }
-    let mut frequent: Vec<_> = paths(decoder, rows)?.into_iter().filter(|(_, n)| *n >= FREQUENT).collect();
-    frequent.sort_by_key(|(_, n)| std::cmp::Reverse(*n));
-    frequent.truncate(CHILDREN_MAX);
-    let seen: BTreeSet<_> = decoded.unfit.seen.iter().map(|s| &s.path).collect();
-    if frequent.iter().all(|(path, _)| seen.contains(path)) {
-        return Ok(decoded);
-    }
-    for (path, _) in &frequent {
-        path.iter().fold(ROOT, |at, key| decoder.tree.child(at, key));
-    }
+/// Decodes a batch once. If it has more keys than the decoder tracks, the first ones are counted.
+pub fn decode(decoder: &mut Decoder, rows: &Rows) -> Result<Decoded, ArrowError> {
     decoder.decode_records(&rows.records(), |row| rows.is_record(row));
     decoder.finish()
+}
+
+/// Decodes a batch. If it has more keys than the decoder tracks, the frequent ones are counted instead of the first.
+pub fn decode_for_inference(decoder: &mut Decoder, rows: &Rows) -> Result<Decoded, ArrowError> {
+    let decoded = decode(decoder, rows)?;
+    if decoded.unfit.untracked == 0 {
+        return Ok(decoded);
+    }
+
+    let frequent = frequent_paths(decoder, rows)?;
+    let tracked: BTreeSet<_> = decoded.unfit.seen.iter().map(|seen| &seen.path).collect();
+    if frequent.iter().all(|path| tracked.contains(path)) {
+        return Ok(decoded);
+    }
+
+    for path in &frequent {
+        decoder.tree.track_path(path);
+    }
+    decode(decoder, rows)
 }

@@ -12,14 +12,14 @@ use super::declare::{Table, declared};
 use super::decode::framed::NO_SCHEMA;
 use super::decode::json::{Decoded, Decoder};
 use super::format::{BadRecords, Format, ValueFormat};
-use super::framing::{Framing, KeyFormat, Side};
-use super::infer::{Evidence, had_objects, infer, rest_column};
+use super::framing::{Framing, KeyFormat, Name, Side};
+use super::infer::{InferenceEvidence, had_objects, infer, rest_column};
 use super::kind::Kind;
-use super::learn::{Learner, Needs, Registry};
-use super::list::{Column, Columns, NewColumn, SortsChange};
+use super::learn::{Learner, Needs, Registry, SchemaIds};
+use super::list::{Column, Columns, EVERY_KEY, FIRST_ID, NewColumn, SortsChange};
 use super::observed::Observed;
 use super::passed::Passed;
-use super::path::{is_inner, spellings};
+use super::path::{is_inner, joined, spellings};
 use super::revise::{Inferred, overdue, widened};
 use super::sample;
 use super::tally::Tally;
@@ -36,6 +36,7 @@ const TRIES: usize = 64;
 
 /// A change to a table's columns.
 #[derive(Clone, Debug, Default)]
+// RENAME: ColumnsChange
 pub struct Change {
     pub new: Vec<NewColumn>,
     /// Ids of columns that files lack from now on, although their rows may have values for them.
@@ -49,6 +50,7 @@ impl From<Vec<NewColumn>> for Change {
     }
 }
 
+/// Why rows could not get their typed columns.
 #[derive(Debug, thiserror::Error)]
 pub enum ShapeError {
     #[error("typed columns: {0}")]
@@ -76,11 +78,11 @@ pub trait ColumnSource {
     fn has_rows(&self) -> bool;
     /// Whether a double holds exactly every integer that the column has so far.
     fn is_exact(&self, id: i32) -> impl Future<Output = Result<bool, LakeError>>;
-    /// Makes the change and adds the passed paths, if the table still has `have` columns and the sorts that the change begins
-    /// with. Returns the current state, whoever changed it.
+    /// Makes the change and adds the passed paths, if the table still has `expected_len` columns and the sorts that the change
+    /// begins with. Returns the current state, whoever changed it.
     fn add(
         &self,
-        have: usize,
+        expected_len: usize,
         change: Change,
         passed: &Passed,
     ) -> impl Future<Output = Result<(Columns, Passed), LakeError>>;
@@ -90,105 +92,119 @@ pub trait ColumnSource {
     fn crowded(&self, keys: usize);
 }
 
+/// Which of the schemas that rows name the registry is asked for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SchemaLookup {
+    OnlyUnknown,
+    AlsoKnown,
+}
+
+/// Decodes a topic's batches into typed columns, and adds the columns that they need to the table.
+// RENAME: RowShaper
 pub struct Shaper<S> {
     format: Arc<Format>,
     source: S,
+    /// The table's columns, as `source` gave them last.
     all: Columns,
     passed: Passed,
-    /// Those that this format fills.
+    /// The columns that this format fills.
     active: Columns,
     decoder: Option<Decoder>,
     /// By id of a `long` column: whether a double would hold its values exactly.
-    exact: BTreeMap<i32, bool>,
+    fits_double: BTreeMap<i32, bool>,
     /// The check for columns that a table of format version 1 lacks has run.
     is_repaired: bool,
-    /// `None` while older brokers are in the cluster.
+    /// Gets schemas from the registry; `None` while older brokers are in the cluster.
     learner: Option<Learner>,
     framing: Framing,
     /// The registry was asked again after a value had not fitted its schema.
     has_doubted: bool,
-    /// Of the last rows, only the keys were decoded.
-    is_unread: bool,
+    /// The values of the last rows were in no known format, so only their keys were decoded.
+    skips_values: bool,
 }
 
 impl<S: ColumnSource> Shaper<S> {
     pub fn new(format: Arc<Format>, source: S) -> Shaper<S> {
-        let ((all, passed), (active, exact)) = (source.columns(), Default::default());
-        let (decoder, learner, framing, is_repaired, has_doubted, is_unread) = Default::default();
+        let (all, passed) = source.columns();
         let mut shaper = Shaper {
             format,
             source,
             all,
             passed,
-            active,
-            decoder,
-            exact,
-            is_repaired,
-            learner,
-            framing,
-            has_doubted,
-            is_unread,
+            active: Columns::default(),
+            decoder: None,
+            fits_double: BTreeMap::new(),
+            is_repaired: false,
+            learner: None,
+            framing: Framing::default(),
+            has_doubted: false,
+            skips_values: false,
         };
         shaper.decoder = shaper.activate();
         shaper
     }
 
-    /// Also decodes keys, and what has a schema.
+    /// Makes the shaper also decode keys, and values that have a schema.
     pub fn with_registry(mut self, registry: Option<Arc<dyn Registry>>) -> Shaper<S> {
-        if let Some(registry) = registry.filter(|_| self.decoder.is_some()) {
-            (self.learner, self.framing) =
-                (Some(Learner::new(registry)), self.format.framing(&self.all, self.source.has_rows()));
+        if let Some(registry) = registry
+            && self.decoder.is_some()
+        {
+            self.learner = Some(Learner::new(registry));
+            self.framing = self.format.framing(&self.all, self.source.has_rows());
             self.decoder = self.activate();
         }
         self
     }
 
     /// Takes the schemas with which the next rows were decoded before, so that no registry is asked for them.
-    pub fn recall(&mut self, then: &Framing) {
-        for side in Side::BOTH
-            .into_iter()
-            .filter(|side| self.learner.is_some() && super::learn::reads(&self.format, *side).0)
-        {
-            let tagged = then
-                .side(side)
-                .known
-                .iter()
-                .filter(|(name, _)| !matches!(name, super::Name::Subject(_, None)));
-            tagged.for_each(|(name, schema)| _ = self.framing.side_mut(side).add(name, schema));
+    pub fn recall(&mut self, earlier: &Framing) {
+        for side in Side::BOTH {
+            if self.learner.is_none() || SchemaIds::of(&self.format, side) == SchemaIds::Ignored {
+                continue;
+            }
+            for (name, schema) in &earlier.side(side).known {
+                // The latest version of a subject may be another by now.
+                if !matches!(name, Name::Subject(_, None)) {
+                    self.framing.side_mut(side).add(name, schema);
+                }
+            }
         }
-        (self.has_doubted, self.decoder) = (true, self.activate());
+
+        self.has_doubted = true;
+        self.decoder = self.activate();
     }
 
-    /// Gets the schemas that the rows name. With `renews` it asks again for those that it has. True if there is any news.
-    async fn learn(&mut self, rows: &Rows, renews: bool) -> Result<bool, ShapeError> {
+    /// Gets the schemas that the rows name. True if that has changed the framing.
+    async fn learn_schemas(&mut self, rows: &Rows, lookup: SchemaLookup) -> Result<bool, ShapeError> {
         let Some(learner) = &mut self.learner else { return Ok(false) };
-        let (before, mut needs) = (self.framing.clone(), Needs::default());
+        let before = self.framing.clone();
+
+        let mut needs = Needs::default();
         needs.add(&self.framing, &rows.records(), |row| rows.is_record(row));
         learner
-            .learn(&self.format, &mut self.framing, needs, |_| renews)
+            .learn(&self.format, &mut self.framing, needs, |_| lookup == SchemaLookup::AlsoKnown)
             .await
             .map_err(ShapeError::Schemas)?;
+
         if !self.framing.is_empty() || self.format.names_schemas() {
             learner.registry.upgrade().await.map_err(ShapeError::Columns)?;
         }
         Ok(self.framing != before)
     }
 
-    /// The rows that get no place in the table.
+    /// The policy for bad records, and the rows that it keeps out of the table.
     pub fn set_aside(&self, typed: Option<&Typed>) -> (BadRecords, Vec<usize>) {
-        let bad = self.format.bad_in(&self.all);
-        // A value whose schema is missing is not dropped, because a rebuild can type it once the schema is there.
-        let goes =
-            |why: &str| bad == BadRecords::Dlq || (bad == BadRecords::Drop && !why.starts_with(NO_SCHEMA));
-        (
-            bad,
-            typed
-                .iter()
-                .flat_map(|t| &t.problems)
-                .filter(|(_, why)| goes(why))
-                .map(|(row, _)| *row)
-                .collect(),
-        )
+        let policy = self.format.bad_in(&self.all);
+
+        let mut rows = Vec::new();
+        for (row, reason) in typed.iter().flat_map(|typed| &typed.problems) {
+            // A value whose schema is missing is not dropped, because a rebuild can type it once the schema is there.
+            let is_dropped = policy == BadRecords::Drop && !reason.starts_with(NO_SCHEMA);
+            if is_dropped || policy == BadRecords::Dlq {
+                rows.push(*row);
+            }
+        }
+        (policy, rows)
     }
 
     /// Chooses the columns that the format fills, and returns their decoder.
@@ -200,20 +216,25 @@ impl<S: ColumnSource> Shaper<S> {
         {
             self.framing.key_format = self.format.framing(&self.all, true).key_format;
         }
+
         let active = self.format.active(&self.all);
-        let decoder = self.format.decoder(&active).map(|d| d.framed(&self.format.value, &self.framing));
+        let decoder =
+            self.format.decoder(&active).map(|decoder| decoder.framed(&self.format.value, &self.framing));
         // Without a decoder no column would be filled.
         self.active = if decoder.is_some() { active } else { Columns::default() };
+
         let nesting = self.format.options(&self.all).nesting;
-        decoder.map(|d| if self.format.infers() { d.inferring(nesting) } else { d })
+        decoder.map(|decoder| if self.format.infers() { decoder.inferring(nesting) } else { decoder })
     }
 
     /// What the footer of a file with rows that are shaped next must say.
     pub fn provenance(&self) -> Provenance {
-        let mut made = Provenance::by(&self.format, &self.active);
-        made.framing = Some(self.framing.clone()).filter(|framing| !framing.is_empty()).unwrap_or_default();
-        made.format = if self.is_unread { Some(ValueFormat::Bytes) } else { made.format };
-        made
+        let mut provenance = Provenance::by(&self.format, &self.active);
+        provenance.framing = if self.framing.is_empty() { Framing::default() } else { self.framing.clone() };
+        if self.skips_values {
+            provenance.format = Some(ValueFormat::Bytes);
+        }
+        provenance
     }
 
     /// The columns of a file for rows that are shaped next.
@@ -225,78 +246,105 @@ impl<S: ColumnSource> Shaper<S> {
         &self.format
     }
 
-    /// Decodes the rows' values. This may change `columns`.
+    /// Decodes the rows into typed columns; `None` if they get none. This may change `columns`.
     pub async fn shape(&mut self, rows: &Rows) -> Result<Option<Typed>, ShapeError> {
-        let had = self.all.len();
+        let columns_before = self.all.len();
         self.leave_out().await?;
-        // It has read the table's record, to which another writer may have added columns.
-        if self.learn(rows, false).await? || self.all.len() != had {
+        let has_new_framing = self.learn_schemas(rows, SchemaLookup::OnlyUnknown).await?;
+        // `leave_out` may have read the table's record, to which another writer may have added columns.
+        if has_new_framing || self.all.len() != columns_before {
             self.decoder = self.activate();
         }
+
+        let Some(decoded) = self.decode_until_stable(rows).await? else { return Ok(None) };
+        if !self.skips_values {
+            return self.typed(rows, decoded).map(Some);
+        }
+        if self.active.is_empty() {
+            return Ok(None);
+        }
+
+        // Decode the keys alone, so that the values do not count as bad.
+        let mut key_decoder = Decoder::json(&self.active, false).framed(&ValueFormat::Bytes, &self.framing);
+        let typed = self.typed(rows, sample::decode(&mut key_decoder, rows)?)?;
+        Ok(Some(Typed { keeps_values: true, ..typed }))
+    }
+
+    /// Decodes the rows and adds the columns that they need, until they need no more. `None` if there is no decoder.
+    async fn decode_until_stable(&mut self, rows: &Rows) -> Result<Option<Decoded>, ShapeError> {
         let Some(mut decoder) = self.decoder.take() else { return Ok(None) };
         let mut tries = 0;
-        let decoded = loop {
-            let decoded = sample::decode(&mut decoder, rows, self.format.infers())?;
-            let is_doubtful = !decoded.problems.is_empty() && !self.framing.values.known.is_empty();
-            if is_doubtful
-                && !std::mem::replace(&mut self.has_doubted, true)
-                && self.learn(rows, true).await?
-            {
+        loop {
+            let decoded = if self.format.infers() {
+                sample::decode_for_inference(&mut decoder, rows)?
+            } else {
+                sample::decode(&mut decoder, rows)?
+            };
+            if self.renew_doubted_schemas(rows, &decoded).await? {
                 decoder = self.activate().unwrap_or(decoder);
                 continue;
             }
-            self.is_unread = self.is_no_format_yet(&decoded);
-            let wanted = if self.is_unread {
-                let passed =
-                    decoded.unfit.seen.iter().map(|s| s.path.clone()).filter(|p| !is_inner(p)).collect();
-                Inferred { passed, ..self.declared(&decoded) }
+
+            self.skips_values = self.is_no_format_yet(&decoded);
+            let changes = if self.skips_values {
+                self.changes_without_values(&decoded)
             } else {
                 if !self.format.is_held_back {
                     self.source.upgrade().await.map_err(ShapeError::Columns)?;
                 }
+                // Each round decodes the same rows, which must be counted once.
                 if tries == 0 {
                     self.source.tally().lock().add(&decoded.unfit, decoded.objects);
                 }
-                self.wanted(&decoded).await?
+                self.needed_changes(&decoded).await?
             };
-            let (has_new, had) = (!wanted.new.is_empty() || !wanted.sorts.is_empty(), self.all.len());
-            self.add(wanted, &decoded.unfit).await?;
+
+            let changes_columns = !changes.new.is_empty() || !changes.sorts.is_empty();
+            let columns_before = self.all.len();
+            self.store_changes(changes, &decoded.unfit).await?;
             // Decode again also if another writer added columns, because those may take these values.
-            if !has_new && self.all.len() == had {
-                break decoded;
+            if !changes_columns && self.all.len() == columns_before {
+                self.decoder = Some(decoder);
+                return Ok(Some(decoded));
             }
+
             tries += 1;
             if tries > TRIES {
                 return Err(ShapeError::Busy);
             }
             let Some(next) = self.activate() else { return Ok(None) };
             decoder = next;
-        };
-        self.decoder = Some(decoder);
-        match self.is_unread {
-            true if self.active.is_empty() => Ok(None),
-            true => {
-                let mut keys = Decoder::json(&self.active, false).framed(&ValueFormat::Bytes, &self.framing);
-                let typed = self.typed(rows, sample::decode(&mut keys, rows, false)?)?;
-                Ok(Some(Typed { keeps_values: true, ..typed }))
-            }
-            false => self.typed(rows, decoded).map(Some),
         }
     }
 
-    fn declared(&self, d: &Decoded) -> Inferred {
-        let (format, all, passed) = (&*self.format, &self.all, &self.passed);
-        declared(
-            Table {
-                format,
-                all,
-                passed,
-                has_rows: self.source.has_rows(),
-                is_filling: false,
-                keeps_json: false,
-            },
-            &d.unfit.used,
-        )
+    /// Asks the registry again the first time that rows fail although schemas are known. True if that has changed the framing.
+    async fn renew_doubted_schemas(&mut self, rows: &Rows, decoded: &Decoded) -> Result<bool, ShapeError> {
+        if self.has_doubted || decoded.problems.is_empty() || self.framing.values.known.is_empty() {
+            return Ok(false);
+        }
+
+        self.has_doubted = true;
+        self.learn_schemas(rows, SchemaLookup::AlsoKnown).await
+    }
+
+    /// The changes for rows whose values are in no known format: nothing is inferred, and their paths are passed.
+    fn changes_without_values(&self, decoded: &Decoded) -> Inferred {
+        let paths = decoded.unfit.seen.iter().map(|seen| &seen.path);
+        let passed = paths.filter(|path| !is_inner(path)).cloned().collect();
+        Inferred { passed, ..self.declared_changes(decoded) }
+    }
+
+    /// The changes that the schemas of the decoded rows need.
+    fn declared_changes(&self, decoded: &Decoded) -> Inferred {
+        let table = Table {
+            format: &self.format,
+            all: &self.all,
+            passed: &self.passed,
+            has_rows: self.source.has_rows(),
+            is_filling: false,
+            keeps_json: false,
+        };
+        declared(table, &decoded.unfit.used)
     }
 
     /// Records the columns and paths that the format skips, so that these rows are filled in if they are wanted later.
@@ -305,204 +353,274 @@ impl<S: ColumnSource> Shaper<S> {
         // Rows from before the topic was set to CSV have fields that were never decoded.
         let is_csv = matches!(self.format.value, ValueFormat::Csv(_));
         let has_unread = is_csv && !self.all.has_values() && self.source.has_rows();
+
         for _ in 0..TRIES {
-            let mut left = self.format.leaves_out(&self.all);
-            left.retain(|id| self.all.by_id(*id).is_some_and(|c| !(c.is_late && c.is_open)));
+            let mut left_out = self.format.leaves_out(&self.all);
+            // Those that are late and open are recorded already.
+            left_out
+                .retain(|id| self.all.by_id(*id).is_some_and(|column| !(column.is_late && column.is_open)));
+
             let mut passed = self.passed.clone();
             if !sees_all || has_unread {
                 passed.add_all();
             }
-            if left.is_empty() && self.passed.covers(&passed) {
+            if left_out.is_empty() && self.passed.covers(&passed) {
                 return Ok(());
             }
-            let added = self
-                .source
-                .add(self.all.len(), Change { left_out: left, ..Change::default() }, &passed)
-                .await;
-            (self.all, self.passed) = added.map_err(ShapeError::Columns)?;
+
+            self.propose(Change { left_out, ..Change::default() }, &passed).await?;
         }
         Err(ShapeError::Busy)
     }
 
+    /// Offers a change to the table's record, and adopts what the record has afterwards: another writer may have been first.
+    async fn propose(&mut self, change: Change, passed: &Passed) -> Result<(), ShapeError> {
+        let current = self.source.add(self.all.len(), change, passed).await;
+        (self.all, self.passed) = current.map_err(ShapeError::Columns)?;
+        Ok(())
+    }
+
     /// With `auto`: true while the table has no typed columns and at most half of the values are objects. That is not an error.
-    fn is_no_format_yet(&self, d: &Decoded) -> bool {
+    fn is_no_format_yet(&self, decoded: &Decoded) -> bool {
         // `value_rest` counts, too: a file of rows that are not shaped must have no typed column at all.
         let has_columns = self.active.has_values()
-            || d.unfit.used.iter().any(|used| used.side == Side::Value && !used.schema.is_json());
+            || decoded.unfit.used.iter().any(|used| used.side == Side::Value && !used.schema.is_json());
         let is_named = self.format.pinned.is_some() || !self.format.value_schema.schemas.is_empty();
-        let is_open = self.format.value == ValueFormat::Auto && !is_named && !has_columns;
-        is_open && d.objects <= d.problems.len() as u64
+        let is_undecided = self.format.value == ValueFormat::Auto && !is_named && !has_columns;
+        is_undecided && decoded.objects <= decoded.problems.len() as u64
     }
 
-    async fn wanted(&mut self, d: &Decoded) -> Result<Inferred, ShapeError> {
+    /// The next changes that the rows need. One round adds named, repairing, declared or inferred columns, in this precedence.
+    async fn needed_changes(&mut self, decoded: &Decoded) -> Result<Inferred, ShapeError> {
         // Named columns are added first and alone, so that they get the user's names and nothing is inferred for their paths.
-        let mut out = Inferred { new: self.named(), ..Inferred::default() };
-        if out.new.is_empty() && !std::mem::replace(&mut self.is_repaired, true) {
-            out.new = self.repairs().await?;
+        let mut changes = Inferred { new: self.missing_named_columns(), ..Inferred::default() };
+        if changes.new.is_empty() && !self.is_repaired {
+            self.is_repaired = true;
+            changes.new = self.repairs().await?;
         }
+
         // The same goes for those of schemas.
-        if out.new.is_empty() {
-            out = self.declared(d);
+        if changes.new.is_empty() {
+            changes = self.declared_changes(decoded);
         }
-        let options = self.format.options(&self.all);
-        if out.new.is_empty() {
-            if !d.unfit.is_empty() {
-                let (passed, crowded) = (out.passed, out.crowded);
-                out = self.inferred(d).await?;
-                out.passed.extend(passed);
-                out.crowded += crowded;
+
+        if changes.new.is_empty() {
+            if !decoded.unfit.is_empty() {
+                let mut inferred = self.inferred_changes(decoded).await?;
+                inferred.passed.extend(changes.passed);
+                inferred.crowded += changes.crowded;
+                changes = inferred;
             }
             if !self.format.raw && self.all.rest().is_none() {
-                out.new.push(rest_column());
+                changes.new.push(rest_column());
             }
         }
-        let firsts = out.new.iter_mut().filter(|c| c.parent.is_none() && !c.takes_name && !c.is_declared);
-        firsts.for_each(|c| c.nesting = Some(options.nesting).filter(|_| !options.is_held_back));
-        Ok(out)
+
+        let options = self.format.options(&self.all);
+        let nesting = if options.is_held_back { None } else { Some(options.nesting) };
+        for column in &mut changes.new {
+            if column.parent.is_none() && !column.takes_name && !column.is_declared {
+                column.nesting = nesting;
+            }
+        }
+        Ok(changes)
     }
 
-    async fn inferred(&mut self, d: &Decoded) -> Result<Inferred, ShapeError> {
-        let (have, options) = (&self.format.marked(&self.all), self.format.options(&self.all));
+    /// The changes that the decoded values themselves call for.
+    async fn inferred_changes(&mut self, decoded: &Decoded) -> Result<Inferred, ShapeError> {
+        let existing = &self.format.marked(&self.all);
+        let options = self.format.options(&self.all);
+        let unfit = &decoded.unfit;
         if !self.format.infers() {
-            let taken = Observed { taken: d.unfit.taken.clone(), ..Observed::default() };
-            return Ok(widened(have, &taken, options, |_| false));
+            // Named columns may still need another unit or decimal mark.
+            let taken = Observed { taken: unfit.taken.clone(), ..Observed::default() };
+            return Ok(widened(existing, &taken, options, |_| false));
         }
-        self.ask_for_exact(|c| d.unfit.seen.iter().any(|s| s.path == c.path && s.counts.may_be_fractions()))
-            .await?;
+
+        let may_need_double = |column: &Column| {
+            unfit.seen.iter().any(|seen| seen.path == column.path && seen.counts.may_be_fractions())
+        };
+        self.look_up_fits_double(may_need_double).await?;
+
         let tally = self.source.tally();
-        let e = Evidence {
-            have,
-            unfit: &d.unfit,
-            objects: d.objects,
+        let evidence = InferenceEvidence {
+            existing,
+            unfit,
+            objects: decoded.objects,
             tally: &tally.lock(),
             passed: &self.passed,
         };
-        Ok(infer(&e, options, |id| self.exact.get(&id).copied().unwrap_or(false)))
+        Ok(infer(&evidence, options, |id| self.is_known_to_fit_double(id)))
     }
 
-    /// Named columns that the table does not have.
-    fn named(&self) -> Vec<NewColumn> {
+    /// The columns of `lake.columns` that the table does not have. They are late if older rows may have values for them.
+    fn missing_named_columns(&self) -> Vec<NewColumn> {
         let mut new = self.format.missing(&self.all);
-        if !self.all.is_empty() || self.source.has_rows() {
-            let was_seen =
-                |path: &Vec<String>| self.passed.has(path) || had_objects(path, &self.all, &self.passed);
-            let has_values = |path: &Vec<String>| was_seen(path) || self.all.outer().any(|c| c.path == *path);
-            for c in &mut new {
-                c.is_late |=
-                    (c.after.is_none() && was_seen(&c.path)) || spellings(&c.path).iter().any(has_values);
-            }
+        if self.all.is_empty() && !self.source.has_rows() {
+            return new;
+        }
+
+        for column in &mut new {
+            // A named `a.b` also takes the values of a key "a.b".
+            let had_other_spelling = spellings(&column.path).iter().any(|path| {
+                self.had_values_without_column(path) || self.all.outer().any(|other| other.path == *path)
+            });
+            column.is_late |= had_other_spelling
+                || (column.after.is_none() && self.had_values_without_column(&column.path));
         }
         new
     }
 
-    /// Columns that a table of format version 1 needs.
+    /// Whether older rows may have values at this path that no column of the path took.
+    fn had_values_without_column(&self, path: &[String]) -> bool {
+        self.passed.has(path) || had_objects(path, &self.all, &self.passed)
+    }
+
+    /// The columns that a table of format version 1 needs.
     async fn repairs(&mut self) -> Result<Vec<NewColumn>, ShapeError> {
         if !self.format.infers() || overdue(&self.all, |_| true).is_empty() {
             return Ok(Vec::new());
         }
-        self.ask_for_exact(|_| true).await?;
-        Ok(overdue(&self.all, |id| self.exact.get(&id).copied().unwrap_or(false)))
+
+        self.look_up_fits_double(|_| true).await?;
+        Ok(overdue(&self.all, |id| self.is_known_to_fit_double(id)))
     }
 
-    /// Looks up whether doubles would hold what columns of whole numbers have.
-    async fn ask_for_exact(&mut self, is_wanted: impl Fn(&Column) -> bool) -> Result<(), ShapeError> {
-        let is_one = |c: &&Column| c.kind == Kind::Long && is_wanted(c) && !self.exact.contains_key(&c.id);
-        let asked: Vec<i32> = self.all.living().filter(is_one).map(|c| c.id).collect();
-        for id in asked {
-            let is_exact = self.source.is_exact(id).await.map_err(ShapeError::Columns)?;
-            self.exact.insert(id, is_exact);
+    /// Asks, once for each of the wanted `long` columns, whether a double would hold all of its values.
+    async fn look_up_fits_double(&mut self, is_wanted: impl Fn(&Column) -> bool) -> Result<(), ShapeError> {
+        for column in self.all.living() {
+            if column.kind == Kind::Long && is_wanted(column) && !self.fits_double.contains_key(&column.id) {
+                let fits = self.source.is_exact(column.id).await.map_err(ShapeError::Columns)?;
+                self.fits_double.insert(column.id, fits);
+            }
         }
         Ok(())
     }
 
+    fn is_known_to_fit_double(&self, column_id: i32) -> bool {
+        self.fits_double.get(&column_id) == Some(&true)
+    }
+
     /// Stores new columns and passed paths in the table's record, before any file depends on them.
-    async fn add(&mut self, found: Inferred, unfit: &Observed) -> Result<(), ShapeError> {
+    async fn store_changes(&mut self, changes: Inferred, unfit: &Observed) -> Result<(), ShapeError> {
         let mut passed = self.passed.clone();
         if unfit.untracked > 0 && self.format.infers() {
             passed.add_all();
         }
-        for path in &found.passed {
+        for path in &changes.passed {
             passed.add(path);
-            // Also add the enclosing objects, in case one of them later becomes a single column.
-            for n in (1..path.len()).filter(|_| !is_inner(path)) {
-                let above = path.iter().take(n).cloned().chain([super::EVERY_KEY.to_string()]);
-                passed.add(&above.collect::<Vec<_>>());
+            if !is_inner(path) {
+                // Also add the enclosing objects, in case one of them later becomes a single column.
+                for object in (1..path.len()).filter_map(|len| path.get(..len)) {
+                    passed.add(&joined(object, &[EVERY_KEY]));
+                }
             }
         }
-        let mut change = Change { new: found.new, left_out: found.left_out, sorts: found.sorts };
+
+        let mut change = Change { new: changes.new, left_out: changes.left_out, sorts: changes.sorts };
         let mut tries = 0;
         // Other writers may add columns meanwhile. Then the caller infers again, and only the paths are sent again here.
         while !change.new.is_empty() || !change.sorts.is_empty() || !self.passed.covers(&passed) {
-            let added = self.source.add(self.all.len(), std::mem::take(&mut change), &passed).await;
-            (self.all, self.passed) = added.map_err(ShapeError::Columns)?;
+            self.propose(std::mem::take(&mut change), &passed).await?;
             tries += 1;
             if tries == TRIES {
                 return Err(ShapeError::Busy);
             }
         }
+
         // Report this only after the columns that fit were added.
-        if found.crowded > 0 {
-            self.source.crowded(found.crowded);
+        if changes.crowded > 0 {
+            self.source.crowded(changes.crowded);
         }
         Ok(())
     }
 
-    fn typed(&self, rows: &Rows, d: Decoded) -> Result<Typed, ShapeError> {
-        if let (BadRecords::Suspend, Some((row, why))) = (self.format.bad_in(&self.all), d.problems.first()) {
-            return Err(ShapeError::Suspended(rows.offset(*row).unwrap_or_default(), why.clone()));
+    /// Turns a decoded batch into what a file's writer needs, unless a bad record suspends the conversion.
+    fn typed(&self, rows: &Rows, decoded: Decoded) -> Result<Typed, ShapeError> {
+        let Decoded { mut columns, rest, mut problems, notes, schema_ids, by_schema, .. } = decoded;
+        if self.format.bad_in(&self.all) == BadRecords::Suspend
+            && let Some((row, reason)) = problems.first()
+        {
+            return Err(ShapeError::Suspended(rows.offset(*row).unwrap_or_default(), reason.clone()));
         }
-        let mut columns = d.columns;
-        if let (Some((at, _)), Some(rest)) = (self.active.rest(), d.rest)
-            && let Some(column) = columns.get_mut(at)
+
+        if let Some(rest) = rest
+            && let Some((index, _)) = self.active.rest()
+            && let Some(column) = columns.get_mut(index)
         {
             *column = rest;
         }
-        let Decoded { mut problems, notes, schema_ids, by_schema, .. } = d;
+
         // A decoder that has no schema at all has taken these values for JSON.
         if self.framing.values.known.is_empty()
             && self.format.value == ValueFormat::Auto
             && self.all.has_declared()
         {
-            for (row, why) in &mut problems {
-                let framed = rows.records().part(Side::Value, *row).and_then(|part| part.framed);
-                if let Some(framed) = framed.filter(|framed| !framed.looks_like_json()) {
-                    *why = format!("{NO_SCHEMA}: {}", super::Name::Tag(framed.tag));
-                }
+            blame_missing_schemas(rows, &mut problems);
+        }
+
+        let may_drop_raw = self.may_drop_raw_schema_values();
+        let mut kept = Vec::new();
+        for (row, is_whole_in_columns) in by_schema {
+            if !is_whole_in_columns || !may_drop_raw {
+                kept.push(row);
             }
         }
-        // In a table that began with JSON, values with a schema were bad, and so kept.
-        let is_ours =
-            self.all.list().iter().find(|c| !c.is_key()).is_some_and(|c| c.is_declared && !c.had_rows);
-        let may_go =
-            is_ours || self.format.value != ValueFormat::Auto || !self.format.value_schema.schemas.is_empty();
-        let kept = by_schema
-            .into_iter()
-            .filter(|(_, is_exact)| !(*is_exact && may_go))
-            .map(|(row, _)| row)
-            .collect();
         Ok(Typed { columns, problems, notes, schema_ids, kept, keeps_values: self.format.raw })
     }
+
+    /// Whether a value that a schema has decoded may lose its raw bytes. In a table that began with JSON, values with a schema
+    /// were bad, and so kept; that stays unless the user asks for schemas.
+    fn may_drop_raw_schema_values(&self) -> bool {
+        let first_column = self.all.list().iter().find(|column| !column.is_key());
+        let began_with_schema = first_column.is_some_and(|column| column.is_declared && !column.had_rows);
+        began_with_schema
+            || self.format.value != ValueFormat::Auto
+            || !self.format.value_schema.schemas.is_empty()
+    }
+}
+
+/// Gives each failed row whose value names a schema, and is not JSON, the reason that this schema is missing.
+fn blame_missing_schemas(rows: &Rows, problems: &mut [(usize, String)]) {
+    for (row, reason) in problems {
+        let framed = rows.records().part(Side::Value, *row).and_then(|part| part.framed);
+        if let Some(framed) = framed
+            && !framed.looks_like_json()
+        {
+            *reason = format!("{NO_SCHEMA}: {}", Name::Tag(framed.tag));
+        }
+    }
+}
+
+/// What a table's Raft record would hold.
+#[derive(Default)]
+struct StoredColumns {
+    columns: Columns,
+    passed: Passed,
 }
 
 /// A `ColumnSource` with a single writer, for tests and benchmarks.
 #[derive(Default)]
+// RENAME: InMemoryColumnSource
 pub struct OwnColumns {
-    columns: Mutex<(Columns, Passed)>,
+    stored: Mutex<StoredColumns>,
     tally: Arc<Mutex<Tally>>,
 }
 
 impl OwnColumns {
     /// Settles all open columns, as happens once no file lacks them.
     pub fn settle(&self) {
-        let mut columns = self.columns.lock();
-        let open: Vec<i32> = columns.0.list().iter().filter(|c| c.is_open).map(|c| c.id).collect();
-        columns.0 = columns.0.settled(&open);
+        let mut stored = self.stored.lock();
+        let open: Vec<i32> =
+            stored.columns.list().iter().filter(|column| column.is_open).map(|column| column.id).collect();
+        stored.columns = stored.columns.settled(&open);
     }
 }
 
 impl ColumnSource for &OwnColumns {
     fn columns(&self) -> (Columns, Passed) {
-        self.columns.lock().clone()
+        let stored = self.stored.lock();
+        (stored.columns.clone(), stored.passed.clone())
     }
 
     fn tally(&self) -> Arc<Mutex<Tally>> {
@@ -519,17 +637,20 @@ impl ColumnSource for &OwnColumns {
 
     async fn add(
         &self,
-        have: usize,
+        expected_len: usize,
         change: Change,
         passed: &Passed,
     ) -> Result<(Columns, Passed), LakeError> {
-        let mut columns = self.columns.lock();
-        let is_current = columns.0.len() == have && (change.new.is_empty() || passed.covers(&columns.1));
-        if let Some(all) = columns.0.with_sorts(&change.sorts).filter(|_| is_current) {
-            let all = all.left_out(&change.left_out).with(&change.new, 100 + have as i32);
-            *columns = (all, columns.1.with(passed));
+        let mut stored = self.stored.lock();
+        let is_current =
+            stored.columns.len() == expected_len && (change.new.is_empty() || passed.covers(&stored.passed));
+
+        if is_current && let Some(all) = stored.columns.with_sorts(&change.sorts) {
+            let first_id = FIRST_ID + expected_len as i32;
+            stored.columns = all.left_out(&change.left_out).with(&change.new, first_id);
+            stored.passed = stored.passed.with(passed);
         }
-        Ok(columns.clone())
+        Ok((stored.columns.clone(), stored.passed.clone()))
     }
 
     async fn upgrade(&self) -> Result<(), LakeError> {

@@ -6,9 +6,9 @@
 //!
 //! Called by the decoders.
 
-use super::builders::{Scalars, Spans, Text, push_short};
+use super::builders::{ScalarBuilder, SpanBuilder, Text, push_short};
 use super::cast::{self, Cell};
-use super::convert::{self, Target};
+use super::convert::{self, ConversionTarget, ConvertedCell};
 use super::decode::json::Decoder;
 use super::decode::scan::EXACT_MAX;
 use super::kind::Kind;
@@ -21,7 +21,7 @@ use arrow_array::types::{
     TimestampMicrosecondType,
 };
 use arrow_array::{ArrayRef, BooleanArray, ListArray, MapArray, PrimitiveArray, StructArray};
-use arrow_buffer::BooleanBuffer;
+use arrow_buffer::{BooleanBuffer, NullBuffer, OffsetBuffer};
 use arrow_schema::{ArrowError, DataType, Fields};
 use schemas::tape::{self, Tape};
 use std::collections::BTreeSet;
@@ -29,37 +29,43 @@ use std::sync::Arc;
 
 /// What a column made of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: ValueFit
 pub enum Fit {
     Exact,
     /// It has a value that may not be the written one, so the row needs a reason.
     Near,
     /// It is null, because the value stands for "no value".
     Null,
+    /// The column cannot hold the value.
     No,
 }
 
+/// The builder for a column's type.
 enum Cells {
-    Bool(Scalars<bool>),
-    Int(Scalars<i32>),
-    Long(Scalars<i64>),
-    Float(Scalars<f32>),
-    Double(Scalars<f64>),
-    Decimal(Scalars<i128>),
+    Bool(ScalarBuilder<bool>),
+    Int(ScalarBuilder<i32>),
+    Long(ScalarBuilder<i64>),
+    Float(ScalarBuilder<f32>),
+    Double(ScalarBuilder<f64>),
+    Decimal(ScalarBuilder<i128>),
     Text(Text),
     Bytes(Text),
-    Timestamp(Scalars<i64>),
-    Date(Scalars<i32>),
-    Container(Spans),
+    Timestamp(ScalarBuilder<i64>),
+    Date(ScalarBuilder<i32>),
+    Container(SpanBuilder),
 }
 
+/// One column of the batch that is being decoded.
+// RENAME: ColumnSlot
 pub struct Slot {
     cells: Cells,
-    pub target: Target,
+    pub target: ConversionTarget,
     /// The sorts that the column is known to have; `None` if a further one changes nothing.
     watched: Option<Sorts>,
     /// Values of other sorts in this batch.
     pub taken: Counts,
     pub id: i32,
+    /// The column is filled by the rules before version 4.
     pub is_inexact: bool,
     /// A later column has its values, so it gives no reasons.
     pub is_replaced: bool,
@@ -79,8 +85,9 @@ impl Decoder {
     }
 }
 
+/// Finishes a builder of fixed-size values as an array of `rows` rows.
 fn primitive<T: ArrowPrimitiveType>(
-    cells: &mut Scalars<T::Native>,
+    cells: &mut ScalarBuilder<T::Native>,
     rows: usize,
     data_type: &DataType,
 ) -> Result<ArrayRef, ArrowError> {
@@ -92,27 +99,28 @@ impl Slot {
     pub fn new(column: &Column, all: &Columns) -> Slot {
         let Column { id, kind, reading, is_asked, is_inexact, .. } = *column;
         let cells = match kind {
-            Kind::Boolean => Cells::Bool(Scalars::new()),
-            Kind::Int => Cells::Int(Scalars::new()),
-            Kind::Long => Cells::Long(Scalars::new()),
-            Kind::Float => Cells::Float(Scalars::new()),
-            Kind::Double => Cells::Double(Scalars::new()),
-            Kind::Decimal(..) => Cells::Decimal(Scalars::new()),
+            Kind::Boolean => Cells::Bool(ScalarBuilder::new()),
+            Kind::Int => Cells::Int(ScalarBuilder::new()),
+            Kind::Long => Cells::Long(ScalarBuilder::new()),
+            Kind::Float => Cells::Float(ScalarBuilder::new()),
+            Kind::Double => Cells::Double(ScalarBuilder::new()),
+            Kind::Decimal(..) => Cells::Decimal(ScalarBuilder::new()),
             Kind::String => Cells::Text(Text::new()),
             Kind::Binary => Cells::Bytes(Text::new()),
-            Kind::Timestamp | Kind::Timestamptz => Cells::Timestamp(Scalars::new()),
-            Kind::Date => Cells::Date(Scalars::new()),
-            Kind::Struct | Kind::List | Kind::Map => Cells::Container(Spans::new()),
+            Kind::Timestamp | Kind::Timestamptz => Cells::Timestamp(ScalarBuilder::new()),
+            Kind::Date => Cells::Date(ScalarBuilder::new()),
+            Kind::Struct | Kind::List | Kind::Map => Cells::Container(SpanBuilder::new()),
         };
+
         Slot {
             cells,
-            target: Target { kind, reading, is_asked, is_earlier: false, dialect: None },
+            target: ConversionTarget { kind, reading, is_asked, is_earlier: false, dialect: None },
             watched: column.is_watched().then_some(column.sorts),
             taken: Counts::default(),
             takes_words: is_asked && column.is_declared && matches!(kind, Kind::Float | Kind::Double),
             id,
             is_inexact,
-            is_replaced: !is_inexact && all.upwards(column).any(|c| all.is_replaced(c)),
+            is_replaced: !is_inexact && all.upwards(column).any(|outer| all.is_replaced(outer)),
             width: all.width(column),
         }
     }
@@ -125,34 +133,41 @@ impl Slot {
         self.watched.is_some()
     }
 
-    /// Sets the row's value to one that its schema has given this column's type.
+    /// Sets the row's value to one that its schema has given this column's type. False if it has another type.
     #[inline(always)]
     pub fn set_cell(&mut self, row: usize, cell: tape::Cell, tape: &Tape) -> bool {
-        use tape::Cell as Of;
         match (&mut self.cells, cell) {
-            (Cells::Long(c), Of::Int(v)) | (Cells::Timestamp(c), Of::Time(v, _)) => c.set(row, v),
-            (Cells::Int(c), Of::Int(v)) => i32::try_from(v).is_ok_and(|v| c.set(row, v)),
-            (Cells::Text(c), Of::Text(span)) | (Cells::Bytes(c), Of::Bytes(span)) => {
-                c.set(row, |out| out.extend_from_slice(tape.bytes(span)))
+            (Cells::Long(cells), tape::Cell::Int(value))
+            | (Cells::Timestamp(cells), tape::Cell::Time(value, _)) => cells.set(row, value),
+            (Cells::Int(cells), tape::Cell::Int(value)) => {
+                i32::try_from(value).is_ok_and(|value| cells.set(row, value))
             }
-            (Cells::Double(c), Of::Double(v)) => c.set(row, v),
-            (Cells::Float(c), Of::Float(v)) => c.set(row, v),
-            (Cells::Bool(c), Of::Bool(v)) => c.set(row, v),
-            (Cells::Date(c), Of::Date(v)) => c.set(row, v),
-            (Cells::Decimal(c), Of::Decimal(v, _)) => c.set(row, i128::from_ne_bytes(v)),
+            (Cells::Text(cells), tape::Cell::Text(span)) | (Cells::Bytes(cells), tape::Cell::Bytes(span)) => {
+                cells.set(row, |out| out.extend_from_slice(tape.bytes(span)))
+            }
+            (Cells::Double(cells), tape::Cell::Double(value)) => cells.set(row, value),
+            (Cells::Float(cells), tape::Cell::Float(value)) => cells.set(row, value),
+            (Cells::Bool(cells), tape::Cell::Bool(value)) => cells.set(row, value),
+            (Cells::Date(cells), tape::Cell::Date(value)) => cells.set(row, value),
+            (Cells::Decimal(cells), tape::Cell::Decimal(value, _)) => {
+                cells.set(row, i128::from_ne_bytes(value))
+            }
             _ => false,
         }
     }
 
     /// Sets the row's value to a number that is not finite, if the type has such.
-    pub fn set_odd(&mut self, row: usize, v: f64) -> bool {
-        self.put(row, Cell::Double(v)) || self.put(row, Cell::Float(v as f32))
+    // RENAME: set_non_finite
+    pub fn set_odd(&mut self, row: usize, value: f64) -> bool {
+        self.put(row, Cell::Double(value)) || self.put(row, Cell::Float(value as f32))
     }
 
     /// The value's sort, if the column has not had it and must know of it.
+    // RENAME: new_sort
     pub fn news(&self, value: Value<'_>) -> Option<Sort> {
         // A number that was made from another column does not show how it was written.
-        let known = self.watched.filter(|_| self.target.dialect.is_none_or(|d| value.is_field(d)))?;
+        let known =
+            self.watched.filter(|_| self.target.dialect.is_none_or(|dialect| value.is_field(dialect)))?;
         Some(self.target.sort(value)).filter(|sort| !known.has(*sort))
     }
 
@@ -161,171 +176,217 @@ impl Slot {
     pub fn set_plainly(&mut self, row: usize, value: Value<'_>) -> bool {
         let knows = |sort| self.watched.is_none_or(|known| known.has(sort));
         match (&mut self.cells, value) {
-            (Cells::Long(c), Value::Int(v, _)) if knows(Sort::Int) => c.set(row, v),
-            (Cells::Text(c), Value::Plain(t)) if self.watched.is_none() => {
-                c.set(row, |out| out.extend_from_slice(t.as_bytes()))
+            (Cells::Long(cells), Value::Int(number, _)) if knows(Sort::Int) => cells.set(row, number),
+            (Cells::Text(cells), Value::Plain(text)) if self.watched.is_none() => {
+                cells.set(row, |out| out.extend_from_slice(text.as_bytes()))
             }
-            (Cells::Double(c), Value::Float(v, t)) => {
+            (Cells::Double(cells), Value::Float(number, text)) => {
                 // A double gives 15 digits back, unless the number is too small for it.
-                let is_exact = t.len() <= 15 && (v.is_normal() || t.len() <= 4);
-                is_exact && self.watched.is_none() && self.target.dialect.is_none() && c.set(row, v)
+                let is_exact = text.len() <= 15 && (number.is_normal() || text.len() <= 4);
+                is_exact && self.watched.is_none() && self.target.dialect.is_none() && cells.set(row, number)
             }
-            (Cells::Bool(c), Value::Bool(v, _)) if knows(Sort::Bool) => c.set(row, v),
-            (Cells::Timestamp(c), Value::Plain(t)) if knows(Sort::Text) => {
-                time::timestamp(t.as_bytes()).is_some_and(|v| c.set(row, v))
+            (Cells::Bool(cells), Value::Bool(is_true, _)) if knows(Sort::Bool) => cells.set(row, is_true),
+            (Cells::Timestamp(cells), Value::Plain(text)) if knows(Sort::Text) => {
+                time::timestamp(text.as_bytes()).is_some_and(|micros| cells.set(row, micros))
             }
-            (Cells::Date(c), Value::Plain(t)) if knows(Sort::Text) => {
-                time::date(t.as_bytes()).is_some_and(|v| c.set(row, v))
+            (Cells::Date(cells), Value::Plain(text)) if knows(Sort::Text) => {
+                time::date(text.as_bytes()).is_some_and(|days| cells.set(row, days))
             }
-            (Cells::Double(c), Value::Int(v, _)) if v.unsigned_abs() <= EXACT_MAX && knows(Sort::Int) => {
-                c.set(row, v as f64)
+            (Cells::Double(cells), Value::Int(number, _))
+                if number.unsigned_abs() <= EXACT_MAX && knows(Sort::Int) =>
+            {
+                cells.set(row, number as f64)
             }
             _ => false,
         }
     }
 
-    /// The same for a column of text and the first `len` bytes of `rest`, which are a string without escapes.
+    /// Like `set_plainly`, for a column of text and the first `len` bytes of `rest`, which are a string without escapes.
     #[inline(always)]
     pub fn set_text_plainly(&mut self, row: usize, rest: &[u8], len: usize) -> bool {
-        let Cells::Text(c) = &mut self.cells else { return false };
-        self.watched.is_none() && c.set(row, |out| push_short(out, rest, len))
+        let Cells::Text(cells) = &mut self.cells else { return false };
+        self.watched.is_none() && cells.set(row, |out| push_short(out, rest, len))
     }
 
     /// Sets the row's value, if the type holds it. A container only tells whether the decoder has given it the value.
     pub fn set(&mut self, row: usize, value: Value<'_>) -> Fit {
-        let converts = !self.is_inexact && self.target.kind.is_number();
-        if !converts && self.set_as_it_is(row, value) {
+        let reads_digits = !self.is_inexact && self.target.kind.is_number();
+        if !reads_digits && self.set_as_it_is(row, value) {
             return Fit::Exact;
         }
-        let word = match value {
-            Value::Plain(text @ ("NaN" | "Infinity" | "-Infinity")) if self.takes_words => {
-                text.parse::<f64>().ok()
-            }
-            _ => None,
-        };
-        if word.is_some_and(|v| self.put(row, Cell::Double(v)) || self.put(row, Cell::Float(v as f32))) {
+
+        if let Value::Plain(word @ ("NaN" | "Infinity" | "-Infinity")) = value
+            && self.takes_words
+            && let Ok(number) = word.parse()
+            && self.set_odd(row, number)
+        {
             return Fit::Exact;
         }
-        let converted = match self.is_inexact {
-            true if self.is_asked() => {
-                value.cast(self.target.kind, self.target.is_earlier).map(|c| (c, true))
-            }
-            true => None,
-            false => self.target.convert(value),
-        };
-        match converted.filter(|(cell, _)| self.put(row, *cell)) {
-            Some((_, true)) => Fit::Exact,
-            Some((_, false)) => Fit::Near,
-            None if !self.is_inexact && !self.is_asked() && value.no_value() == Some(Sort::NoValue) => {
-                Fit::Null
-            }
-            None => Fit::No,
+
+        if let Some(converted) = self.convert(value)
+            && self.put(row, converted.cell)
+        {
+            return if converted.is_exact { Fit::Exact } else { Fit::Near };
+        }
+
+        let is_null = !self.is_inexact && !self.is_asked() && value.no_value() == Some(Sort::NoValue);
+        if is_null { Fit::Null } else { Fit::No }
+    }
+
+    /// Converts a value to the column's type. The rules before version 4 do so only for a column that the user named.
+    fn convert(&self, value: Value<'_>) -> Option<ConvertedCell> {
+        if !self.is_inexact {
+            self.target.convert(value)
+        } else if self.is_asked() {
+            value.cast(self.target.kind, self.target.is_earlier).map(ConvertedCell::exact)
+        } else {
+            None
         }
     }
 
+    /// Sets the row's value if it is written in the column's own type; false otherwise.
     fn set_as_it_is(&mut self, row: usize, value: Value<'_>) -> bool {
         match (&mut self.cells, value) {
-            (Cells::Long(c), Value::Int(v, _)) => c.set(row, v),
-            (Cells::Double(c), Value::Float(v, _)) => c.set(row, v),
-            (Cells::Text(c), value) => c.set(row, |out| value.write(out)),
-            (Cells::Bytes(c), value) => {
-                convert::bytes(value).is_some_and(|b| c.set(row, |out| out.extend(b)))
+            (Cells::Long(cells), Value::Int(number, _)) => cells.set(row, number),
+            (Cells::Double(cells), Value::Float(number, _)) => cells.set(row, number),
+            (Cells::Text(cells), value) => cells.set(row, |out| value.write(out)),
+            (Cells::Bytes(cells), value) => {
+                convert::decode_base64(value).is_some_and(|bytes| cells.set(row, |out| out.extend(bytes)))
             }
-            (Cells::Bool(c), Value::Bool(v, _)) => c.set(row, v),
-            (Cells::Double(c), Value::Int(v, _)) if v.unsigned_abs() <= EXACT_MAX => c.set(row, v as f64),
+            (Cells::Bool(cells), Value::Bool(is_true, _)) => cells.set(row, is_true),
+            (Cells::Double(cells), Value::Int(number, _)) if number.unsigned_abs() <= EXACT_MAX => {
+                cells.set(row, number as f64)
+            }
             // Above `EXACT_MAX`, a number written with a point is left to a double column.
-            (Cells::Long(c), Value::Float(v, t)) => {
-                cast::whole(v, t).filter(|v| v.unsigned_abs() <= EXACT_MAX).is_some_and(|v| c.set(row, v))
+            (Cells::Long(cells), Value::Float(number, text)) => cast::whole(number, text)
+                .filter(|number| number.unsigned_abs() <= EXACT_MAX)
+                .is_some_and(|number| cells.set(row, number)),
+            (Cells::Timestamp(cells), Value::Plain(text)) => {
+                time::timestamp(text.as_bytes()).is_some_and(|micros| cells.set(row, micros))
             }
-            (Cells::Timestamp(c), Value::Plain(t)) => {
-                time::timestamp(t.as_bytes()).is_some_and(|v| c.set(row, v))
+            (Cells::Date(cells), Value::Plain(text)) => {
+                time::date(text.as_bytes()).is_some_and(|days| cells.set(row, days))
             }
-            (Cells::Date(c), Value::Plain(t)) => time::date(t.as_bytes()).is_some_and(|v| c.set(row, v)),
-            (Cells::Timestamp(_) | Cells::Date(_), Value::Padded(t)) => {
-                self.set_as_it_is(row, Value::Plain(t.trim_ascii()))
+            (Cells::Timestamp(_) | Cells::Date(_), Value::Padded(text)) => {
+                self.set_as_it_is(row, Value::Plain(text.trim_ascii()))
             }
-            (Cells::Timestamp(_) | Cells::Date(_), Value::Escaped(t)) if !self.target.is_earlier => {
-                unescaped_time(t).is_some_and(|t| self.set_as_it_is(row, Value::Plain(&t)))
+            (Cells::Timestamp(_) | Cells::Date(_), Value::Escaped(text)) if !self.target.is_earlier => {
+                unescaped_time(text).is_some_and(|text| self.set_as_it_is(row, Value::Plain(&text)))
             }
-            (Cells::Container(c), _) => c.has(row),
+            (Cells::Container(cells), _) => cells.has(row),
             _ => false,
         }
     }
 
+    /// Appends a converted value; false if it is not of the column's type.
     fn put(&mut self, row: usize, cell: Cell) -> bool {
         match (&mut self.cells, cell) {
-            (Cells::Bool(c), Cell::Bool(v)) => c.set(row, v),
-            (Cells::Int(c), Cell::Int(v)) | (Cells::Date(c), Cell::Date(v)) => c.set(row, v),
-            (Cells::Long(c), Cell::Long(v)) | (Cells::Timestamp(c), Cell::Timestamp(v)) => c.set(row, v),
-            (Cells::Float(c), Cell::Float(v)) => c.set(row, v),
-            (Cells::Double(c), Cell::Double(v)) => c.set(row, v),
-            (Cells::Decimal(c), Cell::Decimal(v)) => c.set(row, v),
+            (Cells::Bool(cells), Cell::Bool(value)) => cells.set(row, value),
+            (Cells::Int(cells), Cell::Int(value)) | (Cells::Date(cells), Cell::Date(value)) => {
+                cells.set(row, value)
+            }
+            (Cells::Long(cells), Cell::Long(value)) | (Cells::Timestamp(cells), Cell::Timestamp(value)) => {
+                cells.set(row, value)
+            }
+            (Cells::Float(cells), Cell::Float(value)) => cells.set(row, value),
+            (Cells::Double(cells), Cell::Double(value)) => cells.set(row, value),
+            (Cells::Decimal(cells), Cell::Decimal(value)) => cells.set(row, value),
             _ => false,
         }
     }
 
     /// The rows of a container.
-    pub fn spans(&mut self) -> Option<&mut Spans> {
+    pub fn spans(&mut self) -> Option<&mut SpanBuilder> {
         if let Cells::Container(spans) = &mut self.cells { Some(spans) } else { None }
     }
 
     /// Takes back the row's value, if it has one.
     pub fn undo(&mut self, row: usize) {
         match &mut self.cells {
-            Cells::Bool(c) => c.undo(row),
-            Cells::Int(c) | Cells::Date(c) => c.undo(row),
-            Cells::Long(c) | Cells::Timestamp(c) => c.undo(row),
-            Cells::Float(c) => c.undo(row),
-            Cells::Double(c) => c.undo(row),
-            Cells::Decimal(c) => c.undo(row),
-            Cells::Text(c) | Cells::Bytes(c) => c.undo(row),
-            Cells::Container(c) => c.undo(row),
+            Cells::Bool(cells) => cells.undo(row),
+            Cells::Int(cells) | Cells::Date(cells) => cells.undo(row),
+            Cells::Long(cells) | Cells::Timestamp(cells) => cells.undo(row),
+            Cells::Float(cells) => cells.undo(row),
+            Cells::Double(cells) => cells.undo(row),
+            Cells::Decimal(cells) => cells.undo(row),
+            Cells::Text(cells) | Cells::Bytes(cells) => cells.undo(row),
+            Cells::Container(cells) => cells.undo(row),
         }
     }
 }
 
-/// The array of the column at `at` in `columns`, whose type is `data_type`. Its slot and those of its children are left empty.
+/// The array of the column at `index` in `columns`, whose type is `data_type`. Its slot and those of its children are left empty.
 pub fn finish(
     slots: &mut [Slot],
     columns: &Columns,
-    (at, data_type): (usize, &DataType),
+    (index, data_type): (usize, &DataType),
     rows: usize,
 ) -> Result<ArrayRef, ArrowError> {
-    let unknown = || ArrowError::SchemaError(format!("no column of {data_type}"));
-    let slot = slots.get_mut(at).ok_or_else(unknown)?;
-    let (offsets, nulls) = match &mut slot.cells {
-        Cells::Bool(c) => {
-            let (values, nulls) = c.take(rows);
-            return Ok(Arc::new(BooleanArray::new(BooleanBuffer::from(values), nulls)));
+    let slot = slots.get_mut(index).ok_or_else(|| no_column_of(data_type))?;
+    match &mut slot.cells {
+        Cells::Bool(cells) => {
+            let (values, nulls) = cells.take(rows);
+            Ok(Arc::new(BooleanArray::new(BooleanBuffer::from(values), nulls)))
         }
-        Cells::Int(c) => return primitive::<Int32Type>(c, rows, data_type),
-        Cells::Long(c) => return primitive::<Int64Type>(c, rows, data_type),
-        Cells::Float(c) => return primitive::<Float32Type>(c, rows, data_type),
-        Cells::Double(c) => return primitive::<Float64Type>(c, rows, data_type),
-        Cells::Decimal(c) => return primitive::<Decimal128Type>(c, rows, data_type),
-        Cells::Timestamp(c) => return primitive::<TimestampMicrosecondType>(c, rows, data_type),
-        Cells::Date(c) => return primitive::<Date32Type>(c, rows, data_type),
-        Cells::Text(c) => return c.finish(rows),
-        Cells::Bytes(c) => return Ok(Arc::new(c.finish_bytes(rows)?)),
-        Cells::Container(c) => c.take(rows),
+        Cells::Int(cells) => primitive::<Int32Type>(cells, rows, data_type),
+        Cells::Long(cells) => primitive::<Int64Type>(cells, rows, data_type),
+        Cells::Float(cells) => primitive::<Float32Type>(cells, rows, data_type),
+        Cells::Double(cells) => primitive::<Float64Type>(cells, rows, data_type),
+        Cells::Decimal(cells) => primitive::<Decimal128Type>(cells, rows, data_type),
+        Cells::Timestamp(cells) => primitive::<TimestampMicrosecondType>(cells, rows, data_type),
+        Cells::Date(cells) => primitive::<Date32Type>(cells, rows, data_type),
+        Cells::Text(cells) => cells.finish(rows),
+        Cells::Bytes(cells) => Ok(Arc::new(cells.finish_bytes(rows)?)),
+        Cells::Container(spans) => {
+            let (offsets, nulls) = spans.take(rows);
+            let container = ContainerRows { id: slot.id, rows, offsets, nulls };
+            finish_container(slots, columns, container, data_type)
+        }
+    }
+}
+
+/// The finished rows of a struct, list or map, without its children.
+struct ContainerRows {
+    id: i32,
+    rows: usize,
+    offsets: OffsetBuffer<i32>,
+    nulls: Option<NullBuffer>,
+}
+
+/// Finishes the columns in a container, and makes its array of them.
+fn finish_container(
+    slots: &mut [Slot],
+    columns: &Columns,
+    container: ContainerRows,
+    data_type: &DataType,
+) -> Result<ArrayRef, ArrowError> {
+    let ContainerRows { id, rows, offsets, nulls } = container;
+    // The children of a struct have its rows; those of a list or map have a row for each entry.
+    let entry_count = offsets.last().map_or(0, |end| *end as usize);
+    let mut finish_children = |fields: &Fields, rows| -> Result<Vec<ArrayRef>, ArrowError> {
+        let children = columns.child_indices(id).iter().zip(fields);
+        children.map(|(index, field)| finish(slots, columns, (*index, field.data_type()), rows)).collect()
     };
-    let (places, children) = (columns.places_in(slot.id), offsets.last().map_or(0, |end| *end as usize));
-    let mut arrays = |fields: &Fields, rows| -> Result<Vec<ArrayRef>, ArrowError> {
-        places.iter().zip(fields).map(|(at, f)| finish(slots, columns, (*at, f.data_type()), rows)).collect()
-    };
-    Ok(match data_type {
+
+    match data_type {
         DataType::Struct(fields) => {
-            Arc::new(StructArray::try_new(fields.clone(), arrays(fields, rows)?, nulls)?)
+            let children = finish_children(fields, rows)?;
+            Ok(Arc::new(StructArray::try_new(fields.clone(), children, nulls)?))
         }
         DataType::List(element) => {
-            let values = arrays(&Fields::from([element.clone()]), children)?.pop().ok_or_else(unknown)?;
-            Arc::new(ListArray::try_new(element.clone(), offsets, values, nulls)?)
+            let mut children = finish_children(&Fields::from([element.clone()]), entry_count)?;
+            let elements = children.pop().ok_or_else(|| no_column_of(data_type))?;
+            Ok(Arc::new(ListArray::try_new(element.clone(), offsets, elements, nulls)?))
         }
         DataType::Map(entry, _) => {
-            let DataType::Struct(fields) = entry.data_type() else { return Err(unknown()) };
-            let entries = StructArray::try_new(fields.clone(), arrays(fields, children)?, None)?;
-            Arc::new(MapArray::try_new(entry.clone(), offsets, entries, nulls, false)?)
+            let DataType::Struct(fields) = entry.data_type() else { return Err(no_column_of(data_type)) };
+            let entries = StructArray::try_new(fields.clone(), finish_children(fields, entry_count)?, None)?;
+            Ok(Arc::new(MapArray::try_new(entry.clone(), offsets, entries, nulls, false)?))
         }
-        _ => return Err(unknown()),
-    })
+        _ => Err(no_column_of(data_type)),
+    }
+}
+
+fn no_column_of(data_type: &DataType) -> ArrowError {
+    ArrowError::SchemaError(format!("no column of {data_type}"))
 }

@@ -25,7 +25,7 @@ use std::{collections::BTreeMap, fs::File};
 pub struct Table {
     place: Place,
     pub format: Format,
-    /// Each with its values.
+    /// The data files, each with the values of its records.
     pub files: Vec<(DataFile, Vec<String>)>,
     /// Cuts each new file into row groups of so many rows.
     pub group_rows: Option<usize>,
@@ -36,7 +36,7 @@ pub fn named(columns: &str) -> Format {
 }
 
 fn column_of(batch: &RecordBatch, id: i32) -> Option<&ArrayRef> {
-    batch.schema_ref().fields().iter().position(|f| id_of(f) == id).map(|at| batch.column(at))
+    batch.schema_ref().fields().iter().position(|field| id_of(field) == id).map(|at| batch.column(at))
 }
 
 impl Table {
@@ -44,10 +44,12 @@ impl Table {
         Table { place: Place::new(), format, files: Vec::new(), group_rows: None }
     }
 
-    /// With one commit for each list of values.
+    /// A table with one commit for each list of values.
     pub fn of(format: Format, commits: &[&[&str]]) -> Table {
         let mut table = Table::new(format);
-        commits.iter().for_each(|values| table.commit(values));
+        for values in commits {
+            table.commit(values);
+        }
         table
     }
 
@@ -56,41 +58,49 @@ impl Table {
     }
 
     pub fn commit(&mut self, values: &[impl AsRef<str>]) {
-        let values: Vec<String> = values.iter().map(|v| v.as_ref().to_string()).collect();
-        let batch = log(&values.iter().map(|v| Some(v.as_str())).collect::<Vec<_>>());
+        let values: Vec<String> = values.iter().map(|value| value.as_ref().to_string()).collect();
+        let batch = log(&values.iter().map(|value| Some(value.as_str())).collect::<Vec<_>>());
         let mut done = self.place.convert(self.format.clone(), &[batch]).unwrap();
         let file = done.data.pop().unwrap();
-        self.group_rows.into_iter().for_each(|rows| self.regroup(&file, rows));
+        if let Some(rows) = self.group_rows {
+            self.regroup(&file, rows);
+        }
         self.files.push((file, values));
+
         while self.fill() {}
         self.place.columns.settle();
-        self.files.iter().for_each(|(file, values)| self.verify(file, values));
+        for (file, values) in &self.files {
+            self.verify(file, values);
+        }
     }
 
     /// Fills the first file that lacks a column; false if there is none.
     fn fill(&mut self) -> bool {
-        let (all, source) = (self.columns(), &self.place.columns);
-        let lacks =
-            |f: &DataFile| all.lacking(|id| f.value_counts.contains_key(&id)).into_iter().cloned().collect();
-        let mut due = self.files.iter_mut().map(|(f, _)| (lacks(f), f));
-        let Some((lacking, file)): Option<(Vec<Column>, _)> =
-            due.find(|(l, _): &(Vec<Column>, _)| !l.is_empty())
-        else {
-            return false;
-        };
+        let all = self.columns();
+        let source = &self.place.columns;
+        let due = self.files.iter_mut().find_map(|(file, _)| {
+            let lacking: Vec<Column> =
+                all.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect();
+            (!lacking.is_empty()).then_some((file, lacking))
+        });
+        let Some((file, lacking)) = due else { return false };
+
         let name = FileName::parse(&self.place.store.path_of(&file.path).unwrap()).unwrap();
         let path = FileName { random: NEXT.fetch_add(1, Relaxed), ..name }.path("ns/t");
-        let (wanted, stop) =
-            (Wanted { table: &all, lacking, format: &self.format, registry: None }, StopFlag::default());
+        let wanted = Wanted { table: &all, lacking, format: &self.format, registry: None };
+        let stop = StopFlag::default();
         let (new, unfit) = self
             .place
             .rt
             .block_on(fill(file, &path, &wanted, &self.place.store, &Attempts::default(), &stop))
             .unwrap();
+
         let Inferred { new: more, passed: paths, left_out, sorts, .. } =
             widened(&all, &unfit, self.format.options(&all), |_| true);
         let mut passed = source.columns().1;
-        paths.iter().for_each(|path| passed.add(path));
+        for path in &paths {
+            passed.add(path);
+        }
         if more.is_empty() {
             *file = new;
         }
@@ -113,11 +123,12 @@ impl Table {
     }
 
     fn regroup(&self, file: &DataFile, rows: usize) {
-        let (pairs, batch) =
-            (self.open(file).metadata().file_metadata().key_value_metadata().cloned(), self.read(file));
+        let pairs = self.open(file).metadata().file_metadata().key_value_metadata().cloned();
+        let batch = self.read(file);
         let properties = PROPERTIES.clone().into_builder().set_max_row_group_row_count(Some(rows));
         let options =
             ArrowWriterOptions::new().with_properties(properties.set_key_value_metadata(pairs).build());
+
         let out = File::create(file.path.strip_prefix("file://").unwrap()).unwrap();
         let mut writer =
             ArrowWriter::try_new_with_options(out, batch.schema(), options.with_skip_arrow_metadata(true))
@@ -135,14 +146,18 @@ impl Table {
         let mut out = Vec::new();
         for batch in files.map(|file| self.read(file)) {
             for row in 0..batch.num_rows() {
-                let cells =
-                    batch.schema_ref().fields().iter().zip(batch.columns()).filter(|(_, a)| a.is_valid(row));
+                let cells = batch
+                    .schema_ref()
+                    .fields()
+                    .iter()
+                    .zip(batch.columns())
+                    .filter(|(_, array)| array.is_valid(row));
                 // Debug output of times with a named zone needs a database of zones, so the cells are compared as numbers.
-                let shown = |a: &ArrayRef| match a.as_primitive_opt::<TimestampMicrosecondType>() {
+                let shown = |array: &ArrayRef| match array.as_primitive_opt::<TimestampMicrosecondType>() {
                     Some(times) => times.value(row).to_string(),
-                    None => format!("{:?}", a.slice(row, 1)),
+                    None => format!("{:?}", array.slice(row, 1)),
                 };
-                out.push(cells.map(|(f, a)| (id_of(f), shown(a))).collect());
+                out.push(cells.map(|(field, array)| (id_of(field), shown(array))).collect());
             }
         }
         out
@@ -158,10 +173,13 @@ impl Table {
 
     /// The rows that a rebuild makes from the files.
     pub fn retyped(&self) -> Vec<BTreeMap<i32, String>> {
-        let (store, all, mut files) = (&self.place.store, self.columns(), Vec::new());
+        let store = &self.place.store;
+        let all = self.columns();
+        let mut files = Vec::new();
         for (name, file) in self.files.iter().map(|(file, _)| self.named(file)) {
-            let (id, random, path) =
-                (Default::default(), NEXT.fetch_add(1, Relaxed), store.path_of(&file.path).unwrap());
+            let id = Default::default();
+            let random = NEXT.fetch_add(1, Relaxed);
+            let path = store.path_of(&file.path).unwrap();
             let range = Range {
                 location: "ns/t".into(),
                 id,
@@ -172,7 +190,8 @@ impl Table {
                 random,
             };
             let shaper = Shaper::new(self.format.clone().into(), &self.place.columns);
-            let (attempts, stop) = (Attempts::default(), StopFlag::default());
+            let attempts = Attempts::default();
+            let stop = StopFlag::default();
             let done = self.place.rt.block_on(retype(&range, &path, &all, shaper, store, &attempts, &stop));
             files.extend(done.unwrap().into_iter().flat_map(|done| done.data));
         }
@@ -182,10 +201,14 @@ impl Table {
     /// The rows of the last two files after a merge into a shared one. Both have the same offsets, so they are sorted here.
     pub fn shared(&self) -> Vec<BTreeMap<i32, String>> {
         let inputs: Vec<Named> = self.files.iter().rev().take(2).map(|(file, _)| self.named(file)).collect();
-        let (all, attempts, stop) = (self.columns(), Attempts::default(), StopFlag::default());
-        let (store, random) = (&self.place.store, NEXT.fetch_add(1, Relaxed));
+        let all = self.columns();
+        let attempts = Attempts::default();
+        let stop = StopFlag::default();
+        let store = &self.place.store;
+        let random = NEXT.fetch_add(1, Relaxed);
         let merged =
             shared::merge(store, Default::default(), "ns/t", &inputs, &all, random, &attempts, &stop);
+
         let mut rows = self.rows_of([self.place.rt.block_on(merged).unwrap().0].iter());
         let mut wanted = self.rows_of(inputs.iter().map(|(_, file)| file));
         rows.sort();
@@ -194,22 +217,34 @@ impl Table {
         rows
     }
 
+    /// Checks that a file has the cells and the reasons that decoding its values again gives.
     fn verify(&self, file: &DataFile, values: &[String]) {
         let footer = self.open(file);
-        let (provenance, batch, all) = (Provenance::of(footer.metadata()), self.read(file), self.columns());
-        let has = provenance
+        let provenance = Provenance::of(footer.metadata());
+        let batch = self.read(file);
+        let all = self.columns();
+        let in_file = provenance
             .columns(ids(batch.schema().fields()).into_iter().filter_map(|id| all.by_id(id).cloned()));
-        let mut decoder = provenance.decoder(&has).unwrap().unwrap();
-        values.iter().for_each(|value| decoder.push(Some(value.as_bytes())));
-        let decoded = decoder.finish().unwrap();
-        let is_exact = |c: &Column| {
-            !provenance.derived.contains(&c.id) || (c.kind != Kind::String && !c.kind.is_container())
-        };
-        for (c, want) in has.roots().zip(&decoded.columns).filter(|(c, _)| is_exact(c) && !c.path.is_empty())
-        {
-            let found = as_type(column_of(&batch, c.id).unwrap(), want.data_type()).unwrap();
-            assert_eq!(found.to_data(), want.to_data(), "{} of {values:?}", c.name);
+
+        let mut decoder = provenance.decoder(&in_file).unwrap().unwrap();
+        for value in values {
+            decoder.push(Some(value.as_bytes()));
         }
+        let decoded = decoder.finish().unwrap();
+
+        let is_exact = |column: &Column| {
+            !provenance.derived.contains(&column.id)
+                || (column.kind != Kind::String && !column.kind.is_container())
+        };
+        for (column, want) in in_file
+            .roots()
+            .zip(&decoded.columns)
+            .filter(|(column, _)| is_exact(column) && !column.path.is_empty())
+        {
+            let found = as_type(column_of(&batch, column.id).unwrap(), want.data_type()).unwrap();
+            assert_eq!(found.to_data(), want.to_data(), "{} of {values:?}", column.name);
+        }
+
         for (row, error) in texts(&batch, "kafka_error").iter().enumerate() {
             let reason = decoded.notes.iter().chain(&decoded.problems).find(|(at, _)| *at == row);
             assert_eq!(error.is_some(), reason.is_some(), "{}: {error:?}, {reason:?}", values[row]);
@@ -219,13 +254,18 @@ impl Table {
     /// Merges the last two files.
     pub fn merge(&mut self) {
         let (inputs, values): (Vec<_>, Vec<_>) = self.files.drain(self.files.len() - 2..).unzip();
-        let (store, topic) = (&self.place.store, protocol::ids::TopicId::default());
+        let store = &self.place.store;
+        let topic = protocol::ids::TopicId::default();
         let inputs: Vec<Named> = inputs.iter().map(|file| self.named(file)).collect();
-        let (all, attempts, stop) = (self.columns(), Attempts::default(), StopFlag::default());
+        let all = self.columns();
+        let attempts = Attempts::default();
+        let stop = StopFlag::default();
         let random = NEXT.fetch_add(1, Relaxed);
         let merged =
             crate::rewrite::compact::merge(store, topic, "ns/t", &inputs, &all, random, &attempts, &stop);
-        let (file, values) = (self.place.rt.block_on(merged).unwrap(), values.concat());
+        let file = self.place.rt.block_on(merged).unwrap();
+        let values = values.concat();
+
         self.verify(&file, &values);
         self.files.push((file, values));
     }
@@ -233,9 +273,9 @@ impl Table {
     /// The living columns with their types, ordered by name.
     pub fn schema(&self) -> String {
         let all = self.columns();
-        let typed = all.outer().filter(|c| !c.path.is_empty());
+        let typed = all.outer().filter(|column| !column.path.is_empty());
         let mut shown: Vec<String> =
-            typed.map(|c| format!("{} {}", c.name, type_text(&all, c, (0, "")))).collect();
+            typed.map(|column| format!("{} {}", column.name, type_text(&all, column, None))).collect();
         shown.sort();
         shown.join(", ")
     }
@@ -243,15 +283,20 @@ impl Table {
     /// A column's cells as JSON.
     pub fn cells(&self, name: &str) -> Vec<String> {
         let all = self.columns();
-        let c =
-            all.outer().find(|c| c.name == name).unwrap_or_else(|| panic!("no {name} in {}", self.schema()));
-        let of = |(file, values): &(DataFile, Vec<String>)| match column_of(&self.read(file), c.id) {
-            Some(array) => {
-                json::texts(&all, c, array).unwrap().iter().map(|t| t.unwrap_or("null").into()).collect()
-            }
-            None => vec!["null".to_string(); values.len()],
-        };
-        self.files.iter().flat_map(of).collect()
+        let column = all
+            .outer()
+            .find(|column| column.name == name)
+            .unwrap_or_else(|| panic!("no {name} in {}", self.schema()));
+        let cells_of_file =
+            |(file, values): &(DataFile, Vec<String>)| match column_of(&self.read(file), column.id) {
+                Some(array) => json::texts(&all, column, array)
+                    .unwrap()
+                    .iter()
+                    .map(|text| text.unwrap_or("null").into())
+                    .collect(),
+                None => vec!["null".to_string(); values.len()],
+            };
+        self.files.iter().flat_map(cells_of_file).collect()
     }
 
     pub fn reasons(&self) -> Vec<Option<String>> {
@@ -266,7 +311,7 @@ impl Table {
 
     pub fn comment(&self, name: &str) -> String {
         let all = self.columns();
-        let id = all.outer().find(|c| c.name == name).unwrap().id;
+        let id = all.outer().find(|column| column.name == name).unwrap().id;
         all.notes().remove(&id).unwrap_or_default()
     }
 }

@@ -15,43 +15,54 @@ const PATHS_MAX: usize = 2_048;
 /// Rows after which all counts are halved.
 const ROWS_MAX: u64 = 1_000_000;
 
+/// Decaying counts, by path, of the values that no column took.
 #[derive(Clone, Debug, Default)]
+// RENAME: PathTally
 pub struct Tally {
-    /// Rows that were objects.
+    /// The rows that decoded, in batches where some value outside containers had no column.
     pub objects: u64,
-    /// The same, including batches in which every value had its column.
+    /// The rows that decoded, in all batches.
     pub rows: u64,
     paths: BTreeMap<Vec<String>, Counts>,
 }
 
 impl Tally {
-    /// Adds what a batch had.
+    /// Adds the values that no column took in a batch, of which `objects` rows decoded.
     pub fn add(&mut self, unfit: &Observed, objects: u64) {
         self.rows += objects;
-        self.objects += if unfit.seen.iter().any(|s| !is_inner(&s.path)) { objects } else { 0 };
-        for s in unfit.seen.iter().filter(|s| !is_inner(&s.path) || entered(&s.path).is_some()) {
-            match self.paths.get_mut(&s.path) {
-                Some(c) => *c = c.plus(&s.counts),
+        if unfit.seen.iter().any(|seen| !is_inner(&seen.path)) {
+            self.objects += objects;
+        }
+
+        // Of a container only the step into it is counted, which tells whether a struct keeps getting new keys.
+        for seen in unfit.seen.iter().filter(|seen| !is_inner(&seen.path) || entered(&seen.path).is_some()) {
+            match self.paths.get_mut(&seen.path) {
+                Some(counts) => *counts = counts.plus(&seen.counts),
                 None => {
-                    self.paths.insert(s.path.clone(), s.counts);
+                    self.paths.insert(seen.path.clone(), seen.counts);
                 }
             }
         }
+
         while self.paths.len() > PATHS_MAX || self.objects > ROWS_MAX {
-            (self.objects, self.rows) = (self.objects / 2, self.rows / 2);
-            self.paths.values_mut().for_each(Counts::halve);
-            self.paths.retain(|_, c| !c.is_zero());
+            self.objects /= 2;
+            self.rows /= 2;
+            for counts in self.paths.values_mut() {
+                counts.halve();
+            }
+            self.paths.retain(|_, counts| !counts.is_zero());
         }
     }
 
+    /// The counts at a path, which are zero if it is not remembered.
     pub fn of(&self, path: &[String]) -> Counts {
         self.paths.get(path).copied().unwrap_or_default()
     }
 
-    /// Paths below an object.
+    /// The paths below an object that lead into no container, with their counts.
     pub fn below<'a>(&'a self, parent: &'a [String]) -> impl Iterator<Item = (&'a Vec<String>, &'a Counts)> {
-        let from = self.paths.range::<[String], _>((Bound::Excluded(parent), Bound::Unbounded));
-        from.take_while(move |(path, _)| path.starts_with(parent)).filter(|(path, _)| !is_inner(path))
+        let following = self.paths.range::<[String], _>((Bound::Excluded(parent), Bound::Unbounded));
+        following.take_while(move |(path, _)| path.starts_with(parent)).filter(|(path, _)| !is_inner(path))
     }
 }
 
@@ -67,13 +78,13 @@ mod tests {
             counts.add(Sort::Int, 1);
             Seen { path: vec![key], counts }
         };
-        let mut t = Tally::default();
+        let mut tally = Tally::default();
         for i in 0..20_000 {
             let seen = vec![seen("often".into()), seen(format!("once{i}"))];
-            t.add(&Observed { seen, ..Observed::default() }, 1);
+            tally.add(&Observed { seen, ..Observed::default() }, 1);
         }
-        assert!(t.paths.len() <= PATHS_MAX);
-        let often = t.of(&["often".into()]).get(Sort::Int);
-        assert!(often * 10 >= t.objects * 9, "{often} of {}", t.objects);
+        assert!(tally.paths.len() <= PATHS_MAX);
+        let often = tally.of(&["often".into()]).get(Sort::Int);
+        assert!(often * 10 >= tally.objects * 9, "{often} of {}", tally.objects);
     }
 }

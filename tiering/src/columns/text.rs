@@ -14,6 +14,8 @@ use std::borrow::Cow;
 const REGISTRY_LEN: usize = 5;
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
+/// The text of a record's value, and what was found around it.
+// RENAME: ValueText
 pub struct Text<'a> {
     pub text: Cow<'a, str>,
     /// Id of the schema in a registry.
@@ -22,7 +24,7 @@ pub struct Text<'a> {
     pub note: Option<String>,
 }
 
-/// `value` without the registry's bytes, if a JSON object follows them.
+/// Splits a registry's prefix off `value`, if a JSON object follows it: gives the schema id and the rest.
 fn unframed(value: &[u8]) -> (Option<u32>, &[u8]) {
     let framed = value.split_first_chunk::<REGISTRY_LEN>();
     if let Some(([0, id @ ..], rest)) = framed
@@ -33,37 +35,41 @@ fn unframed(value: &[u8]) -> (Option<u32>, &[u8]) {
     (None, value)
 }
 
+/// Decodes UTF-16, whose byte order `unit` knows.
 fn utf16(value: &[u8], unit: impl Fn([u8; 2]) -> u16) -> String {
     let units = value.as_chunks::<2>().0.iter().map(|pair| unit(*pair));
-    char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
+    char::decode_utf16(units).map(|decoded| decoded.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
 }
 
 /// Reads a value's text. `may_be_framed`: look for a schema registry's prefix.
 #[inline]
 pub fn read(value: &[u8], may_be_framed: bool) -> Text<'_> {
-    let plain = match value.first() {
-        // Nearly all values begin like this.
-        Some(b' '..=b'~') => value,
-        Some(0) if may_be_framed => return read_marked(value, true),
-        _ => return read_marked(value, false),
-    };
-    match std::str::from_utf8(plain) {
-        Ok(text) => Text { text: Cow::Borrowed(text), schema_id: None, note: None },
-        Err(_) => read_marked(value, false),
+    // Nearly all values begin with a printable character, and so with no prefix or byte order mark.
+    if let Some(b' '..=b'~') = value.first()
+        && let Ok(text) = std::str::from_utf8(value)
+    {
+        return Text { text: Cow::Borrowed(text), schema_id: None, note: None };
     }
+    read_unusual(value, may_be_framed)
 }
 
+/// Reads a value that may have a registry's prefix, a byte order mark or invalid UTF-8.
 #[cold]
-fn read_marked(value: &[u8], may_be_framed: bool) -> Text<'_> {
+fn read_unusual(value: &[u8], may_be_framed: bool) -> Text<'_> {
     let (schema_id, value) = if may_be_framed { unframed(value) } else { (None, value) };
-    let (text, note) = match value {
-        [0xff, 0xfe, rest @ ..] => (Cow::Owned(utf16(rest, u16::from_le_bytes)), None),
-        [0xfe, 0xff, rest @ ..] => (Cow::Owned(utf16(rest, u16::from_be_bytes)), None),
+
+    let mut note = None;
+    let text = match value {
+        [0xff, 0xfe, rest @ ..] => Cow::Owned(utf16(rest, u16::from_le_bytes)),
+        [0xfe, 0xff, rest @ ..] => Cow::Owned(utf16(rest, u16::from_be_bytes)),
         _ => {
             let bytes = value.strip_prefix(UTF8_MARK).unwrap_or(value);
-            let at = |e: std::str::Utf8Error| e.valid_up_to() + value.len() - bytes.len();
-            let broken = std::str::from_utf8(bytes).err().map(at);
-            (String::from_utf8_lossy(bytes), broken.map(|at| format!("value is not UTF-8 from byte {at} on")))
+            if let Err(error) = std::str::from_utf8(bytes) {
+                let mark_len = value.len() - bytes.len();
+                let position = mark_len + error.valid_up_to();
+                note = Some(format!("value is not UTF-8 from byte {position} on"));
+            }
+            String::from_utf8_lossy(bytes)
         }
     };
     Text { text, schema_id, note }
@@ -75,20 +81,20 @@ mod tests {
 
     #[test]
     fn marks_and_frames_are_no_text() {
-        let of = |value: &[u8]| {
-            let t = read(value, true);
-            (t.text.into_owned(), t.schema_id, t.note.is_some())
+        let parts = |value: &[u8]| {
+            let found = read(value, true);
+            (found.text.into_owned(), found.schema_id, found.note.is_some())
         };
-        assert_eq!(of(b"{\"a\":1}"), ("{\"a\":1}".into(), None, false));
-        assert_eq!(of(b"\xef\xbb\xbf{}"), ("{}".into(), None, false));
-        assert_eq!(of(b"\0\0\0\x01\x02{}"), ("{}".into(), Some(258), false));
-        assert_eq!(of(b"\0\0\0\0\x07\xef\xbb\xbf {}"), (" {}".into(), Some(7), false));
-        assert_eq!(of(b"\0\0\0\0\x07\x02ab"), ("\0\0\0\0\x07\x02ab".into(), None, false), "Avro");
-        assert_eq!(of(b"\xff\xfe{\0}\0"), ("{}".into(), None, false));
-        assert_eq!(of(b"\xfe\xff\0{\0}"), ("{}".into(), None, false));
-        assert_eq!(of(b"{\"a\":\"M\xfcnchen\"}"), ("{\"a\":\"M\u{fffd}nchen\"}".into(), None, true));
+        assert_eq!(parts(b"{\"a\":1}"), ("{\"a\":1}".into(), None, false));
+        assert_eq!(parts(b"\xef\xbb\xbf{}"), ("{}".into(), None, false));
+        assert_eq!(parts(b"\0\0\0\x01\x02{}"), ("{}".into(), Some(258), false));
+        assert_eq!(parts(b"\0\0\0\0\x07\xef\xbb\xbf {}"), (" {}".into(), Some(7), false));
+        assert_eq!(parts(b"\0\0\0\0\x07\x02ab"), ("\0\0\0\0\x07\x02ab".into(), None, false), "Avro");
+        assert_eq!(parts(b"\xff\xfe{\0}\0"), ("{}".into(), None, false));
+        assert_eq!(parts(b"\xfe\xff\0{\0}"), ("{}".into(), None, false));
+        assert_eq!(parts(b"{\"a\":\"M\xfcnchen\"}"), ("{\"a\":\"M\u{fffd}nchen\"}".into(), None, true));
         assert_eq!(read(b"\xef\xbb\xbfx\xff", true).note.unwrap(), "value is not UTF-8 from byte 4 on");
-        assert_eq!(of(b""), (String::new(), None, false));
+        assert_eq!(parts(b""), (String::new(), None, false));
         assert_eq!(read(b"\0\0\0\0\x07{}", false).schema_id, None);
     }
 }

@@ -18,10 +18,14 @@ use super::path;
 pub const NODES_MAX: usize = 8_192;
 pub const CHILDREN_MAX: usize = 1_024;
 pub const KEY_MAX: usize = 512;
+/// The node of the outermost object.
 pub const ROOT: u32 = 0;
+/// Stands for "no node" or "no slot".
 pub const NONE: u32 = u32::MAX;
 
+/// One path: its columns, and what the decoder remembers about its key.
 #[derive(Clone)]
+// RENAME: KeyNode
 pub struct Node {
     pub key: Box<str>,
     /// The key is written without escapes.
@@ -33,7 +37,7 @@ pub struct Node {
     pub slots: Vec<u32>,
     /// The slot of the column that has, or will have, the path's name, or `NONE`. `text` is the same for the text column.
     pub plain: u32,
-    /// The plain one, if it is the only one.
+    /// The slot of the plain column if the path has no other, or else `NONE`.
     pub only: u32,
     pub text: u32,
     /// Some column here is a string: it takes objects, too.
@@ -61,12 +65,13 @@ pub struct Node {
     pub log: (u32, u32),
     /// Its place among that row's values without a column, or `NONE`.
     pub kept: u32,
+    /// The values at this path that no column took in this batch.
     pub counts: Counts,
 }
 
 impl Node {
     fn new(key: &str, parent: u32, depth: u32, level: usize) -> Node {
-        let is_plain = !key.bytes().any(|b| b < 0x20 || b == b'"' || b == b'\\');
+        let is_plain = !key.bytes().any(|byte| byte < 0x20 || byte == b'"' || byte == b'\\');
         Node {
             key: key.into(),
             is_plain,
@@ -93,9 +98,41 @@ impl Node {
             counts: Counts::default(),
         }
     }
+
+    /// Makes a column one of those that get the values at this path.
+    fn add_slot(&mut self, slot: u32, column: &Column) {
+        let is_string = column.kind == Kind::String;
+        self.slots.push(slot);
+        self.has_string |= is_string;
+
+        let is_undecided = column.is_watched() && column.sorts.counts().deciding() == 0;
+        let was_made_flat = column.parent.is_none() && column.nesting != Some(Nesting::Nested);
+        self.may_nest &= is_string && (is_undecided || was_made_flat);
+
+        // An extra column that the user named does not fix the plain column's type.
+        if column.role == Role::Plain {
+            self.plain = slot;
+            self.is_asked = column.is_asked;
+        } else if self.plain == NONE {
+            self.is_asked |= column.is_asked;
+        }
+
+        if column.role == Role::Text {
+            self.text = slot;
+        }
+        self.only = if self.slots.len() == 1 { self.plain } else { NONE };
+    }
 }
 
+/// Whether the decoders give a column the values at its path.
+fn is_filled(column: &Column) -> bool {
+    let is_reachable = (1..=DEPTH_MAX).contains(&column.path.len()) || column.parent.is_some();
+    is_reachable && !column.is_retired
+}
+
+/// The paths that a decoder knows. A node's id is its index.
 #[derive(Clone)]
+// RENAME: KeyTree
 pub struct Tree {
     nodes: Vec<Node>,
     /// The number of nodes before the first batch.
@@ -110,17 +147,23 @@ impl Tree {
     /// Builds the tree of these columns. A column's slot is its index in the list.
     pub fn new(columns: &[Column]) -> Tree {
         let mut tree = Tree { nodes: vec![Node::new("", NONE, 0, 0)], fixed: 1, inner: 0, is_closed: false };
-        let is_filled = |c: &Column| (1..=DEPTH_MAX).contains(&c.path.len()) || c.parent.is_some();
-        let filled = || (0..).zip(columns).filter(|(_, c)| is_filled(c) && !c.is_retired);
-        filled().for_each(|(slot, c)| tree.add_column(slot, c));
+        let filled = || (0..).zip(columns).filter(|(_, column)| is_filled(column));
+        for (slot, column) in filled() {
+            tree.add_column(slot, column, &column.path);
+        }
+
         // A name that the user gave matches dotted and nested keys, unless both are named.
-        for (slot, c) in filled().filter(|(_, c)| c.is_asked && !c.is_inexact && c.parent.is_none()) {
-            for path in path::spellings(&c.path) {
+        for (slot, column) in filled() {
+            if !column.is_asked || column.is_inexact || column.parent.is_some() {
+                continue;
+            }
+            for path in path::spellings(&column.path) {
                 if !filled().any(|(_, other)| other.is_asked && other.path == path) {
-                    tree.add_at(slot, &Column { role: Role::Extra, ..c.clone() }, &path);
+                    tree.add_column(slot, &Column { role: Role::Extra, ..column.clone() }, &path);
                 }
             }
         }
+
         tree.fixed = tree.nodes.len();
         tree
     }
@@ -130,72 +173,67 @@ impl Tree {
         self.is_closed = true;
     }
 
-    /// The node of a path, made if it is not there.
-    fn node(&mut self, keys: &[String]) -> u32 {
-        keys.iter().fold(ROOT, |at, key| {
-            if let Some(n) = self.get_mut(at) {
-                n.carries |= !path::is_step(key);
+    /// The node of a column's path. It is made if it is not there, whatever the bounds.
+    fn column_node(&mut self, keys: &[String]) -> u32 {
+        let mut id = ROOT;
+        for key in keys {
+            if let Some(node) = self.get_mut(id) {
+                node.carries |= !path::is_step(key);
             }
-            self.find(at, key).unwrap_or_else(|place| self.insert(at, place, key))
-        })
+            id = self.find(id, key).unwrap_or_else(|place| self.insert(id, place, key));
+        }
+        id
     }
 
-    fn add_column(&mut self, slot: u32, column: &Column) {
-        self.add_at(slot, column, &column.path);
-    }
+    /// Leads the values at `path`, which is the column's own or another spelling of it, to the column's slot.
+    fn add_column(&mut self, slot: u32, column: &Column, path: &[String]) {
+        let whole_object = match path.split_last() {
+            Some((last_key, object)) if column.parent.is_none() && last_key == EVERY_KEY => Some(object),
+            _ => None,
+        };
+        let id = self.column_node(whole_object.unwrap_or(path));
+        let step = if column.kind.is_container() {
+            Some(self.column_node(&path::joined(&column.path, &[&path::inside(column.id)])))
+        } else {
+            None
+        };
 
-    fn add_at(&mut self, slot: u32, column: &Column, path: &[String]) {
-        let is_whole = column.parent.is_none() && path.last().is_some_and(|k| k == EVERY_KEY);
-        let at = self.node(if is_whole { path.get(..path.len() - 1).unwrap_or_default() } else { path });
-        let step = || path::joined(&column.path, &[&path::inside(column.id)]);
-        let inside = column.kind.is_container().then(|| (slot, self.node(&step())));
-        let Some(n) = self.get_mut(at) else { return };
-        match (is_whole, column.kind) {
-            (false, kind) => {
-                n.slots.push(slot);
-                n.containers.extend(inside);
-                n.has_string |= kind == Kind::String;
-                let is_undecided = column.is_watched() && column.sorts.counts().deciding() == 0;
-                n.may_nest &= kind == Kind::String
-                    && (is_undecided || (column.parent.is_none() && column.nesting != Some(Nesting::Nested)));
-                match column.role {
-                    // An extra column that the user named does not fix the plain column's type.
-                    Role::Plain => (n.plain, n.is_asked) = (slot, column.is_asked),
-                    _ if n.plain == NONE => n.is_asked |= column.is_asked,
-                    Role::Text | Role::Extra | Role::List => {}
-                }
-                if column.role == Role::Text {
-                    n.text = slot;
-                }
-                n.only = if n.slots.len() == 1 { n.plain } else { NONE };
+        let Some(node) = self.get_mut(id) else { return };
+        if whole_object.is_none() {
+            node.add_slot(slot, column);
+            if let Some(step) = step {
+                node.containers.push((slot, step));
             }
-            (true, Kind::String) if n.whole == NONE => n.whole = slot,
-            (true, _) => {}
+        } else if column.kind == Kind::String && node.whole == NONE {
+            node.whole = slot;
         }
     }
 
     #[inline]
-    pub fn get(&self, at: u32) -> Option<&Node> {
-        self.nodes.get(at as usize)
+    pub fn get(&self, id: u32) -> Option<&Node> {
+        self.nodes.get(id as usize)
     }
 
     #[inline]
-    pub fn get_mut(&mut self, at: u32) -> Option<&mut Node> {
-        self.nodes.get_mut(at as usize)
+    pub fn get_mut(&mut self, id: u32) -> Option<&mut Node> {
+        self.nodes.get_mut(id as usize)
     }
 
     /// The child with this key, or where among the children it belongs.
     fn find(&self, parent: u32, key: &str) -> Result<u32, usize> {
-        let children = self.get(parent).map_or(&[][..], |n| n.children.as_slice());
-        let by = |child: &u32| self.get(*child).map_or("", |n| &*n.key).cmp(key);
-        children.binary_search_by(by).map(|i| children.get(i).copied().unwrap_or(NONE))
+        let children = self.get(parent).map_or(&[][..], |node| node.children.as_slice());
+        let compare_key = |child: &u32| self.get(*child).map_or("", |node| &*node.key).cmp(key);
+        children.binary_search_by(compare_key).map(|index| children.get(index).copied().unwrap_or(NONE))
     }
 
+    /// Makes a node at this place among the children of `parent`, and returns its id.
     fn insert(&mut self, parent: u32, place: usize, key: &str) -> u32 {
         let id = self.nodes.len() as u32;
-        let Some(n) = self.get_mut(parent) else { return NONE };
-        n.children.insert(place.min(n.children.len()), id);
-        let (depth, level) = (n.depth + 1, n.level + usize::from(path::is_step(key)));
+        let Some(node) = self.get_mut(parent) else { return NONE };
+        node.children.insert(place.min(node.children.len()), id);
+
+        let depth = node.depth + 1;
+        let level = node.level + usize::from(path::is_step(key));
         self.nodes.push(Node::new(key, parent, depth, level));
         id
     }
@@ -207,50 +245,67 @@ impl Tree {
 
     /// The child with this key, made if there is room, else `NONE`.
     pub fn child(&mut self, parent: u32, key: &str) -> u32 {
-        let is_inner = path::is_step(key) || self.get(parent).is_some_and(|n| n.level > 0);
+        let is_inner = path::is_step(key) || self.get(parent).is_some_and(|node| node.level > 0);
         self.child_of(parent, key, is_inner)
     }
 
-    /// The same. With `is_inner` a new node counts against the other bound, so that it crowds out no key that needs a column.
+    /// Like `child`. With `is_inner` a new node counts against the bound for the insides of containers, so that it crowds out no
+    /// key that needs a column.
     pub fn child_of(&mut self, parent: u32, key: &str, is_inner: bool) -> u32 {
-        self.find(parent, key).unwrap_or_else(|place| {
-            let siblings = self.get(parent).map_or(0, |n| n.children.len());
-            let added = if is_inner { self.inner } else { self.nodes.len() - self.fixed - self.inner };
-            let is_full = added >= NODES_MAX || siblings >= CHILDREN_MAX + COLUMNS_MAX;
-            if is_full || key.len() > KEY_MAX || (self.is_closed && !is_inner) || parent == NONE {
-                return NONE;
-            }
-            self.inner += usize::from(is_inner);
-            self.insert(parent, place, key)
-        })
+        let place = match self.find(parent, key) {
+            Ok(child) => return child,
+            Err(place) => place,
+        };
+
+        let siblings = self.get(parent).map_or(0, |node| node.children.len());
+        let added = if is_inner { self.inner } else { self.nodes.len() - self.fixed - self.inner };
+        let is_full = added >= NODES_MAX || siblings >= CHILDREN_MAX + COLUMNS_MAX;
+        if is_full || key.len() > KEY_MAX || (self.is_closed && !is_inner) || parent == NONE {
+            return NONE;
+        }
+
+        if is_inner {
+            self.inner += 1;
+        }
+        self.insert(parent, place, key)
+    }
+
+    /// Makes the nodes of a path, as far as there is room, so that its values are counted whatever other keys come first.
+    pub fn track_path(&mut self, path: &[String]) {
+        let mut id = ROOT;
+        for key in path {
+            id = self.child(id, key);
+        }
     }
 
     /// Makes the current nodes the baseline for `has_grown` and `NODES_MAX`.
     pub fn fix(&mut self) {
-        (self.fixed, self.inner) = (self.nodes.len(), 0);
+        self.fixed = self.nodes.len();
+        self.inner = 0;
     }
 
     /// The keys that lead to a node.
-    pub fn path(&self, mut at: u32) -> Vec<String> {
+    pub fn path(&self, mut id: u32) -> Vec<String> {
         let mut keys = Vec::new();
-        while let Some(n) = self.get(at).filter(|n| n.parent != NONE) {
-            keys.push(n.key.to_string());
-            at = n.parent;
+        while let Some(node) = self.get(id).filter(|node| node.parent != NONE) {
+            keys.push(node.key.to_string());
+            id = node.parent;
         }
         keys.reverse();
         keys
     }
 
-    pub fn count(&mut self, at: u32, sort: Sort) {
-        if let Some(n) = self.get_mut(at) {
-            n.counts.add(sort, 1);
+    /// Counts a value at this node that no column took.
+    pub fn count(&mut self, id: u32, sort: Sort) {
+        if let Some(node) = self.get_mut(id) {
+            node.counts.add(sort, 1);
         }
     }
 
     /// What was counted, in the order of first sight.
     pub fn observed(&self, untracked: u64) -> Observed {
-        let seen = (0..).zip(&self.nodes).filter(|(_, n)| !n.counts.is_zero());
-        let seen = seen.map(|(at, n)| Seen { path: self.path(at), counts: n.counts }).collect();
+        let seen = (0..).zip(&self.nodes).filter(|(_, node)| !node.counts.is_zero());
+        let seen = seen.map(|(id, node)| Seen { path: self.path(id), counts: node.counts }).collect();
         Observed { seen, untracked, ..Observed::default() }
     }
 
@@ -260,8 +315,8 @@ impl Tree {
     }
 
     pub fn reset_counts(&mut self) {
-        for n in &mut self.nodes {
-            n.counts = Counts::default();
+        for node in &mut self.nodes {
+            node.counts = Counts::default();
         }
     }
 }

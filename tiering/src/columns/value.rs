@@ -19,7 +19,7 @@ pub(super) const NO_JSON: &str = " is not a JSON value";
 /// What programs write for "no value". It is null in every column but one of text.
 const NO_VALUE: [&str; 10] =
     ["", "-", "\\N", "NULL", "null", "NaN", "nan", "NA", "0000-00-00", "0000-00-00 00:00:00"];
-/// What people write for it, in any case. It decides no type either, but it may mean more, so its row gets a reason.
+/// What people write for "no value", in any case. It decides no type, but it may mean more, so its row gets a reason.
 const NO_VALUE_WORDS: [&str; 8] = ["n/a", "#n/a", "na", "none", "null", "nil", "--", "?"];
 /// Characters of a value that a reason shows.
 const SHOWN_MAX: usize = 40;
@@ -28,6 +28,7 @@ const ESCAPED_TIME_MAX: usize = 35 * 6;
 
 /// A value as it was found, with the text that it was written as.
 #[derive(Clone, Copy)]
+// RENAME: ScannedValue
 pub enum Value<'a> {
     Bool(bool, &'a str),
     Int(i64, &'a [u8]),
@@ -36,6 +37,7 @@ pub enum Value<'a> {
     Huge(&'a str),
     /// Digits that are a code and no number, such as `01067`.
     Code(&'a str),
+    /// A string without escapes.
     Plain(&'a str),
     /// A date or a time with blanks around it.
     Padded(&'a str),
@@ -45,9 +47,11 @@ pub enum Value<'a> {
     Escaped(&'a str),
     /// A bare word that JSON does not know, such as `NaN`.
     Word(&'a str),
+    /// An array or an object without spaces between its tokens.
     Json(&'a str),
-    /// With spaces between its tokens, or with something in it that JSON does not know.
+    /// An array or an object with spaces between its tokens.
     SpacedJson(&'a str),
+    /// An array or an object with something in it that JSON does not know.
     OddJson(&'a str),
 }
 
@@ -65,14 +69,16 @@ impl<'a> Value<'a> {
     pub fn sort(&self) -> Sort {
         match self {
             Value::Bool(..) => Sort::Bool,
-            Value::Int(v, _) if v.unsigned_abs() <= EXACT_MAX => Sort::Int,
+            Value::Int(number, _) if number.unsigned_abs() <= EXACT_MAX => Sort::Int,
             Value::Int(..) => Sort::BigInt,
             Value::Float(..) => Sort::Number,
             Value::Huge(_) | Value::Code(_) => Sort::Code,
-            Value::Plain(t) if time::date(t.as_bytes()).is_some() => Sort::Date,
-            Value::Plain(t) if time::timestamp(t.as_bytes()).is_some() => Sort::Time,
-            Value::Padded(t) => Value::Plain(t.trim_ascii()).sort(),
-            Value::Escaped(t) => unescaped_time(t).map_or(Sort::Text, |t| Value::Plain(&t).sort()),
+            Value::Plain(text) if time::date(text.as_bytes()).is_some() => Sort::Date,
+            Value::Plain(text) if time::timestamp(text.as_bytes()).is_some() => Sort::Time,
+            Value::Padded(text) => Value::Plain(text.trim_ascii()).sort(),
+            Value::Escaped(text) => {
+                unescaped_time(text).map_or(Sort::Text, |text| Value::Plain(&text).sort())
+            }
             Value::Plain(_) | Value::Marked(..) => Sort::Text,
             Value::Json(_) | Value::SpacedJson(_) | Value::OddJson(_) => Sort::Json,
             Value::Word(_) => Sort::Word,
@@ -82,19 +88,32 @@ impl<'a> Value<'a> {
     /// The sort by the rules of version 4. `dialect` is that of CSV.
     pub fn exact_sort(&self, dialect: Option<Dialect>) -> Sort {
         let sort = self.sort();
-        if matches!(sort, Sort::Int | Sort::Bool | Sort::Date | Sort::Time | Sort::Json | Sort::Word)
-            && (sort != Sort::Int || dialect.is_none())
-        {
+        let is_final = match sort {
+            Sort::Bool | Sort::Date | Sort::Time | Sort::Json | Sort::Word => true,
+            Sort::Int => dialect.is_none(),
+            _ => false,
+        };
+        if is_final {
             return sort;
         }
+
         let Some(text) = self.scalar() else { return sort };
-        let found = match dialect.filter(|d| self.is_field(*d)) {
-            Some(dialect) => CsvNumber::of(&text, dialect).map(|n| n.sort),
-            None if self.is_number() => Digits::parse(&text).map(|d| d.sort()),
-            None => cast::strict(&text).and_then(|_| Digits::parse(&text)).map(|d| d.sort().weak()),
+        let number_sort = match dialect {
+            Some(dialect) if self.is_field(dialect) => {
+                CsvNumber::of(&text, dialect).map(|number| number.sort)
+            }
+            _ if self.is_number() => Digits::parse(&text).map(|digits| digits.sort()),
+            // A number in quotes may also be text.
+            _ if cast::strict(&text).is_some() => Digits::parse(&text).map(|digits| digits.sort().weak()),
+            _ => None,
         };
-        let is_code = text.len() > 1 && text.starts_with('0') && text.bytes().all(|b| b.is_ascii_digit());
-        found.or_else(|| self.no_value()).unwrap_or(if is_code { Sort::Code } else { Sort::Text })
+        if let Some(sort) = number_sort.or_else(|| self.no_value()) {
+            return sort;
+        }
+
+        let is_code =
+            text.len() > 1 && text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit());
+        if is_code { Sort::Code } else { Sort::Text }
     }
 
     /// Whether it is written as a number, not as a string.
@@ -110,25 +129,27 @@ impl<'a> Value<'a> {
     /// The sort of a text that stands for "no value".
     pub fn no_value(&self) -> Option<Sort> {
         let text = self.scalar()?;
-        let is_word = || NO_VALUE_WORDS.iter().any(|word| word.eq_ignore_ascii_case(text.trim_ascii()));
-        NO_VALUE
-            .contains(&text.trim_ascii())
-            .then_some(Sort::NoValue)
-            .or_else(|| is_word().then_some(Sort::NoValueWord))
+        let text = text.trim_ascii();
+
+        if NO_VALUE.contains(&text) {
+            Some(Sort::NoValue)
+        } else if NO_VALUE_WORDS.iter().any(|word| word.eq_ignore_ascii_case(text)) {
+            Some(Sort::NoValueWord)
+        } else {
+            None
+        }
     }
 
     /// The text of a number or a string.
     pub fn scalar(&self) -> Option<Cow<'a, str>> {
         match *self {
-            Value::Int(_, t) | Value::Float(_, t) => std::str::from_utf8(t).ok().map(Cow::Borrowed),
-            Value::Huge(t) | Value::Code(t) | Value::Plain(t) | Value::Padded(t) | Value::Marked(t, _) => {
-                Some(Cow::Borrowed(t))
-            }
-            Value::Escaped(t) => {
-                let mut plain = Vec::with_capacity(t.len());
-                scan::unescape(t.as_bytes(), &mut plain);
-                String::from_utf8(plain).ok().map(Cow::Owned)
-            }
+            Value::Int(_, text) | Value::Float(_, text) => std::str::from_utf8(text).ok().map(Cow::Borrowed),
+            Value::Huge(text)
+            | Value::Code(text)
+            | Value::Plain(text)
+            | Value::Padded(text)
+            | Value::Marked(text, _) => Some(Cow::Borrowed(text)),
+            Value::Escaped(text) => unescaped(text).map(Cow::Owned),
             _ => None,
         }
     }
@@ -137,14 +158,20 @@ impl<'a> Value<'a> {
     #[inline]
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
-            Value::Int(_, t) | Value::Float(_, t) => out.extend_from_slice(t),
-            Value::Bool(_, t) | Value::Huge(t) | Value::Code(t) => out.extend_from_slice(t.as_bytes()),
-            Value::Plain(t) | Value::Padded(t) | Value::Marked(t, _) | Value::Word(t) | Value::Json(t) => {
-                out.extend_from_slice(t.as_bytes());
+            Value::Int(_, text) | Value::Float(_, text) => out.extend_from_slice(text),
+            Value::Bool(_, text) | Value::Huge(text) | Value::Code(text) => {
+                out.extend_from_slice(text.as_bytes())
             }
-            Value::Escaped(t) => scan::unescape(t.as_bytes(), out),
-            Value::SpacedJson(t) => scan::compact(t.as_bytes(), out),
-            Value::OddJson(t) => scan::mend(t, out),
+            Value::Plain(text)
+            | Value::Padded(text)
+            | Value::Marked(text, _)
+            | Value::Word(text)
+            | Value::Json(text) => {
+                out.extend_from_slice(text.as_bytes());
+            }
+            Value::Escaped(text) => scan::unescape(text.as_bytes(), out),
+            Value::SpacedJson(text) => scan::compact(text.as_bytes(), out),
+            Value::OddJson(text) => scan::mend(text, out),
         }
     }
 
@@ -167,6 +194,7 @@ impl<'a> Value<'a> {
         let mut text = Vec::new();
         self.write(&mut text);
         let text = String::from_utf8_lossy(&text);
+
         let mut shown: String = text.chars().take(SHOWN_MAX).collect();
         if shown.len() < text.len() {
             shown.push_str("...");
@@ -174,28 +202,32 @@ impl<'a> Value<'a> {
         shown
     }
 
-    /// The value as a type that a user asked for, by the rules before version 4.
+    /// The value as a type that a user asked for, by the rules before version 4. With `is_earlier`, by those before version 3,
+    /// which cast no large integer to a double and take any digits for a time.
     pub fn cast(&self, kind: Kind, is_earlier: bool) -> Option<Cell> {
-        let large = |t: &str| if kind == Kind::Double && !is_earlier { cast::large(t) } else { None };
-        let text = |t: &str| match !is_earlier && cast::is_unlikely_time(kind, t) {
-            true => None,
-            false => cast::text(kind, t).or_else(|| large(t)),
-        };
+        let is_numeric = matches!(kind, Kind::Long | Kind::Double);
+        let cast_large =
+            |text: &str| if kind == Kind::Double && !is_earlier { cast::large(text) } else { None };
+
         match self {
-            Value::Huge(t) => large(t),
-            Value::Int(v, t) => cast::number(kind, Number::Int(*v), t).or_else(|| large(&v.to_string())),
-            Value::Float(v, t) => cast::number(kind, Number::Float(*v), t),
-            Value::Marked(t, decimal) if matches!(kind, Kind::Long | Kind::Double) => {
-                cast::number(kind, cast::marked(t.trim_ascii(), (*decimal)?, cast::parse)?, t.as_bytes())
+            Value::Huge(text) => cast_large(text),
+            Value::Int(number, text) => {
+                cast::number(kind, Number::Int(*number), text).or_else(|| cast_large(&number.to_string()))
             }
-            Value::Plain(t) | Value::Padded(t) | Value::Marked(t, _) | Value::Code(t) => text(t),
-            Value::Escaped(t) => {
-                let mut plain = Vec::new();
-                scan::unescape(t.as_bytes(), &mut plain);
-                text(std::str::from_utf8(&plain).ok()?)
+            Value::Float(number, text) => cast::number(kind, Number::Float(*number), text),
+            Value::Marked(text, decimal_mark) if is_numeric => {
+                let number = cast::marked(text.trim_ascii(), (*decimal_mark)?, cast::parse)?;
+                cast::number(kind, number, text.as_bytes())
             }
-            Value::Bool(v, t) if matches!(kind, Kind::Long | Kind::Double) => {
-                cast::number(kind, Number::Int(i64::from(*v)), t.as_bytes())
+            Value::Plain(_) | Value::Padded(_) | Value::Marked(..) | Value::Code(_) | Value::Escaped(_) => {
+                let text = self.scalar()?;
+                if !is_earlier && cast::is_unlikely_time(kind, &text) {
+                    return None;
+                }
+                cast::text(kind, &text).or_else(|| cast_large(&text))
+            }
+            Value::Bool(is_true, text) if is_numeric => {
+                cast::number(kind, Number::Int(i64::from(*is_true)), text.as_bytes())
             }
             _ => None,
         }
@@ -204,14 +236,12 @@ impl<'a> Value<'a> {
     /// Whether a double column loses something of the text: digits that do not fit, or its form.
     #[inline]
     pub fn is_rounded(&self) -> bool {
-        match self {
-            Value::Float(v, t) => {
-                t.len() > 15
-                    && t.iter().filter(|b| b.is_ascii_digit()).count() > 15
-                    && format!("{v:?}").as_bytes() != *t
-            }
-            _ => false,
-        }
+        let Value::Float(number, text) = self else { return false };
+
+        // A double gives 15 digits back, so only longer numbers need to be printed and compared.
+        text.len() > 15
+            && text.iter().filter(|byte| byte.is_ascii_digit()).count() > 15
+            && format!("{number:?}").as_bytes() != *text
     }
 }
 
@@ -220,6 +250,11 @@ pub fn unescaped_time(escaped: &str) -> Option<String> {
     if escaped.len() > ESCAPED_TIME_MAX || !matches!(escaped.as_bytes().first(), Some(b'0'..=b'9' | b'\\')) {
         return None;
     }
+    unescaped(escaped)
+}
+
+/// The inside of a JSON string without its escapes; `None` if that is not UTF-8.
+fn unescaped(escaped: &str) -> Option<String> {
     let mut plain = Vec::with_capacity(escaped.len());
     scan::unescape(escaped.as_bytes(), &mut plain);
     String::from_utf8(plain).ok()
