@@ -19,121 +19,144 @@ const MAGIC: &[u8; 4] = b"Obj\x01";
 const SYNC_LEN: usize = 16;
 /// Limit on decompressed bytes.
 const BLOCK_BYTES_MAX: u64 = 256 << 20;
-/// Entries of a file's metadata.
+/// Limit on the entries of a file's metadata.
 const META_MAX: usize = 64;
 
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 #[error("not an Avro file of this lake: {0}")]
 pub struct AvroError(pub String);
 
-fn bad<T>(why: impl Into<String>) -> Result<T, AvroError> {
+fn malformed<T>(why: impl Into<String>) -> Result<T, AvroError> {
     Err(AvroError(why.into()))
 }
 
-/// Appends values.
+/// Appends values in Avro's binary encoding to a buffer.
 #[derive(Default)]
-pub struct Encoder(pub Vec<u8>);
+pub struct AvroEncoder {
+    pub buffer: Vec<u8>,
+}
 
-impl Encoder {
-    pub fn long(&mut self, v: i64) {
-        let mut z = ((v << 1) ^ (v >> 63)) as u64;
-        while z >= 0x80 {
-            self.0.push(z as u8 | 0x80);
-            z >>= 7;
+impl AvroEncoder {
+    /// Writes a zigzag varint: the sign in the lowest bit, then seven bits to a byte, the lowest first.
+    pub fn long(&mut self, value: i64) {
+        let mut zigzag = ((value << 1) ^ (value >> 63)) as u64;
+        while zigzag >= 0x80 {
+            self.buffer.push(zigzag as u8 | 0x80);
+            zigzag >>= 7;
         }
-        self.0.push(z as u8);
+        self.buffer.push(zigzag as u8);
     }
 
-    pub fn int(&mut self, v: i32) {
-        self.long(v.into());
+    pub fn int(&mut self, value: i32) {
+        self.long(value.into());
     }
 
-    pub fn bool(&mut self, v: bool) {
-        self.0.push(v.into());
+    pub fn bool(&mut self, value: bool) {
+        self.buffer.push(value.into());
     }
 
-    pub fn bytes(&mut self, v: &[u8]) {
-        self.long(v.len() as i64);
-        self.0.extend_from_slice(v);
+    pub fn bytes(&mut self, value: &[u8]) {
+        self.long(value.len() as i64);
+        self.buffer.extend_from_slice(value);
     }
 
-    pub fn string(&mut self, v: &str) {
-        self.bytes(v.as_bytes());
+    pub fn string(&mut self, value: &str) {
+        self.bytes(value.as_bytes());
     }
 
-    /// A union of null and something.
-    pub fn optional<T>(&mut self, v: Option<T>, write: impl FnOnce(&mut Encoder, T)) {
-        match v {
+    /// Writes a union of null and one other type: the number of the branch, then the value.
+    pub fn optional<T>(&mut self, value: Option<T>, write: impl FnOnce(&mut AvroEncoder, T)) {
+        match value {
             None => self.long(0),
-            Some(v) => {
+            Some(value) => {
                 self.long(1);
-                write(self, v);
+                write(self, value);
             }
         }
     }
 
-    /// An array, as one block.
+    /// Writes an array as one block, followed by the empty block that ends it.
     pub fn array<T>(
         &mut self,
         items: impl ExactSizeIterator<Item = T>,
-        mut write: impl FnMut(&mut Encoder, T),
+        mut write: impl FnMut(&mut AvroEncoder, T),
     ) {
         if items.len() > 0 {
             self.long(items.len() as i64);
-            items.for_each(|i| write(self, i));
+            for item in items {
+                write(self, item);
+            }
         }
         self.long(0);
     }
 }
 
-/// Takes values from the front of a buffer.
-pub struct Decoder<'a>(pub &'a [u8]);
+/// Takes values in Avro's binary encoding from the front of a buffer.
+pub struct AvroDecoder<'a> {
+    rest: &'a [u8],
+}
 
-impl<'a> Decoder<'a> {
+impl<'a> AvroDecoder<'a> {
+    pub fn new(bytes: &'a [u8]) -> Self {
+        AvroDecoder { rest: bytes }
+    }
+
+    /// Reads a zigzag varint: the sign in the lowest bit, then seven bits to a byte, the lowest first.
     pub fn long(&mut self) -> Result<i64, AvroError> {
-        let mut z = 0u64;
+        let mut zigzag = 0u64;
         for shift in (0..64).step_by(7) {
-            let Some((b, rest)) = self.0.split_first() else { return bad("it ends inside a number") };
-            self.0 = rest;
-            let part = u64::from(b & 0x7f);
-            if shift == 63 && part > 1 {
-                return bad("a number is too large");
+            let Some((byte, rest)) = self.rest.split_first() else {
+                return malformed("it ends inside a number");
+            };
+            self.rest = rest;
+
+            let bits = u64::from(byte & 0x7f);
+            if shift == 63 && bits > 1 {
+                return malformed("a number is too large");
             }
-            z |= part << shift;
-            if b & 0x80 == 0 {
-                return Ok((z >> 1) as i64 ^ -((z & 1) as i64));
+            zigzag |= bits << shift;
+
+            let is_last = byte & 0x80 == 0;
+            if is_last {
+                return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
             }
         }
-        bad("a number is too long")
+        malformed("a number is too long")
     }
 
     pub fn int(&mut self) -> Result<i32, AvroError> {
-        i32::try_from(self.long()?).or_else(|_| bad("an int is too large"))
+        i32::try_from(self.long()?).or_else(|_| malformed("an int is too large"))
     }
 
     pub fn bool(&mut self) -> Result<bool, AvroError> {
         match self.take(1)? {
             [0] => Ok(false),
             [1] => Ok(true),
-            _ => bad("a boolean is neither 0 nor 1"),
+            _ => malformed("a boolean is neither 0 nor 1"),
         }
     }
 
-    pub fn take(&mut self, n: usize) -> Result<&'a [u8], AvroError> {
-        let Some((part, rest)) = self.0.split_at_checked(n) else { return bad("it ends early") };
-        self.0 = rest;
-        Ok(part)
+    /// Takes the next `len` bytes as they are.
+    pub fn take(&mut self, len: usize) -> Result<&'a [u8], AvroError> {
+        let Some((taken, rest)) = self.rest.split_at_checked(len) else { return malformed("it ends early") };
+        self.rest = rest;
+        Ok(taken)
     }
 
     pub fn bytes(&mut self) -> Result<&'a [u8], AvroError> {
-        let n = self.long()?;
-        self.take(usize::try_from(n).or_else(|_| bad("a length is negative"))?)
+        let Ok(len) = usize::try_from(self.long()?) else { return malformed("a length is negative") };
+        self.take(len)
+    }
+
+    pub fn owned_bytes(&mut self) -> Result<Vec<u8>, AvroError> {
+        Ok(self.bytes()?.to_vec())
     }
 
     pub fn string(&mut self) -> Result<&'a str, AvroError> {
-        str::from_utf8(self.bytes()?).or_else(|_| bad("a string is not UTF-8"))
+        str::from_utf8(self.bytes()?).or_else(|_| malformed("a string is not UTF-8"))
     }
 
+    /// Reads a union of null and one other type.
     pub fn optional<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, AvroError>,
@@ -141,31 +164,33 @@ impl<'a> Decoder<'a> {
         match self.long()? {
             0 => Ok(None),
             1 => read(self).map(Some),
-            n => bad(format!("branch {n} of a union of two")),
+            branch => malformed(format!("branch {branch} of a union of two")),
         }
     }
 
-    /// An array; every item takes at least one byte.
+    /// Reads an array whose items take at least one byte each.
     pub fn array<T>(
         &mut self,
         mut read: impl FnMut(&mut Self) -> Result<T, AvroError>,
     ) -> Result<Vec<T>, AvroError> {
-        let mut out = Vec::new();
+        let mut items = Vec::new();
         loop {
-            let mut n = self.long()?;
-            if n == 0 {
-                return Ok(out);
+            let mut count = self.long()?;
+            if count == 0 {
+                return Ok(items);
             }
-            if n < 0 {
-                // A block that tells its size in bytes, too.
+            if count < 0 {
+                // A negative count means that the block's size in bytes follows.
                 self.long()?;
-                n = n.checked_neg().map_or_else(|| bad("a count is too large"), Ok)?;
+                let Some(positive) = count.checked_neg() else { return malformed("a count is too large") };
+                count = positive;
             }
-            if n as u64 > self.0.len() as u64 {
-                return bad("an array is longer than its bytes");
+            if count as u64 > self.rest.len() as u64 {
+                return malformed("an array is longer than its bytes");
             }
-            for _ in 0..n {
-                out.push(read(self)?);
+
+            for _ in 0..count {
+                items.push(read(self)?);
             }
         }
     }
@@ -173,64 +198,81 @@ impl<'a> Decoder<'a> {
 
 /// Writes a file of `count` records, concatenated in `records`. `sync` is Avro's sync marker and must be unique to the file.
 pub fn write_file(meta: &[(&str, &str)], sync: [u8; SYNC_LEN], count: usize, records: &[u8]) -> Vec<u8> {
-    let mut out = Encoder(MAGIC.to_vec());
-    out.array([("avro.codec", "deflate")].iter().chain(meta).collect::<Vec<_>>().into_iter(), |e, (k, v)| {
-        e.string(k);
-        e.string(v);
+    let mut header = vec![("avro.codec", "deflate")];
+    header.extend_from_slice(meta);
+
+    let mut encoder = AvroEncoder { buffer: MAGIC.to_vec() };
+    encoder.array(header.into_iter(), |encoder, (key, value)| {
+        encoder.string(key);
+        encoder.string(value);
     });
-    out.0.extend_from_slice(&sync);
+    encoder.buffer.extend_from_slice(&sync);
+
     if count > 0 {
-        let mut packed = Vec::new();
+        let mut compressed = Vec::new();
         // Reading from memory cannot fail.
-        drop(DeflateEncoder::new(records, Compression::default()).read_to_end(&mut packed));
-        out.long(count as i64);
-        out.bytes(&packed);
-        out.0.extend_from_slice(&sync);
+        drop(DeflateEncoder::new(records, Compression::default()).read_to_end(&mut compressed));
+        encoder.long(count as i64);
+        encoder.bytes(&compressed);
+        encoder.buffer.extend_from_slice(&sync);
     }
-    out.0
+    encoder.buffer
 }
 
 /// What a file holds: its metadata, and its records one after the other.
 #[derive(Debug, PartialEq, Eq)]
-pub struct File {
+pub struct AvroFile {
     pub meta: BTreeMap<String, Vec<u8>>,
     pub count: u64,
     pub records: Vec<u8>,
 }
 
-pub fn read_file(bytes: &[u8]) -> Result<File, AvroError> {
-    let Some(rest) = bytes.strip_prefix(MAGIC) else { return bad("it begins with something else") };
-    let mut d = Decoder(rest);
-    let pairs = d.array(|d| Ok((d.string()?.to_string(), d.bytes()?.to_vec())))?;
+/// Reads a file's header and decompresses its blocks. The records stay encoded.
+pub fn read_file(bytes: &[u8]) -> Result<AvroFile, AvroError> {
+    let Some(rest) = bytes.strip_prefix(MAGIC) else { return malformed("it begins with something else") };
+    let mut decoder = AvroDecoder::new(rest);
+
+    let pairs = decoder.array(|decoder| Ok((decoder.string()?.to_string(), decoder.owned_bytes()?)))?;
     if pairs.len() > META_MAX {
-        return bad("it has too much metadata");
+        return malformed("it has too much metadata");
     }
     let meta: BTreeMap<String, Vec<u8>> = pairs.into_iter().collect();
-    let packed = match meta.get("avro.codec").map(Vec::as_slice) {
+    let is_compressed = match meta.get("avro.codec").map(Vec::as_slice) {
         None | Some(b"null") => false,
         Some(b"deflate") => true,
-        Some(other) => return bad(format!("codec {}", String::from_utf8_lossy(other))),
+        Some(other) => return malformed(format!("codec {}", String::from_utf8_lossy(other))),
     };
-    let sync = d.take(SYNC_LEN)?;
-    let (mut count, mut records) = (0u64, Vec::new());
-    while !d.0.is_empty() {
-        let n = u64::try_from(d.long()?).or_else(|_| bad("a block's count is negative"))?;
-        let block = d.bytes()?;
-        if packed {
-            let left = BLOCK_BYTES_MAX.saturating_sub(records.len() as u64);
-            let took = DeflateDecoder::new(block).take(left + 1).read_to_end(&mut records);
-            if took.or_else(|e| bad(e.to_string()))? as u64 > left {
-                return bad("a block is too large");
-            }
+    let sync = decoder.take(SYNC_LEN)?;
+
+    let mut file = AvroFile { meta, count: 0, records: Vec::new() };
+    while !decoder.rest.is_empty() {
+        let Ok(block_count) = u64::try_from(decoder.long()?) else {
+            return malformed("a block's count is negative");
+        };
+        let block = decoder.bytes()?;
+        if is_compressed {
+            inflate_block(block, &mut file.records)?;
         } else {
-            records.extend_from_slice(block);
+            file.records.extend_from_slice(block);
         }
-        count = count.saturating_add(n);
-        if d.take(SYNC_LEN)? != sync {
-            return bad("a block does not end with its file's mark");
+        file.count = file.count.saturating_add(block_count);
+
+        if decoder.take(SYNC_LEN)? != sync {
+            return malformed("a block does not end with its file's mark");
         }
     }
-    Ok(File { meta, count, records })
+    Ok(file)
+}
+
+/// Appends a decompressed block to `records`, which may grow to `BLOCK_BYTES_MAX`.
+fn inflate_block(block: &[u8], records: &mut Vec<u8>) -> Result<(), AvroError> {
+    let room = BLOCK_BYTES_MAX.saturating_sub(records.len() as u64);
+    // One byte more tells a block that is too large from one that just fits.
+    match DeflateDecoder::new(block).take(room + 1).read_to_end(records) {
+        Ok(len) if len as u64 > room => malformed("a block is too large"),
+        Ok(_) => Ok(()),
+        Err(error) => malformed(error.to_string()),
+    }
 }
 
 #[cfg(test)]
@@ -240,7 +282,7 @@ mod tests {
 
     #[test]
     fn numbers_are_zigzag() {
-        for (v, bytes) in [
+        for (value, bytes) in [
             (0, &[0u8][..]),
             (-1, &[1]),
             (1, &[2]),
@@ -248,22 +290,24 @@ mod tests {
             (64, &[0x80, 1]),
             (i64::MIN, &[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1]),
         ] {
-            let mut e = Encoder::default();
-            e.long(v);
-            assert_eq!(e.0, bytes, "{v}");
-            assert_eq!(Decoder(bytes).long(), Ok(v));
+            let mut encoder = AvroEncoder::default();
+            encoder.long(value);
+            assert_eq!(encoder.buffer, bytes, "{value}");
+            assert_eq!(AvroDecoder::new(bytes).long(), Ok(value));
         }
-        assert!(Decoder(&[0xff; 11]).long().is_err() && Decoder(&[0x80]).long().is_err());
+        assert!(AvroDecoder::new(&[0xff; 11]).long().is_err() && AvroDecoder::new(&[0x80]).long().is_err());
     }
 
     #[test]
     fn arrays_are_no_longer_than_their_bytes() {
-        let mut e = Encoder::default();
-        e.long(i64::MAX);
-        assert!(Decoder(&e.0).array(|d| d.long()).is_err());
-        let mut sized = Encoder::default();
-        [-2, 2, 5, 6, 0].into_iter().for_each(|v| sized.long(v));
-        assert_eq!(Decoder(&sized.0).array(|d| d.long()), Ok(vec![5, 6]));
+        let mut encoder = AvroEncoder::default();
+        encoder.long(i64::MAX);
+        assert!(AvroDecoder::new(&encoder.buffer).array(AvroDecoder::long).is_err());
+        let mut sized = AvroEncoder::default();
+        for value in [-2, 2, 5, 6, 0] {
+            sized.long(value);
+        }
+        assert_eq!(AvroDecoder::new(&sized.buffer).array(AvroDecoder::long), Ok(vec![5, 6]));
     }
 
     proptest! {

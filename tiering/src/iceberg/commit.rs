@@ -8,44 +8,49 @@
 //!
 //! Called by the committer of the crate `lake`, which stores the objects and proposes the result.
 
-use super::expire::{Cut, Retention};
+use super::expire::{AppliedCut, Cut, Retention};
 use super::ledger::Layout;
 use super::manifest::{self, DataFile, Entry, ManifestFile, Status};
-use super::metadata::{Append, OFFSETS, Removed, STARTS, TableMetadata, offsets_text};
+use super::metadata::{Append, RemovedTotals, TableMetadata};
 use super::root::Root;
+use super::schema::SPEC_ID;
 use crate::columns::Columns;
 use crate::layout;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Small manifests after which they are merged.
+/// Small manifests are merged once there are this many.
 pub const MERGE_AT: usize = 32;
 /// A manifest of this size is left as it is.
 const MANIFEST_BYTES_FULL: i64 = 8 << 20;
 /// Limit on the uncompressed entries of one manifest, far below what readers refuse.
 const ENTRIES_BYTES_MAX: usize = 8 << 20;
 
-/// A table as it stands.
+/// The version of a table that a commit builds on.
 #[derive(Clone, Debug, PartialEq)]
+// RENAME: CommitBase
 pub struct Base {
     pub table: TableMetadata,
     /// Where its metadata was read from, as a URI; `None` for a table without a commit.
+    // RENAME: metadata_uri
     pub at: Option<String>,
     /// Manifests of the current snapshot, in the order of its list.
     pub manifests: Vec<ManifestFile>,
 }
 
-/// What is added, and what only the caller knows.
+/// What a commit changes, and the ids, time and location that only the caller knows.
 #[derive(Clone, Debug, Default, PartialEq)]
+// RENAME: CommitInput
 pub struct Addition {
-    /// The table's place below the lake's root, and the URI of that place.
+    /// The table's place below the lake's root.
     pub location: String,
+    /// The absolute URI of `location`.
     pub location_uri: String,
-    /// Version after the commit.
+    /// The table's version after the commit.
     pub version: u64,
-    /// Random, in every name.
+    /// A random UUID that goes into the name of every object of this attempt.
     pub uuid: String,
-    /// Random and positive.
+    /// The id of the new snapshot, random and positive.
     pub snapshot_id: i64,
     pub now_ms: i64,
     pub files: Vec<DataFile>,
@@ -55,6 +60,7 @@ pub struct Addition {
     pub starts: BTreeMap<i32, i64>,
     /// Next offset of every partition, after the commit.
     pub offsets: BTreeMap<i32, i64>,
+    // RENAME: retention
     pub keep: Retention,
     /// All typed columns of the table.
     pub columns: Columns,
@@ -66,183 +72,241 @@ pub struct Addition {
     pub completes: bool,
     /// The default partition spec and sort order from now on; `None` keeps them.
     pub layout: Option<Layout>,
-    /// What `Prepared::cut` asked for.
+    /// The root to add, if a first build of this commit has asked for a cut.
     pub root: Option<Root>,
 }
 
 /// An object to store.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: MetadataObject
 pub struct Object {
-    /// Below the lake's root.
+    /// The object's path below the lake's root.
     pub path: String,
     pub bytes: Bytes,
 }
 
+/// A commit that is built but not yet stored.
 #[derive(Clone, Debug, PartialEq)]
+// RENAME: PreparedCommit
 pub struct Prepared {
-    /// In the order in which they must be stored: each names only those before it.
+    /// The manifests and manifest lists in the order in which they must be stored: each names only those before it.
     pub objects: Vec<Object>,
-    /// The metadata file, last of the objects.
+    /// The metadata file, to be stored after `objects`.
     pub metadata: Object,
+    /// The table after the commit.
     pub next: Base,
     /// It is time to cut the chain of snapshots: the commit is to be built again with a root.
     pub cut: Option<Cut>,
 }
 
 /// The manifests that the next append merges: all small ones, once there are many.
+// RENAME: manifests_to_merge
 pub fn to_merge(manifests: &[ManifestFile]) -> Vec<String> {
-    // A merge drops the entries of deleted files, which makes room.
-    let is_full = |m: &ManifestFile| layout::is_full_manifest(&m.path) && m.deleted_files == 0;
-    let small = manifests.iter().filter(|m| m.bytes < MANIFEST_BYTES_FULL && !is_full(m));
-    if small.clone().count() < MERGE_AT { Vec::new() } else { small.map(|m| m.path.clone()).collect() }
+    let small = manifests.iter().filter(|manifest| is_small(manifest));
+    if small.clone().count() < MERGE_AT {
+        return Vec::new();
+    }
+    small.map(|manifest| manifest.path.clone()).collect()
 }
 
-/// An entry as a merged manifest has it, with its inherited numbers made explicit; `None` if it was already deleted.
-fn carried(mut e: Entry, from: &ManifestFile, a: &Addition) -> Option<Entry> {
-    if e.status == Status::Deleted {
-        return None;
+/// Whether a manifest has room for more entries.
+fn is_small(manifest: &ManifestFile) -> bool {
+    // A merge drops the entries of deleted files, which makes room.
+    let is_full = layout::is_full_manifest(&manifest.path) && manifest.deleted_files == 0;
+    manifest.bytes < MANIFEST_BYTES_FULL && !is_full
+}
+
+/// An entry as a merged manifest has it, with the numbers that it inherited from `source` made explicit.
+fn carry_over(mut entry: Entry, source: &ManifestFile, addition: &Addition) -> Entry {
+    if addition.removed.contains(&entry.file.path) {
+        entry.status = Status::Deleted;
+        // An entry that is removed names the snapshot that removes it.
+        entry.snapshot_id = Some(addition.snapshot_id);
+    } else {
+        entry.status = Status::Existing;
+        entry.snapshot_id.get_or_insert(source.added_snapshot_id);
     }
-    let is_removed = a.removed.contains(&e.file.path);
-    e.status = if is_removed { Status::Deleted } else { Status::Existing };
-    // An entry that is removed names the snapshot that removes it.
-    let added_by = e.snapshot_id.or(Some(from.added_snapshot_id));
-    e.snapshot_id = if is_removed { Some(a.snapshot_id) } else { added_by };
-    e.sequence_number = e.sequence_number.or(Some(from.sequence_number));
-    e.file_sequence_number = e.file_sequence_number.or(Some(from.sequence_number));
-    Some(e)
+
+    entry.sequence_number.get_or_insert(source.sequence_number);
+    entry.file_sequence_number.get_or_insert(source.sequence_number);
+    entry
+}
+
+/// The entries of the manifests that a commit rewrites, without those that earlier commits have deleted.
+fn merged_entries(base: &Base, addition: &Addition) -> Vec<Entry> {
+    let mut merged = Vec::new();
+    for manifest in &base.manifests {
+        let Some(entries) = addition.merged.get(&manifest.path) else { continue };
+        for entry in entries.iter().filter(|entry| entry.status != Status::Deleted) {
+            merged.push(carry_over(entry.clone(), manifest, addition));
+        }
+    }
+    merged
+}
+
+/// Whether the next snapshot lists a manifest of the current one unchanged.
+fn stays_listed(manifest: &ManifestFile, addition: &Addition) -> bool {
+    // A manifest without files would keep its spec in the table, and so the types of that spec's columns.
+    let only_holds_spec = manifest.spec_id != SPEC_ID && manifest.added_files + manifest.existing_files == 0;
+    !addition.merged.contains_key(&manifest.path) && !only_holds_spec
 }
 
 /// An Avro sync marker that is unique to this commit and object.
-pub(super) fn sync_of(uuid: &str, number: usize) -> [u8; 16] {
-    let mut out = [0; 16];
-    for (o, b) in out.iter_mut().zip(uuid.bytes().filter(u8::is_ascii_alphanumeric)) {
-        *o = b;
+pub(super) fn sync_marker(uuid: &str, object_number: usize) -> [u8; 16] {
+    let mut marker = [0; 16];
+    for (byte, digit) in marker.iter_mut().zip(uuid.bytes().filter(u8::is_ascii_alphanumeric)) {
+        *byte = digit;
     }
-    if let Some(last) = out.last_mut() {
-        *last = number as u8;
-    }
-    out
+    marker[15] = object_number as u8;
+    marker
 }
 
-pub(super) struct Building<'a> {
-    pub(super) a: &'a Addition,
+/// Collects the manifests and manifest lists of one commit.
+pub(super) struct CommitBuilder<'a> {
+    pub(super) addition: &'a Addition,
+    /// The table's schema after the commit, which goes into each manifest's header.
     schema: serde_json::Value,
     objects: Vec<Object>,
 }
 
-impl Building<'_> {
+impl CommitBuilder<'_> {
     /// The URI of an object of this table.
     fn uri(&self, path: &str) -> String {
-        let below = path.strip_prefix(&self.a.location).unwrap_or(path);
-        format!("{}{below}", self.a.location_uri)
+        let within_table = path.strip_prefix(&self.addition.location).unwrap_or(path);
+        format!("{}{within_table}", self.addition.location_uri)
     }
 
-    /// The Avro sync marker of the next object.
-    pub(super) fn sync(&self) -> [u8; 16] {
-        sync_of(&self.a.uuid, self.objects.len())
+    pub(super) fn next_sync_marker(&self) -> [u8; 16] {
+        sync_marker(&self.addition.uuid, self.objects.len())
     }
 
     /// Adds an object and returns its URI.
-    pub(super) fn store(&mut self, path: String, bytes: Vec<u8>) -> String {
+    pub(super) fn add_object(&mut self, path: String, bytes: Vec<u8>) -> String {
         let uri = self.uri(&path);
         self.objects.push(Object { path, bytes: bytes.into() });
         uri
     }
 
     /// Adds as many manifests of a snapshot as the entries need: by their specs, and otherwise in their order.
-    pub(super) fn manifests(&mut self, entries: &[Entry], id: i64, sequence: i64) -> Vec<ManifestFile> {
-        let specs: BTreeSet<i32> = entries.iter().map(|e| e.file.spec_id()).collect();
-        if specs.len() < 2 {
-            return self.of_one_spec(entries, id, sequence);
+    pub(super) fn add_manifests(
+        &mut self,
+        entries: &[Entry],
+        snapshot_id: i64,
+        sequence: i64,
+    ) -> Vec<ManifestFile> {
+        let spec_ids: BTreeSet<i32> = entries.iter().map(|entry| entry.file.spec_id()).collect();
+        if spec_ids.len() < 2 {
+            return self.add_manifests_of_one_spec(entries, snapshot_id, sequence);
         }
-        let own = |spec| Vec::from_iter(entries.iter().filter(|e| e.file.spec_id() == spec).cloned());
-        specs.into_iter().flat_map(|spec| self.of_one_spec(&own(spec), id, sequence)).collect()
+
+        let mut manifests = Vec::new();
+        for spec_id in spec_ids {
+            let same_spec: Vec<Entry> =
+                entries.iter().filter(|entry| entry.file.spec_id() == spec_id).cloned().collect();
+            manifests.extend(self.add_manifests_of_one_spec(&same_spec, snapshot_id, sequence));
+        }
+        manifests
     }
 
-    fn of_one_spec(&mut self, mut entries: &[Entry], id: i64, sequence: i64) -> Vec<ManifestFile> {
-        let mut out = Vec::new();
+    fn add_manifests_of_one_spec(
+        &mut self,
+        mut entries: &[Entry],
+        snapshot_id: i64,
+        sequence: i64,
+    ) -> Vec<ManifestFile> {
+        let Addition { location, uuid, .. } = self.addition;
+        let mut manifests = Vec::new();
         while !entries.is_empty() {
-            let (some, rest) = manifest::split(entries, ENTRIES_BYTES_MAX);
-            let name = if rest.is_empty() { layout::manifest } else { layout::full_manifest };
-            let path = name(&self.a.location, self.objects.len(), &self.a.uuid);
-            let bytes = manifest::write(some, &self.schema, self.sync());
+            let (fitting, rest) = manifest::split(entries, ENTRIES_BYTES_MAX);
+            // The name tells later commits that a manifest is full, which its compressed size does not.
+            let path = if rest.is_empty() {
+                layout::manifest(location, self.objects.len(), uuid)
+            } else {
+                layout::full_manifest(location, self.objects.len(), uuid)
+            };
+
+            let bytes = manifest::write(fitting, &self.schema, self.next_sync_marker());
             let length = bytes.len();
-            out.push(ManifestFile::of(self.store(path, bytes), length, some, id, sequence));
+            let uri = self.add_object(path, bytes);
+            manifests.push(ManifestFile::of(uri, length, fitting, snapshot_id, sequence));
             entries = rest;
         }
-        out
+        manifests
+    }
+
+    /// Adds the manifest list of the snapshot that this commit appends to `table`, and returns its URI.
+    fn add_list(&mut self, table: &TableMetadata, manifests: &[ManifestFile]) -> String {
+        let addition = self.addition;
+        let path = layout::manifest_list(&addition.location, addition.snapshot_id, &addition.uuid);
+        let offsets = table.offset_properties(&addition.offsets, &addition.starts);
+        let bytes = manifest::write_list(
+            manifests,
+            addition.snapshot_id,
+            table.current_snapshot_id,
+            table.next_sequence(),
+            self.next_sync_marker(),
+            &offsets,
+        );
+        self.add_object(path, bytes)
     }
 }
 
 /// Totals of the entries that a commit marks as deleted.
-fn removed_of(entries: &[Entry]) -> Removed {
-    let mut out = Removed::default();
-    for e in entries.iter().filter(|e| e.status == Status::Deleted) {
-        out.files += 1;
-        out.rows += e.file.rows;
-        out.bytes += e.file.bytes;
+fn removed_totals(entries: &[Entry]) -> RemovedTotals {
+    let mut totals = RemovedTotals::default();
+    for entry in entries.iter().filter(|entry| entry.status == Status::Deleted) {
+        totals.files += 1;
+        totals.rows += entry.file.rows;
+        totals.bytes += entry.file.bytes;
     }
-    out
+    totals
 }
 
-/// Builds a commit on `base`.
-pub fn append(base: &Base, a: &Addition) -> Result<Prepared, serde_json::Error> {
+/// Builds a commit on `base`: its manifests, its manifest list and the next metadata file.
+pub fn append(base: &Base, addition: &Addition) -> Result<Prepared, serde_json::Error> {
+    let snapshot_id = addition.snapshot_id;
     let sequence = base.table.next_sequence();
     let mut evolved = base.table.clone();
-    evolved.evolve(&a.columns);
+    evolved.evolve(&addition.columns);
     let schema = evolved.current_schema().cloned().unwrap_or_default();
-    let mut b = Building { a, schema, objects: Vec::new() };
-    let mut manifests = Vec::new();
-    if !a.files.is_empty() {
-        let entries: Vec<Entry> = a.files.iter().map(|file| Entry::added(file, a.snapshot_id)).collect();
-        manifests.extend(b.manifests(&entries, a.snapshot_id, sequence));
-    }
-    let merged: Vec<Entry> = base
-        .manifests
-        .iter()
-        .flat_map(|m| a.merged.get(&m.path).into_iter().flatten().filter_map(|e| carried(e.clone(), m, a)))
-        .collect();
-    manifests.extend(b.manifests(&merged, a.snapshot_id, sequence));
-    // A manifest without files would keep its spec in the table, and so the types of that spec's columns.
-    let is_void =
-        |m: &ManifestFile| m.spec_id != super::schema::SPEC_ID && m.added_files + m.existing_files == 0;
-    manifests
-        .extend(base.manifests.iter().filter(|m| !a.merged.contains_key(&m.path) && !is_void(m)).cloned());
-    let list = layout::manifest_list(&a.location, a.snapshot_id, &a.uuid);
-    let (parent, says) = (base.table.current_snapshot_id, says(&base.table, a));
-    let bytes = manifest::write_list(&manifests, a.snapshot_id, parent, sequence, b.sync(), &says);
-    let manifest_list = b.store(list, bytes);
-    let append = Append {
-        snapshot_id: a.snapshot_id,
-        now_ms: a.now_ms,
-        manifest_list,
-        files: a.files.len() as i64,
-        rows: a.files.iter().map(|f| f.rows).sum(),
-        bytes: a.files.iter().map(|f| f.bytes).sum(),
-        removed: removed_of(&merged),
-        starts: a.starts.clone(),
-        offsets: a.offsets.clone(),
-        columns: a.columns.clone(),
-        is_overwrite: a.is_overwrite,
-        completes: a.completes,
-        cut: a.root.as_ref().map(|root| (root.cut, b.root(root, base))),
-    };
-    let mut table = evolved.append(&append, base.at.as_deref(), &a.keep);
-    table.lay_out(a.layout.as_ref(), &a.files, &manifests)?;
-    let path = layout::metadata_file(&a.location, a.version, &a.uuid);
-    let (bytes, cut) = table.to_bytes_within(&a.keep)?;
-    let metadata = Object { bytes: bytes.into(), path };
-    let at = Some(b.uri(&metadata.path));
-    let cut = cut.filter(|_| a.root.is_none());
-    Ok(Prepared { objects: b.objects, metadata, next: Base { table, at, manifests }, cut })
-}
+    let mut builder = CommitBuilder { addition, schema, objects: Vec::new() };
 
-/// The offset keys for the manifest list's header.
-fn says(table: &TableMetadata, a: &Addition) -> BTreeMap<String, String> {
-    let mut starts = table.starts();
-    starts.extend(&a.starts);
-    let starts = (!starts.is_empty()).then(|| (STARTS.to_string(), offsets_text(&starts)));
-    [(OFFSETS.to_string(), offsets_text(&a.offsets))].into_iter().chain(starts).collect()
+    let added: Vec<Entry> = addition.files.iter().map(|file| Entry::added(file, snapshot_id)).collect();
+    let mut manifests = builder.add_manifests(&added, snapshot_id, sequence);
+    let merged = merged_entries(base, addition);
+    manifests.extend(builder.add_manifests(&merged, snapshot_id, sequence));
+    manifests.extend(base.manifests.iter().filter(|manifest| stays_listed(manifest, addition)).cloned());
+    let manifest_list = builder.add_list(&base.table, &manifests);
+
+    let cut =
+        addition.root.as_ref().map(|root| AppliedCut { cut: root.cut, start: builder.add_root(root, base) });
+    let append = Append {
+        snapshot_id,
+        now_ms: addition.now_ms,
+        manifest_list,
+        files: addition.files.len() as i64,
+        rows: addition.files.iter().map(|file| file.rows).sum(),
+        bytes: addition.files.iter().map(|file| file.bytes).sum(),
+        removed: removed_totals(&merged),
+        starts: addition.starts.clone(),
+        offsets: addition.offsets.clone(),
+        columns: addition.columns.clone(),
+        is_overwrite: addition.is_overwrite,
+        completes: addition.completes,
+        cut,
+    };
+    let mut table = evolved.append(&append, base.at.as_deref(), &addition.keep);
+    table.update_layout(addition.layout.as_ref(), &addition.files, &manifests)?;
+
+    let path = layout::metadata_file(&addition.location, addition.version, &addition.uuid);
+    let (bytes, due_cut) = table.to_bytes_within(&addition.keep)?;
+    Ok(Prepared {
+        next: Base { table, at: Some(builder.uri(&path)), manifests },
+        objects: builder.objects,
+        metadata: Object { path, bytes: bytes.into() },
+        // A commit cuts the chain at most once.
+        cut: if addition.root.is_none() { due_cut } else { None },
+    })
 }
 
 #[cfg(test)]
@@ -293,7 +357,8 @@ mod tests {
 
     #[test]
     fn every_file_is_listed_once_and_manifests_stay_few() {
-        let (mut b, mut stored) = (base(), BTreeMap::<String, Bytes>::new());
+        let mut b = base();
+        let mut stored = BTreeMap::<String, Bytes>::new();
         for n in 1..=200 {
             let mut a = addition(n);
             for path in to_merge(&b.manifests) {

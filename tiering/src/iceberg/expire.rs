@@ -38,12 +38,17 @@ const METADATA_BYTES_MIN: usize = 100_000;
 
 /// Which snapshots stay (`lake.snapshot.retention.ms`, `lake.snapshots.min`, `lake.snapshot.hourly.days`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: SnapshotRetention
 pub struct Retention {
     /// Age up to which the chain is kept. 0: no chain is kept and no root is made.
     pub all_ms: i64,
+    /// This many of the newest snapshots stay however old they are.
+    // RENAME: min_snapshots
     pub min: usize,
+    /// Age up to which the last snapshot of each hour is kept.
     pub hourly_ms: i64,
-    /// Bytes of a metadata file.
+    /// The limit on the size of a metadata file.
+    // RENAME: metadata_bytes_max
     pub bytes: usize,
 }
 
@@ -57,6 +62,7 @@ impl Default for Retention {
 
 impl Retention {
     /// The retention for one of `tables` tables that share the metadata budget.
+    // RENAME: shared_among
     pub fn of_one(self, tables: usize) -> Retention {
         let share = ALL_METADATA_BYTES_MAX / tables.max(1);
         Retention { bytes: share.clamp(METADATA_BYTES_MIN, METADATA_BYTES_MAX), ..self }
@@ -65,14 +71,17 @@ impl Retention {
 
 /// Where a table's chain is to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: ChainCut
 pub struct Cut {
     /// The snapshot that a root stands in for. Its ancestors leave the chain, as it does.
+    // RENAME: snapshot_id
     pub at: i64,
-    /// Snapshots outside the chain go if they are older.
+    /// Snapshots outside the chain expire if they are older than this time.
     pub before_ms: i64,
-    /// The table's files are complete at that snapshot, but not before it.
+    /// The table's files are complete at the snapshot of the cut, but not before it.
     pub is_complete: bool,
     /// With `is_complete`: the last snapshot that added rows, which stays in the chain.
+    // RENAME: last_append_id
     pub last: Option<i64>,
 }
 
@@ -82,146 +91,251 @@ impl Cut {
     }
 }
 
-/// How a chain begins.
+/// The first snapshots of a chain after a cut.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Begin {
+pub struct ChainStart {
     pub root: Snapshot,
-    /// `Cut::last` with the complete files.
-    pub last: Option<Snapshot>,
+    /// The last append before the cut, with its complete files, if it stays in the chain.
+    pub child: Option<Snapshot>,
+}
+
+/// A cut that a commit makes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AppliedCut {
+    pub cut: Cut,
+    /// `None` if no root is made.
+    pub start: Option<ChainStart>,
+}
+
+/// One way to make oversized metadata smaller.
+struct ShrinkStep {
+    /// This many of the newest snapshots stay in the chain.
+    chain_len: usize,
+    /// Snapshots outside the chain expire if they are older than this time.
+    before_ms: i64,
+}
+
+impl Snapshot {
+    fn age_ms(&self, now_ms: i64) -> i64 {
+        now_ms.saturating_sub(self.timestamp_ms)
+    }
+
+    /// The hour of its time, counted from 1970.
+    fn hour(&self) -> i64 {
+        self.timestamp_ms.div_euclid(HOUR_MS)
+    }
 }
 
 impl TableMetadata {
+    fn snapshots_by_id(&self) -> BTreeMap<i64, &Snapshot> {
+        self.snapshots.iter().map(|snapshot| (snapshot.snapshot_id, snapshot)).collect()
+    }
+
+    /// The snapshots that were once current, which are all but the roots, the oldest first.
+    fn once_current(&self) -> impl Iterator<Item = &Snapshot> {
+        self.snapshots.iter().filter(|snapshot| !snapshot.is_root())
+    }
+
     /// The current snapshot and its ancestors as far as they are there, the oldest first.
     pub fn chain(&self) -> Vec<&Snapshot> {
-        let by_id: BTreeMap<i64, &Snapshot> = self.snapshots.iter().map(|s| (s.snapshot_id, s)).collect();
-        let parent = |s: &&Snapshot| by_id.get(&s.parent_snapshot_id?).copied();
+        let by_id = self.snapshots_by_id();
+        let parent = |snapshot: &&Snapshot| by_id.get(&snapshot.parent_snapshot_id?).copied();
+
         // No chain is longer than the list: a damaged one that runs in a circle ends.
-        let mut out: Vec<&Snapshot> =
+        let mut chain: Vec<&Snapshot> =
             std::iter::successors(self.current(), parent).take(self.snapshots.len()).collect();
-        out.reverse();
-        out
+        chain.reverse();
+        chain
     }
 
     /// Snapshots that lie before the chain's root because the files there were not complete, the newest first.
     fn before_root(&self) -> Vec<&Snapshot> {
-        let by_id: BTreeMap<i64, &Snapshot> = self.snapshots.iter().map(|s| (s.snapshot_id, s)).collect();
-        let before = |s: &&Snapshot| {
-            let told = s.summary.get(BEFORE).and_then(|id| id.parse().ok());
-            by_id.get(&s.parent_snapshot_id.or(told)?).copied()
+        let by_id = self.snapshots_by_id();
+        let predecessor = |snapshot: &&Snapshot| {
+            // A root has no parent, but its summary may name the snapshot before it.
+            let in_summary = snapshot.summary.get(BEFORE).and_then(|id| id.parse().ok());
+            by_id.get(&snapshot.parent_snapshot_id.or(in_summary)?).copied()
         };
-        let first = self.chain().first().copied();
-        std::iter::successors(first, before).skip(1).take(self.snapshots.len()).collect()
+
+        let root = self.chain().first().copied();
+        std::iter::successors(root, predecessor).skip(1).take(self.snapshots.len()).collect()
     }
 
     /// Drops the snapshots that need not stay. With a cut, the chain begins at its root, or at a missing parent if there is none.
-    pub fn expire(&mut self, now_ms: i64, keep: &Retention, cut: Option<(&Cut, Option<&Begin>)>) {
-        if let Some((cut, begin)) = cut {
-            self.begin_chain(cut, begin);
+    pub fn expire(&mut self, now_ms: i64, retention: &Retention, cut: Option<&AppliedCut>) {
+        if let Some(applied) = cut {
+            self.begin_chain(applied);
         }
         self.separate_times();
-        let before_ms = cut.map_or(i64::MIN, |(cut, _)| cut.before_ms);
-        let mut stay: BTreeSet<i64> = match keep.all_ms {
-            0 => self.chain().iter().rev().take(keep.min).map(|s| s.snapshot_id).collect(),
-            _ => self.chain().iter().map(|s| s.snapshot_id).collect(),
-        };
-        stay.extend(self.current_snapshot_id);
-        let age_ms = |s: &Snapshot| now_ms.saturating_sub(s.timestamp_ms);
-        let before = self.before_root().into_iter().filter(|s| s.timestamp_ms >= before_ms);
-        stay.extend(before.take_while(|s| age_ms(s) <= keep.all_ms).map(|s| s.snapshot_id));
-        // Keep the last snapshot of each hour, so that time travel to a full hour is exact.
-        let hour = |s: &Snapshot| s.timestamp_ms.div_euclid(HOUR_MS);
-        let were_current: Vec<&Snapshot> = self.snapshots.iter().filter(|s| !s.is_root()).collect();
-        let last = were_current.chunk_by(|a, b| hour(a) == hour(b)).filter_map(|c| c.last());
-        // The oldest hour that is asked for begins with the last of the one before.
-        let hourly_ms = if keep.hourly_ms == 0 { 0 } else { keep.hourly_ms.saturating_add(HOUR_MS) };
-        let is_young = |s: &&&Snapshot| age_ms(s) <= hourly_ms && s.timestamp_ms >= before_ms;
-        stay.extend(last.filter(is_young).map(|s| s.snapshot_id));
-        // The state at the start of a window is that of the last snapshot before it, however old that is.
-        for window_ms in [keep.all_ms, hourly_ms].into_iter().filter(|ms| *ms > 0) {
-            let at_begin = were_current.iter().rfind(|s| age_ms(s) >= window_ms);
-            stay.extend(at_begin.filter(|s| s.timestamp_ms >= before_ms).map(|s| s.snapshot_id));
-        }
-        self.snapshots.retain(|s| stay.contains(&s.snapshot_id));
-        // Drop the schemas that no snapshot uses.
-        let used: BTreeSet<i64> = self
-            .snapshots
-            .iter()
-            .map(|s| s.schema_id)
-            .chain([self.current_schema_id])
-            .map(i64::from)
+
+        let chain_len_max = if retention.all_ms == 0 { retention.min } else { usize::MAX };
+        let before_ms = cut.map_or(i64::MIN, |applied| applied.cut.before_ms);
+        let mut kept_ids = self.kept_for_time_travel(now_ms, retention, before_ms);
+        kept_ids.extend(self.chain().iter().rev().take(chain_len_max).map(|snapshot| snapshot.snapshot_id));
+        kept_ids.extend(self.current_snapshot_id);
+        self.snapshots.retain(|snapshot| kept_ids.contains(&snapshot.snapshot_id));
+
+        self.drop_unused_schemas();
+        self.snapshot_log = self
+            .once_current()
+            .map(|snapshot| SnapshotLog {
+                snapshot_id: snapshot.snapshot_id,
+                timestamp_ms: snapshot.timestamp_ms,
+            })
             .collect();
-        self.schemas.retain(|s| s["schema-id"].as_i64().is_some_and(|id| used.contains(&id)));
-        let entry = |s: &Snapshot| SnapshotLog { snapshot_id: s.snapshot_id, timestamp_ms: s.timestamp_ms };
-        self.snapshot_log = self.snapshots.iter().filter(|s| !s.is_root()).map(entry).collect();
+    }
+
+    /// The ids of the snapshots that stay even outside the chain. None of them is older than `before_ms`.
+    fn kept_for_time_travel(&self, now_ms: i64, retention: &Retention, before_ms: i64) -> BTreeSet<i64> {
+        let may_stay = |snapshot: &Snapshot| snapshot.timestamp_ms >= before_ms;
+        let mut kept_ids = BTreeSet::new();
+
+        // Snapshots that left the chain when it restarted stay as long as they would have stayed in it.
+        for snapshot in self.before_root().into_iter().filter(|snapshot| may_stay(snapshot)) {
+            if snapshot.age_ms(now_ms) > retention.all_ms {
+                break;
+            }
+            kept_ids.insert(snapshot.snapshot_id);
+        }
+
+        // Keep the last snapshot of each hour, so that time travel to a full hour is exact. The oldest hour that is asked for
+        // begins with the last of the one before.
+        let hourly_ms =
+            if retention.hourly_ms == 0 { 0 } else { retention.hourly_ms.saturating_add(HOUR_MS) };
+        let once_current: Vec<&Snapshot> = self.once_current().collect();
+        for same_hour in once_current.chunk_by(|earlier, later| earlier.hour() == later.hour()) {
+            if let Some(last) = same_hour.last()
+                && last.age_ms(now_ms) <= hourly_ms
+                && may_stay(last)
+            {
+                kept_ids.insert(last.snapshot_id);
+            }
+        }
+
+        // The state at the start of a window is that of the last snapshot before it, however old that is.
+        for window_ms in [retention.all_ms, hourly_ms] {
+            if window_ms > 0
+                && let Some(at_start) =
+                    once_current.iter().rfind(|snapshot| snapshot.age_ms(now_ms) >= window_ms)
+                && may_stay(at_start)
+            {
+                kept_ids.insert(at_start.snapshot_id);
+            }
+        }
+        kept_ids
+    }
+
+    fn drop_unused_schemas(&mut self) {
+        let mut used_ids: BTreeSet<i64> =
+            self.snapshots.iter().map(|snapshot| snapshot.schema_id.into()).collect();
+        used_ids.insert(self.current_schema_id.into());
+        self.schemas.retain(|schema| schema["schema-id"].as_i64().is_some_and(|id| used_ids.contains(&id)));
     }
 
     /// Makes each snapshot older than the next. DuckDB finds the current one by time, and takes any of those that share it.
     fn separate_times(&mut self) {
         let mut next_ms = i64::MAX;
-        for s in self.snapshots.iter_mut().rev() {
-            s.timestamp_ms = s.timestamp_ms.min(next_ms.saturating_sub(1));
+        for snapshot in self.snapshots.iter_mut().rev() {
+            snapshot.timestamp_ms = snapshot.timestamp_ms.min(next_ms.saturating_sub(1));
             // A root is not in the log, and shares the time of the snapshot whose rows it has.
-            if !s.is_root() {
-                next_ms = s.timestamp_ms;
+            if !snapshot.is_root() {
+                next_ms = snapshot.timestamp_ms;
             }
         }
     }
 
     /// Puts a root in the place of the snapshot that it stands in for.
-    fn begin_chain(&mut self, cut: &Cut, begin: Option<&Begin>) {
-        let Some(at) = self.snapshots.iter().position(|s| s.snapshot_id == cut.at) else { return };
-        let Some(Begin { root, last }) = begin.cloned() else {
-            // The next snapshot now names a missing parent: incremental readers notice, and the next commit makes a root.
-            self.snapshots.remove(at);
+    fn begin_chain(&mut self, applied: &AppliedCut) {
+        let cut_id = applied.cut.at;
+        let Some(position) = self.snapshots.iter().position(|snapshot| snapshot.snapshot_id == cut_id) else {
             return;
         };
-        if cut.is_complete {
-            return self.begin_complete(cut.at, root, last);
+        let Some(start) = applied.start.clone() else {
+            // The next snapshot now names a missing parent: incremental readers notice, and the next commit makes a root.
+            self.snapshots.remove(position);
+            return;
+        };
+
+        if applied.cut.is_complete {
+            self.begin_complete(cut_id, start);
+        } else {
+            self.replace_parent(cut_id, start.root.snapshot_id);
+            self.snapshots.insert(position + 1, start.root);
         }
-        for s in self.snapshots.iter_mut().filter(|s| s.parent_snapshot_id == Some(cut.at)) {
-            s.parent_snapshot_id = Some(root.snapshot_id);
-        }
-        self.snapshots.insert(at + 1, root);
     }
 
-    /// Begins the chain with a root of complete files, and `last` behind it if its own are complete, too.
-    fn begin_complete(&mut self, at: i64, mut root: Snapshot, last: Option<Snapshot>) {
-        let before = last.as_ref().map_or(Some(at), |last| last.parent_snapshot_id);
-        root.summary.extend(before.map(|id| (BEFORE.to_string(), id.to_string())));
-        let until = self.snapshots.iter().find(|s| s.snapshot_id == at).map_or(0, |s| s.sequence_number);
-        for s in &mut self.snapshots {
-            if Some(s.snapshot_id) != self.current_snapshot_id {
-                s.summary.remove(COMPLETED);
-            }
-            match &last {
-                Some(last) if last.snapshot_id == s.snapshot_id => {
-                    s.manifest_list.clone_from(&last.manifest_list);
-                    s.parent_snapshot_id = Some(root.snapshot_id);
-                }
-                // These add no rows, but their lists may name the former manifest of `last`: readers must skip them.
-                Some(last) if (last.sequence_number + 1..=until).contains(&s.sequence_number) => {
-                    s.summary.insert("operation".into(), "replace".into());
-                }
-                None if s.parent_snapshot_id == Some(at) => s.parent_snapshot_id = Some(root.snapshot_id),
-                _ => {}
+    fn replace_parent(&mut self, former_id: i64, new_id: i64) {
+        for snapshot in &mut self.snapshots {
+            if snapshot.parent_snapshot_id == Some(former_id) {
+                snapshot.parent_snapshot_id = Some(new_id);
             }
         }
-        let next = |s: &Snapshot| s.parent_snapshot_id == Some(root.snapshot_id);
-        let place = self.snapshots.iter().position(next).unwrap_or(self.snapshots.len());
-        self.snapshots.insert(place, root);
     }
 
-    /// Expires more snapshots before the chain, until the metadata is clearly below its limit; false if that is not enough.
-    fn forget_before(&mut self, now_ms: i64, keep: &Retention) -> bool {
+    /// Restarts the chain at the snapshot `cut_id` with a root of complete files.
+    fn begin_complete(&mut self, cut_id: i64, start: ChainStart) {
+        let ChainStart { mut root, child } = start;
+
+        // By this note, expiry finds the snapshots that leave the chain and keeps them for time travel.
+        let predecessor_id = child.as_ref().map_or(Some(cut_id), |child| child.parent_snapshot_id);
+        if let Some(id) = predecessor_id {
+            root.summary.insert(BEFORE.to_string(), id.to_string());
+        }
+
+        // A mark on the current snapshot asks for another restart, so it stays.
+        for snapshot in &mut self.snapshots {
+            if Some(snapshot.snapshot_id) != self.current_snapshot_id {
+                snapshot.summary.remove(COMPLETED);
+            }
+        }
+
+        match &child {
+            Some(child) => self.attach_child(child, root.snapshot_id, cut_id),
+            None => self.replace_parent(cut_id, root.snapshot_id),
+        }
+
+        let follows_root = |snapshot: &Snapshot| snapshot.parent_snapshot_id == Some(root.snapshot_id);
+        let position = self.snapshots.iter().position(follows_root).unwrap_or(self.snapshots.len());
+        self.snapshots.insert(position, root);
+    }
+
+    /// Makes the last append before the cut follow the root, with the manifest list that it has in `child`.
+    fn attach_child(&mut self, child: &Snapshot, root_id: i64, cut_id: i64) {
+        let cut_sequence = self.snapshot_by_id(cut_id).map_or(0, |snapshot| snapshot.sequence_number);
+        let from_child_to_cut = child.sequence_number + 1..=cut_sequence;
+
+        for snapshot in &mut self.snapshots {
+            if snapshot.snapshot_id == child.snapshot_id {
+                snapshot.manifest_list.clone_from(&child.manifest_list);
+                snapshot.parent_snapshot_id = Some(root_id);
+            } else if from_child_to_cut.contains(&snapshot.sequence_number) {
+                // These add no rows, but their lists may name the child's former manifest: readers must skip them.
+                snapshot.summary.insert("operation".into(), "replace".into());
+            }
+        }
+    }
+
+    /// Whether the metadata leaves a quarter of its limit free, so that the next commits need not shrink it again.
+    fn is_well_below_limit(&self, retention: &Retention) -> bool {
+        serde_json::to_vec(self).is_ok_and(|bytes| bytes.len() <= retention.bytes / 4 * 3)
+    }
+
+    /// Expires more snapshots before the chain, until the metadata is well below its limit. If that is not enough, it changes
+    /// nothing and returns false.
+    fn shrink_before_root(&mut self, now_ms: i64, retention: &Retention) -> bool {
         if self.before_root().is_empty() {
             return false;
         }
+
         for quarters in [3, 2, 1, 0] {
-            let (all_ms, hourly_ms) = ((keep.all_ms / 4 * quarters).max(1), keep.hourly_ms / 4 * quarters);
-            let mut shorter = self.clone();
-            shorter.expire(now_ms, &Retention { all_ms, hourly_ms, ..*keep }, None);
-            if serde_json::to_vec(&shorter).is_ok_and(|bytes| bytes.len() <= keep.bytes / 4 * 3) {
-                *self = shorter;
+            // An `all_ms` of 0 would expire the chain itself.
+            let all_ms = (retention.all_ms / 4 * quarters).max(1);
+            let hourly_ms = retention.hourly_ms / 4 * quarters;
+
+            let mut trial = self.clone();
+            trial.expire(now_ms, &Retention { all_ms, hourly_ms, ..*retention }, None);
+            if trial.is_well_below_limit(retention) {
+                *self = trial;
                 return true;
             }
         }
@@ -230,79 +344,129 @@ impl TableMetadata {
 
     /// Serialises the metadata, and returns where to cut the chain first if a cut is due. If no chain is kept (`all_ms` is 0),
     /// oversized metadata is trimmed at once.
-    pub fn to_bytes_within(&mut self, keep: &Retention) -> Result<(Vec<u8>, Option<Cut>), serde_json::Error> {
-        let (mut bytes, now_ms) = (serde_json::to_vec(self)?, self.last_updated_ms);
-        if bytes.len() > keep.bytes && keep.all_ms > 0 && self.forget_before(now_ms, keep) {
+    pub fn to_bytes_within(
+        &mut self,
+        retention: &Retention,
+    ) -> Result<(Vec<u8>, Option<Cut>), serde_json::Error> {
+        let now_ms = self.last_updated_ms;
+        let mut bytes = serde_json::to_vec(self)?;
+        if bytes.len() > retention.bytes && retention.all_ms > 0 && self.shrink_before_root(now_ms, retention)
+        {
             bytes = serde_json::to_vec(self)?;
         }
-        match self.cut_due(now_ms, keep, bytes.len()) {
-            Some(cut) if keep.all_ms == 0 => {
-                self.expire(now_ms, keep, Some((&cut, None)));
+
+        match self.cut_due(now_ms, retention, bytes.len()) {
+            Some(cut) if retention.all_ms == 0 => {
+                self.expire(now_ms, retention, Some(&AppliedCut { cut, start: None }));
                 Ok((serde_json::to_vec(self)?, None))
             }
             cut => Ok((bytes, cut)),
         }
     }
 
-    /// Where to cut the chain, if a cut is due. `bytes`: the size of the metadata.
-    fn cut_due(&self, now_ms: i64, keep: &Retention, bytes: usize) -> Option<Cut> {
+    /// Where to cut the chain, if a cut is due.
+    fn cut_due(&self, now_ms: i64, retention: &Retention, metadata_bytes: usize) -> Option<Cut> {
         let chain = self.chain();
-        if bytes > keep.bytes {
-            return self.cut_for_size(now_ms, keep, &chain);
+        if metadata_bytes > retention.bytes {
+            return self.cut_for_size(now_ms, retention, &chain);
         }
-        if keep.all_ms == 0 {
+        if retention.all_ms == 0 {
             return None;
         }
-        if let Some(cut) = completed(&chain) {
-            return Some(cut);
-        }
-        let may_go = chain.len().saturating_sub(keep.min.max(1));
-        let is_old = |s: &&&Snapshot| now_ms.saturating_sub(s.timestamp_ms) > keep.all_ms;
-        let old = chain.iter().take(may_go).take_while(is_old).count();
-        // A root replaces one snapshot and costs an entry for every file of the table, so do not cut for only a few.
-        let is_founded = chain.first()?.parent_snapshot_id.is_none();
-        let is_worth_it = old.saturating_sub(1) > chain.len().saturating_sub(old) / 8;
-        // The newest has not been stored yet.
-        let at = chain.split_last()?.1.get(old.saturating_sub(1))?.snapshot_id;
-        (is_worth_it || !is_founded).then_some(Cut::new(at, i64::MIN))
+        cut_for_completed_files(&chain).or_else(|| cut_for_age(now_ms, retention, &chain))
     }
 
-    /// The cut that keeps the longest chain with the metadata clearly below its limit, so that not every commit cuts.
-    fn cut_for_size(&self, now_ms: i64, keep: &Retention, chain: &[&Snapshot]) -> Option<Cut> {
-        let (len, least) = (chain.len(), keep.min.max(1));
-        let shorter = [len * 3 / 4, len / 2, len / 4, len / 8, len / 16].into_iter().filter(|n| *n > least);
-        let hourly = [1, 2, 4, 8].map(|part| (least, now_ms.saturating_sub(keep.hourly_ms / part)));
-        let fewest = std::iter::successors(Some(least), |n| Some(n / 2).filter(|n| *n > 0));
-        let all = shorter.map(|n| (n, i64::MIN)).chain(hourly).chain(fewest.map(|n| (n, now_ms)));
-        let mut last = None;
-        for (newest, before_ms) in all {
-            let Some(at) = len.checked_sub(newest + 1).and_then(|i| chain.get(i)) else { continue };
-            let cut = Cut::new(at.snapshot_id, before_ms);
-            let root = Snapshot { snapshot_id: 0, parent_snapshot_id: None, ..(*at).clone() };
-            let stands_in = Begin { root, last: None };
-            let mut shorter = self.clone();
-            shorter.expire(now_ms, keep, Some((&cut, Some(&stands_in).filter(|_| keep.all_ms > 0))));
-            last = Some(cut);
-            if serde_json::to_vec(&shorter).is_ok_and(|bytes| bytes.len() <= keep.bytes / 4 * 3) {
-                break;
+    /// The cut that keeps the longest chain with the metadata well below its limit, or else the deepest one.
+    fn cut_for_size(&self, now_ms: i64, retention: &Retention, chain: &[&Snapshot]) -> Option<Cut> {
+        let mut deepest = None;
+        for step in shrink_steps(now_ms, retention, chain.len()) {
+            let Some(&snapshot) = chain.iter().nth_back(step.chain_len) else { continue };
+            let cut = Cut::new(snapshot.snapshot_id, step.before_ms);
+
+            // Only the size matters here, so a copy of the snapshot serves as its root.
+            let root = Snapshot { snapshot_id: 0, parent_snapshot_id: None, ..snapshot.clone() };
+            let start = (retention.all_ms > 0).then_some(ChainStart { root, child: None });
+            let mut trial = self.clone();
+            trial.expire(now_ms, retention, Some(&AppliedCut { cut, start }));
+            if trial.is_well_below_limit(retention) {
+                return Some(cut);
             }
+            deepest = Some(cut);
         }
-        last
+        deepest
     }
 }
 
-/// Where a chain is to begin because the files there are complete, and those before are not.
-fn completed(chain: &[&Snapshot]) -> Option<Cut> {
+/// The ways to shrink metadata whose chain has `len` snapshots, the mildest first.
+fn shrink_steps(now_ms: i64, retention: &Retention, len: usize) -> Vec<ShrinkStep> {
+    let min_len = retention.min.max(1);
+    let mut steps = Vec::new();
+
+    // First only the chain gets shorter.
+    for chain_len in [len * 3 / 4, len / 2, len / 4, len / 8, len / 16] {
+        if chain_len > min_len {
+            steps.push(ShrinkStep { chain_len, before_ms: i64::MIN });
+        }
+    }
+
+    // Then the hourly snapshots reach back less far.
+    for divisor in [1, 2, 4, 8] {
+        let before_ms = now_ms.saturating_sub(retention.hourly_ms / divisor);
+        steps.push(ShrinkStep { chain_len: min_len, before_ms });
+    }
+
+    // At last even the configured minimum gives way.
+    let mut chain_len = min_len;
+    while chain_len > 0 {
+        steps.push(ShrinkStep { chain_len, before_ms: now_ms });
+        chain_len /= 2;
+    }
+    steps
+}
+
+/// The cut at the newest snapshot that is too old for the chain, if enough are or the chain lacks a root.
+fn cut_for_age(now_ms: i64, retention: &Retention, chain: &[&Snapshot]) -> Option<Cut> {
+    let beyond_minimum = chain.iter().take(chain.len().saturating_sub(retention.min.max(1)));
+    let old_count = beyond_minimum.take_while(|snapshot| snapshot.age_ms(now_ms) > retention.all_ms).count();
+
+    // A root replaces one snapshot and costs an entry for every file of the table, so do not cut for only a few.
+    let is_worth_it = old_count.saturating_sub(1) > chain.len().saturating_sub(old_count) / 8;
+    let lacks_root = chain.first()?.parent_snapshot_id.is_some();
+    if !is_worth_it && !lacks_root {
+        return None;
+    }
+
+    // The newest snapshot has not been stored yet.
     let (_, stored) = chain.split_last()?;
-    let by = stored.iter().rposition(|s| s.summary.contains_key(COMPLETED))?;
-    let says = |s: &Snapshot, key: &str, value: &str| s.summary.get(key).is_some_and(|v| v == value);
+    let snapshot = stored.get(old_count.saturating_sub(1))?;
+    Some(Cut::new(snapshot.snapshot_id, i64::MIN))
+}
+
+/// Where a chain is to begin because the files there are complete, and those before are not.
+fn cut_for_completed_files(chain: &[&Snapshot]) -> Option<Cut> {
+    // The newest snapshot has not been stored yet.
+    let (_, stored) = chain.split_last()?;
+    let marked = stored.iter().rposition(|snapshot| snapshot.summary.contains_key(COMPLETED))?;
+
     // If the marked snapshot is an append, the files were already complete at its parent.
-    let at = if stored.get(by).is_some_and(|s| s.is_append()) { by.checked_sub(1)? } else { by };
-    let until = stored.get(..=at)?;
-    let same_rows = until.iter().rev().take_while(|s| s.is_append() || says(s, "operation", "replace"));
-    let adds = |s: &&&Snapshot| s.is_append() && !s.is_root() && !says(s, "added-data-files", "0");
-    let last = same_rows.into_iter().find(adds).map(|s| s.snapshot_id);
-    Some(Cut { is_complete: true, last, ..Cut::new(until.last()?.snapshot_id, i64::MIN) })
+    let first_complete = if stored.get(marked)?.is_append() { marked.checked_sub(1)? } else { marked };
+    let up_to_cut = stored.get(..=first_complete)?;
+    let cut = Cut::new(up_to_cut.last()?.snapshot_id, i64::MIN);
+    Some(Cut { is_complete: true, last: last_append_with_rows(up_to_cut), ..cut })
+}
+
+/// The id of the newest snapshot that added rows, unless a later one has changed or removed any.
+fn last_append_with_rows(chain: &[&Snapshot]) -> Option<i64> {
+    for snapshot in chain.iter().rev() {
+        if snapshot.is_append() {
+            if !snapshot.is_root() && snapshot.summary_value("added-data-files") != Some("0") {
+                return Some(snapshot.snapshot_id);
+            }
+        } else if snapshot.summary_value("operation") != Some("replace") {
+            return None;
+        }
+    }
+    None
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 //!
 //! Pure; called by the loads of the crate `lake`.
 
-use super::commit::{Base, Object, sync_of};
+use super::commit::{Base, Object, sync_marker};
 use super::manifest::{self, DataFile, Entry, ManifestFile};
 use super::metadata::{MAIN, OFFSETS, STARTS, Snapshot, SnapshotRef, TableMetadata, offsets_text};
 use crate::layout;
@@ -20,13 +20,15 @@ const PAST_MS: i64 = 3_600_000;
 
 /// What a live table adds to its committed version.
 #[derive(Clone, Debug, Default)]
+// RENAME: LiveAddition
 pub struct Addition {
-    /// The committed table's place below the lake's root, and its name in the catalog.
+    /// The committed table's place below the lake's root.
     pub location: String,
+    /// The committed table's name in the catalog.
     pub committed_name: String,
-    /// Random, in every name.
+    /// A random UUID that goes into the name of every object.
     pub uuid: String,
-    /// Random and positive.
+    /// The id for a new snapshot, random and positive.
     pub snapshot_id: i64,
     pub now_ms: i64,
     pub files: Vec<DataFile>,
@@ -36,91 +38,118 @@ pub struct Addition {
 
 /// One state of a live table.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: LiveTableState
 pub struct State {
     /// The URI of a metadata file with the same rows.
     pub location: String,
     pub metadata: Bytes,
-    /// To be stored, in any order, before the metadata is given out.
+    /// The objects to store, in any order, before the metadata is given out.
     pub objects: Vec<Object>,
 }
 
 /// Drops all of a table's history, and the schemas that only the history needs.
+// RENAME: drop_history
 pub fn without_history(table: &mut TableMetadata) {
-    let (schema, snapshot) = (table.current_schema_id, table.current_snapshot_id);
-    table.schemas.retain(|s| s["schema-id"] == schema);
-    table.snapshots.retain(|s| Some(s.snapshot_id) == snapshot);
-    (table.snapshot_log, table.metadata_log) = (Vec::new(), Vec::new());
+    table.schemas.retain(|schema| schema["schema-id"] == table.current_schema_id);
+    table.snapshots.retain(|snapshot| Some(snapshot.snapshot_id) == table.current_snapshot_id);
+    table.snapshot_log = Vec::new();
+    table.metadata_log = Vec::new();
 }
 
-/// Builds a state on `base`, which has no history.
-pub fn state(base: &Base, a: &Addition) -> Result<State, serde_json::Error> {
+/// Builds the state of a live table from its committed version `base`, which has no history.
+pub fn state(base: &Base, addition: &Addition) -> Result<State, serde_json::Error> {
     let mut table = base.table.clone();
-    let uri =
-        |path: &str| format!("{}{}", base.table.location, path.strip_prefix(&a.location).unwrap_or(path));
-    let total = |what: &str, more: i64| {
-        let key = format!("total-{what}");
-        let all = base.table.total(&key) + more;
-        (key, all.to_string())
-    };
-    let mut summary = BTreeMap::from([
-        ("operation".into(), "overwrite".into()),
-        (OFFSETS.into(), offsets_text(&a.offsets)),
-        total("data-files", a.files.len() as i64),
-        total("records", a.files.iter().map(|f| f.rows).sum()),
-        total("files-size", a.files.iter().map(|f| f.bytes).sum()),
-    ]);
-    summary.extend(table.properties.get(STARTS).map(|starts| (STARTS.into(), starts.clone())));
     let comment =
-        format!("A live table has no history. For time travel and streams, use {}.", a.committed_name);
-    table.properties.extend([(OFFSETS.into(), offsets_text(&a.offsets)), ("comment".into(), comment)]);
-    table.last_updated_ms = table.last_updated_ms.min(a.now_ms.saturating_sub(PAST_MS)).max(0);
+        format!("A live table has no history. For time travel and streams, use {}.", addition.committed_name);
+    table.properties.insert("comment".into(), comment);
+    table.properties.insert(OFFSETS.into(), offsets_text(&addition.offsets));
+    // DuckDB reads a table as of the moment at which its query began, so the snapshot must be older.
+    table.last_updated_ms = table.last_updated_ms.min(addition.now_ms.saturating_sub(PAST_MS)).max(0);
+
     let mut objects = Vec::new();
-    let committed = base.table.current().map(|s| (s.snapshot_id, s.manifest_list.clone()));
-    let is_committed = a.files.is_empty() && base.table.offsets().as_ref() == Some(&a.offsets);
-    let (snapshot_id, manifest_list) = match committed.filter(|_| is_committed) {
-        Some(committed) => committed,
-        None => {
+    let adds_nothing = addition.files.is_empty() && base.table.offsets().as_ref() == Some(&addition.offsets);
+    let (snapshot_id, manifest_list) = match base.table.current() {
+        Some(committed) if adds_nothing => (committed.snapshot_id, committed.manifest_list.clone()),
+        _ => {
             table.last_sequence_number += 1;
-            objects = manifests(base, a, &uri);
-            (a.snapshot_id, objects.last().map(|list| uri(&list.path)).unwrap_or_default())
+            (addition.snapshot_id, add_manifests(base, addition, &mut objects))
         }
     };
+
     table.snapshots = vec![Snapshot {
         snapshot_id,
         parent_snapshot_id: None,
         sequence_number: table.last_sequence_number,
         timestamp_ms: table.last_updated_ms,
         manifest_list,
-        summary,
+        summary: summary(&base.table, addition),
         schema_id: table.current_schema_id,
     }];
     table.current_snapshot_id = Some(snapshot_id);
     table.refs = [(MAIN.into(), SnapshotRef { snapshot_id, kind: "branch".into() })].into();
+
     let metadata = Bytes::from(serde_json::to_vec(&table)?);
-    if let Some(location) = base.at.clone().filter(|_| objects.is_empty()) {
+    if objects.is_empty()
+        && let Some(location) = base.at.clone()
+    {
         return Ok(State { location, metadata, objects });
     }
-    // Spark's executors read the file.
-    let path = layout::live_object(&a.location, &a.uuid, ".metadata.json");
-    let location = uri(&path);
+
+    // The metadata is also stored, because Spark's executors read the file.
+    let path = layout::live_object(&addition.location, &addition.uuid, ".metadata.json");
+    let location = object_uri(base, addition, &path);
     objects.push(Object { path, bytes: metadata.clone() });
     Ok(State { location, metadata, objects })
 }
 
-/// The manifest of the live files, if there are any, and then the manifest list.
-fn manifests(base: &Base, a: &Addition, uri: &impl Fn(&str) -> String) -> Vec<Object> {
-    let (sequence, mut objects, mut list) = (base.table.next_sequence(), Vec::new(), Vec::new());
-    let entries: Vec<Entry> = a.files.iter().map(|file| Entry::added(file, a.snapshot_id)).collect();
-    if let Some(schema) = base.table.current_schema().filter(|_| !entries.is_empty()) {
-        let path = layout::live_object(&a.location, &a.uuid, "-m0.avro");
-        let bytes = manifest::write(&entries, schema, sync_of(&a.uuid, 0));
-        list.push(ManifestFile::of(uri(&path), bytes.len(), &entries, a.snapshot_id, sequence));
+fn object_uri(base: &Base, addition: &Addition, path: &str) -> String {
+    let within_table = path.strip_prefix(&addition.location).unwrap_or(path);
+    format!("{}{within_table}", base.table.location)
+}
+
+/// The summary of the live snapshot, whose totals count the committed files and the live ones.
+fn summary(committed: &TableMetadata, addition: &Addition) -> BTreeMap<String, String> {
+    let mut summary = BTreeMap::from([
+        ("operation".into(), "overwrite".into()),
+        (OFFSETS.into(), offsets_text(&addition.offsets)),
+    ]);
+    if let Some(starts) = committed.properties.get(STARTS) {
+        summary.insert(STARTS.into(), starts.clone());
+    }
+
+    for (key, live_count) in [
+        ("total-data-files", addition.files.len() as i64),
+        ("total-records", addition.files.iter().map(|file| file.rows).sum()),
+        ("total-files-size", addition.files.iter().map(|file| file.bytes).sum()),
+    ] {
+        summary.insert(key.into(), (committed.total(key) + live_count).to_string());
+    }
+    summary
+}
+
+/// Adds the manifest of the live files, if there are any, and the manifest list to `objects`. Returns the list's URI.
+fn add_manifests(base: &Base, addition: &Addition, objects: &mut Vec<Object>) -> String {
+    let Addition { location, uuid, .. } = addition;
+    let snapshot_id = addition.snapshot_id;
+    let sequence = base.table.next_sequence();
+
+    let mut manifests = Vec::new();
+    let entries: Vec<Entry> = addition.files.iter().map(|file| Entry::added(file, snapshot_id)).collect();
+    if !entries.is_empty()
+        && let Some(schema) = base.table.current_schema()
+    {
+        let path = layout::live_object(location, uuid, "-m0.avro");
+        let uri = object_uri(base, addition, &path);
+        let bytes = manifest::write(&entries, schema, sync_marker(uuid, 0));
+        manifests.push(ManifestFile::of(uri, bytes.len(), &entries, snapshot_id, sequence));
         objects.push(Object { path, bytes: bytes.into() });
     }
-    list.extend(base.manifests.iter().cloned());
-    let says = [(OFFSETS.to_string(), offsets_text(&a.offsets))].into();
-    let bytes = manifest::write_list(&list, a.snapshot_id, None, sequence, sync_of(&a.uuid, 1), &says);
-    objects
-        .push(Object { path: layout::live_object(&a.location, &a.uuid, "-list.avro"), bytes: bytes.into() });
-    objects
+    manifests.extend_from_slice(&base.manifests);
+
+    let path = layout::live_object(location, uuid, "-list.avro");
+    let uri = object_uri(base, addition, &path);
+    let offsets = [(OFFSETS.to_string(), offsets_text(&addition.offsets))].into();
+    let bytes = manifest::write_list(&manifests, snapshot_id, None, sequence, sync_marker(uuid, 1), &offsets);
+    objects.push(Object { path, bytes: bytes.into() });
+    uri
 }

@@ -10,9 +10,9 @@
 //!
 //! Called by commits and by table maintenance.
 
-use super::avro::{AvroError, Decoder, Encoder, read_file, write_file};
+use super::avro::{AvroDecoder, AvroEncoder, AvroError, read_file, write_file};
 use super::schema;
-use super::spec::{Partition, Spec, Summary};
+use super::spec::{FieldSummary, Partition, Spec};
 use super::transform;
 use crate::columns::Kind;
 use crate::layout::ArrangedName;
@@ -27,8 +27,12 @@ pub const NO_DAY: i32 = i32::MIN;
 /// Key in the header of a manifest of a user's spec: that `Spec` as JSON, because Iceberg's own keys lack the types.
 const SPEC: &str = "lipno.spec";
 
-/// Status of an entry.
+/// The `content` of a data file, and of a manifest of data files. Other values stand for delete files.
+const CONTENT_DATA: i32 = 0;
+
+/// What the snapshot that wrote a manifest did with the file of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: EntryStatus
 pub enum Status {
     Existing = 0,
     Added = 1,
@@ -59,13 +63,13 @@ pub struct DataFile {
 }
 
 impl DataFile {
-    /// It was written by `crate::arrange`, so it shares its ranges of offsets with other files.
+    /// Whether the file was written by `crate::arrange`, and so shares its ranges of offsets with other files.
     pub fn is_arranged(&self) -> bool {
         ArrangedName::parse(&self.path).is_some()
     }
 
     pub fn spec_id(&self) -> i32 {
-        self.partition.as_ref().map_or(schema::SPEC_ID, |p| p.spec.id)
+        self.partition.as_ref().map_or(schema::SPEC_ID, |partition| partition.spec.id)
     }
 }
 
@@ -74,17 +78,28 @@ fn spec_of(entries: &[Entry]) -> Option<&Spec> {
     Some(&entries.first()?.file.partition.as_ref()?.spec)
 }
 
-fn summaries(entries: &[Entry]) -> Vec<Summary> {
-    let Some(spec) = spec_of(entries) else {
-        let days = entries.iter().map(|e| e.file.day).filter(|day| *day != NO_DAY);
-        let days = Vec::from_iter(days.map(|day| transform::Value::Number(day.into())));
-        return Vec::from_iter((!days.is_empty()).then(|| Summary::of(Kind::Date, days.iter())));
-    };
-    let values = |at: usize| entries.iter().filter_map(move |e| e.file.partition.as_ref()?.values.get(at));
-    spec.fields.iter().enumerate().map(|(at, field)| Summary::of(field.result(), values(at))).collect()
+/// The summary of each partition field over the entries of one manifest.
+fn summaries(entries: &[Entry]) -> Vec<FieldSummary> {
+    let Some(spec) = spec_of(entries) else { return day_summaries(entries) };
+
+    let mut summaries = Vec::new();
+    for (position, field) in spec.fields.iter().enumerate() {
+        let values = entries.iter().filter_map(|entry| entry.file.partition.as_ref()?.values.get(position));
+        summaries.push(FieldSummary::of(field.result(), values));
+    }
+    summaries
 }
 
+/// The summaries for spec 0: one of the append days, or none in a table without partitions.
+fn day_summaries(entries: &[Entry]) -> Vec<FieldSummary> {
+    let days = entries.iter().map(|entry| entry.file.day).filter(|day| *day != NO_DAY);
+    let days: Vec<_> = days.map(|day| transform::Value::Number(day.into())).collect();
+    if days.is_empty() { Vec::new() } else { vec![FieldSummary::of(Kind::Date, days.iter())] }
+}
+
+/// A data file in a manifest. A number that is `None` is inherited from what the manifest list says of the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: ManifestEntry
 pub struct Entry {
     pub status: Status,
     pub snapshot_id: Option<i64>,
@@ -96,8 +111,13 @@ pub struct Entry {
 impl Entry {
     /// The entry of a file that a snapshot adds.
     pub fn added(file: &DataFile, snapshot_id: i64) -> Entry {
-        let (snapshot_id, file) = (Some(snapshot_id), file.clone());
-        Entry { status: Status::Added, snapshot_id, sequence_number: None, file_sequence_number: None, file }
+        Entry {
+            status: Status::Added,
+            snapshot_id: Some(snapshot_id),
+            sequence_number: None,
+            file_sequence_number: None,
+            file: file.clone(),
+        }
     }
 }
 
@@ -116,30 +136,32 @@ pub struct ManifestFile {
     pub existing_rows: i64,
     pub deleted_rows: i64,
     pub spec_id: i32,
-    /// One for each field of that spec.
-    pub summaries: Vec<Summary>,
+    /// One summary for each field of the partition spec.
+    pub summaries: Vec<FieldSummary>,
 }
 
-fn field(id: i32, name: &str, of: Value) -> Value {
-    json!({ "name": name, "type": of, "field-id": id })
+/// A required field of an Avro record, with the id that Iceberg's table spec gives it.
+fn field(id: i32, name: &str, avro_type: Value) -> Value {
+    json!({ "name": name, "type": avro_type, "field-id": id })
 }
 
-fn optional(id: i32, name: &str, of: Value) -> Value {
-    json!({ "name": name, "type": ["null", of], "default": null, "field-id": id })
+/// A field of an Avro record that may be null.
+fn optional(id: i32, name: &str, avro_type: Value) -> Value {
+    json!({ "name": name, "type": ["null", avro_type], "default": null, "field-id": id })
 }
 
-/// A map with int keys: in Avro, an array of pairs.
-fn pairs(id: i32, name: &str, key: i32, value: i32, of: &str) -> Value {
+/// An optional map with int keys. Avro's own maps have only string keys, so it is an array of pairs.
+fn int_map(id: i32, name: &str, key_id: i32, value_id: i32, value_type: &str) -> Value {
     let pair = json!({
         "type": "record",
-        "name": format!("k{key}_v{value}"),
-        "fields": [field(key, "key", json!("int")), field(value, "value", json!(of))],
+        "name": format!("k{key_id}_v{value_id}"),
+        "fields": [field(key_id, "key", json!("int")), field(value_id, "value", json!(value_type))],
     });
     optional(id, name, json!({ "type": "array", "items": pair, "logicalType": "map" }))
 }
 
-fn longs(id: i32, name: &str, element: i32) -> Value {
-    optional(id, name, json!({ "type": "array", "items": "long", "element-id": element }))
+fn long_array(id: i32, name: &str, element_id: i32) -> Value {
+    optional(id, name, json!({ "type": "array", "items": "long", "element-id": element_id }))
 }
 
 fn day_field() -> Value {
@@ -150,6 +172,7 @@ fn day_field() -> Value {
     )
 }
 
+/// The Avro schema of a manifest whose files have these partition fields.
 fn entry_schema(partition: Vec<Value>) -> Value {
     let file = json!({ "type": "record", "name": "r2", "fields": [
         field(134, "content", json!("int")),
@@ -158,12 +181,12 @@ fn entry_schema(partition: Vec<Value>) -> Value {
         field(102, "partition", json!({ "type": "record", "name": "r102", "fields": partition })),
         field(103, "record_count", json!("long")),
         field(104, "file_size_in_bytes", json!("long")),
-        pairs(108, "column_sizes", 117, 118, "long"),
-        pairs(109, "value_counts", 119, 120, "long"),
-        pairs(110, "null_value_counts", 121, 122, "long"),
-        pairs(125, "lower_bounds", 126, 127, "bytes"),
-        pairs(128, "upper_bounds", 129, 130, "bytes"),
-        longs(132, "split_offsets", 133),
+        int_map(108, "column_sizes", 117, 118, "long"),
+        int_map(109, "value_counts", 119, 120, "long"),
+        int_map(110, "null_value_counts", 121, 122, "long"),
+        int_map(125, "lower_bounds", 126, 127, "bytes"),
+        int_map(128, "upper_bounds", 129, 130, "bytes"),
+        long_array(132, "split_offsets", 133),
         optional(140, "sort_order_id", json!("int")),
     ]});
     json!({ "type": "record", "name": "manifest_entry", "fields": [
@@ -175,6 +198,7 @@ fn entry_schema(partition: Vec<Value>) -> Value {
     ]})
 }
 
+/// The Avro schema of a manifest list.
 fn list_schema() -> Value {
     let summary = json!({ "type": "record", "name": "r508", "fields": [
         field(509, "contains_null", json!("boolean")),
@@ -200,166 +224,218 @@ fn list_schema() -> Value {
     ]})
 }
 
-/// The same for every file.
+// These schemas are the same for every file, so they are built once.
 static ENTRY_SCHEMA: LazyLock<String> = LazyLock::new(|| entry_schema(vec![day_field()]).to_string());
 static DAYLESS_SCHEMA: LazyLock<String> = LazyLock::new(|| entry_schema(Vec::new()).to_string());
 static LIST_SCHEMA: LazyLock<String> = LazyLock::new(|| list_schema().to_string());
 
-fn put_map<V>(e: &mut Encoder, map: &BTreeMap<i32, V>, put: impl Fn(&mut Encoder, &V)) {
-    e.optional(Some(map), |e, map| {
-        e.array(map.iter(), |e, (k, v)| {
-            e.int(*k);
-            put(e, v);
+/// How the files of one manifest are partitioned.
+enum Partitioning {
+    Unpartitioned,
+    ByAppendDay,
+    ByUserSpec(Arc<Spec>),
+}
+
+impl Partitioning {
+    fn from_header(header: &BTreeMap<String, Vec<u8>>) -> Result<Partitioning, AvroError> {
+        let Some(json) = header.get(SPEC) else {
+            let has_fields = header.get("partition-spec").is_none_or(|fields| fields != b"[]");
+            return Ok(if has_fields { Partitioning::ByAppendDay } else { Partitioning::Unpartitioned });
+        };
+
+        let spec: Arc<Spec> =
+            serde_json::from_slice(json).map_err(|error| AvroError(format!("{SPEC}: {error}")))?;
+        if spec.fields.iter().any(|field| Kind::from_name(&field.kind.to_string()).is_none()) {
+            return Err(AvroError(format!("{SPEC} has an unknown type")));
+        }
+        Ok(Partitioning::ByUserSpec(spec))
+    }
+}
+
+fn write_int_map<V>(
+    encoder: &mut AvroEncoder,
+    map: &BTreeMap<i32, V>,
+    write_value: impl Fn(&mut AvroEncoder, &V),
+) {
+    encoder.optional(Some(map), |encoder, map| {
+        encoder.array(map.iter(), |encoder, (key, value)| {
+            encoder.int(*key);
+            write_value(encoder, value);
         });
     });
 }
 
-fn take_map<V>(
-    d: &mut Decoder<'_>,
-    take: impl Fn(&mut Decoder<'_>) -> Result<V, AvroError>,
+/// Reads an optional map with int keys; null gives an empty one.
+fn read_int_map<'a, V>(
+    decoder: &mut AvroDecoder<'a>,
+    read_value: impl Fn(&mut AvroDecoder<'a>) -> Result<V, AvroError>,
 ) -> Result<BTreeMap<i32, V>, AvroError> {
-    let pairs = d.optional(|d| d.array(|d| Ok((d.int()?, take(d)?))))?;
+    let read_pair = |decoder: &mut AvroDecoder<'a>| Ok((decoder.int()?, read_value(decoder)?));
+    let pairs = decoder.optional(|decoder| decoder.array(read_pair))?;
     Ok(pairs.unwrap_or_default().into_iter().collect())
 }
 
-fn put_file(e: &mut Encoder, f: &DataFile) {
-    e.int(0);
-    e.string(&f.path);
-    e.string("PARQUET");
-    match &f.partition {
-        Some(p) => p.spec.fields.iter().zip(&p.values).for_each(|(field, value)| field.put(e, value)),
-        None if f.day != NO_DAY => e.optional(Some(f.day), |e, day| e.int(day)),
-        None => {}
-    }
-    e.long(f.rows);
-    e.long(f.bytes);
-    for map in [&f.column_sizes, &f.value_counts, &f.null_counts] {
-        put_map(e, map, |e, v| e.long(*v));
-    }
-    for map in [&f.lower, &f.upper] {
-        put_map(e, map, |e, v| e.bytes(v));
-    }
-    e.optional(Some(&f.splits), |e, s| e.array(s.iter(), |e, v| e.long(*v)));
-    e.optional(Some(f.order.unwrap_or(schema::SORT_ORDER_ID)).filter(|_| f.day != NO_DAY), |e, id| e.int(id));
-}
-
-fn take_file(d: &mut Decoder<'_>, has_day: bool, spec: Option<&Arc<Spec>>) -> Result<DataFile, AvroError> {
-    if d.int()? != 0 {
+/// Reads the field `content`, and refuses anything but data.
+fn expect_data_content(decoder: &mut AvroDecoder<'_>) -> Result<(), AvroError> {
+    if decoder.int()? != CONTENT_DATA {
         return Err(AvroError("it lists delete files".into()));
     }
-    let path = d.string()?.to_string();
-    d.string()?;
-    let (day, partition) = match spec {
-        Some(spec) => {
-            let values = spec.fields.iter().map(|field| field.take(d)).collect::<Result<_, _>>()?;
+    Ok(())
+}
+
+/// Writes the record `data_file` of `entry_schema`.
+fn write_data_file(encoder: &mut AvroEncoder, file: &DataFile) {
+    encoder.int(CONTENT_DATA);
+    encoder.string(&file.path);
+    encoder.string("PARQUET");
+
+    if let Some(partition) = &file.partition {
+        for (field, value) in partition.spec.fields.iter().zip(&partition.values) {
+            field.write_value(encoder, value);
+        }
+    } else if file.day != NO_DAY {
+        encoder.optional(Some(file.day), AvroEncoder::int);
+    }
+
+    encoder.long(file.rows);
+    encoder.long(file.bytes);
+    for counts in [&file.column_sizes, &file.value_counts, &file.null_counts] {
+        write_int_map(encoder, counts, |encoder, count| encoder.long(*count));
+    }
+    for bounds in [&file.lower, &file.upper] {
+        write_int_map(encoder, bounds, |encoder, bound| encoder.bytes(bound));
+    }
+    encoder.optional(Some(&file.splits), |encoder, splits| {
+        encoder.array(splits.iter().copied(), AvroEncoder::long)
+    });
+
+    // A table without partitions has no sort order either.
+    let sort_order_id = (file.day != NO_DAY).then_some(file.order.unwrap_or(schema::SORT_ORDER_ID));
+    encoder.optional(sort_order_id, AvroEncoder::int);
+}
+
+/// Reads the record `data_file` of `entry_schema`.
+fn read_data_file(decoder: &mut AvroDecoder<'_>, partitioning: &Partitioning) -> Result<DataFile, AvroError> {
+    expect_data_content(decoder)?;
+    let path = decoder.string()?.to_string();
+    let _file_format = decoder.string()?;
+
+    let (day, partition) = match partitioning {
+        Partitioning::ByUserSpec(spec) => {
+            let values =
+                spec.fields.iter().map(|field| field.read_value(decoder)).collect::<Result<_, _>>()?;
+            // Such an entry has no append day, but the file's name does.
             let name =
                 ArrangedName::parse(&path).ok_or_else(|| AvroError(format!("{path} is no arranged file")))?;
             (name.day.0, Some(Partition { spec: spec.clone(), values }))
         }
-        None if has_day => (d.optional(|d| d.int())?.unwrap_or_default(), None),
-        None => (NO_DAY, None),
+        Partitioning::ByAppendDay => (decoder.optional(AvroDecoder::int)?.unwrap_or_default(), None),
+        Partitioning::Unpartitioned => (NO_DAY, None),
     };
-    let (rows, bytes) = (d.long()?, d.long()?);
-    let column_sizes = take_map(d, |d| d.long())?;
-    let value_counts = take_map(d, |d| d.long())?;
-    let null_counts = take_map(d, |d| d.long())?;
-    let lower = take_map(d, |d| Ok(d.bytes()?.to_vec()))?;
-    let upper = take_map(d, |d| Ok(d.bytes()?.to_vec()))?;
-    let splits = d.optional(|d| d.array(|d| d.long()))?.unwrap_or_default();
-    let order = d.optional(|d| d.int())?.filter(|id| *id != schema::SORT_ORDER_ID);
+
     Ok(DataFile {
         path,
         day,
-        rows,
-        bytes,
-        column_sizes,
-        value_counts,
-        null_counts,
-        lower,
-        upper,
-        splits,
         partition,
-        order,
+        rows: decoder.long()?,
+        bytes: decoder.long()?,
+        column_sizes: read_int_map(decoder, AvroDecoder::long)?,
+        value_counts: read_int_map(decoder, AvroDecoder::long)?,
+        null_counts: read_int_map(decoder, AvroDecoder::long)?,
+        lower: read_int_map(decoder, AvroDecoder::owned_bytes)?,
+        upper: read_int_map(decoder, AvroDecoder::owned_bytes)?,
+        splits: decoder.optional(|decoder| decoder.array(AvroDecoder::long))?.unwrap_or_default(),
+        order: decoder.optional(AvroDecoder::int)?.filter(|id| *id != schema::SORT_ORDER_ID),
     })
 }
 
-fn put_entry(e: &mut Encoder, x: &Entry) {
-    e.int(x.status as i32);
-    for n in [x.snapshot_id, x.sequence_number, x.file_sequence_number] {
-        e.optional(n, |e, n| e.long(n));
-    }
-    put_file(e, &x.file);
+fn write_entry(encoder: &mut AvroEncoder, entry: &Entry) {
+    encoder.int(entry.status as i32);
+    encoder.optional(entry.snapshot_id, AvroEncoder::long);
+    encoder.optional(entry.sequence_number, AvroEncoder::long);
+    encoder.optional(entry.file_sequence_number, AvroEncoder::long);
+    write_data_file(encoder, &entry.file);
 }
 
-/// The first entries that fit into `bytes_max` unpacked, at least one, and the rest.
+fn read_entry(decoder: &mut AvroDecoder<'_>, partitioning: &Partitioning) -> Result<Entry, AvroError> {
+    let status = match decoder.int()? {
+        0 => Status::Existing,
+        1 => Status::Added,
+        2 => Status::Deleted,
+        other => return Err(AvroError(format!("status {other}"))),
+    };
+    Ok(Entry {
+        status,
+        snapshot_id: decoder.optional(AvroDecoder::long)?,
+        sequence_number: decoder.optional(AvroDecoder::long)?,
+        file_sequence_number: decoder.optional(AvroDecoder::long)?,
+        file: read_data_file(decoder, partitioning)?,
+    })
+}
+
+/// The first entries that fit into `bytes_max` uncompressed, at least one, and the rest.
 pub(super) fn split(entries: &[Entry], bytes_max: usize) -> (&[Entry], &[Entry]) {
-    let mut e = Encoder::default();
-    let over = entries.iter().position(|x| {
-        put_entry(&mut e, x);
-        e.0.len() > bytes_max
-    });
-    over.and_then(|at| entries.split_at_checked(at.max(1))).unwrap_or((entries, &[]))
+    let mut encoder = AvroEncoder::default();
+    for (position, entry) in entries.iter().enumerate() {
+        write_entry(&mut encoder, entry);
+        if encoder.buffer.len() > bytes_max {
+            return entries.split_at(position.max(1));
+        }
+    }
+    (entries, &[])
 }
 
 /// Encodes a manifest. `table_schema` is the table's current schema in JSON; `sync` must be unique to this file.
 pub fn write(entries: &[Entry], table_schema: &Value, sync: [u8; 16]) -> Vec<u8> {
-    let mut e = Encoder::default();
-    entries.iter().for_each(|x| put_entry(&mut e, x));
-    let own = spec_of(entries);
-    let (avro, spec) = match own {
+    let mut encoder = AvroEncoder::default();
+    for entry in entries {
+        write_entry(&mut encoder, entry);
+    }
+
+    let user_spec = spec_of(entries);
+    let is_unpartitioned = entries.first().is_some_and(|entry| entry.file.day == NO_DAY);
+    let (avro_schema, partition_fields) = match user_spec {
         Some(spec) => {
-            let fields = spec.fields.iter().map(|field| (field.id, field.avro()));
-            let fields = fields.map(|(id, (name, of))| optional(id, &name, of)).collect();
-            (&entry_schema(fields).to_string(), spec.fields_json().to_string())
+            let fields =
+                spec.fields.iter().map(|field| optional(field.id, &field.avro_name(), field.avro_type()));
+            (&entry_schema(fields.collect()).to_string(), spec.fields_json().to_string())
         }
-        None if entries.first().is_some_and(|x| x.file.day == NO_DAY) => (&*DAYLESS_SCHEMA, "[]".into()),
+        None if is_unpartitioned => (&*DAYLESS_SCHEMA, "[]".into()),
         None => (&*ENTRY_SCHEMA, schema::partition_fields().to_string()),
     };
-    let (table, id) = (table_schema.to_string(), own.map_or(schema::SPEC_ID, |spec| spec.id).to_string());
-    let own = own.map(|spec| json!(spec).to_string());
+
+    let schema_json = table_schema.to_string();
     let schema_id = table_schema["schema-id"].to_string();
-    let mut meta = vec![
-        ("avro.schema", avro.as_str()),
-        ("schema", table.as_str()),
+    let spec_id = user_spec.map_or(schema::SPEC_ID, |spec| spec.id).to_string();
+    let user_spec_json = user_spec.map(|spec| json!(spec).to_string());
+    let mut header = vec![
+        ("avro.schema", avro_schema.as_str()),
+        ("schema", schema_json.as_str()),
         ("schema-id", schema_id.as_str()),
-        ("partition-spec", spec.as_str()),
-        ("partition-spec-id", id.as_str()),
+        ("partition-spec", partition_fields.as_str()),
+        ("partition-spec-id", spec_id.as_str()),
         ("format-version", "2"),
         ("content", "data"),
     ];
-    meta.extend(own.as_deref().map(|spec| (SPEC, spec)));
-    write_file(&meta, sync, entries.len(), &e.0)
+    if let Some(json) = &user_spec_json {
+        header.push((SPEC, json));
+    }
+
+    write_file(&header, sync, entries.len(), &encoder.buffer)
 }
 
 /// The entries of a manifest that `write` made.
 pub fn read(bytes: &[u8]) -> Result<Vec<Entry>, AvroError> {
     let file = read_file(bytes)?;
-    let has_day = file.meta.get("partition-spec").is_none_or(|spec| spec != b"[]");
-    let spec = file.meta.get(SPEC).map(|json| serde_json::from_slice::<Arc<Spec>>(json)).transpose();
-    let spec = spec.map_err(|e| AvroError(format!("{SPEC}: {e}")))?;
-    if spec.iter().flat_map(|spec| &spec.fields).any(|f| Kind::from_name(&f.kind.to_string()).is_none()) {
-        return Err(AvroError(format!("{SPEC} has an unknown type")));
-    }
-    let mut d = Decoder(&file.records);
-    let mut out = Vec::new();
-    for _ in 0..file.count {
-        let status = match d.int()? {
-            0 => Status::Existing,
-            1 => Status::Added,
-            2 => Status::Deleted,
-            n => return Err(AvroError(format!("status {n}"))),
-        };
-        let snapshot_id = d.optional(|d| d.long())?;
-        let sequence_number = d.optional(|d| d.long())?;
-        let file_sequence_number = d.optional(|d| d.long())?;
-        let file = take_file(&mut d, has_day, spec.as_ref())?;
-        out.push(Entry { status, snapshot_id, sequence_number, file_sequence_number, file });
-    }
-    Ok(out)
+    let partitioning = Partitioning::from_header(&file.meta)?;
+
+    let mut decoder = AvroDecoder::new(&file.records);
+    (0..file.count).map(|_| read_entry(&mut decoder, &partitioning)).collect()
 }
 
 impl ManifestFile {
-    /// What a list says of a manifest with these entries.
+    /// What a manifest list says of a manifest with these entries.
+    // RENAME: from_entries
     pub fn of(
         path: String,
         bytes: usize,
@@ -367,7 +443,7 @@ impl ManifestFile {
         snapshot_id: i64,
         sequence_number: i64,
     ) -> ManifestFile {
-        let mut m = ManifestFile {
+        let mut manifest = ManifestFile {
             path,
             bytes: bytes as i64,
             sequence_number,
@@ -377,109 +453,126 @@ impl ManifestFile {
             summaries: summaries(entries),
             ..ManifestFile::default()
         };
-        for e in entries {
-            let (files, rows) = match e.status {
-                Status::Added => (&mut m.added_files, &mut m.added_rows),
-                Status::Existing => (&mut m.existing_files, &mut m.existing_rows),
-                Status::Deleted => (&mut m.deleted_files, &mut m.deleted_rows),
+
+        for entry in entries {
+            let (files, rows) = match entry.status {
+                Status::Added => (&mut manifest.added_files, &mut manifest.added_rows),
+                Status::Existing => (&mut manifest.existing_files, &mut manifest.existing_rows),
+                Status::Deleted => (&mut manifest.deleted_files, &mut manifest.deleted_rows),
             };
             *files += 1;
-            *rows += e.file.rows;
-            if e.status != Status::Deleted {
-                let own = e.sequence_number.unwrap_or(sequence_number);
-                m.min_sequence_number = m.min_sequence_number.min(own);
+            *rows += entry.file.rows;
+
+            if entry.status != Status::Deleted {
+                let entry_sequence = entry.sequence_number.unwrap_or(sequence_number);
+                manifest.min_sequence_number = manifest.min_sequence_number.min(entry_sequence);
             }
         }
-        m
+        manifest
     }
 }
 
-/// Encodes a manifest list. `says`: extra keys for its Avro header.
+fn write_summary(encoder: &mut AvroEncoder, summary: &FieldSummary) {
+    encoder.bool(summary.has_nulls);
+    // `contains_nan` is false, because no transform takes a float.
+    encoder.optional(Some(false), AvroEncoder::bool);
+    encoder.optional(summary.lower.as_deref(), AvroEncoder::bytes);
+    encoder.optional(summary.upper.as_deref(), AvroEncoder::bytes);
+}
+
+fn read_summary(decoder: &mut AvroDecoder<'_>) -> Result<FieldSummary, AvroError> {
+    let has_nulls = decoder.bool()?;
+    let _contains_nan = decoder.optional(AvroDecoder::bool)?;
+    let lower = decoder.optional(AvroDecoder::owned_bytes)?;
+    let upper = decoder.optional(AvroDecoder::owned_bytes)?;
+    Ok(FieldSummary { has_nulls, lower, upper })
+}
+
+/// Writes one record of `list_schema`.
+fn write_manifest_file(encoder: &mut AvroEncoder, manifest: &ManifestFile) {
+    encoder.string(&manifest.path);
+    encoder.long(manifest.bytes);
+    encoder.int(manifest.spec_id);
+    encoder.int(CONTENT_DATA);
+
+    encoder.long(manifest.sequence_number);
+    encoder.long(manifest.min_sequence_number);
+    encoder.long(manifest.added_snapshot_id);
+    encoder.int(manifest.added_files);
+    encoder.int(manifest.existing_files);
+    encoder.int(manifest.deleted_files);
+    encoder.long(manifest.added_rows);
+    encoder.long(manifest.existing_rows);
+    encoder.long(manifest.deleted_rows);
+
+    let summaries = (!manifest.summaries.is_empty()).then_some(&manifest.summaries);
+    encoder.optional(summaries, |encoder, summaries| encoder.array(summaries.iter(), write_summary));
+}
+
+/// Reads one record of `list_schema`.
+fn read_manifest_file(decoder: &mut AvroDecoder<'_>) -> Result<ManifestFile, AvroError> {
+    let path = decoder.string()?.to_string();
+    let bytes = decoder.long()?;
+    let spec_id = decoder.int()?;
+    expect_data_content(decoder)?;
+
+    Ok(ManifestFile {
+        path,
+        bytes,
+        spec_id,
+        sequence_number: decoder.long()?,
+        min_sequence_number: decoder.long()?,
+        added_snapshot_id: decoder.long()?,
+        added_files: decoder.int()?,
+        existing_files: decoder.int()?,
+        deleted_files: decoder.int()?,
+        added_rows: decoder.long()?,
+        existing_rows: decoder.long()?,
+        deleted_rows: decoder.long()?,
+        summaries: decoder.optional(|decoder| decoder.array(read_summary))?.unwrap_or_default(),
+    })
+}
+
+/// Encodes the manifest list of a snapshot. `sync` must be unique to this file.
 pub fn write_list(
     manifests: &[ManifestFile],
     snapshot_id: i64,
-    parent: Option<i64>,
+    parent_id: Option<i64>,
     sequence_number: i64,
     sync: [u8; 16],
-    says: &BTreeMap<String, String>,
+    extra_header: &BTreeMap<String, String>,
 ) -> Vec<u8> {
-    let mut e = Encoder::default();
-    for m in manifests {
-        e.string(&m.path);
-        e.long(m.bytes);
-        e.int(m.spec_id);
-        e.int(0);
-        [m.sequence_number, m.min_sequence_number, m.added_snapshot_id].into_iter().for_each(|n| e.long(n));
-        [m.added_files, m.existing_files, m.deleted_files].into_iter().for_each(|n| e.int(n));
-        [m.added_rows, m.existing_rows, m.deleted_rows].into_iter().for_each(|n| e.long(n));
-        e.optional(Some(&m.summaries).filter(|all| !all.is_empty()), |e, all| {
-            e.array(all.iter(), |e, summary| {
-                e.bool(summary.has_nulls);
-                e.optional(Some(false), |e, v| e.bool(v));
-                e.optional(summary.lower.as_deref(), |e, bound| e.bytes(bound));
-                e.optional(summary.upper.as_deref(), |e, bound| e.bytes(bound));
-            });
-        });
+    let mut encoder = AvroEncoder::default();
+    for manifest in manifests {
+        write_manifest_file(&mut encoder, manifest);
     }
-    let avro = &*LIST_SCHEMA;
-    let (id, sequence) = (snapshot_id.to_string(), sequence_number.to_string());
-    let parent = parent.map_or_else(|| "null".to_string(), |p| p.to_string());
-    let mut meta = vec![
-        ("avro.schema", avro.as_str()),
-        ("snapshot-id", id.as_str()),
-        ("parent-snapshot-id", parent.as_str()),
-        ("sequence-number", sequence.as_str()),
+
+    let snapshot_id = snapshot_id.to_string();
+    let parent_id = parent_id.map_or_else(|| "null".to_string(), |id| id.to_string());
+    let sequence_number = sequence_number.to_string();
+    let mut header = vec![
+        ("avro.schema", LIST_SCHEMA.as_str()),
+        ("snapshot-id", snapshot_id.as_str()),
+        ("parent-snapshot-id", parent_id.as_str()),
+        ("sequence-number", sequence_number.as_str()),
         ("format-version", "2"),
     ];
-    meta.extend(says.iter().map(|(k, v)| (k.as_str(), v.as_str())));
-    write_file(&meta, sync, manifests.len(), &e.0)
+    header.extend(extra_header.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+
+    write_file(&header, sync, manifests.len(), &encoder.buffer)
 }
 
 /// The keys in a manifest list's header: Iceberg's own, and those that `write_list` was given.
-pub fn list_says(bytes: &[u8]) -> Result<BTreeMap<String, String>, AvroError> {
-    let text = |(key, value)| Some((key, String::from_utf8(value).ok()?));
-    Ok(read_file(bytes)?.meta.into_iter().filter_map(text).collect())
+pub fn read_list_header(bytes: &[u8]) -> Result<BTreeMap<String, String>, AvroError> {
+    let as_text = |(key, value)| Some((key, String::from_utf8(value).ok()?));
+    Ok(read_file(bytes)?.meta.into_iter().filter_map(as_text).collect())
 }
 
 /// The manifests of a list that `write_list` made.
 pub fn read_list(bytes: &[u8]) -> Result<Vec<ManifestFile>, AvroError> {
     let file = read_file(bytes)?;
-    let mut d = Decoder(&file.records);
-    let mut out = Vec::new();
-    for _ in 0..file.count {
-        let (path, bytes) = (d.string()?.to_string(), d.long()?);
-        let spec_id = d.int()?;
-        if d.int()? != 0 {
-            return Err(AvroError("it lists delete files".into()));
-        }
-        let (sequence_number, min_sequence_number, added_snapshot_id) = (d.long()?, d.long()?, d.long()?);
-        let (added_files, existing_files, deleted_files) = (d.int()?, d.int()?, d.int()?);
-        let (added_rows, existing_rows, deleted_rows) = (d.long()?, d.long()?, d.long()?);
-        let summaries = d.optional(|d| {
-            d.array(|d| {
-                let has_nulls = d.bool()?;
-                d.optional(|d| d.bool())?;
-                let mut bound = || d.optional(|d| Ok(d.bytes()?.to_vec()));
-                Ok(Summary { has_nulls, lower: bound()?, upper: bound()? })
-            })
-        })?;
-        out.push(ManifestFile {
-            path,
-            bytes,
-            sequence_number,
-            min_sequence_number,
-            added_snapshot_id,
-            added_files,
-            existing_files,
-            deleted_files,
-            added_rows,
-            existing_rows,
-            deleted_rows,
-            spec_id,
-            summaries: summaries.unwrap_or_default(),
-        });
-    }
-    Ok(out)
+    let mut decoder = AvroDecoder::new(&file.records);
+    (0..file.count).map(|_| read_manifest_file(&mut decoder)).collect()
 }
 
 #[cfg(test)]
@@ -545,7 +638,7 @@ mod tests {
             let says = [("said".to_string(), "so".to_string())].into();
             let list = write_list(std::slice::from_ref(&listed), 7, None, 9, [4; 16], &says);
             prop_assert_eq!(read_list(&list).unwrap(), vec![listed]);
-            prop_assert_eq!(&list_says(&list).unwrap()["said"], "so");
+            prop_assert_eq!(&read_list_header(&list).unwrap()["said"], "so");
         }
     }
 
@@ -559,8 +652,7 @@ mod tests {
         assert_eq!(list_schema()["fields"][13]["type"][1]["element-id"], 508);
     }
 
-    /// `ManifestFile::of` with the days of its first file alone: engines open no manifest for a day that its list does not name.
-    /// (Today one case of the client suite would notice, `engines: three days are three partitions`; nothing that runs in a minute does.)
+    /// Engines open no manifest for a day that its list does not name.
     #[test]
     fn a_list_names_all_days_of_a_manifest() {
         let entry = |day, status| Entry {
@@ -579,7 +671,7 @@ mod tests {
         let m = ManifestFile::of("m".into(), 1, &entries, 1, 8);
         assert_eq!(
             m.summaries,
-            [Summary { has_nulls: false, lower: Some(vec![2, 0, 0, 0]), upper: Some(vec![9, 0, 0, 0]) }]
+            [FieldSummary { has_nulls: false, lower: Some(vec![2, 0, 0, 0]), upper: Some(vec![9, 0, 0, 0]) }]
         );
         assert_eq!((m.added_files, m.existing_files, m.deleted_files), (1, 2, 1));
         assert_eq!((m.added_rows, m.existing_rows, m.deleted_rows), (2, 4, 2));

@@ -9,7 +9,7 @@
 //!
 //! Called by commits and by table maintenance.
 
-use super::expire::{Begin, Cut, Retention};
+use super::expire::{AppliedCut, Retention};
 use super::schema;
 use crate::columns::Columns;
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,7 @@ pub const TOPIC_ID: &str = "lipno.topic.id";
 const NAME_MAPPING: &str = "schema.name-mapping.default";
 pub(super) const MAIN: &str = "main";
 
+/// The content of a table's metadata file, with the field names of Iceberg's table spec.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct TableMetadata {
@@ -83,31 +84,37 @@ pub struct Snapshot {
 /// Longer offset texts are dropped from the summary of a snapshot that is no longer current; its manifest list keeps them.
 const OFFSETS_BYTES_MAX: usize = 48;
 /// The other summary keys that an older snapshot keeps: incremental readers need the file count, planners the row counts.
-const SAID_OF_OLD: [&str; 7] =
+const OLD_SUMMARY_KEYS: [&str; 7] =
     ["operation", "added-data-files", "added-records", "total-records", ROOT, COMPLETED, BEFORE];
 /// How far a table's time may be ahead of the clock. DuckDB hides a commit for that long.
 const AHEAD_MS: i64 = 1_000;
 /// 2026-01-01. A clock that shows an earlier time has not been set, so it is not used to correct other times.
 const CLOCK_MIN_MS: i64 = 1_767_225_600_000;
+/// The metadata log names at most this many former metadata files.
+const METADATA_LOG_MAX: usize = 20;
 
 impl Snapshot {
-    /// True if it stands in for an older one and never was the current one.
+    /// Whether this snapshot stands in for an older one and never was the current one.
     pub fn is_root(&self) -> bool {
         self.summary.contains_key(ROOT)
     }
 
-    /// True for an append, the only operation that incremental readers read.
-    pub(super) fn is_append(&self) -> bool {
-        self.summary.get("operation").is_some_and(|o| o == "append")
+    pub(super) fn summary_value(&self, key: &str) -> Option<&str> {
+        self.summary.get(key).map(String::as_str)
     }
 
-    /// Shortens the summary: there may be thousands of older snapshots. `listed`: the first sequence number whose manifest
-    /// list has the offsets.
-    fn grow_old(&mut self, listed: i64) {
-        let is_listed = self.sequence_number >= listed;
+    /// True for an append, the only operation that incremental readers read.
+    pub(super) fn is_append(&self) -> bool {
+        self.summary_value("operation") == Some("append")
+    }
+
+    /// Shortens the summary, because there may be thousands of older snapshots. `first_listed` is the first sequence number whose
+    /// manifest list has the offsets.
+    fn shorten_summary(&mut self, first_listed: i64) {
+        let list_has_offsets = self.sequence_number >= first_listed;
         self.summary.retain(|key, value| match key.as_str() {
-            OFFSETS | STARTS => !is_listed || value.len() <= OFFSETS_BYTES_MAX,
-            key => SAID_OF_OLD.contains(&key),
+            OFFSETS | STARTS => !list_has_offsets || value.len() <= OFFSETS_BYTES_MAX,
+            key => OLD_SUMMARY_KEYS.contains(&key),
         });
     }
 }
@@ -126,10 +133,11 @@ pub struct MetadataLog {
     pub timestamp_ms: i64,
 }
 
-/// What a commit adds.
+/// The snapshot that a commit adds to the metadata. `files`, `rows` and `bytes` count the added data files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+// RENAME: SnapshotAppend
 pub struct Append {
-    /// Random, never used before.
+    /// A random id that the table has never used.
     pub snapshot_id: i64,
     pub now_ms: i64,
     pub manifest_list: String,
@@ -140,8 +148,7 @@ pub struct Append {
     pub offsets: BTreeMap<i32, i64>,
     /// All typed columns of the table.
     pub columns: Columns,
-    /// What is taken out.
-    pub removed: Removed,
+    pub removed: RemovedTotals,
     /// First offsets that the table still has, of partitions that lose older ones.
     pub starts: BTreeMap<i32, i64>,
     /// The added files differ in content from the removed ones, so the operation is `overwrite`, not `replace`.
@@ -149,51 +156,76 @@ pub struct Append {
     /// From this commit on, older rows have column values that their former files lack.
     pub completes: bool,
     /// Where the chain of snapshots ends from now on, and the root there unless it could not be made.
-    pub cut: Option<(Cut, Option<Begin>)>,
+    pub cut: Option<AppliedCut>,
 }
 
-/// Data files that a commit takes out.
+impl Append {
+    /// The name that Iceberg's table spec has for this kind of commit.
+    fn operation(&self) -> &'static str {
+        if self.removed.files <= 0 {
+            "append"
+        } else if self.files <= 0 {
+            "delete"
+        } else if self.is_overwrite {
+            "overwrite"
+        } else {
+            "replace"
+        }
+    }
+}
+
+/// The totals of the data files that a commit removes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Removed {
+pub struct RemovedTotals {
     pub files: i64,
     pub rows: i64,
     pub bytes: i64,
 }
 
+/// Writes offsets by partition as `0:20,7:3`.
 pub fn offsets_text(offsets: &BTreeMap<i32, i64>) -> String {
-    offsets.iter().map(|(p, o)| format!("{p}:{o}")).collect::<Vec<_>>().join(",")
+    let items: Vec<String> =
+        offsets.iter().map(|(partition, offset)| format!("{partition}:{offset}")).collect();
+    items.join(",")
 }
 
-/// Reads what `OFFSETS` holds; `None` if it is not ours.
+/// Reads offsets by partition from a text like `0:20,7:3`; `None` if it has another form.
 pub fn parse_offsets(text: &str) -> Option<BTreeMap<i32, i64>> {
-    let one = |item: &str| {
+    let mut offsets = BTreeMap::new();
+    for item in text.split(',').filter(|item| !item.is_empty()) {
         let (partition, offset) = item.split_once(':')?;
-        Some((partition.parse().ok()?, offset.parse().ok()?))
-    };
-    text.split(',').filter(|i| !i.is_empty()).map(one).collect()
+        offsets.insert(partition.parse().ok()?, offset.parse().ok()?);
+    }
+    Some(offsets)
+}
+
+/// The id of a schema in Iceberg's JSON.
+fn schema_id_of(schema: &Value) -> i32 {
+    schema["schema-id"].as_i64().and_then(|id| i32::try_from(id).ok()).unwrap_or_default()
 }
 
 impl TableMetadata {
     /// A new, empty table at `location`, an absolute URI.
     pub fn new(uuid: &str, location: &str, now_ms: i64, topic: &str, topic_id: &str) -> TableMetadata {
-        let none = Columns::default();
+        let no_columns = Columns::default();
         let properties = [
             (TOPIC, topic.to_string()),
             (TOPIC_ID, topic_id.to_string()),
-            (NAME_MAPPING, schema::name_mapping(&none).to_string()),
+            (NAME_MAPPING, schema::name_mapping(&no_columns).to_string()),
             // Only the broker removes files: engines that expire or clean are told not to.
             ("gc.enabled", "false".to_string()),
             ("write.parquet.compression-codec", "zstd".to_string()),
         ];
+
         TableMetadata {
             format_version: 2,
             table_uuid: uuid.to_string(),
             location: location.to_string(),
             last_sequence_number: 0,
             last_updated_ms: now_ms,
-            last_column_id: schema::last_column_id(&none),
+            last_column_id: schema::last_column_id(&no_columns),
             current_schema_id: schema::SCHEMA_ID,
-            schemas: vec![schema::table(schema::SCHEMA_ID, &none)],
+            schemas: vec![schema::table(schema::SCHEMA_ID, &no_columns)],
             default_spec_id: schema::SPEC_ID,
             partition_specs: vec![
                 json!({ "spec-id": schema::SPEC_ID, "fields": schema::partition_fields() }),
@@ -201,7 +233,7 @@ impl TableMetadata {
             last_partition_id: schema::PARTITION_FIELD_ID,
             default_sort_order_id: schema::SORT_ORDER_ID,
             sort_orders: vec![schema::sort_order()],
-            properties: properties.map(|(k, v)| (k.to_string(), v)).into(),
+            properties: properties.map(|(key, value)| (key.to_string(), value)).into(),
             current_snapshot_id: None,
             refs: BTreeMap::new(),
             snapshots: Vec::new(),
@@ -216,43 +248,50 @@ impl TableMetadata {
         self.last_column_id = schema::ids(&crate::schema::LATEST).into_iter().max().unwrap_or(0);
         self.partition_specs = vec![json!({ "spec-id": schema::SPEC_ID, "fields": [] })];
         self.last_partition_id = schema::PARTITION_FIELD_ID - 1;
-        (self.default_sort_order_id, self.sort_orders) = (0, vec![json!({ "order-id": 0, "fields": [] })]);
+        self.default_sort_order_id = 0;
+        self.sort_orders = vec![json!({ "order-id": 0, "fields": [] })];
         self.properties.remove(NAME_MAPPING);
     }
 
     pub fn current_schema(&self) -> Option<&Value> {
-        self.schemas.iter().find(|s| s["schema-id"] == self.current_schema_id)
+        self.schemas.iter().find(|schema| schema["schema-id"] == self.current_schema_id)
     }
 
-    /// Makes a schema with these typed columns the current one.
+    /// Makes a schema with these typed columns the current one. A former schema with the same fields is used again.
     pub fn evolve(&mut self, columns: &Columns) {
-        let id_of =
-            |s: &Value| s["schema-id"].as_i64().and_then(|id| i32::try_from(id).ok()).unwrap_or_default();
-        let is_latest = self.properties.contains_key(crate::latest::PROPERTY);
-        let of = if is_latest { schema::latest } else { schema::table };
-        let next = of(self.schemas.iter().map(id_of).max().unwrap_or_default() + 1, columns);
-        let is_same = |s: &Value| s.get("fields") == next.get("fields");
-        if self.current_schema().is_some_and(is_same) {
+        let is_state_table = self.properties.contains_key(crate::latest::PROPERTY);
+        let next_id = self.schemas.iter().map(schema_id_of).max().unwrap_or_default() + 1;
+        let next =
+            if is_state_table { schema::latest(next_id, columns) } else { schema::table(next_id, columns) };
+
+        let has_same_fields = |schema: &Value| schema.get("fields") == next.get("fields");
+        if self.current_schema().is_some_and(has_same_fields) {
             return;
         }
-        self.current_schema_id = match self.schemas.iter().find(|s| is_same(s)) {
-            Some(had) => id_of(had),
-            None => {
-                self.schemas.push(next.clone());
-                id_of(&next)
-            }
-        };
+        if let Some(former) = self.schemas.iter().find(|schema| has_same_fields(schema)) {
+            self.current_schema_id = schema_id_of(former);
+        } else {
+            self.schemas.push(next);
+            self.current_schema_id = next_id;
+        }
+
         self.last_column_id = self.last_column_id.max(schema::last_column_id(columns));
-        self.properties
-            .extend((!is_latest).then(|| (NAME_MAPPING.into(), schema::name_mapping(columns).to_string())));
+        if !is_state_table {
+            self.properties.insert(NAME_MAPPING.into(), schema::name_mapping(columns).to_string());
+        }
     }
 
+    /// The current snapshot; `None` before the first commit.
+    // RENAME: current_snapshot
     pub fn current(&self) -> Option<&Snapshot> {
-        let id = self.current_snapshot_id?;
-        self.snapshots.iter().find(|s| s.snapshot_id == id)
+        self.snapshot_by_id(self.current_snapshot_id?)
     }
 
-    /// Committed offsets, from the property.
+    pub(super) fn snapshot_by_id(&self, id: i64) -> Option<&Snapshot> {
+        self.snapshots.iter().find(|snapshot| snapshot.snapshot_id == id)
+    }
+
+    /// The next offset of each partition after the last commit; `None` if the property cannot be read.
     pub fn offsets(&self) -> Option<BTreeMap<i32, i64>> {
         match self.properties.get(OFFSETS) {
             Some(text) => parse_offsets(text),
@@ -275,13 +314,30 @@ impl TableMetadata {
         self.last_sequence_number + 1
     }
 
+    /// A count in the current snapshot's summary, or 0 without one.
     pub(super) fn total(&self, key: &str) -> i64 {
-        self.current().and_then(|s| s.summary.get(key)?.parse().ok()).unwrap_or(0)
+        self.current().and_then(|snapshot| snapshot.summary_value(key)?.parse().ok()).unwrap_or(0)
+    }
+
+    /// The values of `OFFSETS` and, if there are any, of `STARTS` after a commit with these offsets.
+    pub(super) fn offset_properties(
+        &self,
+        offsets: &BTreeMap<i32, i64>,
+        new_starts: &BTreeMap<i32, i64>,
+    ) -> BTreeMap<String, String> {
+        let mut properties = BTreeMap::from([(OFFSETS.to_string(), offsets_text(offsets))]);
+
+        let mut starts = self.starts();
+        starts.extend(new_starts);
+        if !starts.is_empty() {
+            properties.insert(STARTS.to_string(), offsets_text(&starts));
+        }
+        properties
     }
 
     /// Corrects future timestamps, which come from a clock that was ahead. Otherwise readers that ask for the current time would
     /// see no new commit until then.
-    fn come_back(&mut self, now_ms: i64) {
+    fn correct_future_times(&mut self, now_ms: i64) {
         if now_ms < CLOCK_MIN_MS || self.last_updated_ms <= now_ms.saturating_add(AHEAD_MS) {
             return;
         }
@@ -290,96 +346,118 @@ impl TableMetadata {
             self.location,
             (self.last_updated_ms - now_ms) / 1000
         );
-        let snapshots = self.snapshots.iter_mut().map(|s| &mut s.timestamp_ms);
-        let logged = self.snapshot_log.iter_mut().map(|l| &mut l.timestamp_ms);
-        let files = self.metadata_log.iter_mut().map(|l| &mut l.timestamp_ms);
-        let all = snapshots.chain(logged).chain(files).chain([&mut self.last_updated_ms]);
+
         // Leave `now_ms` itself to the commit that follows.
-        all.for_each(|ms| *ms = (now_ms - 1).min(*ms));
+        let latest_ms = now_ms - 1;
+        for snapshot in &mut self.snapshots {
+            snapshot.timestamp_ms = snapshot.timestamp_ms.min(latest_ms);
+        }
+        for entry in &mut self.snapshot_log {
+            entry.timestamp_ms = entry.timestamp_ms.min(latest_ms);
+        }
+        for entry in &mut self.metadata_log {
+            entry.timestamp_ms = entry.timestamp_ms.min(latest_ms);
+        }
+        self.last_updated_ms = self.last_updated_ms.min(latest_ms);
     }
 
-    /// The table after an append. `at` is where this metadata was read from.
-    pub fn append(mut self, a: &Append, at: Option<&str>, keep: &Retention) -> TableMetadata {
-        self.come_back(a.now_ms);
-        // Brokers' clocks differ, but the table's time must advance with each snapshot.
-        let now_ms = a.now_ms.max(self.last_updated_ms.saturating_add(i64::from(self.current().is_some())));
-        let sequence_number = self.next_sequence();
-        let gone = a.removed;
-        let operation = match (a.files > 0, gone.files > 0) {
-            (_, false) => "append",
-            (true, true) if a.is_overwrite => "overwrite",
-            (true, true) => "replace",
-            (false, true) => "delete",
-        };
-        let counted = [
-            ("data-files", a.files, "deleted-data-files", gone.files),
-            ("records", a.rows, "deleted-records", gone.rows),
-            ("files-size", a.bytes, "removed-files-size", gone.bytes),
-        ];
-        let mut summary = BTreeMap::from([
-            ("operation".to_string(), operation.to_string()),
-            (OFFSETS.to_string(), offsets_text(&a.offsets)),
-        ]);
-        for (what, n, lost, m) in counted {
-            let (added, total) = (format!("added-{what}"), format!("total-{what}"));
-            summary.insert(total.clone(), (self.total(&total) + n - m).to_string());
-            if gone.files > 0 {
-                summary.insert(lost.to_string(), m.to_string());
+    /// The summary of the snapshot that `append` adds, still without its offsets.
+    fn next_summary(&self, append: &Append) -> BTreeMap<String, String> {
+        let mut summary = BTreeMap::from([("operation".to_string(), append.operation().to_string())]);
+
+        for (subject, added, removed_key, removed) in [
+            ("data-files", append.files, "deleted-data-files", append.removed.files),
+            ("records", append.rows, "deleted-records", append.removed.rows),
+            ("files-size", append.bytes, "removed-files-size", append.removed.bytes),
+        ] {
+            let total_key = format!("total-{subject}");
+            let total = self.total(&total_key) + added - removed;
+            summary.insert(total_key, total.to_string());
+            summary.insert(format!("added-{subject}"), added.to_string());
+            if append.removed.files > 0 {
+                summary.insert(removed_key.to_string(), removed.to_string());
             }
-            summary.insert(added, n.to_string());
         }
-        if a.completes {
+
+        if append.completes {
             summary.insert(COMPLETED.into(), "true".into());
         }
-        let (parent_snapshot_id, former_ms) = (self.current_snapshot_id, self.last_updated_ms);
-        self.evolve(&a.columns);
-        let schema_id = self.current_schema_id;
-        let mut next = self;
-        next.properties.insert(OFFSETS.into(), offsets_text(&a.offsets));
-        let mut starts = next.starts();
-        starts.extend(&a.starts);
-        if !starts.is_empty() {
-            next.properties.insert(STARTS.into(), offsets_text(&starts));
-            summary.insert(STARTS.into(), offsets_text(&starts));
+        summary
+    }
+
+    /// Makes a new snapshot the current one, and shortens the summary of its parent.
+    fn push_snapshot(&mut self, snapshot: Snapshot) {
+        let first_listed =
+            self.properties.entry(LISTED.into()).or_insert_with(|| snapshot.sequence_number.to_string());
+        let first_listed = first_listed.parse().unwrap_or(i64::MAX);
+        for older in &mut self.snapshots {
+            if Some(older.snapshot_id) == snapshot.parent_snapshot_id {
+                older.shorten_summary(first_listed);
+            }
         }
-        let listed = next.properties.entry(LISTED.into()).or_insert_with(|| sequence_number.to_string());
-        let listed = listed.parse().unwrap_or(i64::MAX);
-        let former = next.snapshots.iter_mut().filter(|s| Some(s.snapshot_id) == parent_snapshot_id);
-        former.for_each(|s| s.grow_old(listed));
-        next.snapshots.push(Snapshot {
-            snapshot_id: a.snapshot_id,
-            parent_snapshot_id,
-            sequence_number,
+
+        let snapshot_id = snapshot.snapshot_id;
+        self.current_snapshot_id = Some(snapshot_id);
+        self.refs.insert(MAIN.into(), SnapshotRef { snapshot_id, kind: "branch".into() });
+        self.last_sequence_number = snapshot.sequence_number;
+        self.last_updated_ms = snapshot.timestamp_ms;
+        self.snapshots.push(snapshot);
+    }
+
+    /// Adds the file that this metadata was read from to the metadata log.
+    fn log_metadata_file(&mut self, uri: &str) {
+        self.metadata_log
+            .push(MetadataLog { metadata_file: uri.to_string(), timestamp_ms: self.last_updated_ms });
+
+        // Keep only the newest entries; readers need none of them.
+        let excess = self.metadata_log.len().saturating_sub(METADATA_LOG_MAX);
+        self.metadata_log.drain(..excess);
+    }
+
+    /// The table with one more snapshot and without the expired ones. `metadata_uri` is where this metadata was read from.
+    pub fn append(
+        mut self,
+        append: &Append,
+        metadata_uri: Option<&str>,
+        retention: &Retention,
+    ) -> TableMetadata {
+        self.correct_future_times(append.now_ms);
+        if let Some(uri) = metadata_uri {
+            self.log_metadata_file(uri);
+        }
+
+        // Brokers' clocks differ, but the table's time must advance with each snapshot.
+        let step_ms = if self.current().is_some() { 1 } else { 0 };
+        let now_ms = append.now_ms.max(self.last_updated_ms.saturating_add(step_ms));
+
+        // The offsets are also in the properties, so that another engine's snapshot expiry cannot lose them.
+        let offsets = self.offset_properties(&append.offsets, &append.starts);
+        let mut summary = self.next_summary(append);
+        summary.extend(offsets.clone());
+        self.properties.extend(offsets);
+
+        self.evolve(&append.columns);
+        self.push_snapshot(Snapshot {
+            snapshot_id: append.snapshot_id,
+            parent_snapshot_id: self.current_snapshot_id,
+            sequence_number: self.next_sequence(),
             timestamp_ms: now_ms,
-            manifest_list: a.manifest_list.clone(),
+            manifest_list: append.manifest_list.clone(),
             summary,
-            schema_id,
+            schema_id: self.current_schema_id,
         });
-        next.current_snapshot_id = Some(a.snapshot_id);
-        next.refs.insert(MAIN.into(), SnapshotRef { snapshot_id: a.snapshot_id, kind: "branch".into() });
-        next.last_sequence_number = sequence_number;
-        next.last_updated_ms = now_ms;
-        if let Some(at) = at {
-            let former = MetadataLog { metadata_file: at.to_string(), timestamp_ms: former_ms };
-            next.metadata_log.push(former);
-            // Keep only the newest entries; readers need none of them.
-            let many = next.metadata_log.len().saturating_sub(METADATA_LOG_MAX);
-            next.metadata_log.drain(..many);
-        }
-        next.expire(now_ms, keep, a.cut.as_ref().map(|(cut, begin)| (cut, begin.as_ref())));
-        next
+
+        self.expire(now_ms, retention, append.cut.as_ref());
+        self
     }
 }
-
-/// Former metadata files that the table names.
-const METADATA_LOG_MAX: usize = 20;
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::columns::{Column, Kind};
 
-    fn table() -> TableMetadata {
+    fn new_table() -> TableMetadata {
         TableMetadata::new("0a1b2c3d-0000-4000-8000-000000000001", "file:///lake/lipno/t", 1_000, "t", "id")
     }
 
@@ -401,7 +479,7 @@ mod tests {
     #[test]
     fn a_commit_moves_offsets_totals_and_sequence() {
         let keep = Retention::default();
-        let one = table().append(&append(1, 2_000), None, &keep);
+        let one = new_table().append(&append(1, 2_000), None, &keep);
         let two = one.append(&append(2, 1_500), Some("m1"), &keep);
         assert_eq!(two.current().unwrap().parent_snapshot_id, Some(1));
         assert_eq!((two.last_sequence_number, two.last_updated_ms), (2, 2_001), "time does not go back");
@@ -418,15 +496,16 @@ mod tests {
     fn a_clock_that_was_ahead_hides_nothing() {
         let keep = Retention::default();
         let at = |ms: i64| CLOCK_MIN_MS + ms;
-        let mut t = table().append(&append(1, at(5_000_000)), Some("m1"), &keep);
-        t = t.append(&append(2, at(9_000_000)), Some("m2"), &keep);
-        let times = |t: &TableMetadata| t.snapshot_log.iter().map(|l| l.timestamp_ms).collect::<Vec<_>>();
+        let mut table = new_table().append(&append(1, at(5_000_000)), Some("m1"), &keep);
+        table = table.append(&append(2, at(9_000_000)), Some("m2"), &keep);
+        let times =
+            |table: &TableMetadata| table.snapshot_log.iter().map(|l| l.timestamp_ms).collect::<Vec<_>>();
         // One that was not set yet would make the whole history old.
-        let unset = t.clone().append(&append(3, 1_000), Some("m3"), &keep);
+        let unset = table.clone().append(&append(3, 1_000), Some("m3"), &keep);
         assert_eq!(times(&unset), [at(5_000_000), at(9_000_000), at(9_000_001)]);
-        t = t.append(&append(3, at(6_000_000)), Some("m3"), &keep);
-        assert_eq!(times(&t), [at(5_000_000), at(5_999_999), at(6_000_000)]);
-        assert!(t.metadata_log.iter().all(|l| l.timestamp_ms <= at(6_000_000)));
+        table = table.append(&append(3, at(6_000_000)), Some("m3"), &keep);
+        assert_eq!(times(&table), [at(5_000_000), at(5_999_999), at(6_000_000)]);
+        assert!(table.metadata_log.iter().all(|l| l.timestamp_ms <= at(6_000_000)));
     }
 
     #[test]
@@ -442,22 +521,22 @@ mod tests {
             Columns::new((0..n).map(one).collect())
         };
         let keep = Retention { all_ms: 0, min: 2, hourly_ms: 0, ..Retention::default() };
-        let mut t = table();
+        let mut table = new_table();
         for (n, c) in [(1, 0), (2, 2), (3, 2), (4, 3)] {
-            t = t.append(&Append { columns: columns(c), ..append(n, n * 1_000) }, None, &keep);
+            table = table.append(&Append { columns: columns(c), ..append(n, n * 1_000) }, None, &keep);
         }
-        assert_eq!((t.current_schema_id, t.last_column_id), (2, 102));
-        let of_snapshots: Vec<i32> = t.snapshots.iter().map(|s| s.schema_id).collect();
+        assert_eq!((table.current_schema_id, table.last_column_id), (2, 102));
+        let of_snapshots: Vec<i32> = table.snapshots.iter().map(|s| s.schema_id).collect();
         assert_eq!(of_snapshots, [1, 2], "a snapshot has the schema that it was written with");
-        let ids: Vec<i64> = t.schemas.iter().map(|s| s["schema-id"].as_i64().unwrap()).collect();
+        let ids: Vec<i64> = table.schemas.iter().map(|s| s["schema-id"].as_i64().unwrap()).collect();
         assert_eq!(ids, [1, 2]);
-        let fields = t.current_schema().unwrap()["fields"].as_array().unwrap();
+        let fields = table.current_schema().unwrap()["fields"].as_array().unwrap();
         assert_eq!(
             fields.last().unwrap(),
             &json!({"id": 102, "name": "c2", "required": false, "type": "long"})
         );
-        assert!(t.properties[NAME_MAPPING].contains("\"c2\""));
-        let fewer = t.clone().append(&Append { columns: columns(2), ..append(5, 5_000) }, None, &keep);
+        assert!(table.properties[NAME_MAPPING].contains("\"c2\""));
+        let fewer = table.clone().append(&Append { columns: columns(2), ..append(5, 5_000) }, None, &keep);
         assert_eq!((fewer.current_schema_id, fewer.last_column_id), (1, 102), "ids are never used again");
     }
 
@@ -465,9 +544,9 @@ mod tests {
     fn operations_are_what_the_specification_calls_them() {
         let keep = Retention::default();
         let of = |files, removed, is_overwrite| {
-            let removed = Removed { files: removed, ..Removed::default() };
+            let removed = RemovedTotals { files: removed, ..RemovedTotals::default() };
             let a = Append { files, removed, is_overwrite, ..append(1, 2_000) };
-            table().append(&a, None, &keep).current().unwrap().summary["operation"].clone()
+            new_table().append(&a, None, &keep).current().unwrap().summary["operation"].clone()
         };
         assert_eq!(of(1, 0, false), "append");
         assert_eq!(of(1, 8, false), "replace", "a merge");
@@ -479,17 +558,17 @@ mod tests {
     fn older_snapshots_say_little_and_offsets_where_they_can_be_found() {
         let keep = Retention::default();
         let many: BTreeMap<i32, i64> = (0..100).map(|p| (p, 1)).collect();
-        let mut t = table();
+        let mut table = new_table();
         for n in 1..=3 {
             let offsets = if n == 2 { many.clone() } else { [(0, n)].into() };
-            t = t.append(&Append { offsets, ..append(n, n * 1_000) }, None, &keep);
+            table = table.append(&Append { offsets, ..append(n, n * 1_000) }, None, &keep);
         }
-        let says = |i: usize, key: &str| t.snapshots[i].summary.get(key).map(String::as_str);
+        let says = |i: usize, key: &str| table.snapshots[i].summary.get(key).map(String::as_str);
         assert_eq!((says(0, OFFSETS), says(1, OFFSETS), says(2, OFFSETS)), (Some("0:1"), None, Some("0:3")));
         assert_eq!((says(1, "added-data-files"), says(1, "total-records")), (Some("1"), Some("20")));
         assert_eq!((says(1, "total-files-size"), says(2, "total-files-size")), (None, Some("300")));
         // The lists of an earlier release do not have them.
-        let mut old = table().append(&Append { offsets: many, ..append(1, 1_000) }, None, &keep);
+        let mut old = new_table().append(&Append { offsets: many, ..append(1, 1_000) }, None, &keep);
         old.properties.remove(LISTED);
         let next = old.append(&append(2, 2_000), None, &keep);
         assert!(next.snapshots[0].summary[OFFSETS].len() > OFFSETS_BYTES_MAX);

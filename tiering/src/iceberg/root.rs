@@ -10,8 +10,9 @@
 //!
 //! Pure; called by `commit` with what the committer has read.
 
-use super::commit::{Base, Building};
-use super::expire::{Begin, Cut};
+use super::avro::AvroError;
+use super::commit::{Base, CommitBuilder};
+use super::expire::{ChainStart, Cut};
 use super::manifest::{self, DataFile, Entry, ManifestFile};
 use super::metadata::{OFFSETS, ROOT, STARTS, Snapshot};
 use crate::layout;
@@ -19,128 +20,194 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Where a chain is to end, and what the table had there.
 #[derive(Clone, Debug, PartialEq)]
+// RENAME: RootPlan
 pub struct Root {
     pub cut: Cut,
-    /// `None`: the old snapshot is unreadable. The chain then ends without a root, and the next commit makes one.
+    /// `None` if the snapshot at the cut is unreadable. The chain then ends without a root, and the next commit makes one.
+    // RENAME: at_cut
     pub then: Option<Then>,
 }
 
-/// The table's state at the cut.
+/// The table's state in the snapshot that a root stands in for.
 #[derive(Clone, Debug, Default, PartialEq)]
+// RENAME: TableAtCut
 pub struct Then {
     pub files: Vec<DataFile>,
-    /// What its manifest list says of offsets.
+    /// The offset keys in the header of that snapshot's manifest list.
     pub offsets: BTreeMap<String, String>,
-    /// `None` if the rows of `Cut::last` have been merged with other rows since.
+    /// `None` if the rows of the last append before the cut have been merged with other rows since.
+    // RENAME: last_append
     pub last: Option<Last>,
 }
 
-/// The snapshot that added rows last before a root.
+/// The last snapshot that added rows before a cut. It stays in the chain as the root's child.
 #[derive(Clone, Debug, Default, PartialEq)]
+// RENAME: LastAppend
 pub struct Last {
-    /// Of `Then::files` those that hold its rows, in the order in which it added them.
+    /// The files that hold its rows at the cut, in the order in which it added them.
     pub files: Vec<DataFile>,
-    /// The rest of its list, which shows what the table had then.
+    /// The rest of its manifest list, which shows what the table had then.
+    // RENAME: other_manifests
     pub others: Vec<ManifestFile>,
-    /// What its list says of offsets, and what that of the snapshot before it says.
+    /// The offset keys in the header of its manifest list.
     pub offsets: BTreeMap<String, String>,
+    /// The offset keys of the snapshot before it.
+    // RENAME: parent_offsets
     pub before: BTreeMap<String, String>,
 }
 
-/// An id made of a commit's random name: positive, and not the one of the commit's own snapshot.
-fn id_of(uuid: &str) -> i64 {
-    let digits = uuid.bytes().rev().filter_map(|b| char::from(b).to_digit(16)).take(16);
+/// The append that stays in the chain directly after a root.
+#[derive(Clone, Copy)]
+struct RootChild<'a> {
+    snapshot: &'a Snapshot,
+    content: &'a Last,
+}
+
+/// A snapshot id from the last 16 hex digits of a commit's UUID: positive, and not that of the commit's own snapshot.
+fn root_snapshot_id(uuid: &str) -> i64 {
+    let digits = uuid.bytes().rev().filter_map(|byte| char::from(byte).to_digit(16)).take(16);
     let id = digits.fold(0u64, |id, digit| (id << 4) | u64::from(digit));
     i64::try_from(id >> 1).unwrap_or(i64::MAX).max(1)
 }
 
 /// How many files of a snapshot the table still has in the manifests that added them.
-fn still_added(base: &Base, s: &Snapshot) -> i64 {
-    let own = base.manifests.iter().filter(|m| m.added_snapshot_id == s.snapshot_id);
-    own.map(|m| i64::from(m.added_files)).sum()
+fn files_in_original_manifests(base: &Base, snapshot: &Snapshot) -> i64 {
+    let original =
+        base.manifests.iter().filter(|manifest| manifest.added_snapshot_id == snapshot.snapshot_id);
+    original.map(|manifest| i64::from(manifest.added_files)).sum()
 }
 
 /// True if the table still has all manifests in which a snapshot added its files: no file was replaced.
-fn is_untouched(base: &Base, s: &Snapshot) -> bool {
-    s.summary.get("added-data-files") == Some(&still_added(base, s).to_string())
+fn is_untouched(base: &Base, snapshot: &Snapshot) -> bool {
+    snapshot.summary.get("added-data-files") == Some(&files_in_original_manifests(base, snapshot).to_string())
 }
 
-/// False if `last` would get new manifests while the list of an append after the cut may name a former one.
-fn may_stay(base: &Base, at: &Snapshot, last: &Snapshot) -> bool {
-    let between = at.sequence_number + 1..base.table.last_sequence_number;
-    let may_name_it = |s: &Snapshot| s.is_append() && between.contains(&s.sequence_number);
-    is_untouched(base, last)
-        || (still_added(base, last) == 0 && !base.table.snapshots.iter().any(may_name_it))
-}
-
-impl Building<'_> {
-    /// Adds manifests of files that a snapshot adds.
-    fn added(&mut self, files: &[&DataFile], id: i64, sequence: i64) -> Vec<ManifestFile> {
-        let entries: Vec<Entry> = files.iter().map(|file| Entry::added(file, id)).collect();
-        self.manifests(&entries, id, sequence)
+/// False if `last_append` would get new manifests while the list of an append after the cut may name a former one. An
+/// incremental scan would then read its rows twice.
+fn may_stay_in_chain(base: &Base, cut_snapshot: &Snapshot, last_append: &Snapshot) -> bool {
+    if is_untouched(base, last_append) {
+        return true;
     }
 
-    fn list(&mut self, manifests: &[ManifestFile], s: &Snapshot, says: &BTreeMap<String, String>) -> String {
-        let path = layout::manifest_list(&self.a.location, s.snapshot_id, &self.a.uuid);
-        let (parent, sync) = (s.parent_snapshot_id, self.sync());
-        let list = manifest::write_list(manifests, s.snapshot_id, parent, s.sequence_number, sync, says);
-        self.store(path, list)
+    let after_cut = cut_snapshot.sequence_number + 1..base.table.last_sequence_number;
+    let is_later_append =
+        |snapshot: &Snapshot| snapshot.is_append() && after_cut.contains(&snapshot.sequence_number);
+    files_in_original_manifests(base, last_append) == 0 && !base.table.snapshots.iter().any(is_later_append)
+}
+
+/// The last append before the cut, if it can stay in the chain.
+fn find_child<'a>(plan: &'a Root, base: &'a Base, cut_snapshot: &Snapshot) -> Option<RootChild<'a>> {
+    let content = plan.then.as_ref()?.last.as_ref()?;
+    let snapshot = base.table.snapshot_by_id(plan.cut.last?)?;
+    may_stay_in_chain(base, cut_snapshot, snapshot).then_some(RootChild { snapshot, content })
+}
+
+/// The summary of a root that adds `files` and stands in for the snapshot `replaced_id`.
+fn root_summary(files: &[&DataFile], replaced_id: i64) -> BTreeMap<String, String> {
+    let rows: i64 = files.iter().map(|file| file.rows).sum();
+    BTreeMap::from([
+        ("operation".into(), "append".into()),
+        ("added-data-files".into(), files.len().to_string()),
+        ("added-records".into(), rows.to_string()),
+        ("total-records".into(), rows.to_string()),
+        (ROOT.into(), replaced_id.to_string()),
+    ])
+}
+
+impl CommitBuilder<'_> {
+    /// Adds the manifests in which `snapshot` adds `files`.
+    fn add_manifests_of<'f>(
+        &mut self,
+        snapshot: &Snapshot,
+        files: impl IntoIterator<Item = &'f DataFile>,
+    ) -> Vec<ManifestFile> {
+        let entries: Vec<Entry> =
+            files.into_iter().map(|file| Entry::added(file, snapshot.snapshot_id)).collect();
+        self.add_manifests(&entries, snapshot.snapshot_id, snapshot.sequence_number)
+    }
+
+    /// Adds a manifest list for `snapshot`, with `offsets` in its header, and returns its URI.
+    fn add_list_of(
+        &mut self,
+        snapshot: &Snapshot,
+        manifests: &[ManifestFile],
+        offsets: &BTreeMap<String, String>,
+    ) -> String {
+        let path = layout::manifest_list(&self.addition.location, snapshot.snapshot_id, &self.addition.uuid);
+        let bytes = manifest::write_list(
+            manifests,
+            snapshot.snapshot_id,
+            snapshot.parent_snapshot_id,
+            snapshot.sequence_number,
+            self.next_sync_marker(),
+            offsets,
+        );
+        self.add_object(path, bytes)
     }
 
     /// Adds a root's manifests and manifest list to the objects, and those of its child snapshot if that gets other files.
-    pub(super) fn root(&mut self, root: &Root, base: &Base) -> Option<Begin> {
-        let then = root.then.as_ref()?;
-        let find = |id: i64| base.table.snapshots.iter().find(|s| s.snapshot_id == id).cloned();
-        let (old, id) = (find(root.cut.at)?, id_of(&self.a.uuid));
-        let last = then.last.as_ref().zip(root.cut.last.and_then(find).filter(|s| may_stay(base, &old, s)));
-        let own: BTreeSet<&str> = last.iter().flat_map(|(l, _)| &l.files).map(|f| f.path.as_str()).collect();
-        let files: Vec<&DataFile> = then.files.iter().filter(|f| !own.contains(f.path.as_str())).collect();
-        let rows: i64 = files.iter().map(|f| f.rows).sum();
-        let counts = [
-            ("operation", "append".to_string()),
-            ("added-data-files", files.len().to_string()),
-            ("added-records", rows.to_string()),
-            ("total-records", rows.to_string()),
-            (ROOT, root.cut.at.to_string()),
-        ];
+    /// Returns `None` if the table's state at the cut is unknown.
+    pub(super) fn add_root(&mut self, plan: &Root, base: &Base) -> Option<ChainStart> {
+        let at_cut = plan.then.as_ref()?;
+        let cut_snapshot = base.table.snapshot_by_id(plan.cut.at)?;
+        let child = find_child(plan, base, cut_snapshot);
+
+        // The child adds its own rows, so the root's files and offsets exclude them.
+        let child_files = child.iter().flat_map(|child| &child.content.files);
+        let child_paths: BTreeSet<&str> = child_files.map(|file| file.path.as_str()).collect();
+        let files: Vec<&DataFile> =
+            at_cut.files.iter().filter(|file| !child_paths.contains(file.path.as_str())).collect();
+        let offsets = child.map_or(&at_cut.offsets, |child| &child.content.before);
+
+        // Times and numbers never go back along the chain, so a root with a child starts from the child's.
+        let template = child.map_or(cut_snapshot, |child| child.snapshot);
         // Give the root the time of its rows. With a later one, a stream that starts in between would take them all for new.
-        let rows_of = last.as_ref().map_or(root.cut.last, |(_, last)| last.parent_snapshot_id);
-        // Times and numbers never go back along the chain.
-        let like = last.as_ref().map_or(old, |(_, last)| last.clone());
-        let mut new = Snapshot {
-            timestamp_ms: rows_of.and_then(find).map_or(like.timestamp_ms, |s| s.timestamp_ms),
-            snapshot_id: id,
+        let same_rows_id = child.map_or(plan.cut.last, |child| child.snapshot.parent_snapshot_id);
+        let same_rows = same_rows_id.and_then(|id| base.table.snapshot_by_id(id));
+        let mut root = Snapshot {
+            timestamp_ms: same_rows.unwrap_or(template).timestamp_ms,
+            snapshot_id: root_snapshot_id(&self.addition.uuid),
             parent_snapshot_id: None,
-            summary: counts.map(|(k, v)| (k.to_string(), v)).into(),
-            ..like
+            summary: root_summary(&files, plan.cut.at),
+            ..template.clone()
         };
-        let manifests = self.added(&files, id, new.sequence_number);
-        // The root's offsets exclude the rows of its child snapshot.
-        let says = last.as_ref().map_or(&then.offsets, |(l, _)| &l.before);
-        new.manifest_list = self.list(&manifests, &new, says);
-        let last = last.map(|(l, mut last)| {
-            if is_untouched(base, &last) {
-                return last;
-            }
-            let files: Vec<&DataFile> = l.files.iter().collect();
-            let own = self.added(&files, last.snapshot_id, last.sequence_number);
-            let behind = Snapshot { parent_snapshot_id: Some(id), ..last.clone() };
-            last.manifest_list = self.list(&[own, l.others.clone()].concat(), &behind, &l.offsets);
-            last
-        });
-        Some(Begin { root: new, last })
+
+        let manifests = self.add_manifests_of(&root, files);
+        root.manifest_list = self.add_list_of(&root, &manifests, offsets);
+        let child = child.map(|child| self.relist_child(child, root.snapshot_id, base));
+        Some(ChainStart { root, child })
+    }
+
+    /// The snapshot of a root's child, with a new manifest list if any of its files was replaced.
+    fn relist_child(&mut self, child: RootChild<'_>, root_id: i64, base: &Base) -> Snapshot {
+        let RootChild { snapshot, content } = child;
+        if is_untouched(base, snapshot) {
+            return snapshot.clone();
+        }
+
+        let mut manifests = self.add_manifests_of(snapshot, &content.files);
+        manifests.extend_from_slice(&content.others);
+
+        // Only the list names the root as parent yet: expiry still needs the former parent.
+        let reparented = Snapshot { parent_snapshot_id: Some(root_id), ..snapshot.clone() };
+        let manifest_list = self.add_list_of(&reparented, &manifests, &content.offsets);
+        Snapshot { manifest_list, ..snapshot.clone() }
     }
 }
 
 /// The offsets in a manifest list's header or, for an older list without them, in its snapshot's summary.
-pub fn offsets_of(list: &[u8], s: &Snapshot) -> Result<BTreeMap<String, String>, super::avro::AvroError> {
-    let mut said = manifest::list_says(list)?;
-    said.retain(|key, _| key == OFFSETS || key == STARTS);
-    if !said.contains_key(OFFSETS) {
-        let of_summary = s.summary.iter().filter(|(key, _)| *key == OFFSETS || *key == STARTS);
-        said.extend(of_summary.map(|(key, value)| (key.clone(), value.clone())));
+pub fn offsets_of(list: &[u8], snapshot: &Snapshot) -> Result<BTreeMap<String, String>, AvroError> {
+    let mut offsets = manifest::read_list_header(list)?;
+    offsets.retain(|key, _| key == OFFSETS || key == STARTS);
+
+    if !offsets.contains_key(OFFSETS) {
+        for key in [OFFSETS, STARTS] {
+            if let Some(value) = snapshot.summary.get(key) {
+                offsets.insert(key.to_string(), value.clone());
+            }
+        }
     }
-    Ok(said)
+    Ok(offsets)
 }
 
 #[cfg(test)]

@@ -38,21 +38,36 @@ pub fn children(data_type: &DataType) -> Fields {
 
 /// The ids of these fields and of all in them, a container's before those of its children.
 pub fn ids(fields: &Fields) -> Vec<i32> {
-    fields.iter().flat_map(|f| std::iter::once(id_of(f)).chain(ids(&children(f.data_type())))).collect()
+    let mut field_ids = Vec::new();
+    for field in fields {
+        field_ids.push(id_of(field));
+        field_ids.extend(ids(&children(field.data_type())));
+    }
+    field_ids
 }
 
-/// The same of a schema or a type in Iceberg's JSON.
+/// All field ids in a schema, a field or a type in Iceberg's JSON, a container's before those of its children.
 pub fn ids_in(json: &Value) -> Vec<i64> {
-    let own = ["id", "element-id", "key-id", "value-id"].into_iter().filter_map(|key| json[key].as_i64());
-    let fields = json["fields"].as_array().into_iter().flatten();
-    let types = ["type", "element", "value"].into_iter().map(|key| &json[key]).filter(|t| t.is_object());
-    own.chain(fields.chain(types).flat_map(ids_in)).collect()
+    let id_keys = ["id", "element-id", "key-id", "value-id"];
+    let mut field_ids: Vec<i64> = id_keys.into_iter().filter_map(|key| json[key].as_i64()).collect();
+
+    for field in json["fields"].as_array().into_iter().flatten() {
+        field_ids.extend(ids_in(field));
+    }
+    for key in ["type", "element", "value"] {
+        // A primitive type is a string, and has no ids.
+        if json[key].is_object() {
+            field_ids.extend(ids_in(&json[key]));
+        }
+    }
+    field_ids
 }
 
-type Notes = BTreeMap<i32, String>;
+/// The `doc` texts of columns, by field id.
+type ColumnDocs = BTreeMap<i32, String>;
 
-/// Null for a type that no column has, so that no reader takes it for another.
-fn type_of(data_type: &DataType, notes: &Notes) -> Value {
+/// An Arrow type in Iceberg's JSON. A type that no column has becomes null, so that no reader takes it for another.
+fn type_of(data_type: &DataType, docs: &ColumnDocs) -> Value {
     match (data_type, &*children(data_type)) {
         (DataType::Boolean, _) => json!("boolean"),
         (DataType::Int32, _) => json!("int"),
@@ -69,59 +84,65 @@ fn type_of(data_type: &DataType, notes: &Notes) -> Value {
             "type": "list",
             "element-id": id_of(item),
             "element-required": !item.is_nullable(),
-            "element": type_of(item.data_type(), notes),
+            "element": type_of(item.data_type(), docs),
         }),
         (DataType::Map(..), [key, value]) => json!({
             "type": "map",
             "key-id": id_of(key),
-            "key": type_of(key.data_type(), notes),
+            "key": type_of(key.data_type(), docs),
             "value-id": id_of(value),
             "value-required": !value.is_nullable(),
-            "value": type_of(value.data_type(), notes),
+            "value": type_of(value.data_type(), docs),
         }),
-        (DataType::Struct(fields), _) => json!({ "type": "struct", "fields": fields_of(fields, notes) }),
+        (DataType::Struct(fields), _) => json!({ "type": "struct", "fields": fields_of(fields, docs) }),
         _ => Value::Null,
     }
 }
 
-fn fields_of(fields: &Fields, notes: &Notes) -> Vec<Value> {
-    let one = |f: &Arc<Field>| {
-        let mut out = json!({
-            "id": id_of(f),
-            "name": f.name(),
-            "required": !f.is_nullable(),
-            "type": type_of(f.data_type(), notes),
-        });
-        if let (Some(note), Some(out)) = (notes.get(&id_of(f)), out.as_object_mut()) {
-            out.insert("doc".into(), json!(note));
-        }
-        out
-    };
-    fields.iter().map(one).collect()
+fn fields_of(fields: &Fields, docs: &ColumnDocs) -> Vec<Value> {
+    fields.iter().map(|field| field_json(field, docs)).collect()
+}
+
+/// An Arrow field in Iceberg's JSON.
+fn field_json(field: &Field, docs: &ColumnDocs) -> Value {
+    let mut json = json!({
+        "id": id_of(field),
+        "name": field.name(),
+        "required": !field.is_nullable(),
+        "type": type_of(field.data_type(), docs),
+    });
+    if let Some(doc) = docs.get(&id_of(field))
+        && let Some(members) = json.as_object_mut()
+    {
+        members.insert("doc".into(), json!(doc));
+    }
+    json
 }
 
 /// The fields of a table with these typed columns, which come last here: a table's columns only grow at the end.
-fn all(columns: &Columns) -> Fields {
+fn table_fields(columns: &Columns) -> Fields {
     let typed = columns.fields().into_iter().map(Arc::new);
     schema::TABLE.fields().iter().cloned().chain(typed).collect()
 }
 
 /// The schema of a table with these typed columns, including their docs.
 pub fn table(id: i32, columns: &Columns) -> Value {
-    json!({ "type": "struct", "schema-id": id, "fields": fields_of(&all(columns), &columns.notes()) })
+    let fields = fields_of(&table_fields(columns), &columns.notes());
+    json!({ "type": "struct", "schema-id": id, "fields": fields })
 }
 
-/// The same for a state table.
+/// The schema of a state table with these typed columns, including their docs.
 pub fn latest(id: i32, columns: &Columns) -> Value {
-    json!({ "type": "struct", "schema-id": id, "fields": fields_of(&schema::of_latest(columns), &columns.notes()) })
+    let fields = fields_of(&schema::of_latest(columns), &columns.notes());
+    json!({ "type": "struct", "schema-id": id, "fields": fields })
 }
 
-/// Largest field id.
+/// The largest field id of a table with these typed columns.
 pub fn last_column_id(columns: &Columns) -> i32 {
-    ids(&all(columns)).into_iter().max().unwrap_or(0)
+    ids(&table_fields(columns)).into_iter().max().unwrap_or(0)
 }
 
-/// The partition spec's fields.
+/// The fields of the built-in partition spec, which has the day of the append time.
 pub fn partition_fields() -> Value {
     json!([{
         "name": PARTITION_FIELD,
@@ -131,9 +152,9 @@ pub fn partition_fields() -> Value {
     }])
 }
 
-/// The declared sort order.
+/// The built-in sort order: by Kafka partition and offset.
 pub fn sort_order() -> Value {
-    let by = |name: &str| {
+    let ascending = |name: &str| {
         json!({
             "transform": "identity",
             "source-id": id_by_name(name),
@@ -141,24 +162,25 @@ pub fn sort_order() -> Value {
             "null-order": "nulls-first",
         })
     };
-    json!({ "order-id": SORT_ORDER_ID, "fields": [by(schema::PARTITION), by(schema::OFFSET)] })
+    json!({ "order-id": SORT_ORDER_ID, "fields": [ascending(schema::PARTITION), ascending(schema::OFFSET)] })
 }
 
 /// Ids by name, for readers of files without ids (`schema.name-mapping.default`).
 pub fn name_mapping(columns: &Columns) -> Value {
-    fn names(fields: &Fields) -> Vec<Value> {
-        let one = |f: &Arc<Field>| {
-            let inner = names(&children(f.data_type()));
-            if inner.is_empty() {
-                return json!({ "field-id": id_of(f), "names": [f.name()] });
-            }
-            json!({ "field-id": id_of(f), "names": [f.name()], "fields": inner })
-        };
-        fields.iter().map(one).collect()
-    }
-    Value::Array(names(&all(columns)))
+    table_fields(columns).iter().map(|field| field_mapping(field)).collect()
 }
 
+/// The entry of a field in a name mapping, with those of its children.
+fn field_mapping(field: &Field) -> Value {
+    let nested: Vec<Value> = children(field.data_type()).iter().map(|child| field_mapping(child)).collect();
+    if nested.is_empty() {
+        json!({ "field-id": id_of(field), "names": [field.name()] })
+    } else {
+        json!({ "field-id": id_of(field), "names": [field.name()], "fields": nested })
+    }
+}
+
+/// The field id of a frozen column; 0 for any other name.
 pub fn id_by_name(name: &str) -> i32 {
     schema::TABLE.field_with_name(name).map_or(0, id_of)
 }

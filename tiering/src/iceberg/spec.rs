@@ -2,9 +2,10 @@
 //!
 //! Spec 0 and sort order 1 are those of every table; `schema` has them.
 
-use super::avro::{AvroError, Decoder, Encoder};
+use super::avro::{AvroDecoder, AvroEncoder, AvroError};
 use super::schema::id_by_name;
-use super::transform::{Transform, Value};
+use super::stats::{decode_decimal, encode_decimal};
+use super::transform::{HOUR_US, Transform, Value};
 use crate::columns::Kind;
 use chrono::{DateTime, NaiveDate};
 use serde::{Deserialize, Serialize};
@@ -15,30 +16,34 @@ use wrong::Rule;
 /// The id of the sort order that promises nothing.
 pub const UNSORTED: i32 = 0;
 
+/// One field of a partition spec: a transform of a column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+// RENAME: PartitionField
 pub struct Field {
     pub id: i32,
     pub name: String,
-    /// The id of its column, and that column's type.
+    /// The id of the column that is transformed.
     pub source: i32,
+    /// The type of the column that is transformed.
     pub kind: Kind,
     pub transform: Transform,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+// RENAME: PartitionSpec
 pub struct Spec {
     pub id: i32,
     pub fields: Vec<Field>,
 }
 
-/// Nulls count as the smallest values.
+/// A column to sort by, given by its id. Nulls count as the smallest values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SortKey {
     pub source: i32,
     pub is_descending: bool,
 }
 
-/// Rows with equal keys are in the order of (Kafka partition, offset).
+/// The order of the rows in a file. Rows with equal keys are in the order of (Kafka partition, offset).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SortOrder {
     pub id: i32,
@@ -47,6 +52,7 @@ pub struct SortOrder {
 
 /// The partition of a data file, with a value for each field of its spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: FilePartition
 pub struct Partition {
     pub spec: Arc<Spec>,
     pub values: Vec<Value<'static>>,
@@ -54,42 +60,73 @@ pub struct Partition {
 
 /// What a manifest list says of one partition field in a manifest. Bounds are in Iceberg's binary form.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Summary {
+pub struct FieldSummary {
     pub has_nulls: bool,
     pub lower: Option<Vec<u8>>,
     pub upper: Option<Vec<u8>>,
 }
 
-impl Summary {
-    pub fn of<'a, 'b: 'a>(kind: Kind, values: impl Iterator<Item = &'a Value<'b>> + Clone) -> Summary {
-        let others = values.clone().filter(|value| **value != Value::Null);
-        Summary {
-            has_nulls: values.count() > others.clone().count() && !wrong::is(Rule::SummaryWithoutNulls),
-            lower: others.clone().min().and_then(|value| value.bound(kind)),
-            upper: others.max().and_then(|value| value.bound(kind)),
+impl FieldSummary {
+    /// Summarises the values that the files of a manifest have for one partition field.
+    pub fn of<'a, 'b: 'a>(kind: Kind, values: impl Iterator<Item = &'a Value<'b>> + Clone) -> FieldSummary {
+        let has_nulls = values.clone().any(|value| *value == Value::Null);
+        let non_null = values.filter(|value| **value != Value::Null);
+        FieldSummary {
+            has_nulls: has_nulls && !wrong::is(Rule::SummaryWithoutNulls),
+            lower: non_null.clone().min().and_then(|value| value.bound(kind)),
+            upper: non_null.max().and_then(|value| value.bound(kind)),
         }
     }
 }
 
 /// The bytes that Avro's `fixed` needs for a decimal of so many digits.
 fn decimal_bytes(precision: u8) -> usize {
-    super::stats::shortest(10i128.saturating_pow(precision.into()) - 1).len()
+    let largest = 10i128.saturating_pow(precision.into()) - 1;
+    encode_decimal(largest).len()
+}
+
+/// A time in microseconds since 1970 as text; `None` if it is beyond the calendar.
+fn show_time(time_us: i128) -> Option<String> {
+    let time = DateTime::from_timestamp_micros(time_us.try_into().ok()?)?;
+    Some(time.naive_utc().to_string())
+}
+
+/// A decimal as text, with `scale` digits after its point.
+fn show_decimal(unscaled: i128, scale: u8) -> Option<String> {
+    let unit = 10u128.checked_pow(scale.into())?;
+    let sign = if unscaled < 0 { "-" } else { "" };
+    let whole = unscaled.unsigned_abs() / unit;
+    let fraction = unscaled.unsigned_abs() % unit;
+    Some(format!("{sign}{whole}.{fraction:0width$}", width = usize::from(scale)))
 }
 
 impl Field {
-    /// The type of its values.
+    /// The type of the field's partition values.
+    // RENAME: result_kind
     pub fn result(&self) -> Kind {
         self.transform.result(self.kind).unwrap_or(self.kind)
     }
 
-    /// Its name with only the characters that Avro allows, and its Avro type.
-    pub(super) fn avro(&self) -> (String, serde_json::Value) {
-        let one = |(at, c): (usize, char)| match c {
-            '_' | 'a'..='z' | 'A'..='Z' => c.to_string(),
-            '0'..='9' => format!("{}{c}", if at == 0 { "_" } else { "" }),
-            _ => format!("_x{:X}", u32::from(c)),
-        };
-        let of = match self.result() {
+    /// The field's name with only the characters that Avro allows.
+    pub(super) fn avro_name(&self) -> String {
+        let mut name = String::new();
+        if self.name.starts_with(|first: char| first.is_ascii_digit()) {
+            name.push('_');
+        }
+
+        for character in self.name.chars() {
+            if character == '_' || character.is_ascii_alphanumeric() {
+                name.push(character);
+            } else {
+                name.push_str(&format!("_x{:X}", u32::from(character)));
+            }
+        }
+        name
+    }
+
+    /// The Avro type of the field's partition values.
+    pub(super) fn avro_type(&self) -> serde_json::Value {
+        match self.result() {
             Kind::Date => json!({ "type": "int", "logicalType": "date" }),
             kind @ (Kind::Timestamp | Kind::Timestamptz) => json!({
                 "type": "long", "logicalType": "timestamp-micros", "adjust-to-utc": kind == Kind::Timestamptz,
@@ -100,86 +137,104 @@ impl Field {
             }),
             Kind::Binary => json!("bytes"),
             kind => json!(kind.to_string()),
-        };
-        (self.name.chars().enumerate().map(one).collect(), of)
+        }
     }
 
-    pub(super) fn put(&self, e: &mut Encoder, value: &Value<'_>) {
-        e.optional(Some(value).filter(|value| **value != Value::Null), |e, value| {
-            match (value, self.result()) {
-                (Value::Null, _) => {}
-                (Value::Bytes(bytes), _) => e.bytes(bytes),
-                (Value::Number(n), Kind::Boolean) => e.bool(*n != 0),
-                (Value::Number(n), Kind::Decimal(precision, _)) => {
-                    e.0.extend(n.to_be_bytes().into_iter().skip(16 - decimal_bytes(precision)))
-                }
-                (Value::Number(n), _) => e.long(*n as i64),
+    /// Writes a partition value into a manifest entry.
+    pub(super) fn write_value(&self, encoder: &mut AvroEncoder, value: &Value<'_>) {
+        let non_null = (*value != Value::Null).then_some(value);
+        encoder.optional(non_null, |encoder, value| match (value, self.result()) {
+            (Value::Null, _) => {}
+            (Value::Bytes(bytes), _) => encoder.bytes(bytes),
+            (Value::Number(number), Kind::Boolean) => encoder.bool(*number != 0),
+            (Value::Number(number), Kind::Decimal(precision, _)) => {
+                let unused_bytes = size_of::<i128>() - decimal_bytes(precision);
+                encoder.buffer.extend(number.to_be_bytes().into_iter().skip(unused_bytes));
             }
+            (Value::Number(number), _) => encoder.long(*number as i64),
         });
     }
 
-    pub(super) fn take(&self, d: &mut Decoder<'_>) -> Result<Value<'static>, AvroError> {
-        let value = d.optional(|d| match self.result() {
-            Kind::String | Kind::Binary => Ok(Value::Bytes(d.bytes()?.to_vec().into())),
-            Kind::Boolean => Ok(Value::Number(d.bool()?.into())),
+    /// Reads a partition value from a manifest entry.
+    pub(super) fn read_value(&self, decoder: &mut AvroDecoder<'_>) -> Result<Value<'static>, AvroError> {
+        let value = decoder.optional(|decoder| match self.result() {
+            Kind::String | Kind::Binary => Ok(Value::Bytes(decoder.owned_bytes()?.into())),
+            Kind::Boolean => Ok(Value::Number(decoder.bool()?.into())),
             Kind::Decimal(precision, _) => {
-                Ok(Value::Number(super::stats::unscaled(d.take(decimal_bytes(precision))?).unwrap_or(0)))
+                let bytes = decoder.take(decimal_bytes(precision))?;
+                Ok(Value::Number(decode_decimal(bytes).unwrap_or(0)))
             }
-            _ => Ok(Value::Number(d.long()?.into())),
+            _ => Ok(Value::Number(decoder.long()?.into())),
         })?;
         Ok(value.unwrap_or(Value::Null))
     }
 
     /// A partition value as people read it; `None` for null.
     pub fn show(&self, value: &Value<'_>) -> Option<String> {
-        let n = match value {
-            Value::Null => return None,
-            Value::Bytes(text) if self.kind == Kind::String => {
-                return Some(String::from_utf8_lossy(text).into());
-            }
-            Value::Bytes(bytes) => return Some(bytes.iter().map(|byte| format!("{byte:02x}")).collect()),
-            Value::Number(n) => *n,
-        };
-        let time =
-            |us: i128| Some(DateTime::from_timestamp_micros(us.try_into().ok()?)?.naive_utc().to_string());
+        match value {
+            Value::Null => None,
+            Value::Bytes(text) if self.kind == Kind::String => Some(String::from_utf8_lossy(text).into()),
+            Value::Bytes(bytes) => Some(bytes.iter().map(|byte| format!("{byte:02x}")).collect()),
+            Value::Number(number) => Some(self.show_number(*number)),
+        }
+    }
+
+    /// Shows a number as the time, boolean or decimal that it stands for, or else as it is.
+    fn show_number(&self, number: i128) -> String {
         let shown = match (self.transform, self.result()) {
-            (Transform::Year, _) => Some((1970 + n).to_string()),
-            (Transform::Month, _) => Some(format!("{}-{:02}", 1970 + n.div_euclid(12), n.rem_euclid(12) + 1)),
-            (Transform::Hour, _) => time(n * 3_600_000_000),
-            (_, Kind::Date) => NaiveDate::from_epoch_days(n as i32).map(|date| date.to_string()),
-            (_, Kind::Timestamp | Kind::Timestamptz) => time(n),
-            (_, Kind::Boolean) => Some((n != 0).to_string()),
-            (_, Kind::Decimal(_, scale @ 1..)) => 10u128.checked_pow(scale.into()).map(|unit| {
-                let (sign, digits) = (if n < 0 { "-" } else { "" }, n.unsigned_abs());
-                format!("{sign}{}.{:02$}", digits / unit, digits % unit, scale.into())
-            }),
+            (Transform::Year, _) => Some((1970 + number).to_string()),
+            (Transform::Month, _) => {
+                Some(format!("{}-{:02}", 1970 + number.div_euclid(12), number.rem_euclid(12) + 1))
+            }
+            (Transform::Hour, _) => show_time(number * i128::from(HOUR_US)),
+            (_, Kind::Date) => NaiveDate::from_epoch_days(number as i32).map(|date| date.to_string()),
+            (_, Kind::Timestamp | Kind::Timestamptz) => show_time(number),
+            (_, Kind::Boolean) => Some((number != 0).to_string()),
+            (_, Kind::Decimal(_, scale @ 1..)) => show_decimal(number, scale),
             _ => None,
         };
-        Some(shown.unwrap_or_else(|| n.to_string()))
+        shown.unwrap_or_else(|| number.to_string())
+    }
+
+    fn json(&self) -> serde_json::Value {
+        json!({
+            "name": self.name,
+            "transform": self.transform.to_string(),
+            "source-id": self.source,
+            "field-id": self.id,
+        })
     }
 }
 
 impl Spec {
-    /// Its fields in Iceberg's JSON.
+    /// The spec's fields in Iceberg's JSON.
     pub fn fields_json(&self) -> serde_json::Value {
-        let one = |f: &Field| json!({ "name": f.name, "transform": f.transform.to_string(), "source-id": f.source, "field-id": f.id });
-        self.fields.iter().map(one).collect()
+        self.fields.iter().map(Field::json).collect()
+    }
+}
+
+impl SortKey {
+    fn json(&self) -> serde_json::Value {
+        json!({
+            "transform": "identity",
+            "source-id": self.source,
+            "direction": if self.is_descending { "desc" } else { "asc" },
+            "null-order": if self.is_descending { "nulls-last" } else { "nulls-first" },
+        })
     }
 }
 
 impl SortOrder {
-    /// In Iceberg's JSON.
+    /// The order in Iceberg's JSON, with Kafka partition and offset as the last keys.
     pub fn json(&self) -> serde_json::Value {
-        let last = [crate::schema::PARTITION, crate::schema::OFFSET].map(id_by_name).into_iter();
-        let last = last.filter(|id| self.keys.iter().all(|key| key.source != *id));
-        let one = |key: SortKey| {
-            let (direction, nulls) =
-                if key.is_descending { ("desc", "nulls-last") } else { ("asc", "nulls-first") };
-            json!({ "transform": "identity", "source-id": key.source, "direction": direction, "null-order": nulls })
-        };
-        let keys =
-            self.keys.iter().copied().chain(last.map(|source| SortKey { source, is_descending: false }));
-        json!({ "order-id": self.id, "fields": Vec::from_iter(keys.map(one)) })
+        let mut fields: Vec<serde_json::Value> = self.keys.iter().map(SortKey::json).collect();
+        for tie_breaker in [crate::schema::PARTITION, crate::schema::OFFSET] {
+            let source = id_by_name(tie_breaker);
+            if self.keys.iter().all(|key| key.source != source) {
+                fields.push(SortKey { source, is_descending: false }.json());
+            }
+        }
+        json!({ "order-id": self.id, "fields": fields })
     }
 }
 
@@ -205,15 +260,20 @@ mod tests {
             (Kind::String, Transform::Bucket(9), number(8), "8"),
             (Kind::Binary, Transform::Identity, Value::Bytes(vec![0, 255].into()), "00ff"),
         ] {
-            let (field, mut e) =
-                (Field { id: 1001, name: "1 x".into(), source: 100, kind, transform }, Encoder::default());
-            [&value, &Value::Null].into_iter().for_each(|value| field.put(&mut e, value));
-            let mut d = Decoder(&e.0);
+            let field = Field { id: 1001, name: "1 x".into(), source: 100, kind, transform };
+            let mut encoder = AvroEncoder::default();
+            field.write_value(&mut encoder, &value);
+            field.write_value(&mut encoder, &Value::Null);
+
+            let mut decoder = AvroDecoder::new(&encoder.buffer);
             assert_eq!(
-                [field.take(&mut d).unwrap(), field.take(&mut d).unwrap()],
+                [field.read_value(&mut decoder).unwrap(), field.read_value(&mut decoder).unwrap()],
                 [value.clone(), Value::Null]
             );
-            assert_eq!((field.show(&value).unwrap().as_str(), field.avro().0.as_str()), (shown, "_1_x20x"));
+            assert_eq!(
+                (field.show(&value).unwrap().as_str(), field.avro_name().as_str()),
+                (shown, "_1_x20x")
+            );
         }
         assert_eq!([1, 2, 3, 9, 10, 18, 19, 38].map(decimal_bytes), [1, 1, 2, 4, 5, 8, 9, 16]);
     }
@@ -221,13 +281,13 @@ mod tests {
     #[test]
     fn a_summary_tells_of_nulls_and_bounds_the_rest() {
         let values = [Value::Number(3), Value::Null, Value::Number(-1)];
-        let due = Summary { has_nulls: true, lower: Some(vec![255; 4]), upper: Some(vec![3, 0, 0, 0]) };
-        assert_eq!(Summary::of(Kind::Int, values.iter()), due);
+        let due = FieldSummary { has_nulls: true, lower: Some(vec![255; 4]), upper: Some(vec![3, 0, 0, 0]) };
+        assert_eq!(FieldSummary::of(Kind::Int, values.iter()), due);
         assert_eq!(
-            Summary::of(Kind::Int, [Value::Null].iter()),
-            Summary { has_nulls: true, ..Summary::default() }
+            FieldSummary::of(Kind::Int, [Value::Null].iter()),
+            FieldSummary { has_nulls: true, ..FieldSummary::default() }
         );
         wrong::set(Some(Rule::SummaryWithoutNulls), None);
-        assert_ne!(Summary::of(Kind::Int, values.iter()), due);
+        assert_ne!(FieldSummary::of(Kind::Int, values.iter()), due);
     }
 }

@@ -16,23 +16,13 @@ use parquet::file::metadata::{ColumnChunkMetaData, ParquetMetaData};
 use parquet::file::statistics::Statistics;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The field id of a column chunk; columns without one are not the table's.
-fn id_of(c: &ColumnChunkMetaData) -> Option<i32> {
-    let info = c.column_descr().self_type().get_basic_info();
-    info.has_id().then(|| info.id())
-}
-
-fn add(map: &mut BTreeMap<i32, i64>, id: i32, n: i64) {
-    *map.entry(id).or_default() += n;
-}
-
-/// Code points of a string that a bound has.
+/// A string bound is truncated to this many code points.
 const STRING_BOUND_CHARS: usize = 16;
 
 /// The smallest and the largest value of a column so far.
 #[derive(Clone, Debug, PartialEq)]
 enum Bound {
-    Int(i64, i64, usize),
+    Int { min: i64, max: i64, width_bytes: usize },
     Decimal(i128, i128),
     Float(f32, f32),
     Double(f64, f64),
@@ -40,48 +30,73 @@ enum Bound {
 }
 
 impl Bound {
-    /// The values of a column chunk; `None` if its statistics do not say.
-    fn of(c: &ColumnChunkMetaData) -> Option<Bound> {
-        let is_decimal = matches!(c.column_descr().logical_type_ref(), Some(LogicalType::Decimal { .. }));
-        match c.statistics().filter(|_| c.column_descr().max_rep_level() == 0)? {
-            Statistics::Int32(s) if is_decimal => {
-                Some(Bound::Decimal((*s.min_opt()?).into(), (*s.max_opt()?).into()))
+    /// The bounds of a column chunk; `None` if its statistics lack them or the column gets none.
+    fn of(chunk: &ColumnChunkMetaData) -> Option<Bound> {
+        let column = chunk.column_descr();
+        let is_in_list_or_map = column.max_rep_level() != 0;
+        if is_in_list_or_map {
+            return None;
+        }
+
+        let is_decimal = matches!(column.logical_type_ref(), Some(LogicalType::Decimal { .. }));
+        let is_text = matches!(column.logical_type_ref(), Some(LogicalType::String));
+        match chunk.statistics()? {
+            Statistics::Int32(stats) if is_decimal => {
+                Some(Bound::Decimal((*stats.min_opt()?).into(), (*stats.max_opt()?).into()))
             }
-            Statistics::Int64(s) if is_decimal => {
-                Some(Bound::Decimal((*s.min_opt()?).into(), (*s.max_opt()?).into()))
+            Statistics::Int64(stats) if is_decimal => {
+                Some(Bound::Decimal((*stats.min_opt()?).into(), (*stats.max_opt()?).into()))
             }
-            Statistics::FixedLenByteArray(s) if is_decimal => {
-                Some(Bound::Decimal(unscaled(s.min_opt()?.data())?, unscaled(s.max_opt()?.data())?))
+            Statistics::FixedLenByteArray(stats) if is_decimal => {
+                let min = decode_decimal(stats.min_opt()?.data())?;
+                let max = decode_decimal(stats.max_opt()?.data())?;
+                Some(Bound::Decimal(min, max))
             }
-            Statistics::Float(s) => {
-                let (min, max) = (*s.min_opt()?, *s.max_opt()?);
-                let (min, max) = (if min == 0.0 { -0.0 } else { min }, if max == 0.0 { 0.0 } else { max });
-                (!min.is_nan() && !max.is_nan()).then_some(Bound::Float(min, max))
+            Statistics::Int32(stats) => {
+                let min = i64::from(*stats.min_opt()?);
+                let max = i64::from(*stats.max_opt()?);
+                Some(Bound::Int { min, max, width_bytes: 4 })
             }
-            Statistics::Int32(s) => Some(Bound::Int((*s.min_opt()?).into(), (*s.max_opt()?).into(), 4)),
-            Statistics::Int64(s) => Some(Bound::Int(*s.min_opt()?, *s.max_opt()?, 8)),
-            Statistics::Double(s) => {
-                let (min, max) = (*s.min_opt()?, *s.max_opt()?);
-                // -0.0 equals 0.0 but sorts before it, so each bound takes the outer one.
-                let (min, max) = (if min == 0.0 { -0.0 } else { min }, if max == 0.0 { 0.0 } else { max });
-                (!min.is_nan() && !max.is_nan()).then_some(Bound::Double(min, max))
+            Statistics::Int64(stats) => {
+                Some(Bound::Int { min: *stats.min_opt()?, max: *stats.max_opt()?, width_bytes: 8 })
             }
-            Statistics::ByteArray(s) if is_text(c) => {
-                let text = |b: &ByteArray| String::from_utf8(b.data().to_vec()).ok();
-                Some(Bound::Text(text(s.min_opt()?)?, text(s.max_opt()?)?))
+            // -0.0 equals 0.0 but sorts before it, so each bound of a float or a double takes the outer one.
+            Statistics::Float(stats) => {
+                let min = *stats.min_opt().filter(|min| !min.is_nan())?;
+                let max = *stats.max_opt().filter(|max| !max.is_nan())?;
+                Some(Bound::Float(if min == 0.0 { -0.0 } else { min }, if max == 0.0 { 0.0 } else { max }))
+            }
+            Statistics::Double(stats) => {
+                let min = *stats.min_opt().filter(|min| !min.is_nan())?;
+                let max = *stats.max_opt().filter(|max| !max.is_nan())?;
+                Some(Bound::Double(if min == 0.0 { -0.0 } else { min }, if max == 0.0 { 0.0 } else { max }))
+            }
+            Statistics::ByteArray(stats) if is_text => {
+                let text = |bytes: &ByteArray| String::from_utf8(bytes.data().to_vec()).ok();
+                Some(Bound::Text(text(stats.min_opt()?)?, text(stats.max_opt()?)?))
             }
             _ => None,
         }
     }
 
-    /// Combines the bounds of two chunks of one column.
+    /// Combines the bounds of two chunks of one column; `None` if their types differ.
     fn with(self, other: Bound) -> Option<Bound> {
         match (self, other) {
-            (Bound::Int(a, b, width), Bound::Int(c, d, _)) => Some(Bound::Int(a.min(c), b.max(d), width)),
-            (Bound::Decimal(a, b), Bound::Decimal(c, d)) => Some(Bound::Decimal(a.min(c), b.max(d))),
-            (Bound::Float(a, b), Bound::Float(c, d)) => Some(Bound::Float(a.min(c), b.max(d))),
-            (Bound::Double(a, b), Bound::Double(c, d)) => Some(Bound::Double(a.min(c), b.max(d))),
-            (Bound::Text(a, b), Bound::Text(c, d)) => Some(Bound::Text(a.min(c), b.max(d))),
+            (Bound::Int { min, max, width_bytes }, Bound::Int { min: other_min, max: other_max, .. }) => {
+                Some(Bound::Int { min: min.min(other_min), max: max.max(other_max), width_bytes })
+            }
+            (Bound::Decimal(min, max), Bound::Decimal(other_min, other_max)) => {
+                Some(Bound::Decimal(min.min(other_min), max.max(other_max)))
+            }
+            (Bound::Float(min, max), Bound::Float(other_min, other_max)) => {
+                Some(Bound::Float(min.min(other_min), max.max(other_max)))
+            }
+            (Bound::Double(min, max), Bound::Double(other_min, other_max)) => {
+                Some(Bound::Double(min.min(other_min), max.max(other_max)))
+            }
+            (Bound::Text(min, max), Bound::Text(other_min, other_max)) => {
+                Some(Bound::Text(min.min(other_min), max.max(other_max)))
+            }
             _ => None,
         }
     }
@@ -89,8 +104,8 @@ impl Bound {
     /// The lower bound, in Iceberg's single-value serialisation.
     fn lower(&self) -> Vec<u8> {
         match self {
-            Bound::Int(min, _, width) => min.to_le_bytes().into_iter().take(*width).collect(),
-            Bound::Decimal(min, _) => shortest(*min),
+            Bound::Int { min, width_bytes, .. } => min.to_le_bytes().into_iter().take(*width_bytes).collect(),
+            Bound::Decimal(min, _) => encode_decimal(*min),
             Bound::Float(min, _) => min.to_le_bytes().into(),
             Bound::Double(min, _) => min.to_le_bytes().into(),
             Bound::Text(min, _) => min.chars().take(STRING_BOUND_CHARS).collect::<String>().into_bytes(),
@@ -100,8 +115,10 @@ impl Bound {
     /// The upper bound; `None` if no truncated string is above the maximum.
     fn upper(&self) -> Option<Vec<u8>> {
         match self {
-            Bound::Int(_, max, width) => Some(max.to_le_bytes().into_iter().take(*width).collect()),
-            Bound::Decimal(_, max) => Some(shortest(*max)),
+            Bound::Int { max, width_bytes, .. } => {
+                Some(max.to_le_bytes().into_iter().take(*width_bytes).collect())
+            }
+            Bound::Decimal(_, max) => Some(encode_decimal(*max)),
             Bound::Float(_, max) => Some(max.to_le_bytes().into()),
             Bound::Double(_, max) => Some(max.to_le_bytes().into()),
             Bound::Text(_, max) => Some(text_above(max)?.into_bytes()),
@@ -109,98 +126,123 @@ impl Bound {
     }
 }
 
-/// A number from its big-endian bytes, of which there are at most 16.
-pub(super) fn unscaled(bytes: &[u8]) -> Option<i128> {
-    let (first, rest) = bytes.split_first().filter(|_| bytes.len() <= 16)?;
-    Some(rest.iter().fold(i128::from(first.cast_signed()), |n, b| n << 8 | i128::from(*b)))
-}
-
-/// The fewest big-endian bytes that hold a number with its sign.
-pub(super) fn shortest(n: i128) -> Vec<u8> {
-    let unused = (n ^ (n >> 127)).leading_zeros().saturating_sub(1) / 8;
-    n.to_be_bytes().into_iter().skip(unused as usize).collect()
-}
-
-/// A text of at most `STRING_BOUND_CHARS` code points that is not below this one.
-fn text_above(max: &str) -> Option<String> {
-    let mut kept: Vec<char> = max.chars().take(STRING_BOUND_CHARS).collect();
-    if max.chars().count() <= STRING_BOUND_CHARS {
-        return Some(kept.into_iter().collect());
+/// Reads a decimal's unscaled value from big-endian two's complement; `None` unless there are 1 to 16 bytes.
+pub(super) fn decode_decimal(bytes: &[u8]) -> Option<i128> {
+    if bytes.len() > size_of::<i128>() {
+        return None;
     }
+
+    let (first, rest) = bytes.split_first()?;
+    let mut unscaled = i128::from(first.cast_signed());
+    for byte in rest {
+        unscaled = unscaled << 8 | i128::from(*byte);
+    }
+    Some(unscaled)
+}
+
+/// The fewest big-endian bytes that hold a decimal's unscaled value with its sign.
+pub(super) fn encode_decimal(unscaled: i128) -> Vec<u8> {
+    let sign_bits = if unscaled < 0 { unscaled.leading_ones() } else { unscaled.leading_zeros() };
+    // One of the sign bits has to stay.
+    let unused_bytes = sign_bits.saturating_sub(1) / 8;
+    unscaled.to_be_bytes().into_iter().skip(unused_bytes as usize).collect()
+}
+
+/// A text of at most `STRING_BOUND_CHARS` code points that is not below `max`.
+fn text_above(max: &str) -> Option<String> {
+    let mut prefix: Vec<char> = max.chars().take(STRING_BOUND_CHARS).collect();
+    if max.chars().count() <= STRING_BOUND_CHARS {
+        return Some(prefix.into_iter().collect());
+    }
+
     // The last code point that has a successor gets it, and what follows is left out.
-    while let Some(last) = kept.pop() {
+    while let Some(last) = prefix.pop() {
         let next = u32::from(last) + 1;
-        // The surrogates are no code points of texts.
+        // Skip the surrogates, which UTF-8 cannot hold.
         if let Some(next) = char::from_u32(if next == 0xd800 { 0xe000 } else { next }) {
-            kept.push(next);
-            return Some(kept.into_iter().collect());
+            prefix.push(next);
+            return Some(prefix.into_iter().collect());
         }
     }
     None
 }
 
-fn is_text(c: &ColumnChunkMetaData) -> bool {
-    matches!(c.column_descr().logical_type_ref(), Some(LogicalType::String))
-}
-
+/// The bounds of a file's columns over its row groups, by field id.
 #[derive(Default)]
-struct Bounds {
+struct FileBounds {
     seen: BTreeMap<i32, Bound>,
+    /// The columns with a chunk that has values but no bounds.
     unknown: BTreeSet<i32>,
 }
 
-impl Bounds {
-    fn add(&mut self, id: i32, c: &ColumnChunkMetaData) {
-        let Some(found) = Bound::of(c) else { return self.miss(id, c) };
-        let all = match self.seen.remove(&id) {
-            Some(seen) => seen.with(found),
-            None => Some(found),
+impl FileBounds {
+    fn add(&mut self, field_id: i32, chunk: &ColumnChunkMetaData) {
+        let Some(chunk_bound) = Bound::of(chunk) else {
+            // A chunk of nulls alone has no bounds and needs none.
+            if null_count(chunk) != Some(chunk.num_values() as u64) {
+                self.unknown.insert(field_id);
+            }
+            return;
         };
-        match all {
-            Some(all) => drop(self.seen.insert(id, all)),
-            None => drop(self.unknown.insert(id)),
+
+        let combined = match self.seen.remove(&field_id) {
+            Some(seen) => seen.with(chunk_bound),
+            None => Some(chunk_bound),
+        };
+        if let Some(combined) = combined {
+            self.seen.insert(field_id, combined);
+        } else {
+            self.unknown.insert(field_id);
         }
     }
 
-    /// A chunk of nulls alone has no bounds and needs none.
-    fn miss(&mut self, id: i32, c: &ColumnChunkMetaData) {
-        let nulls = c.statistics().and_then(Statistics::null_count_opt);
-        if nulls != Some(c.num_values() as u64) {
-            self.unknown.insert(id);
-        }
-    }
-
-    fn known(&self) -> impl Iterator<Item = (i32, &Bound)> {
-        self.seen.iter().filter(|(id, _)| !self.unknown.contains(id)).map(|(id, b)| (*id, b))
+    fn known(&self) -> impl Iterator<Item = (&i32, &Bound)> {
+        self.seen.iter().filter(|(field_id, _)| !self.unknown.contains(field_id))
     }
 }
 
-/// The entry of a file of `bytes` bytes whose rows are all of one day.
+/// The field id of a column chunk; columns without one are not the table's.
+fn field_id_of(chunk: &ColumnChunkMetaData) -> Option<i32> {
+    let info = chunk.column_descr().self_type().get_basic_info();
+    info.has_id().then(|| info.id())
+}
+
+fn null_count(chunk: &ColumnChunkMetaData) -> Option<u64> {
+    chunk.statistics()?.null_count_opt()
+}
+
+fn first_page_offset(chunk: &ColumnChunkMetaData) -> i64 {
+    chunk.dictionary_page_offset().unwrap_or(chunk.data_page_offset())
+}
+
+/// The manifest entry of a file of `bytes` bytes whose rows are all of one day.
 pub fn data_file(path: String, day: i32, bytes: i64, footer: &ParquetMetaData) -> DataFile {
-    let mut f = DataFile { path, day, bytes, ..DataFile::default() };
-    let mut bounds = Bounds::default();
-    for group in footer.row_groups() {
-        f.rows += group.num_rows();
-        let starts =
-            group.columns().iter().map(|c| c.dictionary_page_offset().unwrap_or(c.data_page_offset()));
-        f.splits.extend(starts.min());
-        for c in group.columns() {
-            let Some(id) = id_of(c) else { continue };
-            add(&mut f.column_sizes, id, c.compressed_size());
-            add(&mut f.value_counts, id, c.num_values());
-            if let Some(n) = c.statistics().and_then(Statistics::null_count_opt) {
-                add(&mut f.null_counts, id, n as i64);
+    let mut file = DataFile { path, day, bytes, ..DataFile::default() };
+    let mut bounds = FileBounds::default();
+    for row_group in footer.row_groups() {
+        file.rows += row_group.num_rows();
+        if let Some(start) = row_group.columns().iter().map(first_page_offset).min() {
+            file.splits.push(start);
+        }
+
+        for chunk in row_group.columns() {
+            let Some(field_id) = field_id_of(chunk) else { continue };
+            *file.column_sizes.entry(field_id).or_default() += chunk.compressed_size();
+            *file.value_counts.entry(field_id).or_default() += chunk.num_values();
+            if let Some(nulls) = null_count(chunk) {
+                *file.null_counts.entry(field_id).or_default() += nulls as i64;
             }
-            bounds.add(id, c);
+            bounds.add(field_id, chunk);
         }
     }
-    for (id, b) in bounds.known() {
-        f.lower.insert(id, b.lower());
-        if let Some(max) = b.upper() {
-            f.upper.insert(id, max);
+
+    for (&field_id, bound) in bounds.known() {
+        file.lower.insert(field_id, bound.lower());
+        if let Some(upper) = bound.upper() {
+            file.upper.insert(field_id, upper);
         }
     }
-    f
+    file
 }
 
 #[cfg(test)]
@@ -225,30 +267,30 @@ mod tests {
         file.push(&BatchHeader::read(&batch).unwrap(), &batch, 5_000).unwrap();
         let done = file.finish(10).unwrap();
         let bytes: usize = done.parts.iter().map(|p| p.len()).sum();
-        let f = data_file("file:///x.parquet".into(), 0, bytes as i64, &done.footer);
+        let entry = data_file("file:///x.parquet".into(), 0, bytes as i64, &done.footer);
         let id = id_by_name;
-        assert_eq!((f.rows, f.bytes, f.splits.as_slice()), (10, bytes as i64, &[4i64][..]));
-        assert_eq!(f.lower[&id(schema::PARTITION)], 3i32.to_le_bytes());
-        assert_eq!(f.lower[&id(schema::OFFSET)], 0i64.to_le_bytes());
-        assert_eq!(f.upper[&id(schema::OFFSET)], 9i64.to_le_bytes());
-        assert_eq!(f.upper[&id(schema::TIMESTAMP)], 1_009_000i64.to_le_bytes());
-        assert_eq!(f.null_counts[&id(schema::ERROR)], 10);
-        assert_eq!(f.value_counts[&id(schema::KEY)], 10);
+        assert_eq!((entry.rows, entry.bytes, entry.splits.as_slice()), (10, bytes as i64, &[4i64][..]));
+        assert_eq!(entry.lower[&id(schema::PARTITION)], 3i32.to_le_bytes());
+        assert_eq!(entry.lower[&id(schema::OFFSET)], 0i64.to_le_bytes());
+        assert_eq!(entry.upper[&id(schema::OFFSET)], 9i64.to_le_bytes());
+        assert_eq!(entry.upper[&id(schema::TIMESTAMP)], 1_009_000i64.to_le_bytes());
+        assert_eq!(entry.null_counts[&id(schema::ERROR)], 10);
+        assert_eq!(entry.value_counts[&id(schema::KEY)], 10);
         // Neither bounds nor null counts of what has no statistics, nor bounds of what is null alone.
         for name in [schema::KEY, schema::VALUE, schema::ERROR] {
-            assert!(!f.lower.contains_key(&id(name)) && !f.upper.contains_key(&id(name)), "{name}");
+            assert!(!entry.lower.contains_key(&id(name)) && !entry.upper.contains_key(&id(name)), "{name}");
         }
-        assert!(!f.lower.contains_key(&11) && f.column_sizes[&id(schema::VALUE)] > 0);
-        assert!(f.column_sizes.values().sum::<i64>() < f.bytes);
+        assert!(!entry.lower.contains_key(&11) && entry.column_sizes[&id(schema::VALUE)] > 0);
+        assert!(entry.column_sizes.values().sum::<i64>() < entry.bytes);
     }
 
     #[test]
     fn bounds_of_decimals_are_short_and_keep_their_sign() {
         for (n, bytes) in [(0, &[0][..]), (127, &[127]), (128, &[0, 128]), (-1, &[255]), (-129, &[255, 127])]
         {
-            assert_eq!((shortest(n).as_slice(), unscaled(bytes)), (bytes, Some(n)));
+            assert_eq!((encode_decimal(n).as_slice(), decode_decimal(bytes)), (bytes, Some(n)));
         }
-        assert_eq!(unscaled(&shortest(i128::MIN)), Some(i128::MIN));
+        assert_eq!(decode_decimal(&encode_decimal(i128::MIN)), Some(i128::MIN));
     }
 
     #[test]
@@ -281,7 +323,9 @@ mod tests {
         let columns = Columns::new(vec![column(100, "d", Kind::Double), column(101, "s", Kind::String)]);
         let mut file = FileBuilder::new(TopicId(Uuid([1; 16])), 3, 0, &columns).unwrap();
         let mut b = BatchBuilder::new(Codec::None);
-        (0..3).for_each(|_| b.push(NewRecord::default()));
+        for _ in 0..3 {
+            b.push(NewRecord::default());
+        }
         let batch = b.finish().unwrap();
         let mut rows = crate::write::rows::RowBuilder::new(3, 0);
         rows.push(&BatchHeader::read(&batch).unwrap(), &batch, 5_000);
@@ -289,21 +333,20 @@ mod tests {
         let s: ArrayRef = Arc::new(StringArray::from(vec![Some("z\u{fc}rich"), Some(""), None]));
         let typed = crate::write::rows::Typed { columns: vec![d, s], ..Default::default() };
         file.write(rows.take().unwrap(), Some(typed), &[]).unwrap();
-        let f = data_file("file:///x.parquet".into(), 0, 1, &file.finish(3).unwrap().footer);
-        assert_eq!(f.lower[&100], (-0.0f64).to_le_bytes());
-        assert_eq!(f.upper[&100], 0.0f64.to_le_bytes());
+        let entry = data_file("file:///x.parquet".into(), 0, 1, &file.finish(3).unwrap().footer);
+        assert_eq!(entry.lower[&100], (-0.0f64).to_le_bytes());
+        assert_eq!(entry.upper[&100], 0.0f64.to_le_bytes());
         assert_eq!(
-            (f.lower[&101].as_slice(), f.upper[&101].as_slice()),
+            (entry.lower[&101].as_slice(), entry.upper[&101].as_slice()),
             (&b""[..], "z\u{fc}rich".as_bytes())
         );
-        assert!(!f.lower.contains_key(&18) && !f.lower.contains_key(&7), "errors and keys have none");
+        assert!(!entry.lower.contains_key(&18) && !entry.lower.contains_key(&7), "errors and keys have none");
     }
 
-    /// `Bound::with` of numbers, and `add` that replaces instead of summing up: all other tests have one row group. Planners leave
-    /// files out by these.
+    /// Planners skip files by their bounds and counts, so these must cover every row group.
     #[test]
     fn a_file_of_several_row_groups_is_described_as_a_whole() {
-        let int = |min, max| Bound::Int(min, max, 8);
+        let int = |min, max| Bound::Int { min, max, width_bytes: 8 };
         assert_eq!(int(5, 9).with(int(1, 7)), Some(int(1, 9)));
         assert_eq!(int(1, 7).with(int(5, 9)), Some(int(1, 9)));
         let double = |min, max| Bound::Double(min, max);
@@ -327,13 +370,14 @@ mod tests {
         }
         let footer = file.finish(300_000).unwrap().footer;
         assert_eq!(footer.num_row_groups(), 2);
-        let f = data_file("file:///x.parquet".into(), 0, 1, &footer);
-        let (time, offset) = (id_by_name(schema::TIMESTAMP), id_by_name(schema::OFFSET));
-        assert_eq!((f.rows, f.splits.len()), (300_000, 2));
-        assert_eq!((f.value_counts[&time], f.null_counts[&time]), (300_000, 300));
-        assert_eq!(f.lower[&time], 7_000i64.to_le_bytes());
-        assert_eq!(f.upper[&time], 9_000i64.to_le_bytes());
-        assert_eq!(f.lower[&offset], 0i64.to_le_bytes());
-        assert_eq!(f.upper[&offset], 299_999i64.to_le_bytes());
+        let entry = data_file("file:///x.parquet".into(), 0, 1, &footer);
+        let time = id_by_name(schema::TIMESTAMP);
+        let offset = id_by_name(schema::OFFSET);
+        assert_eq!((entry.rows, entry.splits.len()), (300_000, 2));
+        assert_eq!((entry.value_counts[&time], entry.null_counts[&time]), (300_000, 300));
+        assert_eq!(entry.lower[&time], 7_000i64.to_le_bytes());
+        assert_eq!(entry.upper[&time], 9_000i64.to_le_bytes());
+        assert_eq!(entry.lower[&offset], 0i64.to_le_bytes());
+        assert_eq!(entry.upper[&offset], 299_999i64.to_le_bytes());
     }
 }

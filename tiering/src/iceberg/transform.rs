@@ -3,6 +3,7 @@
 //! Invariant: the results are those of the table spec, because engines skip files by computing them again. Times and numbers
 //! round down, also below zero.
 
+use super::stats::encode_decimal;
 use crate::columns::Kind;
 use chrono::{Datelike, NaiveDate};
 use serde::{Deserialize, Serialize};
@@ -10,15 +11,16 @@ use std::borrow::Cow;
 use std::fmt;
 use wrong::Rule;
 
-const HOUR_US: i64 = 3_600_000_000;
+pub(super) const HOUR_US: i64 = 3_600_000_000;
 
 /// A value of a column or of a partition field. Its `Kind` says what it means.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+// RENAME: Datum
 pub enum Value<'a> {
     Null,
-    /// Also a boolean as 0 or 1, a decimal without its point, a date in days, and a time in microseconds.
+    /// An integer, a boolean as 0 or 1, a decimal without its point, a date in days, or a time in microseconds.
     Number(i128),
-    /// Also text, as UTF-8.
+    /// Binary data, or text as UTF-8.
     Bytes(Cow<'a, [u8]>),
 }
 
@@ -26,7 +28,7 @@ impl Value<'_> {
     pub fn into_owned(self) -> Value<'static> {
         match self {
             Value::Null => Value::Null,
-            Value::Number(n) => Value::Number(n),
+            Value::Number(number) => Value::Number(number),
             Value::Bytes(bytes) => Value::Bytes(Cow::Owned(bytes.into_owned())),
         }
     }
@@ -36,15 +38,15 @@ impl Value<'_> {
         Some(match (self, kind) {
             (Value::Null, _) => return None,
             (Value::Bytes(bytes), _) => bytes.to_vec(),
-            (Value::Number(n), Kind::Boolean) => vec![*n as u8],
-            (Value::Number(n), Kind::Int | Kind::Date) => (*n as i32).to_le_bytes().into(),
-            (Value::Number(n), Kind::Decimal(..)) => super::stats::shortest(*n),
-            (Value::Number(n), _) => (*n as i64).to_le_bytes().into(),
+            (Value::Number(number), Kind::Boolean) => vec![*number as u8],
+            (Value::Number(number), Kind::Int | Kind::Date) => (*number as i32).to_le_bytes().into(),
+            (Value::Number(number), Kind::Decimal(..)) => encode_decimal(*number),
+            (Value::Number(number), _) => (*number as i64).to_le_bytes().into(),
         })
     }
 }
 
-/// The number of buckets and the width are 1 to `i32::MAX`.
+/// How a column's value becomes a partition value. The number of buckets and the width are 1 to `i32::MAX`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Transform {
     Identity,
@@ -75,39 +77,63 @@ impl fmt::Display for Transform {
 fn murmur3(bytes: &[u8]) -> u32 {
     let scramble = |word: u32| word.wrapping_mul(0xcc9e_2d51).rotate_left(15).wrapping_mul(0x1b87_3593);
     let (words, tail) = bytes.as_chunks::<4>();
-    let mut hash = words.iter().fold(0u32, |hash, word| {
-        (hash ^ scramble(u32::from_le_bytes(*word))).rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64)
-    });
-    hash ^= scramble(tail.iter().rfold(0, |word, byte| word << 8 | u32::from(*byte))) ^ bytes.len() as u32;
+
+    let mut hash = 0u32;
+    for word in words {
+        hash ^= scramble(u32::from_le_bytes(*word));
+        hash = hash.rotate_left(13).wrapping_mul(5).wrapping_add(0xe654_6b64);
+    }
+    let tail_word = tail.iter().rfold(0, |word, byte| word << 8 | u32::from(*byte));
+    hash ^= scramble(tail_word);
+
+    // The final mix, `fmix32` in the reference implementation.
+    hash ^= bytes.len() as u32;
     hash = (hash ^ hash >> 16).wrapping_mul(0x85eb_ca6b);
     hash = (hash ^ hash >> 13).wrapping_mul(0xc2b2_ae35);
     hash ^ hash >> 16
 }
 
+/// The hash by which a value gets its bucket, as in appendix B of the table spec.
 fn hash(kind: Kind, value: &Value<'_>) -> u32 {
     match (value, kind) {
         (Value::Null, _) => 0,
         (Value::Bytes(bytes), _) => murmur3(bytes),
-        (Value::Number(n), Kind::Decimal(..)) => murmur3(&super::stats::shortest(*n)),
-        (Value::Number(n), _) => murmur3(&(*n as i64).to_le_bytes()),
+        (Value::Number(number), Kind::Decimal(..)) => murmur3(&encode_decimal(*number)),
+        (Value::Number(number), _) => murmur3(&(*number as i64).to_le_bytes()),
     }
 }
 
+/// Divides and rounds down, also below zero. `wrong::is` holds only in a test that plants the bug.
 #[inline]
-fn floor(n: i64, unit: i64) -> i64 {
-    if wrong::is(Rule::TransformRoundsToZero) { n / unit } else { n.div_euclid(unit) }
+fn floor_div(number: i64, unit: i64) -> i64 {
+    if wrong::is(Rule::TransformRoundsToZero) { number / unit } else { number.div_euclid(unit) }
 }
 
-fn fits(kind: Kind, n: i128) -> bool {
+/// The first `width` code points of a string, or bytes of anything else.
+#[inline]
+fn truncate_bytes(kind: Kind, bytes: Cow<'_, [u8]>, width: usize) -> Option<Cow<'_, [u8]>> {
+    let continues_code_point = |byte: u8| kind == Kind::String && byte & 0xc0 == 0x80;
+    let mut starts = bytes.iter().enumerate().filter(|(_, byte)| !continues_code_point(**byte));
+    let end = starts.nth(width).map_or(bytes.len(), |(position, _)| position);
+
+    Some(match bytes {
+        Cow::Borrowed(all) => Cow::Borrowed(all.get(..end)?),
+        Cow::Owned(all) => Cow::Owned(all.get(..end)?.to_vec()),
+    })
+}
+
+/// Whether a column of this kind can hold the number.
+fn fits(kind: Kind, number: i128) -> bool {
     match kind {
-        Kind::Int | Kind::Date => i32::try_from(n).is_ok(),
-        Kind::Decimal(precision, _) => n.unsigned_abs() < 10u128.pow(precision.into()),
-        _ => i64::try_from(n).is_ok(),
+        Kind::Int | Kind::Date => i32::try_from(number).is_ok(),
+        Kind::Decimal(precision, _) => number.unsigned_abs() < 10u128.pow(precision.into()),
+        _ => i64::try_from(number).is_ok(),
     }
 }
 
 impl Transform {
     /// The kind of its results; `None` if it takes no column of this kind.
+    // RENAME: result_kind
     pub fn result(self, source: Kind) -> Option<Kind> {
         let is_exact = !source.is_container() && !matches!(source, Kind::Float | Kind::Double);
         let has_day = source.is_timestamp() || source == Kind::Date;
@@ -127,30 +153,29 @@ impl Transform {
         match (self, value) {
             (Transform::Identity, value) | (_, value @ Value::Null) => Some(value),
             (Transform::Bucket(count), value) => {
-                Some(Value::Number((hash(kind, &value) & i32::MAX as u32).checked_rem(count)?.into()))
+                let non_negative_hash = hash(kind, &value) & i32::MAX as u32;
+                Some(Value::Number(non_negative_hash.checked_rem(count)?.into()))
             }
-            (Transform::Truncate(width), Value::Number(n)) => {
-                Some(n - n.checked_rem_euclid(width.into())?).filter(|n| fits(kind, *n)).map(Value::Number)
+            (Transform::Truncate(width), Value::Number(number)) => {
+                let truncated = number - number.checked_rem_euclid(width.into())?;
+                fits(kind, truncated).then_some(Value::Number(truncated))
             }
             (Transform::Truncate(width), Value::Bytes(bytes)) => {
-                let is_start = |byte: u8| kind != Kind::String || byte & 0xc0 != 0x80;
-                let mut starts = bytes.iter().enumerate().filter(|(_, byte)| is_start(**byte));
-                let end = starts.nth(width as usize).map_or(bytes.len(), |(at, _)| at);
-                Some(Value::Bytes(match bytes {
-                    Cow::Borrowed(all) => Cow::Borrowed(all.get(..end)?),
-                    Cow::Owned(all) => Cow::Owned(all.get(..end)?.to_vec()),
-                }))
+                truncate_bytes(kind, bytes, width as usize).map(Value::Bytes)
             }
-            (_, Value::Number(n)) => self.of_time(kind, n as i64).map(|n| Value::Number(n.into())),
+            (_, Value::Number(time)) => Some(Value::Number(self.units_since_1970(kind, time as i64)?.into())),
             (_, Value::Bytes(_)) => None,
         }
     }
 
-    fn of_time(self, kind: Kind, n: i64) -> Option<i32> {
+    /// The years, months, days or hours since 1970. `time` is in days for a date, and otherwise in microseconds.
+    fn units_since_1970(self, kind: Kind, time: i64) -> Option<i32> {
         if self == Transform::Hour {
-            return floor(n, HOUR_US).try_into().ok();
+            return floor_div(time, HOUR_US).try_into().ok();
         }
-        let day = i32::try_from(if kind == Kind::Date { n } else { floor(n, 24 * HOUR_US) }).ok()?;
+
+        let day = if kind == Kind::Date { time } else { floor_div(time, 24 * HOUR_US) };
+        let day = i32::try_from(day).ok()?;
         let date = || NaiveDate::from_epoch_days(day);
         match self {
             Transform::Year => Some(date()?.year() - 1970),
@@ -205,7 +230,7 @@ mod tests {
 
     fn parts(us: i64) -> [Option<i32>; 4] {
         [Transform::Year, Transform::Month, Transform::Day, Transform::Hour]
-            .map(|transform| transform.of_time(Kind::Timestamptz, us))
+            .map(|transform| transform.units_since_1970(Kind::Timestamptz, us))
     }
 
     #[test]
@@ -216,7 +241,7 @@ mod tests {
         assert_eq!(parts(-365 * 24 * HOUR_US), [-1, -12, -365, -8_760].map(Some));
         assert_eq!(parts(-365 * 24 * HOUR_US - 1), [-2, -13, -366, -8_761].map(Some));
         assert_eq!(parts(i64::MAX), [None, None, Some(106_751_991), None]);
-        assert_eq!(Transform::Month.of_time(Kind::Date, -1), Some(-1));
+        assert_eq!(Transform::Month.units_since_1970(Kind::Date, -1), Some(-1));
         assert_eq!(Transform::Hour.apply(Kind::Timestamp, Value::Null), Some(Value::Null));
         wrong::set(Some(Rule::TransformRoundsToZero), None);
         assert_ne!(parts(-1), [Some(-1); 4]);
