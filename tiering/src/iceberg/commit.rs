@@ -268,7 +268,7 @@ pub fn append(base: &Base, addition: &Addition) -> Result<Prepared, serde_json::
     let sequence = base.table.next_sequence();
     let mut evolved = base.table.clone();
     evolved.evolve(&addition.columns);
-    let schema = evolved.current_schema().cloned().unwrap_or_default();
+    let schema = evolved.schema_for_manifests()?.clone();
     let mut builder = CommitBuilder { addition, schema, objects: Vec::new() };
 
     let added: Vec<Entry> = addition.files.iter().map(|file| Entry::added(file, snapshot_id)).collect();

@@ -72,7 +72,7 @@ pub fn state(base: &Base, addition: &Addition) -> Result<State, serde_json::Erro
         Some(committed) if adds_nothing => (committed.snapshot_id, committed.manifest_list.clone()),
         _ => {
             table.last_sequence_number += 1;
-            (addition.snapshot_id, add_manifests(base, addition, &mut objects))
+            (addition.snapshot_id, add_manifests(base, addition, &mut objects)?)
         }
     };
 
@@ -128,16 +128,19 @@ fn summary(committed: &TableMetadata, addition: &Addition) -> BTreeMap<String, S
 }
 
 /// Adds the manifest of the live files, if there are any, and the manifest list to `objects`. Returns the list's URI.
-fn add_manifests(base: &Base, addition: &Addition, objects: &mut Vec<Object>) -> String {
+fn add_manifests(
+    base: &Base,
+    addition: &Addition,
+    objects: &mut Vec<Object>,
+) -> Result<String, serde_json::Error> {
     let Addition { location, uuid, .. } = addition;
     let snapshot_id = addition.snapshot_id;
     let sequence = base.table.next_sequence();
 
     let mut manifests = Vec::new();
     let entries: Vec<Entry> = addition.files.iter().map(|file| Entry::added(file, snapshot_id)).collect();
-    if !entries.is_empty()
-        && let Some(schema) = base.table.current_schema()
-    {
+    if !entries.is_empty() {
+        let schema = base.table.schema_for_manifests()?;
         let path = layout::live_object(location, uuid, "-m0.avro");
         let uri = object_uri(base, addition, &path);
         let bytes = manifest::write(&entries, schema, sync_marker(uuid, 0));
@@ -151,5 +154,5 @@ fn add_manifests(base: &Base, addition: &Addition, objects: &mut Vec<Object>) ->
     let offsets = [(OFFSETS.to_string(), offsets_text(&addition.offsets))].into();
     let bytes = manifest::write_list(&manifests, snapshot_id, None, sequence, sync_marker(uuid, 1), &offsets);
     objects.push(Object { path, bytes: bytes.into() });
-    uri
+    Ok(uri)
 }

@@ -257,6 +257,12 @@ impl TableMetadata {
         self.schemas.iter().find(|schema| schema["schema-id"] == self.current_schema_id)
     }
 
+    /// The current schema, for the header of a manifest. Only damaged metadata lacks it.
+    pub(super) fn schema_for_manifests(&self) -> Result<&Value, serde_json::Error> {
+        self.current_schema()
+            .ok_or_else(|| serde::ser::Error::custom("the table's metadata lacks its current schema"))
+    }
+
     /// Makes a schema with these typed columns the current one. A former schema with the same fields is used again.
     pub fn evolve(&mut self, columns: &Columns) {
         let is_state_table = self.properties.contains_key(crate::latest::PROPERTY);

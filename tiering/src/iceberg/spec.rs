@@ -162,7 +162,8 @@ impl Field {
             Kind::Boolean => Ok(Value::Number(decoder.bool()?.into())),
             Kind::Decimal(precision, _) => {
                 let bytes = decoder.take(decimal_bytes(precision))?;
-                Ok(Value::Number(decode_decimal(bytes).unwrap_or(0)))
+                let bad_size = || AvroError(format!("a decimal has {} bytes", bytes.len()));
+                Ok(Value::Number(decode_decimal(bytes).ok_or_else(bad_size)?))
             }
             _ => Ok(Value::Number(decoder.long()?.into())),
         })?;
