@@ -3,11 +3,11 @@
 //! Each file is checked by itself: its checksums, its partition and sort order, and its typed columns against its values. What is
 //! left of a row is a *mark* with a hash of the rest, and the marks are sorted. They spill about ten bytes a row.
 
-use super::found::{Batch, DataFileRows, Facts, ROWS};
-use super::lacking::Lacking;
-use super::row::{Note, derive, suspects, typed_difference};
-use super::wanted::Wanted;
-use super::{Letter, VerifyError, hash};
+use super::found::{DataFileRows, FooterFacts, RowBatch};
+use super::lacking::LackingColumns;
+use super::row::{ErrorNote, RecordContent, ValueVerdict, decode_again, differing_columns, typed_difference};
+use super::wanted::ExpectedRow;
+use super::{Input, Partition, VerifyError};
 use crate::LakeError::{self, Damaged, Stopped};
 use crate::arrange::keys::Keyer;
 use crate::arrange::output::Placed;
@@ -20,7 +20,6 @@ use crate::iceberg::schema::SORT_ORDER_ID;
 use crate::pool::StopFlag;
 use crate::schema;
 use crate::store::Store;
-use crate::write::parquet::batch_rows;
 use crate::write::rows::{KEY_WAS_NULL, VALUE_WAS_NULL};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};
@@ -32,122 +31,191 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::{Mutex, MutexGuard};
 
-/// The bits of `Mark::flags`. With the first, typed columns stand for the value.
+/// A mark's flag for a row whose typed columns stand for its value.
 const LACKS_VALUE: i32 = 1;
+/// A mark's flag for a row with a typed column that does not match its value.
 const WRONG_TYPED: i32 = 2;
+/// A mark's flag for a row whose `kafka_error` or `kafka_schema_id` does not match its value.
 const WRONG_NOTE: i32 = 4;
 
+/// What is kept of a row of an arranged file until its record is read.
 #[derive(Clone, Copy)]
-pub(super) struct Mark {
+pub(super) struct RowMark {
+    partition: i32,
     pub offset: i64,
     pub append_us: i64,
     hash: i64,
     flags: i32,
 }
 
-fn hash_with(letter: Letter<'_>, attributes: i32) -> i64 {
-    hash(letter).wrapping_add(attributes as u64).cast_signed()
+fn mark_hash(content_hash: u64, attributes: i32) -> i64 {
+    content_hash.wrapping_add(attributes as u64).cast_signed()
 }
 
-impl Mark {
-    /// What is wrong with the row. `want` is its record, if the log still has that.
-    pub fn difference(&self, want: Option<&Wanted>) -> Option<&'static str> {
-        let of = |w: &Wanted| {
-            let facts = (w.offset, w.timestamp, Some(w.leader_epoch), Some(w.base_offset), w.producer);
-            let value = w.value.as_deref().filter(|_| self.flags & LACKS_VALUE == 0);
-            hash_with((facts, (w.key.as_deref(), value, &w.headers)), w.attributes)
-        };
-        match () {
-            () if want.is_some_and(|want| of(want) != self.hash) => Some("the row differs from its record"),
-            () if self.flags & WRONG_NOTE != 0 => Some("kafka_error or kafka_schema_id differs"),
-            () if self.flags & WRONG_TYPED != 0 => Some("a typed column differs"),
-            () => None,
+impl RowMark {
+    /// Reads a mark from a batch that `encode_marks` made.
+    fn decode(marks: &RecordBatch, row: usize) -> RowMark {
+        let int = |column: usize| marks.column(column).as_primitive::<Int32Type>().value(row);
+        let long = |column: usize| marks.column(column).as_primitive::<Int64Type>().value(row);
+        RowMark { partition: int(0), offset: long(1), append_us: long(2), hash: long(3), flags: int(4) }
+    }
+
+    fn matches(&self, expected: &ExpectedRow) -> bool {
+        let mut content = RecordContent::of_expected(expected);
+        if self.flags & LACKS_VALUE != 0 {
+            content.value = None;
+        }
+        mark_hash(content.to_hash(), expected.attributes) == self.hash
+    }
+
+    /// What is wrong with the row. `expected` is its record, if the log still has that.
+    pub fn difference(&self, expected: Option<&ExpectedRow>) -> Option<&'static str> {
+        if expected.is_some_and(|expected| !self.matches(expected)) {
+            Some("the row differs from its record")
+        } else if self.flags & WRONG_NOTE != 0 {
+            Some("kafka_error or kafka_schema_id differs")
+        } else if self.flags & WRONG_TYPED != 0 {
+            Some("a typed column differs")
+        } else {
+            None
         }
     }
 }
 
-/// The marks of all files, in order.
-pub(super) struct Marks {
+/// The marks of all arranged files, by partition and offset.
+pub(super) struct SortedMarks {
     sorted: Sorted,
-    /// The next ones with their partitions, the first one last.
-    next: Vec<(i32, Mark)>,
+    /// The marks that were taken from `sorted` and not yet handed out, the next one last.
+    pending: Vec<RowMark>,
     /// The partition that was asked for last.
     partition: i32,
     /// Why files could not be read, or have rows that do not belong in them.
     pub lost: Vec<String>,
-    /// Of a file that says that records were dropped.
-    pub dropping: Option<Facts>,
+    /// The last footer that says that records were dropped.
+    pub footer_with_drops: Option<FooterFacts>,
 }
 
-impl Marks {
-    /// The partition's next mark, unless its offset is above `to`.
-    pub fn next(&mut self, partition: i32, to: i64) -> Result<Option<Mark>, LakeError> {
+impl SortedMarks {
+    /// Takes the partition's next mark, unless its offset is above `offset_max`. Marks of earlier partitions are discarded.
+    pub fn next(&mut self, partition: i32, offset_max: i64) -> Result<Option<RowMark>, LakeError> {
         loop {
-            match self.next.last() {
-                Some((own, _)) if *own < partition => drop(self.next.pop()),
-                Some((own, mark)) if *own > partition || mark.offset > to => return Ok(None),
-                Some(_) => return Ok(self.next.pop().map(|(_, mark)| mark)),
+            match self.pending.last() {
+                Some(mark) if mark.partition < partition => {
+                    self.pending.pop();
+                }
+                Some(mark) if mark.partition > partition || mark.offset > offset_max => return Ok(None),
+                Some(_) => return Ok(self.pending.pop()),
                 None => {
                     let Some(rows) = self.sorted.next()? else { return Ok(None) };
-                    let ints = |at: usize, row| rows.batch.column(at).as_primitive::<Int32Type>().value(row);
-                    let longs = |at: usize, row| rows.batch.column(at).as_primitive::<Int64Type>().value(row);
-                    let mark = |row| Mark {
-                        offset: longs(1, row),
-                        append_us: longs(2, row),
-                        hash: longs(3, row),
-                        flags: ints(4, row),
-                    };
-                    self.next.extend((0..rows.slots.len()).rev().map(|row| (ints(0, row), mark(row))));
+                    let marks = (0..rows.slots.len()).map(|row| RowMark::decode(&rows.batch, row));
+                    self.pending.extend(marks.rev());
                 }
             }
         }
     }
 }
 
-/// The `flags` of each row.
-fn flags(b: &Batch, file: &mut DataFileRows, lacking: &mut Option<Lacking>) -> Result<Vec<i32>, LakeError> {
-    if file.columns.rest().is_some() {
-        return Ok((0..b.len()).map(|row| if b.value(row).is_none() { LACKS_VALUE } else { 0 }).collect());
+/// Whether a row has a `kafka_error` if it must, and none unless it may.
+fn is_error_right(batch: &RowBatch, row: usize, verdict: ValueVerdict) -> bool {
+    if batch.has_error(row) {
+        verdict.is_unparsed || verdict.note.is_some() || !batch.parsed_error(row).of_record.is_empty()
+    } else {
+        !verdict.is_unparsed && verdict.note != Some(ErrorNote::Needed)
     }
-    let is_batch = |row| b.parsed_error(row).is_batch;
-    let values: BinaryArray = (0..b.len()).map(|row| b.value(row).filter(|_| !is_batch(row))).collect();
-    let records = Records { values: &values, ..b.records() };
-    if let Some(name) = lacking.as_mut().and_then(|l| l.find(&records)) {
-        return Err(Damaged(format!("the column {name} lacks values")));
-    }
-    let Some(derived) = derive(&records, file) else { return Ok(vec![0; b.len()]) };
-    let (suspects, is_old) = (suspects(b, &derived, file), file.provenance.is_old);
-    let one = |row| {
-        let v = derived.verdict(row);
-        let may_have_error = v.is_problem || v.note.is_some() || !b.parsed_error(row).of_record.is_empty();
-        let is_right =
-            if b.has_error(row) { may_have_error } else { !v.is_problem && v.note != Some(Note::Needed) };
-        let is_right =
-            (is_old || is_right) && b.schema_id(row) == v.schema_id.map(|id| id.to_string()).as_deref();
-        typed_difference(row, &suspects, is_old).map_or(0, |_| WRONG_TYPED)
-            | if is_right { 0 } else { WRONG_NOTE }
-    };
-    Ok((0..b.len()).map(one).collect())
 }
 
-fn marks_of(b: &Batch, flags: Vec<i32>, replaces: bool) -> Result<RecordBatch, LakeError> {
-    let one = |(row, offset): (usize, &i64)| {
-        let facts = (*offset, b.timestamp(row), b.leader_epoch(row), b.base_offset(row), b.producer(row));
-        let attributes =
-            b.attributes(row).unwrap_or(-1) & if replaces { !(KEY_WAS_NULL | VALUE_WAS_NULL) } else { -1 };
-        hash_with((facts, (b.key(row), b.value(row), &b.headers(row).unwrap_or_default())), attributes)
-    };
-    let own = [("append", DataType::Int64), ("hash", DataType::Int64), ("flags", DataType::Int32)];
-    let own = own.map(|(name, kind)| Arc::new(Field::new(name, kind, false)));
-    let fields = Vec::from_iter(schema::TABLE.fields().iter().take(2).cloned().chain(own));
+/// Checks each row against its own raw value, and returns the flags of its mark.
+fn check_rows(
+    batch: &RowBatch,
+    file: &mut DataFileRows,
+    lacking: Option<&mut LackingColumns>,
+) -> Result<Vec<i32>, LakeError> {
+    if file.lacks_raw_values() {
+        let flags = (0..batch.len()).map(|row| if batch.value(row).is_none() { LACKS_VALUE } else { 0 });
+        return Ok(flags.collect());
+    }
+
+    // A row that stands for an undecodable batch has that batch as its value.
+    let record_value = |row| batch.value(row).filter(|_| !batch.parsed_error(row).is_batch);
+    let values: BinaryArray = (0..batch.len()).map(record_value).collect();
+    let records = Records { values: &values, ..batch.records() };
+    if let Some(lacking) = lacking
+        && let Some(name) = lacking.first_with_values(&records)
+    {
+        return Err(Damaged(format!("the column {name} lacks values")));
+    }
+
+    let mut flags = vec![0; batch.len()];
+    let Some(decoded) = decode_again(&records, file) else { return Ok(flags) };
+    let differing = differing_columns(batch, &decoded, file);
+    for (row, row_flags) in flags.iter_mut().enumerate() {
+        let verdict = decoded.verdict(row);
+        let has_wrong_error = !file.provenance.is_old && !is_error_right(batch, row, verdict);
+        if has_wrong_error || !verdict.has_schema_id(batch.schema_id(row)) {
+            *row_flags |= WRONG_NOTE;
+        }
+        if typed_difference(row, &differing, file).is_some() {
+            *row_flags |= WRONG_TYPED;
+        }
+    }
+    Ok(flags)
+}
+
+/// The marks of a batch's rows as the sorter takes them, with a column for each field of `RowMark`.
+fn encode_marks(batch: &RowBatch, flags: Vec<i32>, file: &DataFileRows) -> Result<RecordBatch, LakeError> {
+    // The log's attributes do not have these bits.
+    let table_only_bits = if file.lacks_raw_values() { KEY_WAS_NULL | VALUE_WAS_NULL } else { 0 };
+    let hashes = batch.offsets.iter().enumerate().map(|(row, &offset)| {
+        let attributes = batch.attributes(row).unwrap_or(-1) & !table_only_bits;
+        mark_hash(RecordContent::hash_of_row(batch, row, offset), attributes)
+    });
+
+    // The table's first two fields are partition and offset, by which the marks are sorted.
+    let mut fields: Vec<_> = schema::TABLE.fields().iter().take(2).cloned().collect();
+    fields.push(Arc::new(Field::new("append", DataType::Int64, false)));
+    fields.push(Arc::new(Field::new("hash", DataType::Int64, false)));
+    fields.push(Arc::new(Field::new("flags", DataType::Int32, false)));
+
     let columns: Vec<ArrayRef> = vec![
-        Arc::new(Int32Array::from(b.partition.clone())),
-        Arc::new(Int64Array::from(b.offset.clone())),
-        Arc::new(Int64Array::from(b.append_us.clone())),
-        Arc::new(Int64Array::from_iter_values(b.offset.iter().enumerate().map(one))),
+        Arc::new(Int32Array::from(batch.partitions.clone())),
+        Arc::new(Int64Array::from(batch.offsets.clone())),
+        Arc::new(Int64Array::from(batch.append_us.clone())),
+        Arc::new(Int64Array::from_iter_values(hashes)),
         Arc::new(Int32Array::from(flags)),
     ];
     RecordBatch::try_new(Arc::new(Schema::new(fields)), columns).map_err(LakeError::damaged)
+}
+
+/// Checks arranged files one by one, and feeds the marks of their rows to a sorter.
+struct MarkCollector<'a> {
+    columns: &'a Columns,
+    format: &'a Format,
+    is_stopped: &'a dyn Fn() -> bool,
+    sorter: Sorter<'a>,
+    footer_with_drops: Option<FooterFacts>,
+}
+
+impl MarkCollector<'_> {
+    /// `placement` checks that the rows are in the file's partition and sort order.
+    fn add_file(&mut self, input: Input, mut placement: Placed) -> Result<(), LakeError> {
+        let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(LakeError::damaged)?;
+        let footer = FooterFacts::read(builder.metadata(), builder.schema(), self.columns)?;
+        let mut file = footer.all_rows(builder)?;
+        let mut lacking = LackingColumns::of_file(&file, self.columns, self.format);
+        if file.dropped > 0 {
+            self.footer_with_drops = Some(footer);
+        }
+
+        while let Some(batch) = file.next()? {
+            if (self.is_stopped)() {
+                return Err(Stopped);
+            }
+            placement.check(&batch.arrow)?;
+            let flags = check_rows(&batch, &mut file, lacking.as_mut())?;
+            self.sorter.push(encode_marks(&batch, flags, &file)?)?;
+        }
+        Ok(())
+    }
 }
 
 /// The arranged files of a version of a table. They are read once if the partitions are compared in ascending order.
@@ -156,40 +224,7 @@ pub struct ArrangedFiles {
     ledger: Ledger,
     /// A folder for the marks that do not fit into memory.
     spill: PathBuf,
-    marks: Mutex<Option<Marks>>,
-}
-
-struct Reading<'a> {
-    columns: &'a Columns,
-    format: &'a Format,
-    is_stopped: &'a dyn Fn() -> bool,
-    sorter: Sorter<'a>,
-    dropping: Option<Facts>,
-}
-
-impl Reading<'_> {
-    fn add(&mut self, input: super::Input, mut placed: Placed) -> Result<(), LakeError> {
-        let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(LakeError::damaged)?;
-        let (facts, rows) = (
-            Facts::of(builder.metadata(), builder.schema(), self.columns)?,
-            batch_rows(builder.metadata(), ROWS),
-        );
-        let mut file =
-            facts.rows(Box::new(builder.with_batch_size(rows).build().map_err(LakeError::damaged)?))?;
-        let mut lacking = Lacking::of(self.columns, &file.columns, &file.provenance, self.format);
-        if file.dropped > 0 {
-            self.dropping = Some(facts);
-        }
-        while let Some(b) = file.next()? {
-            if (self.is_stopped)() {
-                return Err(Stopped);
-            }
-            placed.check(&b.all)?;
-            let flags = flags(&b, &mut file, &mut lacking)?;
-            self.sorter.push(marks_of(&b, flags, file.columns.rest().is_some())?)?;
-        }
-        Ok(())
-    }
+    marks: Mutex<Option<SortedMarks>>,
 }
 
 impl ArrangedFiles {
@@ -197,39 +232,64 @@ impl ArrangedFiles {
         ArrangedFiles { files, ledger, spill, marks: Mutex::default() }
     }
 
-    /// The marks, from those of this partition on.
-    pub(super) async fn marks(
+    /// Locks the marks for the comparison of one partition. The guard always holds `Some`.
+    pub(super) async fn lock_marks(
         &self,
         store: &Store,
-        columns: &Columns,
-        format: &Format,
-        partition: i32,
+        scope: &Partition<'_>,
         is_stopped: &dyn Fn() -> bool,
-    ) -> Result<MutexGuard<'_, Option<Marks>>, VerifyError> {
-        let mut marks = self.marks.lock().await;
-        if let Some(marks) = marks.as_mut().filter(|marks| marks.partition < partition) {
-            marks.partition = partition;
-        } else {
-            let (never, mut lost) = (StopFlag::default(), Vec::new());
-            let sorter = Sorter::new(Arc::new(Keyer::default()), &self.spill, Sizes::default().run, &never);
-            let mut reading = Reading { columns, format, is_stopped, sorter, dropping: None };
-            for group in input::groups(&self.files) {
-                let opened =
-                    join_all(group.iter().map(|file| input::open(store, &self.spill, file, &never))).await;
-                for (file, input) in group.into_iter().zip(opened) {
-                    let placed = Placed::new(file, self.ledger.keys(file.order.unwrap_or(SORT_ORDER_ID)));
-                    match input.and_then(|input| {
-                        reading.add(input, placed).map_err(|why| LakeError::at(&file.path, why))
-                    }) {
-                        Err(Damaged(why)) => lost.push(why),
-                        Err(Stopped) => return Err(VerifyError::Stopped),
-                        done => done?,
-                    }
+    ) -> Result<MutexGuard<'_, Option<SortedMarks>>, VerifyError> {
+        let mut guard = self.marks.lock().await;
+        // Comparing uses the marks up, so only a later partition can go on with them.
+        match guard.as_mut() {
+            Some(marks) if marks.partition < scope.partition => marks.partition = scope.partition,
+            _ => *guard = Some(self.read_marks(store, scope, is_stopped).await?),
+        }
+        Ok(guard)
+    }
+
+    /// Reads all files and sorts their marks. A damaged file is a finding, not an error.
+    async fn read_marks(
+        &self,
+        store: &Store,
+        scope: &Partition<'_>,
+        is_stopped: &dyn Fn() -> bool,
+    ) -> Result<SortedMarks, VerifyError> {
+        let never_set = StopFlag::default();
+        let sorter = Sorter::new(Arc::new(Keyer::default()), &self.spill, Sizes::default().run, &never_set);
+        let mut collector = MarkCollector {
+            columns: scope.columns,
+            format: scope.format,
+            is_stopped,
+            sorter,
+            footer_with_drops: None,
+        };
+
+        let mut lost = Vec::new();
+        for group in input::groups(&self.files) {
+            let opened =
+                join_all(group.iter().map(|file| input::open(store, &self.spill, file, &never_set))).await;
+            for (file, input) in group.into_iter().zip(opened) {
+                let sort_keys = self.ledger.keys(file.order.unwrap_or(SORT_ORDER_ID));
+                let placement = Placed::new(file, sort_keys);
+                let added = input.and_then(|input| {
+                    collector.add_file(input, placement).map_err(|why| LakeError::at(&file.path, why))
+                });
+                match added {
+                    Ok(()) => {}
+                    Err(Damaged(why)) => lost.push(why),
+                    Err(Stopped) => return Err(VerifyError::Stopped),
+                    Err(error) => return Err(error.into()),
                 }
             }
-            let (sorted, dropping) = (reading.sorter.finish()?, reading.dropping);
-            *marks = Some(Marks { sorted, next: Vec::new(), partition, lost, dropping });
         }
-        Ok(marks)
+
+        Ok(SortedMarks {
+            sorted: collector.sorter.finish()?,
+            pending: Vec::new(),
+            partition: scope.partition,
+            lost,
+            footer_with_drops: collector.footer_with_drops,
+        })
     }
 }

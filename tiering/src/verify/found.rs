@@ -8,17 +8,20 @@
 //! Called by `verify`.
 
 use super::Input;
+use super::wanted::{BatchProducer, RecordHeader, RecordTime};
 use crate::LakeError::{self, Damaged};
 use crate::columns::{Columns, Decoder, Records};
 use crate::footer::Provenance;
+use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{id_of, ids};
+use crate::rewrite::dropped_records;
 use crate::row_error::RowError;
 use crate::schema;
 use crate::store::{Store, StoreError};
-use crate::write::parquet::{DROPPED, batch_rows};
+use crate::write::parquet::batch_rows;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMicrosecondType};
-use arrow_array::{Array, ArrayRef, BinaryArray, RecordBatch, StringArray};
+use arrow_array::{Array, ArrayRef, ArrowPrimitiveType, BinaryArray, RecordBatch, StringArray};
 use arrow_schema::{ArrowError, Schema};
 use futures::future::join_all;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
@@ -27,28 +30,33 @@ use std::fs::File;
 
 const FILE_BYTES_MAX: u64 = 1 << 30;
 /// Files that are fetched at once: a table of many small ones would otherwise take a round trip for each.
-const AHEAD: usize = 8;
+const AHEAD_FILES: usize = 8;
 const AHEAD_BYTES: i64 = 32 << 20;
 /// What `kafka_error` says of a value that did not parse.
 const UNPARSED: &str = "value is not a ";
 /// Rows that are compared at once.
-pub const ROWS: usize = 2_048;
+const BATCH_ROWS: usize = 2_048;
+/// Lower field ids are those of the frozen columns.
+const FIRST_TYPED_ID: i32 = 100;
 
-type Reader = Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>> + Send>;
+type BatchReader = Box<dyn Iterator<Item = Result<RecordBatch, ArrowError>> + Send>;
 
+/// An open data file, with decoders that work as those did that wrote it.
 pub struct DataFileRows {
-    reader: Reader,
+    reader: BatchReader,
     /// The typed columns that the file has.
     pub columns: Columns,
+    /// Decodes values into `columns`.
     pub decoder: Option<Decoder>,
-    /// Tells which values were dropped.
+    /// Tells whether a value parses, and so whether its record may have been dropped.
     pub parser: Option<Decoder>,
+    /// How many records were dropped because they did not parse.
     pub dropped: u64,
     pub provenance: Provenance,
 }
 
 /// Why a file cannot be compared.
-pub enum Unreadable {
+pub enum OpenError {
     /// The store did not answer, so there is no verdict.
     Store(StoreError),
     /// It is gone, or broken: its rows are not in the table.
@@ -56,54 +64,59 @@ pub enum Unreadable {
 }
 
 /// Splits files, each with its size, into groups that are fetched together.
+// RENAME: fetch_groups
 pub fn at_once<T>(files: Vec<(T, i64)>) -> Vec<Vec<T>> {
-    let mut out: Vec<Vec<T>> = Vec::new();
-    let mut bytes = 0_i64;
+    let mut groups: Vec<Vec<T>> = Vec::new();
+    let mut group_bytes = 0_i64;
     for (file, size) in files {
-        bytes = size.saturating_add(bytes);
-        match out.last_mut() {
-            Some(last) if last.len() < AHEAD && bytes <= AHEAD_BYTES => last.push(file),
+        group_bytes = size.saturating_add(group_bytes);
+        match groups.last_mut() {
+            Some(group) if group.len() < AHEAD_FILES && group_bytes <= AHEAD_BYTES => group.push(file),
             _ => {
-                bytes = size;
-                out.push(vec![file]);
+                group_bytes = size;
+                groups.push(vec![file]);
             }
         }
     }
-    out
+    groups
+}
+
+/// The path below the lake's root of a file that a manifest names by its URI.
+pub fn path_of(store: &Store, file: &DataFile) -> Result<String, StoreError> {
+    store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))
 }
 
 impl DataFileRows {
-    /// Opens files that `at_once` put together; each may be unreadable by itself.
+    /// Opens a group of files concurrently; each may be unreadable by itself.
     pub async fn open_all(
         store: &Store,
         paths: &[&str],
         table: &Columns,
-    ) -> Vec<Result<DataFileRows, Unreadable>> {
+    ) -> Vec<Result<DataFileRows, OpenError>> {
         join_all(paths.iter().map(|path| Self::open(store, path, table))).await
     }
 
-    async fn open(store: &Store, path: &str, table: &Columns) -> Result<DataFileRows, Unreadable> {
-        let builder =
-            open(store, path).await.map_err(Unreadable::Store)?.map_err(|e| Unreadable::Lost(e.into()))?;
-        let read = || {
-            let facts = Facts::of(builder.metadata(), builder.schema(), table)?;
-            let rows = batch_rows(builder.metadata(), ROWS);
-            let reader = builder.with_batch_size(rows).build().map_err(LakeError::damaged)?;
-            facts.rows(Box::new(reader))
-        };
-        read().map_err(|e| Unreadable::Lost(format!("{path}: {e}")))
+    async fn open(store: &Store, path: &str, table: &Columns) -> Result<DataFileRows, OpenError> {
+        let answer = open(store, path).await.map_err(OpenError::Store)?;
+        let builder = answer.map_err(|error| OpenError::Lost(error.into()))?;
+
+        let lost = |error: LakeError| OpenError::Lost(format!("{path}: {error}"));
+        let footer = FooterFacts::read(builder.metadata(), builder.schema(), table).map_err(lost)?;
+        footer.all_rows(builder).map_err(lost)
     }
 
-    pub fn next(&mut self) -> Result<Option<Batch>, LakeError> {
-        match self.reader.next() {
-            None => Ok(None),
-            Some(Ok(b)) => Batch::of(b).map(Some),
-            Some(Err(e)) => Err(LakeError::damaged(e)),
-        }
+    /// Whether the typed columns stand for the values. Only such a file has `value_rest`.
+    pub fn lacks_raw_values(&self) -> bool {
+        self.columns.rest().is_some()
+    }
+
+    pub fn next(&mut self) -> Result<Option<RowBatch>, LakeError> {
+        let Some(batch) = self.reader.next() else { return Ok(None) };
+        RowBatch::new(batch.map_err(LakeError::damaged)?).map(Some)
     }
 }
 
-/// Opens a file. The inner error: it is gone, or broken.
+/// Opens a Parquet file. The outer error says that the store did not answer, the inner one that the file is gone or broken.
 pub async fn open(
     store: &Store,
     path: &str,
@@ -112,7 +125,7 @@ pub async fn open(
     let input = match store.local_path(path) {
         Some(local) => match File::open(local).and_then(Input::local) {
             Ok(input) => input,
-            Err(e) if e.kind() == std::io::ErrorKind::NotFound => return gone(),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return gone(),
             Err(source) => return Err(StoreError::Io { path: path.to_string(), source }),
         },
         None => match store.get(path, FILE_BYTES_MAX).await? {
@@ -120,178 +133,205 @@ pub async fn open(
             None => return gone(),
         },
     };
-    Ok(ParquetRecordBatchReaderBuilder::try_new(input).map_err(|e| Damaged(format!("{path}: {e}"))))
+    Ok(ParquetRecordBatchReaderBuilder::try_new(input).map_err(|error| Damaged(format!("{path}: {error}"))))
 }
 
-/// What a file says of how its rows were made.
-pub struct Facts {
+/// What a file's footer says of how its rows were made.
+pub struct FooterFacts {
     columns: Columns,
     provenance: Provenance,
     dropped: u64,
 }
 
-impl Facts {
-    pub fn of(file: &ParquetMetaData, schema: &Schema, table: &Columns) -> Result<Facts, LakeError> {
-        let pairs = file.file_metadata().key_value_metadata();
-        let pair = |key: &str| pairs?.iter().find(|p| p.key == key)?.value.clone();
-        let mut mine = Vec::new();
-        for id in ids(schema.fields()).into_iter().filter(|id| *id >= 100) {
-            let column = table.by_id(id);
-            mine.push(
-                column
-                    .cloned()
-                    .ok_or_else(|| Damaged(format!("the table has no column with the id {id}")))?,
-            );
+impl FooterFacts {
+    /// Fails if the file has a typed column that `table` lacks.
+    pub fn read(
+        footer: &ParquetMetaData,
+        schema: &Schema,
+        table: &Columns,
+    ) -> Result<FooterFacts, LakeError> {
+        let mut typed_columns = Vec::new();
+        for id in ids(schema.fields()).into_iter().filter(|id| *id >= FIRST_TYPED_ID) {
+            let Some(column) = table.by_id(id) else {
+                return Err(Damaged(format!("the table has no column with the id {id}")));
+            };
+            typed_columns.push(column.clone());
         }
-        let provenance = Provenance::of(file);
-        let columns = provenance.columns(mine.into_iter());
-        let dropped = pair(DROPPED).and_then(|n| n.parse().ok()).unwrap_or(0);
-        Ok(Facts { columns, provenance, dropped })
+
+        let provenance = Provenance::of(footer);
+        let columns = provenance.columns(typed_columns.into_iter());
+        Ok(FooterFacts { columns, provenance, dropped: dropped_records(footer) })
     }
 
-    /// Tells which values the file has dropped.
+    /// A decoder that tells which values the file's writer could not parse.
     pub fn parser(&self) -> Option<Decoder> {
         self.provenance.decoder(&self.columns)?.ok()
     }
 
-    /// Rows of the file, to be compared.
-    pub fn rows(&self, reader: Reader) -> Result<DataFileRows, LakeError> {
-        let Facts { columns, provenance, dropped } = self;
-        let decoder = || provenance.decoder(columns).transpose().map_err(LakeError::damaged);
+    /// Prepares all rows of the file for comparison.
+    pub fn all_rows(
+        &self,
+        builder: ParquetRecordBatchReaderBuilder<Input>,
+    ) -> Result<DataFileRows, LakeError> {
+        let batch_size = batch_rows(builder.metadata(), BATCH_ROWS);
+        let reader = builder.with_batch_size(batch_size).build().map_err(LakeError::damaged)?;
+        self.rows(Box::new(reader))
+    }
+
+    /// Prepares those rows of the file for comparison that `reader` gives.
+    pub fn rows(&self, reader: BatchReader) -> Result<DataFileRows, LakeError> {
+        let new_decoder = || self.provenance.decoder(&self.columns).transpose().map_err(LakeError::damaged);
         // A file of format version 1 without typed columns records only how its dropped values were decoded.
-        let (decoder, parser) = match provenance.is_old && columns.is_empty() {
-            true => (None, decoder()?),
-            false => (decoder()?, decoder()?),
-        };
-        let (columns, provenance) = (columns.clone(), provenance.clone());
-        Ok(DataFileRows { reader, columns, decoder, parser, dropped: *dropped, provenance })
+        let only_parses = self.provenance.is_old && self.columns.is_empty();
+        Ok(DataFileRows {
+            reader,
+            columns: self.columns.clone(),
+            decoder: if only_parses { None } else { new_decoder()? },
+            parser: new_decoder()?,
+            dropped: self.dropped,
+            provenance: self.provenance.clone(),
+        })
     }
 }
 
-/// Some rows, with the frozen columns at hand.
-pub struct Batch {
-    pub all: RecordBatch,
-    pub partition: Vec<i32>,
-    pub offset: Vec<i64>,
+/// Some rows of a data file, with the frozen columns at hand.
+pub struct RowBatch {
+    pub arrow: RecordBatch,
+    pub partitions: Vec<i32>,
+    pub offsets: Vec<i64>,
     pub append_us: Vec<i64>,
-    pub key: BinaryArray,
-    pub value: BinaryArray,
-    pub error: StringArray,
+    keys: BinaryArray,
+    values: BinaryArray,
+    errors: StringArray,
 }
 
-/// A value, or null.
-fn get<T, A: Array>(a: &A, row: usize, value: impl Fn(&A, usize) -> T) -> Option<T> {
-    a.is_valid(row).then(|| value(a, row))
+fn wrong_type(name: &str) -> LakeError {
+    Damaged(format!("column {name} has another type"))
 }
 
-impl Batch {
-    fn of(all: RecordBatch) -> Result<Batch, LakeError> {
+fn as_numbers<T: ArrowPrimitiveType>(column: &ArrayRef, name: &str) -> Result<Vec<T::Native>, LakeError> {
+    let numbers = column.as_primitive_opt::<T>().ok_or_else(|| wrong_type(name))?;
+    Ok(numbers.values().to_vec())
+}
+
+fn as_binary(column: &ArrayRef, name: &str) -> Result<BinaryArray, LakeError> {
+    column.as_binary_opt::<i32>().cloned().ok_or_else(|| wrong_type(name))
+}
+
+impl RowBatch {
+    fn new(arrow: RecordBatch) -> Result<RowBatch, LakeError> {
         let column =
-            |name: &str| all.column_by_name(name).ok_or_else(|| Damaged(format!("no column {name}")));
-        let wrong = |name: &str| Damaged(format!("column {name} has another type"));
-        let longs = |name: &str| -> Result<Vec<i64>, LakeError> {
-            Ok(column(name)?.as_primitive_opt::<Int64Type>().ok_or_else(|| wrong(name))?.values().to_vec())
-        };
-        let blob = |name: &str| -> Result<BinaryArray, LakeError> {
-            Ok(column(name)?.as_binary_opt::<i32>().ok_or_else(|| wrong(name))?.clone())
-        };
-        let partition = column(schema::PARTITION)?.as_primitive_opt::<Int32Type>();
-        let append = column(schema::APPEND_TIME)?.as_primitive_opt::<TimestampMicrosecondType>();
-        let error = column(schema::ERROR)?.as_string_opt::<i32>();
-        Ok(Batch {
-            partition: partition.ok_or_else(|| wrong(schema::PARTITION))?.values().to_vec(),
-            offset: longs(schema::OFFSET)?,
-            append_us: append.ok_or_else(|| wrong(schema::APPEND_TIME))?.values().to_vec(),
-            key: blob(schema::KEY)?,
-            value: blob(schema::VALUE)?,
-            error: error.ok_or_else(|| wrong(schema::ERROR))?.clone(),
-            all,
+            |name: &str| arrow.column_by_name(name).ok_or_else(|| Damaged(format!("no column {name}")));
+        let partitions = column(schema::PARTITION)?;
+        let append_times = column(schema::APPEND_TIME)?;
+        let errors = column(schema::ERROR)?;
+
+        Ok(RowBatch {
+            partitions: as_numbers::<Int32Type>(partitions, schema::PARTITION)?,
+            offsets: as_numbers::<Int64Type>(column(schema::OFFSET)?, schema::OFFSET)?,
+            append_us: as_numbers::<TimestampMicrosecondType>(append_times, schema::APPEND_TIME)?,
+            keys: as_binary(column(schema::KEY)?, schema::KEY)?,
+            values: as_binary(column(schema::VALUE)?, schema::VALUE)?,
+            errors: errors.as_string_opt::<i32>().cloned().ok_or_else(|| wrong_type(schema::ERROR))?,
+            arrow,
         })
     }
 
     pub fn len(&self) -> usize {
-        self.offset.len()
+        self.offsets.len()
     }
 
+    /// The rows as a decoder takes them.
     pub fn records(&self) -> Records<'_> {
-        let headers = self.all.column_by_name(schema::HEADERS).and_then(|all| all.as_list_opt());
-        Records { values: &self.value, keys: Some(&self.key), headers, append_us: &self.append_us }
+        let headers = self.arrow.column_by_name(schema::HEADERS).and_then(|column| column.as_list_opt());
+        Records { values: &self.values, keys: Some(&self.keys), headers, append_us: &self.append_us }
     }
 
-    /// The column with this id: names may have moved since the file was written.
-    pub fn typed(&self, id: i32) -> Option<&ArrayRef> {
-        let at = self.all.schema_ref().fields().iter().position(|f| id_of(f) == id)?;
-        self.all.columns().get(at)
+    /// Finds a typed column by its id, because names may have moved since the file was written.
+    pub fn typed_column(&self, id: i32) -> Option<&ArrayRef> {
+        let position = self.arrow.schema_ref().fields().iter().position(|field| id_of(field) == id)?;
+        self.arrow.columns().get(position)
     }
 
     pub fn schema_id(&self, row: usize) -> Option<&str> {
-        let ids = self.all.column_by_name(schema::SCHEMA_ID)?.as_string_opt::<i32>()?;
+        let ids = self.arrow.column_by_name(schema::SCHEMA_ID)?.as_string_opt::<i32>()?;
         ids.is_valid(row).then(|| ids.value(row))
     }
 
-    fn int(&self, name: &str, row: usize) -> Option<i32> {
-        get(self.all.column_by_name(name)?.as_primitive_opt::<Int32Type>()?, row, |a, i| a.value(i))
+    /// A row's value in a column of numbers; `None` if it is null, or the column is missing or of another type.
+    fn number<T: ArrowPrimitiveType>(&self, name: &str, row: usize) -> Option<T::Native> {
+        let numbers = self.arrow.column_by_name(name)?.as_primitive_opt::<T>()?;
+        numbers.is_valid(row).then(|| numbers.value(row))
     }
 
-    fn long(&self, name: &str, row: usize) -> Option<i64> {
-        get(self.all.column_by_name(name)?.as_primitive_opt::<Int64Type>()?, row, |a, i| a.value(i))
-    }
-
-    /// As `Wanted::timestamp`.
-    pub fn timestamp(&self, row: usize) -> Option<Result<i64, i64>> {
-        let a = self.all.column_by_name(schema::TIMESTAMP)?.as_primitive_opt::<TimestampMicrosecondType>()?;
-        get(a, row, |a, i| Ok(a.value(i))).or_else(|| self.parsed_error(row).timestamp_ms.map(Err))
+    /// A row's timestamp: from its column or, if that could not hold it, from `kafka_error`.
+    pub fn timestamp(&self, row: usize) -> Option<RecordTime> {
+        let times =
+            self.arrow.column_by_name(schema::TIMESTAMP)?.as_primitive_opt::<TimestampMicrosecondType>()?;
+        if times.is_valid(row) {
+            Some(RecordTime::Micros(times.value(row)))
+        } else {
+            self.parsed_error(row).timestamp_ms.map(RecordTime::OutOfRangeMs)
+        }
     }
 
     pub fn leader_epoch(&self, row: usize) -> Option<i32> {
-        self.int(schema::LEADER_EPOCH, row)
+        self.number::<Int32Type>(schema::LEADER_EPOCH, row)
     }
 
     pub fn attributes(&self, row: usize) -> Option<i32> {
-        self.int(schema::ATTRIBUTES, row)
+        self.number::<Int32Type>(schema::ATTRIBUTES, row)
     }
 
     pub fn base_offset(&self, row: usize) -> Option<i64> {
-        self.long(schema::BATCH_BASE_OFFSET, row)
+        self.number::<Int64Type>(schema::BATCH_BASE_OFFSET, row)
     }
 
-    pub fn producer(&self, row: usize) -> Option<(i64, i32, i32)> {
-        let (epoch, sequence) = (self.int(schema::PRODUCER_EPOCH, row), self.int(schema::BASE_SEQUENCE, row));
-        Some((self.long(schema::PRODUCER_ID, row)?, epoch?, sequence?))
+    pub fn producer(&self, row: usize) -> Option<BatchProducer> {
+        Some(BatchProducer {
+            id: self.number::<Int64Type>(schema::PRODUCER_ID, row)?,
+            epoch: self.number::<Int32Type>(schema::PRODUCER_EPOCH, row)?,
+            base_sequence: self.number::<Int32Type>(schema::BASE_SEQUENCE, row)?,
+        })
     }
 
     pub fn key(&self, row: usize) -> Option<&[u8]> {
-        self.key.is_valid(row).then(|| self.key.value(row))
+        self.keys.is_valid(row).then(|| self.keys.value(row))
     }
 
     pub fn value(&self, row: usize) -> Option<&[u8]> {
-        self.value.is_valid(row).then(|| self.value.value(row))
+        self.values.is_valid(row).then(|| self.values.value(row))
     }
 
     pub fn has_error(&self, row: usize) -> bool {
-        self.error.is_valid(row)
+        self.errors.is_valid(row)
     }
 
     pub fn parsed_error(&self, row: usize) -> RowError<'_> {
-        if self.has_error(row) { RowError::parse(self.error.value(row)) } else { RowError::default() }
+        if self.has_error(row) { RowError::parse(self.errors.value(row)) } else { RowError::default() }
     }
 
-    /// The row says that its value did not parse.
+    /// Whether the row says that its value did not parse.
     pub fn says_unparsed(&self, row: usize) -> bool {
-        self.has_error(row) && self.error.value(row).contains(UNPARSED)
+        self.has_error(row) && self.errors.value(row).contains(UNPARSED)
     }
 
     /// Headers as they were sent; `None` if the column is not as it should be.
-    pub fn headers(&self, row: usize) -> Option<Vec<(Vec<u8>, Option<Vec<u8>>)>> {
-        let lists = self.all.column_by_name(schema::HEADERS)?.as_list_opt::<i32>()?;
+    pub fn headers(&self, row: usize) -> Option<Vec<RecordHeader>> {
+        let lists = self.arrow.column_by_name(schema::HEADERS)?.as_list_opt::<i32>()?;
         if lists.is_null(row) {
             return None;
         }
+
         let pairs = lists.value(row);
         let pairs = pairs.as_struct_opt()?;
-        let keys = pairs.column_by_name("key")?.as_string_opt::<i32>()?.clone();
-        let values = pairs.column_by_name("value")?.as_binary_opt::<i32>()?.clone();
+        let keys = pairs.column_by_name("key")?.as_string_opt::<i32>()?;
+        let values = pairs.column_by_name("value")?.as_binary_opt::<i32>()?;
+
+        // The bytes of a name that is not UTF-8 are in `kafka_error`.
         let names = self.parsed_error(row).header_names(keys.iter().map(Option::unwrap_or_default));
-        Some(names.zip(values.iter().map(|value| value.map(<[u8]>::to_vec))).collect())
+        let headers =
+            names.zip(values).map(|(name, value)| RecordHeader { name, value: value.map(<[u8]>::to_vec) });
+        Some(headers.collect())
     }
 }

@@ -14,52 +14,60 @@ use storage::disk::Spill;
 /// Enough for the header of a page, which is parsed byte by byte.
 const HEADER_BYTES: usize = 256;
 
-enum Source {
+enum DiskFile {
+    /// A file of a lake in a folder.
     Lake(File),
+    /// The local copy of an object.
     Copy(Spill),
 }
 
 /// A file on a disk, and a position in it.
-pub struct OnDisk {
-    source: Arc<Source>,
+pub struct DiskReader {
+    file: Arc<DiskFile>,
     len: u64,
-    at: u64,
+    position: u64,
 }
 
-impl OnDisk {
-    fn reader(&self, at: u64) -> OnDisk {
-        OnDisk { source: self.source.clone(), len: self.len, at }
+impl DiskReader {
+    /// Another reader of the same file, with a position of its own.
+    fn reader(&self, position: u64) -> DiskReader {
+        DiskReader { file: self.file.clone(), len: self.len, position }
     }
 }
 
-impl Read for OnDisk {
-    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        let len = match &*self.source {
-            Source::Lake(file) => file.read_at(into, self.at)?,
-            Source::Copy(copy) => {
-                copy.file().read_at(into, self.at).and_then(|len| copy.check().map(|()| len))?
+impl Read for DiskReader {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let len = match &*self.file {
+            DiskFile::Lake(file) => file.read_at(buffer, self.position)?,
+            DiskFile::Copy(copy) => {
+                let len = copy.file().read_at(buffer, self.position)?;
+                copy.check()?;
+                len
             }
         };
-        self.at += len as u64;
+        self.position += len as u64;
         Ok(len)
     }
 }
 
+/// The bytes of a Parquet file, on a disk or in memory.
+// RENAME: ParquetInput
 pub enum Input {
-    OnDisk(OnDisk),
+    OnDisk(DiskReader),
     Fetched(Bytes),
 }
 
 impl Input {
     /// A file of a lake in a folder.
     pub fn local(file: File) -> io::Result<Input> {
-        Ok(Input::OnDisk(OnDisk { len: file.metadata()?.len(), source: Source::Lake(file).into(), at: 0 }))
+        let len = file.metadata()?.len();
+        Ok(Input::OnDisk(DiskReader { file: DiskFile::Lake(file).into(), len, position: 0 }))
     }
 
     /// The finished copy of an object.
     pub fn spilled(copy: Spill) -> io::Result<Input> {
         let len = copy.file().metadata()?.len();
-        Ok(Input::OnDisk(OnDisk { len, source: Source::Copy(copy).into(), at: 0 }))
+        Ok(Input::OnDisk(DiskReader { file: DiskFile::Copy(copy).into(), len, position: 0 }))
     }
 }
 
@@ -112,7 +120,8 @@ mod tests {
         copy.write_all(&all).unwrap();
         let local = Input::local(copy.file().try_clone().unwrap()).unwrap();
         for input in &[local, Input::spilled(copy).unwrap(), Input::Fetched(all.clone().into())] {
-            let (mut reader, mut read) = (input.get_read(5).unwrap(), vec![0; 3]);
+            let mut reader = input.get_read(5).unwrap();
+            let mut read = vec![0; 3];
             reader.read_exact(&mut read).unwrap();
             assert_eq!(input.get_bytes(1_990, 10).unwrap(), all[1_990..]);
             reader.read_to_end(&mut read).unwrap();

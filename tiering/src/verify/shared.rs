@@ -6,62 +6,75 @@
 //!
 //! Called by `verify`.
 
-use super::VerifyError;
-use super::found::{DataFileRows, Facts, open};
+use super::found::{DataFileRows, FooterFacts, open, path_of};
+use super::{Input, VerifyError};
 use crate::LakeError::{self, Damaged};
 use crate::columns::Columns;
 use crate::iceberg::manifest::DataFile;
 use crate::layout::{Day, FileName};
-use crate::store::{Store, StoreError};
+use crate::store::Store;
 use crate::write::shared::{Span, of_footer, rows_of};
 use arrow_array::RecordBatch;
 use arrow_select::concat::concat_batches;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
 /// Bytes of shared files whose rows are in memory at once; they take some ten times as much there.
-const SHELF_BYTES: u64 = 6 << 20;
+const CACHE_BYTES: u64 = 6 << 20;
 
-/// The shared files of a version of a table.
+/// The files of a version of a table that have rows of several partitions.
 #[derive(Default)]
 pub struct SharedFiles {
     files: Vec<DataFile>,
-    shelf: Mutex<Shelf>,
+    cache: Mutex<RowCache>,
 }
 
-/// The rows of some neighbouring partitions.
+/// The rows that some neighbouring partitions have in shared files.
 #[derive(Default)]
-struct Shelf {
-    /// The ranges of each file, once read; empty for an unreadable file.
+struct RowCache {
+    /// The offset ranges of each file, once read; empty for an unreadable file.
     spans: Option<Vec<Vec<Span>>>,
+    /// The partitions whose rows are loaded.
     partitions: Range<i32>,
-    parts: BTreeMap<i32, Vec<Arc<Part>>>,
+    parts: BTreeMap<i32, Vec<Arc<SharedFilePart>>>,
+    /// Why files could not be read.
     lost: Vec<String>,
 }
 
+/// The rows that one partition has in shared files.
+#[derive(Default)]
+pub struct SharedRows {
+    /// The parts in the order of their offsets.
+    pub parts: Vec<Arc<SharedFilePart>>,
+    /// Why files could not be read.
+    pub lost: Vec<String>,
+}
+
 /// One partition's rows of one range of a file.
-pub struct Part {
+pub struct SharedFilePart {
+    partition: i32,
+    /// The first offset of the range.
     pub base: i64,
     pub path: String,
     pub day: Day,
     rows: RecordBatch,
-    facts: Arc<Facts>,
+    footer: Arc<FooterFacts>,
 }
 
-impl Part {
+impl SharedFilePart {
     pub fn rows(&self) -> Result<DataFileRows, LakeError> {
-        self.facts.rows(Box::new(std::iter::once(Ok(self.rows.clone()))))
+        self.footer.rows(Box::new(std::iter::once(Ok(self.rows.clone()))))
     }
 }
 
 impl SharedFiles {
     pub fn new(files: Vec<DataFile>) -> SharedFiles {
-        SharedFiles { files, shelf: Mutex::default() }
+        SharedFiles { files, cache: Mutex::default() }
     }
 
-    /// How many there are.
     pub fn len(&self) -> usize {
         self.files.len()
     }
@@ -70,139 +83,153 @@ impl SharedFiles {
         self.files.is_empty()
     }
 
-    /// One of them alone.
-    pub fn one(&self, at: usize) -> SharedFiles {
-        SharedFiles::new(self.files.get(at).cloned().into_iter().collect())
+    /// A set that has only the file at this position.
+    // RENAME: only_file
+    pub fn one(&self, position: usize) -> SharedFiles {
+        SharedFiles::new(self.files.get(position).cloned().into_iter().collect())
     }
 
-    /// The ranges of each file.
+    /// The offset ranges of each file; none for an unreadable one.
     pub async fn spans(&self, store: &Store) -> Result<Vec<Vec<Span>>, VerifyError> {
-        let mut shelf = self.shelf.lock().await;
-        self.look(&mut shelf, store).await?;
-        Ok(shelf.spans.clone().unwrap_or_default())
+        let mut cache = self.cache.lock().await;
+        self.load_spans(&mut cache, store).await?;
+        Ok(cache.spans.clone().unwrap_or_default())
     }
 
-    /// A partition's rows, in the order of their offsets, and what could not be read.
-    pub(super) async fn parts(
+    pub(super) async fn rows_of_partition(
         &self,
         store: &Store,
         columns: &Columns,
         partition: i32,
-    ) -> Result<(Vec<Arc<Part>>, Vec<String>), VerifyError> {
+    ) -> Result<SharedRows, VerifyError> {
         if self.files.is_empty() {
-            return Ok(Default::default());
+            return Ok(SharedRows::default());
         }
-        let mut shelf = self.shelf.lock().await;
-        self.look(&mut shelf, store).await?;
-        if !shelf.partitions.contains(&partition) {
-            self.fetch(&mut shelf, store, columns, partition).await?;
+
+        let mut cache = self.cache.lock().await;
+        self.load_spans(&mut cache, store).await?;
+        if !cache.partitions.contains(&partition) {
+            self.load_rows(&mut cache, store, columns, partition).await?;
         }
-        Ok((shelf.parts.get(&partition).cloned().unwrap_or_default(), shelf.lost.clone()))
+
+        let parts = cache.parts.get(&partition).cloned().unwrap_or_default();
+        Ok(SharedRows { parts, lost: cache.lost.clone() })
     }
 
-    /// Reads which ranges the files have.
-    async fn look(&self, shelf: &mut Shelf, store: &Store) -> Result<(), VerifyError> {
-        if shelf.spans.is_some() {
+    /// Reads from the footers which ranges the files have, unless the cache knows.
+    async fn load_spans(&self, cache: &mut RowCache, store: &Store) -> Result<(), VerifyError> {
+        if cache.spans.is_some() {
             return Ok(());
         }
-        let mut all = Vec::with_capacity(self.files.len());
+
+        let mut spans_by_file = Vec::with_capacity(self.files.len());
         for file in &self.files {
-            all.push(match open(store, &path_of(store, file)?).await? {
+            let spans = match open(store, &path_of(store, file)?).await? {
                 Ok(builder) => of_footer(builder.metadata()).unwrap_or_default(),
                 Err(_) => Vec::new(),
-            });
+            };
+            spans_by_file.push(spans);
         }
-        shelf.spans = Some(all);
+        cache.spans = Some(spans_by_file);
         Ok(())
     }
 
-    /// How many partitions from this one on fit into memory.
-    fn room(&self, spans: &[Vec<Span>], from: i32) -> Range<i32> {
-        let mut bytes: BTreeMap<i32, u64> = BTreeMap::new();
-        for (file, spans) in self.files.iter().zip(spans) {
-            let size = u64::try_from(file.bytes / file.rows.max(1)).unwrap_or(0) + 1;
-            for s in spans.iter().filter(|s| s.partition >= from) {
-                *bytes.entry(s.partition).or_default() += s.rows * size;
+    /// The partitions from `first` on whose rows fit into the cache, and `first` in any case.
+    fn partitions_that_fit(&self, spans_by_file: &[Vec<Span>], first: i32) -> Range<i32> {
+        let mut bytes_by_partition: BTreeMap<i32, u64> = BTreeMap::new();
+        for (file, spans) in self.files.iter().zip(spans_by_file) {
+            let bytes_per_row = u64::try_from(file.bytes / file.rows.max(1)).unwrap_or(0) + 1;
+            for span in spans.iter().filter(|span| span.partition >= first) {
+                *bytes_by_partition.entry(span.partition).or_default() += span.rows * bytes_per_row;
             }
         }
-        let mut total = 0;
-        for (partition, bytes) in bytes {
-            total += bytes;
-            if total > SHELF_BYTES && partition > from {
-                return from..partition;
+
+        let mut total_bytes = 0;
+        for (partition, bytes) in bytes_by_partition {
+            total_bytes += bytes;
+            if total_bytes > CACHE_BYTES && partition > first {
+                return first..partition;
             }
         }
-        from..i32::MAX
+        first..i32::MAX
     }
 
-    async fn fetch(
+    /// Replaces the cached rows by those of `first_partition` and of as many later partitions as fit.
+    async fn load_rows(
         &self,
-        shelf: &mut Shelf,
+        cache: &mut RowCache,
         store: &Store,
         columns: &Columns,
-        from: i32,
+        first_partition: i32,
     ) -> Result<(), VerifyError> {
-        shelf.parts.clear();
-        shelf.lost.clear();
-        let spans = shelf.spans.as_deref().unwrap_or_default();
-        let partitions = self.room(spans, from);
-        for (file, spans) in self.files.iter().zip(spans) {
-            let wanted = |s: &Span| partitions.contains(&s.partition);
-            if !spans.is_empty() && !spans.iter().any(wanted) {
+        cache.parts.clear();
+        cache.lost.clear();
+        let spans_by_file = cache.spans.as_deref().unwrap_or_default();
+        let partitions = self.partitions_that_fit(spans_by_file, first_partition);
+        let is_wanted = |span: &Span| partitions.contains(&span.partition);
+
+        for (file, spans) in self.files.iter().zip(spans_by_file) {
+            // A file with unknown ranges may have rows of any partition, so it is opened and reported each time.
+            if !spans.is_empty() && !spans.iter().any(is_wanted) {
                 continue;
             }
+
             let path = path_of(store, file)?;
-            match read(store, &path, columns, spans, wanted).await? {
+            let parts = open(store, &path).await?.and_then(|builder| {
+                if spans.is_empty() {
+                    return Err(Damaged(format!("{path} does not say which offsets it has")));
+                }
+                read_parts(builder, &path, columns, spans, is_wanted).map_err(|why| LakeError::at(&path, why))
+            });
+            match parts {
                 Ok(parts) => {
-                    for (partition, part) in parts {
-                        shelf.parts.entry(partition).or_default().push(Arc::new(part));
+                    for part in parts {
+                        cache.parts.entry(part.partition).or_default().push(Arc::new(part));
                     }
                 }
-                Err(why) => shelf.lost.push(why.into()),
+                Err(why) => cache.lost.push(why.into()),
             }
         }
-        shelf.parts.values_mut().for_each(|parts| parts.sort_by_key(|p| p.base));
-        shelf.partitions = partitions;
+
+        for parts in cache.parts.values_mut() {
+            parts.sort_by_key(|part| part.base);
+        }
+        cache.partitions = partitions;
         Ok(())
     }
 }
 
-fn path_of(store: &Store, file: &DataFile) -> Result<String, StoreError> {
-    store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))
-}
-
-/// Some ranges' rows of a file. The inner error: it is gone, or broken.
-async fn read(
-    store: &Store,
+/// Reads the rows of some of a file's ranges. `spans` are all of them, in the order of its rows.
+fn read_parts(
+    builder: ParquetRecordBatchReaderBuilder<Input>,
     path: &str,
     columns: &Columns,
     spans: &[Span],
-    wanted: impl Fn(&Span) -> bool,
-) -> Result<Result<Vec<(i32, Part)>, LakeError>, VerifyError> {
-    let builder = match open(store, path).await? {
-        Ok(builder) => builder,
-        Err(why) => return Ok(Err(why)),
-    };
-    if spans.is_empty() {
-        return Ok(Err(Damaged(format!("{path} does not say which offsets it has"))));
+    is_wanted: impl Fn(&Span) -> bool,
+) -> Result<Vec<SharedFilePart>, LakeError> {
+    let footer = Arc::new(FooterFacts::read(builder.metadata(), builder.schema(), columns)?);
+    let day = FileName::parse(path).map_or(Day(0), |name| name.day);
+
+    let reader =
+        builder.with_row_selection(rows_of(spans, &is_wanted)).build().map_err(LakeError::damaged)?;
+    let batches = reader.collect::<Result<Vec<_>, _>>().map_err(LakeError::damaged)?;
+    let Some(first) = batches.first() else { return Ok(Vec::new()) };
+    let selected = concat_batches(&first.schema(), &batches).map_err(LakeError::damaged)?;
+
+    let mut parts = Vec::new();
+    let mut first_row = 0;
+    for span in spans.iter().filter(|span| is_wanted(span)) {
+        // `slice` would panic if the file gave fewer rows than its footer says.
+        let row_count = (span.rows as usize).min(selected.num_rows() - first_row);
+        parts.push(SharedFilePart {
+            partition: span.partition,
+            base: span.base,
+            path: path.to_string(),
+            day,
+            rows: selected.slice(first_row, row_count),
+            footer: footer.clone(),
+        });
+        first_row += row_count;
     }
-    let read = || -> Result<Vec<(i32, Part)>, LakeError> {
-        let facts = Arc::new(Facts::of(builder.metadata(), builder.schema(), columns)?);
-        let day = FileName::parse(path).map_or(Day(0), |n| n.day);
-        let reader =
-            builder.with_row_selection(rows_of(spans, &wanted)).build().map_err(LakeError::damaged)?;
-        let batches = reader.collect::<Result<Vec<_>, _>>().map_err(LakeError::damaged)?;
-        let Some(first) = batches.first() else { return Ok(Vec::new()) };
-        let all = concat_batches(&first.schema(), &batches).map_err(LakeError::damaged)?;
-        let (mut at, mut parts) = (0, Vec::new());
-        for s in spans.iter().filter(|s| wanted(s)) {
-            let n = s.rows as usize;
-            let rows = all.slice(at.min(all.num_rows()), n.min(all.num_rows().saturating_sub(at)));
-            at += n;
-            let part = Part { base: s.base, path: path.to_string(), day, rows, facts: facts.clone() };
-            parts.push((s.partition, part));
-        }
-        Ok(parts)
-    };
-    Ok(read().map_err(|why| LakeError::at(path, why)))
+    Ok(parts)
 }

@@ -1,8 +1,9 @@
 //! Tables that are right are found right, and each kind of planted fault is found and named.
 
 use super::*;
-use crate::columns::{OwnColumns, Shaper};
+use crate::columns::{BadRecords, OwnColumns, Shaper};
 use crate::iceberg::stats;
+use crate::layout::Day;
 use crate::pool::StopFlag;
 use crate::rewrite::retype::retype;
 use crate::write::convert::{Attempts, Converted, Range, convert};
@@ -18,14 +19,14 @@ use storage::read::Chunk;
 const ID: TopicPartition = TopicPartition { topic: TopicId(Uuid([7; 16])), partition: PartitionIndex(2) };
 
 /// The log, of which a part is lost at the nth read.
-struct Records<'a> {
-    of: &'a World,
+struct ShrinkingLog<'a> {
+    world: &'a World,
     start: Cell<i64>,
     reads: usize,
     loses: Option<(usize, i64)>,
 }
 
-impl Source for Records<'_> {
+impl Source for ShrinkingLog<'_> {
     fn start(&self) -> i64 {
         self.start.get()
     }
@@ -35,7 +36,7 @@ impl Source for Records<'_> {
         if let Some((_, start)) = self.loses.filter(|(n, _)| *n == self.reads) {
             self.start.set(start);
         }
-        self.of.read(from.max(self.start.get()))
+        self.world.read(from.max(self.start.get()))
     }
 }
 
@@ -58,7 +59,7 @@ impl World {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
         let rt = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let mut w = World {
+        let mut world = World {
             loses: None,
             dead: RefCell::default(),
             _dir: dir,
@@ -68,22 +69,22 @@ impl World {
             rt,
             format,
         };
-        w.push(
+        world.push(
             Codec::None,
             100,
             &[Some(r#"{"a":1,"b":"x"}"#), None, Some(r#"{"a":2.5}"#), Some(""), Some("no object")],
         );
-        w.push(Codec::Lz4, i64::MAX, &[Some(r#"{"a":3,"c":{"d":true}}"#)]);
-        w.push(Codec::Zstd, -1, &[Some(r#"{"a":4}"#); 500]);
+        world.push(Codec::Lz4, i64::MAX, &[Some(r#"{"a":3,"c":{"d":true}}"#)]);
+        world.push(Codec::Zstd, -1, &[Some(r#"{"a":4}"#); 500]);
         // Its CRC does not match.
-        let (_, last) = w.log.last_mut().unwrap();
+        let (_, last) = world.log.last_mut().unwrap();
         let mut broken = last.clone();
         *broken.last_mut().unwrap() ^= 1;
-        let end = w.end();
-        w.place(broken);
-        assert_eq!(w.end(), end + 503);
-        w.push(Codec::Gzip, 7, &[Some(r#"{"a":5}"#), Some("bad"), Some(r#"{"a":6}"#)]);
-        w
+        let end = world.end();
+        world.place(broken);
+        assert_eq!(world.end(), end + 503);
+        world.push(Codec::Gzip, 7, &[Some(r#"{"a":5}"#), Some("bad"), Some(r#"{"a":6}"#)]);
+        world
     }
 
     fn end(&self) -> i64 {
@@ -116,7 +117,8 @@ impl World {
         let range =
             Range { location: "ns/t".into(), id: ID, base: start, start, to, append_floor_ms: 0, random };
         let shaper = Shaper::new(Arc::new(self.format.clone()), &self.columns);
-        let (attempts, stop) = (Attempts::default(), StopFlag::default());
+        let attempts = Attempts::default();
+        let stop = StopFlag::default();
         let read = |at| self.read(at);
         self.rt.block_on(convert(&range, shaper, read, &self.store, &attempts, &stop)).unwrap()
     }
@@ -126,12 +128,14 @@ impl World {
         let path = self.store.path_of(&file.path).unwrap();
         let name = FileName::parse(&path).unwrap();
         let random = NEXT.fetch_add(1, Relaxed);
-        let (start, to) = (name.base, name.end);
+        let start = name.base;
+        let to = name.end;
         let range =
             Range { location: "ns/t".into(), id: ID, base: start, start, to, append_floor_ms: 0, random };
         let shaper = Shaper::new(Arc::new(self.format.clone()), &self.columns);
         let columns = crate::columns::ColumnSource::columns(&&self.columns).0;
-        let (attempts, stop) = (Attempts::default(), StopFlag::default());
+        let attempts = Attempts::default();
+        let stop = StopFlag::default();
         self.rt.block_on(retype(&range, &path, &columns, shaper, &self.store, &attempts, &stop)).unwrap()
     }
 
@@ -148,8 +152,9 @@ impl World {
     ) -> Report {
         let columns = crate::columns::ColumnSource::columns(&&self.columns).0;
         let format = &self.format;
-        let (dead, shared) = (&*self.dead.borrow(), &SharedFiles::default());
-        let of = Partition {
+        let dead = &*self.dead.borrow();
+        let shared = &SharedFiles::default();
+        let scope = Partition {
             partition: 2,
             start,
             end,
@@ -164,8 +169,9 @@ impl World {
             timed_from: 0,
             shared_ms: None,
         };
-        let source = Records { of: self, start: Cell::new(start), reads: 0, loses: self.loses };
-        self.rt.block_on(verify(&self.store, &of, source, || false, |_| {})).unwrap()
+
+        let source = ShrinkingLog { world: self, start: Cell::new(start), reads: 0, loses: self.loses };
+        self.rt.block_on(verify(&self.store, &scope, source, || false, |_| {})).unwrap()
     }
 }
 
@@ -180,20 +186,25 @@ fn formats() -> Vec<Format> {
 #[test]
 fn right_tables_are_right() {
     for format in formats() {
-        let w = World::new(format.clone());
-        let end = w.end();
-        let half = w.log[2].0;
-        let (a, b) = (w.convert(0, half), w.convert(half, end));
+        let world = World::new(format.clone());
+        let end = world.end();
+        let half = world.log[2].0;
+        let a = world.convert(0, half);
+        let b = world.convert(half, end);
         let files: Vec<DataFile> = a.data.iter().chain(&b.data).cloned().collect();
-        w.dead.borrow_mut().extend(a.dead.iter().chain(&b.dead).cloned());
-        let r = w.verify(&files, &[], 0);
-        assert!(r.is_ok(), "{format:?}: {r:?}");
-        assert_eq!(r.dead_letters > 0, format.typed && format.bad == BadRecords::Dlq, "{format:?}: {r:?}");
-        assert_eq!((r.rows, r.undecodable), (a.rows + b.rows, 1), "{format:?}");
-        assert_eq!(r.dropped, a.dropped + b.dropped, "{format:?}");
+        world.dead.borrow_mut().extend(a.dead.iter().chain(&b.dead).cloned());
+        let report = world.verify(&files, &[], 0);
+        assert!(report.is_ok(), "{format:?}: {report:?}");
+        assert_eq!(
+            report.dead_letters > 0,
+            format.typed && format.bad == BadRecords::Dlq,
+            "{format:?}: {report:?}"
+        );
+        assert_eq!((report.rows, report.undecodable), (a.rows + b.rows, 1), "{format:?}");
+        assert_eq!(report.dropped, a.dropped + b.dropped, "{format:?}");
         // Part of the log is gone.
-        let r = w.verify(&files, &[], half);
-        assert!(r.is_ok() && r.before_log == a.rows, "{r:?}");
+        let report = world.verify(&files, &[], half);
+        assert!(report.is_ok() && report.before_log == a.rows, "{report:?}");
     }
 }
 
@@ -201,64 +212,78 @@ fn right_tables_are_right() {
 fn a_bare_word_under_a_key_without_a_column_is_no_fault() {
     let named = Format { pinned: crate::columns::parse_explicit("a double").ok(), ..Format::default() };
     for format in [named, Format::default()] {
-        let mut w = World::new(format);
-        w.push(Codec::None, 7, &[Some(r#"{"a":7,"k":NaN}"#)]);
-        let report = w.verify(&w.convert(0, w.end()).data, &[], 0);
+        let mut world = World::new(format);
+        world.push(Codec::None, 7, &[Some(r#"{"a":7,"k":NaN}"#)]);
+        let report = world.verify(&world.convert(0, world.end()).data, &[], 0);
         assert!(report.is_ok(), "{report:?}");
     }
 }
 
 #[test]
 fn what_retention_takes_meanwhile_is_no_fault() {
-    let mut w = World::new(Format::default());
-    let done = w.convert(0, w.end());
-    for (n, start) in [(1, w.log[1].0), (2, w.log[2].0), (2, w.log[3].0), (3, w.end()), (1, w.end())] {
-        w.loses = Some((n, start));
-        let r = w.verify(&done.data, &[], 0);
-        assert!(r.is_ok() && r.rows == done.rows && r.before_log > 0, "{n} {start}: {r:?}");
+    let mut world = World::new(Format::default());
+    let done = world.convert(0, world.end());
+    for (n, start) in
+        [(1, world.log[1].0), (2, world.log[2].0), (2, world.log[3].0), (3, world.end()), (1, world.end())]
+    {
+        world.loses = Some((n, start));
+        let report = world.verify(&done.data, &[], 0);
+        assert!(
+            report.is_ok() && report.rows == done.rows && report.before_log > 0,
+            "{n} {start}: {report:?}"
+        );
     }
 }
 
 #[test]
 fn planted_faults_are_found() {
-    let w = World::new(Format::default());
-    let (end, half) = (w.end(), w.log[1].0);
-    let (a, b) = (w.convert(0, half), w.convert(half, end));
+    let world = World::new(Format::default());
+    let end = world.end();
+    let half = world.log[1].0;
+    let a = world.convert(0, half);
+    let b = world.convert(half, end);
     let all = |parts: &[&Converted]| parts.iter().flat_map(|c| c.data.clone()).collect::<Vec<DataFile>>();
-    let n = |r: &Report| (r.missing, r.duplicated, r.different);
-    assert_eq!(n(&w.verify(&all(&[&a, &b]), &[], 0)), (0, 0, 0));
-    let r = w.verify(&all(&[&b]), &[], 0);
-    assert_eq!((n(&r), r.examples[0].as_str()), ((a.rows, 0, 0), "offset 0 is missing"));
-    assert!(w.verify(&all(&[&b]), &[(0, half)], 0).is_ok(), "a gap that is on record explains it");
-    assert_eq!(n(&w.verify(&all(&[&a, &b, &b]), &[], 0)), (0, b.rows, 0));
+    let n = |report: &Report| (report.missing, report.duplicated, report.different);
+    assert_eq!(n(&world.verify(&all(&[&a, &b]), &[], 0)), (0, 0, 0));
+    let report = world.verify(&all(&[&b]), &[], 0);
+    assert_eq!((n(&report), report.examples[0].as_str()), ((a.rows, 0, 0), "offset 0 is missing"));
+    assert!(world.verify(&all(&[&b]), &[(0, half)], 0).is_ok(), "a gap that is on record explains it");
+    assert_eq!(n(&world.verify(&all(&[&a, &b, &b]), &[], 0)), (0, b.rows, 0));
+
     // A file that the table names and that is gone.
-    w.rt.block_on(w.store.delete(&crate::store::Evidence::attest(&w.store), &b.files[0])).unwrap();
-    let lost = w.verify(&all(&[&a, &b]), &[], 0);
+    world
+        .rt
+        .block_on(world.store.delete(&crate::store::Evidence::attest(&world.store), &b.files[0]))
+        .unwrap();
+    let lost = world.verify(&all(&[&a, &b]), &[], 0);
     assert!(lost.missing > 0 && lost.examples[0].contains(&b.files[0]), "{lost:?}");
     assert_eq!(lost.lost_files, 1);
 }
 
 #[test]
 fn rows_that_differ_are_found() {
-    let w = World::new(Format::raw());
-    let (_, batch) = &w.log[0];
+    let world = World::new(Format::raw());
+    let (_, batch) = &world.log[0];
     let other = |change: &dyn Fn(&mut Vec<u8>, &mut i64)| {
-        let (mut bytes, mut append) = (batch.clone(), 1_000);
+        let mut bytes = batch.clone();
+        let mut append = 1_000;
         change(&mut bytes, &mut append);
         let h = BatchHeader::read(&bytes).unwrap();
         let mut file = FileBuilder::new(ID.topic, 2, 0, &Columns::default()).unwrap();
         file.push(&h, &bytes, append).unwrap();
-        let done = file.finish(w.log[0].0).unwrap();
+        let done = file.finish(world.log[0].0).unwrap();
         let random = NEXT.fetch_add(1, Relaxed);
-        let name = FileName { day: Day(0), partition: 2, base: 0, end: w.log[0].0, leader_epoch: 3, random };
+        let name =
+            FileName { day: Day(0), partition: 2, base: 0, end: world.log[0].0, leader_epoch: 3, random };
         let path = name.path("ns/t");
-        w.rt.block_on(w.store.put(&path, done.parts)).unwrap();
-        let rest = w.convert(w.log[0].0, w.end());
-        let mut files = vec![stats::data_file(w.store.uri(&path), 0, 0, &done.footer)];
+        world.rt.block_on(world.store.put(&path, done.parts)).unwrap();
+        let rest = world.convert(world.log[0].0, world.end());
+        let mut files = vec![stats::data_file(world.store.uri(&path), 0, 0, &done.footer)];
         files.extend(rest.data);
-        w.verify(&files, &[], 0)
+        world.verify(&files, &[], 0)
     };
     assert!(other(&|_, _| ()).is_ok());
+
     // Every field in turn: the batch is another one, with a CRC that is right.
     let rebuilt = |timestamp: i64, key: &str, value: &str, header: &str, epoch: i32| {
         let mut b = BatchBuilder::new(Codec::None).placed(0, epoch).producer(9, 1, 5);
@@ -280,99 +305,106 @@ fn rows_that_differ_are_found() {
         (rebuilt(100, "k", value, "h", 4), "kafka_leader_epoch"),
     ];
     for (bytes, says) in cases {
-        let r = other(&|b, _| b.clone_from(&bytes));
-        assert_eq!(r.different > 0, !says.is_empty(), "{says}: {r:?}");
-        assert!(says.is_empty() || r.examples[0].contains(says), "{says}: {r:?}");
+        let report = other(&|b, _| b.clone_from(&bytes));
+        assert_eq!(report.different > 0, !says.is_empty(), "{says}: {report:?}");
+        assert!(says.is_empty() || report.examples[0].contains(says), "{says}: {report:?}");
     }
-    let r = other(&|_, append| *append = 90_000_000);
-    assert!(r.different > 0, "another day than the file's: {r:?}");
-    let r = other(&|_, append| *append = 999);
-    assert_eq!((r.different, r.examples[0].as_str()), (5, "offset 0: kafka_append_time differs"));
-    let r = other(&|_, append| *append = 1_001);
-    assert_eq!(r.examples[0], "offset 0: kafka_append_time differs");
+    let report = other(&|_, append| *append = 90_000_000);
+    assert!(report.different > 0, "another day than the file's: {report:?}");
+    let report = other(&|_, append| *append = 999);
+    assert_eq!((report.different, report.examples[0].as_str()), (5, "offset 0: kafka_append_time differs"));
+    let report = other(&|_, append| *append = 1_001);
+    assert_eq!(report.examples[0], "offset 0: kafka_append_time differs");
 }
 
 #[test]
 fn typed_columns_that_differ_are_found() {
-    let mut w = World::new(Format { raw: false, ..Format::default() });
-    let done = w.convert(0, w.end());
-    assert!(w.verify(&done.data, &[], 0).is_ok());
+    let mut world = World::new(Format { raw: false, ..Format::default() });
+    let done = world.convert(0, world.end());
+    assert!(world.verify(&done.data, &[], 0).is_ok());
+
     // The same batch with another number: only the column of that number tells.
-    let (end, before) = w.log.remove(0);
-    let later = std::mem::take(&mut w.log);
-    w.push(
+    let (end, before) = world.log.remove(0);
+    let later = std::mem::take(&mut world.log);
+    world.push(
         Codec::None,
         100,
         &[Some(r#"{"a":7,"b":"x"}"#), None, Some(r#"{"a":2.5}"#), Some(""), Some("no object")],
     );
-    assert!(w.end() == end && w.log[0].1 != before);
-    w.log.extend(later);
-    let r = w.verify(&done.data, &[], 0);
-    assert_eq!((r.different, r.examples), (1, vec!["offset 0: a typed column differs".to_string()]));
+    assert!(world.end() == end && world.log[0].1 != before);
+    world.log.extend(later);
+    let report = world.verify(&done.data, &[], 0);
+    assert_eq!(
+        (report.different, report.examples),
+        (1, vec!["offset 0: a typed column differs".to_string()])
+    );
 }
 
 #[test]
 fn a_column_that_lacks_the_values_of_older_rows_is_found() {
     for (old, name) in [(r#"{"a":1,"z":5}"#, "z"), (r#"{"a":1,"l":[{"x":1,"z":5}]}"#, "l__list[].z")] {
-        let mut w = World::new(Format::default());
-        w.log.clear();
+        let mut world = World::new(Format::default());
+        world.log.clear();
         let usual = [Some(r#"{"a":1,"l":[{"x":1}]}"#); 200];
-        w.push(Codec::None, 1, &[&[Some(old)], &usual[..]].concat());
-        let half = w.end();
-        w.push(Codec::None, 1, &[Some(old); 20]);
-        let files = [w.convert(0, half).data, w.convert(half, w.end()).data].concat();
-        assert!(w.verify(&files, &[], 0).is_ok(), "the table says that it is still to be filled");
-        w.columns.settle();
-        let r = w.verify(&files, &[], 0);
-        assert_eq!(r.examples, [format!("offsets 0 to 200: the column {name} lacks values")]);
+        world.push(Codec::None, 1, &[&[Some(old)], &usual[..]].concat());
+        let half = world.end();
+        world.push(Codec::None, 1, &[Some(old); 20]);
+        let files = [world.convert(0, half).data, world.convert(half, world.end()).data].concat();
+        assert!(world.verify(&files, &[], 0).is_ok(), "the table says that it is still to be filled");
+        world.columns.settle();
+        let report = world.verify(&files, &[], 0);
+        assert_eq!(report.examples, [format!("offsets 0 to 200: the column {name} lacks values")]);
     }
 }
 
 #[test]
 fn parts_are_proved_by_themselves() {
-    let w = World::new(Format { bad: BadRecords::Dlq, ..Format::default() });
-    let done = w.convert(0, w.end());
-    w.dead.borrow_mut().extend(done.dead.clone());
-    let ends: Vec<i64> = (0..10).chain((10..w.end()).step_by(101)).chain([w.end()]).collect();
+    let world = World::new(Format { bad: BadRecords::Dlq, ..Format::default() });
+    let done = world.convert(0, world.end());
+    world.dead.borrow_mut().extend(done.dead.clone());
+    let ends: Vec<i64> = (0..10).chain((10..world.end()).step_by(101)).chain([world.end()]).collect();
     for (i, start) in ends.iter().enumerate() {
         for end in &ends[i..] {
-            let r = w.verify_range(&done.data, &[], (*start, *end), true);
-            assert!(r.is_ok(), "{start}..{end}: {r:?}");
+            let report = world.verify_range(&done.data, &[], (*start, *end), true);
+            assert!(report.is_ok(), "{start}..{end}: {report:?}");
         }
     }
-    w.dead.borrow_mut().clear();
-    let r = w.verify_range(&done.data, &[], (0, 5), true);
-    assert_eq!((r.rows, r.missing), (4, 1), "{r:?}");
-    assert!(w.verify_range(&done.data, &[], (5, w.end() - 2), true).is_ok(), "the others are elsewhere");
-    let r = w.verify_range(&[], &[], (2, 3), true);
-    assert_eq!((r.rows, r.missing), (0, 1));
+    world.dead.borrow_mut().clear();
+    let report = world.verify_range(&done.data, &[], (0, 5), true);
+    assert_eq!((report.rows, report.missing), (4, 1), "{report:?}");
+    assert!(
+        world.verify_range(&done.data, &[], (5, world.end() - 2), true).is_ok(),
+        "the others are elsewhere"
+    );
+    let report = world.verify_range(&[], &[], (2, 3), true);
+    assert_eq!((report.rows, report.missing), (0, 1));
 }
 
 #[test]
 fn files_that_keep_the_values_can_be_written_again_in_every_format() {
     for from in formats() {
         for to in formats() {
-            let mut w = World::new(from.clone());
-            let old = w.convert(0, w.end());
-            w.format = to.clone();
+            let mut world = World::new(from.clone());
+            let old = world.convert(0, world.end());
+            world.format = to.clone();
             let name = format!("{from:?} to {to:?}");
             for file in &old.data {
                 let keeps_values = from.raw || !from.typed;
-                let Some(new) = w.retype(file) else {
+                let Some(new) = world.retype(file) else {
                     assert!(!keeps_values, "{name}");
                     continue;
                 };
                 assert!(keeps_values, "{name}: what is not there cannot be read again");
-                w.dead.borrow_mut().extend(old.dead.iter().chain(&new.dead).cloned());
-                let r = w.verify(&new.data, &[], 0);
-                assert!(r.is_ok(), "{name}: {r:?}");
-                assert_eq!((r.undecodable, r.end), (1, w.end()), "{name}");
-                let told = |f: &DataFile| FileName::parse(&w.store.path_of(&f.path).unwrap()).unwrap();
+                world.dead.borrow_mut().extend(old.dead.iter().chain(&new.dead).cloned());
+                let report = world.verify(&new.data, &[], 0);
+                assert!(report.is_ok(), "{name}: {report:?}");
+                assert_eq!((report.undecodable, report.end), (1, world.end()), "{name}");
+                let told = |f: &DataFile| FileName::parse(&world.store.path_of(&f.path).unwrap()).unwrap();
                 assert_eq!(
                     (told(&new.data[0]).base, told(&new.data[0]).day),
                     (told(file).base, told(file).day)
                 );
-                w.dead.borrow_mut().clear();
+                world.dead.borrow_mut().clear();
             }
         }
     }
@@ -380,17 +412,17 @@ fn files_that_keep_the_values_can_be_written_again_in_every_format() {
 
 #[test]
 fn dead_letters_are_counted_once() {
-    let w = World::new(Format { bad: BadRecords::Dlq, ..Format::default() });
-    let done = w.convert(0, w.end());
-    let n = |w: &World| {
-        let r = w.verify(&done.data, &[], 0);
-        (r.dead_letters, r.missing, r.different)
+    let world = World::new(Format { bad: BadRecords::Dlq, ..Format::default() });
+    let done = world.convert(0, world.end());
+    let n = |world: &World| {
+        let report = world.verify(&done.data, &[], 0);
+        (report.dead_letters, report.missing, report.different)
     };
-    assert_eq!(n(&w), (0, 2, 0), "two records did not parse, and their letters are lost");
-    w.dead.borrow_mut().extend(done.dead.clone());
-    assert_eq!(n(&w), (2, 0, 0));
-    w.dead.borrow_mut().extend(done.dead.clone());
-    assert_eq!(n(&w), (2, 0, 2), "twice");
+    assert_eq!(n(&world), (0, 2, 0), "two records did not parse, and their letters are lost");
+    world.dead.borrow_mut().extend(done.dead.clone());
+    assert_eq!(n(&world), (2, 0, 0));
+    world.dead.borrow_mut().extend(done.dead.clone());
+    assert_eq!(n(&world), (2, 0, 2), "twice");
 }
 
 #[test]

@@ -16,20 +16,45 @@ use std::collections::VecDeque;
 use storage::LogError;
 use storage::read::Chunk;
 
+/// The bits of a batch's attributes that no row has: transactional (0x10) and delete horizon (0x40).
+const BATCH_ONLY_ATTRIBUTES: i32 = 0x50;
+/// Kafka's timestamp of a record that has none.
+const NO_TIMESTAMP: i64 = -1;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum RecordTime {
+    Micros(i64),
+    /// The milliseconds of a time that `kafka_timestamp` cannot hold. A row has them in `kafka_error`.
+    OutOfRangeMs(i64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct BatchProducer {
+    pub id: i64,
+    pub epoch: i32,
+    pub base_sequence: i32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct RecordHeader {
+    pub name: Vec<u8>,
+    pub value: Option<Vec<u8>>,
+}
+
+/// The row that a table must have for a record, or for a whole batch that cannot be decoded.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct ExpectedRow {
     pub offset: i64,
     /// Last offset of the batch, if the row stands for a batch that cannot be decoded.
     pub undecodable_to: Option<i64>,
-    /// In microseconds; `Err` has the milliseconds of one that does not fit.
-    pub timestamp: Option<Result<i64, i64>>,
+    pub timestamp: Option<RecordTime>,
     pub leader_epoch: i32,
     pub attributes: i32,
     pub base_offset: i64,
-    pub producer: Option<(i64, i32, i32)>,
+    pub producer: Option<BatchProducer>,
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
-    pub headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub headers: Vec<RecordHeader>,
     pub appended: AppendTime,
 }
 
@@ -43,18 +68,14 @@ pub struct AppendTime {
     pub is_stamped: bool,
 }
 
-impl Wanted {
-    /// Its value, with what tells the value's schema.
+impl ExpectedRow {
+    /// The record's value as a decoder takes it, with what tells its schema.
     pub fn value_part(&self) -> Option<Part<'_>> {
         let bytes = self.value.as_deref()?;
-        let header = self
-            .headers
-            .iter()
-            .rfind(|(name, _)| name == VALUE_HEADER.as_bytes())
-            .and_then(|(_, value)| value.as_deref());
+        let schema_header = self.headers.iter().rfind(|header| header.name == VALUE_HEADER.as_bytes());
         Some(Part {
             bytes,
-            framed: Framed::of(bytes, header),
+            framed: Framed::of(bytes, schema_header.and_then(|header| header.value.as_deref())),
             append_us: self.appended.latest_ms.saturating_mul(1000),
         })
     }
@@ -66,6 +87,7 @@ impl Wanted {
 }
 
 /// A log that may lose its oldest records while it is read.
+// RENAME: VerifyLog
 pub trait Source {
     /// First offset that there still is.
     fn start(&self) -> i64;
@@ -83,18 +105,26 @@ impl<S: Source + ?Sized> Source for &mut S {
     }
 }
 
-/// A partition's log from an offset on.
-pub struct Log<S> {
+/// Reads a range of a partition's log as the rows that its table must have.
+pub struct ExpectedRows<S> {
     source: S,
-    at: i64,
-    to: i64,
-    ready: VecDeque<Wanted>,
+    /// The first offset that has not been read from `source`.
+    next_offset: i64,
+    end: i64,
+    ready: VecDeque<ExpectedRow>,
+    /// The append time of the batch that was read last.
     appended: AppendTime,
 }
 
-impl<S: Source> Log<S> {
-    pub fn new(source: S, from: i64, to: i64) -> Log<S> {
-        Log { source, at: from, to, ready: VecDeque::new(), appended: AppendTime::default() }
+impl<S: Source> ExpectedRows<S> {
+    pub fn new(source: S, start: i64, end: i64) -> ExpectedRows<S> {
+        ExpectedRows {
+            source,
+            next_offset: start,
+            end,
+            ready: VecDeque::new(),
+            appended: AppendTime::default(),
+        }
     }
 
     /// True if retention has taken an offset meanwhile.
@@ -102,67 +132,81 @@ impl<S: Source> Log<S> {
         offset < self.source.start()
     }
 
-    /// The next row, not taken yet.
-    pub fn peek(&mut self) -> Result<Option<&Wanted>, VerifyError> {
-        while self.ready.is_empty() && self.at < self.to {
-            let chunk = match self.source.read(self.at) {
-                Ok(Some(chunk)) => chunk,
+    /// Returns the next row without taking it; `None` at the end of the range.
+    pub fn peek(&mut self) -> Result<Option<&ExpectedRow>, VerifyError> {
+        while self.ready.is_empty() && self.next_offset < self.end {
+            let from = self.next_offset;
+            match self.source.read(from) {
+                Ok(Some(chunk)) => self.add_chunk(&chunk),
                 // Retention deleted the offset before or during this read: continue at the new log start.
-                Ok(None) | Err(_) if self.has_lost(self.at) => {
-                    self.at = self.source.start().min(self.to);
+                Ok(None) | Err(_) if self.has_lost(from) => {
+                    self.next_offset = self.source.start().min(self.end);
                     continue;
                 }
-                Ok(None) => return Err(VerifyError::LogEnds { at: self.at, to: self.to }),
-                Err(e) => return Err(e.into()),
-            };
-            let (before, mut position) = (self.at, 0);
-            while let Some(rest) = chunk.bytes.get(position..).filter(|r| !r.is_empty()) {
-                let Some(h) = BatchHeader::read(rest) else { break };
-                let Some(batch) = h.total_len().and_then(|n| rest.get(..n)) else { break };
-                if h.base_offset >= self.to {
-                    // No record is left before `to`.
-                    self.at = self.to;
-                    break;
-                }
-                let (indexed_ms, is_stamped) = (chunk.append_ms(position), h.is_log_append_time());
-                let own_ms = if is_stamped { h.max_timestamp } else { indexed_ms };
-                let latest_ms = self.appended.latest_ms.max(own_ms).max(indexed_ms);
-                self.appended = AppendTime { own_ms, latest_ms, is_stamped };
-                if !chunk.is_aborted(&h) {
-                    self.add(&h, batch);
-                }
-                self.at = h.next_offset();
-                position += batch.len();
+                Ok(None) => {}
+                Err(error) => return Err(error.into()),
             }
-            if self.at <= before {
-                return Err(VerifyError::LogEnds { at: self.at, to: self.to });
+
+            if self.next_offset <= from {
+                return Err(VerifyError::LogEnds { at: self.next_offset, to: self.end });
             }
         }
         Ok(self.ready.front())
     }
 
-    pub fn take(&mut self) -> Option<Wanted> {
+    /// Takes the row that `peek` has returned.
+    pub fn take(&mut self) -> Option<ExpectedRow> {
         self.ready.pop_front()
     }
 
-    fn add(&mut self, h: &BatchHeader, batch: &[u8]) {
-        if h.is_control() {
-            return;
+    /// Queues the rows of the whole batches in a chunk, and advances `next_offset` past them.
+    fn add_chunk(&mut self, chunk: &Chunk) {
+        let mut position = 0;
+        while let Some(rest) = chunk.bytes.get(position..).filter(|rest| !rest.is_empty()) {
+            let Some(header) = BatchHeader::read(rest) else { break };
+            let Some(batch) = header.total_len().and_then(|len| rest.get(..len)) else { break };
+            if header.base_offset >= self.end {
+                // No record is left before the end.
+                self.next_offset = self.end;
+                break;
+            }
+
+            let indexed_ms = chunk.append_ms(position);
+            let is_stamped = header.is_log_append_time();
+            let own_ms = if is_stamped { header.max_timestamp } else { indexed_ms };
+            let latest_ms = self.appended.latest_ms.max(own_ms).max(indexed_ms);
+            self.appended = AppendTime { own_ms, latest_ms, is_stamped };
+
+            if !chunk.is_aborted(&header) && !header.is_control() {
+                self.add_batch(&header, batch);
+            }
+            self.next_offset = header.next_offset();
+            position += batch.len();
         }
-        let common = Wanted {
-            leader_epoch: h.leader_epoch,
-            attributes: i32::from(h.attributes) & !0x50,
-            base_offset: h.base_offset,
-            producer: h.has_producer().then(|| (h.producer_id, i32::from(h.producer_epoch), h.base_sequence)),
-            appended: self.appended,
-            ..Wanted::default()
+    }
+
+    fn add_batch(&mut self, header: &BatchHeader, batch: &[u8]) {
+        let producer = BatchProducer {
+            id: header.producer_id,
+            epoch: i32::from(header.producer_epoch),
+            base_sequence: header.base_sequence,
         };
-        let from = self.at;
-        match records(h, batch, &common) {
-            Some(rows) => self.ready.extend(rows.into_iter().filter(|r| r.offset >= from)),
-            None => self.ready.push_back(Wanted {
-                offset: h.base_offset.max(from),
-                undecodable_to: Some(h.last_offset()),
+        let common = ExpectedRow {
+            leader_epoch: header.leader_epoch,
+            attributes: i32::from(header.attributes) & !BATCH_ONLY_ATTRIBUTES,
+            base_offset: header.base_offset,
+            producer: header.has_producer().then_some(producer),
+            appended: self.appended,
+            ..ExpectedRow::default()
+        };
+
+        // The first batch may begin before the range.
+        let from = self.next_offset;
+        match decode_batch(header, batch, &common) {
+            Some(rows) => self.ready.extend(rows.into_iter().filter(|row| row.offset >= from)),
+            None => self.ready.push_back(ExpectedRow {
+                offset: header.base_offset.max(from),
+                undecodable_to: Some(header.last_offset()),
                 value: Some(batch.to_vec()),
                 ..common
             }),
@@ -170,40 +214,52 @@ impl<S: Source> Log<S> {
     }
 }
 
-/// All records of a batch; `None` if it cannot be decoded.
-fn records(h: &BatchHeader, batch: &[u8], common: &Wanted) -> Option<Vec<Wanted>> {
-    if !h.crc_matches(batch) {
+/// The rows of all records of a batch; `None` if it cannot be decoded. `common` has what they take from the batch itself.
+fn decode_batch(header: &BatchHeader, batch: &[u8], common: &ExpectedRow) -> Option<Vec<ExpectedRow>> {
+    if !header.crc_matches(batch) {
         return None;
     }
-    let plain =
-        Codec::from_bits(h.codec_bits()).ok()?.decompress(batch.get(HEADER_LEN..)?, DECOMPRESSED_MAX).ok()?;
-    let mut iter = RecordIter::new(&plain, h.records_count);
-    let mut rows: Vec<Wanted> = Vec::new();
-    for r in iter.by_ref() {
-        let r = r.ok()?;
-        let offset = h.base_offset + i64::from(r.offset_delta);
-        if r.offset_delta > h.last_offset_delta
-            || rows.last().map_or(r.offset_delta < 0, |l| l.offset >= offset)
-        {
+    let codec = Codec::from_bits(header.codec_bits()).ok()?;
+    let decompressed = codec.decompress(batch.get(HEADER_LEN..)?, DECOMPRESSED_MAX).ok()?;
+
+    let mut records = RecordIter::new(&decompressed, header.records_count);
+    let mut rows: Vec<ExpectedRow> = Vec::new();
+    for record in records.by_ref() {
+        let record = record.ok()?;
+        let offset = header.base_offset + i64::from(record.offset_delta);
+        let ascends = rows.last().map_or(record.offset_delta >= 0, |previous| previous.offset < offset);
+        if !ascends || record.offset_delta > header.last_offset_delta {
             return None;
         }
-        let ms = match h.is_log_append_time() {
-            true => Some(h.max_timestamp),
-            false => h.base_timestamp.checked_add(r.timestamp_delta),
-        };
-        let timestamp = match ms {
-            Some(-1) => None,
-            Some(ms) => Some(ms.checked_mul(1000).ok_or(ms)),
-            None => Some(Err(h.base_timestamp.wrapping_add(r.timestamp_delta))),
-        };
-        let own = |b: &[u8]| b.to_vec();
+
         let mut headers = Vec::new();
-        for header in r.raw_headers() {
-            let (key, value) = header.ok()?;
-            headers.push((own(key), value.map(own)));
+        for record_header in record.raw_headers() {
+            let (name, value) = record_header.ok()?;
+            headers.push(RecordHeader { name: name.to_vec(), value: value.map(<[u8]>::to_vec) });
         }
-        let (key, value) = (r.key.map(own), r.value.map(own));
-        rows.push(Wanted { offset, timestamp, key, value, headers, ..common.clone() });
+
+        rows.push(ExpectedRow {
+            offset,
+            timestamp: record_time(header, record.timestamp_delta),
+            key: record.key.map(<[u8]>::to_vec),
+            value: record.value.map(<[u8]>::to_vec),
+            headers,
+            ..common.clone()
+        });
     }
-    (iter.remaining() == 0).then_some(rows)
+    (records.remaining() == 0).then_some(rows)
+}
+
+/// The timestamp of a record in this batch; `None` if it has none.
+fn record_time(header: &BatchHeader, delta_ms: i64) -> Option<RecordTime> {
+    let time_ms = if header.is_log_append_time() {
+        Some(header.max_timestamp)
+    } else {
+        header.base_timestamp.checked_add(delta_ms)
+    };
+    match time_ms {
+        Some(NO_TIMESTAMP) => None,
+        Some(ms) => Some(ms.checked_mul(1000).map_or(RecordTime::OutOfRangeMs(ms), RecordTime::Micros)),
+        None => Some(RecordTime::OutOfRangeMs(header.base_timestamp.wrapping_add(delta_ms))),
+    }
 }

@@ -1,0 +1,55 @@
+//! Reads a partition's dead letters, so that `verify` can match them with the records that have no row.
+
+use super::found::{DataFileRows, OpenError, RowBatch, at_once, path_of};
+use super::row::RecordContent;
+use super::{Partition, Report, VerifyError};
+use crate::store::Store;
+
+/// What is kept in memory of one dead letter: 24 bytes.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct DeadLetter {
+    pub offset: i64,
+    pub content_hash: u64,
+    /// The log has a record without a row at this offset.
+    pub is_matched: bool,
+}
+
+/// Reads the dead letters that are to be compared, in offset order. Files that cannot be opened go into `report`.
+pub async fn read(
+    store: &Store,
+    scope: &Partition<'_>,
+    report: &mut Report,
+) -> Result<Vec<DeadLetter>, VerifyError> {
+    let mut paths_and_sizes = Vec::new();
+    for file in scope.dead {
+        paths_and_sizes.push((path_of(store, file)?, file.bytes));
+    }
+
+    let mut letters = Vec::new();
+    for group in at_once(paths_and_sizes) {
+        let paths: Vec<&str> = group.iter().map(String::as_str).collect();
+        for opened in DataFileRows::open_all(store, &paths, scope.columns).await {
+            match opened {
+                Ok(mut file) => {
+                    while let Ok(Some(batch)) = file.next() {
+                        add_letters(&batch, scope, &mut letters);
+                    }
+                }
+                Err(OpenError::Store(error)) => return Err(error.into()),
+                Err(OpenError::Lost(why)) => report.lose_file(why),
+            }
+        }
+    }
+
+    letters.sort_unstable();
+    Ok(letters)
+}
+
+fn add_letters(batch: &RowBatch, scope: &Partition<'_>, letters: &mut Vec<DeadLetter>) {
+    for (row, &offset) in batch.offsets.iter().enumerate() {
+        if !scope.skips(offset) {
+            let content_hash = RecordContent::hash_of_row(batch, row, offset);
+            letters.push(DeadLetter { offset, content_hash, is_matched: false });
+        }
+    }
+}
