@@ -15,6 +15,7 @@ use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
 use crate::layout::{Day, FileName};
 use crate::pool::StopFlag;
+use crate::rewrite::dropped_records;
 use crate::store::{PutError, Store, StoreError};
 use crate::write::convert::Attempts;
 use crate::write::parquet::{DROPPED, FileBuilder, Finished, batch_rows};
@@ -71,8 +72,11 @@ impl CompactError {
     }
 }
 
+/// The size class of a file: 0 below `SMALLEST_CLASS`, and one more for each factor of `MERGE_AT`.
+// RENAME: size_class
 pub(crate) fn class(bytes: i64) -> u32 {
-    let (mut class, mut limit) = (0, SMALLEST_CLASS);
+    let mut class = 0;
+    let mut limit = SMALLEST_CLASS;
     while bytes >= limit {
         class += 1;
         limit = limit.saturating_mul(MERGE_AT as i64);
@@ -81,12 +85,13 @@ pub(crate) fn class(bytes: i64) -> u32 {
 }
 
 /// A data file with what its name says.
+// RENAME: NamedFile
 pub type Named = (FileName, DataFile);
 
 /// The files for the next merge, in offset order; `None` if none is due. `today` is the day that still grows. Files whose URI is
 /// in `apart` are never merged.
 pub fn plan(files: &[Named], today: Day, apart: &BTreeSet<String>) -> Option<Vec<Named>> {
-    choose(files, today, apart, |x, y| !x.is_shared() && x.end == y.base)
+    choose(files, today, apart, |earlier, later| !earlier.is_shared() && earlier.end == later.base)
 }
 
 /// Like `plan`, for dead letters, which most ranges do not have. They are neighbours if they lie within the range of one data
@@ -97,21 +102,43 @@ pub fn plan_dead(
     today: Day,
     apart: &BTreeSet<String>,
 ) -> Option<Vec<Named>> {
-    let mut ranges: Vec<_> = files.iter().map(|(n, _)| (n.partition, n.base, n.end)).collect();
-    ranges.sort();
-    let place = |n: &FileName| {
-        let before = ranges.partition_point(|(p, base, _)| (*p, *base) <= (n.partition, n.base));
-        let last = before.checked_sub(1).and_then(|at| ranges.get(at)).filter(|(p, ..)| *p == n.partition);
-        let within = last.is_some_and(|(_, _, end)| n.base < *end);
-        let is_across = match last {
-            Some((_, _, end)) if within => n.end > *end,
-            _ => ranges.get(before).is_some_and(|(p, base, _)| *p == n.partition && n.end > *base),
-        };
-        (!is_across).then_some((before, within))
-    };
-    choose(dead, today, apart, |x, y| x.end <= y.base && place(x).is_some_and(|at| place(y) == Some(at)))
+    let mut data_files: Vec<&FileName> = files.iter().map(|(name, _)| name).collect();
+    data_files.sort_by_key(|name| (name.partition, name.base, name.end));
+
+    let place = |name: &FileName| DeadLetterPlace::find(name, &data_files);
+    choose(dead, today, apart, |earlier, later| {
+        earlier.end <= later.base && place(earlier).is_some_and(|shared| place(later) == Some(shared))
+    })
 }
 
+/// Where a file of dead letters lies, by the position of a data file among all of them.
+#[derive(PartialEq, Eq)]
+enum DeadLetterPlace {
+    Within(usize),
+    InGapBefore(usize),
+}
+
+impl DeadLetterPlace {
+    /// Returns `None` if `dead` crosses the boundary of a data file. `data_files` are sorted by partition and offset.
+    fn find(dead: &FileName, data_files: &[&FileName]) -> Option<DeadLetterPlace> {
+        let in_same_partition =
+            |position: usize| data_files.get(position).filter(|file| file.partition == dead.partition);
+        let next =
+            data_files.partition_point(|file| (file.partition, file.base) <= (dead.partition, dead.base));
+
+        if let Some(previous) = next.checked_sub(1)
+            && let Some(file) = in_same_partition(previous)
+            && dead.base < file.end
+        {
+            return (dead.end <= file.end).then_some(DeadLetterPlace::Within(previous));
+        }
+
+        let ends_in_gap = in_same_partition(next).is_none_or(|file| dead.end <= file.base);
+        ends_in_gap.then_some(DeadLetterPlace::InGapBefore(next))
+    }
+}
+
+/// The first files that are worth merging. `follows` tells by their offsets whether two files are neighbours.
 fn choose(
     files: &[Named],
     today: Day,
@@ -119,34 +146,46 @@ fn choose(
     follows: impl Fn(&FileName, &FileName) -> bool,
 ) -> Option<Vec<Named>> {
     let mut sorted: Vec<&Named> = files.iter().collect();
-    sorted.sort_by_key(|(n, _)| (n.partition, n.base));
-    let ids = |f: &DataFile| f.value_counts.keys().copied().collect::<Vec<i32>>();
-    let is_next = |a: &Named, b: &Named| {
-        let (x, y) = (&a.0, &b.0);
-        (x.partition, x.day) == (y.partition, y.day)
-            && follows(x, y)
-            && ids(&a.1) == ids(&b.1)
-            && !apart.contains(&a.1.path)
-            && !apart.contains(&b.1.path)
-    };
-    for neighbours in sorted.chunk_by(|a, b| is_next(a, b)) {
-        let is_over = neighbours.first().is_some_and(|(n, _)| n.day < today);
-        let small = |f: &&Named| f.1.bytes < FULL_BYTES;
-        for run in neighbours
-            .chunk_by(|a, b| small(a) == small(b) && (is_over || class(a.1.bytes) == class(b.1.bytes)))
-        {
-            let mut bytes = 0;
-            let fits = |f: &&&Named| {
-                let is_first = bytes == 0;
-                bytes += f.1.bytes;
-                is_first || bytes <= FULL_BYTES * 2
-            };
-            let chosen: Vec<_> = run.iter().filter(|f| small(f)).take_while(fits).collect();
-            let total: i64 = chosen.iter().map(|f| f.1.bytes).sum();
-            let enough = if is_over { 2 } else { MERGE_AT };
-            if chosen.len() >= enough || (chosen.len() >= 2 && total >= FULL_BYTES) {
-                return Some(chosen.into_iter().map(|f| (**f).clone()).collect());
+    sorted.sort_by_key(|(name, _)| (name.partition, name.base));
+
+    let mut mergeable_runs = sorted.chunk_by(|(name, file), (next_name, next_file)| {
+        let has_same_columns = file.value_counts.keys().eq(next_file.value_counts.keys());
+        name.partition == next_name.partition
+            && name.day == next_name.day
+            && follows(name, next_name)
+            && has_same_columns
+            && !apart.contains(&file.path)
+            && !apart.contains(&next_file.path)
+    });
+    mergeable_runs.find_map(|neighbours| choose_by_size(neighbours, today))
+}
+
+fn is_small(file: &DataFile) -> bool {
+    file.bytes < FULL_BYTES
+}
+
+/// The first run of these neighbours whose sizes make a merge worthwhile.
+fn choose_by_size(neighbours: &[&Named], today: Day) -> Option<Vec<Named>> {
+    // While a day still grows, only files of one size class are merged, so that a large one is not rewritten again and again.
+    let is_day_over = neighbours.first().is_some_and(|(name, _)| name.day < today);
+    let files_needed = if is_day_over { 2 } else { MERGE_AT };
+    let runs = neighbours.chunk_by(|(_, file), (_, next)| {
+        is_small(file) == is_small(next) && (is_day_over || class(file.bytes) == class(next.bytes))
+    });
+
+    for run in runs {
+        let mut count = 0;
+        let mut total_bytes = 0;
+        for (_, file) in run {
+            if !is_small(file) || total_bytes + file.bytes > FULL_BYTES * 2 {
+                break;
             }
+            count += 1;
+            total_bytes += file.bytes;
+        }
+
+        if count >= files_needed || (count >= 2 && total_bytes >= FULL_BYTES) {
+            return Some(run.iter().take(count).map(|&file| file.clone()).collect());
         }
     }
     None
@@ -163,86 +202,109 @@ pub async fn merge(
     attempts: &Attempts,
     stop: &StopFlag,
 ) -> Result<DataFile, CompactError> {
-    let (Some((first, file)), Some((last, _))) = (inputs.first(), inputs.last()) else {
+    let (Some((first, first_file)), Some((last, _))) = (inputs.first(), inputs.last()) else {
         return Err(CompactError::Gone(location.to_string()));
     };
     // The merged file's name and footer can describe only one partition.
-    if let Some((_, other)) = inputs.iter().find(|(n, _)| n.partition != first.partition || n.is_shared()) {
-        return Err(CompactError::Mixed(store.path_of(&other.path).unwrap_or_default()));
+    for (name, file) in inputs {
+        if name.partition != first.partition || name.is_shared() {
+            return Err(CompactError::Mixed(store.path_of(&file.path).unwrap_or_default()));
+        }
     }
-    let has = |id: i32| file.value_counts.contains_key(&id);
-    let columns = columns.of_file(has);
-    let failed = |e: ParquetError| CompactError::Parquet(location.to_string(), e);
-    let mut out = FileBuilder::new(topic, first.partition, first.base, &columns).map_err(failed)?;
-    let (mut said, mut dropped) = (None, 0);
+
+    let columns = columns.of_file(|id: i32| first_file.value_counts.contains_key(&id));
+    let failed = |error: ParquetError| CompactError::Parquet(location.to_string(), error);
+    let mut output = FileBuilder::new(topic, first.partition, first.base, &columns).map_err(failed)?;
+
+    let mut provenance = None;
+    let mut dropped = 0;
     for (_, input) in inputs {
         let path = store.path_of(&input.path).ok_or_else(|| StoreError::NotOurs(input.path.clone()))?;
-        let says = match store.local_path(&path) {
-            Some(local) => {
-                let source = std::fs::File::open(&local).map_err(|source| match source.kind() {
-                    std::io::ErrorKind::NotFound => CompactError::Gone(path.clone()),
-                    _ => StoreError::Io { path: path.clone(), source }.into(),
-                })?;
-                copy(source, &path, &mut out, stop)?
-            }
-            None => {
-                let bytes = store.get(&path, INPUT_BYTES_MAX).await?;
-                copy(bytes.ok_or_else(|| CompactError::Gone(path.clone()))?, &path, &mut out, stop)?
-            }
-        };
-        dropped += says.dropped;
-        // These values were decoded differently, so the merged footer would be wrong for some rows.
-        said = Some(says.made_of.joined(said.as_ref()).ok_or(CompactError::Mixed(path))?);
+        let input_footer = copy_file(store, &path, &mut output, stop).await?;
+        dropped += input_footer.dropped;
+
+        // If the inputs' values were decoded differently, the merged footer would be wrong for some rows.
+        let joined = input_footer.provenance.joined(provenance.as_ref());
+        provenance = Some(joined.ok_or(CompactError::Mixed(path))?);
     }
-    for (key, value) in said.iter().flat_map(Provenance::pairs) {
-        out.say(key, value);
+
+    for (key, value) in provenance.iter().flat_map(Provenance::pairs) {
+        output.say(key, value);
     }
     if dropped > 0 {
-        out.say(DROPPED, dropped.to_string());
+        output.say(DROPPED, dropped.to_string());
     }
-    let Finished { parts, leader_epoch, footer, .. } = out.finish(last.end).map_err(failed)?;
+    let Finished { parts, leader_epoch, footer, .. } = output.finish(last.end).map_err(failed)?;
+
     let name = FileName { end: last.end, leader_epoch, random, ..*first };
     let path = name.path(location);
-    let bytes: usize = parts.iter().map(|p| p.len()).sum();
+    let bytes: usize = parts.iter().map(|part| part.len()).sum();
     attempts.lock().push(path.clone());
-    store.put(&path, parts).await.map_err(|e| CompactError::Put(path.clone(), e))?;
+    store.put(&path, parts).await.map_err(|error| CompactError::Put(path.clone(), error))?;
     Ok(stats::data_file(store.uri(&path), first.day.0, bytes as i64, &footer))
 }
 
-/// What a footer says of how its rows were made.
-struct Says {
-    made_of: Provenance,
+/// What the merged file's footer takes over from that of an input.
+struct InputFooter {
+    provenance: Provenance,
     dropped: u64,
 }
 
-/// Appends all rows of a file.
-fn copy<T: ChunkReader + 'static>(
+/// Appends all rows of the file at `path` to `output`. A local file is read in place, any other is fetched whole.
+async fn copy_file(
+    store: &Store,
+    path: &str,
+    output: &mut FileBuilder,
+    stop: &StopFlag,
+) -> Result<InputFooter, CompactError> {
+    let gone = || CompactError::Gone(path.to_string());
+    match store.local_path(path) {
+        Some(local) => {
+            let file = std::fs::File::open(&local).map_err(|source| match source.kind() {
+                std::io::ErrorKind::NotFound => gone(),
+                _ => StoreError::Io { path: path.to_string(), source }.into(),
+            })?;
+            copy_rows(file, path, output, stop)
+        }
+        None => {
+            let bytes = store.get(path, INPUT_BYTES_MAX).await?.ok_or_else(gone)?;
+            copy_rows(bytes, path, output, stop)
+        }
+    }
+}
+
+/// Appends all rows of `input` to `output`, and checks them against the sums in its footer if it has any.
+fn copy_rows<T: ChunkReader + 'static>(
     input: T,
     path: &str,
-    out: &mut FileBuilder,
+    output: &mut FileBuilder,
     stop: &StopFlag,
-) -> Result<Says, CompactError> {
-    let broken = |e: ParquetError| CompactError::Parquet(path.to_string(), e);
+) -> Result<InputFooter, CompactError> {
+    let broken = |error: ParquetError| CompactError::Parquet(path.to_string(), error);
     let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(broken)?;
-    let pairs = builder.metadata().file_metadata().key_value_metadata().cloned().unwrap_or_default();
-    let pair = |key: &str| pairs.iter().find(|p| p.key == key).and_then(|p| p.value.clone());
-    let made_of = Provenance::of(builder.metadata());
-    let dropped = pair(DROPPED).and_then(|n| n.parse().ok()).unwrap_or(0);
-    let rows = batch_rows(builder.metadata(), BATCH_ROWS);
-    let mut due = Sums::of_footer(builder.metadata());
-    due.iter_mut().for_each(|due| due.join(out.sums()));
-    for batch in builder.with_batch_size(rows).build().map_err(broken)? {
+    let footer = builder.metadata();
+    let input_footer = InputFooter { provenance: Provenance::of(footer), dropped: dropped_records(footer) };
+    let batch_size = batch_rows(footer, BATCH_ROWS);
+
+    // The output's sums also cover the inputs before this one.
+    let mut expected_sums = Sums::of_footer(footer);
+    if let Some(sums) = &mut expected_sums {
+        sums.join(output.sums());
+    }
+
+    for batch in builder.with_batch_size(batch_size).build().map_err(broken)? {
         if stop.is_set() {
             return Err(CompactError::Stopped);
         }
-        let batch = batch.map_err(|e| CompactError::Arrow(path.to_string(), e))?;
-        out.write_again(&batch).map_err(broken)?;
+        let batch = batch.map_err(|error| CompactError::Arrow(path.to_string(), error))?;
+        output.write_again(&batch).map_err(broken)?;
     }
-    // Otherwise the merged file would have valid checksums for damaged rows.
-    if due.is_some_and(|due| due != *out.sums()) {
+
+    // Without this check the merged file would have valid checksums for damaged rows.
+    if expected_sums.is_some_and(|sums| sums != *output.sums()) {
         return Err(broken(ParquetError::General(DIFFER.into())));
     }
-    Ok(Says { made_of, dropped })
+    Ok(input_footer)
 }
 
 #[cfg(test)]
@@ -325,8 +387,10 @@ mod tests {
         let store = Arc::new(Store::open(dir.path()).unwrap());
         let (name, mut data) = file(0, 9, 0, 10, 1_000, 0);
         data.path = store.uri(&data.path);
-        let (topic, columns) = (TopicId(protocol::ids::Uuid([7; 16])), Columns::default());
-        let (attempts, stop) = (Attempts::default(), StopFlag::default());
+        let topic = TopicId(protocol::ids::Uuid([7; 16]));
+        let columns = Columns::default();
+        let attempts = Attempts::default();
+        let stop = StopFlag::default();
         let inputs = [(name, data.clone())];
         let merged = merge(&store, topic, "ns/t", &inputs, &columns, 1, &attempts, &stop).await;
         let e = merged.unwrap_err();
@@ -356,14 +420,15 @@ mod tests {
     #[test]
     fn a_file_is_written_again_once_for_every_size() {
         // A file of 100 kB every minute of a day, compacted as it goes.
-        let (mut files, mut written, mut next) = (Vec::new(), 0i64, 0);
-        for _ in 0..1_440 {
+        let mut files = Vec::new();
+        let mut written = 0i64;
+        for next in 0..1_440 {
             files.push(file(0, 10, next, next + 1, 100_000, 2));
-            next += 1;
             while let Some(inputs) = plan(&files, Day(10), &BTreeSet::new()) {
                 let bytes: i64 = inputs.iter().map(|(_, f)| f.bytes).sum();
                 written += bytes;
-                let (base, end) = (inputs[0].0.base, inputs[inputs.len() - 1].0.end);
+                let base = inputs[0].0.base;
+                let end = inputs[inputs.len() - 1].0.end;
                 files.retain(|(n, _)| n.base < base || n.end > end);
                 files.push(file(0, 10, base, end, bytes, 2));
             }
@@ -372,8 +437,7 @@ mod tests {
         assert!(written < 4 * 1_440 * 100_000, "every byte at most four times: {written}");
     }
 
-    /// `choose` without the day in `is_next`: rows of the second day would be in the first one's partition, where no query of
-    /// that day looks.
+    /// Otherwise rows of the second day would be in the first one's partition, where no query of that day looks.
     #[test]
     fn a_merged_file_has_rows_of_one_day() {
         let both = [file(0, 8, 0, 10, 1_000, 2), file(0, 9, 10, 20, 1_000, 2)];

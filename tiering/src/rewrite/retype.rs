@@ -9,13 +9,14 @@
 
 use crate::columns::{ColumnSource, Columns, Shaper};
 use crate::footer::Provenance;
-use crate::layout::{Day, FileName};
+use crate::layout::FileName;
 use crate::pool::StopFlag;
 use crate::rewrite::compact::{BATCH_ROWS, INPUT_BYTES_MAX};
+use crate::rewrite::dropped_records;
 use crate::schema;
 use crate::store::{Store, StoreError};
 use crate::write::convert::{Attempts, Conversion, ConvertError, Converted, Range};
-use crate::write::parquet::{DROPPED, batch_rows};
+use crate::write::parquet::batch_rows;
 use crate::write::rows::Rows;
 use crate::write::shared::{self, Span};
 use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
@@ -54,81 +55,87 @@ pub async fn retype<S: ColumnSource>(
     attempts: &Attempts,
     stop: &StopFlag,
 ) -> Result<Option<Converted>, RetypeError> {
-    let day = FileName::parse(path).map(|n| n.day).ok_or_else(|| StoreError::NotOurs(path.to_string()))?;
-    let c = Conversion::new(range, shaper, store, attempts);
-    let rest = columns.rest().map(|(_, c)| c.name.as_str());
-    let partition = range.id.partition.0;
-    let job = Retyping { path, day, partition, start: range.start, to: range.to, rest, stop };
+    let name = FileName::parse(path).ok_or_else(|| StoreError::NotOurs(path.to_string()))?;
+    let conversion = Conversion::new(range, shaper, store, attempts);
+    let rest_column = columns.rest().map(|(_, column)| column.name.as_str());
+    let job = RetypeJob { path, name, range, rest_column, stop };
+
     match store.local_path(path) {
         Some(local) => {
             let source = std::fs::File::open(&local).map_err(|source| match source.kind() {
                 std::io::ErrorKind::NotFound => RetypeError::Gone(path.to_string()),
                 _ => StoreError::Io { path: path.to_string(), source }.into(),
             })?;
-            job.run(source, c).await
+            job.run(source, conversion).await
         }
         None => {
             let bytes = store.get(path, INPUT_BYTES_MAX).await?;
-            job.run(bytes.ok_or_else(|| RetypeError::Gone(path.to_string()))?, c).await
+            let bytes = bytes.ok_or_else(|| RetypeError::Gone(path.to_string()))?;
+            job.run(bytes, conversion).await
         }
     }
 }
 
-struct Retyping<'a> {
+struct RetypeJob<'a> {
     path: &'a str,
-    day: Day,
-    partition: i32,
-    start: i64,
-    to: i64,
-    /// Name of the column that only files without values have.
-    rest: Option<&'a str>,
+    name: FileName,
+    range: &'a Range,
+    /// The name of the column that only files without raw values have.
+    rest_column: Option<&'a str>,
     stop: &'a StopFlag,
 }
 
-impl Retyping<'_> {
+impl RetypeJob<'_> {
+    /// Feeds the file's rows of the range to `conversion`; `None` if the file has no raw values.
     async fn run<T: ChunkReader + 'static, S: ColumnSource>(
         &self,
         input: T,
-        mut c: Conversion<'_, S>,
+        mut conversion: Conversion<'_, S>,
     ) -> Result<Option<Converted>, RetypeError> {
-        let broken = |e: ParquetError| RetypeError::Parquet(self.path.to_string(), e);
-        let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(broken)?;
-        if self.rest.is_some_and(|name| builder.schema().column_with_name(name).is_some()) {
+        let broken = |error: ParquetError| RetypeError::Parquet(self.path.to_string(), error);
+        let mut builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(broken)?;
+        if self.rest_column.is_some_and(|name| builder.schema().column_with_name(name).is_some()) {
             return Ok(None);
         }
-        let pairs = builder.metadata().file_metadata().key_value_metadata().cloned().unwrap_or_default();
-        let pair = |key: &str| pairs.iter().find(|p| p.key == key).and_then(|p| p.value.clone());
-        let dropped = pair(DROPPED).and_then(|n| n.parse().ok()).unwrap_or(0);
-        c.begin_file(self.day, dropped, Provenance::of(builder.metadata()));
-        let rows = batch_rows(builder.metadata(), BATCH_ROWS);
-        let spans = shared::of_footer(builder.metadata()).unwrap_or_default();
-        let is_ours = |s: &Span| s.partition == self.partition && s.base < self.to && self.start < s.end;
-        let builder = match FileName::parse(self.path).is_some_and(|n| n.is_shared()) {
-            true => builder.with_row_selection(shared::rows_of(&spans, is_ours)),
-            false => builder,
-        };
-        for batch in builder.with_batch_size(rows).build().map_err(broken)? {
+
+        let footer = builder.metadata();
+        conversion.begin_file(self.name.day, dropped_records(footer), Provenance::of(footer));
+        let batch_size = batch_rows(footer, BATCH_ROWS);
+        if self.name.is_shared() {
+            let spans = shared::of_footer(footer).unwrap_or_default();
+            builder = builder.with_row_selection(shared::rows_of(&spans, |span| self.overlaps_range(span)));
+        }
+
+        for batch in builder.with_batch_size(batch_size).build().map_err(broken)? {
             if self.stop.is_set() {
                 return Err(ConvertError::Stopped.into());
             }
-            let broken = |e| RetypeError::Arrow(self.path.to_string(), e);
-            let batch = self.wanted(batch.map_err(broken)?).map_err(broken)?;
+            let batch = batch.map_err(|error| RetypeError::Arrow(self.path.to_string(), error))?;
+            let batch = self.skip_rows_before_range(batch);
             if batch.num_rows() == 0 {
                 continue;
             }
+
             let rows = Rows::of_file(&batch).ok_or_else(|| RetypeError::Columns(self.path.to_string()))?;
-            c.add_rows(rows).await?;
+            conversion.add_rows(rows).await?;
         }
-        c.cover(self.to);
-        Ok(Some(c.finish().await?))
+
+        conversion.cover(self.range.to);
+        Ok(Some(conversion.finish().await?))
     }
 
-    /// Rows from the range's start on.
-    fn wanted(&self, batch: RecordBatch) -> Result<RecordBatch, ArrowError> {
-        let offsets = batch.column_by_name(schema::OFFSET).and_then(|a| a.as_primitive_opt::<Int64Type>());
-        match offsets.map(|o| o.values().partition_point(|o| *o < self.start)) {
-            Some(0) | None => Ok(batch),
-            Some(n) => Ok(batch.slice(n, batch.num_rows() - n)),
-        }
+    fn overlaps_range(&self, span: &Span) -> bool {
+        span.partition == self.range.id.partition.0
+            && span.base < self.range.to
+            && self.range.start < span.end
+    }
+
+    fn skip_rows_before_range(&self, batch: RecordBatch) -> RecordBatch {
+        let offsets =
+            batch.column_by_name(schema::OFFSET).and_then(|column| column.as_primitive_opt::<Int64Type>());
+        let Some(offsets) = offsets else { return batch };
+
+        let skipped = offsets.values().partition_point(|offset| *offset < self.range.start);
+        if skipped == 0 { batch } else { batch.slice(skipped, batch.num_rows() - skipped) }
     }
 }

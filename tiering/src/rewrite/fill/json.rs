@@ -13,52 +13,83 @@ use arrow_buffer::OffsetBuffer;
 use arrow_schema::ArrowError;
 use std::collections::BTreeSet;
 
-fn quoted(text: &str) -> String {
+/// A text as a JSON string.
+pub(super) fn quoted(text: &str) -> String {
     serde_json::Value::from(text).to_string()
 }
 
-/// The JSON text of each row of `array`, which holds the column `c` of `table`.
-pub fn texts(table: &Columns, c: &Column, array: &ArrayRef) -> Result<StringArray, ArrowError> {
-    let (arrays, offsets): (&[ArrayRef], Option<&OffsetBuffer<i32>>) =
-        match (array.as_struct_opt(), array.as_list_opt::<i32>(), array.as_map_opt()) {
-            (Some(fields), ..) => (fields.columns(), None),
-            (_, Some(lists), _) => (std::slice::from_ref(lists.values()), Some(lists.offsets())),
-            (.., Some(maps)) => (maps.entries().columns(), Some(maps.offsets())),
-            _ if c.kind.is_number() || c.kind == Kind::Boolean => return as_text(array),
-            _ => return Ok(as_text(array)?.iter().map(|text| text.map(quoted)).collect()),
-        };
-    let mut parts: Vec<(&Column, StringArray)> = Vec::new();
-    for (field, array) in children(array.data_type()).iter().zip(arrays) {
-        let unknown =
-            || ArrowError::SchemaError(format!("the table has no column with the id {}", id_of(field)));
-        let child = table.by_id(id_of(field)).ok_or_else(unknown)?;
-        parts.push((child, texts(table, child, array)?));
-    }
-    if c.kind == Kind::Struct {
-        parts.sort_by_key(|(c, _)| (c.kind == Kind::String, -c.id));
-    }
-    let child = |at: i32| {
-        let texts =
-            parts.iter().map(|(_, a)| if a.is_valid(at as usize) { a.value(at as usize) } else { "null" });
-        texts.collect::<Vec<_>>().join(":")
-    };
-    let one = |row: usize| {
-        let members: Vec<String> = match offsets.and_then(|ends| ends.get(row..row + 2)) {
-            Some(&[from, to]) => (from..to).map(child).collect(),
-            _ => fields(&parts, row),
-        };
-        if c.kind == Kind::List {
-            format!("[{}]", members.join(","))
-        } else {
-            format!("{{{}}}", members.join(","))
-        }
-    };
-    Ok((0..array.len()).map(|row| array.is_valid(row).then(|| one(row))).collect())
+/// A column directly in a container, with the JSON text of each of its values.
+struct ChildTexts<'a> {
+    column: &'a Column,
+    texts: StringArray,
 }
 
-fn fields(parts: &[(&Column, StringArray)], row: usize) -> Vec<String> {
-    let mut keys = BTreeSet::new();
-    let set = parts.iter().filter(|(_, texts)| texts.is_valid(row));
-    let set = set.filter_map(|(c, texts)| Some((c.path.last()?, texts.value(row))));
-    set.filter(|(key, _)| keys.insert(*key)).map(|(key, text)| format!("{}:{text}", quoted(key))).collect()
+/// The JSON text of each row of `array`, which holds `column` of `table`.
+pub fn texts(table: &Columns, column: &Column, array: &ArrayRef) -> Result<StringArray, ArrowError> {
+    if let Some(structs) = array.as_struct_opt() {
+        container_texts(table, column, array, structs.columns(), None)
+    } else if let Some(lists) = array.as_list_opt::<i32>() {
+        container_texts(table, column, array, std::slice::from_ref(lists.values()), Some(lists.offsets()))
+    } else if let Some(maps) = array.as_map_opt() {
+        container_texts(table, column, array, maps.entries().columns(), Some(maps.offsets()))
+    } else if column.kind.is_number() || column.kind == Kind::Boolean {
+        as_text(array)
+    } else {
+        Ok(as_text(array)?.iter().map(|text| text.map(quoted)).collect())
+    }
+}
+
+/// The JSON text of each struct, list or map in `array`. Lists and maps have `offsets`: where each row begins in `child_arrays`.
+fn container_texts(
+    table: &Columns,
+    column: &Column,
+    array: &ArrayRef,
+    child_arrays: &[ArrayRef],
+    offsets: Option<&OffsetBuffer<i32>>,
+) -> Result<StringArray, ArrowError> {
+    let mut child_texts = Vec::new();
+    for (field, child_array) in children(array.data_type()).iter().zip(child_arrays) {
+        let id = id_of(field);
+        let Some(child) = table.by_id(id) else {
+            return Err(ArrowError::SchemaError(format!("the table has no column with the id {id}")));
+        };
+        child_texts.push(ChildTexts { column: child, texts: texts(table, child, child_array)? });
+    }
+    if column.kind == Kind::Struct {
+        // Of a key's fields the first with a value is written: a typed one before text, and a newer one before an older one.
+        child_texts.sort_by_key(|child| (child.column.kind == Kind::String, -child.column.id));
+    }
+
+    let row_text = |row: usize| {
+        let members: Vec<String> = match offsets.and_then(|offsets| offsets.get(row..row + 2)) {
+            Some(&[start, end]) => {
+                (start..end).map(|entry| entry_text(&child_texts, entry as usize)).collect()
+            }
+            _ => struct_members(&child_texts, row),
+        };
+        let members = members.join(",");
+        if column.kind == Kind::List { format!("[{members}]") } else { format!("{{{members}}}") }
+    };
+    Ok((0..array.len()).map(|row| array.is_valid(row).then(|| row_text(row))).collect())
+}
+
+/// An element of a list, which has one child, or the `key:value` of a map, which has two.
+fn entry_text(children: &[ChildTexts<'_>], entry: usize) -> String {
+    let texts = children
+        .iter()
+        .map(|child| if child.texts.is_valid(entry) { child.texts.value(entry) } else { "null" });
+    texts.collect::<Vec<_>>().join(":")
+}
+
+/// The `key:value` of each key of a struct, from the first of its fields that has a value in this row.
+fn struct_members(fields: &[ChildTexts<'_>], row: usize) -> Vec<String> {
+    let mut written_keys = BTreeSet::new();
+    let mut members = Vec::new();
+    for field in fields.iter().filter(|field| field.texts.is_valid(row)) {
+        let Some(key) = field.column.path.last() else { continue };
+        if written_keys.insert(key) {
+            members.push(format!("{}:{}", quoted(key), field.texts.value(row)));
+        }
+    }
+    members
 }

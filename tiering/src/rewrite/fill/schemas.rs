@@ -2,7 +2,7 @@
 //!
 //! Called by `fill`.
 
-use super::{FillError, Filling, splice};
+use super::{FillError, FillJob, splice};
 use crate::columns::framing::Schemas;
 use crate::columns::learn::{Learner, Needs};
 use crate::columns::{Column, Framing, Name, Records, Side, ValueFormat};
@@ -16,102 +16,127 @@ use arrow_array::types::TimestampMicrosecondType;
 use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::errors::ParquetError;
+use parquet::file::metadata::ParquetMetaData;
 use parquet::file::reader::ChunkReader;
 
 /// The columns that `records` reads.
-pub const OF_RECORDS: [&str; 4] = [schema::VALUE, schema::KEY, schema::HEADERS, schema::APPEND_TIME];
+pub const RECORD_COLUMNS: [&str; 4] = [schema::VALUE, schema::KEY, schema::HEADERS, schema::APPEND_TIME];
 
-/// `None` without values.
+/// The rows of a batch as a decoder takes them; `None` if the batch lacks `kafka_value`.
 pub fn records(batch: &RecordBatch) -> Option<Records<'_>> {
-    let times = batch
+    let append_times = batch
         .column_by_name(schema::APPEND_TIME)
-        .and_then(|all| all.as_primitive_opt::<TimestampMicrosecondType>());
+        .and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>());
     Some(Records {
         values: batch.column_by_name(schema::VALUE)?.as_binary_opt()?,
-        keys: batch.column_by_name(schema::KEY).and_then(|all| all.as_binary_opt()),
-        headers: batch.column_by_name(schema::HEADERS).and_then(|all| all.as_list_opt()),
-        append_us: times.map_or(&[], |all| all.values()),
+        keys: batch.column_by_name(schema::KEY).and_then(|column| column.as_binary_opt()),
+        headers: batch.column_by_name(schema::HEADERS).and_then(|column| column.as_list_opt()),
+        append_us: append_times.map_or(&[], |times| times.values()),
     })
 }
 
-fn needs<T: ChunkReader + 'static>(file: T, framing: &Framing) -> Result<Needs, ParquetError> {
+/// Reads all records of a file to find the schemas that they need.
+fn needed_schemas<T: ChunkReader + 'static>(file: T, framing: &Framing) -> Result<Needs, ParquetError> {
     let builder = ParquetRecordBatchReaderBuilder::try_new(file)?;
-    let roots = OF_RECORDS.iter().filter_map(|name| builder.schema().index_of(name).ok());
-    let (mask, rows) =
-        (ProjectionMask::roots(builder.parquet_schema(), roots), batch_rows(builder.metadata(), BATCH_ROWS));
+    let positions = RECORD_COLUMNS.iter().filter_map(|name| builder.schema().index_of(name).ok());
+    let mask = ProjectionMask::roots(builder.parquet_schema(), positions);
+    let batch_size = batch_rows(builder.metadata(), BATCH_ROWS);
+
     let mut needs = Needs::default();
-    for batch in builder.with_projection(mask).with_batch_size(rows).build()? {
-        records(&batch?).inspect(|records| needs.add(framing, records, |_| true));
+    for batch in builder.with_projection(mask).with_batch_size(batch_size).build()? {
+        if let Some(records) = records(&batch?) {
+            needs.add(framing, &records, |_| true);
+        }
     }
     Ok(needs)
 }
 
-impl Filling<'_> {
-    /// The framing by which the file is to be decoded; `None` if that is its own.
-    pub(super) async fn learn<T: ChunkReader + 'static>(
+/// Whether a schema is named by its subject without a version.
+fn is_latest_version(name: &Name) -> bool {
+    matches!(name, Name::Subject(_, None))
+}
+
+/// Goes back to the file's own schemas for keys or values whose columns are not written again.
+fn revert_to_stored(learned: &mut Schemas, stored: &Schemas) {
+    // A row that has kept its bytes for an unknown field gets that field from the latest version.
+    let mut known = stored.known.clone();
+    for (name, schema) in &learned.known {
+        if is_latest_version(name) && stored.known.contains_key(name) {
+            known.insert(name.clone(), schema.clone());
+        }
+    }
+
+    let has_unknown = learned.has_unknown || learned.known != known;
+    *learned = Schemas { has_unknown, known, plain: stored.plain.clone() };
+}
+
+impl FillJob<'_> {
+    /// The framing, with the registry's schemas, by which the file is to be decoded; `None` if that is its own.
+    pub(super) async fn learn_framing<T: ChunkReader + 'static>(
         &self,
         source: T,
     ) -> Result<Option<Framing>, FillError> {
-        let (table, format) = (self.wanted.table, self.wanted.format);
-        let may_have = table.has_declared() || format.pinned.is_some();
-        let Some(registry) = self.wanted.registry.as_ref().filter(|_| may_have) else {
+        let table = self.target.table;
+        let format = self.target.format;
+        let Some(registry) = &self.target.registry else { return Ok(None) };
+        if !table.has_declared() && format.pinned.is_none() {
             return Ok(None);
-        };
-        let broken = |e: ParquetError| FillError::Parquet(self.path.to_string(), e);
-        let file = splice::metadata(&source).map_err(broken)?;
-        let (then, now) = (Provenance::of(&file), format.framing(table, true));
-        // Columns of values can be written again only from all of the values, in a format that has schemas.
-        let has_all = !table.rest().is_some_and(|(_, rest)| splice::ids(&file).contains(&rest.id));
-        let has_schemas =
-            then.is_unread() || matches!(then.format, Some(ValueFormat::Json | ValueFormat::Registry));
-        let sides = [
-            (Side::Key, table.living().any(Column::is_key)),
-            (Side::Value, has_all && has_schemas && table.has_values()),
-        ];
-        let mut framing = then.framing.clone();
-        if self.wanted.lacking.iter().any(Column::is_key) {
-            framing.key_format = now.key_format;
         }
-        // A schema that was named after some rows had got their columns is not theirs.
-        let has_keys = splice::ids(&file).into_iter().any(|id| table.by_id(id).is_some_and(Column::is_key));
-        for (side, was_read) in [(Side::Key, has_keys), (Side::Value, !then.is_unread())] {
-            if !was_read && then.framing.side(side).plain.schemas.is_empty() {
-                framing.side_mut(side).plain = now.side(side).plain.clone();
-            }
-        }
-        let (needs, is_latest) =
-            (needs(source, &framing).map_err(broken)?, |name: &Name| matches!(name, Name::Subject(_, None)));
+
+        let footer = splice::metadata(&source).map_err(|error| self.parquet_error(error))?;
+        let stored = Provenance::of(&footer);
+        let mut framing = self.initial_framing(&footer, &stored);
+        let needs = needed_schemas(source, &framing).map_err(|error| self.parquet_error(error))?;
         Learner::new(registry.clone())
-            .learn(format, &mut framing, needs, is_latest)
+            .learn(format, &mut framing, needs, is_latest_version)
             .await
             .map_err(FillError::Schemas)?;
-        for (side, _) in sides.iter().filter(|(_, may_change)| !may_change) {
-            let (own, had) = (framing.side_mut(*side), then.framing.side(*side));
-            // A row that has kept its bytes for an unknown field gets that field from the latest version.
-            let mut known = had.known.clone();
-            known.extend(
-                own.known
-                    .iter()
-                    .filter(|(name, _)| is_latest(name) && had.known.contains_key(name))
-                    .map(|(n, k)| (n.clone(), k.clone())),
-            );
-            *own = Schemas {
-                has_unknown: own.has_unknown || own.known != known,
-                known,
-                plain: had.plain.clone(),
+
+        // Columns of values can be written again only from all of the values, in a format that has schemas.
+        let format_has_schemas =
+            stored.is_unread() || matches!(stored.format, Some(ValueFormat::Json | ValueFormat::Registry));
+        for side in Side::BOTH {
+            let may_change = match side {
+                Side::Key => table.living().any(Column::is_key),
+                Side::Value => self.has_raw_values(&footer) && format_has_schemas && table.has_values(),
             };
+            if !may_change {
+                revert_to_stored(framing.side_mut(side), stored.framing.side(side));
+            }
         }
         if framing.is_empty() {
             return Ok(None);
         }
-        registry.upgrade().await.map(|()| Some(framing)).map_err(FillError::Schemas)
+
+        // The new footer has a framing, so no broker before format version 10 may read the table from now on.
+        registry.upgrade().await.map_err(FillError::Schemas)?;
+        Ok(Some(framing))
+    }
+
+    /// The file's own framing, with the topic's current settings for what the file has not decoded yet.
+    fn initial_framing(&self, footer: &ParquetMetaData, stored: &Provenance) -> Framing {
+        let table = self.target.table;
+        let current = self.target.format.framing(table, true);
+        let mut framing = stored.framing.clone();
+        if self.target.lacking.iter().any(Column::is_key) {
+            framing.key_format = current.key_format;
+        }
+
+        // A schema that was named after some rows had got their columns is not theirs.
+        let has_key_columns =
+            splice::field_ids(footer).into_iter().any(|id| table.by_id(id).is_some_and(Column::is_key));
+        for (side, was_decoded) in [(Side::Key, has_key_columns), (Side::Value, !stored.is_unread())] {
+            if !was_decoded && stored.framing.side(side).plain.schemas.is_empty() {
+                framing.side_mut(side).plain = current.side(side).plain.clone();
+            }
+        }
+        framing
     }
 }
 
 /// Whether rows decode differently by the two framings, in their keys or in their values.
-pub fn differ(a: &Framing, b: &Framing, side: Side) -> bool {
-    let (one, other) = (a.side(side), b.side(side));
-    one.known != other.known
-        || one.plain != other.plain
-        || (side == Side::Key && a.key_format != b.key_format)
+pub fn differ(old: &Framing, new: &Framing, side: Side) -> bool {
+    old.side(side).known != new.side(side).known
+        || old.side(side).plain != new.side(side).plain
+        || (side == Side::Key && old.key_format != new.key_format)
 }

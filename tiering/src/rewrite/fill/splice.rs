@@ -7,6 +7,7 @@
 //!
 //! Called by `fill`.
 
+use super::ErrorColumns;
 use crate::cold::seal;
 use crate::columns::Columns;
 use crate::footer::Provenance;
@@ -34,154 +35,195 @@ pub fn metadata<T: ChunkReader>(file: &T) -> Result<ParquetMetaData, ParquetErro
     ParquetMetaDataReader::new().with_page_index_policy(PageIndexPolicy::Optional).parse_and_finish(file)
 }
 
-fn fields(file: &ParquetMetaData) -> &[TypePtr] {
-    file.file_metadata().schema_descr().root_schema().get_fields()
+fn top_level_fields(footer: &ParquetMetaData) -> &[TypePtr] {
+    footer.file_metadata().schema_descr().root_schema().get_fields()
 }
 
 /// Field ids of a file's columns, including those in containers.
-pub fn ids(file: &ParquetMetaData) -> BTreeSet<i32> {
-    fn add(t: &TypePtr, all: &mut BTreeSet<i32>) {
-        let info = t.get_basic_info();
-        all.extend(info.has_id().then(|| info.id()));
-        if t.is_group() {
-            t.get_fields().iter().for_each(|f| add(f, all));
+pub(super) fn field_ids(footer: &ParquetMetaData) -> BTreeSet<i32> {
+    let mut ids = BTreeSet::new();
+    collect_field_ids(top_level_fields(footer), &mut ids);
+    ids
+}
+
+fn collect_field_ids(fields: &[TypePtr], ids: &mut BTreeSet<i32>) {
+    for field in fields {
+        let info = field.get_basic_info();
+        if info.has_id() {
+            ids.insert(info.id());
+        }
+        if field.is_group() {
+            collect_field_ids(field.get_fields(), ids);
         }
     }
-    let mut all = BTreeSet::new();
-    fields(file).iter().for_each(|f| add(f, &mut all));
-    all
 }
 
 /// Whether some row has a value in this column; true where the file does not say.
-pub fn has_values(file: &ParquetMetaData, name: &str) -> bool {
-    let is_it = |c: &&ColumnChunkMetaData| c.column_path().parts().first().is_some_and(|part| part == name);
-    let chunks = file.row_groups().iter().filter_map(|g| Some((g, g.columns().iter().find(is_it)?)));
-    let mut all = chunks.map(|(g, c)| (g.num_rows(), c.statistics().and_then(|s| s.null_count_opt())));
-    all.any(|(rows, nulls)| nulls.is_none_or(|n| n < rows as u64))
+pub(super) fn has_values(footer: &ParquetMetaData, name: &str) -> bool {
+    let has_name =
+        |chunk: &&ColumnChunkMetaData| chunk.column_path().parts().first().is_some_and(|part| part == name);
+    footer.row_groups().iter().any(|row_group| {
+        let Some(chunk) = row_group.columns().iter().find(has_name) else { return false };
+        let nulls = chunk.statistics().and_then(|stats| stats.null_count_opt());
+        nulls.is_none_or(|nulls| nulls < row_group.num_rows() as u64)
+    })
 }
 
 /// The new columns under construction, as a file of their own.
-pub struct Added {
+pub(super) struct AddedColumns {
     schema: Arc<Schema>,
     writer: ArrowWriter<Vec<u8>>,
 }
 
-impl Added {
-    /// With `has_errors`, a new `kafka_schema_id` and `kafka_error` are included and replace the file's own.
-    pub fn new(columns: &Columns, has_errors: bool) -> Result<Added, ParquetError> {
-        let errors = schema::TABLE
-            .fields()
-            .iter()
-            .filter(|f| has_errors && [schema::SCHEMA_ID, schema::ERROR].contains(&f.name().as_str()));
-        let fields = columns.fields().into_iter().map(Arc::new).chain(errors.cloned());
-        let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
+impl AddedColumns {
+    /// If `kafka_schema_id` and `kafka_error` are rewritten, they follow `columns` and replace the file's own.
+    pub fn new(columns: &Columns, error_columns: ErrorColumns) -> Result<AddedColumns, ParquetError> {
+        let mut fields: Vec<_> = columns.fields().into_iter().map(Arc::new).collect();
+        if error_columns == ErrorColumns::Rewrite {
+            for field in schema::TABLE.fields() {
+                if [schema::SCHEMA_ID, schema::ERROR].contains(&field.name().as_str()) {
+                    fields.push(field.clone());
+                }
+            }
+        }
+
+        let schema = Arc::new(Schema::new(fields));
         let writer = ArrowWriter::try_new_with_options(Vec::new(), schema.clone(), options(&schema)?)?;
-        Ok(Added { schema, writer })
+        Ok(AddedColumns { schema, writer })
     }
 
     pub fn write(&mut self, columns: Vec<ArrayRef>) -> Result<(), ParquetError> {
         self.writer.write(&RecordBatch::try_new(self.schema.clone(), columns)?)
     }
 
-    pub fn end_group(&mut self) -> Result<(), ParquetError> {
+    pub fn end_row_group(&mut self) -> Result<(), ParquetError> {
         self.writer.flush()
     }
 }
 
-/// Copies one column of a row group.
+/// Copies the pages of one leaf column of a row group, with their statistics and page index.
 pub(crate) fn copy<T: ChunkReader, W: Write + Send>(
-    to: &mut SerializedRowGroupWriter<'_, W>,
-    from: &T,
-    file: &ParquetMetaData,
+    writer: &mut SerializedRowGroupWriter<'_, W>,
+    source: &T,
+    footer: &ParquetMetaData,
     (group, leaf): (usize, usize),
 ) -> Result<(), ParquetError> {
-    let metadata = file.row_groups().get(group).and_then(|g| g.columns().get(leaf));
-    let metadata =
-        metadata.ok_or_else(|| ParquetError::General("a row group lacks a column".into()))?.clone();
-    let rows = file.row_groups().get(group).map_or(0, |g| g.num_rows());
-    let pages = file.column_index().and_then(|i| i.get(group)?.get(leaf)).cloned();
-    let close = ColumnCloseResult {
-        bytes_written: metadata.compressed_size() as u64,
-        rows_written: rows as u64,
-        metadata,
+    let missing = || ParquetError::General("a row group lacks a column".into());
+    let row_group = footer.row_groups().get(group).ok_or_else(missing)?;
+    let chunk = row_group.columns().get(leaf).ok_or_else(missing)?;
+    let column_index = footer.column_index().and_then(|index| index.get(group)?.get(leaf));
+    let offset_index = footer.offset_index().and_then(|index| index.get(group)?.get(leaf));
+
+    let description = ColumnCloseResult {
+        bytes_written: chunk.compressed_size() as u64,
+        rows_written: row_group.num_rows() as u64,
+        metadata: chunk.clone(),
         bloom_filter: None,
-        column_index: pages.filter(|p| !matches!(p, ColumnIndexMetaData::NONE)),
-        offset_index: file.offset_index().and_then(|i| i.get(group)?.get(leaf)).cloned(),
+        column_index: column_index.filter(|index| !matches!(index, ColumnIndexMetaData::NONE)).cloned(),
+        offset_index: offset_index.cloned(),
     };
-    to.append_column(from, close)
+    writer.append_column(source, description)
 }
 
-/// Which file an output column comes from, and its leaf columns there.
-struct ColumnOrigin {
-    is_new: bool,
+/// Which of the two files a column comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ColumnOrigin {
+    Original,
+    Added,
+}
+
+/// A top-level column of the joined file.
+struct JoinedColumn {
+    field: TypePtr,
+    origin: ColumnOrigin,
+    /// The positions of its leaf columns in the file that it comes from.
     leaves: std::ops::Range<usize>,
 }
 
-/// The columns of both files in their order, without those that are `dropped`.
-fn places(
-    old: &ParquetMetaData,
-    new: &ParquetMetaData,
-    dropped: impl Fn(i32) -> bool,
-) -> (Vec<TypePtr>, Vec<ColumnOrigin>) {
-    fn leaves(t: &Type) -> usize {
-        if t.is_primitive() { 1 } else { t.get_fields().iter().map(|f| leaves(f)).sum() }
-    }
-    let of = |file: &ParquetMetaData, is_new: bool| {
-        let mut at = 0;
-        let one = |f: &TypePtr| {
-            let from = at;
-            at += leaves(f);
-            (f.clone(), ColumnOrigin { is_new, leaves: from..at })
-        };
-        fields(file).iter().map(one).collect::<Vec<_>>()
-    };
-    let mut all = of(old, false);
-    let blobs = all.iter().position(|(f, _)| f.name() == schema::KEY).unwrap_or(all.len());
-    all.splice(blobs..blobs, of(new, true));
-    all.into_iter().filter(|(f, place)| place.is_new || !dropped(f.get_basic_info().id())).unzip()
+fn leaf_count(field: &TypePtr) -> usize {
+    if field.is_primitive() { 1 } else { field.get_fields().iter().map(leaf_count).sum() }
 }
 
-/// The rows of `source` with the columns that were added.
-pub fn join<T: ChunkReader>(
+fn columns_of(footer: &ParquetMetaData, origin: ColumnOrigin) -> Vec<JoinedColumn> {
+    let mut columns = Vec::new();
+    let mut next_leaf = 0;
+    for field in top_level_fields(footer) {
+        let leaves = next_leaf..next_leaf + leaf_count(field);
+        next_leaf = leaves.end;
+        columns.push(JoinedColumn { field: field.clone(), origin, leaves });
+    }
+    columns
+}
+
+/// The columns of the joined file in their order, without the original's that are dropped or that an added one replaces.
+fn joined_columns(
+    original: &ParquetMetaData,
+    added: &ParquetMetaData,
+    is_dropped: impl Fn(i32) -> bool,
+) -> Vec<JoinedColumn> {
+    // The new columns come before the blobs, as in a converted file.
+    let mut columns = columns_of(original, ColumnOrigin::Original);
+    let first_blob =
+        columns.iter().position(|column| column.field.name() == schema::KEY).unwrap_or(columns.len());
+    columns.splice(first_blob..first_blob, columns_of(added, ColumnOrigin::Added));
+
+    let added_ids = field_ids(added);
+    let stays = |id: i32| !is_dropped(id) && !added_ids.contains(&id);
+    columns
+        .retain(|column| column.origin == ColumnOrigin::Added || stays(column.field.get_basic_info().id()));
+    columns
+}
+
+fn row_group_sizes(footer: &ParquetMetaData) -> impl Iterator<Item = i64> {
+    footer.row_groups().iter().map(|row_group| row_group.num_rows())
+}
+
+/// Builds a file with the columns of `source` and those that were added. `is_dropped` tells by id which to leave out.
+pub(super) fn join<T: ChunkReader>(
     source: &T,
-    file: &ParquetMetaData,
-    added: Added,
-    dropped: impl Fn(i32) -> bool,
+    footer: &ParquetMetaData,
+    added: AddedColumns,
+    is_dropped: impl Fn(i32) -> bool,
     provenance: &Provenance,
 ) -> Result<Finished, ParquetError> {
-    let new = Bytes::from(added.writer.into_inner()?);
-    let new_file = metadata(&new)?;
-    let same = |a: &ParquetMetaData, b: &ParquetMetaData| {
-        a.row_groups().iter().map(|g| g.num_rows()).eq(b.row_groups().iter().map(|g| g.num_rows()))
-    };
-    if !same(file, &new_file) {
+    let added_bytes = Bytes::from(added.writer.into_inner()?);
+    let added_footer = metadata(&added_bytes)?;
+    if !row_group_sizes(footer).eq(row_group_sizes(&added_footer)) {
         return Err(ParquetError::General("the new columns have other row groups".into()));
     }
-    let new_ids = ids(&new_file);
-    let (types, places) = places(file, &new_file, |id| dropped(id) || new_ids.contains(&id));
-    let root = Type::group_type_builder(file.file_metadata().schema().name()).with_fields(types).build()?;
-    let is_ordered = file.row_groups().iter().all(|group| group.sorting_columns().is_some());
+
+    let columns = joined_columns(footer, &added_footer, is_dropped);
+    let fields = columns.iter().map(|column| column.field.clone()).collect();
+    let root =
+        Type::group_type_builder(footer.file_metadata().schema().name()).with_fields(fields).build()?;
+    let is_ordered = footer.row_groups().iter().all(|group| group.sorting_columns().is_some());
     let properties = if is_ordered { PROPERTIES.clone() } else { ARRANGED.clone() };
-    let mut out = SerializedFileWriter::new(Pieces::default(), Arc::new(root), Arc::new(properties))?;
-    for group in 0..file.num_row_groups() {
-        let mut writer = out.next_row_group()?;
-        for place in &places {
-            for leaf in place.leaves.clone() {
-                match place.is_new {
-                    true => copy(&mut writer, &new, &new_file, (group, leaf))?,
-                    false => copy(&mut writer, source, file, (group, leaf))?,
+    let mut output = SerializedFileWriter::new(Pieces::default(), Arc::new(root), Arc::new(properties))?;
+
+    for group in 0..footer.num_row_groups() {
+        let mut writer = output.next_row_group()?;
+        for column in &columns {
+            for leaf in column.leaves.clone() {
+                match column.origin {
+                    ColumnOrigin::Added => copy(&mut writer, &added_bytes, &added_footer, (group, leaf))?,
+                    ColumnOrigin::Original => copy(&mut writer, source, footer, (group, leaf))?,
                 }
             }
         }
         writer.close()?;
     }
-    let had = file.file_metadata().key_value_metadata().into_iter().flatten();
-    let pairs = provenance.pairs().into_iter().map(|(key, value)| KeyValue::new(key.to_string(), value));
-    had.filter(|p| !Provenance::has_key(&p.key) && p.key != seal::KEY)
-        .cloned()
-        .chain(pairs)
-        .for_each(|p| out.append_key_value_metadata(p));
-    let (footer, parts) = seal::finish(&mut out)?;
-    let rows = footer.file_metadata().num_rows() as usize;
-    Ok(Finished { parts, rows, footer, leader_epoch: 0 })
+
+    // The original's provenance and seal do not hold for the new file, which gets its own.
+    for pair in footer.file_metadata().key_value_metadata().into_iter().flatten() {
+        if !Provenance::has_key(&pair.key) && pair.key != seal::KEY {
+            output.append_key_value_metadata(pair.clone());
+        }
+    }
+    for (key, value) in provenance.pairs() {
+        output.append_key_value_metadata(KeyValue::new(key.to_string(), value));
+    }
+
+    let (new_footer, parts) = seal::finish(&mut output)?;
+    let rows = new_footer.file_metadata().num_rows() as usize;
+    Ok(Finished { parts, rows, footer: new_footer, leader_epoch: 0 })
 }

@@ -7,6 +7,7 @@
 //!
 //! Called by `fill`.
 
+use super::json::{self, quoted};
 use crate::columns::path::spellings;
 use crate::columns::{Column, Columns, EVERY_KEY, EXACT_MAX, Kind, Number, strict_number};
 use crate::write::cast::as_text;
@@ -15,200 +16,283 @@ use arrow_array::{Array, ArrayRef, BinaryArray, StringArray};
 use arrow_schema::ArrowError;
 use std::collections::BTreeSet;
 
-/// A key on the way to columns; the first one stands for the outermost object.
+/// The position in `JsonRebuilder::keys` that stands for the outermost object.
+const ROOT_KEY: usize = 0;
+
+/// A JSON key on the way to columns.
 #[derive(Default)]
-struct Key {
-    /// In quotes.
-    text: String,
-    below: Vec<usize>,
+struct KeyNode {
+    quoted_name: String,
+    /// The keys of the object under this key, as positions in `JsonRebuilder::keys`.
+    children: Vec<usize>,
     /// The columns that hold this key's values, the most faithful one first.
-    sources: Vec<Source>,
+    sources: Vec<SourceColumn>,
     /// A wanted column for this key is a struct, list or map.
     is_container: bool,
 }
 
+/// A column of the file that holds values of a key.
 #[derive(Clone, Copy)]
-struct Source {
+struct SourceColumn {
     id: i32,
     kind: Kind,
     /// Its values are whole objects.
     is_map: bool,
 }
 
-type Texts = Vec<(Source, StringArray)>;
+/// The values of a source column in one batch, as text.
+struct SourceTexts {
+    column: SourceColumn,
+    texts: StringArray,
+}
 
-pub struct Written {
-    keys: Vec<Key>,
+/// Writes a file's typed columns back as JSON objects.
+pub struct JsonRebuilder {
+    keys: Vec<KeyNode>,
     /// The file is of format version 1, where a value went only into the first column that could take it.
-    is_old: bool,
+    pub is_format_1: bool,
     /// Text is that of CSV fields, which the decoder reads as such.
     pub is_csv: bool,
     table: Columns,
 }
 
 /// The keys that lead to a column's values.
-fn path_of(c: &Column) -> &[String] {
-    c.path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(&c.path)
+fn path_of(column: &Column) -> &[String] {
+    column.path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(&column.path)
+}
+
+/// Whether a column lies at or below `wanted_path`, or lies above it and can hold whole objects.
+fn may_hold(column: &Column, wanted_path: &[String]) -> bool {
+    let path = path_of(column);
+    let holds_objects = column.kind == Kind::String || column.kind.is_container();
+    path.starts_with(wanted_path) || (wanted_path.starts_with(path) && holds_objects)
 }
 
 /// Whether a text is an array or an object, and no container that the file has says that it was a string.
-fn was_container(text: &str, row: usize, all: &Texts) -> bool {
-    let is_alike = |s: &Source| s.kind.is_container() && (s.kind == Kind::List) == text.starts_with('[');
+fn was_container(text: &str, row: usize, sources: &[SourceTexts]) -> bool {
+    let would_take_it = |kind: Kind| kind.is_container() && (kind == Kind::List) == text.starts_with('[');
     text.starts_with(['[', '{'])
-        && all.iter().all(|(s, array)| !is_alike(s) || array.is_valid(row))
+        && sources.iter().all(|source| !would_take_it(source.column.kind) || source.texts.is_valid(row))
         && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
 }
 
 /// Objects with the members of both arrays. Those of `rest` come last, so the text of a CSV field wins over what a column made of it.
-pub fn overlaid(written: &BinaryArray, rest: &BinaryArray) -> BinaryArray {
-    let one = |(written, rest): (Option<&[u8]>, Option<&[u8]>)| match (written, rest) {
-        (Some([first @ .., b'}']), Some([b'{', more @ ..])) if more != b"}" => {
-            Some([first, b",", more].concat())
-        }
-        _ => written.or(rest).map(<[u8]>::to_vec),
-    };
-    written.iter().zip(rest).map(one).collect()
+pub fn overlaid(rebuilt: &BinaryArray, rest: &BinaryArray) -> BinaryArray {
+    rebuilt.iter().zip(rest).map(|(rebuilt, rest)| join_objects(rebuilt, rest)).collect()
 }
 
-impl Written {
-    /// For these wanted columns, of the table's columns that the file has.
-    pub fn new(wanted: &Columns, table: &Columns, has: &BTreeSet<i32>, is_old: bool) -> Written {
-        let mut out = Written { keys: vec![Key::default()], is_old, is_csv: false, table: table.clone() };
-        let asked = wanted.roots().filter(|c| c.is_asked).flat_map(|c| spellings(&c.path));
-        let paths: Vec<Vec<String>> = wanted.roots().map(|c| path_of(c).to_vec()).chain(asked).collect();
-        let is_near = |o: &Column| {
-            let (at, has_objects) = (path_of(o), o.kind == Kind::String || o.kind.is_container());
-            paths.iter().any(|w| at.starts_with(w) || (w.starts_with(at) && has_objects))
-        };
-        for c in wanted.roots().filter(|c| c.kind.is_container()) {
-            let at = c.path.iter().fold(0, |at, key| out.key(at, key));
-            out.keys.iter_mut().skip(at).take(1).for_each(|key| key.is_container = true);
+/// Joins `{a}` and `{b}` to `{a,b}`. If that cannot be done, it returns the first of them that is there.
+fn join_objects(first: Option<&[u8]>, second: Option<&[u8]>) -> Option<Vec<u8>> {
+    match (first, second) {
+        (Some([head @ .., b'}']), Some([b'{', tail @ ..])) if tail != b"}" => {
+            Some([head, b",", tail].concat())
         }
-        let sources = table.roots().filter(|o| !o.path.is_empty() && has.contains(&o.id) && is_near(o));
-        for o in sources {
-            let at = path_of(o).iter().fold(0, |at, key| out.key(at, key));
-            if let Some(key) = out.keys.get_mut(at) {
-                let is_map = o.path.last().is_some_and(|k| k == EVERY_KEY);
-                key.sources.push(Source { id: o.id, kind: o.kind, is_map });
+        _ => first.or(second).map(<[u8]>::to_vec),
+    }
+}
+
+impl JsonRebuilder {
+    /// Plans to rebuild the keys that the `wanted` columns need, from the columns of `table` that the file has.
+    pub fn new(wanted: &Columns, table: &Columns, ids_in_file: &BTreeSet<i32>) -> JsonRebuilder {
+        let mut rebuilder = JsonRebuilder {
+            keys: vec![KeyNode::default()],
+            is_format_1: false,
+            is_csv: false,
+            table: table.clone(),
+        };
+
+        let mut wanted_paths = Vec::new();
+        for column in wanted.roots() {
+            wanted_paths.push(path_of(column).to_vec());
+            if column.is_asked {
+                // A user's `log.level` may mean one key with a dot, or two keys.
+                wanted_paths.extend(spellings(&column.path));
+            }
+            if column.kind.is_container()
+                && let Some(key) = rebuilder.add_path(&column.path)
+            {
+                key.is_container = true;
             }
         }
-        for key in &mut out.keys {
-            // String columns first, because they keep the original text; then the newest, because it holds the most.
-            let order = |s: &Source| if s.kind == Kind::String { (false, s.id) } else { (true, -s.id) };
-            key.sources.sort_by_key(order);
+
+        for column in table.roots() {
+            let is_source = !column.path.is_empty()
+                && ids_in_file.contains(&column.id)
+                && wanted_paths.iter().any(|path| may_hold(column, path));
+            if is_source && let Some(key) = rebuilder.add_path(path_of(column)) {
+                let is_map = column.path.last().is_some_and(|name| name == EVERY_KEY);
+                key.sources.push(SourceColumn { id: column.id, kind: column.kind, is_map });
+            }
         }
-        out
+
+        // String columns first, because they keep the original text; then the newest, because it holds the most.
+        for key in &mut rebuilder.keys {
+            key.sources.sort_by_key(|source| {
+                if source.kind == Kind::String { (0, source.id) } else { (1, -source.id) }
+            });
+        }
+        rebuilder
     }
 
-    pub fn of_csv(self, is_csv: bool) -> Written {
-        Written { is_csv, ..self }
+    /// Returns the key at the end of a path, and adds the keys on it that are new.
+    fn add_path(&mut self, path: &[String]) -> Option<&mut KeyNode> {
+        let mut position = ROOT_KEY;
+        for name in path {
+            position = self.add_child(position, name)?;
+        }
+        self.keys.get_mut(position)
     }
 
-    fn key(&mut self, above: usize, text: &str) -> usize {
-        let text = serde_json::Value::from(text).to_string();
-        let below = self.keys.get(above).map(|k| k.below.clone()).unwrap_or_default();
-        if let Some(at) = below.into_iter().find(|at| self.keys.get(*at).is_some_and(|k| k.text == text)) {
-            return at;
+    /// Returns the position of the key `name` under `parent`, and adds it if it is new.
+    fn add_child(&mut self, parent: usize, name: &str) -> Option<usize> {
+        let quoted_name = quoted(name);
+        for &child in &self.keys.get(parent)?.children {
+            if self.keys.get(child)?.quoted_name == quoted_name {
+                return Some(child);
+            }
         }
-        let at = self.keys.len();
-        self.keys.push(Key { text, ..Key::default() });
-        if let Some(k) = self.keys.get_mut(above) {
-            k.below.push(at);
-        }
-        at
+
+        let child = self.keys.len();
+        self.keys.push(KeyNode { quoted_name, ..KeyNode::default() });
+        self.keys.get_mut(parent)?.children.push(child);
+        Some(child)
     }
 
+    /// Whether the file's column with this id is read.
     pub fn needs(&self, id: i32) -> bool {
-        self.keys.iter().flat_map(|k| &k.sources).any(|s| s.id == id)
+        self.keys.iter().flat_map(|key| &key.sources).any(|source| source.id == id)
     }
 
-    /// `by_id` gives the file's columns; a row of which none has a value is null.
+    /// Rebuilds an object for each row of a batch. A row in which no source column has a value is null.
     pub fn rows(
         &self,
-        rows: usize,
-        by_id: impl Fn(i32) -> Option<ArrayRef>,
+        row_count: usize,
+        column_by_id: impl Fn(i32) -> Option<ArrayRef>,
     ) -> Result<BinaryArray, ArrowError> {
-        let texts = |key: &Key| -> Result<Texts, ArrowError> {
-            let found = key.sources.iter().filter_map(|s| Some((*s, by_id(s.id)?)));
-            let text =
-                |id: i32, array: &ArrayRef| match self.table.by_id(id).filter(|c| c.kind.is_container()) {
-                    Some(container) => super::json::texts(&self.table, container, array),
-                    None => as_text(array),
-                };
-            found.map(|(source, array)| Ok((source, text(source.id, &array)?))).collect()
-        };
-        let texts = self.keys.iter().map(texts).collect::<Result<Vec<_>, _>>()?;
-        let mut out = BinaryBuilder::new();
-        let mut value = Vec::new();
-        for row in 0..rows {
-            value.clear();
-            match self.write(0, row, &texts, &mut value) {
-                true => out.append_value(&value),
-                false => out.append_null(),
+        let mut texts_by_key = Vec::new();
+        for key in &self.keys {
+            texts_by_key.push(self.source_texts(key, &column_by_id)?);
+        }
+
+        let mut objects = BinaryBuilder::new();
+        let mut object = Vec::new();
+        for row in 0..row_count {
+            object.clear();
+            if self.write_value(ROOT_KEY, row, &texts_by_key, &mut object) {
+                objects.append_value(&object);
+            } else {
+                objects.append_null();
             }
         }
-        Ok(out.finish())
+        Ok(objects.finish())
     }
 
-    /// Appends the key's value in this row; false if it has none.
-    fn write(&self, at: usize, row: usize, texts: &[Texts], out: &mut Vec<u8>) -> bool {
-        let (Some(key), Some(all)) = (self.keys.get(at), texts.get(at)) else { return false };
-        let Some((source, array)) = all.iter().find(|(_, array)| array.is_valid(row)) else {
-            return self.object(key, row, texts, out);
+    /// Turns the source columns of one key into text, containers as JSON.
+    fn source_texts(
+        &self,
+        key: &KeyNode,
+        column_by_id: impl Fn(i32) -> Option<ArrayRef>,
+    ) -> Result<Vec<SourceTexts>, ArrowError> {
+        let mut sources = Vec::new();
+        for &column in &key.sources {
+            let Some(array) = column_by_id(column.id) else { continue };
+            let texts = match self.table.by_id(column.id) {
+                Some(container) if container.kind.is_container() => {
+                    json::texts(&self.table, container, &array)?
+                }
+                _ => as_text(&array)?,
+            };
+            sources.push(SourceTexts { column, texts });
+        }
+        Ok(sources)
+    }
+
+    /// Appends the value that the key at `position` has in this row; false if it has none.
+    fn write_value(
+        &self,
+        position: usize,
+        row: usize,
+        texts_by_key: &[Vec<SourceTexts>],
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let Some(key) = self.keys.get(position) else { return false };
+        let Some(sources) = texts_by_key.get(position) else { return false };
+        let Some(SourceTexts { column, texts }) = sources.iter().find(|source| source.texts.is_valid(row))
+        else {
+            return self.write_object(key, row, texts_by_key, out);
         };
-        let text = array.value(row);
-        let is_bare = match source.kind {
+
+        let text = texts.value(row);
+        let is_json_already = match column.kind {
             Kind::Timestamp | Kind::Timestamptz | Kind::Date | Kind::Binary => false,
             Kind::String if self.is_csv => false,
             // A string column can also hold a whole object or an array.
             Kind::String => {
-                (text.starts_with('{') && (source.is_map || !key.below.is_empty()))
-                    || (key.is_container && was_container(text, row, all))
-                    || self.is_number(source.id, text, row, all)
+                (text.starts_with('{') && (column.is_map || !key.children.is_empty()))
+                    || (key.is_container && was_container(text, row, sources))
+                    || self.was_number(column.id, text, row, sources)
             }
             _ => true,
         };
-        match is_bare {
-            true => out.extend_from_slice(text.as_bytes()),
-            false => out.extend_from_slice(serde_json::Value::from(text).to_string().as_bytes()),
+
+        if is_json_already {
+            out.extend_from_slice(text.as_bytes());
+        } else {
+            out.extend_from_slice(quoted(text).as_bytes());
         }
         true
     }
 
-    fn object(&self, key: &Key, row: usize, texts: &[Texts], out: &mut Vec<u8>) -> bool {
-        let start = out.len();
-        out.push(b'{');
-        for at in &key.below {
-            let from = out.len();
-            if from > start + 1 {
-                out.push(b',');
-            }
-            out.extend_from_slice(self.keys.get(*at).map_or(&[], |k| k.text.as_bytes()));
+    /// Appends an object of the key's children that have a value in this row. If none has, it appends nothing and returns false.
+    fn write_object(
+        &self,
+        key: &KeyNode,
+        row: usize,
+        texts_by_key: &[Vec<SourceTexts>],
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let mut has_members = false;
+        for &position in &key.children {
+            let Some(child) = self.keys.get(position) else { continue };
+            let member_start = out.len();
+            out.push(if has_members { b',' } else { b'{' });
+            out.extend_from_slice(child.quoted_name.as_bytes());
             out.push(b':');
-            if !self.write(*at, row, texts, out) {
-                out.truncate(from);
+
+            if self.write_value(position, row, texts_by_key, out) {
+                has_members = true;
+            } else {
+                out.truncate(member_start);
             }
         }
-        if out.len() == start + 1 {
-            out.truncate(start);
-            return false;
+
+        if has_members {
+            out.push(b'}');
         }
-        out.push(b'}');
-        true
+        has_members
     }
 
-    /// Whether a text in the column with this id was written as a number.
-    fn is_number(&self, id: i32, text: &str, row: usize, all: &Texts) -> bool {
-        let Some(n) = strict_number(text) else { return false };
-        if all.iter().any(|(s, array)| s.kind.is_number() && array.is_valid(row)) {
+    /// Whether a text in the string column `text_column_id` was written as a number.
+    fn was_number(&self, text_column_id: i32, text: &str, row: usize, sources: &[SourceTexts]) -> bool {
+        let Some(number) = strict_number(text) else { return false };
+        if sources.iter().any(|source| source.column.kind.is_number() && source.texts.is_valid(row)) {
             return true;
         }
-        let has = |kind: Kind| all.iter().any(|(s, _)| s.kind == kind && (!self.is_old || s.id < id));
-        let would_be_held = match n {
-            Number::Int(v) => has(Kind::Long) || (has(Kind::Double) && v.unsigned_abs() <= EXACT_MAX),
-            Number::Float(_) if self.is_old => has(Kind::Double),
+
+        // No numeric column has it. If one would have held such a number, it must have been a string.
+        let was_offered_to = |kind: Kind| {
+            sources.iter().any(|source| {
+                source.column.kind == kind && (!self.is_format_1 || source.column.id < text_column_id)
+            })
+        };
+        let would_be_held = match number {
+            Number::Int(integer) => {
+                was_offered_to(Kind::Long)
+                    || (was_offered_to(Kind::Double) && integer.unsigned_abs() <= EXACT_MAX)
+            }
+            Number::Float(_) if self.is_format_1 => was_offered_to(Kind::Double),
             // A fraction in a `long` column's path gets a double column before its rows are written.
-            Number::Float(_) => has(Kind::Long) || has(Kind::Double),
+            Number::Float(_) => was_offered_to(Kind::Long) || was_offered_to(Kind::Double),
             Number::Huge => false,
         };
         !would_be_held
@@ -237,7 +321,9 @@ mod tests {
                     kind => Some(arrow_array::new_null_array(&kind.data_type()?, 1)),
                 }
             };
-            let rows = Written::new(&all, &all, &has, true).rows(1, by_id).unwrap();
+
+            let rebuilder = JsonRebuilder { is_format_1: true, ..JsonRebuilder::new(&all, &all, &has) };
+            let rows = rebuilder.rows(1, by_id).unwrap();
             String::from_utf8(rows.value(0).to_vec()).unwrap()
         };
         assert_eq!(again(&[Kind::Long, Kind::Double, Kind::String], "12.50"), r#"{"n":"12.50"}"#);
