@@ -3,7 +3,7 @@
 use super::*;
 use crate::columns::{ColumnSource, Format, OwnColumns, Shaper, parse_explicit};
 use crate::iceberg::ledger::Ledger;
-use crate::iceberg::manifest::{self, Entry};
+use crate::iceberg::manifest::{self, DataFile, Entry};
 use crate::iceberg::spec::{SortOrder, Spec};
 use crate::layout::FileName;
 use crate::verify::{ArrangedFiles, Partition, Report, SharedFiles, Source, verify};
@@ -49,11 +49,11 @@ impl Source for &Log {
 struct World {
     dir: tempfile::TempDir,
     store: Arc<Store>,
-    rt: tokio::runtime::Runtime,
+    runtime: tokio::runtime::Runtime,
     format: Format,
     columns: Columns,
     logs: Vec<Log>,
-    /// One for each batch.
+    /// One file for each batch.
     ordered: Vec<DataFile>,
     sizes: Sizes,
     names: Cell<u64>,
@@ -75,30 +75,38 @@ fn value(n: i64) -> String {
     }
 }
 
+/// The batch with this number in one of two partitions, which take turns in the arguments of `value`.
+fn record_batch(partition: usize, number: usize, value: &impl Fn(i64) -> String) -> bytes::Bytes {
+    let mut builder = BatchBuilder::new(Codec::None).placed((number * BATCH) as i64, 3);
+    let headers = [("h", Some(&b"1"[..]))];
+
+    for row in 0..BATCH {
+        let value = value((2 * (number * BATCH + row) + partition) as i64);
+        builder.push(NewRecord {
+            timestamp: 5,
+            key: None,
+            value: Some(value.as_bytes()),
+            headers: &headers[..row % 2],
+        });
+    }
+    builder.finish().unwrap()
+}
+
 impl World {
     /// Two partitions with so many batches each.
     fn new(batches: usize, raw: bool, value: impl Fn(i64) -> String) -> World {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(&dir.path().join("lake")).unwrap());
-        let rt = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let format = Format { raw, pinned: Some(parse_explicit(COLUMNS).unwrap()), ..Format::default() };
-        let batch = |partition: usize, number: usize| {
-            let mut b = BatchBuilder::new(Codec::None).placed((number * BATCH) as i64, 3);
-            for row in 0..BATCH {
-                let (value, headers) =
-                    (value((2 * (number * BATCH + row) + partition) as i64), [("h", Some(&b"1"[..]))]);
-                b.push(NewRecord {
-                    timestamp: 5,
-                    key: None,
-                    value: Some(value.as_bytes()),
-                    headers: &headers[..row % 2],
-                });
-            }
-            b.finish().unwrap()
-        };
-        let logs = Vec::from_iter((0..2).map(|p| Log((0..batches).map(|n| batch(p, n)).collect())));
-        let (own, attempts, stop, mut ordered) =
-            (OwnColumns::default(), Attempts::default(), StopFlag::default(), Vec::new());
+        let log_of =
+            |partition| Log((0..batches).map(|number| record_batch(partition, number, &value)).collect());
+        let logs = vec![log_of(0), log_of(1)];
+
+        let own = OwnColumns::default();
+        let attempts = Attempts::default();
+        let stop = StopFlag::default();
+        let mut ordered = Vec::new();
         for (partition, log) in (0..).zip(&logs) {
             for start in (0..log.end()).step_by(BATCH) {
                 let id = TopicPartition { topic: TOPIC, partition: PartitionIndex(partition) };
@@ -113,17 +121,19 @@ impl World {
                 };
                 let shaper = Shaper::new(Arc::new(format.clone()), &own);
                 ordered.extend(
-                    rt.block_on(convert(&range, shaper, |at| log.chunk(at), &store, &attempts, &stop))
+                    runtime
+                        .block_on(convert(&range, shaper, |at| log.chunk(at), &store, &attempts, &stop))
                         .unwrap()
                         .data,
                 );
             }
         }
+
         let columns = (&own).columns().0;
         World {
             dir,
             store,
-            rt,
+            runtime,
             format,
             columns,
             logs,
@@ -152,17 +162,20 @@ impl World {
     }
 
     fn target(&self, partition_by: &str, sort_by: &str, room: usize) -> Target {
-        let (partition_by, sort_by) =
-            (wish::partition_by(partition_by).unwrap(), wish::sort_by(sort_by).unwrap());
+        let partition_by = wish::partition_by(partition_by).unwrap();
+        let sort_by = wish::sort_by(sort_by).unwrap();
         let mut layout =
             wish::Wish { partition_by, sort_by, ..wish::Wish::default() }.layout(&self.columns).unwrap();
-        layout.fields.iter_mut().zip(1001..).for_each(|(field, id)| field.id = id);
+        for (field, id) in layout.fields.iter_mut().zip(1001..) {
+            field.id = id;
+        }
+
         let spec = (!layout.fields.is_empty()).then(|| Arc::new(Spec { id: 1, fields: layout.fields }));
         Target { spec, order: SortOrder { id: 2, keys: layout.keys }, existing: BTreeSet::new(), room }
     }
 
     fn arrange(&self, inputs: &[DataFile], target: &Target) -> Result<Vec<DataFile>, Failure> {
-        let done = self.rt.block_on(arrange(self.work(), inputs, target))?;
+        let done = self.runtime.block_on(arrange(self.work(), inputs, target))?;
         assert_eq!(done.taken, inputs);
         Ok(done.files)
     }
@@ -171,11 +184,12 @@ impl World {
     fn verify(&self, files: &[DataFile]) -> Vec<Report> {
         let (arranged, ordered): (Vec<_>, Vec<_>) = files.iter().cloned().partition(DataFile::is_arranged);
         let arranged = ArrangedFiles::new(arranged, Ledger::default(), self.dir.path().into());
-        let one = |(partition, log): (i32, &Log)| {
+
+        let verify_partition = |(partition, log): (i32, &Log)| {
             let own = Vec::from_iter(
                 ordered.iter().filter(|f| FileName::parse(&f.path).unwrap().partition == partition).cloned(),
             );
-            let of = Partition {
+            let subject = Partition {
                 partition,
                 start: 0,
                 end: log.end(),
@@ -190,9 +204,9 @@ impl World {
                 timed_from: 0,
                 shared_ms: None,
             };
-            self.rt.block_on(verify(&self.store, &of, log, || false, |_| {})).unwrap()
+            self.runtime.block_on(verify(&self.store, &subject, log, || false, |_| {})).unwrap()
         };
-        (0..).zip(&self.logs).map(one).collect()
+        (0..).zip(&self.logs).map(verify_partition).collect()
     }
 
     fn assert_whole(&self, files: &[DataFile]) {
@@ -202,12 +216,13 @@ impl World {
     }
 
     fn longs(&self, file: &DataFile, name: &str) -> Vec<Option<i64>> {
-        let (schema, mut all) = (crate::schema::with(&self.columns), Vec::new());
+        let schema = crate::schema::with(&self.columns);
+        let mut all = Vec::new();
         let mut each = |_: &DataFile, batch: arrow_array::RecordBatch| {
             all.extend(batch[name].as_any().downcast_ref::<Int64Array>().unwrap());
             Ok(())
         };
-        self.rt
+        self.runtime
             .block_on(input::read_all(self.work(), std::slice::from_ref(file), &schema, &mut each))
             .unwrap();
         all
@@ -224,64 +239,77 @@ proptest! {
         (room, run, file) in (1..12usize, prop::sample::select(vec![1, 1 << 30]), prop::sample::select(vec![1, 1 << 30])),
         (raw, step, lots) in (any::<bool>(), 1..40i64, prop::collection::vec(0..3usize, 8)),
     ) {
-        let mut w = World::new(4, raw, |n| value((n - 200) * step));
-        w.sizes = Sizes { run, file };
+        let mut world = World::new(4, raw, |n| value((n - 200) * step));
+        world.sizes = Sizes { run, file };
+
         // The files of lot 0 stay ordered, between the others.
-        let lot = |n| Vec::from_iter(w.ordered.iter().zip(&lots).filter(|(_, own)| **own == n).map(|(f, _)| f.clone()));
-        let mut target = w.target(partition_by, sort_by, room);
-        let arranged = [1, 2].map(|n| w.arrange(&lot(n), &target).unwrap()).concat();
-        w.assert_whole(&[lot(0), arranged.clone()].concat());
-        (target.existing, target.room) = (arranged.iter().filter_map(|f| Some(f.partition.clone()?.values)).collect(), 0);
-        let merged = w.arrange(&arranged, &target).unwrap();
+        let lot = |n| Vec::from_iter(world.ordered.iter().zip(&lots).filter(|(_, own)| **own == n).map(|(f, _)| f.clone()));
+        let mut target = world.target(partition_by, sort_by, room);
+        let arranged = [1, 2].map(|n| world.arrange(&lot(n), &target).unwrap()).concat();
+        world.assert_whole(&[lot(0), arranged.clone()].concat());
+
+        target.existing = arranged.iter().filter_map(|file| Some(file.partition.clone()?.values)).collect();
+        target.room = 0;
+        let merged = world.arrange(&arranged, &target).unwrap();
         prop_assert!(file == 1 || merged.len() <= target.existing.len() + 1);
-        w.assert_whole(&[lot(0), merged.clone()].concat());
-        let restored = w.rt.block_on(restore_order(w.work(), &merged)).unwrap();
-        w.assert_whole(&[lot(0), restored.clone()].concat());
-        w.rt.block_on(crate::cold::check_replacement(&w.store, &[lot(1), lot(2)].concat(), &restored, &w.stop)).unwrap();
+        world.assert_whole(&[lot(0), merged.clone()].concat());
+
+        let restored = world.runtime.block_on(restore_order(world.work(), &merged)).unwrap();
+        world.assert_whole(&[lot(0), restored.clone()].concat());
+        let inputs = [lot(1), lot(2)].concat();
+        world.runtime.block_on(crate::cold::check_replacement(&world.store, &inputs, &restored, &world.stop)).unwrap();
     }
 }
 
 #[test]
 fn a_range_that_has_only_markers_stays_covered() {
     use crate::write::shared::{RANGES, Span};
-    let w = World::new(1, true, value);
-    let (work, schema) = (w.work(), crate::schema::with(&w.columns));
+    let world = World::new(1, true, value);
+    let work = world.work();
+    let schema = crate::schema::with(&world.columns);
+
     let mut file =
-        crate::write::parquet::FileBuilder::new(TOPIC, crate::layout::SHARED, 0, &w.columns).unwrap();
+        crate::write::parquet::FileBuilder::new(TOPIC, crate::layout::SHARED, 0, &world.columns).unwrap();
     let mut each = |_: &DataFile, batch| file.write_again(&batch).map_err(LakeError::damaged);
-    w.rt.block_on(input::read_all(work, &w.ordered[..1], &schema, &mut each)).unwrap();
+    world.runtime.block_on(input::read_all(work, &world.ordered[..1], &schema, &mut each)).unwrap();
     file.say(RANGES, "0:0-50:50,5:7-9:0".into());
-    let footer = w.rt.block_on(input::Footer::read(&w.store, &w.ordered[0])).unwrap();
-    crate::footer::Provenance::of(&footer.file)
-        .pairs()
-        .into_iter()
-        .for_each(|(key, value)| file.say(key, value));
-    let (done, mut output) = (file.finish(1).unwrap(), output::Output::new(work));
+    let footer = world.runtime.block_on(input::Footer::read(&world.store, &world.ordered[0])).unwrap();
+    for (key, value) in crate::footer::Provenance::of(&footer.metadata).pairs() {
+        file.say(key, value);
+    }
+    let done = file.finish(1).unwrap();
+
+    let mut output = output::JobOutput::new(work);
     let name = FileName {
         partition: crate::layout::SHARED,
         base: 0,
         end: 1,
-        ..FileName::parse(&w.ordered[0].path).unwrap()
+        ..FileName::parse(&world.ordered[0].path).unwrap()
     };
     output.add(name.path("ns/t"), name.day, done.parts, &done.footer);
-    let mut ordered = [w.rt.block_on(output.stored()).unwrap(), w.ordered[1..].to_vec()].concat();
+
+    let mut ordered =
+        [world.runtime.block_on(output.stored()).unwrap(), world.ordered[1..].to_vec()].concat();
     for _ in 0..2 {
-        let arranged = w.arrange(&ordered, &w.target("s", "", 10)).unwrap();
-        let restored = w.rt.block_on(restore_order(w.work(), &arranged)).unwrap();
+        let arranged = world.arrange(&ordered, &world.target("s", "", 10)).unwrap();
+        let restored = world.runtime.block_on(restore_order(world.work(), &arranged)).unwrap();
         assert!(restored.iter().all(|file| file.rows > 0));
-        let covered = w.rt.block_on(ranges(&w.store, &restored)).unwrap();
+        let covered = world.runtime.block_on(ranges(&world.store, &restored)).unwrap();
         assert_eq!(covered.last(), Some(&Span { partition: 5, base: 7, end: 9, rows: 0 }));
-        w.rt.block_on(crate::cold::check_replacement(&w.store, &ordered, &restored, &w.stop)).unwrap();
+        world
+            .runtime
+            .block_on(crate::cold::check_replacement(&world.store, &ordered, &restored, &world.stop))
+            .unwrap();
         ordered = restored;
     }
 }
 
 #[test]
 fn more_runs_than_are_merged_at_once_come_out_in_order() {
-    let mut w = World::new(35, true, |n| value(n * 7_919 % 3_001 - 1_500));
-    w.sizes.run = 1;
-    let files = w.arrange(&w.ordered, &w.target("", "n desc", 1)).unwrap();
-    let all = w.longs(&files[0], "n");
+    let mut world = World::new(35, true, |n| value(n * 7_919 % 3_001 - 1_500));
+    world.sizes.run = 1;
+    let files = world.arrange(&world.ordered, &world.target("", "n desc", 1)).unwrap();
+    let all = world.longs(&files[0], "n");
     assert!(
         files.len() == 1 && all.len() == 3_500 && all.is_sorted_by(|a, b| a >= b) && all[3_499].is_none()
     );
@@ -289,9 +317,9 @@ fn more_runs_than_are_merged_at_once_come_out_in_order() {
 
 #[test]
 fn a_file_that_is_sorted_by_the_key_has_its_statistics() {
-    let w = World::new(1, true, value);
+    let world = World::new(1, true, value);
     let has_statistics = |sort_by| {
-        let files = w.arrange(&w.ordered, &w.target("", sort_by, 1)).unwrap();
+        let files = world.arrange(&world.ordered, &world.target("", sort_by, 1)).unwrap();
         files[0].null_counts.contains_key(&crate::iceberg::schema::id_by_name(crate::schema::KEY))
     };
     assert_eq!(["n", "kafka_key"].map(has_statistics), [false, true]);
@@ -299,73 +327,83 @@ fn a_file_that_is_sorted_by_the_key_has_its_statistics() {
 
 #[test]
 fn frequent_values_get_files_and_all_others_share_one() {
-    let w = World::new(30, true, |n| format!(r#"{{"n":{}}}"#, if n % 4 == 0 { -(n % 8) - 1 } else { n }));
-    let files = w.arrange(&w.ordered, &w.target("n", "", 2)).unwrap();
+    let world = World::new(30, true, |n| format!(r#"{{"n":{}}}"#, if n % 4 == 0 { -(n % 8) - 1 } else { n }));
+    let files = world.arrange(&world.ordered, &world.target("n", "", 2)).unwrap();
     let [a, b, rest] = &files[..] else { panic!("{} files", files.len()) };
-    assert_eq!((w.longs(a, "n"), w.longs(b, "n")), (vec![Some(-5); 375], vec![Some(-1); 375]));
-    assert!(rest.partition.is_none() && rest.order == Some(0) && w.longs(rest, "n").is_sorted());
+    assert_eq!((world.longs(a, "n"), world.longs(b, "n")), (vec![Some(-5); 375], vec![Some(-1); 375]));
+    assert!(rest.partition.is_none() && rest.order == Some(0) && world.longs(rest, "n").is_sorted());
     let entries = [a, b].map(|file| Entry::added(file, 1));
     assert_eq!(manifest::read(&manifest::write(&entries, &serde_json::json!({}), [0; 16])).unwrap(), entries);
 
-    let id = w.columns.outer().next().unwrap().id;
+    let id = world.columns.outer().next().unwrap().id;
     assert_eq!(may_have(files.iter(), id, &Int64Array::from(vec![-1, 7])), [false, true, true]);
     assert_eq!(may_have(files.iter(), id, &StringArray::from(vec!["-1"])), [true; 3]);
 
     wrong::set(Some(Rule::RestFileHasSpec), None);
-    let why = w.arrange(&w.ordered, &w.target("n", "", 2)).unwrap_err().why;
+    let why = world.arrange(&world.ordered, &world.target("n", "", 2)).unwrap_err().why;
     assert!(why.to_string().contains("belongs to another partition"), "{why}");
 }
 
 #[test]
 fn verify_finds_what_is_wrong_with_arranged_files() {
-    let w = World::new(2, true, value);
-    let files = w.arrange(&w.ordered, &w.target("s", "n", 100)).unwrap();
-    let sum = |files: &[DataFile], of: fn(&Report) -> u64| w.verify(files).iter().map(of).sum::<u64>();
-    assert_eq!(sum(&files[1..], |r| r.missing), files[0].rows as u64);
-    assert_eq!(sum(&[&files[..], &files[..1]].concat(), |r| r.duplicated), files[0].rows as u64);
-    assert_eq!(sum(&[&files[..], &w.ordered[..1]].concat(), |r| r.duplicated), BATCH as u64);
+    let world = World::new(2, true, value);
+    let files = world.arrange(&world.ordered, &world.target("s", "n", 100)).unwrap();
+    let sum =
+        |files: &[DataFile], count: fn(&Report) -> u64| world.verify(files).iter().map(count).sum::<u64>();
+    assert_eq!(sum(&files[1..], |report| report.missing), files[0].rows as u64);
+    assert_eq!(sum(&[&files[..], &files[..1]].concat(), |report| report.duplicated), files[0].rows as u64);
+    assert_eq!(sum(&[&files[..], &world.ordered[..1]].concat(), |report| report.duplicated), BATCH as u64);
+
     for misplaced in [
         DataFile { partition: files[2].partition.clone(), ..files[1].clone() },
         DataFile { day: 1, ..files[1].clone() },
         // It claims the order of offsets.
         DataFile { order: None, ..files[1].clone() },
     ] {
-        assert!(sum(&[&files[..1], &[misplaced], &files[2..]].concat(), |r| r.lost_files) > 0);
+        assert!(sum(&[&files[..1], &[misplaced], &files[2..]].concat(), |report| report.lost_files) > 0);
     }
+
     let mut other = World::new(2, true, |n| value(if n == 77 { 78 } else { n }));
-    (other.store, other.columns) = (w.store.clone(), w.columns.clone());
+    other.store = world.store.clone();
+    other.columns = world.columns.clone();
     assert_eq!(other.verify(&files)[1].examples, ["offset 38: the row differs from its record"]);
 }
 
 #[test]
 fn a_damaged_input_is_named_and_gets_no_new_checksums() {
-    let w = World::new(1, true, value);
-    let path = w.store.local_path(&w.store.path_of(&w.ordered[1].path).unwrap()).unwrap();
+    let world = World::new(1, true, value);
+    let path = world.store.local_path(&world.store.path_of(&world.ordered[1].path).unwrap()).unwrap();
     let sound = std::fs::read(&path).unwrap();
     for at in (0..sound.len()).step_by(97) {
         let mut bytes = sound.clone();
         bytes[at] ^= 4;
         std::fs::write(&path, bytes).unwrap();
-        let failure = w.arrange(&w.ordered, &w.target("s", "", 10)).unwrap_err();
-        assert_eq!(failure.input.as_ref(), Some(&w.ordered[1].path), "byte {at}: {}", failure.why);
+        let failure = world.arrange(&world.ordered, &world.target("s", "", 10)).unwrap_err();
+        assert_eq!(failure.input.as_ref(), Some(&world.ordered[1].path), "byte {at}: {}", failure.why);
     }
 }
 
 #[test]
 fn a_copy_has_the_records_and_no_typed_columns() {
-    let w = World::new(1, true, value);
-    let copies = w.rt.block_on(copy_bare(Work { location: "ns/log", ..w.work() }, &w.ordered)).unwrap();
+    let world = World::new(1, true, value);
+    let copies = world
+        .runtime
+        .block_on(copy_bare(Work { location: "ns/log", ..world.work() }, &world.ordered))
+        .unwrap();
     assert!(
         copies.len() == 2 && copies.iter().all(|f| f.rows == 50 && f.value_counts.keys().all(|id| *id < 100))
     );
-    assert_eq!(w.rt.block_on(ranges(&w.store, &copies)), w.rt.block_on(ranges(&w.store, &w.ordered)));
+    assert_eq!(
+        world.runtime.block_on(ranges(&world.store, &copies)),
+        world.runtime.block_on(ranges(&world.store, &world.ordered))
+    );
 }
 
 #[test]
 fn only_values_that_do_not_fit_count_as_unfit() {
-    let w = World::new(1, true, |n| {
+    let world = World::new(1, true, |n| {
         ["{}", r#"{"n":"x"}"#, r#"{"at":"x"}"#, "bad", r#"{"n":1}"#][n as usize % 5].into()
     });
-    let column = w.columns.outer().next().unwrap();
-    assert_eq!(w.rt.block_on(count_unfit(&w.store, &w.ordered[0], column)), Ok(10));
+    let column = world.columns.outer().next().unwrap();
+    assert_eq!(world.runtime.block_on(count_unfit(&world.store, &world.ordered[0], column)), Ok(10));
 }

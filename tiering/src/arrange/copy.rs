@@ -1,9 +1,10 @@
 //! Copies ordered files page by page without their typed columns, for `<table>_log`.
 
-use super::output::Output;
+use super::output::JobOutput;
 use super::{Work, input};
 use crate::LakeError;
 use crate::cold::seal;
+use crate::columns::FIRST_ID;
 use crate::iceberg::manifest::DataFile;
 use crate::layout::FileName;
 use crate::rewrite::fill::splice;
@@ -17,48 +18,61 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::Type;
 use std::sync::Arc;
 
-/// `rest` is the id of the column that tells a file without the records' values, so the copy keeps it.
-fn bare(source: &Input, rest: Option<i32>) -> Result<(ParquetMetaData, Vec<Bytes>), ParquetError> {
-    let file = splice::metadata(source)?;
-    let all = file.file_metadata().schema_descr();
-    let stays = |root: &Type| {
+/// Copies a file's fixed columns, and returns the new footer and bytes. `rest_id` is the column that marks a file without the
+/// records' values, so the copy keeps it.
+fn without_typed_columns(
+    source: &Input,
+    rest_id: Option<i32>,
+) -> Result<(ParquetMetaData, Vec<Bytes>), ParquetError> {
+    let metadata = splice::metadata(source)?;
+    let schema = metadata.file_metadata().schema_descr();
+    let is_kept = |root: &Type| {
         let info = root.get_basic_info();
-        info.has_id() && (info.id() < 100 || Some(info.id()) == rest)
+        info.has_id() && (info.id() < FIRST_ID || Some(info.id()) == rest_id)
     };
-    let fields = all.root_schema().get_fields().iter().filter(|root| stays(root)).cloned().collect();
-    let root = Type::group_type_builder(all.name()).with_fields(fields).build()?;
+
+    let fields = schema.root_schema().get_fields().iter().filter(|root| is_kept(root)).cloned().collect();
+    let root = Type::group_type_builder(schema.name()).with_fields(fields).build()?;
     let mut out = SerializedFileWriter::new(Pieces::default(), Arc::new(root), Arc::new(PROPERTIES.clone()))?;
-    for group in 0..file.num_row_groups() {
+
+    for group in 0..metadata.num_row_groups() {
         let mut writer = out.next_row_group()?;
-        for leaf in (0..all.num_columns()).filter(|leaf| stays(all.get_column_root(*leaf))) {
-            splice::copy(&mut writer, source, &file, (group, leaf))?;
+        for leaf in (0..schema.num_columns()).filter(|leaf| is_kept(schema.get_column_root(*leaf))) {
+            splice::copy(&mut writer, source, &metadata, (group, leaf))?;
         }
         writer.close()?;
     }
-    let pairs = file.file_metadata().key_value_metadata().into_iter().flatten();
-    pairs.filter(|p| p.key != seal::KEY).for_each(|p| out.append_key_value_metadata(p.clone()));
+
+    // The copy has other bytes, so it gets checksums of its own.
+    for pair in metadata.file_metadata().key_value_metadata().into_iter().flatten() {
+        if pair.key != seal::KEY {
+            out.append_key_value_metadata(pair.clone());
+        }
+    }
     seal::finish(&mut out)
 }
 
-pub(super) async fn run(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
-    let (mut output, rest) = (Output::new(work), work.columns.rest().map(|(_, rest)| rest.id));
+/// Copies ordered files without their typed columns, and checks that the copies have the same records.
+pub async fn copy_bare(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
+    let rest_id = work.columns.rest().map(|(_, rest)| rest.id);
+    let mut output = JobOutput::new(work);
+
     for group in input::groups(inputs) {
-        let opened =
-            try_join_all(group.iter().map(|file| input::open(work.store, work.spill, file, work.stop)))
-                .await?;
-        for (file, source) in group.into_iter().zip(opened) {
+        let opening = group.iter().map(|file| input::open(work.store, work.spill, file, work.stop));
+        let sources = try_join_all(opening).await?;
+
+        for (file, source) in group.into_iter().zip(sources) {
             let name =
                 FileName::parse(&file.path).ok_or_else(|| input::damaged(file, "it is not ordered"))?;
-            let (footer, parts) = bare(&source, rest).map_err(|e| input::damaged(file, e))?;
-            output.add(
-                FileName { random: output.random() as u32, ..name }.path(work.location),
-                name.day,
-                parts,
-                &footer,
-            );
+            let (footer, parts) =
+                without_typed_columns(&source, rest_id).map_err(|e| input::damaged(file, e))?;
+
+            let new_name = FileName { random: output.random() as u32, ..name };
+            output.add(new_name.path(work.location), name.day, parts, &footer);
             output.make_room().await?;
         }
     }
+
     let copies = output.stored().await?;
     crate::cold::check_replacement(work.store, inputs, &copies, work.stop).await?;
     Ok(copies)

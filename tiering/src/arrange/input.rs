@@ -4,8 +4,8 @@
 
 use super::{Failure, Work};
 use crate::LakeError::{self, Damaged, Retry, Stopped};
-use crate::cold::Sparse;
-use crate::cold::seal::{self, Seal};
+use crate::cold::seal::{self, PageChecksums};
+use crate::cold::{FetchedBytes, SparseFile};
 use crate::columns::Column;
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
@@ -39,10 +39,13 @@ use storage::disk::Spill;
 pub const RANGES: &str = "lipno.arranged.ranges";
 /// A larger file in a bucket is fetched in parts of this size into a spill file.
 const PART_BYTES: u64 = 8 << 20;
+/// So much of a file's end is fetched first, in the hope that it has the whole footer.
 const TAIL_BYTES_USUAL: u64 = 64 << 10;
 const TAIL_BYTES_MAX: u64 = 64 << 20;
-/// Footers that are read at once.
-const AT_ONCE: usize = 8;
+const FOOTERS_AT_ONCE: usize = 8;
+/// Checksums are checked in steps of this size, which is a multiple of their blocks.
+const CHECKED_BYTES_AT_ONCE: u64 = 1 << 20;
+const FOOTER_DAMAGED: &str = "its footer is damaged";
 
 pub fn spill_failed(why: impl Display) -> LakeError {
     Retry(format!("spilling rows to the data folder: {why}"))
@@ -57,64 +60,95 @@ pub fn blame(file: &DataFile, why: LakeError) -> Failure {
     Failure { input: matches!(why, Damaged(_)).then(|| file.path.clone()), why }
 }
 
-async fn range(store: &Store, file: &DataFile, range: Range<u64>) -> Result<Bytes, LakeError> {
+/// Reads exactly these bytes of a file from the store.
+async fn fetch(store: &Store, file: &DataFile, range: Range<u64>) -> Result<Bytes, LakeError> {
     let path = store.path_of(&file.path).ok_or_else(|| damaged(file, "it is not in this lake"))?;
     if range.is_empty() || range.end > file.bytes as u64 {
-        return Err(damaged(file, "its footer is damaged"));
+        return Err(damaged(file, FOOTER_DAMAGED));
     }
+
     let bytes = store.get_range(&path, range.clone()).await.map_err(|e| LakeError::at(&path, e))?;
-    let bytes = Some(bytes.ok_or_else(|| damaged(file, "it is missing"))?);
-    let whole = bytes.filter(|bytes| bytes.len() as u64 == range.end - range.start);
-    whole.ok_or_else(|| damaged(file, "it is shorter than its manifest says"))
+    let bytes = bytes.ok_or_else(|| damaged(file, "it is missing"))?;
+    if bytes.len() as u64 != range.end - range.start {
+        return Err(damaged(file, "it is shorter than its manifest says"));
+    }
+    Ok(bytes)
 }
 
-/// Where the footer begins in a file of `len` bytes that ends with `end`.
-fn footer_start(end: &[u8], len: u64) -> Option<u64> {
-    let footer = u64::from(u32::from_le_bytes(*end.last_chunk::<8>()?.first_chunk()?)) + 8;
-    len.checked_sub(footer).filter(|_| footer <= TAIL_BYTES_MAX)
+/// The bytes of a file from `start` on. `tail` is the end that was fetched so far, and grows if it is too short.
+async fn extend_tail(
+    store: &Store,
+    file: &DataFile,
+    tail: &mut Bytes,
+    start: u64,
+) -> Result<Bytes, LakeError> {
+    let file_len = file.bytes as u64;
+    let wanted_len = (file_len - start) as usize;
+    if tail.len() < wanted_len {
+        *tail = fetch(store, file, start..file_len).await?;
+    }
+    Ok(tail.slice(tail.len() - wanted_len..))
 }
 
-/// Where the checked tail begins; `None` in an older file. Fails if the footer names checksums that cannot be read.
-fn tail_start(footer: &[u8]) -> Result<Option<u64>, ()> {
+/// Where the footer begins in a file that ends with the bytes `end`; `None` if these name an impossible length.
+fn footer_start(end: &[u8], file_len: u64) -> Option<u64> {
+    let footer_len = seal::footer_len(end)?;
+    if footer_len > TAIL_BYTES_MAX {
+        return None;
+    }
+    file_len.checked_sub(footer_len)
+}
+
+/// Where the pages end and the checksummed tail begins; `None` in an older file without checksums. Fails if the footer names
+/// checksums that cannot be read.
+fn pages_end(footer: &[u8], file_len: u64) -> Result<Option<u64>, ()> {
     match seal::tail_start(footer) {
-        None if memchr::memmem::find(footer, seal::KEY.as_bytes()).is_some() => Err(()),
-        start => Ok(start),
+        Some(start) if start < file_len && file_len - start <= TAIL_BYTES_MAX => Ok(Some(start)),
+        None if memchr::memmem::find(footer, seal::KEY.as_bytes()).is_none() => Ok(None),
+        _ => Err(()),
     }
 }
 
 /// The end of a file, with what its footer says.
+// RENAME: DataFileFooter
 pub struct Footer {
-    pub file: Arc<ParquetMetaData>,
-    tail: (u64, Bytes),
+    pub metadata: Arc<ParquetMetaData>,
+    tail: FetchedBytes,
 }
 
 impl Footer {
+    /// Fetches and parses a footer. Its checksum is checked first, if it has one.
     pub async fn read(store: &Store, file: &DataFile) -> Result<Footer, LakeError> {
-        let (len, broken) = (file.bytes as u64, || damaged(file, "its footer is damaged"));
-        let mut tail = range(store, file, len.saturating_sub(TAIL_BYTES_USUAL)..len).await?;
-        let reach = async |start: u64, tail: &mut Bytes| {
-            if start < len - tail.len() as u64 {
-                *tail = range(store, file, start..len).await?;
-            }
-            Ok::<_, LakeError>(tail.slice(tail.len() - (len - start) as usize..))
-        };
-        let footer = reach(footer_start(&tail, len).ok_or_else(broken)?, &mut tail).await?;
-        if let Some(start) = tail_start(&footer).map_err(|()| broken())? {
-            let start = Some(start)
-                .filter(|start| *start < len && len - start <= TAIL_BYTES_MAX)
-                .ok_or_else(broken)?;
-            Seal::of(&reach(start, &mut tail).await?, start).ok_or_else(broken)?;
+        let file_len = file.bytes as u64;
+        let broken = || damaged(file, FOOTER_DAMAGED);
+
+        let mut tail = fetch(store, file, file_len.saturating_sub(TAIL_BYTES_USUAL)..file_len).await?;
+        let start = footer_start(&tail, file_len).ok_or_else(broken)?;
+        let footer = extend_tail(store, file, &mut tail, start).await?;
+
+        if let Some(pages_end) = pages_end(&footer, file_len).map_err(|()| broken())? {
+            let after_pages = extend_tail(store, file, &mut tail, pages_end).await?;
+            PageChecksums::of(&after_pages, pages_end).ok_or_else(broken)?;
         }
-        let parsed = ParquetMetaDataReader::new().parse_and_finish(&footer).map_err(|e| damaged(file, e))?;
-        Ok(Footer { file: Arc::new(parsed), tail: (len - tail.len() as u64, tail) })
+
+        let metadata =
+            ParquetMetaDataReader::new().parse_and_finish(&footer).map_err(|e| damaged(file, e))?;
+        let tail = FetchedBytes { start: file_len - tail.len() as u64, bytes: tail };
+        Ok(Footer { metadata: Arc::new(metadata), tail })
     }
 
+    /// The value of a key in the footer's key-value metadata.
     pub fn pair(&self, key: &str) -> Option<&str> {
-        self.file.file_metadata().key_value_metadata()?.iter().find(|p| p.key == key)?.value.as_deref()
+        let pairs = self.metadata.file_metadata().key_value_metadata()?;
+        pairs.iter().find(|pair| pair.key == key)?.value.as_deref()
     }
 
+    /// The ranges of offsets that the file covers, whether it is arranged or ordered.
     pub fn ranges(&self, file: &DataFile) -> Result<Vec<Span>, LakeError> {
-        let spans = self.pair(RANGES).map_or_else(|| shared::of_footer(&self.file), shared::parse);
+        let spans = match self.pair(RANGES) {
+            Some(text) => shared::parse(text),
+            None => shared::of_footer(&self.metadata),
+        };
         spans.ok_or_else(|| damaged(file, "it does not say which offsets it has"))
     }
 
@@ -126,30 +160,31 @@ impl Footer {
         ids: &[i32],
         each: &mut impl FnMut(&RecordBatch) -> Result<(), LakeError>,
     ) -> Result<(), LakeError> {
-        let all = self.file.file_metadata().schema_descr();
+        let schema = self.metadata.file_metadata().schema_descr();
         let is_wanted = |leaf: &usize| {
-            let info = all.get_column_root(*leaf).get_basic_info();
+            let info = schema.get_column_root(*leaf).get_basic_info();
             info.has_id() && ids.contains(&info.id())
         };
-        let leaves = Vec::from_iter((0..all.num_columns()).filter(is_wanted));
-        let arrow = ArrowReaderMetadata::try_new(self.file.clone(), Default::default())
+        let leaves: Vec<usize> = (0..schema.num_columns()).filter(is_wanted).collect();
+        let arrow = ArrowReaderMetadata::try_new(self.metadata.clone(), Default::default())
             .map_err(|e| damaged(file, e))?;
-        for (number, group) in self.file.row_groups().iter().enumerate() {
+
+        for (number, group) in self.metadata.row_groups().iter().enumerate() {
+            // A column chunk within the tail has come with the footer.
             let mut parts = vec![self.tail.clone()];
             for chunk in leaves.iter().filter_map(|leaf| group.columns().get(*leaf)) {
                 let start = chunk.dictionary_page_offset().unwrap_or(chunk.data_page_offset()) as u64;
-                if start < self.tail.0 {
+                if start < self.tail.start {
                     let end = start.saturating_add(chunk.compressed_size() as u64);
-                    parts.push((start, range(store, file, start..end).await?));
+                    parts.push(FetchedBytes { start, bytes: fetch(store, file, start..end).await? });
                 }
             }
-            let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(
-                Sparse(parts, file.bytes as u64),
-                arrow.clone(),
-            )
-            .with_projection(ProjectionMask::leaves(all, leaves.iter().copied()))
-            .with_row_groups(vec![number])
-            .with_batch_size(batch_rows(&self.file, BATCH_ROWS));
+
+            let fetched = SparseFile { parts, len: file.bytes as u64 };
+            let reader = ParquetRecordBatchReaderBuilder::new_with_metadata(fetched, arrow.clone())
+                .with_projection(ProjectionMask::leaves(schema, leaves.iter().copied()))
+                .with_row_groups(vec![number])
+                .with_batch_size(batch_rows(&self.metadata, BATCH_ROWS));
             for batch in reader.build().map_err(|e| damaged(file, e))? {
                 each(&batch.map_err(|e| damaged(file, e))?)?;
             }
@@ -158,14 +193,16 @@ impl Footer {
     }
 }
 
+/// Reads several footers at a time, and yields them in the order of their files.
 pub fn footers<'a>(
     store: &'a Store,
     files: &'a [DataFile],
 ) -> impl Stream<Item = Result<(&'a DataFile, Footer), Failure>> {
-    let one = move |file| async move {
-        Ok((file, Footer::read(store, file).await.map_err(|why| blame(file, why))?))
+    let read_footer = move |file| async move {
+        let footer = Footer::read(store, file).await.map_err(|why| blame(file, why))?;
+        Ok((file, footer))
     };
-    stream::iter(files).map(one).buffered(AT_ONCE)
+    stream::iter(files).map(read_footer).buffered(FOOTERS_AT_ONCE)
 }
 
 /// Sorts ranges, and joins those that touch or overlap. Their row counts then only tell whether they have any rows.
@@ -174,48 +211,61 @@ pub fn united(mut spans: Vec<Span>) -> Vec<Span> {
     spans.dedup_by(|next, last| {
         let touches = last.partition == next.partition && next.base <= last.end;
         if touches {
-            (last.end, last.rows) = (last.end.max(next.end), last.rows.max(next.rows));
+            last.end = last.end.max(next.end);
+            last.rows = last.rows.max(next.rows);
         }
         touches
     });
     spans
 }
 
+/// The offsets that these files cover, ordered or arranged, sorted and joined. An arranged file shares its ranges with others.
 pub async fn ranges(store: &Store, files: &[DataFile]) -> Result<Vec<Span>, LakeError> {
-    let (mut all, mut footers) = (Vec::new(), std::pin::pin!(footers(store, files)));
+    let mut covered = Vec::new();
+    let mut footers = std::pin::pin!(footers(store, files));
+
     while let Some((file, footer)) = footers.try_next().await.map_err(|failure| failure.why)? {
-        all.extend(footer.ranges(file)?);
-        all = united(all);
+        covered.extend(footer.ranges(file)?);
+        covered = united(covered);
     }
-    Ok(all)
+    Ok(covered)
 }
 
 /// Files with the same columns, whose values were decoded alike.
 #[derive(Default)]
-pub struct Lot {
+pub struct FileLot {
     pub files: Vec<DataFile>,
+    /// The offsets that the files cover, sorted and joined.
     pub ranges: Vec<Span>,
     provenance: Option<Provenance>,
+    /// Bad records were left out of some file.
     has_dropped: bool,
 }
 
-impl Lot {
+impl FileLot {
     /// Adds a file. Returns false if it does not go with the others.
     pub fn add(&mut self, file: &DataFile, footer: &Footer) -> Result<bool, LakeError> {
-        let is_alike = |first: &DataFile| {
-            first.day == file.day && first.value_counts.keys().eq(file.value_counts.keys())
+        let Some(provenance) = Provenance::of(&footer.metadata).joined(self.provenance.as_ref()) else {
+            return Ok(false);
         };
-        let both = Provenance::of(&footer.file).joined(self.provenance.as_ref());
-        let Some(both) = both.filter(|_| self.files.first().is_none_or(is_alike)) else { return Ok(false) };
-        self.ranges = united([std::mem::take(&mut self.ranges), footer.ranges(file)?].concat());
-        self.provenance = Some(both);
+        if let Some(first) = self.files.first() {
+            let has_same_columns = first.value_counts.keys().eq(file.value_counts.keys());
+            if first.day != file.day || !has_same_columns {
+                return Ok(false);
+            }
+        }
+
+        let mut ranges = std::mem::take(&mut self.ranges);
+        ranges.extend(footer.ranges(file)?);
+        self.ranges = united(ranges);
+        self.provenance = Some(provenance);
         self.has_dropped |= footer.pair(DROPPED).is_some();
         self.files.push(file.clone());
         Ok(true)
     }
 
     /// What the footer of each new file says. It can only tell that records were dropped somewhere in the lot.
-    pub fn pairs(&self) -> Vec<(&'static str, String)> {
+    pub fn footer_pairs(&self) -> Vec<(&'static str, String)> {
         let dropped = self.has_dropped.then(|| (DROPPED, "1".to_string()));
         self.provenance.iter().flat_map(Provenance::pairs).chain(dropped).collect()
     }
@@ -223,35 +273,57 @@ impl Lot {
     /// The number of the range that a row is in.
     #[inline]
     pub fn range_of(&self, partition: i32, offset: i64) -> Result<usize, LakeError> {
-        let at = self.ranges.partition_point(|s| (s.partition, s.end) <= (partition, offset));
-        let is_in = self.ranges.get(at).is_some_and(|s| s.partition == partition && s.base <= offset);
-        is_in.then_some(at).ok_or_else(|| {
-            Damaged(format!("offset {offset} of partition {partition} is in a file that does not cover it"))
-        })
+        let number = self.ranges.partition_point(|span| (span.partition, span.end) <= (partition, offset));
+        match self.ranges.get(number) {
+            Some(span) if span.partition == partition && span.base <= offset => Ok(number),
+            _ => Err(Damaged(format!(
+                "offset {offset} of partition {partition} is in a file that does not cover it"
+            ))),
+        }
     }
 }
 
-fn check_seal(input: &Input, stop: &StopFlag) -> Result<(), LakeError> {
-    let (len, broken) = (input.len(), || Damaged("its footer is damaged".into()));
+/// Checks all bytes of a file against its checksums. An older file without any passes.
+fn check_checksums(input: &Input, stop: &StopFlag) -> Result<(), LakeError> {
+    let file_len = input.len();
+    let broken = || Damaged(FOOTER_DAMAGED.into());
     let read = |range: Range<u64>| {
         input.get_bytes(range.start, (range.end - range.start) as usize).map_err(LakeError::damaged)
     };
-    let start = footer_start(&read(len.saturating_sub(8)..len)?, len).ok_or_else(broken)?;
-    let Some(end) = tail_start(&read(start..len)?).map_err(|()| broken())? else { return Ok(()) };
-    let tail =
-        read(Some(end).filter(|end| *end < len && len - end <= TAIL_BYTES_MAX).ok_or_else(broken)?..len)?;
-    let seal = Seal::of(&tail, end).ok_or_else(broken)?;
-    for start in (0..end).step_by(1 << 20) {
+
+    let trailer = read(file_len.saturating_sub(seal::TRAILER_LEN as u64)..file_len)?;
+    let footer_start = footer_start(&trailer, file_len).ok_or_else(broken)?;
+    let Some(pages_end) = pages_end(&read(footer_start..file_len)?, file_len).map_err(|()| broken())? else {
+        return Ok(());
+    };
+    let tail = read(pages_end..file_len)?;
+    let checksums = PageChecksums::of(&tail, pages_end).ok_or_else(broken)?;
+
+    for start in (0..pages_end).step_by(CHECKED_BYTES_AT_ONCE as usize) {
         if stop.is_set() {
             return Err(Stopped);
         }
-        let checked = seal.check(start, &read(start..end.min(start + (1 << 20)))?);
-        checked.map_err(|at| Damaged(format!("the checksum of its bytes from {at} on is wrong")))?;
+        let blocks = read(start..pages_end.min(start + CHECKED_BYTES_AT_ONCE))?;
+        checksums
+            .check(start, &blocks)
+            .map_err(|at| Damaged(format!("the checksum of its bytes from {at} on is wrong")))?;
     }
     Ok(())
 }
 
-/// A whole file, checked.
+/// Copies a file from a bucket into the folder `spill`, with one part in memory at a time.
+async fn download(store: &Store, spill: &Path, file: &DataFile) -> Result<Input, LakeError> {
+    let file_len = file.bytes as u64;
+    let mut copy = Spill::create(spill).map_err(spill_failed)?;
+
+    for start in (0..file_len).step_by(PART_BYTES as usize) {
+        let part = fetch(store, file, start..file_len.min(start + PART_BYTES)).await?;
+        copy.write_all(&part).map_err(spill_failed)?;
+    }
+    copy.finish().and_then(Input::spilled).map_err(spill_failed)
+}
+
+/// Opens a whole file, and checks it against its checksums.
 pub async fn open(store: &Store, spill: &Path, file: &DataFile, stop: &StopFlag) -> Result<Input, LakeError> {
     let len = file.bytes as u64;
     let input = match store.path_of(&file.path).and_then(|path| store.local_path(&path)) {
@@ -259,21 +331,16 @@ pub async fn open(store: &Store, spill: &Path, file: &DataFile, stop: &StopFlag)
             std::io::ErrorKind::NotFound => damaged(file, "it is missing"),
             _ => Retry(format!("{}: {e}", file.path)),
         })?,
-        None if len <= PART_BYTES => Input::Fetched(range(store, file, 0..len).await?),
-        None => {
-            let mut copy = Spill::create(spill).map_err(spill_failed)?;
-            for start in (0..len).step_by(PART_BYTES as usize) {
-                copy.write_all(&range(store, file, start..len.min(start + PART_BYTES)).await?)
-                    .map_err(spill_failed)?;
-            }
-            copy.finish().and_then(Input::spilled).map_err(spill_failed)?
-        }
+        None if len <= PART_BYTES => Input::Fetched(fetch(store, file, 0..len).await?),
+        None => download(store, spill, file).await?,
     };
-    check_seal(&input, stop).map_err(|why| LakeError::at(&file.path, why))?;
+
+    check_checksums(&input, stop).map_err(|why| LakeError::at(&file.path, why))?;
     Ok(input)
 }
 
 /// Splits files into the groups that are fetched together.
+// RENAME: data_file_groups
 pub fn groups(files: &[DataFile]) -> Vec<Vec<&DataFile>> {
     at_once(files.iter().map(|file| (file, file.bytes)).collect())
 }
@@ -288,38 +355,64 @@ pub async fn read_all(
     for group in groups(files) {
         let opened = join_all(group.iter().map(|file| open(work.store, work.spill, file, work.stop))).await;
         for (file, input) in group.into_iter().zip(opened) {
-            let broken = |why: &dyn Display| blame(file, damaged(file, why));
-            let builder = ParquetRecordBatchReaderBuilder::try_new(input.map_err(|why| blame(file, why))?);
-            let builder = builder.map_err(|e| broken(&e))?;
-            let rows = batch_rows(builder.metadata(), BATCH_ROWS);
-            for batch in builder.with_batch_size(rows).build().map_err(|e| broken(&e))? {
-                if work.stop.is_set() {
-                    return Err(Stopped.into());
-                }
-                let batch = conformed(schema, &batch.map_err(|e| broken(&e))?).map_err(|e| broken(&e))?;
-                each(file, batch).map_err(|why| blame(file, why))?;
-            }
+            let input = input.map_err(|why| blame(file, why))?;
+            read_file(file, input, schema, work.stop, each).map_err(|why| blame(file, why))?;
         }
     }
     Ok(())
 }
 
+/// Gives `each` all rows of one opened file, with the columns of `schema`.
+fn read_file(
+    file: &DataFile,
+    input: Input,
+    schema: &SchemaRef,
+    stop: &StopFlag,
+    each: &mut dyn FnMut(&DataFile, RecordBatch) -> Result<(), LakeError>,
+) -> Result<(), LakeError> {
+    let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(|e| damaged(file, e))?;
+    let batch_size = batch_rows(builder.metadata(), BATCH_ROWS);
+    let reader = builder.with_batch_size(batch_size).build().map_err(|e| damaged(file, e))?;
+
+    for batch in reader {
+        if stop.is_set() {
+            return Err(Stopped);
+        }
+        let mut batch = batch.map_err(|e| damaged(file, e))?;
+        batch = conformed(schema, &batch).map_err(|e| damaged(file, e))?;
+        each(file, batch)?;
+    }
+    Ok(())
+}
+
+/// Counts the rows of a file in which a column is null because the value does not fit its type.
 pub async fn count_unfit(store: &Store, file: &DataFile, column: &Column) -> Result<u64, LakeError> {
-    let (reason, mut count) = (format!("{}: ", column.name), 0);
-    let mut each = |batch: &RecordBatch| {
-        let [first, second] = batch.columns() else { return Ok(()) };
-        // A fill puts the typed columns first.
-        let is_first = batch.schema_ref().index_of(schema::ERROR).is_ok_and(|at| at == 0);
-        let (errors, values) = if is_first { (first, second) } else { (second, first) };
-        let errors = errors.as_string_opt::<i32>().into_iter().flatten().enumerate();
-        let is_about_it = |error: &str| error.split("; ").any(|part| part.starts_with(&reason));
-        count += errors.filter(|(row, error)| values.is_null(*row) && error.is_some_and(is_about_it)).count()
-            as u64;
+    let reason_prefix = format!("{}: ", column.name);
+    let mut count = 0;
+    let mut add_batch = |batch: &RecordBatch| {
+        count += count_nulls_with_reason(batch, &reason_prefix);
         Ok(())
     };
-    Footer::read(store, file)
-        .await?
-        .columns(store, file, &[id_by_name(schema::ERROR), column.id], &mut each)
-        .await?;
+
+    let footer = Footer::read(store, file).await?;
+    footer.columns(store, file, &[id_by_name(schema::ERROR), column.id], &mut add_batch).await?;
     Ok(count)
+}
+
+/// In a batch of the error column and one typed column, counts the nulls whose row has an error with this prefix.
+fn count_nulls_with_reason(batch: &RecordBatch, reason_prefix: &str) -> u64 {
+    let [first, second] = batch.columns() else { return 0 };
+
+    // A fill puts the typed columns first.
+    let errors_come_first = batch.schema_ref().index_of(schema::ERROR).is_ok_and(|at| at == 0);
+    let errors = if errors_come_first { first } else { second };
+    let values = if errors_come_first { second } else { first };
+    let Some(errors) = errors.as_string_opt::<i32>() else { return 0 };
+
+    let has_reason = |error: &str| error.split("; ").any(|reason| reason.starts_with(reason_prefix));
+    let unfit = errors
+        .iter()
+        .enumerate()
+        .filter(|(row, error)| values.is_null(*row) && error.is_some_and(has_reason));
+    unfit.count() as u64
 }

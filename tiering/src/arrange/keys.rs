@@ -25,10 +25,13 @@ use std::sync::Arc;
 
 /// The slot of the rows that go into rest files.
 pub const REST: u16 = u16::MAX;
+const SLOT_BYTES: usize = size_of::<u16>();
+const KEY_BYTES_USUAL: usize = 24;
 /// A longer partition value gets no files of its own, because manifests and their lists hold it whole.
 const VALUE_BYTES_MAX: usize = 256;
 
-enum Values<'a> {
+/// The buffers of an Arrow array, by its physical type.
+enum ScalarBuffers<'a> {
     Absent,
     Bools(&'a BooleanBuffer),
     Ints(&'a [i32]),
@@ -36,67 +39,76 @@ enum Values<'a> {
     Decimals(&'a [i128]),
     Floats(&'a [f32]),
     Doubles(&'a [f64]),
-    Bytes(&'a [i32], &'a [u8]),
+    Bytes { offsets: &'a [i32], data: &'a [u8] },
 }
 
 /// The values of a column that is no container.
-pub struct Cells<'a>(Values<'a>, Option<&'a NullBuffer>);
+pub struct ScalarColumn<'a> {
+    values: ScalarBuffers<'a>,
+    nulls: Option<&'a NullBuffer>,
+}
 
 /// A number that sorts like the float. NaN is the largest, as in Iceberg.
 #[inline]
-fn ordered(n: f64) -> i128 {
-    let bits = if n.is_nan() { i64::MAX } else { n.to_bits().cast_signed() };
+fn sortable_bits(float: f64) -> i128 {
+    let bits = if float.is_nan() { i64::MAX } else { float.to_bits().cast_signed() };
+    // The bits of a negative float grow as it falls, so all but its sign are flipped.
     (bits ^ ((bits >> 63) & i64::MAX)).into()
 }
 
-impl<'a> Cells<'a> {
-    pub fn of(array: &'a dyn Array) -> Result<Cells<'a>, LakeError> {
+impl<'a> ScalarColumn<'a> {
+    pub fn of(array: &'a dyn Array) -> Result<ScalarColumn<'a>, LakeError> {
         let values = match array.data_type() {
-            DataType::Boolean => Values::Bools(array.as_boolean().values()),
-            DataType::Int32 => Values::Ints(array.as_primitive::<Int32Type>().values()),
-            DataType::Date32 => Values::Ints(array.as_primitive::<Date32Type>().values()),
-            DataType::Int64 => Values::Longs(array.as_primitive::<Int64Type>().values()),
+            DataType::Boolean => ScalarBuffers::Bools(array.as_boolean().values()),
+            DataType::Int32 => ScalarBuffers::Ints(array.as_primitive::<Int32Type>().values()),
+            DataType::Date32 => ScalarBuffers::Ints(array.as_primitive::<Date32Type>().values()),
+            DataType::Int64 => ScalarBuffers::Longs(array.as_primitive::<Int64Type>().values()),
             DataType::Timestamp(TimeUnit::Microsecond, _) => {
-                Values::Longs(array.as_primitive::<TimestampMicrosecondType>().values())
+                ScalarBuffers::Longs(array.as_primitive::<TimestampMicrosecondType>().values())
             }
-            DataType::Decimal128(..) => Values::Decimals(array.as_primitive::<Decimal128Type>().values()),
-            DataType::Float32 => Values::Floats(array.as_primitive::<Float32Type>().values()),
-            DataType::Float64 => Values::Doubles(array.as_primitive::<Float64Type>().values()),
+            DataType::Decimal128(..) => {
+                ScalarBuffers::Decimals(array.as_primitive::<Decimal128Type>().values())
+            }
+            DataType::Float32 => ScalarBuffers::Floats(array.as_primitive::<Float32Type>().values()),
+            DataType::Float64 => ScalarBuffers::Doubles(array.as_primitive::<Float64Type>().values()),
             DataType::Utf8 => {
-                let all = array.as_string::<i32>();
-                Values::Bytes(all.value_offsets(), all.value_data())
+                let strings = array.as_string::<i32>();
+                ScalarBuffers::Bytes { offsets: strings.value_offsets(), data: strings.value_data() }
             }
             DataType::Binary => {
-                let all = array.as_binary::<i32>();
-                Values::Bytes(all.value_offsets(), all.value_data())
+                let binaries = array.as_binary::<i32>();
+                ScalarBuffers::Bytes { offsets: binaries.value_offsets(), data: binaries.value_data() }
             }
             other => return Err(Damaged(format!("it has a column of {other}"))),
         };
-        Ok(Cells(values, array.nulls()))
+        Ok(ScalarColumn { values, nulls: array.nulls() })
     }
 
-    /// A column that the batch lacks has only nulls, as it has for readers.
-    pub fn by_id(batch: &'a RecordBatch, id: i32) -> Result<Cells<'a>, LakeError> {
-        let at = batch.schema_ref().fields().iter().position(|field| id_of(field) == id);
-        at.map_or(Ok(Cells(Values::Absent, None)), |at| Cells::of(batch.column(at)))
+    /// The column with this field id. One that the batch lacks has only nulls, as it has for readers.
+    pub fn by_id(batch: &'a RecordBatch, id: i32) -> Result<ScalarColumn<'a>, LakeError> {
+        match batch.schema_ref().fields().iter().position(|field| id_of(field) == id) {
+            Some(index) => ScalarColumn::of(batch.column(index)),
+            None => Ok(ScalarColumn { values: ScalarBuffers::Absent, nulls: None }),
+        }
     }
 
     #[inline(always)]
     pub fn get(&self, row: usize) -> Value<'a> {
-        if self.1.is_some_and(|nulls| nulls.is_null(row)) {
+        if self.nulls.is_some_and(|nulls| nulls.is_null(row)) {
             return Value::Null;
         }
-        let number = match self.0 {
-            Values::Absent => None,
-            Values::Bools(all) => Some(all.value(row).into()),
-            Values::Ints(all) => all.get(row).map(|n| (*n).into()),
-            Values::Longs(all) => all.get(row).map(|n| (*n).into()),
-            Values::Decimals(all) => all.get(row).copied(),
-            Values::Floats(all) => all.get(row).map(|n| ordered((*n).into())),
-            Values::Doubles(all) => all.get(row).map(|n| ordered(*n)),
-            Values::Bytes(ends, bytes) => {
-                let Some([start, end, ..]) = ends.get(row..) else { return Value::Null };
-                return Value::Bytes(bytes.get(*start as usize..*end as usize).unwrap_or_default().into());
+
+        let number = match self.values {
+            ScalarBuffers::Absent => None,
+            ScalarBuffers::Bools(bools) => Some(bools.value(row).into()),
+            ScalarBuffers::Ints(ints) => ints.get(row).copied().map(i128::from),
+            ScalarBuffers::Longs(longs) => longs.get(row).copied().map(i128::from),
+            ScalarBuffers::Decimals(decimals) => decimals.get(row).copied(),
+            ScalarBuffers::Floats(floats) => floats.get(row).copied().map(f64::from).map(sortable_bits),
+            ScalarBuffers::Doubles(doubles) => doubles.get(row).copied().map(sortable_bits),
+            ScalarBuffers::Bytes { offsets, data } => {
+                let Some([start, end, ..]) = offsets.get(row..) else { return Value::Null };
+                return Value::Bytes(data.get(*start as usize..*end as usize).unwrap_or_default().into());
             }
         };
         number.map_or(Value::Null, Value::Number)
@@ -108,31 +120,41 @@ impl<'a> Cells<'a> {
 pub fn encode(out: &mut Vec<u8>, value: &Value<'_>) {
     match value {
         Value::Null => out.push(0),
-        Value::Number(n) => {
-            let len = 16 - ((n ^ (n >> 127)).leading_zeros() / 8) as u8;
-            out.push(if *n < 0 { 0x7f - len } else { 0x80 + len });
+        Value::Number(number) => {
+            // Leading bytes that only repeat the sign are left out. The first byte orders numbers by sign and length.
+            let magnitude = number ^ (number >> 127);
+            let len = 16 - (magnitude.leading_zeros() / 8) as u8;
+            out.push(if *number < 0 { 0x7f - len } else { 0x80 + len });
+
             // All 16 bytes are written and then cut, because a copy of a fixed size needs no call.
             let end = out.len() + usize::from(len);
-            out.extend_from_slice(&n.unbounded_shl(128 - 8 * u32::from(len)).to_be_bytes());
+            out.extend_from_slice(&number.unbounded_shl(128 - 8 * u32::from(len)).to_be_bytes());
             out.truncate(end);
         }
         Value::Bytes(bytes) => {
+            // Two zeros end the value, so each zero within it is escaped with 0xff.
             out.push(1);
             for part in bytes.split_inclusive(|byte| *byte == 0) {
                 out.extend_from_slice(part);
-                out.extend(part.ends_with(&[0]).then_some(0xff));
+                if part.ends_with(&[0]) {
+                    out.push(0xff);
+                }
             }
             out.extend_from_slice(&[0, 0]);
         }
     }
 }
 
+/// Bytes that sort like this list of values.
 pub fn encoded(values: &[Value<'_>]) -> Vec<u8> {
     let mut out = Vec::new();
-    values.iter().for_each(|value| encode(&mut out, value));
+    for value in values {
+        encode(&mut out, value);
+    }
     out
 }
 
+/// Whether a partition with this value in `field` may get files of its own.
 #[inline]
 fn may_have_files(field: &Field, value: &Value<'_>) -> bool {
     match value {
@@ -153,28 +175,44 @@ fn may_have_files(field: &Field, value: &Value<'_>) -> bool {
 /// cut, and on scripts whose characters never join.
 fn is_cut_alike(value: &Value<'_>, width: usize) -> bool {
     let Value::Bytes(bytes) = value else { return true };
-    let stands_alone = |c: char| {
-        c != '\r'
-            && matches!(u32::from(c), ..0x300 | 0x370..0x483 | 0x1e00..0x2000 | 0x3041..0x3097 | 0x30a1..0xa000 | 0xac00..0xd7a4)
-    };
     let text = std::str::from_utf8(bytes).unwrap_or_default();
-    text.chars().nth(width).is_none() || text.chars().take(width + 1).all(stands_alone)
+    let is_cut = text.chars().nth(width).is_some();
+    !is_cut || text.chars().take(width + 1).all(never_joins)
 }
 
-/// The partition values of a batch's rows.
-pub struct Partitioner<'a>(Vec<(&'a Field, Cells<'a>)>);
+/// Whether a character is known to form no grapheme cluster with others that pass this test.
+fn never_joins(character: char) -> bool {
+    match u32::from(character) {
+        // A carriage return joins a line feed.
+        0x0d => false,
+        // Latin, Greek and Cyrillic, without their combining marks.
+        ..0x300 | 0x370..0x483 | 0x1e00..0x2000 => true,
+        // Kana, CJK ideographs and whole Hangul syllables.
+        0x3041..0x3097 | 0x30a1..0xa000 | 0xac00..0xd7a4 => true,
+        _ => false,
+    }
+}
+
+/// Computes the partition values of a batch's rows.
+pub struct Partitioner<'a> {
+    /// Each partition field with its source column.
+    fields: Vec<(&'a Field, ScalarColumn<'a>)>,
+}
 
 impl<'a> Partitioner<'a> {
     pub fn of(spec: Option<&'a Spec>, batch: &'a RecordBatch) -> Result<Partitioner<'a>, LakeError> {
-        let fields = spec.iter().flat_map(|spec| &spec.fields);
-        fields.map(|f| Ok((f, Cells::by_id(batch, f.source)?))).collect::<Result<_, _>>().map(Partitioner)
+        let mut fields = Vec::new();
+        for field in spec.iter().flat_map(|spec| &spec.fields) {
+            fields.push((field, ScalarColumn::by_id(batch, field.source)?));
+        }
+        Ok(Partitioner { fields })
     }
 
     /// Appends the row's values. Returns false if they cannot have files of their own.
     #[inline]
     pub fn encode(&self, row: usize, out: &mut Vec<u8>) -> bool {
-        let mut fits = !self.0.is_empty();
-        for (field, cells) in &self.0 {
+        let mut fits = !self.fields.is_empty();
+        for (field, cells) in &self.fields {
             let value = field.transform.apply(field.kind, cells.get(row));
             fits &= value.as_ref().is_some_and(|value| may_have_files(field, value));
             if let (Transform::Truncate(width), Kind::String) = (field.transform, field.kind) {
@@ -185,103 +223,122 @@ impl<'a> Partitioner<'a> {
         fits
     }
 
+    /// The row's partition values; `None` if a transform has no result for it.
     pub fn values(&self, row: usize) -> Option<Vec<Value<'static>>> {
-        self.0
-            .iter()
-            .map(|(f, cells)| Some(f.transform.apply(f.kind, cells.get(row))?.into_owned()))
-            .collect()
+        let mut values = Vec::new();
+        for (field, cells) in &self.fields {
+            values.push(field.transform.apply(field.kind, cells.get(row))?.into_owned());
+        }
+        Some(values)
     }
 }
 
-/// The default sorts by Kafka partition and offset alone.
+/// Makes the sort keys of rows. The default sorts by Kafka partition and offset alone.
 #[derive(Default)]
+// RENAME: SortKeyEncoder
 pub struct Keyer {
     pub spec: Option<Arc<Spec>>,
-    /// By the encoded partition values.
+    /// The slot of each partition that gets files of its own, by its encoded values.
     pub slots: HashMap<Vec<u8>, u16>,
     pub keys: Vec<SortKey>,
 }
 
 /// The keys of a batch's rows.
-pub struct Keys {
+pub struct RowKeys {
     bytes: Vec<u8>,
-    /// Where each begins, and where the last one ends.
+    /// Where each key begins, and where the last one ends.
     starts: Vec<usize>,
 }
 
-impl Keys {
+impl RowKeys {
     #[inline]
     pub fn get(&self, row: usize) -> &[u8] {
         let Some([start, end, ..]) = self.starts.get(row..) else { return &[] };
         self.bytes.get(*start..*end).unwrap_or_default()
     }
 
+    /// The bytes that the keys take in memory.
     pub fn memory(&self) -> usize {
         self.bytes.capacity() + size_of_val(&self.starts[..])
     }
 }
 
+/// The slot that a key begins with.
 #[inline]
 pub fn slot(key: &[u8]) -> u16 {
     key.first_chunk().map_or(REST, |slot| u16::from_be_bytes(*slot))
 }
 
 impl Keyer {
-    pub fn keys(&self, batch: &RecordBatch) -> Result<Keys, LakeError> {
+    pub fn keys(&self, batch: &RecordBatch) -> Result<RowKeys, LakeError> {
         let partitioner = Partitioner::of(self.spec.as_deref(), batch)?;
-        let last = [schema::PARTITION, schema::OFFSET]
+        let tie_breakers = [schema::PARTITION, schema::OFFSET]
             .map(|name| SortKey { source: id_by_name(name), is_descending: false });
-        let sorted = self
-            .keys
-            .iter()
-            .chain(&last)
-            .map(|key| Ok((Cells::by_id(batch, key.source)?, key.is_descending)));
-        let (sorted, rows) = (sorted.collect::<Result<Vec<_>, LakeError>>()?, batch.num_rows());
-        let (mut bytes, mut starts) = (Vec::with_capacity(rows * 24), Vec::with_capacity(rows + 1));
+        let mut sort_columns = Vec::new();
+        for key in self.keys.iter().chain(&tie_breakers) {
+            sort_columns.push((key, ScalarColumn::by_id(batch, key.source)?));
+        }
+
+        let rows = batch.num_rows();
+        let mut bytes = Vec::with_capacity(rows * KEY_BYTES_USUAL);
+        let mut starts = Vec::with_capacity(rows + 1);
         for row in 0..rows {
             let start = bytes.len();
             starts.push(start);
+
+            // The key begins as that of a rest row. If its partition values have a slot, that replaces them.
             bytes.extend_from_slice(&REST.to_be_bytes());
             if partitioner.encode(row, &mut bytes)
-                && let Some(slot) = bytes.get(start + 2..).and_then(|values| self.slots.get(values))
+                && let Some(values) = bytes.get(start + SLOT_BYTES..)
+                && let Some(slot) = self.slots.get(values)
             {
                 bytes.truncate(start);
                 bytes.extend_from_slice(&slot.to_be_bytes());
             }
-            for (cells, is_descending) in &sorted {
-                let from = bytes.len();
+
+            for (key, cells) in &sort_columns {
+                let value_start = bytes.len();
                 encode(&mut bytes, &cells.get(row));
-                if *is_descending {
-                    bytes.iter_mut().skip(from).for_each(|byte| *byte = !*byte);
+                if key.is_descending {
+                    for byte in bytes.iter_mut().skip(value_start) {
+                        *byte = !*byte;
+                    }
                 }
             }
         }
+
         starts.push(bytes.len());
-        Ok(Keys { bytes, starts })
+        Ok(RowKeys { bytes, starts })
     }
 }
 
 /// For each file, whether its partition allows one of `values` in the column with this id. Values of another type than the
 /// column's rule nothing out.
 pub fn may_have<'a>(files: impl Iterator<Item = &'a DataFile>, column: i32, values: &dyn Array) -> Vec<bool> {
-    let (cells, mut results) = (Cells::of(values).ok(), HashMap::<i32, Option<Vec<Value<'_>>>>::new());
-    let of_field = |field: &Field| {
-        let is_same = |kind: Kind| kind.data_type().is_some_and(|own| own == *values.data_type());
-        let cells = cells.as_ref().filter(|_| is_same(field.kind))?;
-        Some((0..values.len()).filter_map(|row| field.transform.apply(field.kind, cells.get(row))).collect())
+    let mut wanted_by_field = HashMap::new();
+    let may_match = |file: &DataFile| {
+        let Some(partition) = &file.partition else { return true };
+        for (field, value) in partition.spec.fields.iter().zip(&partition.values) {
+            if field.source != column {
+                continue;
+            }
+            let wanted = wanted_by_field.entry(field.id).or_insert_with(|| transformed(field, values));
+            if wanted.as_ref().is_some_and(|wanted| !wanted.contains(value)) {
+                return false;
+            }
+        }
+        true
     };
-    let one = |file: &DataFile| {
-        let mut own = file.partition.iter().flat_map(|p| p.spec.fields.iter().zip(&p.values));
-        own.all(|(field, value)| {
-            field.source != column
-                || results
-                    .entry(field.id)
-                    .or_insert_with(|| of_field(field))
-                    .as_ref()
-                    .is_none_or(|all| all.contains(value))
-        })
-    };
-    files.map(one).collect()
+    files.map(may_match).collect()
+}
+
+/// The partition values that `field` makes of `values`; `None` if these have another type than its source column.
+fn transformed<'a>(field: &Field, values: &'a dyn Array) -> Option<Vec<Value<'a>>> {
+    if field.kind.data_type()? != *values.data_type() {
+        return None;
+    }
+    let cells = ScalarColumn::of(values).ok()?;
+    Some((0..values.len()).filter_map(|row| field.transform.apply(field.kind, cells.get(row))).collect())
 }
 
 #[cfg(test)]
@@ -290,9 +347,9 @@ mod tests {
     use proptest::prelude::*;
 
     fn pair(
-        of: impl Strategy<Value = Value<'static>> + Clone,
+        values: impl Strategy<Value = Value<'static>> + Clone,
     ) -> impl Strategy<Value = [[Value<'static>; 2]; 2]> {
-        prop::array::uniform2(prop::array::uniform2(prop_oneof![1 => Just(Value::Null), 5 => of]))
+        prop::array::uniform2(prop::array::uniform2(prop_oneof![1 => Just(Value::Null), 5 => values]))
     }
 
     proptest! {
@@ -312,6 +369,6 @@ mod tests {
     #[test]
     fn floats_sort_as_in_iceberg() {
         let all = [f64::NEG_INFINITY, -1.5, -0.0, 0.0, 1e-300, f64::INFINITY, -f64::NAN];
-        assert!(all.map(ordered).is_sorted_by(|a, b| a < b));
+        assert!(all.map(sortable_bits).is_sorted_by(|a, b| a < b));
     }
 }

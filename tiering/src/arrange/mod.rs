@@ -8,7 +8,7 @@
 //!   write with `output`, which reads every file back and compares the sums of `hash`.
 //! - `copy` makes the files of `<table>_log`, for those who need the rows in the order of their offsets.
 //!
-//! The functions here are the ways in. They commit nothing, and return boxed futures for the reason that `crate::jobs` gives.
+//! Other crates use the functions that are exported here. None of them commits anything.
 
 mod copy;
 mod frames;
@@ -25,17 +25,17 @@ pub mod wish;
 #[cfg(test)]
 mod arrange_test;
 
+pub use copy::copy_bare;
+pub use input::{count_unfit, ranges};
 pub use keys::may_have;
-pub use partition::{Arranged, Target};
+pub use partition::{Arranged, Target, arrange};
+pub use restore::restore_order;
 
 use crate::LakeError;
-use crate::columns::{Column, Columns};
-use crate::iceberg::manifest::DataFile;
+use crate::columns::Columns;
 use crate::pool::StopFlag;
 use crate::store::Store;
 use crate::write::convert::Attempts;
-use crate::write::shared::Span;
-use futures::future::LocalBoxFuture;
 use protocol::ids::TopicId;
 use std::path::Path;
 
@@ -44,6 +44,7 @@ pub const SPILL_BYTES: u64 = 1 << 30;
 
 /// The sizes at which a job spills and ends a file, in bytes. Tests make them small.
 #[derive(Clone, Copy, Debug)]
+// RENAME: RewriteSizes
 pub struct Sizes {
     pub run: usize,
     pub file: usize,
@@ -56,8 +57,9 @@ impl Default for Sizes {
     }
 }
 
-/// What every job needs.
+/// What every job that rewrites a table's files needs.
 #[derive(Clone, Copy)]
+// RENAME: RewriteContext
 pub struct Work<'a> {
     pub store: &'a Store,
     /// A folder for files without names, which go with the job or the process.
@@ -67,14 +69,17 @@ pub struct Work<'a> {
     pub location: &'a str,
     /// All typed columns of the table.
     pub columns: &'a Columns,
-    /// For the names of the new files.
+    /// A random number that makes the names of the new files unique.
     pub random: u64,
     pub sizes: Sizes,
+    /// The job notes each path here before it stores a file there.
     pub attempts: &'a Attempts,
     pub stop: &'a StopFlag,
 }
 
+/// Why a job has failed, and which input is to blame.
 #[derive(Debug)]
+// RENAME: ArrangeFailure
 pub struct Failure {
     pub why: LakeError,
     /// The URI of the input that is damaged, if that is the reason.
@@ -85,41 +90,4 @@ impl From<LakeError> for Failure {
     fn from(why: LakeError) -> Failure {
         Failure { why, input: None }
     }
-}
-
-type Boxed<'a, T> = LocalBoxFuture<'a, Result<T, LakeError>>;
-
-/// Arranges ordered files, or merges arranged ones. All must be of one append day and have the same columns. Those that were
-/// decoded otherwise than the first are left out.
-#[inline(never)]
-pub fn arrange<'a>(
-    work: Work<'a>,
-    inputs: &'a [DataFile],
-    target: &'a Target,
-) -> LocalBoxFuture<'a, Result<Arranged, Failure>> {
-    Box::pin(partition::run(work, inputs, target))
-}
-
-/// Turns all arranged files of one append day into ordered files. It spills about as many bytes as these have.
-#[inline(never)]
-pub fn restore_order<'a>(work: Work<'a>, inputs: &'a [DataFile]) -> Boxed<'a, Vec<DataFile>> {
-    Box::pin(restore::run(work, inputs))
-}
-
-/// Copies ordered files without their typed columns.
-#[inline(never)]
-pub fn copy_bare<'a>(work: Work<'a>, inputs: &'a [DataFile]) -> Boxed<'a, Vec<DataFile>> {
-    Box::pin(copy::run(work, inputs))
-}
-
-/// The offsets that these files cover, ordered or arranged, sorted and joined. An arranged file shares its ranges with others.
-#[inline(never)]
-pub fn ranges<'a>(store: &'a Store, files: &'a [DataFile]) -> Boxed<'a, Vec<Span>> {
-    Box::pin(input::ranges(store, files))
-}
-
-/// Counts the rows of a file in which a column is null because the value does not fit its type.
-#[inline(never)]
-pub fn count_unfit<'a>(store: &'a Store, file: &'a DataFile, column: &'a Column) -> Boxed<'a, u64> {
-    Box::pin(input::count_unfit(store, file, column))
 }

@@ -4,10 +4,10 @@
 //! - One file is open at a time, and the counter of partition values has a fixed size.
 //! - A row whose partition has no slot goes into a rest file, which is of spec 0.
 
-use super::hash::Sum;
-use super::input::{self, Lot, RANGES, blame};
+use super::hash::ContentSum;
+use super::input::{self, FileLot, RANGES, blame};
 use super::keys::{self, Keyer, Partitioner, REST};
-use super::output::Output;
+use super::output::JobOutput;
 use super::sort::Sorter;
 use super::{Failure, Work};
 use crate::LakeError::{self, Damaged, Stopped};
@@ -32,180 +32,239 @@ use wrong::Rule;
 
 /// How files are to be arranged.
 #[derive(Clone, Debug)]
+// RENAME: ArrangeTarget
 pub struct Target {
-    /// `None`: the rows are only sorted.
+    /// The partition spec. Without one the rows are only sorted.
     pub spec: Option<Arc<Spec>>,
     pub order: SortOrder,
     /// The partitions that get files of their own in any case.
     pub existing: BTreeSet<Vec<Value<'static>>>,
-    /// How many further ones may, at most `u16::MAX - 1` in all.
+    /// How many further partitions may get files of their own, up to `u16::MAX - 1` in all.
     pub room: usize,
 }
 
 /// The inputs that were taken, and the files that have their rows.
 #[derive(Debug)]
+// RENAME: ArrangeOutcome
 pub struct Arranged {
     pub taken: Vec<DataFile>,
     pub files: Vec<DataFile>,
 }
 
 /// Finds the frequent values of a stream in fixed memory, after Misra and Gries.
-struct Counter {
+struct FrequentValues {
     counts: HashMap<Vec<u8>, u64>,
     capacity: usize,
 }
 
-impl Counter {
+impl FrequentValues {
     fn add(&mut self, value: &[u8]) {
         if let Some(count) = self.counts.get_mut(value) {
             *count += 1;
         } else if self.counts.len() < self.capacity {
             self.counts.insert(value.to_vec(), 1);
         } else {
+            // The new value cancels one occurrence of each counted value, so only frequent ones last.
             self.counts.retain(|_, count| {
                 *count -= 1;
                 *count > 0
             });
         }
     }
+
+    /// Counts the encoded partition values of a batch's rows, unless they cannot have files of their own.
+    fn add_partitions(&mut self, spec: Option<&Spec>, batch: &RecordBatch) -> Result<(), LakeError> {
+        let partitioner = Partitioner::of(spec, batch)?;
+        let mut encoded = Vec::new();
+
+        for row in 0..batch.num_rows() {
+            encoded.clear();
+            if partitioner.encode(row, &mut encoded) {
+                self.add(&encoded);
+            }
+        }
+        Ok(())
+    }
+
+    /// The `limit` most frequent values that are not in `except`. Of equally frequent ones the smaller come first.
+    fn most_frequent(self, limit: usize, except: &BTreeSet<Vec<u8>>) -> Vec<Vec<u8>> {
+        let candidates = self.counts.into_iter().filter(|(value, _)| !except.contains(value));
+        let mut ranked: Vec<_> = candidates.map(|(value, count)| (Reverse(count), value)).collect();
+        ranked.sort();
+        ranked.into_iter().take(limit).map(|(_, value)| value).collect()
+    }
 }
 
 /// Chooses the inputs that go together, and the partitions that get files of their own.
-async fn survey(work: Work<'_>, inputs: &[DataFile], target: &Target) -> Result<(Lot, Keyer), Failure> {
-    let (spec, mut lot) = (target.spec.as_deref(), Lot::default());
-    let mut own: BTreeSet<Vec<u8>> = target.existing.iter().map(|values| keys::encoded(values)).collect();
-    let (mut counter, mut value) =
-        (Counter { counts: HashMap::new(), capacity: 2 * target.room + 1_000 }, Vec::new());
-    let sources = Vec::from_iter(spec.iter().flat_map(|spec| &spec.fields).map(|field| field.source));
+async fn survey(work: Work<'_>, inputs: &[DataFile], target: &Target) -> Result<(FileLot, Keyer), Failure> {
+    let spec = target.spec.as_deref();
+    let source_ids: Vec<i32> = spec.iter().flat_map(|spec| &spec.fields).map(|field| field.source).collect();
+    let may_add_partitions = !source_ids.is_empty() && target.room > 0;
+
+    let mut lot = FileLot::default();
+    let mut counter = FrequentValues { counts: HashMap::new(), capacity: 2 * target.room + 1_000 };
     let mut footers = std::pin::pin!(input::footers(work.store, inputs));
     while let Some((file, footer)) = footers.try_next().await? {
-        if !lot.add(file, &footer).map_err(|why| blame(file, why))? || sources.is_empty() || target.room == 0
-        {
-            continue;
+        let is_taken = lot.add(file, &footer).map_err(|why| blame(file, why))?;
+        if is_taken && may_add_partitions {
+            let mut count = |batch: &RecordBatch| {
+                counter.add_partitions(spec, batch)?;
+                if work.stop.is_set() { Err(Stopped) } else { Ok(()) }
+            };
+            footer
+                .columns(work.store, file, &source_ids, &mut count)
+                .await
+                .map_err(|why| blame(file, why))?;
         }
-        let mut count = |batch: &RecordBatch| {
-            let partitioner = Partitioner::of(spec, batch)?;
-            for row in 0..batch.num_rows() {
-                value.clear();
-                if partitioner.encode(row, &mut value) {
-                    counter.add(&value);
-                }
-            }
-            if work.stop.is_set() { Err(Stopped) } else { Ok(()) }
-        };
-        footer.columns(work.store, file, &sources, &mut count).await.map_err(|why| blame(file, why))?;
     }
-    let mut new = Vec::from_iter(counter.counts.into_iter().filter(|(value, _)| !own.contains(value)));
-    new.sort_by(|(a, m), (b, n)| (Reverse(m), a).cmp(&(Reverse(n), b)));
-    own.extend(new.into_iter().take(target.room).map(|(value, _)| value));
-    let slots = own.into_iter().zip(0..REST).collect();
+
+    let mut partitions: BTreeSet<Vec<u8>> =
+        target.existing.iter().map(|values| keys::encoded(values)).collect();
+    let new_partitions = counter.most_frequent(target.room, &partitions);
+    partitions.extend(new_partitions);
+
+    let slots = partitions.into_iter().zip(0..REST).collect();
     Ok((lot, Keyer { spec: target.spec.clone(), slots, keys: target.order.keys.clone() }))
 }
 
 /// The Kafka partition and the offset of each row.
+// RENAME: partitions_and_offsets
 pub(crate) fn places(batch: &RecordBatch) -> Result<impl Iterator<Item = (i32, i64)>, LakeError> {
     let partitions =
         batch.column_by_name(schema::PARTITION).and_then(|all| all.as_primitive_opt::<Int32Type>());
     let offsets = batch.column_by_name(schema::OFFSET).and_then(|all| all.as_primitive_opt::<Int64Type>());
-    let (partitions, offsets) = partitions.zip(offsets).ok_or_else(|| Damaged(OTHER_COLUMNS.into()))?;
+    let (Some(partitions), Some(offsets)) = (partitions, offsets) else {
+        return Err(Damaged(OTHER_COLUMNS.into()));
+    };
     Ok(partitions.values().iter().copied().zip(offsets.values().iter().copied()))
 }
 
-struct Open {
+/// The arranged file that is being written.
+struct OpenFile {
     slot: u16,
     partition: Option<Partition>,
     builder: FileBuilder,
-    /// Its rows in each range of the lot.
-    rows: Vec<u64>,
+    /// How many rows it has of each range of the lot.
+    rows_by_range: Vec<u64>,
 }
 
-struct Writing<'a> {
+/// Cuts sorted rows into files, none of which has rows of two slots.
+struct ArrangedWriter<'a> {
     work: Work<'a>,
     target: &'a Target,
-    lot: &'a Lot,
+    lot: &'a FileLot,
     columns: &'a Columns,
     day: Day,
-    open: Option<Open>,
-    output: Output<'a>,
+    open: Option<OpenFile>,
+    output: JobOutput<'a>,
 }
 
-impl Writing<'_> {
-    fn begin(&self, slot: u16, rows: &RecordBatch) -> Result<Open, LakeError> {
-        let spec = self.target.spec.clone().filter(|_| slot != REST || wrong::is(Rule::RestFileHasSpec));
+impl ArrangedWriter<'_> {
+    /// Begins a file for the partition that the first of `rows` is in.
+    fn begin(&self, slot: u16, rows: &RecordBatch) -> Result<OpenFile, LakeError> {
+        let is_partitioned = slot != REST || wrong::is(Rule::RestFileHasSpec);
+        let spec = if is_partitioned { self.target.spec.clone() } else { None };
         let values = Partitioner::of(spec.as_deref(), rows)?.values(0);
-        let sorted = Vec::from_iter(self.target.order.keys.iter().map(|key| key.source));
-        Ok(Open {
-            slot,
-            partition: spec.zip(values).map(|(spec, values)| Partition { spec, values }),
-            builder: FileBuilder::arranged(self.work.topic, self.columns, &sorted)
-                .map_err(LakeError::damaged)?,
-            rows: vec![0; self.lot.ranges.len()],
-        })
+        let partition = spec.zip(values).map(|(spec, values)| Partition { spec, values });
+
+        let sorted_ids: Vec<i32> = self.target.order.keys.iter().map(|key| key.source).collect();
+        let builder =
+            FileBuilder::arranged(self.work.topic, self.columns, &sorted_ids).map_err(LakeError::damaged)?;
+        Ok(OpenFile { slot, partition, builder, rows_by_range: vec![0; self.lot.ranges.len()] })
     }
 
+    /// Appends rows of one slot. They begin a new file if the open one is full or of another slot.
     async fn write(&mut self, slot: u16, rows: &RecordBatch) -> Result<(), LakeError> {
-        if self
-            .open
-            .as_ref()
-            .is_some_and(|open| open.slot != slot || open.builder.size() >= self.work.sizes.file)
+        if let Some(open) = &self.open
+            && (open.slot != slot || open.builder.size() >= self.work.sizes.file)
         {
             self.close()?;
             self.output.make_room().await?;
         }
-        let mut open = self.open.take().map_or_else(|| self.begin(slot, rows), Ok)?;
+        let mut open = match self.open.take() {
+            Some(open) => open,
+            None => self.begin(slot, rows)?,
+        };
+
         for (partition, offset) in places(rows)? {
-            open.rows
-                .get_mut(self.lot.range_of(partition, offset)?)
-                .into_iter()
-                .for_each(|count| *count += 1);
+            let range = self.lot.range_of(partition, offset)?;
+            if let Some(count) = open.rows_by_range.get_mut(range) {
+                *count += 1;
+            }
         }
+
         open.builder.append(rows).map_err(LakeError::damaged)?;
         self.open = Some(open);
         Ok(())
     }
 
+    /// Ends the open file, if there is one, and hands it to the output.
     fn close(&mut self) -> Result<(), LakeError> {
-        let Some(Open { partition, mut builder, rows, .. }) = self.open.take() else { return Ok(()) };
-        // Each file keeps the ranges without rows, because a cold table must go on covering them.
-        let own = self.lot.ranges.iter().zip(rows).filter(|(span, rows)| *rows > 0 || span.rows == 0);
-        builder.say(RANGES, shared::text(&Vec::from_iter(own.map(|(span, rows)| Span { rows, ..*span }))));
-        self.lot.pairs().into_iter().for_each(|(key, value)| builder.say(key, value));
+        let Some(OpenFile { partition, mut builder, rows_by_range, .. }) = self.open.take() else {
+            return Ok(());
+        };
+
+        let mut covered = Vec::new();
+        for (span, rows) in self.lot.ranges.iter().zip(rows_by_range) {
+            // Each file keeps the ranges without rows, because a cold table must go on covering them.
+            if rows > 0 || span.rows == 0 {
+                covered.push(Span { rows, ..*span });
+            }
+        }
+        builder.say(RANGES, shared::text(&covered));
+        for (key, value) in self.lot.footer_pairs() {
+            builder.say(key, value);
+        }
         let Finished { parts, footer, .. } = builder.finish(0).map_err(LakeError::damaged)?;
-        let spec_id = self.target.spec.as_ref().map_or(SPEC_ID, |spec| spec.id);
-        let path =
-            ArrangedName { day: self.day, spec_id, random: self.output.random() }.path(self.work.location);
+
         // A rest file is sorted by its partition values first, which no sort order of the table says.
-        let order =
-            if partition.is_none() && self.target.spec.is_some() { UNSORTED } else { self.target.order.id };
-        let file = self.output.add(path, self.day, parts, &footer);
-        (file.partition, file.order) = (partition, Some(order).filter(|id| *id != SORT_ORDER_ID));
+        let is_rest_file = partition.is_none() && self.target.spec.is_some();
+        let order_id = if is_rest_file { UNSORTED } else { self.target.order.id };
+
+        let spec_id = self.target.spec.as_ref().map_or(SPEC_ID, |spec| spec.id);
+        let name = ArrangedName { day: self.day, spec_id, random: self.output.random() };
+        let file = self.output.add(name.path(self.work.location), self.day, parts, &footer);
+        file.partition = partition;
+        file.order = (order_id != SORT_ORDER_ID).then_some(order_id);
         Ok(())
     }
 }
 
-pub(super) async fn run(work: Work<'_>, inputs: &[DataFile], target: &Target) -> Result<Arranged, Failure> {
+/// Arranges ordered files, or merges arranged ones. All must be of one append day and have the same columns. Those that were
+/// decoded otherwise than the first are left out.
+pub async fn arrange(work: Work<'_>, inputs: &[DataFile], target: &Target) -> Result<Arranged, Failure> {
     let (lot, keyer) = survey(work, inputs, target).await?;
     let Some(first) = lot.files.first() else { return Ok(Arranged { taken: Vec::new(), files: Vec::new() }) };
-    let (columns, day) = (work.columns.of_file(|id| first.value_counts.contains_key(&id)), Day(first.day));
-    let (schema, mut sum) = (schema::with(&columns), Sum::default());
+    let day = Day(first.day);
+    let columns = work.columns.of_file(|id| first.value_counts.contains_key(&id));
+    let schema = schema::with(&columns);
+
+    let mut input_sum = ContentSum::default();
     let mut sorter = Sorter::new(Arc::new(keyer), work.spill, work.sizes.run, work.stop);
-    let mut each = |_: &DataFile, batch: RecordBatch| sum.add(&batch).and_then(|()| sorter.push(batch));
-    input::read_all(work, &lot.files, &schema, &mut each).await?;
+    let mut add_batch = |_: &DataFile, batch: RecordBatch| {
+        input_sum.add(&batch)?;
+        sorter.push(batch)
+    };
+    input::read_all(work, &lot.files, &schema, &mut add_batch).await?;
     let mut sorted = sorter.finish()?;
-    let output = Output::proving(work, &schema, &target.order.keys);
-    let mut writing = Writing { work, target, lot: &lot, columns: &columns, day, open: None, output };
+
+    let output = JobOutput::proving(work, &schema, &target.order.keys);
+    let mut writer = ArrangedWriter { work, target, lot: &lot, columns: &columns, day, open: None, output };
     while let Some(rows) = sorted.next()? {
-        let mut from = 0;
-        for same in rows.slots.chunk_by(|a, b| a == b) {
+        let mut first_row = 0;
+        for same_slot in rows.slots.chunk_by(|left, right| left == right) {
             if work.stop.is_set() {
                 return Err(Stopped.into());
             }
-            writing.write(same.first().copied().unwrap_or(REST), &rows.batch.slice(from, same.len())).await?;
-            from += same.len();
+            let slot = same_slot.first().copied().unwrap_or(REST);
+            writer.write(slot, &rows.batch.slice(first_row, same_slot.len())).await?;
+            first_row += same_slot.len();
         }
     }
+
+    // Free the sort's memory before the new files are read back.
     drop(sorted);
-    writing.close()?;
-    let files = writing.output.proven(sum).await?;
+    writer.close()?;
+    let files = writer.output.proven(input_sum).await?;
     Ok(Arranged { taken: lot.files, files })
 }

@@ -4,6 +4,7 @@
 
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::id_by_name;
+use crate::iceberg::transform::Value;
 use crate::layout::{ArrangedName, Day, FileName};
 use crate::rewrite::compact::{MERGE_AT, class};
 use crate::schema;
@@ -18,6 +19,7 @@ const LARGE_BYTES: i64 = 32 << 20;
 
 /// The data files of one version of a table, and those of its `<table>_log`.
 #[derive(Clone, Debug, Default)]
+// RENAME: FilesByLayout
 pub struct Files {
     pub ordered: Vec<DataFile>,
     pub arranged: Vec<DataFile>,
@@ -26,21 +28,22 @@ pub struct Files {
 
 /// What is to be arranged next.
 #[derive(Debug, PartialEq, Eq)]
+// RENAME: NextLot
 pub enum Next {
     Lot(Vec<DataFile>),
-    /// At this wall time in milliseconds.
+    /// The next lot is due at this wall time, in milliseconds.
     At(i64),
     Nothing,
 }
 
 /// The append time of a file's oldest row, in milliseconds.
 fn oldest_ms(file: &DataFile) -> i64 {
-    let us = file.lower.get(&id_by_name(schema::APPEND_TIME)).and_then(|bytes| bytes.first_chunk());
-    us.map_or(0, |us| i64::from_le_bytes(*us).div_euclid(1000))
+    let lower_bound = file.lower.get(&id_by_name(schema::APPEND_TIME)).and_then(|bytes| bytes.first_chunk());
+    lower_bound.map_or(0, |micros| i64::from_le_bytes(*micros).div_euclid(1000))
 }
 
-fn ids(file: &DataFile) -> Vec<i32> {
-    file.value_counts.keys().copied().collect()
+fn total_bytes(files: &[&DataFile]) -> i64 {
+    files.iter().map(|file| file.bytes).sum()
 }
 
 /// The id of the spec that an arranged file was written for, even if it is a rest file.
@@ -48,84 +51,127 @@ pub fn spec_id(file: &DataFile) -> i32 {
     ArrangedName::parse(&file.path).map_or(0, |name| name.spec_id)
 }
 
-/// As many of the first files as one job takes.
-fn first<'a>(files: impl IntoIterator<Item = &'a DataFile>) -> Vec<&'a DataFile> {
+/// As many of the first files as one job takes, and at least one.
+fn first_lot<'a>(files: impl IntoIterator<Item = &'a DataFile>) -> Vec<&'a DataFile> {
+    let mut lot = Vec::new();
     let mut bytes = 0;
-    let fits = |file: &&DataFile| {
-        let is_first = bytes == 0;
+
+    for file in files.into_iter().take(LOT_FILES) {
+        if bytes != 0 && bytes + file.bytes > LOT_BYTES {
+            break;
+        }
         bytes += file.bytes;
-        is_first || bytes <= LOT_BYTES
-    };
-    files.into_iter().take_while(fits).take(LOT_FILES).collect()
+        lot.push(file);
+    }
+    lot
+}
+
+/// What all files of one merge job have in common.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct JobKey {
+    day: i32,
+    spec_id: i32,
+    column_ids: Vec<i32>,
+}
+
+/// What the files have in common that become due for a merge together.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct GroupKey<'a> {
+    partition: Option<&'a Vec<Value<'static>>>,
+    /// Once a day is complete, its files have no class and are merged whatever their sizes.
+    size_class: Option<u32>,
+}
+
+type FileGroups<'a> = BTreeMap<GroupKey<'a>, Vec<&'a DataFile>>;
+
+/// The files of the groups that are due for a merge, as far as they fit into one job.
+fn due_files(groups: FileGroups<'_>) -> Vec<DataFile> {
+    let mut chosen = Vec::new();
+    let mut chosen_bytes = 0;
+
+    for (key, files) in groups {
+        let candidates = first_lot(files.iter().copied());
+        let bytes = total_bytes(&candidates);
+
+        let files_needed = if key.size_class.is_some() { MERGE_AT } else { 2 };
+        let is_due = files.len() >= files_needed || bytes >= 2 * LARGE_BYTES;
+        let fits = chosen_bytes + bytes <= LOT_BYTES && chosen.len() + candidates.len() <= LOT_FILES;
+        if is_due && fits {
+            chosen_bytes += bytes;
+            chosen.extend(candidates.into_iter().cloned());
+        }
+    }
+    chosen
 }
 
 impl Files {
-    /// Files whose names are not ours are left out, and so are never touched.
+    /// Tells a table's files apart by their names. Those whose names are not ours are left out, and so are never touched.
     pub fn of(table: Vec<DataFile>, log: Vec<DataFile>) -> Files {
         let (arranged, mut ordered): (Vec<_>, Vec<_>) = table.into_iter().partition(DataFile::is_arranged);
         ordered.retain(|file| FileName::parse(&file.path).is_some());
         Files { ordered, arranged, log }
     }
 
-    /// The ordered files to arrange. Those whose URIs are in `apart` cannot be.
-    pub fn next(&self, now_ms: i64, interval_ms: i64, apart: &BTreeSet<String>) -> Next {
-        let mut all = Vec::from_iter(
-            self.ordered.iter().filter(|f| !apart.contains(&f.path)).map(|f| (f.day, oldest_ms(f), f)),
-        );
-        all.sort_by_key(|(day, oldest_ms, _)| (*day, *oldest_ms));
-        let mut due_ms = None;
-        for day in all.chunk_by(|a, b| a.0 == b.0) {
-            let Some((_, oldest_ms, oldest)) = day.first() else { continue };
-            let (at_ms, bytes) =
-                (oldest_ms.saturating_add(interval_ms), day.iter().map(|(.., f)| f.bytes).sum::<i64>());
-            if at_ms <= now_ms || bytes >= LOT_BYTES || day.len() >= LOT_FILES {
-                let alike = day
-                    .iter()
-                    .map(|(.., f)| *f)
-                    .filter(|f| f.value_counts.keys().eq(oldest.value_counts.keys()));
-                return Next::Lot(first(alike).into_iter().cloned().collect());
+    /// Chooses ordered files of the oldest day that has waited long enough or fills a job. `excluded` has the URIs of files
+    /// that cannot be arranged.
+    pub fn next(&self, now_ms: i64, interval_ms: i64, excluded: &BTreeSet<String>) -> Next {
+        let mut waiting: Vec<&DataFile> =
+            self.ordered.iter().filter(|file| !excluded.contains(&file.path)).collect();
+        waiting.sort_by_cached_key(|file| (file.day, oldest_ms(file)));
+
+        let mut earliest_due_ms = None;
+        for same_day in waiting.chunk_by(|left, right| left.day == right.day) {
+            let Some(oldest) = same_day.first() else { continue };
+            let due_ms = oldest_ms(oldest).saturating_add(interval_ms);
+
+            if due_ms <= now_ms || total_bytes(same_day) >= LOT_BYTES || same_day.len() >= LOT_FILES {
+                let has_same_columns =
+                    |file: &&DataFile| file.value_counts.keys().eq(oldest.value_counts.keys());
+                let lot = first_lot(same_day.iter().copied().filter(has_same_columns));
+                return Next::Lot(lot.into_iter().cloned().collect());
             }
-            due_ms = Some(at_ms.min(due_ms.unwrap_or(at_ms)));
+            if earliest_due_ms.is_none_or(|earliest| due_ms < earliest) {
+                earliest_due_ms = Some(due_ms);
+            }
         }
-        due_ms.map_or(Next::Nothing, Next::At)
+        earliest_due_ms.map_or(Next::Nothing, Next::At)
     }
 
     /// The arranged files to merge in one job: of each partition eight of a size, or all small ones once its day is complete.
-    pub fn to_merge(&self, today: Day, apart: &BTreeSet<String>) -> Vec<DataFile> {
-        let waiting =
-            BTreeSet::from_iter(self.ordered.iter().filter(|f| !apart.contains(&f.path)).map(|f| f.day));
-        let mut jobs = BTreeMap::<_, BTreeMap<_, Vec<&DataFile>>>::new();
-        for file in self.arranged.iter().filter(|f| f.bytes < LARGE_BYTES && !apart.contains(&f.path)) {
-            let is_complete = file.day < today.0 && !waiting.contains(&file.day);
-            let day = if wrong::is(Rule::MergeAcrossDays) { 0 } else { file.day };
-            let group =
-                (file.partition.as_ref().map(|p| &p.values), (!is_complete).then(|| class(file.bytes)));
-            jobs.entry((day, spec_id(file), ids(file))).or_default().entry(group).or_default().push(file);
+    pub fn to_merge(&self, today: Day, excluded: &BTreeSet<String>) -> Vec<DataFile> {
+        let is_usable = |file: &&DataFile| !excluded.contains(&file.path);
+        let waiting_days: BTreeSet<i32> =
+            self.ordered.iter().filter(is_usable).map(|file| file.day).collect();
+
+        let mut jobs: BTreeMap<JobKey, FileGroups<'_>> = BTreeMap::new();
+        for file in self.arranged.iter().filter(|file| file.bytes < LARGE_BYTES).filter(is_usable) {
+            let job = JobKey {
+                day: if wrong::is(Rule::MergeAcrossDays) { 0 } else { file.day },
+                spec_id: spec_id(file),
+                column_ids: file.value_counts.keys().copied().collect(),
+            };
+            let is_day_complete = file.day < today.0 && !waiting_days.contains(&file.day);
+            let group = GroupKey {
+                partition: file.partition.as_ref().map(|partition| &partition.values),
+                size_class: if is_day_complete { None } else { Some(class(file.bytes)) },
+            };
+            jobs.entry(job).or_default().entry(group).or_default().push(file);
         }
-        for groups in jobs.into_values() {
-            let (mut chosen, mut bytes) = (Vec::new(), 0);
-            for ((_, class), all) in groups {
-                let some = first(all.iter().copied());
-                let own: i64 = some.iter().map(|file| file.bytes).sum();
-                let is_due = all.len() >= class.map_or(2, |_| MERGE_AT) || own >= 2 * LARGE_BYTES;
-                if is_due && bytes + own <= LOT_BYTES && chosen.len() + some.len() <= LOT_FILES {
-                    bytes += own;
-                    chosen.extend(some.into_iter().cloned());
-                }
-            }
-            if !chosen.is_empty() {
-                return chosen;
-            }
-        }
-        Vec::new()
+
+        jobs.into_values().map(due_files).find(|files| !files.is_empty()).unwrap_or_default()
     }
 
     /// The days, oldest first, of which some rows are only in arranged files.
     pub fn unlogged_days(&self) -> Vec<i32> {
-        let mut rows = BTreeMap::<i32, i64>::new();
-        self.arranged.iter().for_each(|file| *rows.entry(file.day).or_default() += file.rows);
-        self.log.iter().for_each(|file| *rows.entry(file.day).or_default() -= file.rows);
-        rows.into_iter().filter(|(_, lacking)| *lacking > 0).map(|(day, _)| day).collect()
+        let mut unlogged_rows: BTreeMap<i32, i64> = BTreeMap::new();
+        for file in &self.arranged {
+            *unlogged_rows.entry(file.day).or_default() += file.rows;
+        }
+        for file in &self.log {
+            *unlogged_rows.entry(file.day).or_default() -= file.rows;
+        }
+
+        unlogged_rows.into_iter().filter(|(_, rows)| *rows > 0).map(|(day, _)| day).collect()
     }
 
     pub fn arranged_on(&self, day: i32) -> Vec<DataFile> {
@@ -151,6 +197,7 @@ mod tests {
         let all = [file(2, 0, 1, 70), file(1, 1, 1, 50), file(1, 2, 1, 20)];
         assert_eq!((next(&[], 0), next(&all, 119)), (Next::Nothing, Next::At(120)));
         assert_eq!(next(&all, 500), Next::Lot(vec![all[2].clone(), all[1].clone()]));
+
         let large = [0, 1, 2].map(|n| file(1, n, 100 << 20, 0));
         assert_eq!((next(&large[..2], 0), next(&large, 0)), (Next::At(100), Next::Lot(large[..2].into())));
     }
@@ -161,9 +208,11 @@ mod tests {
         let mut files = Files { arranged: (0..7).map(|n| file(1, n, 1, 0)).collect(), ..Files::default() };
         files.arranged.extend([file(2, 7, 1, 0), file(1, 8, LARGE_BYTES, 0)]);
         assert_eq!([count(&files, 1), count(&files, 3)], [0, 7]);
+
         wrong::set(Some(Rule::MergeAcrossDays), None);
         assert_eq!(count(&files, 3), 8);
         wrong::set(None, None);
+
         files.ordered.push(file(1, 9, 1, 0));
         assert_eq!(count(&files, 3), 0, "more of its rows will come");
         files.arranged.push(file(1, 10, 1, 0));

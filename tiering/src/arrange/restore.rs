@@ -3,13 +3,14 @@
 //! Invariant: the new files cover exactly the offsets that the day's lots covered, so they overlap no other ordered file.
 
 use super::Work;
-use super::hash::Sum;
-use super::input::{self, Lot};
+use super::hash::ContentSum;
+use super::input::{self, FileLot};
 use super::keys::Keyer;
-use super::output::Output;
+use super::output::JobOutput;
 use super::partition::places;
 use super::sort::Sorter;
 use crate::LakeError::{self, Retry, Stopped};
+use crate::columns::Columns;
 use crate::iceberg::manifest::DataFile;
 use crate::layout::{Day, FileName, SHARED};
 use crate::schema;
@@ -19,134 +20,216 @@ use arrow_array::RecordBatch;
 use futures::TryStreamExt;
 use std::sync::Arc;
 
-/// Splits files into lots.
-pub(crate) async fn alike(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<Lot>, LakeError> {
-    let (mut lots, mut footers) = (Vec::<Lot>::new(), std::pin::pin!(input::footers(work.store, inputs)));
+/// Splits files into lots, each of one append day and with the same columns, decoded alike.
+pub(crate) async fn split_into_lots(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<FileLot>, LakeError> {
+    let mut lots: Vec<FileLot> = Vec::new();
+    let mut footers = std::pin::pin!(input::footers(work.store, inputs));
+
     'files: while let Some((file, footer)) = footers.try_next().await.map_err(|failure| failure.why)? {
         for lot in &mut lots {
             if lot.add(file, &footer)? {
                 continue 'files;
             }
         }
-        lots.push_mut(Lot::default()).add(file, &footer)?;
+        lots.push_mut(FileLot::default()).add(file, &footer)?;
     }
     Ok(lots)
 }
 
-/// Splits files into lots whose ranges do not overlap.
-async fn lots(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<Lot>, LakeError> {
-    let lots = alike(work, inputs).await?;
-    let mut all = Vec::from_iter(lots.iter().flat_map(|lot| &lot.ranges));
-    all.sort();
-    match all.iter().zip(all.iter().skip(1)).any(|(a, b)| a.partition == b.partition && a.end > b.base) {
-        true => Err(Retry("some arranged files of a day have got columns that the others still lack".into())),
-        false => Ok(lots),
-    }
+/// Whether two lots cover the same offset, so that their ordered files would overlap.
+fn have_overlap(lots: &[FileLot]) -> bool {
+    let mut spans: Vec<&Span> = lots.iter().flat_map(|lot| &lot.ranges).collect();
+    spans.sort();
+
+    let mut neighbours = spans.iter().zip(spans.iter().skip(1));
+    neighbours.any(|(span, next)| span.partition == next.partition && span.end > next.base)
 }
 
-struct Open {
+/// Where a row belongs in its lot.
+#[derive(Clone, Copy)]
+struct RowPlace {
+    /// The number of the lot's range that has the row.
     range: usize,
+    offset: i64,
+}
+
+/// The ordered file that is being written.
+struct OpenFile {
+    /// The lot's range that the file has rows of.
+    span: Span,
+    /// The first offset that the file covers.
     base: i64,
     builder: FileBuilder,
     /// The ranges with only markers that the file covers too. If there are any, it is a shared file.
     rowless: Vec<Span>,
 }
 
-impl Open {
+impl OpenFile {
     /// A shared file is read whole, so it gets only one batch.
     fn is_full(&self, work: Work<'_>) -> bool {
         !self.rowless.is_empty() || self.builder.size() >= work.sizes.file
     }
 }
 
-/// Ends a file at the offset `end`, or else with its range.
-fn close(
-    work: Work<'_>,
-    lot: &Lot,
+/// Cuts rows that are sorted by Kafka partition and offset into files that cover the ranges of their lot.
+struct OrderedWriter<'a> {
+    work: Work<'a>,
+    lot: &'a FileLot,
+    columns: &'a Columns,
     day: Day,
-    open: Open,
-    end: Option<i64>,
-    output: &mut Output<'_>,
-) -> Result<(), LakeError> {
-    let (Open { range, base, mut builder, mut rowless }, random) = (open, output.random() as u32);
-    let Some(span) = lot.ranges.get(range) else { return Ok(()) };
-    let (mut partition, mut base, mut end) = (span.partition, base, end.unwrap_or(span.end));
-    if !rowless.is_empty() {
-        rowless.push(Span { partition, base, end, rows: builder.rows() as u64 });
-        builder.say(shared::RANGES, shared::text(&shared::joined(rowless)));
-        (partition, base, end) = (SHARED, 0, 1);
-    }
-    lot.pairs().into_iter().for_each(|(key, value)| builder.say(key, value));
-    let Finished { parts, footer, leader_epoch, .. } = builder.finish(end).map_err(LakeError::damaged)?;
-    let name = FileName { day, partition, base, end, leader_epoch, random };
-    output.add(name.path(work.location), day, parts, &footer);
-    Ok(())
+    /// The ranges with only markers, until the first file takes them.
+    rowless: Vec<Span>,
+    open: Option<OpenFile>,
+    output: JobOutput<'a>,
 }
 
-/// Orders the rows of a lot that `select` lets through.
-pub(crate) async fn one(
+impl OrderedWriter<'_> {
+    async fn write(&mut self, batch: &RecordBatch) -> Result<(), LakeError> {
+        let mut row_places = Vec::with_capacity(batch.num_rows());
+        for (partition, offset) in places(batch)? {
+            row_places.push(RowPlace { range: self.lot.range_of(partition, offset)?, offset });
+        }
+
+        let mut first_row = 0;
+        for same_range in row_places.chunk_by(|left, right| left.range == right.range) {
+            let Some(first) = same_range.first() else { continue };
+            let Some(span) = self.lot.ranges.get(first.range) else { continue };
+            if self.work.stop.is_set() {
+                return Err(Stopped);
+            }
+
+            self.write_in_range(*span, first.offset, &batch.slice(first_row, same_range.len())).await?;
+            first_row += same_range.len();
+        }
+        Ok(())
+    }
+
+    /// Appends rows of one range. They begin a new file if the open one is full or of another range.
+    async fn write_in_range(
+        &mut self,
+        span: Span,
+        first_offset: i64,
+        rows: &RecordBatch,
+    ) -> Result<(), LakeError> {
+        // Two files of one range meet at the first row of the second, so that they leave no hole.
+        let continues_range = self.open.as_ref().is_some_and(|open| open.span == span);
+        let cut_at = continues_range.then_some(first_offset);
+
+        if let Some(done) = self.open.take_if(|open| !continues_range || open.is_full(self.work)) {
+            self.close(done, cut_at)?;
+            self.output.make_room().await?;
+        }
+
+        let mut file = match self.open.take() {
+            Some(file) => file,
+            None => self.begin(span, cut_at.unwrap_or(span.base))?,
+        };
+        file.builder.write_again(rows).map_err(LakeError::damaged)?;
+        self.open = Some(file);
+        Ok(())
+    }
+
+    /// Begins a file that covers `span` from the offset `base` on.
+    fn begin(&mut self, span: Span, base: i64) -> Result<OpenFile, LakeError> {
+        let rowless = std::mem::take(&mut self.rowless);
+        let builder = if rowless.is_empty() {
+            FileBuilder::new(self.work.topic, span.partition, base, self.columns)
+        } else {
+            FileBuilder::new(self.work.topic, SHARED, 0, self.columns)
+        };
+        Ok(OpenFile { span, base, builder: builder.map_err(LakeError::damaged)?, rowless })
+    }
+
+    /// Ends a file at the offset `cut_at`, or else with its range.
+    fn close(&mut self, file: OpenFile, cut_at: Option<i64>) -> Result<(), LakeError> {
+        let OpenFile { span, base, mut builder, mut rowless } = file;
+        let covered = Span { base, end: cut_at.unwrap_or(span.end), rows: builder.rows() as u64, ..span };
+
+        // A shared file has its ranges in its footer, and none in its name.
+        let Span { partition, base, end, .. } = if rowless.is_empty() {
+            covered
+        } else {
+            rowless.push(covered);
+            builder.say(shared::RANGES, shared::text(&shared::joined(rowless)));
+            Span { partition: SHARED, base: 0, end: 1, ..covered }
+        };
+        for (key, value) in self.lot.footer_pairs() {
+            builder.say(key, value);
+        }
+
+        let Finished { parts, footer, leader_epoch, .. } = builder.finish(end).map_err(LakeError::damaged)?;
+        let random = self.output.random() as u32;
+        let name = FileName { day: self.day, partition, base, end, leader_epoch, random };
+        self.output.add(name.path(self.work.location), self.day, parts, &footer);
+        Ok(())
+    }
+}
+
+/// The ranges with only markers, which a cold table must go on covering. They share a file with the first rows, because some
+/// engines refuse a file without any.
+fn rowless_ranges(lot: &FileLot) -> Vec<Span> {
+    // No shared file may have dropped records, and no cold table has.
+    if lot.footer_pairs().iter().any(|(key, _)| *key == DROPPED) {
+        return Vec::new();
+    }
+    lot.ranges.iter().copied().filter(|span| span.rows == 0).collect()
+}
+
+/// Stores the rows of a lot that `select` lets through as ordered files.
+pub(crate) async fn order_lot(
     work: Work<'_>,
-    lot: &Lot,
+    lot: &FileLot,
     select: &mut dyn FnMut(RecordBatch) -> Result<RecordBatch, LakeError>,
 ) -> Result<Vec<DataFile>, LakeError> {
     let Some(first) = lot.files.first() else { return Ok(Vec::new()) };
-    let (columns, day) = (work.columns.of_file(|id| first.value_counts.contains_key(&id)), Day(first.day));
-    let (schema, mut sum) = (schema::with(&columns), Sum::default());
+    let columns = work.columns.of_file(|id| first.value_counts.contains_key(&id));
+    let schema = schema::with(&columns);
+
+    let mut input_sum = ContentSum::default();
     let mut sorter = Sorter::new(Arc::new(Keyer::default()), work.spill, work.sizes.run, work.stop);
-    let mut each = |_: &DataFile, batch: RecordBatch| match select(batch)? {
-        rows if rows.num_rows() == 0 => Ok(()),
-        rows => sum.add(&rows).and_then(|()| sorter.push(rows)),
-    };
-    input::read_all(work, &lot.files, &schema, &mut each).await.map_err(|failure| failure.why)?;
-    let (mut sorted, mut open) = (sorter.finish()?, None::<Open>);
-    let mut output = Output::proving(work, &schema, &[]);
-    // A cold table must go on covering these ranges. They join the first rows, because some engines refuse a file without any.
-    // No shared file may have dropped records, and no cold table has.
-    let may_share = lot.pairs().iter().all(|(key, _)| *key != DROPPED);
-    let mut rowless = Vec::from_iter(lot.ranges.iter().copied().filter(|span| may_share && span.rows == 0));
-    while let Some(rows) = sorted.next()? {
-        let found =
-            places(&rows.batch)?.map(|(partition, offset)| Ok((lot.range_of(partition, offset)?, offset)));
-        let (found, mut from) = (found.collect::<Result<Vec<_>, LakeError>>()?, 0);
-        for same in found.chunk_by(|a, b| a.0 == b.0) {
-            let Some(((range, offset), span)) =
-                same.first().and_then(|first| Some((*first, lot.ranges.get(first.0)?)))
-            else {
-                continue;
-            };
-            if work.stop.is_set() {
-                return Err(Stopped);
-            }
-            let cut = open.as_ref().filter(|open| open.range == range).map(|_| offset);
-            if let Some(done) = open.take_if(|open| open.range != range || open.is_full(work)) {
-                close(work, lot, day, done, cut, &mut output)?;
-                output.make_room().await?;
-            }
-            let new = || {
-                let (base, rowless) = (cut.unwrap_or(span.base), std::mem::take(&mut rowless));
-                let (partition, start) =
-                    if rowless.is_empty() { (span.partition, base) } else { (SHARED, 0) };
-                FileBuilder::new(work.topic, partition, start, &columns).map(|builder| Open {
-                    range,
-                    base,
-                    builder,
-                    rowless,
-                })
-            };
-            let mut file = open.take().map_or_else(new, Ok).map_err(LakeError::damaged)?;
-            file.builder.write_again(&rows.batch.slice(from, same.len())).map_err(LakeError::damaged)?;
-            (open, from) = (Some(file), from + same.len());
+    let mut add_batch = |_: &DataFile, batch: RecordBatch| {
+        let rows = select(batch)?;
+        if rows.num_rows() == 0 {
+            return Ok(());
         }
+        input_sum.add(&rows)?;
+        sorter.push(rows)
+    };
+    input::read_all(work, &lot.files, &schema, &mut add_batch).await.map_err(|failure| failure.why)?;
+    let mut sorted = sorter.finish()?;
+
+    let mut writer = OrderedWriter {
+        work,
+        lot,
+        columns: &columns,
+        day: Day(first.day),
+        rowless: rowless_ranges(lot),
+        open: None,
+        output: JobOutput::proving(work, &schema, &[]),
+    };
+    while let Some(rows) = sorted.next()? {
+        writer.write(&rows.batch).await?;
     }
+
+    // Free the sort's memory before the new files are read back.
     drop(sorted);
-    open.map_or(Ok(()), |open| close(work, lot, day, open, None, &mut output))?;
-    output.proven(sum).await
+    if let Some(last) = writer.open.take() {
+        writer.close(last, None)?;
+    }
+    writer.output.proven(input_sum).await
 }
 
-pub(super) async fn run(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
+/// Turns all arranged files of one append day into ordered files. It spills about as many bytes as these have.
+pub async fn restore_order(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
+    let lots = split_into_lots(work, inputs).await?;
+    if have_overlap(&lots) {
+        return Err(Retry("some arranged files of a day have got columns that the others still lack".into()));
+    }
+
     let mut files = Vec::new();
-    for lot in lots(work, inputs).await? {
-        files.extend(one(work, &lot, &mut Ok).await?);
+    let mut select_all = Ok;
+    for lot in lots {
+        files.extend(order_lot(work, &lot, &mut select_all).await?);
     }
     Ok(files)
 }

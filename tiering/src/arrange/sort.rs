@@ -2,9 +2,9 @@
 //!
 //! Invariant: memory is bounded by one run, or by a batch of each of `MERGED_RUNS` runs, whatever the rows.
 
-use super::frames::Frames;
+use super::frames::ZstdFrameWriter;
 use super::input::spill_failed;
-use super::keys::{self, Keyer, Keys};
+use super::keys::{self, Keyer, RowKeys};
 use crate::LakeError::{self, Stopped};
 use crate::pool::StopFlag;
 use arrow_array::cast::AsArray;
@@ -19,42 +19,70 @@ use std::sync::Arc;
 use storage::disk::Spill;
 
 const MERGED_RUNS: usize = 16;
-/// A batch of sorted rows ends at either.
+/// A batch of sorted rows ends once it has so many bytes or rows.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_ROWS: usize = 8_192;
 
-/// The first 16 bytes of a row's key, the number of its batch, and its number in that.
-type Place = (u64, u64, u32, u32);
-
-struct Held {
-    batch: RecordBatch,
-    keys: Keys,
-    /// About the bytes of each row.
-    sizes: Vec<u32>,
+/// What is sorted in place of a row.
+struct SortEntry {
+    /// The first 16 bytes of the row's key. Only rows that agree in these need their whole keys compared.
+    key_prefix: (u64, u64),
+    batch: u32,
+    row: u32,
 }
 
-impl Held {
-    fn of(batch: RecordBatch, keyer: &Keyer) -> Result<Held, LakeError> {
-        let mut sizes = vec![0u32; batch.num_rows()];
-        let mut even = 0;
-        for column in batch.columns() {
-            let text = column.as_string_opt::<i32>().map(|all| all.value_offsets());
-            match text.or_else(|| column.as_binary_opt::<i32>().map(|all| all.value_offsets())) {
-                Some(ends) => {
-                    let lens =
-                        ends.iter().zip(ends.iter().skip(1)).map(|(start, end)| (end - start) as u32 + 4);
-                    sizes.iter_mut().zip(lens).for_each(|(size, len)| *size = size.saturating_add(len));
-                }
-                // Not the size of its buffers, because the columns of a spilled batch share one.
-                None => even += column.to_data().get_slice_memory_size().unwrap_or(0) / column.len().max(1),
-            }
-        }
-        sizes.iter_mut().for_each(|size| *size = size.saturating_add(even as u32));
-        Ok(Held { keys: keyer.keys(&batch)?, batch, sizes })
+/// The first 16 bytes of a key, padded with zeros, as the high and the low half of a number.
+#[inline]
+fn key_prefix(key: &[u8]) -> (u64, u64) {
+    let mut prefix = [0; 16];
+    for (to, from) in prefix.iter_mut().zip(key) {
+        *to = *from;
+    }
+    let prefix = u128::from_be_bytes(prefix);
+    ((prefix >> 64) as u64, prefix as u64)
+}
+
+/// A batch in memory, with the sort key and the size of each row.
+struct KeyedBatch {
+    batch: RecordBatch,
+    keys: RowKeys,
+    row_bytes: Vec<u32>,
+}
+
+impl KeyedBatch {
+    fn new(batch: RecordBatch, keyer: &Keyer) -> Result<KeyedBatch, LakeError> {
+        Ok(KeyedBatch { row_bytes: estimate_row_bytes(&batch), keys: keyer.keys(&batch)?, batch })
     }
 }
 
-/// Rows in their order, with the slot of each.
+/// About the bytes of each row. Strings and binaries count by their own lengths, and other columns by their averages.
+fn estimate_row_bytes(batch: &RecordBatch) -> Vec<u32> {
+    let mut sizes = vec![0u32; batch.num_rows()];
+    let mut averaged_bytes = 0;
+
+    for column in batch.columns() {
+        let offsets = if let Some(strings) = column.as_string_opt::<i32>() {
+            strings.offsets()
+        } else if let Some(binaries) = column.as_binary_opt::<i32>() {
+            binaries.offsets()
+        } else {
+            // Not the size of its buffers, because the columns of a spilled batch share one.
+            averaged_bytes += column.to_data().get_slice_memory_size().unwrap_or(0) / column.len().max(1);
+            continue;
+        };
+        for (size, len) in sizes.iter_mut().zip(offsets.lengths()) {
+            *size = size.saturating_add((len + size_of::<i32>()) as u32);
+        }
+    }
+
+    for size in &mut sizes {
+        *size = size.saturating_add(averaged_bytes as u32);
+    }
+    sizes
+}
+
+/// Rows in their order. The slot of each tells which partition's files it goes into.
+// RENAME: SortedBatch
 pub struct Rows {
     pub batch: RecordBatch,
     pub slots: Vec<u16>,
@@ -62,25 +90,27 @@ pub struct Rows {
 
 /// The rows that are picked for the next batch.
 #[derive(Default)]
-struct Picked {
+struct PickedRows {
+    /// The number of each row's source batch and its number in there, as Arrow's `interleave` takes them.
     places: Vec<(usize, usize)>,
     slots: Vec<u16>,
     bytes: usize,
 }
 
-impl Picked {
+impl PickedRows {
     #[inline]
-    fn add(&mut self, held: &Held, source: usize, row: usize) {
+    fn add(&mut self, keyed: &KeyedBatch, source: usize, row: usize) {
         self.places.push((source, row));
-        self.slots.push(keys::slot(held.keys.get(row)));
-        self.bytes += held.sizes.get(row).map_or(0, |size| *size as usize);
+        self.slots.push(keys::slot(keyed.keys.get(row)));
+        self.bytes += keyed.row_bytes.get(row).map_or(0, |size| *size as usize);
     }
 
     fn is_full(&self) -> bool {
         self.bytes >= BATCH_BYTES || self.places.len() >= BATCH_ROWS
     }
 
-    fn rows(self, sources: &[&RecordBatch]) -> Result<Option<Rows>, LakeError> {
+    /// Copies the rows out of their source batches; `None` if none was picked.
+    fn gather(self, sources: &[&RecordBatch]) -> Result<Option<Rows>, LakeError> {
         if self.places.is_empty() {
             return Ok(None);
         }
@@ -90,139 +120,214 @@ impl Picked {
 }
 
 /// A spilled run that is being read.
-struct Run {
+struct RunReader {
     reader: StreamReader<zstd::Decoder<'static, BufReader<Spill>>>,
-    held: Held,
+    current: KeyedBatch,
+    /// The next row of `current`.
     row: usize,
-    /// The number of `held` among the sources of the next batch.
+    /// The number of `current` among the sources of the next merged batch.
     source: usize,
 }
 
-impl Run {
+impl RunReader {
     #[inline]
     fn key(&self) -> &[u8] {
-        self.held.keys.get(self.row)
+        self.current.keys.get(self.row)
     }
 }
 
-pub struct Sorted(Source);
+/// A sorted run whose rows are all in memory.
+struct MemoryRun {
+    batches: Vec<KeyedBatch>,
+    remaining: std::vec::IntoIter<SortEntry>,
+}
 
-enum Source {
-    Memory(Vec<Held>, std::vec::IntoIter<Place>),
+impl MemoryRun {
+    fn sort(batches: Vec<KeyedBatch>) -> MemoryRun {
+        let mut entries = Vec::with_capacity(batches.iter().map(|keyed| keyed.batch.num_rows()).sum());
+        for (batch, keyed) in (0..).zip(&batches) {
+            for row in 0..keyed.batch.num_rows() {
+                entries.push(SortEntry {
+                    key_prefix: key_prefix(keyed.keys.get(row)),
+                    batch,
+                    row: row as u32,
+                });
+            }
+        }
+
+        let whole_key = |entry: &SortEntry| {
+            batches.get(entry.batch as usize).map(|keyed| keyed.keys.get(entry.row as usize))
+        };
+        entries.sort_unstable_by(|left, right| {
+            left.key_prefix.cmp(&right.key_prefix).then_with(|| whole_key(left).cmp(&whole_key(right)))
+        });
+        MemoryRun { batches, remaining: entries.into_iter() }
+    }
+
+    fn next_batch(&mut self) -> Result<Option<Rows>, LakeError> {
+        let mut picked = PickedRows::default();
+        while !picked.is_full()
+            && let Some(entry) = self.remaining.next()
+        {
+            let Some(keyed) = self.batches.get(entry.batch as usize) else { continue };
+            picked.add(keyed, entry.batch as usize, entry.row as usize);
+        }
+
+        let sources: Vec<&RecordBatch> = self.batches.iter().map(|keyed| &keyed.batch).collect();
+        picked.gather(&sources)
+    }
+}
+
+/// Merges spilled runs, with one batch of each in memory.
+struct RunMerger {
     /// The run with the smallest key is the last.
     #[expect(clippy::vec_box, reason = "runs change their places with nearly every row")]
-    Merge(Vec<Box<Run>>, Arc<Keyer>),
+    runs: Vec<Box<RunReader>>,
+    keyer: Arc<Keyer>,
+}
+
+impl RunMerger {
+    fn open(spilled: Vec<SpilledRun>, keyer: &Arc<Keyer>) -> Result<RunMerger, LakeError> {
+        let mut runs = Vec::new();
+        for run in spilled {
+            let decoder = zstd::Decoder::new(run.file).map_err(spill_failed)?;
+            let mut reader = StreamReader::try_new(decoder, None).map_err(spill_failed)?;
+            if let Some(batch) = reader.next().transpose().map_err(spill_failed)? {
+                let current = KeyedBatch::new(batch, keyer)?;
+                runs.push(Box::new(RunReader { reader, current, row: 0, source: 0 }));
+            }
+        }
+
+        runs.sort_by(|left, right| right.key().cmp(left.key()));
+        Ok(RunMerger { runs, keyer: keyer.clone() })
+    }
+
+    fn next_batch(&mut self) -> Result<Option<Rows>, LakeError> {
+        let mut sources = Vec::with_capacity(self.runs.len());
+        for run in &mut self.runs {
+            run.source = sources.len();
+            sources.push(run.current.batch.clone());
+        }
+
+        let mut picked = PickedRows::default();
+        while !picked.is_full()
+            && let Some(mut run) = self.runs.pop()
+        {
+            picked.add(&run.current, run.source, run.row);
+            run.row += 1;
+
+            if run.row == run.current.batch.num_rows() {
+                // A run that has ended is not put back.
+                let Some(batch) = run.reader.next().transpose().map_err(spill_failed)? else { continue };
+                run.current = KeyedBatch::new(batch.clone(), &self.keyer)?;
+                run.row = 0;
+                run.source = sources.len();
+                sources.push(batch);
+            }
+            self.put_back(run);
+        }
+        picked.gather(&Vec::from_iter(&sources))
+    }
+
+    /// Inserts a run by its next key. That takes one comparison if it still has the smallest.
+    #[inline]
+    fn put_back(&mut self, run: Box<RunReader>) {
+        if self.runs.last().is_none_or(|last| last.key() > run.key()) {
+            self.runs.push(run);
+        } else {
+            let place = self.runs.partition_point(|other| other.key() > run.key());
+            self.runs.insert(place, run);
+        }
+    }
+}
+
+/// The result of a sort, which is read batch by batch.
+// RENAME: SortedRows
+pub struct Sorted(SortedSource);
+
+enum SortedSource {
+    Memory(MemoryRun),
+    Merge(RunMerger),
 }
 
 impl Sorted {
-    fn of_memory(held: Vec<Held>) -> Sorted {
-        let mut places: Vec<Place> = Vec::with_capacity(held.iter().map(|h| h.sizes.len()).sum());
-        for (number, h) in (0..).zip(&held) {
-            places.extend((0..h.sizes.len() as u32).map(|row| {
-                let mut head = [0; 16];
-                head.iter_mut().zip(h.keys.get(row as usize)).for_each(|(to, from)| *to = *from);
-                let head = u128::from_be_bytes(head);
-                ((head >> 64) as u64, head as u64, number, row)
-            }));
-        }
-        let key = |place: &Place| held.get(place.2 as usize).map(|h| h.keys.get(place.3 as usize));
-        places.sort_unstable_by(|a, b| (a.0, a.1).cmp(&(b.0, b.1)).then_with(|| key(a).cmp(&key(b))));
-        Sorted(Source::Memory(held, places.into_iter()))
+    fn of_memory(batches: Vec<KeyedBatch>) -> Sorted {
+        Sorted(SortedSource::Memory(MemoryRun::sort(batches)))
     }
 
-    fn of_runs(files: Vec<Spill>, keyer: &Arc<Keyer>) -> Result<Sorted, LakeError> {
-        let mut runs = Vec::new();
-        for file in files {
-            let decoder = zstd::Decoder::new(file).map_err(spill_failed)?;
-            let mut reader = StreamReader::try_new(decoder, None).map_err(spill_failed)?;
-            if let Some(batch) = reader.next().transpose().map_err(spill_failed)? {
-                runs.push(Box::new(Run { reader, held: Held::of(batch, keyer)?, row: 0, source: 0 }));
-            }
-        }
-        runs.sort_by(|a, b| b.key().cmp(a.key()));
-        Ok(Sorted(Source::Merge(runs, keyer.clone())))
+    fn of_runs(runs: Vec<SpilledRun>, keyer: &Arc<Keyer>) -> Result<Sorted, LakeError> {
+        Ok(Sorted(SortedSource::Merge(RunMerger::open(runs, keyer)?)))
     }
 
     pub fn next(&mut self) -> Result<Option<Rows>, LakeError> {
-        let mut picked = Picked::default();
-        let (runs, keyer) = match &mut self.0 {
-            Source::Merge(runs, keyer) => (runs, keyer),
-            Source::Memory(held, places) => {
-                while let Some((.., number, row)) = (!picked.is_full()).then(|| places.next()).flatten() {
-                    held.get(number as usize)
-                        .into_iter()
-                        .for_each(|h| picked.add(h, number as usize, row as usize));
-                }
-                return picked.rows(&Vec::from_iter(held.iter().map(|h| &h.batch)));
-            }
-        };
-        let mut sources = Vec::from_iter(runs.iter().map(|run| run.held.batch.clone()));
-        runs.iter_mut().enumerate().for_each(|(number, run)| run.source = number);
-        while let Some(mut run) = runs.pop_if(|_| !picked.is_full()) {
-            picked.add(&run.held, run.source, run.row);
-            run.row += 1;
-            if run.row == run.held.sizes.len() {
-                let Some(batch) = run.reader.next().transpose().map_err(spill_failed)? else { continue };
-                (run.held, run.row, run.source) = (Held::of(batch.clone(), keyer)?, 0, sources.len());
-                sources.push(batch);
-            }
-            let is_next = runs.last().is_none_or(|last| last.key() > run.key());
-            let at = if is_next { runs.len() } else { runs.partition_point(|other| other.key() > run.key()) };
-            runs.insert(at, run);
+        match &mut self.0 {
+            SortedSource::Memory(run) => run.next_batch(),
+            SortedSource::Merge(merger) => merger.next_batch(),
         }
-        picked.rows(&Vec::from_iter(&sources))
     }
 }
 
+struct SpilledRun {
+    file: Spill,
+    /// How often its rows were merged, which stands for its size.
+    merges: u32,
+}
+
+/// An external merge sort of rows. It spills a run into `folder` whenever it holds `run_bytes`.
+// RENAME: RowSorter
 pub struct Sorter<'a> {
     keyer: Arc<Keyer>,
     folder: &'a Path,
     stop: &'a StopFlag,
     run_bytes: usize,
-    held: Vec<Held>,
-    bytes: usize,
-    /// Each with how often its rows were merged.
-    runs: Vec<(Spill, u32)>,
+    unsorted: Vec<KeyedBatch>,
+    unsorted_bytes: usize,
+    runs: Vec<SpilledRun>,
 }
 
 impl<'a> Sorter<'a> {
     pub fn new(keyer: Arc<Keyer>, folder: &'a Path, run_bytes: usize, stop: &'a StopFlag) -> Sorter<'a> {
-        Sorter { keyer, folder, stop, run_bytes, held: Vec::new(), bytes: 0, runs: Vec::new() }
+        Sorter { keyer, folder, stop, run_bytes, unsorted: Vec::new(), unsorted_bytes: 0, runs: Vec::new() }
     }
 
-    /// All batches must have the same schema.
+    /// Adds rows. All batches must have the same schema.
     pub fn push(&mut self, batch: RecordBatch) -> Result<(), LakeError> {
-        if self.bytes >= self.run_bytes {
+        if self.unsorted_bytes >= self.run_bytes {
             self.end_run()?;
         }
+
         // Merge early, because each run holds a file descriptor.
         while self.runs.len() > 3 * MERGED_RUNS {
-            self.merge(MERGED_RUNS)?;
+            self.merge_smallest(MERGED_RUNS)?;
         }
-        let held = Held::of(batch, &self.keyer)?;
-        self.bytes += held.batch.get_array_memory_size() + held.keys.memory();
-        self.bytes += held.sizes.len() * (size_of::<Place>() + size_of::<u32>());
-        self.held.push(held);
+
+        let keyed = KeyedBatch::new(batch, &self.keyer)?;
+        self.unsorted_bytes += keyed.batch.get_array_memory_size() + keyed.keys.memory();
+        self.unsorted_bytes += keyed.row_bytes.len() * (size_of::<SortEntry>() + size_of::<u32>());
+        self.unsorted.push(keyed);
         Ok(())
     }
 
     fn end_run(&mut self) -> Result<(), LakeError> {
-        let sorted = Sorted::of_memory(std::mem::take(&mut self.held));
-        self.bytes = 0;
+        let sorted = Sorted::of_memory(std::mem::take(&mut self.unsorted));
+        self.unsorted_bytes = 0;
         self.spill(sorted, 0)
     }
 
-    /// Makes one run of the smallest ones.
-    fn merge(&mut self, count: usize) -> Result<(), LakeError> {
-        self.runs.sort_by_key(|(_, merges)| *merges);
-        let (files, merges): (Vec<_>, Vec<_>) = self.runs.drain(..count).unzip();
-        self.spill(Sorted::of_runs(files, &self.keyer)?, merges.last().map_or(1, |most| most + 1))
+    /// Makes one run of the `count` smallest ones.
+    fn merge_smallest(&mut self, count: usize) -> Result<(), LakeError> {
+        self.runs.sort_by_key(|run| run.merges);
+        let smallest: Vec<SpilledRun> = self.runs.drain(..count).collect();
+        let merges = smallest.last().map_or(1, |run| run.merges + 1);
+        self.spill(Sorted::of_runs(smallest, &self.keyer)?, merges)
     }
 
+    /// Writes rows, which were merged so often, to the disk as a new run.
     fn spill(&mut self, mut sorted: Sorted, merges: u32) -> Result<(), LakeError> {
         let Some(first) = sorted.next()? else { return Ok(()) };
-        let encoder = Spill::create(self.folder).and_then(Frames::buffered).map_err(spill_failed)?;
+        let encoder = Spill::create(self.folder).and_then(ZstdFrameWriter::buffered).map_err(spill_failed)?;
         let mut writer = StreamWriter::try_new(encoder, first.batch.schema_ref()).map_err(spill_failed)?;
+
         let mut next = Some(first);
         while let Some(rows) = next {
             if self.stop.is_set() {
@@ -231,21 +336,26 @@ impl<'a> Sorter<'a> {
             writer.write(&rows.batch).map_err(spill_failed)?;
             next = sorted.next()?;
         }
-        let file = writer
-            .into_inner()
-            .and_then(|encoder| Frames::finish(encoder).and_then(Spill::finish).map_err(ArrowError::from));
-        self.runs.push((file.map_err(spill_failed)?, merges));
+
+        let encoder = writer.into_inner().map_err(spill_failed)?;
+        let file = ZstdFrameWriter::finish(encoder)
+            .and_then(Spill::finish)
+            .map_err(|e| spill_failed(ArrowError::from(e)))?;
+        self.runs.push(SpilledRun { file, merges });
         Ok(())
     }
 
     pub fn finish(mut self) -> Result<Sorted, LakeError> {
         if self.runs.is_empty() {
-            return Ok(Sorted::of_memory(self.held));
+            return Ok(Sorted::of_memory(self.unsorted));
         }
         self.end_run()?;
+
+        // Merge no more runs than it takes for the others to be read at once.
         while self.runs.len() > MERGED_RUNS {
-            self.merge(MERGED_RUNS.min(self.runs.len() - MERGED_RUNS + 1))?;
+            let excess = self.runs.len() - MERGED_RUNS;
+            self.merge_smallest(MERGED_RUNS.min(excess + 1))?;
         }
-        Sorted::of_runs(self.runs.into_iter().map(|(file, _)| file).collect(), &self.keyer)
+        Sorted::of_runs(self.runs, &self.keyer)
     }
 }

@@ -9,139 +9,220 @@ use crate::schema;
 
 const FIELDS_MAX: usize = 4;
 const KEYS_MAX: usize = 8;
-const TERMS: &str =
+const PARTITION_SYNTAX: &str =
     "must be columns, each alone or in year(c), month(c), day(c), hour(c), bucket(n, c) or truncate(n, c)";
 
 /// What a topic's configs ask for. Names are those of the table's columns, in any case.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+// RENAME: LayoutConfig
 pub struct Wish {
     pub partition_by: Vec<(String, Transform)>,
-    /// With true for a descending order.
+    /// The columns to sort by, each with true for a descending order.
     pub sort_by: Vec<(String, bool)>,
-    /// `lake.partition.max` and `lake.arrange.interval.ms`.
+    /// The value of `lake.partition.max`.
     pub partitions_max: usize,
+    /// The value of `lake.arrange.interval.ms`.
     pub interval_ms: i64,
 }
 
 /// The parts between the commas that are not in parentheses.
 fn terms(text: &str) -> impl Iterator<Item = &str> {
     let mut depth = 0;
-    let is_end = move |c: char| {
-        depth += i32::from(c == '(') - i32::from(c == ')');
-        c == ',' && depth == 0
+    let is_end = move |character: char| {
+        match character {
+            '(' => depth += 1,
+            ')' => depth -= 1,
+            _ => {}
+        }
+        character == ',' && depth == 0
     };
     text.split(is_end).map(str::trim).filter(|term| !term.is_empty())
 }
 
-fn name(text: &str) -> Option<String> {
+/// Reads a column's name. It needs quotes if it has spaces or punctuation.
+fn parse_name(text: &str) -> Option<String> {
     let text = text.trim();
-    let quoted = ['"', '`', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote));
-    let is_bare = !text.contains(|c: char| c.is_whitespace() || "()[],;\"`'".contains(c));
-    quoted.or(is_bare.then_some(text)).filter(|name| !name.is_empty()).map(String::from)
+    let unquoted =
+        ['"', '`', '\''].into_iter().find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote));
+    let needs_quotes = |character: char| character.is_whitespace() || "()[],;\"`'".contains(character);
+
+    let name = match unquoted {
+        Some(name) => name,
+        None if text.contains(needs_quotes) => return None,
+        None => text,
+    };
+    (!name.is_empty()).then(|| name.to_string())
 }
 
-fn term(text: &str) -> Option<(String, Transform)> {
+fn parse_positive(text: &str) -> Option<u32> {
+    let number: i32 = text.trim().parse().ok()?;
+    (number > 0).then_some(number.cast_unsigned())
+}
+
+/// Reads the arguments of `bucket` or `truncate`. Spark writes the number first, and Trino writes it last.
+fn parse_with_number(arguments: &str, transform: fn(u32) -> Transform) -> Option<(String, Transform)> {
+    let (first, second) = arguments.split_once(',')?;
+    if let Some(number) = parse_positive(first)
+        && let Some(name) = parse_name(second)
+    {
+        return Some((name, transform(number)));
+    }
+    Some((parse_name(first)?, transform(parse_positive(second)?)))
+}
+
+/// Reads a term such as `country`, `day(at)` or `bucket(8, id)`, and returns the column's name with the transform.
+fn parse_partition_term(text: &str) -> Option<(String, Transform)> {
     let Some((function, rest)) = text.split_once('(') else {
-        return Some((name(text)?, Transform::Identity));
+        return Some((parse_name(text)?, Transform::Identity));
     };
-    let (function, inner) = (function.trim().to_ascii_lowercase(), rest.strip_suffix(')')?);
-    let count = |text: &str| text.trim().parse::<i32>().ok().filter(|n| *n > 0).map(i32::cast_unsigned);
-    // Spark writes the number first and the times in the plural, and Trino writes the number last.
-    let counted = || {
-        let (a, b) = inner.split_once(',')?;
-        count(a).zip(name(b)).or_else(|| count(b).zip(name(a)))
-    };
+    let function = function.trim().to_ascii_lowercase();
+    let arguments = rest.strip_suffix(')')?;
+
+    // Spark writes the times in the plural.
     let transform = match function.strip_suffix('s').unwrap_or(&function) {
         "identity" => Transform::Identity,
         "year" => Transform::Year,
         "month" => Transform::Month,
         "day" => Transform::Day,
         "hour" => Transform::Hour,
-        "bucket" => return counted().map(|(n, name)| (name, Transform::Bucket(n))),
-        "truncate" => return counted().map(|(n, name)| (name, Transform::Truncate(n))),
+        "bucket" => return parse_with_number(arguments, Transform::Bucket),
+        "truncate" => return parse_with_number(arguments, Transform::Truncate),
         _ => return None,
     };
-    Some((name(inner)?, transform))
+    Some((parse_name(arguments)?, transform))
 }
 
-fn checked<T>(all: Vec<(String, T)>, most: usize) -> Result<Vec<(String, T)>, String> {
-    if all.len() > most {
-        return Err(format!("must name at most {most} columns"));
+/// Reads a term such as `price desc`, and returns the column's name and whether the order is descending.
+fn parse_sort_term(text: &str) -> Option<(String, bool)> {
+    match text.rsplit_once(char::is_whitespace) {
+        Some((column, word)) if word.eq_ignore_ascii_case("desc") => Some((parse_name(column)?, true)),
+        Some((column, word)) if word.eq_ignore_ascii_case("asc") => Some((parse_name(column)?, false)),
+        _ => Some((parse_name(text)?, false)),
     }
-    let count = |name: &str| all.iter().filter(|(other, _)| other.eq_ignore_ascii_case(name)).count();
-    match all.iter().find(|(name, _)| count(name) > 1) {
-        Some((name, _)) => Err(format!("must not name {name} twice")),
-        None => Ok(all),
+}
+
+/// Refuses more than `limit` terms, and two terms that name the same column.
+fn check_names<T>(terms: &[(String, T)], limit: usize) -> Result<(), String> {
+    if terms.len() > limit {
+        return Err(format!("must name at most {limit} columns"));
     }
+
+    for (name, _) in terms {
+        let mentions = terms.iter().filter(|(other, _)| other.eq_ignore_ascii_case(name)).count();
+        if mentions > 1 {
+            return Err(format!("must not name {name} twice"));
+        }
+    }
+    Ok(())
 }
 
 /// Reads `lake.partition.by`. The error says what the value must be.
 pub fn partition_by(text: &str) -> Result<Vec<(String, Transform)>, String> {
-    let all = checked(terms(text).map(term).collect::<Option<_>>().ok_or(TERMS)?, FIELDS_MAX)?;
-    for (name, transform) in &all {
-        match own_column(name) {
-            Some((id, _)) if ![schema::TIMESTAMP, schema::PARTITION].map(id_by_name).contains(&id) => {
-                return Err(format!(
-                    "must not name {name}: use typed columns, kafka_timestamp or kafka_partition"
-                ));
-            }
-            Some((_, kind)) if transform.result(kind).is_none() => {
-                return Err(format!("must not apply {transform} to {name}, whose type is {kind}"));
-            }
-            _ => {}
+    let parsed: Option<Vec<_>> = terms(text).map(parse_partition_term).collect();
+    let parsed = parsed.ok_or(PARTITION_SYNTAX)?;
+    check_names(&parsed, FIELDS_MAX)?;
+
+    // Without a table, only the fixed columns can be checked.
+    for (name, transform) in &parsed {
+        let Some(SourceColumn { id, kind, .. }) = fixed_column(name) else { continue };
+        if id != id_by_name(schema::TIMESTAMP) && id != id_by_name(schema::PARTITION) {
+            return Err(format!(
+                "must not name {name}: use typed columns, kafka_timestamp or kafka_partition"
+            ));
+        }
+        if transform.result(kind).is_none() {
+            return Err(format!("must not apply {transform} to {name}, whose type is {kind}"));
         }
     }
-    Ok(all)
+    Ok(parsed)
 }
 
 /// Reads `lake.sort.by`. The error says what the value must be.
 pub fn sort_by(text: &str) -> Result<Vec<(String, bool)>, String> {
-    let one = |term: &str| match term.rsplit_once(char::is_whitespace) {
-        Some((column, word)) if word.eq_ignore_ascii_case("desc") => Some((name(column)?, true)),
-        Some((column, word)) if word.eq_ignore_ascii_case("asc") => Some((name(column)?, false)),
-        _ => Some((name(term)?, false)),
-    };
-    let all = terms(text).map(one).collect::<Option<_>>();
-    checked(all.ok_or("must be columns, each alone or followed by asc or desc")?, KEYS_MAX)
+    let parsed: Option<Vec<_>> = terms(text).map(parse_sort_term).collect();
+    let parsed = parsed.ok_or("must be columns, each alone or followed by asc or desc")?;
+    check_names(&parsed, KEYS_MAX)?;
+    Ok(parsed)
 }
 
-/// A column that every table has.
-fn own_column(name: &str) -> Option<(i32, Kind)> {
-    let all = [
+/// The column that a partition field or a sort key takes its values from.
+struct SourceColumn {
+    id: i32,
+    /// The name as the table spells it.
+    name: String,
+    kind: Kind,
+}
+
+/// Finds a column that every table has and can be sorted by.
+fn fixed_column(name: &str) -> Option<SourceColumn> {
+    let sortable = [
         (schema::TIMESTAMP, Kind::Timestamptz),
         (schema::APPEND_TIME, Kind::Timestamptz),
         (schema::PARTITION, Kind::Int),
         (schema::OFFSET, Kind::Long),
         (schema::KEY, Kind::Binary),
     ];
-    all.into_iter().find(|(own, _)| own.eq_ignore_ascii_case(name)).map(|(own, kind)| (id_by_name(own), kind))
+    let (name, kind) = sortable.into_iter().find(|(fixed, _)| fixed.eq_ignore_ascii_case(name))?;
+    Some(SourceColumn { id: id_by_name(name), name: name.into(), kind })
 }
 
-/// The id, name and type of a column that no file lacks and no other column is about to replace.
-fn column(config: &str, name: &str, all: &Columns) -> Result<(i32, String, Kind), String> {
-    if let Some((id, kind)) = own_column(name) {
-        return Ok((id, name.to_ascii_lowercase(), kind));
+/// Finds the column that `config` names. No file may lack it, and no other column may be about to replace it.
+fn source_column(config: &str, name: &str, columns: &Columns) -> Result<SourceColumn, String> {
+    if let Some(fixed) = fixed_column(name) {
+        return Ok(fixed);
     }
-    let Some(c) = all.outer().find(|c| c.name.eq_ignore_ascii_case(name)) else {
-        let by_path = all.outer().find(|c| crate::columns::path::shown(&c.path).eq_ignore_ascii_case(name));
-        let is_inner = all.living().any(|c| all.full_name(c).eq_ignore_ascii_case(name));
-        return Err(match by_path {
-            Some(c) => format!("{config} names the key {name}; write the name of its column, {}", c.name),
-            None if is_inner => {
-                format!("{config} names {name}, which is inside another column. Set lake.nesting=flat")
-            }
-            None if id_by_name(&name.to_ascii_lowercase()) != 0 => {
-                format!("{config} names {name}, which can neither partition nor sort. Use a typed column")
-            }
-            None => format!(
-                "{config} names the column {name}, which the table does not have. If few records have it, name it in lake.columns"
-            ),
-        });
+    let Some(column) = columns.outer().find(|column| column.name.eq_ignore_ascii_case(name)) else {
+        return Err(explain_unknown_column(config, name, columns));
     };
-    if c.is_open || all.living().any(|heir| heir.takes_name && heir.after == Some(c.id)) {
+
+    let is_being_replaced = columns.living().any(|heir| heir.takes_name && heir.after == Some(column.id));
+    if column.is_open || is_being_replaced {
         return Err(format!("{config} names the column {name}, which some files still lack"));
     }
-    Ok((c.id, c.name.clone(), c.kind))
+    Ok(SourceColumn { id: column.id, name: column.name.clone(), kind: column.kind })
+}
+
+/// Tells the user what to do about a name in `config` that no usable column has.
+fn explain_unknown_column(config: &str, name: &str, columns: &Columns) -> String {
+    let by_path =
+        columns.outer().find(|column| crate::columns::path::shown(&column.path).eq_ignore_ascii_case(name));
+    let is_nested = columns.living().any(|column| columns.full_name(column).eq_ignore_ascii_case(name));
+    let is_fixed = id_by_name(&name.to_ascii_lowercase()) != 0;
+
+    if let Some(column) = by_path {
+        format!("{config} names the key {name}; write the name of its column, {}", column.name)
+    } else if is_nested {
+        format!("{config} names {name}, which is inside another column. Set lake.nesting=flat")
+    } else if is_fixed {
+        format!("{config} names {name}, which can neither partition nor sort. Use a typed column")
+    } else {
+        format!(
+            "{config} names the column {name}, which the table does not have. If few records have it, name it in lake.columns"
+        )
+    }
+}
+
+/// The partition field for one term of `lake.partition.by`. It has no id yet.
+fn partition_field(name: &str, transform: Transform, columns: &Columns) -> Result<Field, String> {
+    let SourceColumn { id: source, name, kind } = source_column("lake.partition.by", name, columns)?;
+    if transform.result(kind).is_none() {
+        let when = if columns.by_id(source).is_some_and(|column| column.keeps_type) {
+            "once no snapshot has files that are partitioned by it"
+        } else {
+            "with the next record or a rebuild"
+        };
+        return Err(format!(
+            "lake.partition.by applies {transform} to the column {name}, whose type is {kind}. Name another type for it in \
+             lake.columns, which applies {when}"
+        ));
+    }
+
+    // Readers refuse a partition field with the name of another column, and no typed column begins like this.
+    let name = match transform {
+        Transform::Identity => name,
+        _ => format!("kafka_by_{name}_{}", transform.to_string().replace('[', "_").replace(']', "")),
+    };
+    Ok(Field { id: 0, name, source, kind, transform })
 }
 
 impl Wish {
@@ -150,55 +231,41 @@ impl Wish {
     }
 
     /// The layout of a table with these columns. The error says why arranging must wait.
-    pub fn layout(&self, all: &Columns) -> Result<Layout, String> {
-        Ok(Layout { fields: self.fields(all).collect::<Result<_, _>>()?, keys: self.keys(all)? })
+    pub fn layout(&self, columns: &Columns) -> Result<Layout, String> {
+        let fields = self.partition_fields(columns).collect::<Result<_, _>>()?;
+        Ok(Layout { fields, keys: self.sort_keys(columns)? })
     }
 
     /// The layout of a table that waits for its partition columns; `None` if the present one may stay. A spec of columns that are
     /// no longer wanted as they are must go, because it fixes their types, and the new one may be waiting for another type.
-    pub fn interim(&self, all: &Columns) -> Option<Layout> {
-        let is_former = |c: &Column| c.keeps_type && !self.partitions_by(all, c.id);
-        (all.roots().any(is_former) && self.fields(all).any(|field| field.is_err()))
-            .then(|| Layout { fields: Vec::new(), keys: self.keys(all).unwrap_or_default() })
+    pub fn interim(&self, columns: &Columns) -> Option<Layout> {
+        let is_former_source = |column: &Column| column.keeps_type && !self.partitions_by(columns, column.id);
+        if !columns.roots().any(is_former_source) || self.partition_fields(columns).all(|field| field.is_ok())
+        {
+            return None;
+        }
+        Some(Layout { fields: Vec::new(), keys: self.sort_keys(columns).unwrap_or_default() })
     }
 
     /// Whether `lake.partition.by` names the column with this id, with a transform that fits its type.
-    pub fn partitions_by(&self, all: &Columns, id: i32) -> bool {
-        self.fields(all).flatten().any(|field| field.source == id)
+    pub fn partitions_by(&self, columns: &Columns, id: i32) -> bool {
+        self.partition_fields(columns).flatten().any(|field| field.source == id)
     }
 
-    fn fields(&self, all: &Columns) -> impl Iterator<Item = Result<Field, String>> {
-        self.partition_by.iter().map(|(name, transform)| {
-            let (source, name, kind) = column("lake.partition.by", name, all)?;
-            if transform.result(kind).is_none() {
-                let when = match all.by_id(source).is_some_and(|c| c.keeps_type) {
-                    true => "once no snapshot has files that are partitioned by it",
-                    false => "with the next record or a rebuild",
-                };
-                return Err(format!(
-                    "lake.partition.by applies {transform} to the column {name}, whose type is {kind}. Name another type for it in \
-                     lake.columns, which applies {when}"
-                ));
-            }
-            // Readers refuse a partition field with the name of another column, and no typed column begins like this.
-            let name = match transform {
-                Transform::Identity => name,
-                _ => format!("kafka_by_{name}_{}", transform.to_string().replace('[', "_").replace(']', "")),
-            };
-            Ok(Field { id: 0, name, source, kind, transform: *transform })
-        })
+    fn partition_fields(&self, columns: &Columns) -> impl Iterator<Item = Result<Field, String>> {
+        self.partition_by.iter().map(|(name, transform)| partition_field(name, *transform, columns))
     }
 
-    fn keys(&self, all: &Columns) -> Result<Vec<SortKey>, String> {
-        let mut out = Vec::new();
+    fn sort_keys(&self, columns: &Columns) -> Result<Vec<SortKey>, String> {
+        let mut keys = Vec::new();
         for (name, is_descending) in &self.sort_by {
-            let (source, name, kind) = column("lake.sort.by", name, all)?;
+            let SourceColumn { id, name, kind } = source_column("lake.sort.by", name, columns)?;
             if kind.is_container() {
                 return Err(format!("lake.sort.by names the column {name}, but a {kind} has no order"));
             }
-            out.push(SortKey { source, is_descending: *is_descending });
+            keys.push(SortKey { source: id, is_descending: *is_descending });
         }
-        Ok(out)
+        Ok(keys)
     }
 }
 
@@ -208,7 +275,7 @@ mod tests {
 
     #[test]
     fn a_spec_goes_while_its_column_waits_for_a_type_but_not_for_a_typo_beside_it() {
-        let k = Column {
+        let column = Column {
             id: 100,
             name: "k".into(),
             path: vec!["k".into()],
@@ -216,7 +283,8 @@ mod tests {
             keeps_type: true,
             ..Column::default()
         };
-        let all = Columns::new(vec![k]);
+        let all = Columns::new(vec![column]);
+
         let interim =
             |text| Wish { partition_by: partition_by(text).unwrap(), ..Wish::default() }.interim(&all);
         assert_eq!(["day(k)", "k, typo", "k"].map(interim), [Some(Layout::default()), None, None]);
@@ -225,13 +293,14 @@ mod tests {
     #[test]
     fn terms_are_read_as_engines_write_them() {
         let all = partition_by(" Days( at ), `a b`,bucket(8, id) , truncate(\"s\", 2),").unwrap();
-        let due = [
+        let expected = [
             ("at", Transform::Day),
             ("a b", Transform::Identity),
             ("id", Transform::Bucket(8)),
             ("s", Transform::Truncate(2)),
         ];
-        assert_eq!(all, due.map(|(name, transform)| (name.to_string(), transform)));
+        assert_eq!(all, expected.map(|(name, transform)| (name.to_string(), transform)));
+
         for bad in [
             "day(",
             "day()",
@@ -273,10 +342,12 @@ mod tests {
             one(102, "n", Kind::Long),
             heir,
         ]);
+
         let layout =
             |text| Wish { partition_by: partition_by(text).unwrap(), ..Wish::default() }.layout(&all);
         let names = layout("bucket(4, AT), kafka_partition").unwrap().fields.into_iter().map(|f| f.name);
         assert_eq!(Vec::from_iter(names), ["kafka_by_at_bucket_4", "kafka_partition"]);
+
         for (text, why) in [
             ("y", "does not have"),
             ("Kafka_Value", "neither partition nor sort"),

@@ -1,6 +1,8 @@
 //! Any records come back from their files as they were, and a damaged file gives no wrong record.
 
 use super::*;
+use crate::LakeError;
+use crate::pool::StopFlag;
 use crate::write::convert::Converted;
 use crate::write::convert_test::{Batch, EVENING, Kind, Log, Place, batches, plain};
 use proptest::prelude::*;
@@ -11,40 +13,58 @@ use wrong::Rule;
 const PARTITION: i32 = 3;
 
 /// A record's other fields as text, and its value. That stays bytes, because printing large values took most of a test's time.
-type Seen = (String, Option<Vec<u8>>);
+type ConsumedRecord = (String, Option<Vec<u8>>);
+
+/// The records of a batch from an offset on; `None` if it cannot be decoded.
+fn decode(header: &BatchHeader, batch: &[u8], from: i64) -> Option<Vec<ConsumedRecord>> {
+    if !header.crc_matches(batch) {
+        return None;
+    }
+    let plain = match Codec::from_bits(header.codec_bits()).ok()? {
+        Codec::None => batch[HEADER_LEN..].to_vec(),
+        codec => codec.decompress(&batch[HEADER_LEN..], DECOMPRESSED_MAX).ok()?.to_vec(),
+    };
+    let records: Vec<_> = RecordIter::new(&plain, header.records_count).collect::<Result<_, _>>().ok()?;
+
+    let mut seen = Vec::new();
+    for record in records {
+        let offset = header.base_offset + i64::from(record.offset_delta);
+        if offset < from {
+            continue;
+        }
+        let ms = header.base_timestamp.wrapping_add(record.timestamp_delta);
+        let producer = header
+            .has_producer()
+            .then(|| (header.producer_id, header.producer_epoch, header.base_sequence + record.offset_delta));
+        let headers: Vec<_> = record.headers().map(Result::unwrap).collect();
+        let fields =
+            format!("{offset} {ms} {} {producer:?} {:?} {headers:?}", header.leader_epoch, record.key);
+        seen.push((fields, record.value.map(<[u8]>::to_vec)));
+    }
+    Some(seen)
+}
 
 /// What a consumer makes of batches from an offset on: each record, or a whole batch that cannot be decoded.
-fn consumed(mut bytes: &[u8], from: i64) -> Vec<Seen> {
+fn consumed(mut bytes: &[u8], from: i64) -> Vec<ConsumedRecord> {
     let mut all = Vec::new();
-    while let Some(h) = BatchHeader::read(bytes) {
-        let batch = bytes.split_off(..h.total_len().unwrap()).unwrap();
-        let decode = || -> Option<Vec<Seen>> {
-            let plain = match Codec::from_bits(h.codec_bits()).ok().filter(|_| h.crc_matches(batch))? {
-                Codec::None => batch[HEADER_LEN..].to_vec(),
-                codec => codec.decompress(&batch[HEADER_LEN..], DECOMPRESSED_MAX).ok()?.to_vec(),
-            };
-            let records: Vec<_> = RecordIter::new(&plain, h.records_count).collect::<Result<_, _>>().ok()?;
-            let lines =
-                records.iter().filter(|r| h.base_offset + i64::from(r.offset_delta) >= from).map(|r| {
-                    let (offset, ms) = (
-                        h.base_offset + i64::from(r.offset_delta),
-                        h.base_timestamp.wrapping_add(r.timestamp_delta),
-                    );
-                    let producer = h
-                        .has_producer()
-                        .then(|| (h.producer_id, h.producer_epoch, h.base_sequence + r.offset_delta));
-                    let headers: Vec<_> = r.headers().map(Result::unwrap).collect();
-                    let fields =
-                        format!("{offset} {ms} {} {producer:?} {:?} {headers:?}", h.leader_epoch, r.key);
-                    (fields, r.value.map(<[u8]>::to_vec))
-                });
-            Some(lines.collect())
-        };
-        if !h.is_control() && h.next_offset() > from {
-            all.extend(decode().unwrap_or_else(|| vec![("a batch".into(), Some(batch.to_vec()))]));
+    while let Some(header) = BatchHeader::read(bytes) {
+        let batch = bytes.split_off(..header.total_len().unwrap()).unwrap();
+        if !header.is_control() && header.next_offset() > from {
+            match decode(&header, batch, from) {
+                Some(records) => all.extend(records),
+                None => all.push(("a batch".into(), Some(batch.to_vec()))),
+            }
         }
     }
     all
+}
+
+fn log_of(batches: &[Batch]) -> Log {
+    let mut log = Log::new(EVENING);
+    for batch in batches {
+        log.push(batch);
+    }
+    log
 }
 
 struct Table {
@@ -55,8 +75,8 @@ struct Table {
 
 impl Table {
     fn of(batches: &[Batch]) -> Table {
-        let (mut log, place) = (Log::new(EVENING), Place::new());
-        batches.iter().for_each(|b| log.push(b));
+        let log = log_of(batches);
+        let place = Place::new();
         let done = place.convert(&log, 0, EVENING).unwrap();
         Table { log, place, done }
     }
@@ -66,17 +86,23 @@ impl Table {
     }
 
     /// Windows of about `bytes`, from an offset to the end of the last file.
-    fn read(&self, mut at: i64, bytes: usize) -> Result<Vec<Seen>, LakeError> {
-        let (store, files, index, mut all) = (&*self.place.store, Files::default(), self.index(), Vec::new());
+    fn read(&self, mut at: i64, bytes: usize) -> Result<Vec<ConsumedRecord>, LakeError> {
+        let store = &*self.place.store;
+        let files = Files::default();
+        let index = self.index();
+
+        let mut all = Vec::new();
         while at < self.done.covers.end {
             let piece = self.place.rt.block_on(index.find(store, &files, PARTITION, at))?.expect("no hole");
             let mut out = Batches::new(at, bytes);
             self.place.rt.block_on(read(store, &files, &piece, bytes, &mut out))?;
-            let (end, window) = (out.end(), out.finish());
+            let end = out.end();
+            let window = out.finish();
+
             let last =
                 crate::write::convert::batches(&storage::read::Chunk::new(window.clone(), vec![(0, 0)]))
                     .last()
-                    .map(|(h, ..)| h.next_offset());
+                    .map(|(header, ..)| header.next_offset());
             assert!(end > at && last == Some(end), "the window from {at} to {end} ends at {last:?}");
             all.extend(consumed(&window, at));
             at = end;
@@ -85,7 +111,8 @@ impl Table {
     }
 
     fn prove(&self, log: &Log) -> Result<Vec<(i32, i64)>, LakeError> {
-        let (store, files) = (&*self.place.store, Files::default());
+        let store = &*self.place.store;
+        let files = Files::default();
         let pieces = self.place.rt.block_on(self.index().pieces(store, &files, PARTITION, &|_| true))?;
         let compared = Compared { offsets: 0..log.end, read: &|at| log.read(at, log.end), has_lost: false };
         self.place.rt.block_on(prove(store, &files, &pieces, compared, &StopFlag::default()))
@@ -116,16 +143,18 @@ fn a_window_without_its_last_batch_is_found() {
 #[test]
 fn any_flipped_bit_is_refused_or_harmless() {
     let table = Table::of(&[plain(0, &["a", "bc"]), plain(0, &["def"])]);
-    let (path, due) = (table.place.dir.path().join(&table.done.files[0]), table.read(0, 1 << 20).unwrap());
-    let (sound, file) =
-        (std::fs::read(&path).unwrap(), std::fs::File::options().write(true).open(&path).unwrap());
+    let expected = table.read(0, 1 << 20).unwrap();
+    let path = table.place.dir.path().join(&table.done.files[0]);
+    let sound = std::fs::read(&path).unwrap();
+    let file = std::fs::File::options().write(true).open(&path).unwrap();
     let put =
         |at: usize, byte: u8| std::os::unix::fs::FileExt::write_all_at(&file, &[byte], at as u64).unwrap();
+
     for (at, byte) in sound.iter().enumerate() {
         for bit in 0..8 {
             put(at, byte ^ (1 << bit));
             match table.read(0, 1 << 20) {
-                Ok(found) => assert_eq!(found, due, "bit {bit} of byte {at}"),
+                Ok(found) => assert_eq!(found, expected, "bit {bit} of byte {at}"),
                 Err(why) => assert!(matches!(why, LakeError::Damaged(_)), "bit {bit} of byte {at}: {why}"),
             }
         }
@@ -143,8 +172,7 @@ fn the_proof_finds_a_record_that_differs_is_missing_or_is_too_many() {
         vec![plain(0, &["a", "b"]), marker],
     ];
     for other in others {
-        let mut log = Log::new(EVENING);
-        other.iter().for_each(|b| log.push(b));
+        let log = log_of(&other);
         assert!(matches!(table.prove(&log), Err(LakeError::Damaged(_))), "{other:?}");
     }
 }

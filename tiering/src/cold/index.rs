@@ -3,7 +3,7 @@
 //! A file of one partition has its range in its name. A shared file tells its ranges only in its footer, so shared files are
 //! searched by halves in the order of their times, and each footer is read at most once.
 
-use super::file::Files;
+use super::cache::Files;
 use crate::LakeError::{self, Damaged};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::id_by_name;
@@ -19,8 +19,9 @@ use std::sync::{Arc, OnceLock};
 
 /// What a manifest says of a data file.
 #[derive(Clone, Debug, PartialEq, Eq)]
+// RENAME: ColdFileEntry
 pub struct Entry {
-    /// Below the lake's root.
+    /// The file's path below the lake's root.
     pub path: String,
     pub name: FileName,
     pub bytes: u64,
@@ -29,29 +30,37 @@ pub struct Entry {
     pub newest_ms: i64,
     /// What `retention.ms` goes by: the largest timestamp, or else the last append time.
     pub age_ms: i64,
-    /// False for a file of `lake.format=typed`.
+    /// Whether the rows have their records' values, which those of `lake.format=typed` do not.
     pub has_values: bool,
 }
 
+/// The upper bound of a column of timestamps in milliseconds, if the manifest has one.
+fn upper_bound_ms(file: &DataFile, column: &str) -> Option<i64> {
+    let micros = file.upper.get(&id_by_name(column))?.first_chunk()?;
+    Some(i64::from_le_bytes(*micros).div_euclid(1000))
+}
+
 impl Entry {
-    /// `rest` is the id of the column that only files without values have. `None` for a file that is not ours.
-    pub fn of(store: &Store, file: &DataFile, rest: Option<i32>) -> Option<Entry> {
+    /// Returns `None` for a file that is not ours. `rest_id` is the column that only files without values have.
+    pub fn of(store: &Store, file: &DataFile, rest_id: Option<i32>) -> Option<Entry> {
         let path = store.path_of(&file.path)?;
-        let [time, append_time, error] =
-            [schema::TIMESTAMP, schema::APPEND_TIME, schema::ERROR].map(id_by_name);
-        let upper_ms =
-            |id| file.upper.get(&id)?.first_chunk().map(|us| i64::from_le_bytes(*us).div_euclid(1000));
-        let nulls = |id| file.null_counts.get(&id).copied();
-        // A timestamp beyond microseconds is null, and in the row's error.
-        let is_bounded = nulls(time) == Some(0) || nulls(error) == Some(file.rows);
+        let max_timestamp_ms = upper_bound_ms(file, schema::TIMESTAMP);
+        let last_append_ms = upper_bound_ms(file, schema::APPEND_TIME);
+
+        // A timestamp that overflows as microseconds is null, and is kept in the row's error. So the bound covers all records
+        // only if no timestamp is null or no row has an error.
+        let null_count = |column| file.null_counts.get(&id_by_name(column)).copied();
+        let is_bounded =
+            null_count(schema::TIMESTAMP) == Some(0) || null_count(schema::ERROR) == Some(file.rows);
+
         Some(Entry {
             name: FileName::parse(&path)?,
             path,
             bytes: u64::try_from(file.bytes).ok()?,
             rows: u64::try_from(file.rows).ok()?,
-            newest_ms: if is_bounded { upper_ms(time).unwrap_or(-1) } else { i64::MAX },
-            age_ms: upper_ms(time).filter(|ms| *ms >= 0).or(upper_ms(append_time)).unwrap_or(i64::MAX),
-            has_values: rest.is_none_or(|id| !file.value_counts.contains_key(&id)),
+            newest_ms: if is_bounded { max_timestamp_ms.unwrap_or(-1) } else { i64::MAX },
+            age_ms: max_timestamp_ms.filter(|ms| *ms >= 0).or(last_append_ms).unwrap_or(i64::MAX),
+            has_values: rest_id.is_none_or(|id| !file.value_counts.contains_key(&id)),
         })
     }
 
@@ -59,7 +68,8 @@ impl Entry {
         Damaged(format!("{}: {why}", self.path))
     }
 
-    pub(super) async fn range(&self, store: &Store, range: Range<u64>) -> Result<Bytes, LakeError> {
+    /// Reads exactly these bytes of the file from the store.
+    pub(super) async fn fetch(&self, store: &Store, range: Range<u64>) -> Result<Bytes, LakeError> {
         let len = range.end - range.start;
         let bytes = store.get_range(&self.path, range).await.map_err(|e| LakeError::at(&self.path, e))?;
         let bytes = bytes.ok_or_else(|| self.damaged("it is missing"))?;
@@ -73,68 +83,80 @@ impl Entry {
 
 /// The part of a file that covers a range of one partition.
 #[derive(Clone, Debug)]
+// RENAME: FilePiece
 pub struct Piece {
     pub entry: Arc<Entry>,
     pub span: Span,
 }
 
-struct Shared {
+impl Piece {
+    fn covers(&self, offset: i64) -> bool {
+        (self.span.base..self.span.end).contains(&offset)
+    }
+}
+
+/// A file with rows of several partitions. Its ranges are known once its footer was read.
+struct SharedFile {
     entry: Arc<Entry>,
     spans: OnceLock<Vec<Span>>,
 }
 
-impl Shared {
+impl SharedFile {
     async fn pieces(&self, store: &Store, files: &Files, partition: i32) -> Result<Vec<Piece>, LakeError> {
         if self.spans.get().is_none() {
             let file = files.open(store, &self.entry).await?;
             self.spans.get_or_init(|| file.spans().to_vec());
         }
-        let own = self.spans.get().into_iter().flatten().filter(|span| span.partition == partition);
-        Ok(own.map(|span| Piece { entry: self.entry.clone(), span: *span }).collect())
+
+        let spans = self.spans.get().into_iter().flatten().filter(|span| span.partition == partition);
+        Ok(spans.map(|span| Piece { entry: self.entry.clone(), span: *span }).collect())
     }
 }
 
+/// The ordered data files of one version of a table, for looking up offsets.
 #[derive(Default)]
+// RENAME: ColdIndex
 pub struct Index {
-    /// By partition and first offset.
-    own: Vec<Piece>,
-    /// By day and time.
-    shared: Vec<Arc<Shared>>,
+    /// The files of single partitions, sorted by partition and first offset.
+    unshared: Vec<Piece>,
+    /// The shared files, sorted by day and time.
+    shared: Vec<Arc<SharedFile>>,
 }
 
 impl Index {
-    /// `rest` is as for `Entry::of`. What `before` has learnt of shared files is kept.
-    pub fn of(store: &Store, files: &[DataFile], rest: Option<i32>, before: Option<&Index>) -> Index {
-        let known: BTreeMap<&str, &Arc<Shared>> =
-            before.iter().flat_map(|index| &index.shared).map(|s| (s.entry.path.as_str(), s)).collect();
+    /// `rest_id` is the column that only files without values have. What `before` has learnt of shared files is kept.
+    pub fn of(store: &Store, files: &[DataFile], rest_id: Option<i32>, before: Option<&Index>) -> Index {
+        let shared_before = before.iter().flat_map(|index| &index.shared);
+        let known: BTreeMap<&str, &Arc<SharedFile>> =
+            shared_before.map(|file| (file.entry.path.as_str(), file)).collect();
+
         let mut index = Index::default();
-        for entry in files.iter().filter_map(|file| Entry::of(store, file, rest)).map(Arc::new) {
-            let FileName { partition, base, end, .. } = entry.name;
-            match known.get(entry.path.as_str()) {
-                Some(shared) => index.shared.push(Arc::clone(shared)),
-                None if entry.name.is_shared() => {
-                    index.shared.push(Arc::new(Shared { entry, spans: OnceLock::new() }))
-                }
-                None => {
-                    index.own.push(Piece { span: Span { partition, base, end, rows: entry.rows }, entry })
-                }
+        for entry in files.iter().filter_map(|file| Entry::of(store, file, rest_id)).map(Arc::new) {
+            if let Some(shared) = known.get(entry.path.as_str()) {
+                index.shared.push(Arc::clone(shared));
+            } else if entry.name.is_shared() {
+                index.shared.push(Arc::new(SharedFile { entry, spans: OnceLock::new() }));
+            } else {
+                let FileName { partition, base, end, .. } = entry.name;
+                index.unshared.push(Piece { span: Span { partition, base, end, rows: entry.rows }, entry });
             }
         }
-        index.own.sort_by_key(|piece| piece.span);
-        index.shared.sort_by_key(|s| (s.entry.name.day, s.entry.name.base));
+
+        index.unshared.sort_by_key(|piece| piece.span);
+        index.shared.sort_by_key(|file| (file.entry.name.day, file.entry.name.base));
         index
     }
 
     /// All files, in no useful order.
     pub fn entries(&self) -> impl Iterator<Item = &Arc<Entry>> {
-        self.own.iter().map(|piece| &piece.entry).chain(self.shared.iter().map(|s| &s.entry))
+        self.unshared.iter().map(|piece| &piece.entry).chain(self.shared.iter().map(|file| &file.entry))
     }
 
-    fn own(&self, partition: i32) -> &[Piece] {
-        let from = self.own.partition_point(|piece| piece.span.partition < partition);
-        self.own
-            .get(from..self.own.partition_point(|piece| piece.span.partition <= partition))
-            .unwrap_or_default()
+    /// The files that a partition has to itself, in the order of their offsets.
+    fn unshared_of(&self, partition: i32) -> &[Piece] {
+        let start = self.unshared.partition_point(|piece| piece.span.partition < partition);
+        let end = self.unshared.partition_point(|piece| piece.span.partition <= partition);
+        self.unshared.get(start..end).unwrap_or_default()
     }
 
     /// The piece that covers an offset; `None` if there is none.
@@ -145,28 +167,49 @@ impl Index {
         partition: i32,
         offset: i64,
     ) -> Result<Option<Piece>, LakeError> {
-        let (own, covers) =
-            (self.own(partition), |piece: &&Piece| (piece.span.base..piece.span.end).contains(&offset));
-        let last = own.partition_point(|piece| piece.span.base <= offset).checked_sub(1);
-        if let Some(piece) = last.and_then(|at| own.get(at)).filter(covers) {
+        let unshared = self.unshared_of(partition);
+        let candidate = unshared.partition_point(|piece| piece.span.base <= offset).checked_sub(1);
+        if let Some(piece) = candidate.and_then(|index| unshared.get(index))
+            && piece.covers(offset)
+        {
             return Ok(Some(piece.clone()));
         }
-        // Merges mix the times a little, so the halves only give the order in which all files are tried.
-        let (mut left, mut likely, mut failure) = (self.shared.clone(), 0..self.shared.len(), None);
-        while !left.is_empty() {
-            likely = if likely.is_empty() {
-                likely.start.saturating_sub(1)..left.len().min(likely.start + 1)
-            } else {
-                likely
-            };
+        self.find_in_shared(store, files, partition, offset).await
+    }
+
+    /// Searches the shared files by halves. Merges mix their times a little, so the halves only give the order in which all
+    /// files are tried. A damaged file is an error only if no other has the offset.
+    async fn find_in_shared(
+        &self,
+        store: &Store,
+        files: &Files,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Option<Piece>, LakeError> {
+        let mut untried = self.shared.clone();
+        let mut likely = 0..untried.len();
+        let mut failure = None;
+
+        while !untried.is_empty() {
+            if likely.is_empty() {
+                // Go on with the neighbours of the place where the file should have been.
+                likely = likely.start.saturating_sub(1)..untried.len().min(likely.start + 1);
+            }
+
             let middle = likely.start.midpoint(likely.end - 1);
-            let pieces = match left.remove(middle).pieces(store, files, partition).await {
-                Err(e @ Damaged(_)) => failure.replace(e).map(|_| Vec::new()).unwrap_or_default(),
-                pieces => pieces?,
+            let pieces = match untried.remove(middle).pieces(store, files, partition).await {
+                Ok(pieces) => pieces,
+                Err(error @ Damaged(_)) => {
+                    failure = Some(error);
+                    Vec::new()
+                }
+                Err(error) => return Err(error),
             };
-            if let Some(piece) = pieces.iter().find(covers) {
+            if let Some(piece) = pieces.iter().find(|piece| piece.covers(offset)) {
                 return Ok(Some(piece.clone()));
             }
+
+            // The files after `middle` have moved down by one. A file without the partition tells no direction.
             likely = match pieces.first() {
                 None => likely.start..likely.end - 1,
                 Some(piece) if piece.span.base > offset => likely.start..middle,
@@ -185,12 +228,13 @@ impl Index {
         is_wanted: &(dyn Fn(&Entry) -> bool + Sync),
     ) -> Result<Vec<Piece>, LakeError> {
         let mut all: Vec<Piece> =
-            self.own(partition).iter().filter(|piece| is_wanted(&piece.entry)).cloned().collect();
+            self.unshared_of(partition).iter().filter(|piece| is_wanted(&piece.entry)).cloned().collect();
         for shared in &self.shared {
             if is_wanted(&shared.entry) {
                 all.extend(shared.pieces(store, files, partition).await?);
             }
         }
+
         all.sort_by_key(|piece| piece.span);
         Ok(all)
     }

@@ -3,9 +3,11 @@
 //! Invariant: files are read from the store with the reader that consumers get them from, so the proof covers that reader, too.
 
 use super::batches::Batches;
-use super::file::{Cursor, File, Files, STEP_BYTES, Wanted};
+use super::cache::Files;
+use super::cursor::RowCursor;
+use super::file::{File, Projection, STEP_BYTES};
 use super::index::{Entry, Piece};
-use super::rows::{ALL, DIFFER, NameSum, OTHER_COLUMNS, Sums};
+use super::rows::{ALL, DIFFER, HeaderNameSum, OTHER_COLUMNS, Sums};
 use crate::LakeError::{self, Damaged, Retry, Stopped};
 use crate::iceberg::manifest::DataFile;
 use crate::pool::StopFlag;
@@ -26,6 +28,7 @@ use storage::read::Chunk;
 pub type ReadLog<'a> = &'a dyn Fn(i64) -> Result<Option<Chunk>, LogError>;
 
 /// The part of a log that files are compared with.
+// RENAME: ComparedLog
 pub struct Compared<'a> {
     pub offsets: Range<i64>,
     pub read: ReadLog<'a>,
@@ -33,119 +36,199 @@ pub struct Compared<'a> {
     pub has_lost: bool,
 }
 
-/// The batches that consumers would get of some pieces, record by record.
-struct Table<'a> {
-    store: &'a Store,
-    files: &'a Files,
-    pieces: &'a [Piece],
-    cursor: Option<(Cursor, Span, Arc<Entry>)>,
-    /// All rows below it are in `bytes`, or were compared.
-    end: i64,
-    bytes: Bytes,
-    /// The batch whose records `bytes` begins with, and how many are left.
-    open: Option<(BatchHeader, i32)>,
+/// A batch of which some records are still to be compared.
+#[derive(Clone, Copy)]
+struct OpenBatch {
+    header: BatchHeader,
+    records_left: i32,
 }
 
-impl Table<'_> {
+/// The next record of a `TableReader`.
+struct PeekedRecord<'a> {
+    batch: OpenBatch,
+    record: Record<'a>,
+    /// Where it ends in the reader's buffer.
+    end: usize,
+}
+
+/// Reads the batches that consumers would get of some pieces, record by record.
+struct TableReader<'a> {
+    store: &'a Store,
+    files: &'a Files,
+    unopened: &'a [Piece],
+    current: Option<(RowCursor, &'a Piece)>,
+    /// All rows below this offset are in `buffer`, or were compared.
+    end: i64,
+    buffer: Bytes,
+    /// The batch whose records `buffer` begins with; `None` if it begins with a header.
+    open: Option<OpenBatch>,
+}
+
+impl TableReader<'_> {
     /// Reads on until there is a record or the pieces end.
     async fn fill(&mut self) -> Result<(), LakeError> {
-        while self.bytes.is_empty() {
-            let Some((cursor, span, entry)) = self.cursor.as_mut().filter(|(cursor, ..)| !cursor.is_done())
-            else {
-                let Some((piece, rest)) = self.pieces.split_first() else { return Ok(()) };
-                let file = self.files.whole(self.store, &piece.entry).await?;
-                let cursor = Cursor::at(self.store, file, &piece.span, self.end).await?;
-                (self.cursor, self.pieces) = (Some((cursor, piece.span, piece.entry.clone())), rest);
-                continue;
-            };
-            let mut out = Batches::new(self.end, STEP_BYTES);
-            for rows in cursor.next(self.store, Wanted::Records, STEP_BYTES).await? {
-                out.add(&rows?, span).map_err(|why| entry.damaged(why))?;
+        while self.buffer.is_empty() {
+            if let Some((cursor, piece)) = &mut self.current
+                && !cursor.is_done()
+            {
+                let mut out = Batches::new(self.end, STEP_BYTES);
+                for rows in cursor.next(self.store, Projection::Records, STEP_BYTES).await? {
+                    out.add(&rows?, &piece.span).map_err(|why| piece.entry.damaged(why))?;
+                }
+                self.end = out.end();
+                self.buffer = out.finish();
+            } else {
+                let Some((piece, rest)) = self.unopened.split_first() else { return Ok(()) };
+                let file = self.files.open_for_consumers(self.store, &piece.entry).await?;
+                let cursor = RowCursor::at(self.store, file, &piece.span, self.end).await?;
+                self.current = Some((cursor, piece));
+                self.unopened = rest;
             }
-            (self.end, self.bytes) = (out.end(), out.finish());
         }
         Ok(())
     }
 
-    /// The next record with its batch, and the bytes up to its end.
+    /// The next record; `None` if the buffer is empty or cannot be decoded.
     #[inline]
-    fn peek(&self) -> Option<(BatchHeader, i32, Record<'_>, usize)> {
-        let (h, left, from) = match self.open {
-            Some((h, left)) => (h, left, 0),
-            None => BatchHeader::read(&self.bytes).map(|h| (h, h.records_count, HEADER_LEN))?,
+    fn peek(&self) -> Option<PeekedRecord<'_>> {
+        let batch = match self.open {
+            Some(batch) => batch,
+            None => {
+                let header = BatchHeader::read(&self.buffer)?;
+                OpenBatch { header, records_left: header.records_count }
+            }
         };
-        let mut records = RecordIter::new(self.bytes.get(from..)?, left);
+        let start = if self.open.is_some() { 0 } else { HEADER_LEN };
+
+        let mut records = RecordIter::new(self.buffer.get(start..)?, batch.records_left);
         let record = records.next()?.ok()?;
-        Some((h, left, record, self.bytes.len() - records.remaining()))
+        Some(PeekedRecord { batch, record, end: self.buffer.len() - records.remaining() })
     }
 
-    /// Passes the next record, if `is_right` says so of it and its batch.
+    /// The offset of the next record, or of the next batch if that cannot be decoded.
+    fn next_offset(&self) -> Option<i64> {
+        match self.peek() {
+            Some(next) => Some(offset_of(&next.batch.header, &next.record)),
+            None => BatchHeader::read(&self.buffer).map(|header| header.base_offset),
+        }
+    }
+
+    /// Passes the next record if `is_right` accepts it, and returns whether it did.
     #[inline]
-    fn take(&mut self, is_right: impl FnOnce(&BatchHeader, &Record<'_>) -> bool) -> bool {
-        let Some((h, left, _, len)) = self.peek().filter(|(h, _, record, _)| is_right(h, record)) else {
+    fn take_if(&mut self, is_right: impl FnOnce(&BatchHeader, &Record<'_>) -> bool) -> bool {
+        let Some(PeekedRecord { batch, record, end }) = self.peek() else { return false };
+        if !is_right(&batch.header, &record) {
             return false;
-        };
-        self.open = (left > 1).then_some((h, left - 1));
-        self.bytes.advance(len);
+        }
+
+        let records_left = batch.records_left - 1;
+        self.open = (records_left > 0).then_some(OpenBatch { records_left, ..batch });
+        self.buffer.advance(end);
         true
     }
 
-    /// Passes the next batch, if it has these very bytes.
+    /// Passes the next batch if it has these very bytes, and returns whether it did.
     fn take_whole(&mut self, batch: &[u8]) -> bool {
-        let is_same = self.open.is_none() && self.bytes.starts_with(batch);
-        self.bytes.advance(if is_same { batch.len() } else { 0 });
+        let is_same = self.open.is_none() && self.buffer.starts_with(batch);
+        if is_same {
+            self.buffer.advance(batch.len());
+        }
         is_same
+    }
+
+    /// Passes all records below an offset without comparing them.
+    async fn skip_to(&mut self, offset: i64) -> Result<(), LakeError> {
+        self.fill().await?;
+        while self.take_if(|header, record| offset_of(header, record) < offset) {
+            self.fill().await?;
+        }
+        Ok(())
     }
 }
 
 #[inline]
-fn offset_of(h: &BatchHeader, r: &Record<'_>) -> i64 {
-    h.base_offset.saturating_add(r.offset_delta.into())
+fn offset_of(header: &BatchHeader, record: &Record<'_>) -> i64 {
+    header.base_offset.saturating_add(record.offset_delta.into())
 }
 
-/// Whether a consumer would see no difference.
+/// What a consumer learns of a record with the help of its batch. It does not depend on where batches are cut.
+#[derive(PartialEq, Eq)]
+struct RecordMetadata {
+    offset: i64,
+    timestamp_ms: i64,
+    is_log_append_time: bool,
+    leader_epoch: i32,
+    producer_id_and_epoch: Option<(i64, i16)>,
+    sequence: Option<i32>,
+}
+
+impl RecordMetadata {
+    #[inline]
+    fn of(header: &BatchHeader, record: &Record<'_>) -> RecordMetadata {
+        let is_log_append_time = header.is_log_append_time();
+        let create_time_ms = header.base_timestamp.wrapping_add(record.timestamp_delta);
+        let has_sequence = header.has_producer() && header.base_sequence >= 0;
+
+        RecordMetadata {
+            offset: offset_of(header, record),
+            timestamp_ms: if is_log_append_time { header.max_timestamp } else { create_time_ms },
+            is_log_append_time,
+            leader_epoch: header.leader_epoch,
+            producer_id_and_epoch: header
+                .has_producer()
+                .then_some((header.producer_id, header.producer_epoch)),
+            sequence: has_sequence.then(|| wrap_sequence(header.base_sequence, record.offset_delta)),
+        }
+    }
+}
+
+/// Whether two records have the same key, value and headers.
 #[inline]
-fn is_same(a: (&BatchHeader, &Record<'_>), b: (&BatchHeader, &Record<'_>)) -> bool {
-    let facts = |(h, r): (&BatchHeader, &Record<'_>)| {
-        let is_appended = h.is_log_append_time();
-        let ms = if is_appended { h.max_timestamp } else { h.base_timestamp.wrapping_add(r.timestamp_delta) };
-        let sequence = (h.base_sequence >= 0).then(|| wrap_sequence(h.base_sequence, r.offset_delta));
-        let producer = h.has_producer().then_some((h.producer_id, h.producer_epoch, sequence));
-        (offset_of(h, r), ms, is_appended, h.leader_epoch, producer, r.header_count)
-    };
-    let has_same_headers = || a.1.raw_headers().map(Result::ok).eq(b.1.raw_headers().map(Result::ok));
-    facts(a) == facts(b)
-        && (a.1.key, a.1.value) == (b.1.key, b.1.value)
-        && (a.1.header_count == 0 || has_same_headers())
+fn has_same_content(left: &Record<'_>, right: &Record<'_>) -> bool {
+    if left.header_count != right.header_count || left.key != right.key || left.value != right.value {
+        return false;
+    }
+    left.header_count == 0 || left.raw_headers().map(Result::ok).eq(right.raw_headers().map(Result::ok))
 }
 
 fn differs(offset: i64) -> LakeError {
     Damaged(format!("the table's files differ from the log at offset {offset}"))
 }
 
+/// Checks that the table's next records are those that a batch of the log has in `offsets`, and passes them.
 async fn compare_batch(
-    table: &mut Table<'_>,
-    h: &BatchHeader,
+    table: &mut TableReader<'_>,
+    header: &BatchHeader,
     batch: &[u8],
     offsets: &Range<i64>,
 ) -> Result<(), LakeError> {
+    // Equal bytes need no decoding. Only so can a batch pass that cannot be decoded.
     table.fill().await?;
     if table.take_whole(batch) {
         return Ok(());
     }
+
     let packed = batch.get(HEADER_LEN..).unwrap_or_default();
-    let plain = match Codec::from_bits(h.codec_bits()).map_err(|_| differs(h.base_offset))? {
+    let plain = match Codec::from_bits(header.codec_bits()).map_err(|_| differs(header.base_offset))? {
         Codec::None => Cow::Borrowed(packed),
-        codec => Cow::Owned(codec.decompress(packed, DECOMPRESSED_MAX).map_err(|_| differs(h.base_offset))?),
+        codec => {
+            Cow::Owned(codec.decompress(packed, DECOMPRESSED_MAX).map_err(|_| differs(header.base_offset))?)
+        }
     };
-    for record in RecordIter::new(&plain, h.records_count) {
-        let record = record.map_err(|_| differs(h.base_offset))?;
-        let offset = offset_of(h, &record);
-        if table.bytes.is_empty() {
+
+    for record in RecordIter::new(&plain, header.records_count) {
+        let record = record.map_err(|_| differs(header.base_offset))?;
+        if table.buffer.is_empty() {
             table.fill().await?;
         }
-        if offsets.contains(&offset) && !table.take(|th, tr| is_same((h, &record), (th, tr))) {
-            return Err(differs(offset));
+
+        let expected = RecordMetadata::of(header, &record);
+        let is_same = |table_header: &BatchHeader, table_record: &Record<'_>| {
+            RecordMetadata::of(table_header, table_record) == expected
+                && has_same_content(&record, table_record)
+        };
+        if offsets.contains(&expected.offset) && !table.take_if(is_same) {
+            return Err(differs(expected.offset));
         }
     }
     Ok(())
@@ -153,70 +236,94 @@ async fn compare_batch(
 
 /// Checks that `pieces` follow each other without a hole and have exactly the log's committed records. Offsets before the first
 /// and after the last must have none. Returns epoch and first offset of each leader epoch in the log's range.
-pub async fn against_log(
+pub async fn prove(
     store: &Store,
     files: &Files,
     pieces: &[Piece],
     log: Compared<'_>,
     stop: &StopFlag,
 ) -> Result<Vec<(i32, i64)>, LakeError> {
-    if let Some((a, _)) = pieces.iter().zip(pieces.iter().skip(1)).find(|(a, b)| a.span.end != b.span.base) {
-        return Err(Damaged(format!("no file of the table begins at offset {}", a.span.end)));
+    for (piece, next) in pieces.iter().zip(pieces.iter().skip(1)) {
+        if piece.span.end != next.span.base {
+            return Err(Damaged(format!("no file of the table begins at offset {}", piece.span.end)));
+        }
     }
-    let (mut at, mut epochs) = (log.offsets.start, Vec::<(i32, i64)>::new());
-    let mut table = Table { store, files, pieces, cursor: None, end: at, bytes: Bytes::new(), open: None };
-    while at < log.offsets.end {
+
+    let mut offset = log.offsets.start;
+    let mut epoch_starts: Vec<(i32, i64)> = Vec::new();
+    let mut table = TableReader {
+        store,
+        files,
+        unopened: pieces,
+        current: None,
+        end: offset,
+        buffer: Bytes::new(),
+        open: None,
+    };
+
+    while offset < log.offsets.end {
         if stop.is_set() {
             return Err(Stopped);
         }
-        let (chunk, before) = ((log.read)(at).map_err(|e| Retry(format!("reading the log: {e}")))?, at);
-        for (h, batch, _) in chunk.iter().flat_map(batches) {
-            if at >= log.offsets.end {
+        let chunk_start = offset;
+        let gone = || Retry(format!("the log no longer has offset {chunk_start}"));
+        let chunk =
+            (log.read)(offset).map_err(|e| Retry(format!("reading the log: {e}")))?.ok_or_else(gone)?;
+
+        for (header, batch, _) in batches(&chunk) {
+            if offset >= log.offsets.end {
                 break;
             }
-            if epochs.last().is_none_or(|(epoch, _)| *epoch != h.leader_epoch) {
-                epochs.push((h.leader_epoch, h.base_offset.max(at)));
+            if epoch_starts.last().is_none_or(|(epoch, _)| *epoch != header.leader_epoch) {
+                epoch_starts.push((header.leader_epoch, header.base_offset.max(offset)));
             }
-            if log.has_lost && h.records_count == 0 {
-                while table.fill().await.map(|()| table.take(|th, tr| offset_of(th, tr) < h.next_offset()))? {
-                }
-            } else if !h.is_control() && !chunk.as_ref().is_some_and(|chunk| chunk.is_aborted(&h)) {
-                compare_batch(&mut table, &h, batch, &log.offsets).await?;
+
+            if log.has_lost && header.records_count == 0 {
+                table.skip_to(header.next_offset()).await?;
+            } else if !header.is_control() && !chunk.is_aborted(&header) {
+                compare_batch(&mut table, &header, batch, &log.offsets).await?;
             }
-            at = h.next_offset();
+            offset = header.next_offset();
         }
-        if at <= before {
-            return Err(Retry(format!("the log no longer has offset {before}")));
+        if offset <= chunk_start {
+            return Err(gone());
         }
     }
+
+    // Any record that the table still has in the range is one that the log does not have.
     table.fill().await?;
-    let next = table
-        .peek()
-        .map(|(h, _, record, _)| offset_of(&h, &record))
-        .or(BatchHeader::read(&table.bytes).map(|h| h.base_offset));
-    next.filter(|offset| *offset < log.offsets.end).map_or(Ok(epochs), |offset| Err(differs(offset)))
+    match table.next_offset() {
+        Some(surplus) if surplus < log.offsets.end => Err(differs(surplus)),
+        _ => Ok(epoch_starts),
+    }
 }
 
+/// Reads a cursor to its end, and adds the rows in `offsets` to both kinds of sums.
 async fn add_sums(
     store: &Store,
-    mut cursor: Cursor,
+    mut cursor: RowCursor,
     entry: &Entry,
     offsets: &Range<i64>,
     sums: &mut Sums,
-    names: &mut NameSum,
+    names: &mut HeaderNameSum,
     stop: &StopFlag,
 ) -> Result<(), LakeError> {
     while !cursor.is_done() {
         if stop.is_set() {
             return Err(Stopped);
         }
-        for rows in cursor.next(store, Wanted::Records, STEP_BYTES).await? {
+        for rows in cursor.next(store, Projection::Records, STEP_BYTES).await? {
             let rows = rows?;
-            sums.add(&rows, offsets)
-                .and(names.add(&rows, offsets))
-                .ok_or_else(|| entry.damaged(OTHER_COLUMNS))?;
+            sums.add(&rows, offsets).ok_or_else(|| entry.damaged(OTHER_COLUMNS))?;
+            names.add(&rows, offsets).ok_or_else(|| entry.damaged(OTHER_COLUMNS))?;
         }
     }
+    Ok(())
+}
+
+/// Reads a file's rows back, and checks them against the sums in its footer.
+pub async fn check_sums(store: &Store, entry: &Entry, stop: &StopFlag) -> Result<(), LakeError> {
+    read_back(store, entry, stop).await?;
     Ok(())
 }
 
@@ -226,77 +333,100 @@ pub async fn read_back(
     entry: &Entry,
     stop: &StopFlag,
 ) -> Result<(Arc<File>, Sums), LakeError> {
-    read_with_names(store, entry, &mut NameSum::default(), stop).await
+    read_with_names(store, entry, &mut HeaderNameSum::default(), stop).await
 }
 
-/// The same, and adds the file's rows to `names`.
+/// Does what `read_back` does, and also adds the file's rows to `names`.
 async fn read_with_names(
     store: &Store,
     entry: &Entry,
-    names: &mut NameSum,
+    names: &mut HeaderNameSum,
     stop: &StopFlag,
 ) -> Result<(Arc<File>, Sums), LakeError> {
-    let (file, mut sums) = (Arc::new(File::open(store, entry).await?), Sums::default());
-    add_sums(store, Cursor::all(file.clone()), entry, &ALL, &mut sums, names, stop).await?;
-    if file.sums().is_some_and(|said| said != sums) { Err(entry.damaged(DIFFER)) } else { Ok((file, sums)) }
+    let file = Arc::new(File::open(store, entry).await?);
+    let mut sums = Sums::default();
+    add_sums(store, RowCursor::all(file.clone()), entry, &ALL, &mut sums, names, stop).await?;
+
+    if file.sums().is_some_and(|in_footer| in_footer != sums) {
+        return Err(entry.damaged(DIFFER));
+    }
+    Ok((file, sums))
 }
 
 fn entry_of(store: &Store, file: &DataFile) -> Result<Entry, LakeError> {
     Entry::of(store, file, None).ok_or_else(|| Damaged(format!("{} is no data file of this lake", file.path)))
 }
 
-pub async fn replacement(
+/// Whether a file's footer has the offsets that its name says. The name of a shared file says none.
+fn agrees_with_name(file: &File) -> bool {
+    let name = &file.entry.name;
+    let is_named =
+        |span: &Span| span.partition == name.partition && span.base == name.base && span.end == name.end;
+    name.is_shared() || file.spans().iter().all(is_named)
+}
+
+/// Whether one of `covers`, which are sorted and joined, has all offsets of `span`.
+fn is_covered(span: &Span, covers: &[Span]) -> bool {
+    let after = covers.partition_point(|cover| (cover.partition, cover.base) <= (span.partition, span.base));
+    let candidate = after.checked_sub(1).and_then(|index| covers.get(index));
+    candidate.is_some_and(|cover| cover.partition == span.partition && span.end <= cover.end)
+}
+
+/// Reads the files `after` back, and checks that they have the rows of the files `before` and cover their offsets.
+pub async fn check_replacement(
     store: &Store,
     before: &[DataFile],
     after: &[DataFile],
     stop: &StopFlag,
 ) -> Result<(), LakeError> {
-    let (mut had, mut has, mut covered, mut covers) =
-        (Sums::default(), Sums::default(), Vec::new(), Vec::new());
+    let mut old_sums = Sums::default();
+    let mut old_spans = Vec::new();
     for file in before {
         let entry = entry_of(store, file)?;
         let file = File::open(store, &entry).await?;
-        match file.sums().filter(|_| file.has_checksums()) {
-            Some(sums) => had.join(&sums),
-            None => had.join(&read_back(store, &entry, stop).await?.1),
+        // The sums in a footer are trusted only if a checksum protects them.
+        if file.has_checksums()
+            && let Some(sums) = file.sums()
+        {
+            old_sums.join(&sums);
+        } else {
+            let (_, sums) = read_back(store, &entry, stop).await?;
+            old_sums.join(&sums);
         }
-        covered.extend_from_slice(file.spans());
+        old_spans.extend_from_slice(file.spans());
     }
 
-    let mut new_names = NameSum::default();
+    let mut new_sums = Sums::default();
+    let mut new_spans = Vec::new();
+    let mut new_names = HeaderNameSum::default();
     for file in after {
         let entry = entry_of(store, file)?;
         let (file, sums) = read_with_names(store, &entry, &mut new_names, stop).await?;
-        let is_named = |s: &Span| {
-            (s.partition, s.base, s.end) == (entry.name.partition, entry.name.base, entry.name.end)
-        };
-        if !file.has_checksums() || !(entry.name.is_shared() || file.spans().iter().all(is_named)) {
+        if !file.has_checksums() || !agrees_with_name(&file) {
             return Err(entry.damaged("its footer is not the one that was written"));
         }
-        has.join(&sums);
-        covers.extend_from_slice(file.spans());
+        new_sums.join(&sums);
+        new_spans.extend_from_slice(file.spans());
     }
 
     // Footers do not tell the bytes behind a U+FFFD, so in this rare case the old files are read, too.
-    let mut old_names = NameSum::default();
+    let mut old_names = HeaderNameSum::default();
     if !new_names.is_empty() {
         for file in before {
             read_with_names(store, &entry_of(store, file)?, &mut old_names, stop).await?;
         }
     }
 
-    let covers = joined(covers);
-    let is_covered = |s: &Span| {
-        let last = covers.partition_point(|c| (c.partition, c.base) <= (s.partition, s.base)).checked_sub(1);
-        last.and_then(|at| covers.get(at)).is_some_and(|c| c.partition == s.partition && s.end <= c.end)
-    };
-    match had == has && old_names == new_names && covered.iter().all(is_covered) {
-        true => Ok(()),
-        false => Err(Damaged("the new files do not have the rows of those that they were to replace".into())),
+    let new_spans = joined(new_spans);
+    let covers_all = old_spans.iter().all(|span| is_covered(span, &new_spans));
+    if old_sums != new_sums || old_names != new_names || !covers_all {
+        return Err(Damaged("the new files do not have the rows of those that they were to replace".into()));
     }
+    Ok(())
 }
 
-pub async fn same_rows(
+/// Checks that two lists of pieces of one partition have the same rows in `offsets`. Those of `after` need checksums.
+pub async fn check_same(
     store: &Store,
     before: &[Piece],
     after: &[Piece],
@@ -304,26 +434,28 @@ pub async fn same_rows(
     stop: &StopFlag,
 ) -> Result<(), LakeError> {
     let files = Files::default();
-    let mut sums: [(Sums, NameSum); 2] = Default::default();
-    for ((pieces, is_new), (sums, names)) in [(before, false), (after, true)].into_iter().zip(&mut sums) {
-        for Piece { entry, span } in pieces {
-            let file =
-                if is_new { files.whole(store, entry).await? } else { files.open(store, entry).await? };
-            add_sums(
-                store,
-                Cursor::at(store, file, span, offsets.start).await?,
-                entry,
-                &offsets,
-                sums,
-                names,
-                stop,
-            )
-            .await?;
-        }
+
+    let mut old_sums = Sums::default();
+    let mut old_names = HeaderNameSum::default();
+    for Piece { entry, span } in before {
+        let file = files.open(store, entry).await?;
+        let cursor = RowCursor::at(store, file, span, offsets.start).await?;
+        add_sums(store, cursor, entry, &offsets, &mut old_sums, &mut old_names, stop).await?;
     }
-    let [had, has] = sums;
-    let why = || {
-        Damaged(format!("the new files have other rows than the old ones from offset {} on", offsets.start))
-    };
-    (had == has).then_some(()).ok_or_else(why)
+
+    let mut new_sums = Sums::default();
+    let mut new_names = HeaderNameSum::default();
+    for Piece { entry, span } in after {
+        let file = files.open_for_consumers(store, entry).await?;
+        let cursor = RowCursor::at(store, file, span, offsets.start).await?;
+        add_sums(store, cursor, entry, &offsets, &mut new_sums, &mut new_names, stop).await?;
+    }
+
+    if old_sums != new_sums || old_names != new_names {
+        return Err(Damaged(format!(
+            "the new files have other rows than the old ones from offset {} on",
+            offsets.start
+        )));
+    }
+    Ok(())
 }

@@ -22,23 +22,32 @@ use parquet::file::metadata::{KeyValue, ParquetMetaData};
 use parquet::file::writer::SerializedFileWriter;
 use std::sync::Arc;
 
-fn copy(
+/// Copies a file's pages under a footer with new checksums, in which `new_pairs` replace those with the same keys.
+fn copy_with_pairs(
     source: &Bytes,
-    file: &ParquetMetaData,
-    pairs: [(&str, String); 2],
+    footer: &ParquetMetaData,
+    new_pairs: [KeyValue; 2],
 ) -> Result<(ParquetMetaData, Vec<Bytes>), ParquetError> {
-    let root = file.file_metadata().schema_descr().root_schema_ptr();
+    let root = footer.file_metadata().schema_descr().root_schema_ptr();
     let mut out = SerializedFileWriter::new(Pieces::default(), root, Arc::new(PROPERTIES.clone()))?;
-    for (number, group) in file.row_groups().iter().enumerate() {
+
+    for (number, group) in footer.row_groups().iter().enumerate() {
         let mut writer = out.next_row_group()?;
-        (0..group.num_columns())
-            .try_for_each(|leaf| splice::copy(&mut writer, source, file, (number, leaf)))?;
+        for leaf in 0..group.num_columns() {
+            splice::copy(&mut writer, source, footer, (number, leaf))?;
+        }
         writer.close()?;
     }
-    let stays = |p: &&KeyValue| p.key != seal::KEY && pairs.iter().all(|(key, _)| p.key != *key);
-    let had = file.file_metadata().key_value_metadata().into_iter().flatten().filter(stays).cloned();
-    had.chain(pairs.iter().map(|(key, value)| KeyValue::new(key.to_string(), value.clone())))
-        .for_each(|p| out.append_key_value_metadata(p));
+
+    for pair in footer.file_metadata().key_value_metadata().into_iter().flatten() {
+        let is_replaced = pair.key == seal::KEY || new_pairs.iter().any(|new| new.key == pair.key);
+        if !is_replaced {
+            out.append_key_value_metadata(pair.clone());
+        }
+    }
+    for pair in new_pairs {
+        out.append_key_value_metadata(pair);
+    }
     seal::finish(&mut out)
 }
 
@@ -49,20 +58,27 @@ pub async fn reseal(
     entry: &Entry,
     spans: &[Span],
     random: u32,
-    attempts: &Attempts,
-    stop: &StopFlag,
+    (attempts, stop): (&Attempts, &StopFlag),
 ) -> Result<DataFile, LakeError> {
     let (file, sums) = read_back(store, entry, stop).await?;
     let source =
         store.get(&entry.path, INPUT_BYTES_MAX).await?.ok_or_else(|| entry.damaged("it is missing"))?;
     file.check_all(&source)?;
-    let end = spans.last().filter(|_| !entry.name.is_shared()).map_or(entry.name.end, |span| span.end);
-    let range =
-        if entry.name.is_shared() { (RANGES, shared::text(spans)) } else { (OFFSET_END, end.to_string()) };
+
+    // A shared file has its ranges only in its footer. Any other also has its end in its name.
+    let mut name = FileName { random, ..entry.name };
+    let range_pair = if name.is_shared() {
+        KeyValue::new(RANGES.to_string(), shared::text(spans))
+    } else {
+        name.end = spans.last().map_or(name.end, |span| span.end);
+        KeyValue::new(OFFSET_END.to_string(), name.end.to_string())
+    };
+    let sums_pair = KeyValue::new(rows::SUMS.to_string(), sums.text());
     let (footer, parts) =
-        copy(&source, file.footer(), [range, (rows::SUMS, sums.text())]).map_err(|e| entry.damaged(e))?;
-    let (path, bytes) =
-        (FileName { end, random, ..entry.name }.path(location), parts.iter().map(Bytes::len).sum::<usize>());
+        copy_with_pairs(&source, file.footer(), [range_pair, sums_pair]).map_err(|e| entry.damaged(e))?;
+
+    let path = name.path(location);
+    let bytes: usize = parts.iter().map(Bytes::len).sum();
     attempts.lock().push(path.clone());
     store.put(&path, parts).await.map_err(|e| LakeError::at(format_args!("storing {path}"), e))?;
     Ok(stats::data_file(store.uri(&path), entry.name.day.0, bytes as i64, &footer))

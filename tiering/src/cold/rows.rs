@@ -3,8 +3,8 @@
 //! A sum is the count of a partition's rows and the 128-bit sum of their XXH64 hashes. It does not depend on how the rows are
 //! spread over files, so whatever replaces files must give the same sums.
 //!
-//! The sums take a header's name as `kafka_headers` shows it, so that brokers of all versions agree on them. `NameSum` covers the
-//! bytes behind a U+FFFD.
+//! The sums take a header's name as `kafka_headers` shows it, so that brokers of all versions agree on them.
+//! `HeaderNameSum` covers the bytes behind a U+FFFD.
 
 use crate::row_error::{self, RowError};
 use crate::schema;
@@ -21,18 +21,18 @@ use twox_hash::XxHash64;
 pub const SUMS: &str = "lipno.row.sums";
 pub const OTHER_COLUMNS: &str = "it has other columns than every table of a topic";
 
-/// Offsets, times and leader epochs.
-pub struct Times<'a> {
+/// The columns of a batch that tell each record's offset, timestamp and leader epoch.
+pub struct TimeColumns<'a> {
     pub offsets: &'a [i64],
     pub epochs: &'a Int32Array,
     timestamps: &'a TimestampMicrosecondArray,
     errors: &'a StringArray,
 }
 
-impl<'a> Times<'a> {
-    pub fn of(batch: &'a RecordBatch) -> Option<Times<'a>> {
+impl<'a> TimeColumns<'a> {
+    pub fn of(batch: &'a RecordBatch) -> Option<TimeColumns<'a>> {
         let column = |name| batch.column_by_name(name);
-        Some(Times {
+        Some(TimeColumns {
             offsets: column(schema::OFFSET)?.as_primitive_opt::<Int64Type>()?.values(),
             epochs: column(schema::LEADER_EPOCH)?.as_primitive_opt::<Int32Type>()?,
             timestamps: column(schema::TIMESTAMP)?.as_primitive_opt::<TimestampMicrosecondType>()?,
@@ -46,29 +46,25 @@ impl<'a> Times<'a> {
         (self.timestamps.is_null(row) && self.errors.is_valid(row)).then(|| self.errors.value(row))
     }
 
-    /// In milliseconds; -1 if the record has none.
+    /// The record's timestamp in milliseconds; -1 if it has none.
     #[inline]
     pub fn timestamp(&self, row: usize) -> i64 {
-        match self.timestamps.is_valid(row) {
-            true => self.timestamps.value(row) / 1000,
-            false => self.error(row).and_then(|error| RowError::parse(error).timestamp_ms).unwrap_or(-1),
+        if self.timestamps.is_valid(row) {
+            return self.timestamps.value(row) / 1000;
         }
+        self.error(row).and_then(|error| RowError::parse(error).timestamp_ms).unwrap_or(-1)
     }
 
+    /// The record's leader epoch; -1 if it has none.
     #[inline]
     pub fn epoch(&self, row: usize) -> i32 {
         if self.epochs.is_valid(row) { self.epochs.value(row) } else { -1 }
     }
-
-    /// Offset, timestamp and leader epoch of each row.
-    pub fn all(&self) -> impl Iterator<Item = (i64, i64, i32)> {
-        self.offsets.iter().enumerate().map(|(row, offset)| (*offset, self.timestamp(row), self.epoch(row)))
-    }
 }
 
-/// All that a sum covers.
-pub struct Stored<'a> {
-    pub times: Times<'a>,
+/// The columns of a batch that records are rebuilt from, which are all that a sum covers.
+pub struct RecordColumns<'a> {
+    pub times: TimeColumns<'a>,
     partitions: &'a [i32],
     keys: &'a BinaryArray,
     values: &'a BinaryArray,
@@ -80,51 +76,56 @@ pub struct Stored<'a> {
 }
 
 #[inline]
-fn blob(all: &BinaryArray, at: usize) -> Option<&[u8]> {
-    all.is_valid(at).then(|| all.value(at))
+fn blob(column: &BinaryArray, index: usize) -> Option<&[u8]> {
+    column.is_valid(index).then(|| column.value(index))
 }
 
+/// Mixes bytes, or a null, into a hash.
 #[inline]
-fn hash(seed: u64, bytes: Option<&[u8]>) -> u64 {
+fn mix_bytes(seed: u64, bytes: Option<&[u8]>) -> u64 {
     match bytes {
         Some(bytes) => XxHash64::oneshot(seed, bytes),
         None => mix(seed, 0),
     }
 }
 
-/// Never gives the same for two values of `n` with one seed.
+/// Mixes a number into a hash. With one seed, no two numbers give the same result.
 #[inline]
-fn mix(seed: u64, n: i64) -> u64 {
-    let mixed = (seed ^ n as u64).wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+fn mix(seed: u64, number: i64) -> u64 {
+    let mixed = (seed ^ number as u64).wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed ^ (mixed >> 29)
 }
 
-impl<'a> Stored<'a> {
-    /// The records as they were sent.
-    pub fn of(batch: &'a RecordBatch) -> Option<Stored<'a>> {
-        let mut rows = Stored::as_shown(batch)?;
+impl<'a> RecordColumns<'a> {
+    /// The records as they were sent; `None` if the batch lacks a column.
+    pub fn of(batch: &'a RecordBatch) -> Option<RecordColumns<'a>> {
+        let mut rows = RecordColumns::as_shown(batch)?;
         let shown = rows.header_keys;
         if !has_replacement(shown.value_data()) {
             return Some(rows);
         }
 
+        // A header's name that is no UTF-8 is shown with U+FFFD, and the row's error has its bytes.
         for (row, error) in rows.times.errors.iter().enumerate() {
             let Some(error) = error.map(RowError::parse).filter(RowError::has_header_names) else { continue };
             let places = rows.header_places(row);
             let names = error.header_names(places.clone().map(|at| shown.value(at)));
-            rows.sent_names
-                .extend(places.zip(names).filter(|(at, name)| name != shown.value(*at).as_bytes()));
+            for (place, name) in places.zip(names) {
+                if name != shown.value(place).as_bytes() {
+                    rows.sent_names.insert(place, name);
+                }
+            }
         }
         Some(rows)
     }
 
-    /// With the names that engines see in `kafka_headers`.
-    fn as_shown(batch: &'a RecordBatch) -> Option<Stored<'a>> {
+    /// The records with the header names that engines see in `kafka_headers`.
+    fn as_shown(batch: &'a RecordBatch) -> Option<RecordColumns<'a>> {
         let column = |name| batch.column_by_name(name);
         let headers = column(schema::HEADERS)?.as_list_opt::<i32>()?;
         let [header_keys, header_values] = headers.values().as_struct_opt()?.columns() else { return None };
-        Some(Stored {
-            times: Times::of(batch)?,
+        Some(RecordColumns {
+            times: TimeColumns::of(batch)?,
             partitions: column(schema::PARTITION)?.as_primitive_opt::<Int32Type>()?.values(),
             keys: column(schema::KEY)?.as_binary_opt::<i32>()?,
             values: column(schema::VALUE)?.as_binary_opt::<i32>()?,
@@ -150,6 +151,7 @@ impl<'a> Stored<'a> {
         blob(self.values, row)
     }
 
+    /// Where a row's headers are among those of all rows.
     #[inline]
     fn header_places(&self, row: usize) -> Range<usize> {
         let end = |row: usize| self.header_ends.get(row).map_or(0, |end| *end as usize);
@@ -166,32 +168,45 @@ impl<'a> Stored<'a> {
 
     /// Header and bytes of the batch that the row stands for, because it could not be decoded.
     #[inline]
-    pub fn batch(&self, row: usize) -> Option<(BatchHeader, &'a [u8])> {
-        let bytes =
-            self.times.error(row).filter(|e| row_error::is_of_batch(e)).and_then(|_| self.value(row))?;
-        BatchHeader::read(bytes).filter(|h| h.total_len() == Some(bytes.len())).map(|h| (h, bytes))
+    pub fn undecodable_batch(&self, row: usize) -> Option<(BatchHeader, &'a [u8])> {
+        if !row_error::is_of_batch(self.times.error(row)?) {
+            return None;
+        }
+        let bytes = self.value(row)?;
+        let header = BatchHeader::read(bytes)?;
+        (header.total_len() == Some(bytes.len())).then_some((header, bytes))
     }
 
+    /// The hash of a record. Footers store sums of these, so it must never change.
     #[inline]
     pub fn hash(&self, row: usize, offset: i64) -> u64 {
-        let seed = mix(mix(u64::from(self.batch(row).is_some()), offset), self.times.timestamp(row));
-        let own = hash(hash(seed, self.key(row)), self.value(row));
-        self.headers(row).fold(own, |seed, (key, value)| hash(hash(seed, Some(key)), value))
+        let mut hash = u64::from(self.undecodable_batch(row).is_some());
+        hash = mix(hash, offset);
+        hash = mix(hash, self.times.timestamp(row));
+        hash = mix_bytes(hash, self.key(row));
+        hash = mix_bytes(hash, self.value(row));
+
+        for (name, value) in self.headers(row) {
+            hash = mix_bytes(hash, Some(name));
+            hash = mix_bytes(hash, value);
+        }
+        hash
     }
 }
 
+/// Whether the text has U+FFFD, the replacement character.
 fn has_replacement(names: &[u8]) -> bool {
     memchr::memmem::find(names, "\u{fffd}".as_bytes()).is_some()
 }
 
 /// A sum of the rows that show U+FFFD in a header's name, with the names as they were sent. No footer has it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct NameSum(u128);
+pub struct HeaderNameSum(u128);
 
-impl NameSum {
-    /// As `Sums::add`.
+impl HeaderNameSum {
+    /// Adds the rows that have one of these offsets; `None` if the batch lacks a column.
     pub fn add(&mut self, batch: &RecordBatch, offsets: &Range<i64>) -> Option<()> {
-        let rows = Stored::of(batch)?;
+        let rows = RecordColumns::of(batch)?;
         if !has_replacement(rows.header_keys.value_data()) {
             return Some(());
         }
@@ -210,55 +225,79 @@ impl NameSum {
     }
 }
 
-/// Row count and sum by partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct PartitionSum {
+    rows: u64,
+    hash_sum: u128,
+}
+
+/// The count of rows and the sum of their hashes, by partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Sums(BTreeMap<i32, (u64, u128)>);
+// RENAME: RowSums
+pub struct Sums(BTreeMap<i32, PartitionSum>);
 
 impl Sums {
     /// Adds the rows that have one of these offsets; `None` if the batch lacks a column.
     pub fn add(&mut self, batch: &RecordBatch, offsets: &Range<i64>) -> Option<()> {
-        let (rows, mut from) = (Stored::as_shown(batch)?, 0);
-        for run in rows.partitions.chunk_by(|a, b| a == b) {
-            let (mut count, mut sum) = (0, 0u128);
-            let own = (from..).zip(rows.times.offsets.get(from..from + run.len())?);
-            for (row, offset) in own.filter(|(_, offset)| offsets.contains(offset)) {
-                (count, sum) = (count + 1, sum + u128::from(rows.hash(row, *offset)));
+        let rows = RecordColumns::as_shown(batch)?;
+
+        let mut first_row = 0;
+        for same_partition in rows.partitions.chunk_by(|left, right| left == right) {
+            let end_row = first_row + same_partition.len();
+            let mut sum = PartitionSum::default();
+            for (row, offset) in (first_row..).zip(rows.times.offsets.get(first_row..end_row)?) {
+                if offsets.contains(offset) {
+                    sum.rows += 1;
+                    sum.hash_sum += u128::from(rows.hash(row, *offset));
+                }
             }
-            self.add_one(*run.first()?, (count, sum));
-            from += run.len();
+
+            self.add_partition(*same_partition.first()?, sum);
+            first_row = end_row;
         }
         Some(())
     }
 
-    fn add_one(&mut self, partition: i32, (count, sum): (u64, u128)) {
-        if count > 0 {
-            let own = self.0.entry(partition).or_default();
-            *own = (own.0.wrapping_add(count), own.1.wrapping_add(sum));
+    /// A partition without rows gets no entry, so that the same rows always give equal maps.
+    fn add_partition(&mut self, partition: i32, sum: PartitionSum) {
+        if sum.rows > 0 {
+            let total = self.0.entry(partition).or_default();
+            total.rows = total.rows.wrapping_add(sum.rows);
+            total.hash_sum = total.hash_sum.wrapping_add(sum.hash_sum);
         }
     }
 
     pub fn join(&mut self, other: &Sums) {
-        other.0.iter().for_each(|(partition, own)| self.add_one(*partition, *own));
+        for (partition, sum) in &other.0 {
+            self.add_partition(*partition, *sum);
+        }
     }
 
-    /// `None` for a file of an earlier release.
+    /// The sums that a footer has; `None` for a file of an earlier release.
     pub fn of_footer(file: &ParquetMetaData) -> Option<Sums> {
-        let pair = file.file_metadata().key_value_metadata()?.iter().find(|p| p.key == SUMS)?;
+        let pair = file.file_metadata().key_value_metadata()?.iter().find(|pair| pair.key == SUMS)?;
+
         let mut sums = Sums::default();
         for part in pair.value.as_deref()?.split_terminator(',') {
             let mut fields = part.split(':');
-            let (partition, count) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-            sums.add_one(partition, (count, u128::from_str_radix(fields.next()?, 16).ok()?));
+            let partition = fields.next()?.parse().ok()?;
+            let rows = fields.next()?.parse().ok()?;
+            let hash_sum = u128::from_str_radix(fields.next()?, 16).ok()?;
+            sums.add_partition(partition, PartitionSum { rows, hash_sum });
         }
         Some(sums)
     }
 
+    /// The value of the footer key `SUMS`.
     pub fn text(&self) -> String {
-        let one = |(partition, (count, sum)): (&i32, &(u64, u128))| format!("{partition}:{count}:{sum:x}");
-        self.0.iter().map(one).collect::<Vec<_>>().join(",")
+        let parts =
+            self.0.iter().map(|(partition, sum)| format!("{partition}:{}:{:x}", sum.rows, sum.hash_sum));
+        parts.collect::<Vec<_>>().join(",")
     }
 }
 
 /// Every offset.
+// RENAME: ALL_OFFSETS
 pub const ALL: Range<i64> = i64::MIN..i64::MAX;
+// RENAME: SUMS_DIFFER
 pub const DIFFER: &str = "its rows differ from the sums in its footer";

@@ -23,80 +23,132 @@ pub const KEY: &str = "lipno.checksums";
 const TAG: &str = "crc32c-64k:";
 const BLOCK: u64 = 64 << 10;
 const NO_CRC: &[u8] = b"00000000";
+const CRC_DIGITS: usize = 8;
+const POSITION_DIGITS: usize = 16;
 /// The length of the value before the blocks' CRCs.
-const HEAD_LEN: usize = TAG.len() + 8 + 1 + 16 + 1;
+const HEAD_LEN: usize = TAG.len() + CRC_DIGITS + 1 + POSITION_DIGITS + 1;
+/// A Parquet file ends with the length of its footer in four bytes, and `PAR1`.
+pub const TRAILER_LEN: usize = 8;
 
 /// Ends a file whose row groups are closed. Returns its footer, in which the checksums are still zeros, and its bytes.
 pub fn finish(
     file: &mut SerializedFileWriter<Pieces>,
 ) -> Result<(ParquetMetaData, Vec<Bytes>), ParquetError> {
+    // The footer gets zeros in place of the checksums, and these are overwritten once all bytes are known.
     let pages_end = file.bytes_written();
-    let blocks = "0".repeat(8 * pages_end.div_ceil(BLOCK as usize));
-    file.append_key_value_metadata(KeyValue::new(
-        KEY.to_string(),
-        format!("{TAG}00000000:{pages_end:016x}:{blocks}"),
-    ));
+    let blocks = "0".repeat(CRC_DIGITS * pages_end.div_ceil(BLOCK as usize));
+    let placeholder = format!("{TAG}00000000:{pages_end:016x}:{blocks}");
+    file.append_key_value_metadata(KeyValue::new(KEY.to_string(), placeholder));
     let footer = file.finish()?;
-    let (mut parts, mut tail, mut crcs, mut crc, mut at) = (Vec::new(), Vec::new(), String::new(), 0, 0);
+
+    // Only the tail is copied, because only that changes.
+    let mut parts = Vec::new();
+    let mut tail = Vec::new();
+    let mut page_bytes_left = pages_end;
     for mut part in std::mem::take(file.inner_mut()).into_parts() {
-        tail.extend_from_slice(&part.split_off(part.len().min(pages_end - at)));
-        let mut rest = &part[..];
-        while let Some((head, more)) = rest
-            .split_at_checked(rest.len().min(BLOCK as usize - at % BLOCK as usize))
-            .filter(|(head, _)| !head.is_empty())
-        {
-            (crc, at, rest) = (crc32c::crc32c_append(crc, head), at + head.len(), more);
-            if at % BLOCK as usize == 0 || at == pages_end {
-                write!(crcs, "{:08x}", std::mem::take(&mut crc)).unwrap_or_default();
-            }
+        let after_pages = part.split_off(part.len().min(page_bytes_left));
+        tail.extend_from_slice(&after_pages);
+        page_bytes_left -= part.len();
+        if !part.is_empty() {
+            parts.push(part);
         }
-        parts.extend((!part.is_empty()).then_some(part));
     }
-    let lost = || ParquetError::General("the footer has no room for its checksums".into());
-    let tag = memchr::memmem::rfind(&tail, TAG.as_bytes()).ok_or_else(lost)?;
-    tail.get_mut(tag + HEAD_LEN..tag + HEAD_LEN + crcs.len())
-        .ok_or_else(lost)?
-        .copy_from_slice(crcs.as_bytes());
-    let crc = format!("{:08x}", crc32c::crc32c(&tail));
-    tail.get_mut(tag + TAG.len()..tag + TAG.len() + 8).ok_or_else(lost)?.copy_from_slice(crc.as_bytes());
+
+    write_checksums(&mut tail, &block_crcs(&parts, pages_end))
+        .ok_or_else(|| ParquetError::General("the footer has no room for its checksums".into()))?;
     parts.push(tail.into());
     Ok((footer, parts))
 }
 
-/// Only lower-case digits count, so that no flipped bit leaves the number as it is.
-fn hex(digits: &[u8]) -> Option<u64> {
-    digits.iter().try_fold(0u64, |n, digit| match digit {
-        b'0'..=b'9' => Some(n << 4 | u64::from(digit - b'0')),
-        b'a'..=b'f' => Some(n << 4 | u64::from(digit - b'a' + 10)),
-        _ => None,
-    })
+/// The CRC of each block of the pages, in hex. A block may reach over several parts.
+fn block_crcs(parts: &[Bytes], pages_end: usize) -> String {
+    let mut digits = String::new();
+    let mut crc = 0;
+    let mut position = 0;
+
+    for part in parts {
+        let mut rest = &part[..];
+        while !rest.is_empty() {
+            let room = BLOCK as usize - position % BLOCK as usize;
+            let (in_block, after) = rest.split_at(rest.len().min(room));
+            crc = crc32c::crc32c_append(crc, in_block);
+            position += in_block.len();
+            rest = after;
+
+            if in_block.len() == room || position == pages_end {
+                write!(digits, "{crc:08x}").unwrap_or_default();
+                crc = 0;
+            }
+        }
+    }
+    digits
+}
+
+/// Overwrites the zeros in a tail with the checksums; `None` if it has no such place.
+fn write_checksums(tail: &mut [u8], block_crcs: &str) -> Option<()> {
+    let tag_start = memchr::memmem::rfind(tail, TAG.as_bytes())?;
+    let blocks_start = tag_start + HEAD_LEN;
+    tail.get_mut(blocks_start..blocks_start + block_crcs.len())?.copy_from_slice(block_crcs.as_bytes());
+
+    // The tail's own CRC comes last, because it covers those of the blocks.
+    let tail_crc = format!("{:08x}", crc32c::crc32c(tail));
+    let crc_start = tag_start + TAG.len();
+    tail.get_mut(crc_start..crc_start + CRC_DIGITS)?.copy_from_slice(tail_crc.as_bytes());
+    Some(())
+}
+
+/// Reads a number in hex. Only lower-case digits count, so that no flipped bit leaves the number as it is.
+fn parse_hex(digits: &[u8]) -> Option<u64> {
+    let mut number = 0;
+    for digit in digits {
+        let value = match digit {
+            b'0'..=b'9' => digit - b'0',
+            b'a'..=b'f' => digit - b'a' + 10,
+            _ => return None,
+        };
+        number = number << 4 | u64::from(value);
+    }
+    Some(number)
+}
+
+/// The length of the footer with its trailer, as the unchecked last bytes of a file say.
+pub fn footer_len(end: &[u8]) -> Option<u64> {
+    let trailer = end.last_chunk::<TRAILER_LEN>()?;
+    let len = u32::from_le_bytes(*trailer.first_chunk()?);
+    Some(u64::from(len) + TRAILER_LEN as u64)
 }
 
 /// Where the tail begins, as the unchecked bytes of a footer say; `None` without checksums.
 pub fn tail_start(footer: &[u8]) -> Option<u64> {
-    let digits = memchr::memmem::rfind(footer, TAG.as_bytes())? + TAG.len() + 9;
-    hex(footer.get(digits..digits + 16)?)
+    let start = memchr::memmem::rfind(footer, TAG.as_bytes())? + TAG.len() + CRC_DIGITS + 1;
+    parse_hex(footer.get(start..start + POSITION_DIGITS)?)
 }
 
 /// The checksums of a file's pages.
 #[derive(Debug)]
-pub struct Seal {
+pub struct PageChecksums {
     pages_end: u64,
     crcs: Vec<u32>,
 }
 
-impl Seal {
-    /// Checks a file's bytes from `pages_end` on; `None` if they are damaged.
-    pub fn of(tail: &[u8], pages_end: u64) -> Option<Seal> {
-        let tag = memchr::memmem::rfind(tail, TAG.as_bytes())?;
-        let (before, rest) = tail.split_at_checked(tag + TAG.len())?;
-        let (own, after) = rest.split_at_checked(8)?;
-        let crc = [before, NO_CRC, after].into_iter().fold(0, crc32c::crc32c_append);
-        let blocks =
-            usize::try_from(pages_end.div_ceil(BLOCK)).ok().filter(|_| hex(own) == Some(crc.into()))?;
-        let digits = tail.get(tag + HEAD_LEN..)?.get(..blocks.checked_mul(8)?)?;
-        let crcs = digits.chunks(8).map(|digits| hex(digits).map(|crc| crc as u32)).collect::<Option<_>>()?;
-        Some(Seal { pages_end, crcs })
+impl PageChecksums {
+    /// Checks a file's bytes from `pages_end` on, and reads the pages' checksums from them; `None` if they are damaged.
+    pub fn of(tail: &[u8], pages_end: u64) -> Option<PageChecksums> {
+        let tag_start = memchr::memmem::rfind(tail, TAG.as_bytes())?;
+        let (before, rest) = tail.split_at_checked(tag_start + TAG.len())?;
+        let (stored_crc, after) = rest.split_at_checked(CRC_DIGITS)?;
+        let computed_crc = [before, NO_CRC, after].into_iter().fold(0, crc32c::crc32c_append);
+        if parse_hex(stored_crc)? != u64::from(computed_crc) {
+            return None;
+        }
+
+        let blocks = usize::try_from(pages_end.div_ceil(BLOCK)).ok()?;
+        let digits = tail.get(tag_start + HEAD_LEN..)?.get(..blocks.checked_mul(CRC_DIGITS)?)?;
+        let mut crcs = Vec::with_capacity(blocks);
+        for crc in digits.chunks(CRC_DIGITS) {
+            crcs.push(parse_hex(crc)? as u32);
+        }
+        Some(PageChecksums { pages_end, crcs })
     }
 
     pub fn pages_end(&self) -> u64 {
@@ -105,7 +157,9 @@ impl Seal {
 
     /// The whole blocks that hold these bytes.
     pub fn widen(&self, bytes: Range<u64>) -> Range<u64> {
-        bytes.start / BLOCK * BLOCK..bytes.end.min(self.pages_end).next_multiple_of(BLOCK).min(self.pages_end)
+        let start = bytes.start / BLOCK * BLOCK;
+        let end = bytes.end.min(self.pages_end).next_multiple_of(BLOCK);
+        start..end.min(self.pages_end)
     }
 
     /// Checks whole blocks that begin at `start`. The error is the position of the first damaged one.

@@ -4,9 +4,9 @@
 
 use crate::LakeError;
 use crate::arrange::Work;
-use crate::arrange::hash::Sum;
-use crate::arrange::input::{self, Footer, Lot};
-use crate::arrange::output::Output;
+use crate::arrange::hash::ContentSum;
+use crate::arrange::input::{self, FileLot, Footer};
+use crate::arrange::output::JobOutput;
 use crate::arrange::partition::places;
 use crate::iceberg::manifest::DataFile;
 use crate::layout::{Day, FileName};
@@ -16,26 +16,30 @@ use crate::write::shared::Span;
 use arrow_array::{BooleanArray, RecordBatch};
 use arrow_select::filter::filter_record_batch;
 
-pub(super) async fn run(
+/// Stores the rows that an ordered file has in `range` as a new file; none if there are no such rows. With `forgets_dropped`
+/// the new file does not say that records were dropped, so consumers may read it.
+pub async fn cut(
     work: Work<'_>,
     file: &DataFile,
     range: Span,
     forgets_dropped: bool,
 ) -> Result<Vec<DataFile>, LakeError> {
     let Span { partition, base, end, .. } = range;
-    let mut lot = Lot::default();
+    let mut lot = FileLot::default();
     lot.add(file, &Footer::read(work.store, file).await?)?;
 
     let columns = work.columns.of_file(|id| file.value_counts.contains_key(&id));
     let schema = schema::with(&columns);
     let mut builder = FileBuilder::new(work.topic, partition, base, &columns).map_err(LakeError::damaged)?;
-    for (key, value) in lot.pairs().into_iter().filter(|(key, _)| !forgets_dropped || *key != DROPPED) {
+    for (key, value) in lot.footer_pairs().into_iter().filter(|(key, _)| !forgets_dropped || *key != DROPPED)
+    {
         builder.say(key, value);
     }
 
-    let mut sum = Sum::default();
-    let mut each = |_: &DataFile, batch: RecordBatch| {
-        let is_wanted = |(own, offset)| Some(own == partition && (base..end).contains(&offset));
+    let mut sum = ContentSum::default();
+    let mut copy_rows = |_: &DataFile, batch: RecordBatch| {
+        let is_wanted =
+            |(row_partition, offset)| Some(row_partition == partition && (base..end).contains(&offset));
         let wanted: BooleanArray = places(&batch)?.map(is_wanted).collect();
         let rows = filter_record_batch(&batch, &wanted).map_err(LakeError::damaged)?;
         if rows.num_rows() == 0 {
@@ -44,16 +48,17 @@ pub(super) async fn run(
         sum.add(&rows)?;
         builder.write_again(&rows).map_err(LakeError::damaged)
     };
-    input::read_all(work, &lot.files, &schema, &mut each).await.map_err(|failure| failure.why)?;
+    input::read_all(work, &lot.files, &schema, &mut copy_rows).await.map_err(|failure| failure.why)?;
 
     // Some engines refuse a file without rows.
     if builder.rows() == 0 {
         return Ok(Vec::new());
     }
+
     let Finished { parts, footer, leader_epoch, .. } = builder.finish(end).map_err(LakeError::damaged)?;
     let name =
         FileName { day: Day(file.day), partition, base, end, leader_epoch, random: work.random as u32 };
-    let mut output = Output::proving(work, &schema, &[]);
+    let mut output = JobOutput::proving(work, &schema, &[]);
     output.add(name.path(work.location), name.day, parts, &footer);
     output.proven(sum).await
 }

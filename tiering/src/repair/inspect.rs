@@ -27,7 +27,8 @@ pub struct InspectedFile {
     pub has_values: bool,
 }
 
-pub(super) async fn run(work: Work<'_>, object: &Found) -> Result<InspectedFile, LakeError> {
+/// Reads a whole ordered or arranged file. Fails with `Damaged` unless it is sound.
+pub async fn inspect(work: Work<'_>, object: &Found) -> Result<InspectedFile, LakeError> {
     let uri = work.store.uri(&object.path);
     let name = FileName::parse(&uri);
     let day = name.map(|name| name.day).or_else(|| Some(ArrangedName::parse(&uri)?.day));
@@ -35,12 +36,14 @@ pub(super) async fn run(work: Work<'_>, object: &Found) -> Result<InspectedFile,
 
     let unread = DataFile { path: uri.clone(), bytes: object.bytes as i64, ..DataFile::default() };
     let footer = Footer::read(work.store, &unread).await?;
-    let entry = stats::data_file(uri, day.0, unread.bytes, &footer.file);
+    let entry = stats::data_file(uri, day.0, unread.bytes, &footer.metadata);
     let spans = footer.ranges(&entry)?;
 
     // Readers find a file by its name.
     if let Some(name) = name.filter(|name| !name.is_shared())
-        && spans.iter().any(|s| (s.partition, s.base, s.end) != (name.partition, name.base, name.end))
+        && spans
+            .iter()
+            .any(|span| (span.partition, span.base, span.end) != (name.partition, name.base, name.end))
     {
         return Err(input::damaged(&entry, "its footer has other offsets than its name"));
     }
@@ -49,6 +52,7 @@ pub(super) async fn run(work: Work<'_>, object: &Found) -> Result<InspectedFile,
     }
 
     if footer.pair(seal::KEY).is_some() {
+        // Opening checks every byte against the checksums.
         input::open(work.store, work.spill, &entry, work.stop).await?;
     } else {
         // Without checksums, only decoding shows damage.
@@ -59,7 +63,7 @@ pub(super) async fn run(work: Work<'_>, object: &Found) -> Result<InspectedFile,
 
     let topic = footer.pair(TOPIC_ID).map(str::to_string);
     // No field of a record gets this name.
-    let columns = footer.file.file_metadata().schema().get_fields();
+    let columns = footer.metadata.file_metadata().schema().get_fields();
     let has_values = columns.iter().all(|column| column.name() != VALUE_REST);
 
     Ok(InspectedFile { entry, spans, topic, has_values, has_dropped: footer.pair(DROPPED).is_some() })

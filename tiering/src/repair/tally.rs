@@ -3,7 +3,7 @@
 use crate::LakeError::{self, Damaged};
 use crate::arrange::partition::places;
 use crate::arrange::{Work, input};
-use crate::cold::rows::{OTHER_COLUMNS, Stored};
+use crate::cold::rows::{OTHER_COLUMNS, RecordColumns};
 use crate::iceberg::manifest::DataFile;
 use crate::schema;
 use arrow_array::cast::AsArray;
@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 
 /// An offset of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+// RENAME: RowPosition
 pub struct Position {
     pub partition: i32,
     pub offset: i64,
@@ -49,9 +50,13 @@ impl SeenOffsets {
     }
 }
 
-/// `None` if the batch lacks a column.
-fn add(tallies: &mut BTreeMap<Position, RowTally>, bounds: &[Position], batch: &RecordBatch) -> Option<()> {
-    let rows = Stored::of(batch)?;
+/// Adds each row to the tally of the last bound that is not above it. Returns `None` if the batch lacks a column.
+fn add_rows(
+    tallies: &mut BTreeMap<Position, RowTally>,
+    bounds: &[Position],
+    batch: &RecordBatch,
+) -> Option<()> {
+    let rows = RecordColumns::of(batch)?;
     let times = batch.column_by_name(schema::APPEND_TIME)?.as_primitive_opt::<TimestampMicrosecondType>()?;
 
     for (row, (&offset, append_us)) in rows.times.offsets.iter().zip(times.values()).enumerate() {
@@ -70,7 +75,8 @@ fn add(tallies: &mut BTreeMap<Position, RowTally>, bounds: &[Position], batch: &
     Some(())
 }
 
-pub(super) async fn run(
+/// Sums up the rows from each of the ascending `bounds` to the next. Of several rows with one offset only the first counts.
+pub async fn tally(
     work: Work<'_>,
     files: &[DataFile],
     bounds: &[Position],
@@ -78,7 +84,7 @@ pub(super) async fn run(
     let mut seen = SeenOffsets::default();
     let mut tallies = BTreeMap::new();
     let mut each = |_: &DataFile, batch: RecordBatch| {
-        add(&mut tallies, bounds, &seen.new_rows(&batch)?).ok_or_else(|| Damaged(OTHER_COLUMNS.into()))
+        add_rows(&mut tallies, bounds, &seen.new_rows(&batch)?).ok_or_else(|| Damaged(OTHER_COLUMNS.into()))
     };
 
     let columns = schema::with(&Default::default());

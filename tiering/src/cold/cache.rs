@@ -1,0 +1,69 @@
+//! Keeps the data files that were opened last, so that their footers are not fetched for each read.
+
+use super::file::File;
+use super::index::Entry;
+use crate::LakeError;
+use crate::store::Store;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+const CACHED_BYTES: usize = 32 << 20;
+const CACHED_FILES: usize = 256;
+
+struct CachedFile {
+    file: Arc<File>,
+    /// An estimate of the memory that it takes.
+    bytes: usize,
+}
+
+fn is_over_limit(cache: &VecDeque<CachedFile>) -> bool {
+    cache.len() > CACHED_FILES || cache.iter().map(|cached| cached.bytes).sum::<usize>() > CACHED_BYTES
+}
+
+/// The files that were opened last. The oldest goes first.
+#[derive(Default)]
+// RENAME: ColdFileCache
+pub struct Files {
+    cache: Mutex<VecDeque<CachedFile>>,
+    is_salvaging: bool,
+}
+
+impl Files {
+    /// A cache for a restore, which has no other copy. It also reads files without checksums, and those from which bad records
+    /// were dropped.
+    pub fn taking_unsealed() -> Files {
+        Files { is_salvaging: true, ..Files::default() }
+    }
+
+    pub async fn open(&self, store: &Store, entry: &Entry) -> Result<Arc<File>, LakeError> {
+        if let Some(cached) = self.cache.lock().iter().rfind(|cached| cached.file.entry.path == entry.path) {
+            return Ok(cached.file.clone());
+        }
+        let file = Arc::new(File::open(store, entry).await?);
+
+        let mut cache = self.cache.lock();
+        cache.push_back(CachedFile { file: file.clone(), bytes: file.memory() });
+        while cache.len() > 1 && is_over_limit(&cache) {
+            cache.pop_front();
+        }
+        Ok(file)
+    }
+
+    /// Opens a file whose records go to consumers. Fails with `Damaged` unless it has checksums and every value.
+    pub(super) async fn open_for_consumers(
+        &self,
+        store: &Store,
+        entry: &Entry,
+    ) -> Result<Arc<File>, LakeError> {
+        let file = self.open(store, entry).await?;
+        if (file.has_checksums() && file.has_values()) || (self.is_salvaging && entry.has_values) {
+            return Ok(file);
+        }
+
+        // Forget the file, because an operator may put the right one back.
+        self.cache.lock().retain(|cached| cached.file.entry.path != entry.path);
+        let why = if file.has_values() { "it has no checksums" } else { "it lacks the bytes of records" };
+        Err(entry.damaged(why))
+    }
+}

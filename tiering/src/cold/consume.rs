@@ -1,0 +1,77 @@
+//! Reads what consumers ask of a data file: its records from an offset on, or their times.
+
+use super::batches::Batches;
+use super::cache::Files;
+use super::cursor::RowCursor;
+use super::file::{Projection, STEP_BYTES};
+use super::index::Piece;
+use super::rows::{OTHER_COLUMNS, TimeColumns};
+use crate::LakeError;
+use crate::store::Store;
+use std::ops::Range;
+
+/// A reader yields after it has decoded or added so many bytes. Its low priority counts only within its session or cgroup, so a
+/// producer in another one would wait out a whole time slice. More yields would starve it on a busy machine.
+const YIELD_BYTES: usize = 256 << 10;
+
+/// Adds the records of a piece from `out.end()` on, until `out` has about `bytes` or the piece ends. Fails with `Damaged` unless
+/// the file has checksums and every value.
+pub async fn read(
+    store: &Store,
+    files: &Files,
+    piece: &Piece,
+    bytes: usize,
+    out: &mut Batches,
+) -> Result<(), LakeError> {
+    let first_offset = out.end();
+    let file = files.open_for_consumers(store, &piece.entry).await?;
+    let mut cursor = RowCursor::at(store, file, &piece.span, first_offset).await?;
+    let mut yielded_at = out.len();
+
+    // However few bytes are asked for, the read goes on until it has got past the first offset.
+    while !cursor.is_done() && (out.end() == first_offset || out.len() < bytes / 2) {
+        for rows in cursor.next(store, Projection::Records, bytes.saturating_sub(out.len())).await? {
+            let rows = rows?;
+            if rows.get_array_memory_size() >= YIELD_BYTES {
+                std::thread::yield_now();
+            }
+
+            out.add(&rows, &piece.span).map_err(|why| piece.entry.damaged(why))?;
+            if out.len() - yielded_at >= YIELD_BYTES {
+                yielded_at = out.len();
+                std::thread::yield_now();
+            }
+        }
+    }
+
+    // The piece may end with offsets that have no rows, such as those of markers.
+    out.cover(if cursor.is_done() { piece.span.end } else { 0 });
+    Ok(())
+}
+
+/// Calls `each` with offset, timestamp and leader epoch of a piece's records in `offsets`, until it returns false.
+pub async fn times(
+    store: &Store,
+    files: &Files,
+    piece: &Piece,
+    offsets: Range<i64>,
+    each: &mut (dyn FnMut(i64, i64, i32) -> bool + Send),
+) -> Result<(), LakeError> {
+    let file = files.open_for_consumers(store, &piece.entry).await?;
+    let mut cursor = RowCursor::at(store, file, &piece.span, offsets.start).await?;
+
+    while !cursor.is_done() {
+        for batch in cursor.next(store, Projection::Times, STEP_BYTES).await? {
+            let batch = batch?;
+            let times = TimeColumns::of(&batch).ok_or_else(|| piece.entry.damaged(OTHER_COLUMNS))?;
+
+            let rows = times.offsets.iter().copied().enumerate();
+            for (row, offset) in rows.skip_while(|(_, offset)| *offset < offsets.start) {
+                if offset >= offsets.end || !each(offset, times.timestamp(row), times.epoch(row)) {
+                    return Ok(());
+                }
+            }
+        }
+    }
+    Ok(())
+}
