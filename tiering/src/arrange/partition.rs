@@ -188,9 +188,10 @@ impl ArrangedWriter<'_> {
 
         for (partition, offset) in places(rows)? {
             let range = self.lot.range_of(partition, offset)?;
-            if let Some(count) = open.rows_by_range.get_mut(range) {
-                *count += 1;
-            }
+            let Some(count) = open.rows_by_range.get_mut(range) else {
+                return Err(Damaged("a row is in a range that its lot does not have".into()));
+            };
+            *count += 1;
         }
 
         open.builder.append(rows).map_err(LakeError::damaged)?;

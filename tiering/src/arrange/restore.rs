@@ -9,7 +9,7 @@ use super::keys::Keyer;
 use super::output::JobOutput;
 use super::partition::places;
 use super::sort::Sorter;
-use crate::LakeError::{self, Retry, Stopped};
+use crate::LakeError::{self, Damaged, Retry, Stopped};
 use crate::columns::Columns;
 use crate::iceberg::manifest::DataFile;
 use crate::layout::{Day, FileName, SHARED};
@@ -93,7 +93,9 @@ impl OrderedWriter<'_> {
         let mut first_row = 0;
         for same_range in row_places.chunk_by(|left, right| left.range == right.range) {
             let Some(first) = same_range.first() else { continue };
-            let Some(span) = self.lot.ranges.get(first.range) else { continue };
+            let Some(span) = self.lot.ranges.get(first.range) else {
+                return Err(Damaged("a row is in a range that its lot does not have".into()));
+            };
             if self.work.stop.is_set() {
                 return Err(Stopped);
             }

@@ -5,7 +5,7 @@
 use super::frames::ZstdFrameWriter;
 use super::input::spill_failed;
 use super::keys::{self, Keyer, RowKeys};
-use crate::LakeError::{self, Stopped};
+use crate::LakeError::{self, Damaged, Stopped};
 use crate::pool::StopFlag;
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, RecordBatch};
@@ -169,7 +169,9 @@ impl MemoryRun {
         while !picked.is_full()
             && let Some(entry) = self.remaining.next()
         {
-            let Some(keyed) = self.batches.get(entry.batch as usize) else { continue };
+            let Some(keyed) = self.batches.get(entry.batch as usize) else {
+                return Err(Damaged("the sort has lost the batch of a row".into()));
+            };
             picked.add(keyed, entry.batch as usize, entry.row as usize);
         }
 
