@@ -3,14 +3,16 @@
 //! A value that took a large part from an older row is compared only by its offset. Typed columns are compared with their row's
 //! `kafka_value`.
 
-use super::event::Op;
-use super::feed::{Feed, Source};
+use super::event::{ChangeEvent, ChangeOp};
+use super::feed::{ChangeFeed, Source};
+use super::files::{self, ReadColumns};
 use super::placeholder::Placeholders;
-use super::shaping::Shaping;
-use super::{Position, Rank, Row, Saved, files, rank};
+use super::shaping::StateShaper;
+use super::{ChangePosition, KeyRank, Saved, StateRow, rank};
 use crate::LakeError;
 use crate::iceberg::manifest::DataFile;
 use crate::write::cast::as_type;
+use arrow_array::{ArrayRef, RecordBatch};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -20,7 +22,9 @@ const KEYS_AT_ONCE: i64 = 1_000_000;
 const READ_BYTES: usize = 32 << 20;
 const EXAMPLES_MAX: usize = 5;
 
+/// What the comparison of a state table with its topic's table has found.
 #[derive(Clone, Debug, Default, Serialize)]
+// RENAME: StateTableReport
 pub struct Report {
     pub table: String,
     pub rows: u64,
@@ -34,11 +38,14 @@ pub struct Report {
 impl Report {
     fn differs(&mut self, why: impl FnOnce() -> String) {
         self.different += 1;
-        self.examples.extend((self.examples.len() < EXAMPLES_MAX).then(why));
+        if self.examples.len() < EXAMPLES_MAX {
+            self.examples.push(why());
+        }
     }
 }
 
 /// A version of a state table, which has the changes up to `offsets`.
+// RENAME: StateTableVersion
 pub struct State<'a> {
     pub location: &'a str,
     pub saved: Saved,
@@ -49,11 +56,14 @@ pub struct State<'a> {
     pub starts: BTreeMap<i32, i64>,
 }
 
-struct Last {
-    place: (i32, i64),
-    position: Position,
+/// What is remembered of a key's last change, to compare its row with.
+struct LastChange {
+    partition: i32,
+    offset: i64,
+    position: ChangePosition,
     is_deleted: bool,
-    value: Option<u64>,
+    /// The hash of the row's value; `None` if the change alone does not tell the value.
+    value_hash: Option<u64>,
     /// Its row may still have the bytes, if its schema was not known at that time.
     has_schema: bool,
 }
@@ -64,123 +74,169 @@ fn hash(bytes: &[u8]) -> u64 {
     hasher.finish()
 }
 
+impl LastChange {
+    fn of(event: &ChangeEvent, state: &State<'_>, placeholders: &Placeholders) -> LastChange {
+        // Once old rows have gone, the table is not computed again when a schema decodes more.
+        let is_decoded_alike = event.schema.is_none() || state.starts.is_empty();
+        let tells_value = is_decoded_alike && !placeholders.may_be_in(&event.row);
+
+        LastChange {
+            partition: event.row.partition,
+            offset: event.row.offset,
+            position: event.row.position,
+            is_deleted: event.op == ChangeOp::Delete,
+            value_hash: tells_value.then(|| hash(&event.row.value)),
+            has_schema: event.schema.is_some(),
+        }
+    }
+
+    /// Whether it stays the last change although another is read after it.
+    fn is_newer_than(&self, change: &StateRow) -> bool {
+        let is_later_elsewhere = self.partition != change.partition && self.position > change.position;
+        is_later_elsewhere || (!self.is_deleted && change.position.is_repeated_after(self.position))
+    }
+
+    /// Whether a row of the state table is the result of this change.
+    fn matches(&self, row: &StateRow) -> bool {
+        if self.is_deleted || self.partition != row.partition || self.offset != row.offset {
+            return false;
+        }
+        let has_raw_bytes = self.has_schema && !row.value.starts_with(b"{");
+        has_raw_bytes || self.value_hash.is_none_or(|expected| expected == hash(&row.value))
+    }
+}
+
+/// Reads the topic's table, and finds the last change of each key of this round. It also checks the last truncate.
 async fn last_changes(
     source: &Source<'_>,
     state: &State<'_>,
-    is_now: impl Fn(&Rank) -> bool,
+    is_in_round: impl Fn(&KeyRank) -> bool,
     report: &mut Report,
-) -> Result<BTreeMap<Rank, Last>, LakeError> {
-    let (mut feed, placeholders) =
-        (Feed::new(source, |_| true).await?, Placeholders::new(&source.placeholder));
-    let (mut all, mut truncated, floor) = (BTreeMap::<Rank, Last>::new(), None, state.saved.memory.floor);
+) -> Result<BTreeMap<KeyRank, LastChange>, LakeError> {
+    let mut feed = ChangeFeed::new(source, |_| true).await?;
+    let placeholders = Placeholders::new(&source.placeholder);
+    let saved_truncate = state.saved.memory.floor;
+    let mut last_truncate = None;
+    let mut changes: BTreeMap<KeyRank, LastChange> = BTreeMap::new();
+
     for (partition, end) in state.offsets {
-        let (mut from, mut old_delete) = (Some(0), None);
-        while let Some(at) = from {
-            let next = feed.next(*partition, at..*end, READ_BYTES).await?;
-            from = next.events.last().filter(|_| next.has_more).map(|e| e.row.offset + 1);
-            for e in next.events {
-                let (place, position) = ((*partition, e.row.offset), e.row.position);
-                truncated = truncated.max(Some(position).filter(|_| e.op == Op::Truncate));
-                let stays = |l: &Last| {
-                    (l.place.0 != place.0 && l.position > position)
-                        || (!l.is_deleted && position.is_repeated_after(l.position))
-                };
-                let is_old = Some(position) < floor || all.get(&e.rank).is_some_and(stays);
-                let is_tombstone = e.op == Op::Delete && !e.is_debezium;
-                let follows_old = std::mem::replace(
-                    &mut old_delete,
-                    (is_old && e.op == Op::Delete).then(|| e.rank.clone()),
-                );
-                let counts = !(is_old || (is_tombstone && follows_old.as_ref() == Some(&e.rank)));
-                if matches!(e.op, Op::Put | Op::Delete) && counts && is_now(&e.rank) {
-                    // Once old rows have gone, the table is not computed again when a schema decodes more.
-                    let is_same =
-                        !placeholders.may_be_in(&e.row) && (e.schema.is_none() || state.starts.is_empty());
-                    let value = is_same.then(|| hash(&e.row.value));
-                    all.insert(
-                        e.rank,
-                        Last {
-                            place,
-                            position,
-                            is_deleted: e.op == Op::Delete,
-                            has_schema: e.schema.is_some(),
-                            value,
-                        },
-                    );
+        let mut next_offset = Some(0);
+        // The key of the previous event, if that was an outdated delete. Its tombstone does not count either.
+        let mut outdated_delete = None;
+
+        while let Some(start) = next_offset {
+            let read = feed.next(*partition, start..*end, READ_BYTES).await?;
+            next_offset = read.resume_offset();
+
+            for event in read.events {
+                if event.op == ChangeOp::Truncate {
+                    last_truncate = last_truncate.max(Some(event.row.position));
+                }
+
+                let is_outdated = saved_truncate.is_some_and(|truncate| event.row.position < truncate)
+                    || changes.get(&event.rank).is_some_and(|last| last.is_newer_than(&event.row));
+                let is_spared = event.is_tombstone() && outdated_delete.as_ref() == Some(&event.rank);
+                outdated_delete = (is_outdated && event.op == ChangeOp::Delete).then(|| event.rank.clone());
+
+                if event.changes_one_row() && !is_outdated && !is_spared && is_in_round(&event.rank) {
+                    let change = LastChange::of(&event, state, &placeholders);
+                    changes.insert(event.rank, change);
                 }
             }
         }
     }
-    if truncated > floor || (truncated < floor && state.starts.is_empty()) {
+
+    // The saved truncate may be missing from the topic's table only if old rows have gone from that.
+    if last_truncate > saved_truncate || (last_truncate < saved_truncate && state.starts.is_empty()) {
         report.differs(|| "its last truncate is not the topic's".into());
     }
-    Ok(all)
+    Ok(changes)
 }
 
-fn compare(row: &Row, last: Option<Last>, state: &State<'_>, report: &mut Report) {
-    let (partition, offset) = (row.partition, row.offset);
+fn compare_row(row: &StateRow, last: Option<LastChange>, state: &State<'_>, report: &mut Report) {
+    let StateRow { partition, offset, .. } = *row;
     report.rows += 1;
+
     match last {
+        Some(last) if last.matches(row) => {}
         None if state.starts.get(&partition).is_some_and(|start| offset < *start) => report.unchecked += 1,
-        Some(l)
-            if !l.is_deleted
-                && l.place == (partition, offset)
-                && l.value.is_none_or(|v| {
-                    v == hash(&row.value) || (l.has_schema && !row.value.starts_with(b"{"))
-                }) => {}
         _ => report.differs(|| {
             format!("the row of partition {partition}, offset {offset} is not its key's last change")
         }),
     }
 }
 
-/// An error means that there is no verdict.
-pub async fn check(source: &Source<'_>, state: &State<'_>) -> Result<Report, LakeError> {
+/// Compares the typed columns of a batch, which come first in it, with those that were decoded from its values just now.
+fn compare_typed_columns(path: &str, batch: &RecordBatch, decoded: &[ArrayRef], report: &mut Report) {
+    let stored = batch.columns().iter().zip(batch.schema_ref().fields());
+    for (expected, (column, field)) in decoded.iter().zip(stored) {
+        let is_equal = as_type(column, expected.data_type()).is_ok_and(|column| *column == **expected);
+        if !is_equal {
+            report.differs(|| format!("{path}: the column {} differs from kafka_value", field.name()));
+        }
+    }
+}
+
+/// Whether the snapshot has exactly the files that the saved ranges of keys name.
+fn lists_saved_files(source: &Source<'_>, state: &State<'_>) -> bool {
+    let mut listed: Vec<String> = state.listed.iter().map(|file| file.path.clone()).collect();
+    let mut saved: Vec<String> =
+        state.saved.paths(state.location).map(|path| source.store.uri(&path)).collect();
+    listed.sort();
+    saved.sort();
+    listed == saved
+}
+
+/// How many rounds it takes to compare about `KEYS_AT_ONCE` keys in each.
+fn round_count(source: &Source<'_>, state: &State<'_>) -> u64 {
     // Deleted keys take room, too, and only the topic's rows tell how many there may be.
-    let count = |files: &[DataFile]| files.iter().map(|file| file.rows).sum::<i64>();
-    let (mut report, rows) = (Report::default(), count(&state.listed).max(count(&source.files) / 8));
-    let (rounds, mut listed) = (
-        (rows / KEYS_AT_ONCE + 1).unsigned_abs(),
-        Vec::from_iter(state.listed.iter().map(|file| file.path.clone())),
-    );
-    let mut own = Vec::from_iter(state.saved.paths(state.location).map(|path| source.store.uri(&path)));
-    [&mut listed, &mut own].into_iter().for_each(|paths| paths.sort());
-    if listed != own {
+    let row_count = |files: &[DataFile]| files.iter().map(|file| file.rows).sum::<i64>();
+    let estimated_keys = row_count(&state.listed).max(row_count(&source.files) / 8);
+    (estimated_keys / KEYS_AT_ONCE + 1).unsigned_abs()
+}
+
+/// Compares a state table with its topic's table. An error means that there is no verdict.
+pub async fn check(source: &Source<'_>, state: &State<'_>) -> Result<Report, LakeError> {
+    let mut report = Report::default();
+    if !lists_saved_files(source, state) {
         report.differs(|| "its snapshot lists other files than its ranges of keys".into());
     }
     match state.saved.open_all(source.store, state.location).await {
+        Ok(()) => {}
         Err(LakeError::Damaged(why)) => return Ok(Report { different: 1, examples: vec![why], ..report }),
-        opened => opened?,
+        Err(error) => return Err(error),
     }
-    let mut shaping = Shaping::new(&mut state.saved.clone(), source, std::iter::empty());
+
+    let mut shaping = StateShaper::new(&mut state.saved.clone(), source, std::iter::empty());
+    let rounds = round_count(source, state);
     for round in 0..rounds {
-        let is_now = |rank: &Rank| hash(rank) % rounds == round;
-        let mut wanted = last_changes(source, state, is_now, &mut report).await?;
+        let is_in_round = |rank: &KeyRank| hash(rank) % rounds == round;
+        let mut unmatched = last_changes(source, state, is_in_round, &mut report).await?;
+
+        // The first round also checks the typed columns of all rows.
+        let columns = if round == 0 { ReadColumns::FixedAndTyped } else { ReadColumns::Fixed };
         for path in state.saved.paths(state.location) {
-            for batch in files::open(source.store, &path, round == 0).await? {
+            for batch in files::open(source.store, &path, columns).await? {
                 let batch = batch.map_err(LakeError::damaged)?;
                 let rows = files::rows(&batch, |_| true)?;
-                for (row, rank) in
-                    rows.iter().map(|row| (row, rank(&row.key))).filter(|(_, rank)| is_now(rank))
-                {
-                    compare(row, wanted.remove(&rank), state, &mut report);
+                for row in &rows {
+                    let rank = rank(&row.key);
+                    if is_in_round(&rank) {
+                        compare_row(row, unmatched.remove(&rank), state, &mut report);
+                    }
                 }
-                let typed = if round == 0 { shaping.typed(&rows).await?.columns } else { Vec::new() };
-                // After a change of the topic's configs, the files have other columns until the next run.
-                for (wanted, (found, field)) in
-                    typed.iter().zip(batch.columns().iter().zip(batch.schema().fields()))
-                {
-                    if shaping.is_as_in(&state.saved)
-                        && !as_type(found, wanted.data_type()).is_ok_and(|found| *found == **wanted)
-                    {
-                        report.differs(|| {
-                            format!("{path}: the column {} differs from kafka_value", field.name())
-                        });
+
+                if columns == ReadColumns::FixedAndTyped {
+                    let decoded = shaping.typed(&rows).await?.columns;
+                    // After a change of the topic's configs, the files have other columns until the next run.
+                    if shaping.has_columns_of(&state.saved) {
+                        compare_typed_columns(&path, &batch, &decoded, &mut report);
                     }
                 }
             }
         }
-        for Last { place: (partition, offset), .. } in wanted.into_values().filter(|l| !l.is_deleted) {
+
+        for LastChange { partition, offset, .. } in unmatched.into_values().filter(|last| !last.is_deleted) {
             report.differs(|| format!("the change at partition {partition}, offset {offset} has no row"));
         }
     }

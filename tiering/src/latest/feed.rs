@@ -1,8 +1,8 @@
 //! Reads the records in a topic's table as events, one partition at a time and in the order of their offsets.
 
-use super::event::{Event, HALVES, Reader};
-use super::fold::Next;
-use super::{Position, Row};
+use super::event::{ChangeEvent, EventReader, KEY_CHANGE_HEADERS, RawRecord};
+use super::fold::PartitionEvents;
+use super::{ChangePosition, StateRow};
 use crate::columns::learn::{Learner, Needs, Registry};
 use crate::columns::{Columns, Format, Framing, KeyFormat, Side};
 use crate::footer::Provenance;
@@ -13,13 +13,17 @@ use crate::pool::StopFlag;
 use crate::rewrite::fill::records;
 use crate::row_error;
 use crate::store::Store;
+use crate::verify::Input;
 use crate::write::parquet::batch_rows;
 use crate::write::shared::{self, Span};
 use crate::{LakeError, schema};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMicrosecondType};
-use arrow_array::{Array, ListArray, RecordBatch};
+use arrow_array::{
+    Array, Int32Array, Int64Array, ListArray, RecordBatch, StringArray, TimestampMicrosecondArray,
+};
 use parquet::arrow::ProjectionMask;
+use parquet::arrow::arrow_reader::{ParquetRecordBatchReader, ParquetRecordBatchReaderBuilder};
 use parquet::file::metadata::RowGroupMetaData;
 use parquet::file::statistics::Statistics;
 use std::collections::BTreeMap;
@@ -29,6 +33,9 @@ use std::sync::Arc;
 const BATCH_ROWS: usize = 1_024;
 /// What an event takes beside its key and value.
 pub(super) const EVENT_BYTES: usize = 300;
+/// The number of `kafka_offset` among the leaf columns of a data file.
+const OFFSET_LEAF: usize = 1;
+/// The columns that events are made of.
 const COLUMNS: [&str; 8] = [
     schema::PARTITION,
     schema::OFFSET,
@@ -41,6 +48,7 @@ const COLUMNS: [&str; 8] = [
 ];
 
 /// One version of a topic's table.
+// RENAME: ChangeSource
 pub struct Source<'a> {
     pub store: &'a Arc<Store>,
     pub files: Vec<DataFile>,
@@ -51,66 +59,146 @@ pub struct Source<'a> {
     pub format: Arc<Format>,
     /// The table has typed columns of values, so a value that is no JSON object is bad.
     pub has_columns: bool,
-    /// For schemas that the files do not have.
+    /// The registry that is asked for schemas that the files do not have.
     pub registry: Option<Arc<dyn Registry>>,
-    /// `lake.latest.placeholder`.
+    /// The value of `lake.latest.placeholder`.
     pub placeholder: String,
     pub stop: &'a StopFlag,
 }
 
-pub(super) struct Feed<'a> {
+/// A range of one partition's offsets, and the file that has it.
+#[derive(Clone)]
+struct FileRange {
+    span: Span,
+    path: String,
+}
+
+/// Reads events from one version of a topic's table.
+pub(super) struct ChangeFeed<'a> {
     source: &'a Source<'a>,
-    /// The ranges of each partition, in order, each with the path of its file.
-    ranges: BTreeMap<i32, Vec<(Span, String)>>,
+    /// The ranges of each partition, in the order of their offsets.
+    ranges: BTreeMap<i32, Vec<FileRange>>,
     /// Keys and values count in any case, whatever columns the topic's table has.
     format: Format,
     learner: Option<Learner>,
-    reader: Reader,
-    /// A file had not kept its values.
+    reader: EventReader,
+    /// Some file was skipped, because it had not kept its values.
     pub has_skipped: bool,
 }
 
-fn has_half(headers: Option<&ListArray>, row: usize) -> bool {
-    let has = |all: &ListArray| {
-        let headers = all.value(row);
-        let names = headers.as_struct_opt()?.columns().first()?.as_string_opt::<i32>()?;
-        Some(names.iter().flatten().any(|name| HALVES.contains(&name)))
-    };
-    headers.filter(|all| all.value_length(row) > 0).and_then(has) == Some(true)
+/// The columns of a batch that say where each row's record is from.
+struct MetadataColumns<'a> {
+    partitions: &'a Int32Array,
+    offsets: &'a Int64Array,
+    timestamps: &'a TimestampMicrosecondArray,
+    errors: &'a StringArray,
 }
 
-impl<'a> Feed<'a> {
+impl<'a> MetadataColumns<'a> {
+    fn of(batch: &'a RecordBatch) -> Option<MetadataColumns<'a>> {
+        let column = |name| batch.column_by_name(name);
+        Some(MetadataColumns {
+            partitions: column(schema::PARTITION)?.as_primitive_opt::<Int32Type>()?,
+            offsets: column(schema::OFFSET)?.as_primitive_opt::<Int64Type>()?,
+            timestamps: column(schema::TIMESTAMP)?.as_primitive_opt::<TimestampMicrosecondType>()?,
+            errors: column(schema::ERROR)?.as_string_opt::<i32>()?,
+        })
+    }
+
+    /// Whether the row stands for a whole batch that could not be decoded.
+    fn is_undecodable_batch(&self, row: usize) -> bool {
+        self.errors.is_valid(row) && row_error::is_of_batch(self.errors.value(row))
+    }
+}
+
+/// Whether a record has a header with which Debezium marks a half of a changed key.
+fn has_key_change_header(headers: &ListArray, row: usize) -> bool {
+    if headers.value_length(row) == 0 {
+        return false;
+    }
+    let headers = headers.value(row);
+    let names = headers.as_struct_opt().and_then(|headers| headers.columns().first()?.as_string_opt::<i32>());
+    names.is_some_and(|names| names.iter().flatten().any(|name| KEY_CHANGE_HEADERS.contains(&name)))
+}
+
+/// Whether the statistics show that all rows of a row group are below this offset.
+fn ends_before(group: &RowGroupMetaData, offset: i64) -> bool {
+    match group.columns().get(OFFSET_LEAF).and_then(|chunk| chunk.statistics()) {
+        Some(Statistics::Int64(offsets)) => offsets.max_opt().is_some_and(|last| *last < offset),
+        _ => false,
+    }
+}
+
+/// Reads the columns that events are made of, and skips the row groups that end before `offset`.
+fn batches_from(
+    builder: ParquetRecordBatchReaderBuilder<Input>,
+    offset: i64,
+) -> Result<ParquetRecordBatchReader, LakeError> {
+    let groups = builder.metadata().row_groups().iter().enumerate();
+    let groups = groups.filter(|(_, group)| !ends_before(group, offset)).map(|(number, _)| number).collect();
+
+    let roots = COLUMNS.iter().filter_map(|name| builder.schema().index_of(name).ok());
+    let mask = ProjectionMask::roots(builder.parquet_schema(), roots);
+    let batch_size = batch_rows(builder.metadata(), BATCH_ROWS);
+    builder
+        .with_projection(mask)
+        .with_row_groups(groups)
+        .with_batch_size(batch_size)
+        .build()
+        .map_err(LakeError::damaged)
+}
+
+impl<'a> ChangeFeed<'a> {
     /// Reads the footer of each shared file that is wanted.
     pub async fn new(
         source: &'a Source<'a>,
         is_wanted: impl Fn(&DataFile) -> bool,
-    ) -> Result<Feed<'a>, LakeError> {
-        let mut ranges = BTreeMap::<i32, Vec<(Span, String)>>::new();
+    ) -> Result<ChangeFeed<'a>, LakeError> {
+        let mut ranges: BTreeMap<i32, Vec<FileRange>> = BTreeMap::new();
         for file in source.files.iter().filter(|file| is_wanted(file)) {
-            let named =
-                source.store.path_of(&file.path).and_then(|path| Some((FileName::parse(&path)?, path)));
-            let (name, path) =
-                named.ok_or_else(|| LakeError::Damaged(format!("{} is no file of ours", file.path)))?;
-            let spans = match name.is_shared() {
-                true => shared::spans(source.store, &path).await?,
-                false => vec![Span { partition: name.partition, base: name.base, end: name.end, rows: 0 }],
+            let foreign = || LakeError::Damaged(format!("{} is no file of ours", file.path));
+            let path = source.store.path_of(&file.path).ok_or_else(foreign)?;
+            let name = FileName::parse(&path).ok_or_else(foreign)?;
+
+            let spans = if name.is_shared() {
+                shared::spans(source.store, &path).await?
+            } else {
+                vec![Span { partition: name.partition, base: name.base, end: name.end, rows: 0 }]
             };
-            spans
-                .into_iter()
-                .for_each(|span| ranges.entry(span.partition).or_default().push((span, path.clone())));
+            for span in spans {
+                ranges.entry(span.partition).or_default().push(FileRange { span, path: path.clone() });
+            }
         }
-        ranges.values_mut().for_each(|all| all.sort_by_key(|(span, _)| (span.base, span.end)));
+        for partition_ranges in ranges.values_mut() {
+            partition_ranges.sort_by_key(|range| (range.span.base, range.span.end));
+        }
+
         let key =
             if source.format.key == KeyFormat::Registry { KeyFormat::Registry } else { KeyFormat::Auto };
         let format = Format { typed: true, pinned: None, key, ..(*source.format).clone() };
-        Ok(Feed {
+        Ok(ChangeFeed {
             source,
             ranges,
             format,
             learner: source.registry.clone().map(Learner::new),
-            reader: Reader::default(),
+            reader: EventReader::default(),
             has_skipped: false,
         })
+    }
+
+    /// The partition's ranges that overlap `offsets`. Neighbours in one file are joined, so that it is read once for them.
+    fn overlapping_ranges(&self, partition: i32, offsets: &Range<i64>) -> Vec<FileRange> {
+        let mut joined: Vec<FileRange> = Vec::new();
+        for range in self.ranges.get(&partition).into_iter().flatten() {
+            if range.span.end <= offsets.start || range.span.base >= offsets.end {
+                continue;
+            }
+            match joined.last_mut() {
+                Some(last) if last.path == range.path => last.span.end = range.span.end,
+                _ => joined.push(range.clone()),
+            }
+        }
+        joined
     }
 
     /// The partition's events at these offsets, or the first of them that have about `bytes`.
@@ -118,120 +206,108 @@ impl<'a> Feed<'a> {
         &mut self,
         partition: i32,
         mut offsets: Range<i64>,
-        mut bytes: usize,
-    ) -> Result<Next, LakeError> {
-        let is_wanted = |(span, _): &&(Span, String)| span.end > offsets.start && span.base < offsets.end;
-        let mut paths =
-            Vec::from_iter(self.ranges.get(&partition).into_iter().flatten().filter(is_wanted).cloned());
-        paths.dedup_by(|next, (first, path)| (next.1 == *path).then(|| first.end = next.0.end).is_some());
+        bytes: usize,
+    ) -> Result<PartitionEvents, LakeError> {
         let mut events = Vec::new();
-        for (span, path) in paths {
+        let mut bytes_left = bytes;
+
+        for FileRange { span, path } in self.overlapping_ranges(partition, &offsets) {
             let builder = crate::verify::open(self.source.store, &path).await??;
-            if builder.schema().fields().iter().any(|f| Some(id_of(f)) == self.source.rest_id) {
+            let lacks_values =
+                builder.schema().fields().iter().any(|field| Some(id_of(field)) == self.source.rest_id);
+            if lacks_values {
                 self.has_skipped = true;
                 continue;
             }
-            let (rows, mut framing) = (
-                batch_rows(builder.metadata(), BATCH_ROWS),
-                self.framing(Provenance::of(builder.metadata())),
-            );
-            let is_past =
-                |g: &RowGroupMetaData| match g.columns().get(1).and_then(|offset| offset.statistics()) {
-                    Some(Statistics::Int64(s)) => s.max_opt().is_some_and(|last| *last < offsets.start),
-                    _ => false,
-                };
-            let groups = (0..)
-                .zip(builder.metadata().row_groups())
-                .filter(|(_, g)| !is_past(g))
-                .map(|(n, _)| n)
-                .collect();
-            let roots =
-                Vec::from_iter(COLUMNS.iter().filter_map(|name| builder.schema().index_of(name).ok()));
-            let mask = ProjectionMask::roots(builder.parquet_schema(), roots);
-            let reader = builder.with_projection(mask).with_row_groups(groups).with_batch_size(rows).build();
-            for batch in reader.map_err(LakeError::damaged)? {
+
+            let mut framing = self.framing(Provenance::of(builder.metadata()));
+            for batch in batches_from(builder, offsets.start)? {
                 if self.source.stop.is_set() {
                     return Err(LakeError::Stopped);
                 }
-                let (batch, had) = (batch.map_err(LakeError::damaged)?, events.len());
-                self.read(
-                    &batch,
-                    &mut framing,
-                    (partition, offsets.start..offsets.end.min(span.end)),
-                    &mut events,
-                )
-                .await?;
-                let fit = events.iter().skip(had).take_while(|e: &&Event| {
-                    let left = bytes;
-                    bytes = left.saturating_sub(e.row.bytes() + EVENT_BYTES);
-                    left > 0
-                });
-                events.truncate(had + fit.count());
-                offsets.start = events.last().map_or(offsets.start, |e| e.row.offset + 1);
-                if bytes == 0 && offsets.start < offsets.end {
-                    return Ok(Next { events, has_more: true });
+                let batch = batch.map_err(LakeError::damaged)?;
+                let mut kept = events.len();
+                let wanted = offsets.start..offsets.end.min(span.end);
+                self.decode_events(&batch, &mut framing, partition, wanted, &mut events).await?;
+
+                // The event that uses up the bytes is kept, so that even the largest gets through.
+                while bytes_left > 0
+                    && let Some(event) = events.get(kept)
+                {
+                    bytes_left = bytes_left.saturating_sub(event.row.bytes() + EVENT_BYTES);
+                    kept += 1;
+                }
+                events.truncate(kept);
+
+                if let Some(last) = events.last() {
+                    offsets.start = last.row.offset + 1;
+                }
+                if bytes_left == 0 && !offsets.is_empty() {
+                    return Ok(PartitionEvents { events, has_more: true });
                 }
             }
         }
-        Ok(Next { events, has_more: false })
+        Ok(PartitionEvents { events, has_more: false })
     }
 
+    /// How a file's records are decoded. Where its footer names no schema for unframed bytes, the topic's configs step in:
+    /// always for keys, and for values if the footer names no format either.
     fn framing(&self, provenance: Provenance) -> Framing {
-        let (mut own, now) = (provenance.framing, self.format.framing(&Columns::default(), true));
-        let is_unread = [true, provenance.format.is_none()];
-        for (side, _) in Side::BOTH.into_iter().zip(is_unread).filter(|(_, is_unread)| *is_unread) {
-            if own.side(side).plain.schemas.is_empty() {
-                own.side_mut(side).plain = now.side(side).plain.clone();
+        let mut framing = provenance.framing;
+        let configured = self.format.framing(&Columns::default(), true);
+
+        for side in Side::BOTH {
+            let may_step_in = side == Side::Key || provenance.format.is_none();
+            if may_step_in && framing.side(side).plain.schemas.is_empty() {
+                framing.side_mut(side).plain = configured.side(side).plain.clone();
             }
         }
-        own
+        framing
     }
 
-    async fn read(
+    /// Appends an event for each row of the batch that is of this partition and has one of these offsets.
+    async fn decode_events(
         &mut self,
         batch: &RecordBatch,
         framing: &mut Framing,
-        (partition, wanted): (i32, Range<i64>),
-        events: &mut Vec<Event>,
+        partition: i32,
+        offsets: Range<i64>,
+        events: &mut Vec<ChangeEvent>,
     ) -> Result<(), LakeError> {
-        let column = |name| batch.column_by_name(name);
-        let columns = || {
-            let partitions = column(schema::PARTITION)?.as_primitive_opt::<Int32Type>()?;
-            let offsets = column(schema::OFFSET)?.as_primitive_opt::<Int64Type>()?;
-            let times = column(schema::TIMESTAMP)?.as_primitive_opt::<TimestampMicrosecondType>()?;
-            Some((
-                records(batch)?,
-                partitions,
-                offsets,
-                times,
-                column(schema::ERROR)?.as_string_opt::<i32>()?,
-            ))
+        let lacks_column = || LakeError::Damaged("a data file lacks a column".into());
+        let columns = MetadataColumns::of(batch).ok_or_else(lacks_column)?;
+        let records = records(batch).ok_or_else(lacks_column)?;
+        let is_wanted = |index| {
+            columns.partitions.value(index) == partition && offsets.contains(&columns.offsets.value(index))
         };
-        let (records, partitions, offsets, times, errors) =
-            columns().ok_or_else(|| LakeError::Damaged("a data file lacks a column".into()))?;
-        let is_batch = |row| errors.is_valid(row) && row_error::is_of_batch(errors.value(row));
-        let is_wanted = |row| partitions.value(row) == partition && wanted.contains(&offsets.value(row));
+
+        // Ask the registry for the schemas that these records name and the file does not have.
         if let Some(learner) = &mut self.learner {
             let mut needs = Needs::default();
-            needs.add(framing, &records, |row| is_wanted(row) && !is_batch(row));
+            needs.add(framing, &records, |index| is_wanted(index) && !columns.is_undecodable_batch(index));
             learner.learn(&self.format, framing, needs, |_| false).await?;
         }
-        for at in (0..batch.num_rows()).filter(|row| is_wanted(*row)) {
-            let (time_us, timestamp_us) = (
-                records.append_us.get(at).copied().unwrap_or(0),
-                times.is_valid(at).then(|| times.value(at)),
-            );
-            let row = Row {
+
+        for index in (0..batch.num_rows()).filter(|index| is_wanted(*index)) {
+            let append_us = records.append_us.get(index).copied().unwrap_or(0);
+            let row = StateRow {
                 partition,
-                offset: offsets.value(at),
-                timestamp_us,
-                position: Position { time_us, lsn: 0 },
-                ..Row::default()
+                offset: columns.offsets.value(index),
+                timestamp_us: columns.timestamps.is_valid(index).then(|| columns.timestamps.value(index)),
+                position: ChangePosition { time_us: append_us, lsn: 0 },
+                ..StateRow::default()
             };
-            let mut e = Event { row, ..Event::default() };
-            let parts = Side::BOTH.map(|side| records.part(side, at).filter(|_| !is_batch(at)));
-            self.reader.read(&mut e, framing, parts, has_half(records.headers, at));
-            events.push(e);
+
+            let part =
+                |side| if columns.is_undecodable_batch(index) { None } else { records.part(side, index) };
+            let record = RawRecord {
+                key: part(Side::Key),
+                value: part(Side::Value),
+                is_key_change: records.headers.is_some_and(|headers| has_key_change_header(headers, index)),
+            };
+            let mut event = ChangeEvent { row, ..ChangeEvent::default() };
+            self.reader.read(&mut event, framing, record);
+            events.push(event);
         }
         Ok(())
     }

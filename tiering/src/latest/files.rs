@@ -1,6 +1,6 @@
 //! Reads and writes the Parquet files of a state table.
 
-use super::{OF_CHANGE, Position, Row};
+use super::{CHANGE_ERROR_PREFIX, ChangePosition, StateRow};
 use crate::LakeError;
 use crate::columns::Columns;
 use crate::schema::{self, LATEST};
@@ -23,105 +23,141 @@ use std::sync::Arc;
 
 pub(super) const BATCH_ROWS: usize = 4_096;
 
-/// The batches of a file; with its typed columns only if `is_whole`.
+/// Which columns of a file are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadColumns {
+    /// Only those that every state table has.
+    Fixed,
+    FixedAndTyped,
+}
+
 pub(super) async fn open(
     store: &Store,
     path: &str,
-    is_whole: bool,
+    columns: ReadColumns,
 ) -> Result<ParquetRecordBatchReader, LakeError> {
     let builder = crate::verify::open(store, path).await??;
-    let fields = builder.schema().fields().iter().enumerate();
-    let roots =
-        Vec::from_iter(fields.filter(|(_, f)| is_whole || LATEST.find(f.name()).is_some()).map(|(n, _)| n));
-    let (mask, rows) =
-        (ProjectionMask::roots(builder.parquet_schema(), roots), batch_rows(builder.metadata(), BATCH_ROWS));
-    builder.with_projection(mask).with_batch_size(rows).build().map_err(LakeError::damaged)
+
+    let mut roots = Vec::new();
+    for (number, field) in builder.schema().fields().iter().enumerate() {
+        if columns == ReadColumns::FixedAndTyped || LATEST.find(field.name()).is_some() {
+            roots.push(number);
+        }
+    }
+
+    let mask = ProjectionMask::roots(builder.parquet_schema(), roots);
+    let batch_size = batch_rows(builder.metadata(), BATCH_ROWS);
+    builder.with_projection(mask).with_batch_size(batch_size).build().map_err(LakeError::damaged)
+}
+
+/// The columns of a batch that every state table has.
+struct FixedColumns<'a> {
+    partitions: &'a Int32Array,
+    offsets: &'a Int64Array,
+    timestamps: &'a TimestampMicrosecondArray,
+    change_times: &'a TimestampMicrosecondArray,
+    lsns: &'a Int64Array,
+    errors: &'a StringArray,
+    keys: &'a BinaryArray,
+    value_offsets: &'a [i32],
+    /// The bytes of all values, which rows take slices of without a copy.
+    value_bytes: Bytes,
+}
+
+impl<'a> FixedColumns<'a> {
+    fn of(batch: &'a RecordBatch) -> Option<FixedColumns<'a>> {
+        let column = |name| batch.column_by_name(name);
+        let values = column(schema::VALUE)?.as_binary_opt::<i32>()?;
+        Some(FixedColumns {
+            partitions: column(schema::PARTITION)?.as_primitive_opt::<Int32Type>()?,
+            offsets: column(schema::OFFSET)?.as_primitive_opt::<Int64Type>()?,
+            timestamps: column(schema::TIMESTAMP)?.as_primitive_opt::<TimestampMicrosecondType>()?,
+            change_times: column(schema::CHANGE_TIME)?.as_primitive_opt::<TimestampMicrosecondType>()?,
+            lsns: column(schema::CHANGE_POSITION)?.as_primitive_opt::<Int64Type>()?,
+            errors: column(schema::ERROR)?.as_string_opt::<i32>()?,
+            keys: column(schema::KEY)?.as_binary_opt::<i32>()?,
+            value_offsets: values.value_offsets(),
+            value_bytes: Bytes::from_owner(ScalarBuffer::<u8>::from(values.values().clone())),
+        })
+    }
+
+    fn row(&self, index: usize) -> StateRow {
+        let value_start = |index: usize| self.value_offsets.get(index).map_or(0, |start| *start as usize);
+        let lsn = if self.lsns.is_valid(index) { self.lsns.value(index) } else { 0 };
+
+        // The change's own error is written first. The other reasons come from decoding, which is done again.
+        let first_reason = self.errors.value(index).split("; ").next();
+        let error = first_reason.filter(|why| why.starts_with(CHANGE_ERROR_PREFIX)).map(String::from);
+
+        StateRow {
+            partition: self.partitions.value(index),
+            offset: self.offsets.value(index),
+            timestamp_us: self.timestamps.is_valid(index).then(|| self.timestamps.value(index)),
+            position: ChangePosition { time_us: self.change_times.value(index), lsn },
+            key: super::KeyBytes::from_slice(self.keys.value(index)),
+            value: self.value_bytes.slice(value_start(index)..value_start(index + 1)),
+            error,
+        }
+    }
 }
 
 /// The rows of a batch whose keys are wanted. Their values share the batch's memory.
 pub(super) fn rows(
     batch: &RecordBatch,
     mut is_wanted: impl FnMut(&[u8]) -> bool,
-) -> Result<Vec<Row>, LakeError> {
-    let column = |name| batch.column_by_name(name);
-    let mut read = || {
-        let [offsets, lsns] = [schema::OFFSET, schema::CHANGE_POSITION]
-            .map(|name| column(name)?.as_primitive_opt::<Int64Type>());
-        let [stamps, times] = [schema::TIMESTAMP, schema::CHANGE_TIME]
-            .map(|name| column(name)?.as_primitive_opt::<TimestampMicrosecondType>());
-        let [keys, values] = [schema::KEY, schema::VALUE].map(|name| column(name)?.as_binary_opt::<i32>());
-        let (partitions, errors) = (
-            column(schema::PARTITION)?.as_primitive_opt::<Int32Type>()?,
-            column(schema::ERROR)?.as_string_opt::<i32>()?,
-        );
-        let (offsets, lsns, stamps, times, keys, values) = (offsets?, lsns?, stamps?, times?, keys?, values?);
-        let (all, ends) =
-            (Bytes::from_owner(ScalarBuffer::<u8>::from(values.values().clone())), values.value_offsets());
-        let end = |at: usize| ends.get(at).map_or(0, |end| *end as usize);
-        let row = |at| Row {
-            partition: partitions.value(at),
-            offset: offsets.value(at),
-            timestamp_us: stamps.is_valid(at).then(|| stamps.value(at)),
-            position: Position {
-                time_us: times.value(at),
-                lsn: if lsns.is_valid(at) { lsns.value(at) } else { 0 },
-            },
-            key: super::Short::from_slice(keys.value(at)),
-            value: all.slice(end(at)..end(at + 1)),
-            // The other reasons come from decoding, which is done again.
-            error: errors
-                .value(at)
-                .split("; ")
-                .next()
-                .filter(|why| why.starts_with(OF_CHANGE))
-                .map(String::from),
-        };
-        Some((0..batch.num_rows()).filter(|at| is_wanted(keys.value(*at))).map(row).collect())
-    };
-    read().ok_or_else(|| LakeError::Damaged("a file of the state table lacks a column".into()))
+) -> Result<Vec<StateRow>, LakeError> {
+    let columns = FixedColumns::of(batch)
+        .ok_or_else(|| LakeError::Damaged("a file of the state table lacks a column".into()))?;
+    let wanted = (0..batch.num_rows()).filter(|index| is_wanted(columns.keys.value(*index)));
+    Ok(wanted.map(|index| columns.row(index)).collect())
+}
+
+fn utc_timestamps(micros: impl Iterator<Item = Option<i64>>) -> ArrayRef {
+    Arc::new(TimestampMicrosecondArray::from_iter(micros).with_timezone("UTC"))
 }
 
 /// A file under construction.
-pub(super) struct Writer {
+pub(super) struct StateFileWriter {
     schema: SchemaRef,
     parquet: ArrowWriter<Pieces>,
 }
 
-impl Writer {
-    pub fn new(columns: &Columns) -> Result<Writer, ParquetError> {
+impl StateFileWriter {
+    pub fn new(columns: &Columns) -> Result<StateFileWriter, ParquetError> {
         let schema = Arc::new(Schema::new(schema::of_latest(columns)));
         let properties = PROPERTIES.clone().into_builder().set_sorting_columns(None).build();
         let options = options(&schema)?.with_properties(properties);
-        Ok(Writer {
+        Ok(StateFileWriter {
             parquet: ArrowWriter::try_new_with_options(Pieces::default(), schema.clone(), options)?,
             schema,
         })
     }
 
-    pub fn write(&mut self, rows: &[Row], typed: Typed) -> Result<(), ParquetError> {
-        let times = |of: fn(&Row) -> Option<i64>| {
-            Arc::new(TimestampMicrosecondArray::from_iter(rows.iter().map(of)).with_timezone("UTC"))
-        };
-        let own = rows.iter().enumerate().filter_map(|(at, row)| Some((at, row.error.clone()?))).collect();
-        let frozen: [ArrayRef; 9] = [
+    /// Appends rows, with the typed columns that were decoded from their values.
+    pub fn write(&mut self, rows: &[StateRow], typed: Typed) -> Result<(), ParquetError> {
+        let change_errors =
+            rows.iter().enumerate().filter_map(|(index, row)| Some((index, row.error.clone()?))).collect();
+        let errors = merged(change_errors, merged(typed.problems, typed.notes));
+        let lsns = rows.iter().map(|row| (row.position.lsn != 0).then_some(row.position.lsn));
+
+        // The order is that of `schema::LATEST`.
+        let fixed: [ArrayRef; 9] = [
             Arc::new(Int32Array::from_iter_values(rows.iter().map(|row| row.partition))),
             Arc::new(Int64Array::from_iter_values(rows.iter().map(|row| row.offset))),
-            times(|row| row.timestamp_us),
-            times(|row| Some(row.position.time_us)),
-            Arc::new(Int64Array::from_iter(
-                rows.iter().map(|row| Some(row.position.lsn).filter(|lsn| *lsn != 0)),
-            )),
-            texts(rows.len(), merged(own, merged(typed.problems, typed.notes))),
+            utc_timestamps(rows.iter().map(|row| row.timestamp_us)),
+            utc_timestamps(rows.iter().map(|row| Some(row.position.time_us))),
+            Arc::new(Int64Array::from_iter(lsns)),
+            texts(rows.len(), errors),
             Arc::new(StringArray::from_iter(rows.iter().map(|row| std::str::from_utf8(&row.key).ok()))),
             Arc::new(BinaryArray::from_iter_values(rows.iter().map(|row| &row.key))),
             Arc::new(BinaryArray::from_iter_values(rows.iter().map(|row| &row.value))),
         ];
-        self.parquet.write(&RecordBatch::try_new(
-            self.schema.clone(),
-            typed.columns.into_iter().chain(frozen).collect(),
-        )?)
+
+        let columns = typed.columns.into_iter().chain(fixed).collect();
+        self.parquet.write(&RecordBatch::try_new(self.schema.clone(), columns)?)
     }
 
+    /// Returns the file's bytes and its footer.
     pub fn finish(mut self) -> Result<(Vec<Bytes>, ParquetMetaData), ParquetError> {
         let footer = self.parquet.finish()?;
         Ok((std::mem::take(self.parquet.inner_mut()).into_parts(), footer))

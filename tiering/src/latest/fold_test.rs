@@ -1,9 +1,9 @@
 //! A simulated database sends its changes as Debezium does, and runs see random parts of each partition.
 
-use super::event::{Event, Op};
-use super::fold::{Next, PAIR_WAIT_MS, Touched, apply, ready};
+use super::event::{ChangeEvent, ChangeOp};
+use super::fold::{PAIR_WAIT_MS, PartitionEvents, TouchedRows, apply, ready};
 use super::placeholder::Placeholders;
-use super::{Memory, Position, Row, rank};
+use super::{ChangePosition, FoldMemory, StateRow, rank};
 use std::collections::BTreeMap;
 use wrong::Rule;
 
@@ -23,38 +23,39 @@ fn json(n: i64, large: &str) -> String {
     format!(r#"{{"n":{n},"large":"{large}"}}"#)
 }
 
-fn event(op: Op, key: usize, lsn: i64, value: String, pair: Option<i64>) -> Event {
-    let (partition, key, position) = (
-        (key % PARTITIONS) as i32,
-        super::Short::from_vec(key.to_string().into()),
-        Position { time_us: lsn, lsn },
-    );
-    Event {
+fn event(op: ChangeOp, key: usize, lsn: i64, value: String, pair: Option<i64>) -> ChangeEvent {
+    let partition = (key % PARTITIONS) as i32;
+    let key = super::KeyBytes::from_vec(key.to_string().into());
+    let position = ChangePosition { time_us: lsn, lsn };
+    ChangeEvent {
         op,
         rank: rank(&key),
-        row: Row { partition, key, position, value: value.into(), ..Row::default() },
+        row: StateRow { partition, key, position, value: value.into(), ..StateRow::default() },
         pair,
         is_debezium: true,
-        ..Event::default()
+        ..ChangeEvent::default()
     }
 }
 
-/// The events of each change, and the table at the end.
-fn history(r: &mut Random) -> (Vec<Vec<Event>>, BTreeMap<usize, (i64, String)>) {
-    let (mut log, mut table) = (Vec::new(), BTreeMap::<usize, (i64, String)>::new());
+/// The events of each change, and the table at the end, which has a number and a large value for each key.
+fn history(random: &mut Random) -> (Vec<Vec<ChangeEvent>>, BTreeMap<usize, (i64, String)>) {
+    let mut log = Vec::new();
+    let mut table: BTreeMap<usize, (i64, String)> = BTreeMap::new();
+
     for lsn in 1..60 {
-        let (key, other) = (r.below(6), r.below(6));
-        let put = |key, large: &str, pair| event(Op::Put, key, lsn, json(lsn, large), pair);
-        log.push(match (table.remove(&key), r.below(20)) {
+        let key = random.below(6);
+        let other = random.below(6);
+        let put = |key, large: &str, pair| event(ChangeOp::Upsert, key, lsn, json(lsn, large), pair);
+        log.push(match (table.remove(&key), random.below(20)) {
             (_, 0) => {
                 table.clear();
-                vec![event(Op::Truncate, 0, lsn, String::new(), None)]
+                vec![event(ChangeOp::Truncate, 0, lsn, String::new(), None)]
             }
-            (Some(_), 1..=3) => vec![event(Op::Delete, key, lsn, String::new(), None)],
+            (Some(_), 1..=3) => vec![event(ChangeOp::Delete, key, lsn, String::new(), None)],
             (Some((_, large)), 4..=9) if other != key && !table.contains_key(&other) => {
                 table.insert(other, (lsn, large));
                 vec![
-                    event(Op::Delete, key, lsn, String::new(), Some(lsn)),
+                    event(ChangeOp::Delete, key, lsn, String::new(), Some(lsn)),
                     put(other, PLACEHOLDER, Some(lsn)),
                 ]
             }
@@ -73,21 +74,29 @@ fn history(r: &mut Random) -> (Vec<Vec<Event>>, BTreeMap<usize, (i64, String)>) 
 
 /// Whether the state equals the source. With `repeats` the connector starts again from an earlier change.
 fn ends_equal(seed: u64, repeats: bool) -> bool {
-    let mut r = Random(seed);
-    let (log, table) = history(&mut r);
-    let stop = r.below(log.len());
-    let (first, again) = (log.iter().take(stop), if repeats { r.below(stop + 1) } else { stop });
-    let mut left = vec![Vec::new(); PARTITIONS];
-    first.chain(&log[again..]).flatten().for_each(|e| left[e.row.partition as usize].push(e.clone()));
-    let (mut rows, mut memory, placeholders) =
-        (Touched::new(), Memory::default(), Placeholders::new(PLACEHOLDER));
+    let mut random = Random(seed);
+    let (log, table) = history(&mut random);
+    let stop = random.below(log.len());
+    let restart = if repeats { random.below(stop + 1) } else { stop };
+
+    let mut unapplied = vec![Vec::new(); PARTITIONS];
+    for event in log[..stop].iter().chain(&log[restart..]).flatten() {
+        unapplied[event.row.partition as usize].push(event.clone());
+    }
+
+    let mut rows = TouchedRows::new();
+    let mut memory = FoldMemory::default();
+    let placeholders = Placeholders::new(PLACEHOLDER);
     for _ in 0..500 {
-        let next =
-            |all: &Vec<Event>| Next { events: all[..r.below(all.len() + 1)].to_vec(), has_more: false };
-        let counts = ready(&Vec::from_iter(left.iter().map(next)), &memory, &mut BTreeMap::new(), 0);
-        let taken = left.iter_mut().zip(counts).map(|(all, n)| all.drain(..n).collect()).collect();
+        let next = |all: &Vec<ChangeEvent>| PartitionEvents {
+            events: all[..random.below(all.len() + 1)].to_vec(),
+            has_more: false,
+        };
+        let counts = ready(&Vec::from_iter(unapplied.iter().map(next)), &memory, &mut BTreeMap::new(), 0);
+        let taken = unapplied.iter_mut().zip(counts).map(|(all, n)| all.drain(..n).collect()).collect();
         apply(&mut rows, taken, &mut memory, &placeholders);
     }
+
     let found = rows
         .into_values()
         .flatten()
@@ -96,7 +105,7 @@ fn ends_equal(seed: u64, repeats: bool) -> bool {
     let wanted = table
         .into_iter()
         .map(|(key, (n, large))| (key.to_string().into_bytes(), json(n, &large).into_bytes()));
-    left.iter().all(Vec::is_empty) && found.eq(wanted)
+    unapplied.iter().all(Vec::is_empty) && found.eq(wanted)
 }
 
 #[test]
@@ -114,14 +123,19 @@ fn half_a_key_change_loses_a_large_value() {
 
 #[test]
 fn a_half_waits_ten_minutes_and_no_partition_goes_ahead_of_one_that_has_more() {
-    let (memory, mut seen) = (Memory::default(), BTreeMap::new());
-    let half = [Next { events: vec![event(Op::Put, 0, 5, json(1, PLACEHOLDER), Some(5))], has_more: false }];
+    let memory = FoldMemory::default();
+    let mut seen = BTreeMap::new();
+    let half = [PartitionEvents {
+        events: vec![event(ChangeOp::Upsert, 0, 5, json(1, PLACEHOLDER), Some(5))],
+        has_more: false,
+    }];
     assert_eq!(
         [7, PAIR_WAIT_MS, PAIR_WAIT_MS + 7].map(|now_ms| ready(&half, &memory, &mut seen, now_ms)),
         [[0], [0], [1]]
     );
-    let next = |lsns: [i64; 2], has_more| Next {
-        events: lsns.map(|lsn| event(Op::Put, 1, lsn, json(1, ""), None)).into(),
+
+    let next = |lsns: [i64; 2], has_more| PartitionEvents {
+        events: lsns.map(|lsn| event(ChangeOp::Upsert, 1, lsn, json(1, ""), None)).into(),
         has_more,
     };
     assert_eq!(ready(&[next([1, 4], true), next([3, 5], false)], &memory, &mut seen, 0), [2, 1]);
@@ -129,12 +143,12 @@ fn a_half_waits_ten_minutes_and_no_partition_goes_ahead_of_one_that_has_more() {
 
 #[test]
 fn a_plain_tombstone_waits_for_the_older_records_of_other_partitions() {
-    let next = |op, time, has_more| Next {
-        events: vec![Event { is_debezium: false, ..event(op, 1, time, String::new(), None) }],
+    let next = |op, time, has_more| PartitionEvents {
+        events: vec![ChangeEvent { is_debezium: false, ..event(op, 1, time, String::new(), None) }],
         has_more,
     };
-    let all = [next(Op::Put, 1, true), next(Op::Delete, 3, false)];
-    assert_eq!(ready(&all, &Memory::default(), &mut BTreeMap::new(), 0), [1, 0]);
+    let all = [next(ChangeOp::Upsert, 1, true), next(ChangeOp::Delete, 3, false)];
+    assert_eq!(ready(&all, &FoldMemory::default(), &mut BTreeMap::new(), 0), [1, 0]);
 }
 
 #[test]
@@ -146,9 +160,10 @@ fn each_form_of_the_placeholder_keeps_the_old_value_and_an_unknown_one_is_named(
         format!(r#"["{PLACEHOLDER}"]"#),
         format!(r#""{{\"{PLACEHOLDER}\":\"{PLACEHOLDER}\"}}""#),
     ];
-    let old = Row { value: r#"{"a":[1]}"#.into(), ..Row::default() };
+    let old = StateRow { value: r#"{"a":[1]}"#.into(), ..StateRow::default() };
     for form in forms {
-        let mut row = Row { value: format!(r#"{{"a":{form},"b":{form}}}"#).into(), ..Row::default() };
+        let mut row =
+            StateRow { value: format!(r#"{{"a":{form},"b":{form}}}"#).into(), ..StateRow::default() };
         Placeholders::new(PLACEHOLDER).replace(&mut row, [None, Some(&old)]);
         assert!(row.value == old.value && row.error.unwrap().ends_with("values of b"), "{form}");
     }

@@ -1,7 +1,7 @@
 //! State tables: the newest row of each key, computed from the keys and values in a topic's table.
 //!
 //! A run reads the new records (`feed`), turns them into changes (`event`), applies these to the rows that they touch (`fold`),
-//! and writes the files of those rows again (`files`). `check` is the proof.
+//! and writes the files of those rows again (`rewrite`, `files`) with the typed columns of `shaping`. `check` is the proof.
 //!
 //! Invariants:
 //! - A row's typed columns are decoded from its `kafka_value` whenever its file is written, and all files have the same columns.
@@ -16,6 +16,7 @@ mod fold;
 #[cfg(test)]
 mod fold_test;
 mod placeholder;
+mod rewrite;
 pub mod run;
 mod shaping;
 
@@ -32,19 +33,21 @@ pub use feed::Source;
 /// The table property that has `Saved`.
 pub const PROPERTY: &str = "lipno.latest";
 /// How a row's own error begins, which stays when its file is written again.
-const OF_CHANGE: &str = "change: ";
-const UNREAD: &str = "change: its value cannot be decoded: ";
+const CHANGE_ERROR_PREFIX: &str = "change: ";
+/// How the error of a row begins whose value could not be decoded.
+const UNDECODED_PREFIX: &str = "change: its value cannot be decoded: ";
 /// The bytes of a key that decide its order. A hash stands for the others.
 const ORDERED_BYTES: usize = 48;
 
 /// Identifies a key and orders it. Shorter keys come first, so that numbers in JSON are in their order.
-type Rank = Short;
+type KeyRank = KeyBytes;
 /// Most keys fit without an allocation, so that a comparison follows no pointer.
-type Short = SmallVec<[u8; 24]>;
+type KeyBytes = SmallVec<[u8; 24]>;
 
-fn rank(key: &[u8]) -> Rank {
+/// A key's length, its first bytes, and a hash of the others if there are any.
+fn rank(key: &[u8]) -> KeyRank {
     let (ordered, rest) = key.split_at(key.len().min(ORDERED_BYTES));
-    let mut out = Rank::from_slice(&(key.len() as u32).to_be_bytes());
+    let mut out = KeyRank::from_slice(&(key.len() as u32).to_be_bytes());
     out.extend_from_slice(ordered);
     if !rest.is_empty() {
         out.extend_from_slice(ring::digest::digest(&ring::digest::SHA256, rest).as_ref());
@@ -54,65 +57,70 @@ fn rank(key: &[u8]) -> Rank {
 
 /// When a change was made: the source's time and the position in its log, or else the append time and 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct Position {
+struct ChangePosition {
     time_us: i64,
+    /// The log sequence number in the source database; 0 if there is none.
     lsn: i64,
 }
 
-impl Position {
+impl ChangePosition {
     /// Whether a change at this position is sent again after one at `other`. A restored database has lower positions, too, but
     /// later times.
-    fn is_repeated_after(self, other: Position) -> bool {
+    fn is_repeated_after(self, other: ChangePosition) -> bool {
         self.lsn != 0 && self.lsn < other.lsn && self.time_us <= other.time_us
     }
 }
 
+/// A row of a state table without its typed columns. Partition, offset and timestamp are those of its last change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Row {
+struct StateRow {
     partition: i32,
     offset: i64,
     timestamp_us: Option<i64>,
-    position: Position,
-    /// JSON with sorted members if it has a schema or is an object; else its bytes.
-    key: Short,
-    /// JSON if it has a schema or is in Debezium's envelope; else its bytes.
+    position: ChangePosition,
+    /// The key as JSON with sorted members if it has a schema or is an object; else its bytes.
+    key: KeyBytes,
+    /// The value as JSON if it has a schema or is in Debezium's envelope; else its bytes.
     value: Bytes,
-    /// It begins with `OF_CHANGE`.
+    /// What was wrong with the change. The text begins with `CHANGE_ERROR_PREFIX`.
     error: Option<String>,
 }
 
-impl Row {
+impl StateRow {
+    /// About the bytes of the row, with 40 for its fixed fields.
     fn bytes(&self) -> usize {
         self.key.len() + self.value.len() + 40
     }
 
-    fn is_unread(&self) -> bool {
-        self.error.as_ref().is_some_and(|why| why.starts_with(UNREAD))
+    fn is_undecoded(&self) -> bool {
+        self.error.as_ref().is_some_and(|why| why.starts_with(UNDECODED_PREFIX))
     }
 }
 
 /// What the changes so far mean for later ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Memory {
-    /// Of the last truncate.
-    floor: Option<Position>,
+struct FoldMemory {
+    /// The position of the last truncate. Rows from before it are gone.
+    floor: Option<ChangePosition>,
     /// The last changes of keys that were applied, so that a repeated half does not wait.
     pairs: VecDeque<i64>,
     /// The key of each partition whose last event was a repeated delete. Its tombstone is repeated, too.
     spared: BTreeMap<i32, Vec<u8>>,
+    /// How many records had no key.
     keyless: u64,
     /// Some records were gone from the topic's table, or had no bytes there, before they were applied.
     has_gaps: bool,
 }
 
+/// One file of a state table. Its range of keys ends where that of the next file begins.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Part {
+struct StateFile {
     /// The least rank that belongs into the file. The first file also takes those below.
     #[serde(with = "as_base64")]
-    first: Rank,
-    /// Without its folder.
+    first: KeyRank,
+    /// The file's name without its folder.
     name: String,
-    /// Of its rows in memory.
+    /// The bytes that its rows take in memory.
     bytes: usize,
 }
 
@@ -121,37 +129,39 @@ mod as_base64 {
     use base64::engine::general_purpose::STANDARD;
     use serde::{Deserialize, Deserializer, Serializer, de};
 
-    pub fn serialize<S: Serializer>(bytes: &[u8], s: S) -> Result<S::Ok, S::Error> {
-        s.serialize_str(&STANDARD.encode(bytes))
+    pub fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&STANDARD.encode(bytes))
     }
 
-    pub fn deserialize<'d, D: Deserializer<'d>>(d: D) -> Result<super::Rank, D::Error> {
-        STANDARD.decode(String::deserialize(d)?).map(Into::into).map_err(de::Error::custom)
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<super::KeyRank, D::Error> {
+        let text = String::deserialize(deserializer)?;
+        STANDARD.decode(text).map(Into::into).map_err(de::Error::custom)
     }
 }
 
 /// What a version of a state table keeps for the next run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+// RENAME: StateCheckpoint
 pub struct Saved {
-    memory: Memory,
-    parts: Vec<Part>,
-    /// All that the table has or had since its columns were last replaced, and the ids of those that its files have.
+    memory: FoldMemory,
+    parts: Vec<StateFile>,
+    /// All columns that the table has or had since its columns were last replaced.
     columns: Vec<Column>,
+    /// The ids of the columns that its files have.
     shown: Vec<i32>,
+    /// The last column id that was given out.
     last_id: i32,
-    /// Of the event whose schema gave the columns.
-    declared_at: Position,
+    /// The position of the event whose schema gave the columns.
+    declared_at: ChangePosition,
     /// Some rows have come in Debezium's envelope.
     is_debezium: bool,
 }
 
 impl Saved {
-    /// Fails with `Damaged` if the property is not ours.
+    /// Reads the table's property. Fails with `Damaged` if that is not ours.
     pub fn of(table: &TableMetadata) -> Result<Saved, LakeError> {
-        let parse = |text: &String| {
-            serde_json::from_str(text).map_err(|e| LakeError::Damaged(format!("{PROPERTY}: {e}")))
-        };
-        table.properties.get(PROPERTY).map_or_else(|| Ok(Saved::default()), parse)
+        let Some(text) = table.properties.get(PROPERTY) else { return Ok(Saved::default()) };
+        serde_json::from_str(text).map_err(|e| LakeError::Damaged(format!("{PROPERTY}: {e}")))
     }
 
     /// The state before the first record. Ids of columns are not used again.

@@ -3,7 +3,8 @@
 //!
 //! Invariant: a value that is unknown is missing from the row's JSON, so it is never taken for a NULL that the source had.
 
-use super::{OF_CHANGE, Row};
+use super::event::parse_json;
+use super::{CHANGE_ERROR_PREFIX, StateRow};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chrono::{NaiveDate, TimeDelta};
@@ -14,61 +15,83 @@ use schemas::json::{Json, quote};
 /// The placeholder in the JSON of each type that can have one.
 pub(super) struct Placeholders {
     forms: Vec<String>,
-    /// Each form has one of these in it.
+    /// Each form contains one of these texts, so a row without any need not be parsed.
     signs: [Finder<'static>; 5],
 }
 
-fn members(json: &[u8]) -> Option<Json<'_>> {
-    Json::parse(std::str::from_utf8(json).ok()?).ok()
+fn quoted(text: &str) -> String {
+    let mut out = String::new();
+    quote(text, &mut out);
+    out
+}
+
+/// The UUID that Java makes of a name: version 3, without a namespace.
+fn java_name_uuid(name: &str) -> String {
+    const VERSION_AND_VARIANT_MASK: u128 = 0xf << 76 | 0x3 << 62;
+    const VERSION_AND_VARIANT: u128 = 0x3 << 76 | 0x2 << 62;
+
+    let digest = u128::from_be_bytes(Md5::digest(name).into());
+    let bits = (digest & !VERSION_AND_VARIANT_MASK) | VERSION_AND_VARIANT;
+    schemas::frame::uuid_text(bits.to_be_bytes())
+}
+
+/// An item for each byte of the text, with commas between them. The bytes are signed, as in Java.
+fn items_of_bytes(text: &str, item: impl Fn(i8) -> String) -> String {
+    text.bytes().map(u8::cast_signed).map(item).collect::<Vec<_>>().join(",")
 }
 
 impl Placeholders {
     pub fn new(text: &str) -> Placeholders {
-        let quoted = |text: &str| {
-            let mut out = String::new();
-            quote(text, &mut out);
-            out
-        };
-        // Java's UUID of a name: version 3, without a namespace.
-        let bits =
-            u128::from_be_bytes(Md5::digest(text).into()) & !(0xf << 76 | 0x3 << 62) | 0x3 << 76 | 0x2 << 62;
-        let uuid = quoted(&schemas::frame::uuid_text(bits.to_be_bytes()));
-        let codes = Vec::from_iter(text.bytes().map(|b| b.cast_signed().to_string())).join(",");
-        // An array of dates gets the same codes, as days since 1970.
-        let day = |b: u8| format!("\"{}\"", NaiveDate::default() + TimeDelta::days(b.cast_signed().into()));
-        let days = Vec::from_iter(text.bytes().map(day)).join(",");
-        let (plain, bytes) = (quoted(text), quoted(&BASE64.encode(text)));
+        let plain = quoted(text);
+        let bytes = quoted(&BASE64.encode(text));
+        let uuid = quoted(&java_name_uuid(text));
         let hstore = format!("{{{plain}:{plain}}}");
-        let mut forms = Vec::from_iter([&plain, &bytes, &uuid, &codes, &days].map(|one| format!("[{one}]")));
+
+        // An array of numbers gets the codes of the text. One of dates gets the same codes, as days since 1970.
+        let codes = items_of_bytes(text, |code| code.to_string());
+        let days = items_of_bytes(text, |code| {
+            format!("\"{}\"", NaiveDate::default() + TimeDelta::days(code.into()))
+        });
+
+        let arrays = [&plain, &bytes, &uuid, &codes, &days].map(|items| format!("[{items}]"));
+        let mut forms = Vec::from(arrays);
         forms.extend([plain.clone(), bytes.clone(), quoted(&hstore), hstore]);
+
+        // The plain text is looked for without its quotes, because a quoted hstore escapes them.
         let signs = [plain.trim_matches('"'), &bytes, &uuid, &codes, &days];
         Placeholders { forms, signs: signs.map(|sign| Finder::new(sign).into_owned()) }
     }
 
-    pub fn may_be_in(&self, row: &Row) -> bool {
+    pub fn may_be_in(&self, row: &StateRow) -> bool {
         self.signs.iter().any(|sign| sign.find(&row.value).is_some())
     }
 
     /// Gives each member that is a placeholder its value in the first of the `older` rows that has it.
-    pub fn replace(&self, row: &mut Row, older: [Option<&Row>; 2]) {
-        let Some(Json::Object(all)) = self.may_be_in(row).then(|| members(&row.value)).flatten() else {
+    pub fn replace(&self, row: &mut StateRow, older: [Option<&StateRow>; 2]) {
+        if !self.may_be_in(row) {
             return;
-        };
-        let older = Vec::from_iter(
-            older.into_iter().flatten().filter(|row| !row.is_unread()).filter_map(|row| members(&row.value)),
-        );
-        let (mut out, mut unknown) = (Vec::with_capacity(all.len()), Vec::new());
-        for (name, value) in all {
-            let is_one = self.forms.contains(&value.to_string());
-            match if is_one { older.iter().find_map(|row| row.get(&name)).cloned() } else { Some(value) } {
-                Some(value) => out.push((name, value)),
-                None => unknown.push(name),
+        }
+        let Some(Json::Object(members)) = parse_json(&row.value) else { return };
+        let older = older.into_iter().flatten().filter(|row| !row.is_undecoded());
+        let older: Vec<Json<'_>> = older.filter_map(|row| parse_json(&row.value)).collect();
+
+        let mut known = Vec::with_capacity(members.len());
+        let mut unknown = Vec::new();
+        for (name, value) in members {
+            if !self.forms.contains(&value.to_string()) {
+                known.push((name, value));
+            } else if let Some(old_value) = older.iter().find_map(|row| row.get(&name)) {
+                known.push((name, old_value.clone()));
+            } else {
+                unknown.push(name);
             }
         }
+
         if !unknown.is_empty() {
             let names = unknown.join(", ").replace("; ", ", ");
-            row.error = Some(format!("{OF_CHANGE}the source has not sent the unchanged values of {names}"));
+            row.error =
+                Some(format!("{CHANGE_ERROR_PREFIX}the source has not sent the unchanged values of {names}"));
         }
-        row.value = Json::Object(out).to_string().into();
+        row.value = Json::Object(known).to_string().into();
     }
 }

@@ -2,16 +2,16 @@
 //!
 //! Invariant: a new column is complete at once, because the caller writes all files again when `shown` has changed.
 
-use super::event::Event;
-use super::{Row, Saved, Source};
+use super::event::ChangeEvent;
+use super::{Saved, Source, StateRow};
 use crate::LakeError;
 use crate::columns::declare::{Table, declared};
 use crate::columns::explicit::Pinned;
 use crate::columns::observed::Used;
 use crate::columns::path::is_step;
 use crate::columns::{
-    BadRecords, Change, Column, ColumnSource, Columns, Decoder, FIRST_ID, Format, Passed, Shaper, Tally,
-    ValueFormat,
+    BadRecords, Change, Column, ColumnSource, Columns, Decoder, FIRST_ID, Format, Kind, Passed, Shaper,
+    Tally, ValueFormat,
 };
 use crate::write::rows::{Rows, Typed};
 use arrow_array::BinaryArray;
@@ -21,65 +21,106 @@ use std::sync::Arc;
 /// A wider type of a container may take a round for each level.
 const ROUNDS_MAX: usize = 32;
 
-/// The columns, and the last id that was given out.
-#[derive(Clone)]
-pub(super) struct Kept(Arc<Mutex<(Columns, Passed, i32)>>, Arc<Mutex<Tally>>);
+struct ColumnState {
+    columns: Columns,
+    passed: Passed,
+    /// The last column id that was given out.
+    last_id: i32,
+}
 
-impl Kept {
-    fn grow(&self, change: &Change, passed: &Passed) -> (Columns, Passed) {
-        let (all, had, last_id) = &mut *self.0.lock();
-        let grown = all.with_sorts(&change.sorts).unwrap_or_else(|| all.clone());
-        let grown = grown.left_out(&change.left_out).with(&change.new, *last_id + 1);
-        let new = Vec::from_iter(grown.list().iter().map(|c| c.id).filter(|id| id > last_id));
-        (*all, *had, *last_id) =
-            (grown.settled(&new), had.with(passed), new.last().copied().unwrap_or(*last_id));
-        (all.clone(), had.clone())
+/// A state table's columns during a run. Clones share them, so that what a `Shaper` adds can be saved.
+#[derive(Clone)]
+struct SharedColumns {
+    state: Arc<Mutex<ColumnState>>,
+    tally: Arc<Mutex<Tally>>,
+}
+
+/// A column apart from all ids.
+#[derive(PartialEq)]
+struct ColumnOutline {
+    full_name: String,
+    keys: Vec<String>,
+    kind: Kind,
+}
+
+impl SharedColumns {
+    fn new(columns: Vec<Column>, last_id: i32) -> SharedColumns {
+        let state = ColumnState {
+            columns: Columns::new(columns),
+            passed: Passed::default(),
+            last_id: last_id.max(FIRST_ID - 1),
+        };
+        SharedColumns { state: Arc::new(Mutex::new(state)), tally: Arc::default() }
     }
 
-    fn declare(&self, format: &Format, used: &[Used]) {
+    fn current(&self) -> Columns {
+        self.state.lock().columns.clone()
+    }
+
+    /// Applies a change to the columns. New ones get the next ids, and are complete at once.
+    fn grow(&self, change: &Change, passed: &Passed) -> (Columns, Passed) {
+        let mut state = self.state.lock();
+        let grown = state.columns.with_sorts(&change.sorts).unwrap_or_else(|| state.columns.clone());
+        let grown = grown.left_out(&change.left_out).with(&change.new, state.last_id + 1);
+        let new_ids: Vec<i32> =
+            grown.list().iter().map(|column| column.id).filter(|id| *id > state.last_id).collect();
+
+        state.columns = grown.settled(&new_ids);
+        state.passed = state.passed.with(passed);
+        if let Some(id) = new_ids.last() {
+            state.last_id = *id;
+        }
+        (state.columns.clone(), state.passed.clone())
+    }
+
+    /// Adds columns until these schemas need no more.
+    fn declare(&self, format: &Format, schemas: &[Used]) {
         for _ in 0..ROUNDS_MAX {
-            let (all, passed) = self.columns();
-            let new = declared(
-                Table {
-                    format,
-                    all: &all,
-                    passed: &passed,
-                    has_rows: false,
-                    is_filling: false,
-                    keeps_json: true,
-                },
-                used,
-            )
-            .new;
-            if new.is_empty() {
+            let (columns, passed) = self.columns();
+            let table = Table {
+                format,
+                all: &columns,
+                passed: &passed,
+                has_rows: false,
+                is_filling: false,
+                keeps_json: true,
+            };
+
+            let new_columns = declared(table, schemas).new;
+            if new_columns.is_empty() {
                 return;
             }
-            self.grow(&new.into(), &passed);
+            self.grow(&new_columns.into(), &passed);
         }
     }
 
-    /// The columns of this schema alone. They keep their ids if nothing else changes, because new ids write all files again.
-    fn replaced(self, newest: Used) -> Kept {
-        let anew = kept(Vec::new(), self.0.lock().2);
-        anew.declare(&Format::default(), &[newest]);
-        let looks = |k: &Kept| {
-            let all = k.columns().0;
-            // A step into a container has its id.
-            let keys = |c: &Column| Vec::from_iter(c.path.iter().filter(|key| !is_step(key)).cloned());
-            Vec::from_iter(all.living().map(|c| (all.full_name(c), keys(c), c.kind)))
+    fn outlines(&self) -> Vec<ColumnOutline> {
+        let columns = self.current();
+        let outline = |column: &Column| ColumnOutline {
+            full_name: columns.full_name(column),
+            // A step into a container is left out, because it has the container's id.
+            keys: column.path.iter().filter(|key| !is_step(key)).cloned().collect(),
+            kind: column.kind,
         };
-        if looks(&anew) == looks(&self) { self } else { anew }
+        columns.living().map(outline).collect()
+    }
+
+    /// The columns of this schema alone. They keep their ids if nothing else changes, because new ids write all files again.
+    fn replaced(self, newest: Used) -> SharedColumns {
+        let replacement = SharedColumns::new(Vec::new(), self.state.lock().last_id);
+        replacement.declare(&Format::default(), &[newest]);
+        if replacement.outlines() == self.outlines() { self } else { replacement }
     }
 }
 
-impl ColumnSource for Kept {
+impl ColumnSource for SharedColumns {
     fn columns(&self) -> (Columns, Passed) {
-        let (all, passed, _) = &*self.0.lock();
-        (all.clone(), passed.clone())
+        let state = self.state.lock();
+        (state.columns.clone(), state.passed.clone())
     }
 
     fn tally(&self) -> Arc<Mutex<Tally>> {
-        self.1.clone()
+        self.tally.clone()
     }
 
     fn has_rows(&self) -> bool {
@@ -107,124 +148,141 @@ impl ColumnSource for Kept {
     fn crowded(&self, _keys: usize) {}
 }
 
-enum How {
+/// Where the types of the columns come from.
+enum Typing {
     /// The JSON was made from values of these types, so it is converted back to them.
     Declared(Columns, Box<Decoder>),
-    Inferred(Box<Shaper<Kept>>),
+    Inferred(Box<Shaper<SharedColumns>>),
 }
 
-pub(super) struct Shaping {
-    kept: Kept,
-    how: How,
+/// Decodes the values of a state table's rows into typed columns.
+pub(super) struct StateShaper {
+    columns: SharedColumns,
+    typing: Typing,
 }
 
-fn kept(columns: Vec<Column>, last_id: i32) -> Kept {
-    Kept(
-        Arc::new(Mutex::new((Columns::new(columns), Passed::default(), last_id.max(FIRST_ID - 1)))),
-        Arc::default(),
-    )
-}
+/// `lake.columns` names the fields of Debezium's envelope, and a row is what that has in `after`.
+fn relative_to_after(mut pinned: Pinned) -> Pinned {
+    let is_inside = |path: &[String], field: &str| matches!(path, [first, _, ..] if first == field);
+    pinned.columns.retain(|column| !is_inside(&column.path, "before") && !is_inside(&column.path, "source"));
 
-/// `lake.columns` names the fields of the envelope, and a row is what that has in `after`.
-fn of_after(mut pinned: Pinned) -> Pinned {
-    pinned
-        .columns
-        .retain(|c| !matches!(&c.path[..], [first, _, ..] if first == "before" || first == "source"));
-    for c in pinned.columns.iter_mut().filter(|c| matches!(&c.path[..], [first, _, ..] if first == "after")) {
-        c.path.remove(0);
-        c.name = c.name.strip_prefix("after_").unwrap_or(&c.name).into();
+    for column in &mut pinned.columns {
+        if is_inside(&column.path, "after") {
+            column.path.remove(0);
+            column.name = column.name.strip_prefix("after_").unwrap_or(&column.name).into();
+        }
     }
     pinned
 }
 
-impl Shaping {
+/// The topic's format, adapted to inferring columns from rows whose framing and envelopes are gone.
+fn format_for_inference(source: &Source<'_>, saved: &Saved) -> Format {
+    let topic = &*source.format;
+    let value = match &topic.value {
+        ValueFormat::Auto if !source.has_columns => ValueFormat::Auto,
+        ValueFormat::Csv(_) => topic.value.clone(),
+        _ => ValueFormat::Json,
+    };
+    let pinned = topic.pinned.clone();
+
+    Format {
+        raw: true,
+        typed: true,
+        bad: BadRecords::Raw,
+        value,
+        value_schema: Default::default(),
+        takes_rare: saved.is_debezium,
+        pinned: if saved.is_debezium { pinned.map(relative_to_after) } else { pinned },
+        ..topic.clone()
+    }
+}
+
+fn is_same_type(left: &Used, right: &Used) -> bool {
+    Arc::ptr_eq(&left.schema, &right.schema) && left.root == right.root
+}
+
+impl StateShaper {
     /// The columns after these events. Debezium's newest schema replaces them, as in its source; other schemas add to them.
     pub fn new<'a>(
         saved: &mut Saved,
         source: &Source<'_>,
-        events: impl Iterator<Item = &'a Event>,
-    ) -> Shaping {
-        let (mut own, mut newest, mut used) =
-            (kept(saved.columns.clone(), saved.last_id), None, Vec::<Used>::new());
-        let topic = &*source.format;
-        let events = events.inspect(|e| saved.is_debezium |= e.is_debezium);
-        for (e, schema) in events.filter_map(|e| Some((e, e.schema.as_ref()?))) {
-            if e.is_debezium && e.row.position >= saved.declared_at {
-                (saved.declared_at, newest) = (e.row.position, Some(schema.clone()));
-            } else if !e.is_debezium
-                && !used.iter().any(|u| Arc::ptr_eq(&u.schema, &schema.schema) && u.root == schema.root)
-            {
-                used.push(schema.clone());
+        events: impl Iterator<Item = &'a ChangeEvent>,
+    ) -> StateShaper {
+        let mut newest_of_debezium = None;
+        let mut other_schemas: Vec<Used> = Vec::new();
+        for event in events {
+            saved.is_debezium |= event.is_debezium;
+            let Some(schema) = &event.schema else { continue };
+
+            if event.is_debezium {
+                if event.row.position >= saved.declared_at {
+                    saved.declared_at = event.row.position;
+                    newest_of_debezium = Some(schema);
+                }
+            } else if !other_schemas.iter().any(|known| is_same_type(known, schema)) {
+                other_schemas.push(schema.clone());
             }
         }
-        if let Some(newest) = newest {
-            own = own.replaced(newest);
+
+        let mut columns = SharedColumns::new(saved.columns.clone(), saved.last_id);
+        if let Some(newest) = newest_of_debezium {
+            columns = columns.replaced(newest.clone());
         }
-        own.declare(&Format { nesting: topic.nesting, ..Format::default() }, &used);
-        let all = own.columns().0;
-        let how = if all.has_declared() {
-            let shown = Columns::new(
-                all.living().map(|c| Column { is_asked: true, is_declared: true, ..c.clone() }).collect(),
-            );
-            How::Declared(shown.clone(), Box::new(Decoder::json(&shown, false).closed()))
+        columns.declare(&Format { nesting: source.format.nesting, ..Format::default() }, &other_schemas);
+
+        let current = columns.current();
+        let typing = if current.has_declared() {
+            let as_declared =
+                |column: &Column| Column { is_asked: true, is_declared: true, ..column.clone() };
+            let shown = Columns::new(current.living().map(as_declared).collect());
+            let decoder = Decoder::json(&shown, false).closed();
+            Typing::Declared(shown, Box::new(decoder))
         } else {
-            let value = match &topic.value {
-                ValueFormat::Auto if !source.has_columns => ValueFormat::Auto,
-                ValueFormat::Csv(_) => topic.value.clone(),
-                _ => ValueFormat::Json,
-            };
-            let format = Format {
-                raw: true,
-                typed: true,
-                bad: BadRecords::Raw,
-                value,
-                value_schema: Default::default(),
-                takes_rare: saved.is_debezium,
-                pinned: topic
-                    .pinned
-                    .clone()
-                    .map(|pinned| if saved.is_debezium { of_after(pinned) } else { pinned }),
-                ..topic.clone()
-            };
-            How::Inferred(Box::new(Shaper::new(Arc::new(format), own.clone())))
+            let format = format_for_inference(source, saved);
+            Typing::Inferred(Box::new(Shaper::new(Arc::new(format), columns.clone())))
         };
-        Shaping { kept: own, how }
+        StateShaper { columns, typing }
     }
 
     /// The columns of the rows that were decoded last.
     pub fn shown(&self) -> &Columns {
-        match &self.how {
-            How::Declared(shown, _) => shown,
-            How::Inferred(shaper) => shaper.columns(),
+        match &self.typing {
+            Typing::Declared(shown, _) => shown,
+            Typing::Inferred(shaper) => shaper.columns(),
         }
     }
 
     /// Whether the files of that version have these columns.
-    pub fn is_as_in(&self, saved: &Saved) -> bool {
-        let had = saved.columns.iter().filter(|c| saved.shown.contains(&c.id));
-        self.shown()
-            .list()
-            .iter()
-            .map(|c| (c.id, &c.name, c.reading))
-            .eq(had.map(|c| (c.id, &c.name, c.reading)))
+    pub fn has_columns_of(&self, saved: &Saved) -> bool {
+        let in_files = saved.columns.iter().filter(|column| saved.shown.contains(&column.id));
+        let in_files = in_files.map(|column| (column.id, &column.name, column.reading));
+        let shown = self.shown().list().iter().map(|column| (column.id, &column.name, column.reading));
+        shown.eq(in_files)
     }
 
     pub fn save(&self, saved: &mut Saved) {
-        let (all, _, last_id) = &*self.kept.0.lock();
-        (saved.columns, saved.last_id) = (all.list().to_vec(), *last_id);
-        saved.shown = self.shown().list().iter().map(|c| c.id).collect();
+        let state = self.columns.state.lock();
+        saved.columns = state.columns.list().to_vec();
+        saved.last_id = state.last_id;
+        saved.shown = self.shown().list().iter().map(|column| column.id).collect();
     }
 
     /// Decodes the rows' values. This may change `shown`.
-    pub async fn typed(&mut self, rows: &[Row]) -> Result<Typed, LakeError> {
-        let values = BinaryArray::from_iter(rows.iter().map(|row| (!row.is_unread()).then_some(&row.value)));
-        match &mut self.how {
-            How::Declared(_, decoder) => {
+    pub async fn typed(&mut self, rows: &[StateRow]) -> Result<Typed, LakeError> {
+        let values =
+            BinaryArray::from_iter(rows.iter().map(|row| (!row.is_undecoded()).then_some(&row.value)));
+        match &mut self.typing {
+            Typing::Declared(_, decoder) => {
                 decoder.decode(&values, |_| true);
-                let d = decoder.finish().map_err(LakeError::damaged)?;
-                Ok(Typed { columns: d.columns, problems: d.problems, notes: d.notes, ..Typed::default() })
+                let decoded = decoder.finish().map_err(LakeError::damaged)?;
+                Ok(Typed {
+                    columns: decoded.columns,
+                    problems: decoded.problems,
+                    notes: decoded.notes,
+                    ..Typed::default()
+                })
             }
-            How::Inferred(shaper) => {
+            Typing::Inferred(shaper) => {
                 let typed = shaper.shape(&Rows::of_values(values)).await;
                 typed.map(Option::unwrap_or_default).map_err(|e| LakeError::Retry(e.to_string()))
             }
@@ -249,23 +307,31 @@ mod tests {
 
     /// The names and types after these runs, in a table whose earlier columns had the ids up to `last_id`.
     fn after<'a>(runs: impl Iterator<Item = &'a [Used]>, last_id: i32) -> Vec<String> {
-        let own = kept(Vec::new(), last_id);
-        runs.for_each(|used| own.declare(&Format::default(), used));
-        let all = own.columns().0;
-        let mut out = Vec::from_iter(all.living().map(|c| format!("{} {:?}", all.full_name(c), c.kind)));
+        let columns = SharedColumns::new(Vec::new(), last_id);
+        for schemas in runs {
+            columns.declare(&Format::default(), schemas);
+        }
+
+        let all = columns.current();
+        let mut out =
+            Vec::from_iter(all.living().map(|column| format!("{} {:?}", all.full_name(column), column.kind)));
         out.sort();
         out
     }
 
     #[test]
     fn the_same_schema_of_debeziums_keeps_its_ids() {
-        let of = |items| used(&[("id", "'int'"), ("all", &format!("{{'type':'array','items':'{items}'}}"))]);
-        let ids = |own: &Kept| Vec::from_iter(own.columns().0.living().map(|c| c.id));
-        let first = kept(Vec::new(), 0).replaced(of("int"));
+        let schema =
+            |items| used(&[("id", "'int'"), ("all", &format!("{{'type':'array','items':'{items}'}}"))]);
+        let ids =
+            |columns: &SharedColumns| Vec::from_iter(columns.current().living().map(|column| column.id));
+
+        let first = SharedColumns::new(Vec::new(), 0).replaced(schema("int"));
         assert_eq!(ids(&first), [100, 101, 102]);
-        let second = first.replaced(of("int"));
+
+        let second = first.replaced(schema("int"));
         assert_eq!(ids(&second), [100, 101, 102]);
-        assert_eq!(ids(&second.replaced(of("long"))), [103, 104, 105]);
+        assert_eq!(ids(&second.replaced(schema("long"))), [103, 104, 105]);
     }
 
     /// It takes all schemas in one run, and its ids do not begin at `FIRST_ID`.
