@@ -10,10 +10,12 @@
 //!
 //! Called by `json`.
 
-use super::csv_fields::{Fields, Syntax, line};
+use super::csv_fields::{CsvFields, CsvSyntax, without_line_end};
 use super::csv_number::{CsvNumber, Dialect};
-use super::json::Decoder;
-use super::scan::{self, Number};
+use super::escapes;
+use super::json::{BATCH_BYTES_MAX, Decoder};
+use super::place::NOT_COVERED;
+use super::scan::Number;
 use crate::columns::observed::Sort;
 use crate::columns::tree::{ROOT, Tree};
 use crate::columns::value::Value;
@@ -23,13 +25,14 @@ use std::collections::{BTreeMap, BTreeSet};
 const HEADER_BYTES_MAX: usize = 64 << 10;
 /// Candidate delimiters. The first of them that a header has outside quotes is used.
 const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// How records are written.
+/// How the CSV records of a topic are written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CsvFormat {
     /// The names of the fields, as a record.
     pub header: String,
-    /// `None`: detected from the header.
+    /// The character between fields. `None`: it is detected from the header.
     pub delimiter: Option<char>,
     /// The decimal mark. `None`: point or comma, where that is unambiguous.
     pub decimal: Option<char>,
@@ -43,15 +46,22 @@ pub struct CsvFormat {
 pub const NO_QUOTE: &str = "none";
 
 impl CsvFormat {
+    /// What the format says about how numbers are written.
     pub(crate) fn dialect(&self) -> Dialect {
-        let delimiter = self.delimiter.unwrap_or_else(|| delimiter(&self.header));
+        let delimiter = self.delimiter.unwrap_or_else(|| detect_delimiter(&self.header));
         Dialect { decimal: self.decimal, delimiter, is_rebuilt: false }
     }
 
-    /// The names of the fields, without blanks around them; none if the header cannot be used.
+    /// The sorted names of the fields, without blanks around them; none if the header cannot be used.
     pub(crate) fn names(&self) -> Vec<String> {
-        let csv = Csv::new(self, &mut Tree::new(&[]));
-        csv.map(|csv| csv.places.into_keys().collect()).unwrap_or_default()
+        match CsvReader::new(self, &mut Tree::new(&[])) {
+            Ok(reader) => reader.index_by_name.into_keys().collect(),
+            Err(_) => Vec::new(),
+        }
+    }
+
+    fn quote_char(&self) -> Option<char> {
+        if self.quote == NO_QUOTE { None } else { Some(self.quote.chars().next().unwrap_or('"')) }
     }
 }
 
@@ -63,6 +73,7 @@ impl From<&str> for CsvFormat {
 
 /// Why a header line cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+// RENAME: CsvHeaderError
 pub enum HeaderError {
     #[error("the header is empty")]
     Empty,
@@ -74,169 +85,223 @@ pub enum HeaderError {
     Broken(&'static str),
 }
 
-pub struct Csv {
-    /// Of each field: its node, and its name as a JSON string with the colon.
-    fields: Vec<(u32, Vec<u8>)>,
-    /// Index into `fields` by name.
-    places: BTreeMap<String, usize>,
-    members: Vec<u8>,
+/// The part of a decoder that reads the records of one CSV format.
+pub(super) struct CsvReader {
+    fields: Vec<HeaderField>,
+    index_by_name: BTreeMap<String, usize>,
+    /// The current record's fields that no column holds as written, as JSON members with commas between them.
+    leftovers: Vec<u8>,
     header: String,
-    syntax: Syntax,
-    decimal: Option<char>,
-    null: String,
+    syntax: CsvSyntax,
+    decimal_mark: Option<char>,
+    null_text: String,
 }
 
-fn is_time(text: &str) -> bool {
+struct HeaderField {
+    node: u32,
+    /// The field's name as the start of a JSON member: `"name":`.
+    json_key: Vec<u8>,
+}
+
+/// Whether a record is data or a header line that was produced along with the data.
+enum LineKind {
+    Data,
+    Header,
+    ReorderedHeader,
+}
+
+fn is_date_or_timestamp(text: &str) -> bool {
     time::date(text.as_bytes()).is_some() || time::timestamp(text.as_bytes()).is_some()
 }
 
-/// Detects a header's delimiter.
-fn delimiter(header: &str) -> char {
-    let has = |d: char| {
-        let mut is_quoted = false;
-        header.chars().any(|c| {
-            is_quoted ^= c == '"';
-            !is_quoted && c == d
-        })
-    };
-    DELIMITERS.into_iter().find(|d| has(*d)).unwrap_or(',')
+fn detect_delimiter(header: &str) -> char {
+    DELIMITERS.into_iter().find(|candidate| occurs_outside_quotes(header, *candidate)).unwrap_or(',')
 }
 
-impl Csv {
-    pub fn new(format: &CsvFormat, tree: &mut Tree) -> Result<Csv, HeaderError> {
-        let header = format.header.strip_prefix('\u{feff}').unwrap_or(&format.header);
+fn occurs_outside_quotes(text: &str, wanted: char) -> bool {
+    let mut is_quoted = false;
+    for character in text.chars() {
+        is_quoted ^= character == '"';
+        if !is_quoted && character == wanted {
+            return true;
+        }
+    }
+    false
+}
+
+fn number_value(number: Number, field: &str) -> Value<'_> {
+    match number {
+        Number::Int(int) => Value::Int(int, field.as_bytes()),
+        Number::Float(float) => Value::Float(float, field.as_bytes()),
+        Number::Huge => Value::Huge(field),
+    }
+}
+
+impl CsvReader {
+    /// Parses the format's header, and gives each of its names a node in `tree`.
+    pub fn new(format: &CsvFormat, tree: &mut Tree) -> Result<CsvReader, HeaderError> {
+        let header = format.header.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&format.header);
         if header.len() > HEADER_BYTES_MAX {
             return Err(HeaderError::TooLong(header.len()));
         }
         if header.trim().is_empty() {
             return Err(HeaderError::Empty);
         }
+
+        let detected = detect_delimiter(header);
+        let quote = format.quote_char();
         // The header may use another delimiter than the records.
-        let own = delimiter(header);
-        let of_names = format.delimiter.filter(|d| header.contains(*d)).unwrap_or(own);
-        let delimiter = format.delimiter.unwrap_or(own);
-        let mut places = BTreeMap::new();
+        let header_syntax = CsvSyntax {
+            delimiter: format.delimiter.filter(|delimiter| header.contains(*delimiter)).unwrap_or(detected),
+            quote,
+            is_lenient: !format.quote.is_empty(),
+        };
+
+        let mut index_by_name = BTreeMap::new();
         let mut fields = Vec::new();
-        let quote = format.quote.chars().next().or(Some('"')).filter(|_| format.quote != NO_QUOTE);
-        let syntax = Syntax { delimiter, quote, is_lenient: true };
-        for name in Fields::new(
-            header,
-            Syntax { delimiter: of_names, is_lenient: !format.quote.is_empty(), ..syntax },
-        ) {
-            let whole = name.map_err(HeaderError::Broken)?;
+        for name in CsvFields::new(header, header_syntax) {
+            let untrimmed = name.map_err(HeaderError::Broken)?;
             // Trim the name, unless the table already has a column for the untrimmed one.
-            let name = if tree.known(ROOT, &whole).is_some() { &*whole } else { whole.trim() };
-            let mut member = Vec::new();
-            scan::quote(name.as_bytes(), &mut member);
-            member.push(b':');
-            if places.insert(name.to_string(), fields.len()).is_some() {
+            let name = if tree.known(ROOT, &untrimmed).is_some() { &*untrimmed } else { untrimmed.trim() };
+            if index_by_name.insert(name.to_string(), fields.len()).is_some() {
                 return Err(HeaderError::Twice(name.to_string()));
             }
-            fields.push((tree.child(ROOT, name), member));
+
+            let mut json_key = Vec::new();
+            escapes::quote(name.as_bytes(), &mut json_key);
+            json_key.push(b':');
+            fields.push(HeaderField { node: tree.child(ROOT, name), json_key });
         }
-        let header = line(header).to_string();
-        Ok(Csv {
+
+        Ok(CsvReader {
             fields,
-            places,
-            members: Vec::new(),
-            header,
-            syntax,
-            decimal: format.decimal,
-            null: format.null.clone(),
+            index_by_name,
+            leftovers: Vec::new(),
+            header: without_line_end(header).to_string(),
+            syntax: CsvSyntax { delimiter: format.delimiter.unwrap_or(detected), quote, is_lenient: true },
+            decimal_mark: format.decimal,
+            null_text: format.null.clone(),
         })
     }
 
-    /// `None` if the record is not a header; else whether its names are in order. An older header may have fewer names.
-    fn is_in_order(&self, record: &str) -> Option<bool> {
-        let (mut is_in_order, mut seen) = (true, BTreeSet::new());
-        for (at, field) in Fields::new(record, self.syntax).enumerate() {
-            // Most records are ruled out here.
-            let place = *self.places.get(field.ok()?.trim())?;
-            if !seen.insert(place) {
-                return None;
-            }
-            is_in_order &= place == at;
+    /// Takes a record for a header if its fields are distinct names of the header. An older header may have fewer names.
+    fn classify(&self, record: &str) -> LineKind {
+        if without_line_end(record) == self.header {
+            return LineKind::Header;
         }
+
+        let mut is_in_order = true;
+        let mut seen = BTreeSet::new();
+        for (position, field) in CsvFields::new(record, self.syntax).enumerate() {
+            let Ok(field) = field else { return LineKind::Data };
+            // Most records are ruled out here.
+            let Some(&index) = self.index_by_name.get(field.trim()) else { return LineKind::Data };
+            if !seen.insert(index) {
+                return LineKind::Data;
+            }
+            is_in_order &= index == position;
+        }
+
         // A single field that equals a name may be data.
-        (seen.len() > 1 || self.fields.len() == 1).then_some(is_in_order)
+        if seen.len() <= 1 && self.fields.len() != 1 {
+            return LineKind::Data;
+        }
+        if is_in_order { LineKind::Header } else { LineKind::ReorderedHeader }
     }
 
-    /// What a field stands for, if it is not empty.
-    fn value<'a>(&self, field: &'a str) -> Option<Value<'a>> {
+    /// The value that a field stands for; `None` for null.
+    fn parse_field<'a>(&self, field: &'a str) -> Option<Value<'a>> {
+        if field.is_empty() || field == self.null_text {
+            return None;
+        }
+
         let trimmed = field.trim_ascii();
         Some(match trimmed.as_bytes().first() {
-            _ if field.is_empty() || field == self.null => return None,
             Some(b't' | b'T') if trimmed.eq_ignore_ascii_case("true") => Value::Bool(true, field),
             Some(b'f' | b'F') if trimmed.eq_ignore_ascii_case("false") => Value::Bool(false, field),
-            Some(b'-' | b'+' | b'.' | b',' | b'0'..=b'9') => self.number(field, trimmed),
+            Some(b'-' | b'+' | b'.' | b',' | b'0'..=b'9') => self.parse_numeric_field(field, trimmed),
             _ => Value::Plain(field),
         })
     }
 
     /// The value of a field that begins like a number.
-    fn number<'a>(&self, field: &'a str, trimmed: &str) -> Value<'a> {
-        let of = |n| match n {
-            Number::Int(v) => Value::Int(v, field.as_bytes()),
-            Number::Float(v) => Value::Float(v, field.as_bytes()),
-            Number::Huge => Value::Huge(field),
-        };
-        match cast::strict(trimmed) {
-            Some(n @ Number::Int(_)) => return of(n),
-            Some(n) if self.has_points() || !trimmed.contains('.') => return of(n),
-            _ => {}
+    fn parse_numeric_field<'a>(&self, field: &'a str, trimmed: &str) -> Value<'a> {
+        // A number as JSON writes it needs no closer look, unless its point may separate thousands.
+        if let Some(number) = cast::strict(trimmed)
+            && (matches!(number, Number::Int(_)) || self.point_is_decimal_mark() || !trimmed.contains('.'))
+        {
+            return number_value(number, field);
         }
+
         let unsigned = trimmed.strip_prefix(['-', '+']).unwrap_or(trimmed);
-        let end = unsigned.find(|c: char| !c.is_ascii_digit() && !cast::is_mark(c));
-        let is_digits = end.is_none_or(|at| unsigned.get(at..).is_some_and(|e| e.starts_with(['e', 'E'])));
-        if is_digits && unsigned.contains(cast::is_mark) {
-            let decimal = self.decimal(unsigned);
-            let sure = decimal.filter(|d| self.is_number(unsigned, *d));
-            let n = sure.and_then(|d| cast::marked(trimmed, d, cast::strict));
-            return n.map_or(Value::Marked(field, decimal), of);
+        let after_digits =
+            unsigned.trim_start_matches(|next: char| next.is_ascii_digit() || cast::is_mark(next));
+        let is_numeric = after_digits.is_empty() || after_digits.starts_with(['e', 'E']);
+        if is_numeric && unsigned.contains(cast::is_mark) {
+            let decimal_mark = self.decimal_mark_of(unsigned);
+            if let Some(mark) = decimal_mark
+                && self.is_surely_number(unsigned, mark)
+                && let Some(number) = cast::marked(trimmed, mark, cast::strict)
+            {
+                return number_value(number, field);
+            }
+            return Value::Marked(field, decimal_mark);
         }
-        match () {
-            () if end.is_none() && trimmed.len() > 1 => Value::Code(field),
-            () if trimmed.len() < field.len() && is_time(trimmed) => Value::Padded(field),
-            () => Value::Plain(field),
+
+        if after_digits.is_empty() && trimmed.len() > 1 {
+            // Digits that are no JSON number have a leading zero or a plus, like postal codes and phone numbers.
+            Value::Code(field)
+        } else if trimmed.len() < field.len() && is_date_or_timestamp(trimmed) {
+            Value::Padded(field)
+        } else {
+            Value::Plain(field)
         }
     }
 
     /// Whether a point is always the decimal mark. CSV with semicolons usually has 12,5, other CSV has 12.5.
-    fn has_points(&self) -> bool {
-        self.decimal.map_or(self.syntax.delimiter != ';', |d| d == '.')
+    fn point_is_decimal_mark(&self) -> bool {
+        match self.decimal_mark {
+            Some(mark) => mark == '.',
+            None => self.syntax.delimiter != ';',
+        }
     }
 
     /// The decimal mark of an unsigned number. `None` if its only mark could also be a thousands separator.
-    fn decimal(&self, number: &str) -> Option<char> {
-        if self.decimal.is_some() {
-            return self.decimal;
+    fn decimal_mark_of(&self, number: &str) -> Option<char> {
+        if self.decimal_mark.is_some() {
+            return self.decimal_mark;
         }
-        let Some((whole, after)) = number.rfind(['.', ',']).and_then(|at| number.split_at_checked(at)) else {
+        let Some((before, from_mark)) = number.rfind(['.', ',']).and_then(|at| number.split_at_checked(at))
+        else {
             return Some('.');
         };
-        let (mark, other) = if after.starts_with('.') { ('.', ',') } else { (',', '.') };
-        match () {
-            // A mark that occurs twice is a group separator.
-            () if whole.contains(mark) => Some(other),
-            () if whole.contains(cast::is_mark) => Some(mark),
-            // The digits before or after the mark cannot be a group.
-            () if after.len() != 4 || whole.is_empty() || whole.len() > 3 || whole.starts_with('0') => {
-                Some(mark)
-            }
-            // Where fields end with semicolons 12,375 is a fraction, elsewhere 12.375.
-            () if (mark == '.') == self.has_points() => Some(mark),
-            () => None,
+
+        let is_point = from_mark.starts_with('.');
+        let last_mark = if is_point { '.' } else { ',' };
+        // A mark that occurs twice is a group separator.
+        if before.contains(last_mark) {
+            return Some(if is_point { ',' } else { '.' });
         }
+        if before.contains(cast::is_mark) {
+            return Some(last_mark);
+        }
+
+        let may_be_groups =
+            from_mark.len() == ",000".len() && (1..=3).contains(&before.len()) && !before.starts_with('0');
+        // Where fields end with semicolons 12,375 is a fraction, elsewhere 12.375.
+        let is_usual_mark = is_point == self.point_is_decimal_mark();
+        (is_usual_mark || !may_be_groups).then_some(last_mark)
     }
 
     /// Whether grouped digits can only be a number. If not, they are a number only in a column that the user declared numeric:
     /// `602 123 456` may be a phone number, `100,200,300` a list and `192.168.100.101` an address.
-    fn is_number(&self, unsigned: &str, decimal: char) -> bool {
+    fn is_surely_number(&self, unsigned: &str, decimal_mark: char) -> bool {
         let is_byte = |part: &str| part.parse::<u8>().is_ok();
-        match unsigned.chars().find(|c| cast::is_mark(*c) && *c != decimal) {
+        let group_separator = unsigned.chars().find(|next| cast::is_mark(*next) && *next != decimal_mark);
+        match group_separator {
             None | Some('\'' | '\u{2019}') => true,
-            Some(_) if unsigned.contains(decimal) => true,
-            Some('.' | ',') if self.decimal.is_none() => false,
+            Some(_) if unsigned.contains(decimal_mark) => true,
+            Some('.' | ',') if self.decimal_mark.is_none() => false,
             Some('.') => unsigned.split('.').count() != 4 || !unsigned.split('.').all(is_byte),
             Some(',') => true,
             Some(_) => false,
@@ -245,75 +310,108 @@ impl Csv {
 }
 
 /// Whether a numeric column would print the value differently from the field's text.
-fn loses_form(v: &Value<'_>) -> bool {
-    match v {
-        Value::Int(v, text) => v.to_string().as_bytes() != *text,
-        Value::Float(v, text) => v.to_string().as_bytes() != *text,
+fn prints_differently(value: &Value<'_>) -> bool {
+    match value {
+        Value::Int(int, text) => int.to_string().as_bytes() != *text,
+        Value::Float(float, text) => float.to_string().as_bytes() != *text,
         _ => false,
     }
 }
 
 impl Decoder {
-    pub(super) fn record(&mut self, text: &str) -> Result<(), String> {
-        let Some(mut csv) = self.csv.take() else { return Ok(()) };
-        csv.members.clear();
+    /// Decodes one CSV record into the current row, or says why it is none.
+    pub(super) fn decode_csv_record(&mut self, text: &str, csv: &mut CsvReader) -> Result<(), String> {
+        csv.leftovers.clear();
         csv.syntax.is_lenient = !self.is_inexact;
-        let result = match csv.is_in_order(text) {
-            _ if line(text) == csv.header => Ok(()),
-            Some(true) => Ok(()),
-            Some(false) => Err("it is a header with the fields in another order".into()),
-            None => self.fields(text, &mut csv),
-        };
-        let fits = result.is_err() || self.keep_members(&csv.members);
-        self.csv = Some(csv);
-        if fits { result } else { Err("the batch is full".into()) }
+
+        match csv.classify(text) {
+            LineKind::Header => Ok(()),
+            LineKind::ReorderedHeader => Err("it is a header with the fields in another order".into()),
+            LineKind::Data => {
+                let field_count = self.place_csv_fields(text, csv)?;
+                self.check_field_count(field_count, csv)?;
+                self.write_csv_leftovers(&csv.leftovers)
+            }
+        }
     }
 
     /// Whether the field's number depends on its column, so that another column would need its text.
-    fn is_guessed(&self, field: &str) -> bool {
-        let sort =
-            self.dialect.filter(|_| !self.is_inexact).and_then(|d| CsvNumber::of(field, d)).map(|n| n.sort);
-        matches!(sort, Some(Sort::PointOrGroup | Sort::CommaOrGroup | Sort::Pair | Sort::Power))
+    fn is_ambiguous_number(&self, field: &str) -> bool {
+        if self.is_inexact {
+            return false;
+        }
+        let Some(number) = self.dialect.and_then(|dialect| CsvNumber::of(field, dialect)) else {
+            return false;
+        };
+        matches!(number.sort, Sort::PointOrGroup | Sort::CommaOrGroup | Sort::Pair | Sort::Power)
     }
 
-    fn fields(&mut self, text: &str, csv: &mut Csv) -> Result<(), String> {
-        let mut n = 0;
-        for field in Fields::new(text, csv.syntax) {
+    /// Gives each field to its columns, and collects those that no column holds as written. Returns the number of fields.
+    fn place_csv_fields(&mut self, text: &str, csv: &mut CsvReader) -> Result<usize, String> {
+        let mut field_count = 0;
+        for field in CsvFields::new(text, csv.syntax) {
             let field = field?;
-            n += 1;
-            let Some((node, member)) = csv.fields.get(n - 1) else { continue };
-            let Some(v) = csv.value(&field) else { continue };
-            let is_taken = self.place(*node, v, false);
+            field_count += 1;
+            let Some(header_field) = csv.fields.get(field_count - 1) else { continue };
+            let Some(value) = csv.parse_field(&field) else { continue };
+
+            let is_taken = self.place(header_field.node, value, NOT_COVERED);
             if self.rest.is_none() {
                 continue;
             }
-            let loses_form = loses_form(&v) || self.is_guessed(&field);
-            if is_taken && !loses_form {
+            let needs_text = prints_differently(&value) || self.is_ambiguous_number(&field);
+            if is_taken && !needs_text {
                 continue;
             }
-            if !csv.members.is_empty() {
-                csv.members.push(b',');
+
+            if !csv.leftovers.is_empty() {
+                csv.leftovers.push(b',');
             }
-            csv.members.extend_from_slice(member);
-            match v {
-                Value::Int(..) | Value::Float(..) if !loses_form => {
-                    csv.members.extend_from_slice(field.as_bytes());
-                }
-                _ => scan::quote(field.as_bytes(), &mut csv.members),
+            csv.leftovers.extend_from_slice(&header_field.json_key);
+            if matches!(value, Value::Int(..) | Value::Float(..)) && !needs_text {
+                csv.leftovers.extend_from_slice(field.as_bytes());
+            } else {
+                escapes::quote(field.as_bytes(), &mut csv.leftovers);
             }
         }
-        match csv.fields.len() {
-            all if n == all => {}
-            all if n > all => return Err(format!("it has {n} fields, not {all}")),
-            all if n == 1 => {
-                let between = csv.syntax.delimiter;
-                return Err(format!(
-                    "it has one field, not {all}: the separator may be another one than {between:?}"
-                ));
-            }
-            // Put this before the reasons of single columns, because only the first few are reported.
-            all => self.reasons.insert(0, format!("value has {n} fields, not {all}")),
+        Ok(field_count)
+    }
+
+    /// Refuses a record with too many fields, or with one instead of several. Any other short record only gets a reason.
+    fn check_field_count(&mut self, found: usize, csv: &CsvReader) -> Result<(), String> {
+        let expected = csv.fields.len();
+        if found == expected {
+            return Ok(());
         }
+        if found > expected {
+            return Err(format!("it has {found} fields, not {expected}"));
+        }
+        if found == 1 {
+            let delimiter = csv.syntax.delimiter;
+            return Err(format!(
+                "it has one field, not {expected}: the separator may be another one than {delimiter:?}"
+            ));
+        }
+
+        // Put this before the reasons of single columns, because only the first few are reported.
+        self.reasons.insert(0, format!("value has {found} fields, not {expected}"));
         Ok(())
+    }
+
+    /// Writes the fields that no column took, given as JSON members, to the row's cell of `rest`.
+    fn write_csv_leftovers(&mut self, members: &[u8]) -> Result<(), String> {
+        let Some(rest) = &mut self.rest else { return Ok(()) };
+        if members.is_empty() {
+            return Ok(());
+        }
+
+        let has_room = rest.bytes() + members.len() + "{}".len() <= BATCH_BYTES_MAX;
+        let is_written = has_room
+            && rest.set(self.row, |out| {
+                out.push(b'{');
+                out.extend_from_slice(members);
+                out.push(b'}');
+            });
+        if is_written { Ok(()) } else { Err("the batch is full".into()) }
     }
 }

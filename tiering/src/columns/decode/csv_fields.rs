@@ -6,11 +6,14 @@
 
 use std::borrow::Cow;
 
-type Field<'a> = Result<Cow<'a, str>, &'static str>;
+const OPEN_QUOTE: &str = "a quoted field has no closing quote";
 
-/// How fields are written.
+/// A field's text without quoting, or why the record is malformed.
+type FieldResult<'a> = Result<Cow<'a, str>, &'static str>;
+
+/// How fields are separated and quoted.
 #[derive(Clone, Copy)]
-pub struct Syntax {
+pub struct CsvSyntax {
     pub delimiter: char,
     /// `None`: no field is quoted.
     pub quote: Option<char>,
@@ -18,83 +21,105 @@ pub struct Syntax {
     pub is_lenient: bool,
 }
 
-/// A record without its line end.
-pub fn line(text: &str) -> &str {
+pub fn without_line_end(text: &str) -> &str {
     let text = text.strip_suffix('\n').unwrap_or(text);
     text.strip_suffix('\r').unwrap_or(text)
 }
 
-/// The fields of one record.
-pub struct Fields<'a> {
-    /// What is left, after the delimiter; none after the last field.
+/// An iterator over the fields of one record.
+pub struct CsvFields<'a> {
+    /// The text from the next field on; `None` after the last field.
     rest: Option<&'a str>,
-    syntax: Syntax,
+    syntax: CsvSyntax,
 }
 
-impl<'a> Fields<'a> {
-    pub fn new(record: &'a str, syntax: Syntax) -> Fields<'a> {
-        Fields { rest: Some(line(record)), syntax }
+impl<'a> CsvFields<'a> {
+    pub fn new(record: &'a str, syntax: CsvSyntax) -> CsvFields<'a> {
+        CsvFields { rest: Some(without_line_end(record)), syntax }
     }
 
-    fn bare(&mut self, text: &'a str) -> Field<'a> {
-        let (field, rest) = match text.split_once(self.syntax.delimiter) {
-            Some((field, rest)) => (field, Some(rest)),
-            None => (text, None),
-        };
-        self.rest = rest;
-        match field.bytes().find(|b| matches!(b, b'\n' | b'\r') || (*b == b'"' && !self.syntax.is_lenient)) {
-            None => Ok(Cow::Borrowed(field)),
-            Some(b'"') => Err("a quote inside a field that does not begin with one"),
-            Some(_) => Err("it has more than one line"),
+    /// Reads the start of `text`, up to the first delimiter, as a field.
+    fn read_unquoted(&mut self, text: &'a str) -> FieldResult<'a> {
+        let split = text.split_once(self.syntax.delimiter);
+        let field = split.map_or(text, |(field, _)| field);
+        self.rest = split.map(|(_, rest)| rest);
+
+        for byte in field.bytes() {
+            if matches!(byte, b'\n' | b'\r') {
+                return Err("it has more than one line");
+            }
+            if byte == b'"' && !self.syntax.is_lenient {
+                return Err("a quote inside a field that does not begin with one");
+            }
         }
+        Ok(Cow::Borrowed(field))
     }
 
-    /// Reads a field from just after its opening quote. `escape` stands before a quote that is text.
-    fn quoted(&mut self, mut text: &'a str, quote: char, escape: char) -> Field<'a> {
+    /// Reads a field from just after its opening quote. `escape` stands before a quote that is text; in RFC 4180 it is the
+    /// quote itself.
+    fn read_quoted(&mut self, mut text: &'a str, quote: char, escape: char) -> FieldResult<'a> {
         let mut field = Cow::Borrowed("");
         loop {
-            let at = text.find([quote, escape]).ok_or(OPEN_QUOTE)?;
-            let (part, rest) = text.split_at_checked(at).ok_or(OPEN_QUOTE)?;
+            let special_at = text.find([quote, escape]).ok_or(OPEN_QUOTE)?;
+            let (literal, rest) = text.split_at_checked(special_at).ok_or(OPEN_QUOTE)?;
             if field.is_empty() {
-                field = Cow::Borrowed(part);
+                field = Cow::Borrowed(literal);
             } else {
-                field.to_mut().push_str(part);
+                field.to_mut().push_str(literal);
             }
-            let mut rest = rest.chars();
-            let (found, after) = (rest.next(), rest.as_str());
-            match rest.next() {
-                Some(c) if found == Some(escape) && (c == quote || c == escape) => field.to_mut().push(c),
-                Some(c) if found != Some(quote) => field.to_mut().extend([escape, c]),
-                None if found != Some(quote) => return Err(OPEN_QUOTE),
-                Some(c) if c != self.syntax.delimiter => return Err("text after a closing quote"),
-                _ => {
-                    self.rest = (!after.is_empty()).then_some(rest.as_str());
-                    return Ok(field);
-                }
+
+            let mut characters = rest.chars();
+            let special = characters.next();
+            let following = characters.next();
+            text = characters.as_str();
+
+            if special == Some(escape)
+                && let Some(escaped) = following
+                && (escaped == quote || escaped == escape)
+            {
+                field.to_mut().push(escaped);
+            } else if special == Some(quote) {
+                self.rest = match following {
+                    None => None,
+                    Some(next) if next == self.syntax.delimiter => Some(text),
+                    Some(_) => return Err("text after a closing quote"),
+                };
+                return Ok(field);
+            } else {
+                // An escape before any other character is text.
+                let next = following.ok_or(OPEN_QUOTE)?;
+                field.to_mut().extend([escape, next]);
             }
-            text = rest.as_str();
         }
+    }
+
+    /// Reads the field at the start of `text`: by RFC 4180, and if lenient then with backslashes, and at last as unquoted.
+    fn read_field(&mut self, text: &'a str) -> FieldResult<'a> {
+        let Some(quote) = self.syntax.quote else { return self.read_unquoted(text) };
+        let Some(inside) = text.strip_prefix(quote) else { return self.read_unquoted(text) };
+
+        let strict_error = match self.read_quoted(inside, quote, quote) {
+            Err(error) if self.syntax.is_lenient => error,
+            result => return result,
+        };
+        if let Ok(field) = self.read_quoted(inside, quote, '\\') {
+            return Ok(field);
+        }
+
+        // Without its closing quote a record was probably cut at a line break, unless it has tabs, which seldom have quoting.
+        if strict_error == OPEN_QUOTE && self.syntax.delimiter != '\t' {
+            return Err(strict_error);
+        }
+        self.read_unquoted(text)
     }
 }
 
-const OPEN_QUOTE: &str = "a quoted field has no closing quote";
+impl<'a> Iterator for CsvFields<'a> {
+    type Item = FieldResult<'a>;
 
-impl<'a> Iterator for Fields<'a> {
-    type Item = Field<'a>;
-
-    fn next(&mut self) -> Option<Field<'a>> {
+    fn next(&mut self) -> Option<FieldResult<'a>> {
         let text = self.rest.take()?;
-        let Some((quote, inside)) = self.syntax.quote.and_then(|q| Some((q, text.strip_prefix(q)?))) else {
-            return Some(self.bare(text));
-        };
-        Some(match self.quoted(inside, quote, quote) {
-            // Without its closing quote a record was probably cut at a line break, unless it has tabs, which seldom have quoting.
-            Err(why) if self.syntax.is_lenient => match self.quoted(inside, quote, '\\') {
-                Err(_) if why == OPEN_QUOTE && self.syntax.delimiter != '\t' => Err(why),
-                escaped => escaped.or_else(|_| self.bare(text)),
-            },
-            field => field,
-        })
+        Some(self.read_field(text))
     }
 }
 
@@ -105,7 +130,7 @@ mod tests {
     #[test]
     fn quotes_as_people_write_them() {
         let split = |record: &str, delimiter, quote| {
-            let fields = Fields::new(record, Syntax { delimiter, quote, is_lenient: true });
+            let fields = CsvFields::new(record, CsvSyntax { delimiter, quote, is_lenient: true });
             fields.collect::<Result<Vec<_>, _>>().map(|all| all.join("|"))
         };
         for (record, want) in [

@@ -11,10 +11,13 @@ use crate::columns::kind::Mark;
 use crate::columns::number::Digits;
 use crate::columns::observed::Sort;
 
+const UNICODE_MINUS: char = '\u{2212}';
+
 /// What a CSV format says about numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: CsvDialect
 pub struct Dialect {
-    /// `lake.csv.decimal`.
+    /// The decimal mark, if `lake.csv.decimal` sets one.
     pub decimal: Option<char>,
     pub delimiter: char,
     /// The values are JSON that was made from a file's columns, so only its strings are CSV fields.
@@ -22,14 +25,23 @@ pub struct Dialect {
 }
 
 impl Dialect {
-    /// The mark of a column whose values do not show it. CSV with semicolons usually has 12,5, other CSV has 12.5.
+    /// The decimal mark of a column whose values do not show it. CSV with semicolons usually has 12,5, other CSV has 12.5.
+    // RENAME: default_mark
     pub fn usual(self) -> Mark {
-        if self.decimal.map_or(self.delimiter == ';', |d| d == ',') { Mark::Comma } else { Mark::Point }
+        let is_comma = match self.decimal {
+            Some(mark) => mark == ',',
+            None => self.delimiter == ';',
+        };
+        if is_comma { Mark::Comma } else { Mark::Point }
     }
 
-    /// The mark by which a column reads `1.200` and `1,200`: its own if it has exactly one.
-    pub fn chosen(self, mark: Option<Mark>) -> Mark {
-        mark.filter(|mark| *mark != Mark::Both).unwrap_or(self.usual())
+    /// The decimal mark by which a column reads `1.200` and `1,200`: its own if it has exactly one.
+    // RENAME: effective_mark
+    pub fn chosen(self, column_mark: Option<Mark>) -> Mark {
+        match column_mark {
+            None | Some(Mark::Both) => self.usual(),
+            Some(mark) => mark,
+        }
     }
 }
 
@@ -38,91 +50,154 @@ pub struct CsvNumber<'a> {
     is_negative: bool,
     unsigned: &'a str,
     /// `None`: the column decides.
-    decimal: Option<char>,
+    decimal_mark: Option<char>,
+    /// How sure it is that the field is a number, and which marks it has.
     pub sort: Sort,
 }
 
-/// The field without its sign, whether it is negative, and whether codes have such a sign, too.
-fn unsigned(text: &str) -> (&str, bool, bool) {
-    if let Some(rest) = text.strip_prefix(['-', '\u{2212}']) {
-        return (rest, true, false);
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sign {
+    Absent,
+    Plus,
+    Minus,
+    /// A negative number as accountants write it: `(45)` or `45-`.
+    Accounting,
+}
+
+fn split_sign(text: &str) -> (Sign, &str) {
+    if let Some(unsigned) = text.strip_prefix(['-', UNICODE_MINUS]) {
+        return (Sign::Minus, unsigned);
     }
-    match text.strip_prefix('(').and_then(|t| t.strip_suffix(')')).or_else(|| text.strip_suffix('-')) {
-        Some(rest) => (rest, true, true),
-        None => text.strip_prefix('+').map_or((text, false, false), |rest| (rest, false, true)),
+    let in_brackets = text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
+    if let Some(unsigned) = in_brackets.or_else(|| text.strip_suffix('-')) {
+        return (Sign::Accounting, unsigned);
+    }
+    match text.strip_prefix('+') {
+        Some(unsigned) => (Sign::Plus, unsigned),
+        None => (Sign::Absent, text),
     }
 }
 
-fn is_address(text: &str) -> bool {
+fn is_ip_address(text: &str) -> bool {
     text.parse::<std::net::Ipv4Addr>().is_ok()
 }
 
-/// The decimal mark of a number with a point or a comma, and its sort.
-fn punctuated(text: &str, at: usize, may_be_pair: bool) -> Option<(Option<char>, Sort)> {
-    let (whole, after) = text.split_at_checked(at)?;
-    let is_point = after.starts_with('.');
-    let (mark, other) = if is_point { ('.', ',') } else { (',', '.') };
-    let of = |point, comma| if is_point { point } else { comma };
-    let after = after.get(1..)?;
-    let is_plain = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit());
-    let is_two_parts = is_plain(whole) && is_plain(after);
-    Some(match () {
-        () if whole.contains(mark) => (Some(other), of(Sort::PointGroups, Sort::CommaGroups)),
-        () if whole.contains(other) => (Some(mark), of(Sort::GroupedNumber, Sort::GroupedCommaNumber)),
-        () if is_two_parts && after.len() == 3 && whole.len() <= 3 && !whole.starts_with('0') => {
-            (None, of(Sort::PointOrGroup, Sort::CommaOrGroup))
-        }
-        () if whole.is_empty() => (Some(mark), Sort::WeakNumber),
-        // No list has an item such as 05.
-        () if !is_point && may_be_pair && is_two_parts && (after == "0" || !after.starts_with('0')) => {
-            (Some(mark), Sort::Pair)
-        }
-        () => (Some(mark), of(Sort::Number, Sort::CommaNumber)),
-    })
+fn is_digits(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// What the points and commas of a number show.
+#[derive(Clone, Copy)]
+struct Punctuation {
+    /// `None` if the only mark may as well separate thousands.
+    decimal_mark: Option<char>,
+    sort: Sort,
+}
+
+/// Judges an unsigned number by its last point or comma; `None` if it has neither. With `may_be_pair`, `2,4` may be a list.
+fn read_punctuation(text: &str, may_be_pair: bool) -> Option<Punctuation> {
+    let (before, from_mark) = text.split_at_checked(text.rfind(['.', ','])?)?;
+    let after = from_mark.get(1..)?;
+    let is_point = from_mark.starts_with('.');
+    let last_mark = if is_point { '.' } else { ',' };
+    let other_mark = if is_point { ',' } else { '.' };
+
+    // A mark that occurs twice is a group separator.
+    if before.contains(last_mark) {
+        let sort = if is_point { Sort::PointGroups } else { Sort::CommaGroups };
+        return Some(Punctuation { decimal_mark: Some(other_mark), sort });
+    }
+    if before.contains(other_mark) {
+        let sort = if is_point { Sort::GroupedNumber } else { Sort::GroupedCommaNumber };
+        return Some(Punctuation { decimal_mark: Some(last_mark), sort });
+    }
+
+    let is_two_parts = is_digits(before) && is_digits(after);
+    if is_two_parts && after.len() == 3 && before.len() <= 3 && !before.starts_with('0') {
+        let sort = if is_point { Sort::PointOrGroup } else { Sort::CommaOrGroup };
+        return Some(Punctuation { decimal_mark: None, sort });
+    }
+
+    // No list has an item such as 05.
+    let ends_like_list = after == "0" || !after.starts_with('0');
+    let sort = if before.is_empty() {
+        Sort::WeakNumber
+    } else if is_point {
+        Sort::Number
+    } else if may_be_pair && is_two_parts && ends_like_list {
+        Sort::Pair
+    } else {
+        Sort::CommaNumber
+    };
+    Some(Punctuation { decimal_mark: Some(last_mark), sort })
 }
 
 impl<'a> CsvNumber<'a> {
+    /// Parses a field; `None` if it cannot be read as a number.
+    // RENAME: parse
     pub fn of(field: &'a str, dialect: Dialect) -> Option<CsvNumber<'a>> {
-        let (text, is_negative, is_code_sign) = unsigned(field.trim_ascii());
-        if !text.starts_with(|c: char| c.is_ascii_digit() || c == '.' || c == ',') {
+        let (sign, unsigned) = split_sign(field.trim_ascii());
+        if !unsigned.starts_with(|first: char| first.is_ascii_digit() || first == '.' || first == ',') {
             return None;
         }
-        if !text.ends_with(|c: char| c.is_ascii_digit()) {
+        if !unsigned.ends_with(|last: char| last.is_ascii_digit()) {
             return None;
         }
-        let (decimal, sort) = match (dialect.decimal, text.rfind(['.', ','])) {
-            (None, Some(at)) => {
-                let (decimal, sort) = punctuated(text, at, dialect.delimiter == ',' && !is_negative)?;
-                (decimal, Some(sort))
-            }
-            (decimal, _) => (decimal.or(Some('.')), None),
+
+        let is_negative = matches!(sign, Sign::Minus | Sign::Accounting);
+        let may_be_pair = dialect.delimiter == ',' && !is_negative;
+        // A configured decimal mark leaves nothing to guess.
+        let punctuation =
+            if dialect.decimal.is_none() { read_punctuation(unsigned, may_be_pair) } else { None };
+        let decimal_mark = match punctuation {
+            Some(punctuation) => punctuation.decimal_mark,
+            None => dialect.decimal.or(Some('.')),
         };
-        let mut out = CsvNumber { is_negative, unsigned: text, decimal, sort: Sort::Text };
-        let (by_digits, is_code) = out.read(Mark::Point, |d| Some((d.sort(), d.has_leading_zero())))?;
-        let is_power = !is_negative && text.bytes().all(|b| b.is_ascii_digit() || b == b'e' || b == b'E');
-        out.sort = match (sort, by_digits) {
-            (None, Sort::Int | Sort::BigInt | Sort::Wide) if is_code || (is_code_sign && !is_negative) => {
-                Sort::Code
-            }
-            _ if is_code || is_address(text) => Sort::Text,
-            (_, Sort::Text) => Sort::Text,
-            (Some(sort), _) => sort,
-            (None, Sort::Number) if is_power => Sort::Power,
-            (None, Sort::Number) => Sort::Number,
-            // `602 123 456` may be a phone number, and `(1)` a footnote.
-            (None, size) if is_code_sign || text.contains(|c: char| c.is_whitespace()) => size.weak(),
-            (None, size) => size,
-        };
-        Some(out)
+
+        let mut number = CsvNumber { is_negative, unsigned, decimal_mark, sort: Sort::Text };
+        number.sort = number.read(Mark::Point, |digits| Some(number.classify(digits, sign, punctuation)))?;
+        Some(number)
     }
 
-    /// Gives its digits to `read`, as a column with this mark understands them.
-    pub fn read<T>(&self, mark: Mark, read: impl FnOnce(Digits<'_>) -> Option<T>) -> Option<T> {
-        let decimal = self.decimal.unwrap_or(if mark == Mark::Comma { ',' } else { '.' });
-        let signed = |plain: &str| read(Digits::parse(plain)?.negated(self.is_negative));
-        match self.unsigned.contains(|c| is_mark(c) && (c != '.' || decimal != '.')) {
-            true => marked(self.unsigned, decimal, signed),
-            false => signed(self.unsigned),
+    /// Tells numbers from the codes and texts that look like them.
+    fn classify(&self, digits: Digits<'_>, sign: Sign, punctuation: Option<Punctuation>) -> Sort {
+        let sort_by_size = digits.sort();
+        let has_leading_zero = digits.has_leading_zero();
+
+        let is_integer =
+            punctuation.is_none() && matches!(sort_by_size, Sort::Int | Sort::BigInt | Sort::Wide);
+        if is_integer && (has_leading_zero || sign == Sign::Plus) {
+            return Sort::Code;
+        }
+        if has_leading_zero || is_ip_address(self.unsigned) || sort_by_size == Sort::Text {
+            return Sort::Text;
+        }
+        if let Some(punctuation) = punctuation {
+            return punctuation.sort;
+        }
+
+        if sort_by_size == Sort::Number {
+            // `12E3` may be a code.
+            let is_bare_power = self.unsigned.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'e' | b'E'));
+            return if is_bare_power && !self.is_negative { Sort::Power } else { Sort::Number };
+        }
+
+        // `602 123 456` may be a phone number, and `(1)` a footnote.
+        let may_be_text =
+            matches!(sign, Sign::Plus | Sign::Accounting) || self.unsigned.contains(char::is_whitespace);
+        if may_be_text { sort_by_size.weak() } else { sort_by_size }
+    }
+
+    /// Gives the number's digits to `read`, as a column with this decimal mark understands them.
+    pub fn read<T>(&self, column_mark: Mark, read: impl FnOnce(Digits<'_>) -> Option<T>) -> Option<T> {
+        let decimal_mark = self.decimal_mark.unwrap_or(if column_mark == Mark::Comma { ',' } else { '.' });
+        let read_signed = |plain: &str| read(Digits::parse(plain)?.negated(self.is_negative));
+
+        // Any mark but a decimal point must be removed or replaced first.
+        if self.unsigned.contains(|next| is_mark(next) && (next != '.' || decimal_mark != '.')) {
+            marked(self.unsigned, decimal_mark, read_signed)
+        } else {
+            read_signed(self.unsigned)
         }
     }
 }
@@ -156,8 +231,12 @@ mod tests {
             ("192.168.100.101", Sort::Text, 19_216_810_010_100),
             ("+49", Sort::Code, 4_900),
         ] {
-            let n = CsvNumber::of(field, dialect).unwrap();
-            assert_eq!((n.sort, n.read(Mark::Point, |d| d.decimal(14, 2))), (sort, Some(cents)), "{field}");
+            let number = CsvNumber::of(field, dialect).unwrap();
+            assert_eq!(
+                (number.sort, number.read(Mark::Point, |digits| digits.decimal(14, 2))),
+                (sort, Some(cents)),
+                "{field}"
+            );
         }
         for field in ["", "-", "1.", "1,2,3", "2026-03-01", "12 34", "1.2.3", "-(1)", "1,2.5"] {
             assert!(CsvNumber::of(field, dialect).is_none(), "{field}");

@@ -3,267 +3,225 @@
 //! Invariants:
 //! - What a column gets depends on the value and on that column alone, so a fill and `verify` get it again.
 //! - A column of another type than the field's gets the value as if it were JSON.
-//! - A value makes at most `CELLS_A_BYTE` cells for each of its bytes, however many columns its lists have.
+//! - A value makes at most `CELLS_PER_BYTE` cells for each of its bytes, however many columns its lists have.
 //!
 //! Called by `framed`.
 
-use super::json::{Decoder, scalar};
+use super::json::Decoder;
+use super::object::read_scalar;
+use super::plan::{ContainerPlan, FieldPlan};
 use super::scan::Scanner;
-use crate::columns::declare::{kind_of, lone_key};
-use crate::columns::framing::Side;
 use crate::columns::kind::Kind;
-use crate::columns::observed::Used;
-use crate::columns::path::{ELEMENT, KEY, OF_KEY, VALUE};
 use crate::columns::slots::Fit;
-use crate::columns::tree::{NONE, ROOT};
+use crate::columns::tree::NONE;
 use crate::columns::value::Value;
 use schemas::tape::{Cell, Tape};
-use schemas::types::{Type, TypeId, Types};
+use schemas::types::Types;
 
-const CELLS_A_BYTE: usize = 64;
+const CELLS_PER_BYTE: usize = 64;
+/// Cells that a value may make however small it is.
 const CELLS_FREE: usize = 256;
 
-/// The columns for one place in a schema.
-#[derive(Default)]
-pub(super) struct Step {
-    node: u32,
-    /// The slot of the only column, if that has the field's own type.
-    only: Option<u32>,
-    /// The slots that take the value as a whole, each with whether it has the field's own type.
-    slots: Vec<(u32, bool)>,
-    /// The slots of structs, lists and maps, with the steps of their fields, of their element, or of their key and value.
-    containers: Vec<(u32, Vec<(u32, Step)>)>,
-    /// The fields that have columns outside of containers, each with its index.
-    flat: Vec<(u32, Step)>,
-    is_json: bool,
-    /// Every part of the value has a column.
-    pub is_complete: bool,
-}
-
-impl Step {
-    fn is_empty(&self) -> bool {
-        self.slots.is_empty() && self.containers.is_empty() && self.flat.is_empty()
-    }
-}
-
-/// One value on its way into the columns.
-pub(super) struct Placing<'a> {
+/// One key or value on its way from the tape, the flat list of cells that its schema decoded it into, to the columns.
+pub(super) struct TapeRecord<'a> {
     tape: &'a Tape,
     types: &'a Types,
-    text: &'a mut String,
+    scratch: &'a mut String,
     cells_left: usize,
     /// The columns have all that the tape has, and JSON can say it.
     pub is_exact: bool,
 }
 
-impl<'a> Placing<'a> {
-    /// `text` is scratch memory, and `bytes` the size of the value.
-    pub fn new(tape: &'a Tape, types: &'a Types, text: &'a mut String, bytes: usize) -> Placing<'a> {
-        Placing { tape, types, text, cells_left: CELLS_FREE + bytes * CELLS_A_BYTE, is_exact: !tape.is_lossy }
+impl<'a> TapeRecord<'a> {
+    pub fn new(
+        tape: &'a Tape,
+        types: &'a Types,
+        scratch: &'a mut String,
+        encoded_bytes: usize,
+    ) -> TapeRecord<'a> {
+        let cells_left = CELLS_FREE + encoded_bytes * CELLS_PER_BYTE;
+        TapeRecord { tape, types, scratch, cells_left, is_exact: !tape.is_lossy }
+    }
+}
+
+/// The cell's number, if it is NaN or an infinity.
+fn non_finite_number(cell: Cell) -> Option<f64> {
+    let number = match cell {
+        Cell::Float(float) => f64::from(float),
+        Cell::Double(double) => double,
+        _ => return None,
+    };
+    (!number.is_finite()).then_some(number)
+}
+
+/// The value that a scalar cell, which is written as `text`, would be in JSON.
+fn scalar_as_json(cell: Cell, text: &str) -> Option<Value<'_>> {
+    match cell {
+        Cell::Bool(_) | Cell::Int(_) | Cell::Decimal(..) | Cell::Float(_) | Cell::Double(_) => {
+            read_scalar(&mut Scanner::new(text)).ok().flatten()
+        }
+        _ => Some(Value::Plain(text)),
     }
 }
 
 impl Decoder {
-    /// The step of a whole key or value.
-    pub(super) fn plan(&self, used: &Used) -> Step {
-        let (types, node) = (
-            used.schema.types(),
-            if used.side == Side::Key { self.tree.known(ROOT, OF_KEY) } else { Some(ROOT) },
-        );
-        match types.get(used.root) {
-            Type::Struct(_) => self.step(types, node, used.root, true),
-            ty => self.step(
-                types,
-                node.and_then(|node| self.tree.known(node, lone_key(used.side, ty))),
-                used.root,
-                true,
-            ),
-        }
-    }
-
-    /// The steps of those fields that have columns below `node`, and whether they are complete.
-    fn fields_below(&self, types: &Types, node: u32, ty: TypeId, is_outer: bool) -> (Vec<(u32, Step)>, bool) {
-        let step = |f: &schemas::types::Field| {
-            self.step(types, self.tree.known(node, &f.name).filter(|_| f.name != OF_KEY), f.ty, is_outer)
-        };
-        let mut all = Vec::from_iter((0..).zip(types.fields(ty).iter().map(step)));
-        let is_complete = all.iter().all(|(_, step)| step.is_complete);
-        all.retain(|(_, step)| !step.is_empty());
-        (all, is_complete)
-    }
-
-    fn step(&self, types: &Types, node: Option<u32>, ty: TypeId, is_outer: bool) -> Step {
-        let Some((node, n)) = node.and_then(|node| Some((node, self.tree.get(node)?))) else {
-            return Step::default();
-        };
-        let (own, is_json) = (kind_of(types.get(ty)), *types.get(ty) == Type::Json);
-        let mut step = Step { node, is_json, ..Step::default() };
-        for (slot, s) in
-            n.slots.iter().chain([&n.whole]).filter_map(|slot| Some((*slot, self.slots.get(*slot as usize)?)))
-        {
-            let inside = n
-                .containers
-                .iter()
-                .find(|(of, _)| *of == slot && s.target.kind == own)
-                .map(|(_, inside)| *inside);
-            let child =
-                |key, ty| self.step(types, inside.and_then(|inside| self.tree.known(inside, key)), ty, false);
-            let (children, is_complete) = match (inside, types.get(ty)) {
-                (Some(inside), Type::Struct(_)) => self.fields_below(types, inside, ty, false),
-                (Some(_), Type::List(ty) | Type::Map(ty)) => {
-                    let values = child(if own == Kind::List { ELEMENT } else { VALUE }, *ty);
-                    let keys =
-                        inside.and_then(|inside| self.tree.known(inside, KEY)).filter(|_| own == Kind::Map);
-                    let keys = keys.and_then(|node| {
-                        Some(Step { only: Some(*self.tree.get(node)?.slots.first()?), ..Step::default() })
-                    });
-                    let is_complete = values.is_complete;
-                    (Vec::from_iter((0..).zip(keys.into_iter().chain([values]))), is_complete)
-                }
-                _ => {
-                    let is_own = !is_json
-                        && !s.is_watched()
-                        && (s.target.kind == own || (s.target.kind, own) == (Kind::Long, Kind::Int));
-                    step.slots.push((slot, is_own));
-                    step.is_complete |= !s.is_replaced;
-                    continue;
-                }
-            };
-            step.is_complete |= is_complete && !s.is_replaced;
-            step.containers.push((slot, children));
-        }
-        if is_outer && own == Kind::Struct {
-            let (flat, is_complete) = self.fields_below(types, node, ty, true);
-            (step.flat, step.is_complete) = (flat, step.is_complete || is_complete);
-        }
-        if let ([(slot, true)], [], []) = (&step.slots[..], &step.containers[..], &step.flat[..]) {
-            step.only = Some(*slot);
-        }
-        step
-    }
-
-    /// Gives the value at a place of the tape to its columns.
+    /// Gives the cell at a position of the tape to the columns of its plan.
     #[inline(always)]
-    pub(super) fn put(&mut self, p: &mut Placing<'_>, step: &Step, at: u32, row: usize) {
-        let cell = p.tape.get(at);
-        // Without a closure, which would not be inlined.
-        if let Some(s) = step.only.and_then(|slot| self.slots.get_mut(slot as usize))
-            && s.set_cell(row, cell, p.tape)
+    pub(super) fn put_cell(
+        &mut self,
+        record: &mut TapeRecord<'_>,
+        plan: &FieldPlan,
+        position: u32,
+        row: usize,
+    ) {
+        let cell = record.tape.get(position);
+        // `set_cell` is not called in a closure, which would not be inlined.
+        if let Some(slot_id) = plan.only_slot
+            && let Some(slot) = self.slots.get_mut(slot_id as usize)
+            && slot.set_cell(row, cell, record.tape)
         {
             return;
         }
         if !matches!(cell, Cell::Null) {
-            self.put_apart(p, step, cell, row);
+            self.put_cell_slowly(record, plan, cell, row);
         }
     }
 
+    /// The slow path of `put_cell`: for a field with children, with several columns, or with a column of another type.
     #[inline(never)]
-    fn put_apart(&mut self, p: &mut Placing<'_>, step: &Step, cell: Cell, row: usize) {
-        for (slot, is_own) in &step.slots {
-            if !(*is_own && self.slots.get_mut(*slot as usize).is_some_and(|s| s.set_cell(row, cell, p.tape)))
-            {
-                self.convert(p, step, *slot, cell, row);
+    fn put_cell_slowly(&mut self, record: &mut TapeRecord<'_>, plan: &FieldPlan, cell: Cell, row: usize) {
+        for column in &plan.whole_columns {
+            let Some(slot) = self.slots.get_mut(column.slot as usize) else { continue };
+            let is_set = column.has_own_type && slot.set_cell(row, cell, record.tape);
+            if !is_set {
+                self.put_converted(record, plan, column.slot, cell, row);
             }
         }
-        step.containers
-            .iter()
-            .for_each(|(slot, children)| self.put_children(p, (*slot, children), cell, row));
-        if let Cell::Struct(_, first) = cell {
-            step.flat.iter().for_each(|(index, step)| self.put(p, step, first + index, row));
+
+        for container in &plan.containers {
+            self.put_container(record, container, cell, row);
+        }
+
+        if let Cell::Struct(_, first_field) = cell {
+            for field in &plan.flattened {
+                self.put_cell(record, &field.plan, first_field + field.index, row);
+            }
         }
     }
 
-    fn put_children(
+    /// Gives a struct, list or map to a column of the same kind.
+    fn put_container(
         &mut self,
-        p: &mut Placing<'_>,
-        (slot, children): (u32, &[(u32, Step)]),
+        record: &mut TapeRecord<'_>,
+        container: &ContainerPlan,
         cell: Cell,
         row: usize,
     ) {
-        let Some(s) = self.slots.get_mut(slot as usize) else { return };
-        let (width, first, tape) = (s.width, s.spans().map_or(0, |spans| spans.begin(row)), p.tape);
-        let count = match cell {
-            Cell::Struct(_, at) => {
-                children.iter().for_each(|(index, step)| self.put(p, step, at + index, row));
+        let Some(slot) = self.slots.get_mut(container.slot as usize) else { return };
+        let cells_per_element = slot.width;
+        let first_child_row = slot.spans().map_or(0, |spans| spans.begin(row));
+        let children = container.children.as_slice();
+        let tape = record.tape;
+
+        let element_count = match cell {
+            Cell::Struct(_, first_field) => {
+                for field in children {
+                    self.put_cell(record, &field.plan, first_field + field.index, row);
+                }
                 0
             }
-            Cell::List(all) | Cell::Map(all) => {
-                let count = all.count as usize / children.len().max(1);
+            Cell::List(items) | Cell::Map(items) => {
+                // A map's keys and values take turns on the tape, so two of its items make one element.
+                let element_count = items.count as usize / children.len().max(1);
                 // Two elements are free, as in JSON, however wide they are.
-                let Some(left) = p.cells_left.checked_sub(count.saturating_sub(2) * width) else {
-                    p.is_exact = false;
-                    return self.explain(slot, "it has too many elements that are nearly empty");
-                };
-                p.cells_left = left;
-                for ((n, at), (_, step)) in tape.places(all).enumerate().zip(children.iter().cycle()) {
-                    self.put(p, step, at, first + n / children.len());
+                let cells = element_count.saturating_sub(2) * cells_per_element;
+                if cells > record.cells_left {
+                    record.is_exact = false;
+                    self.add_column_reason(container.slot, "it has too many elements that are nearly empty");
+                    return;
                 }
-                count
+                record.cells_left -= cells;
+
+                for ((item, position), child) in tape.places(items).enumerate().zip(children.iter().cycle()) {
+                    self.put_cell(record, &child.plan, position, first_child_row + item / children.len());
+                }
+                element_count
             }
             _ => return,
         };
-        self.slots
-            .get_mut(slot as usize)
-            .and_then(|s| s.spans())
-            .into_iter()
-            .for_each(|spans| spans.set(row, count));
+
+        if let Some(spans) = self.slots.get_mut(container.slot as usize).and_then(|slot| slot.spans()) {
+            spans.set(row, element_count);
+        }
     }
 
-    /// Gives a value to a column that is not of its type.
+    /// Gives a cell to a column that is not of its type, as the value that it would be in JSON.
     #[cold]
-    fn convert(&mut self, p: &mut Placing<'_>, step: &Step, slot: u32, cell: Cell, row: usize) {
-        let Some(s) = self.slots.get_mut(slot as usize) else { return };
-        let (kind, is_replaced, is_asked) = (s.target.kind, s.is_replaced, s.is_asked());
-        let is_container = matches!(cell, Cell::Struct(..) | Cell::List(_) | Cell::Map(_));
-        let odd = match cell {
-            Cell::Float(v) => Some(f64::from(v)),
-            Cell::Double(v) => Some(v),
-            _ => None,
+    fn put_converted(
+        &mut self,
+        record: &mut TapeRecord<'_>,
+        plan: &FieldPlan,
+        slot_id: u32,
+        cell: Cell,
+        row: usize,
+    ) {
+        let Some(slot) = self.slots.get_mut(slot_id as usize) else { return };
+        let kind = slot.target.kind;
+        let is_replaced = slot.is_replaced;
+        let is_inferred = !slot.is_asked();
+
+        // JSON has neither bytes nor NaN, so these two go to the column directly.
+        if let Cell::Text(span) = cell
+            && kind == Kind::Binary
+            && is_inferred
+        {
+            slot.set_cell(row, Cell::Bytes(span), record.tape);
+            return;
         }
-        .filter(|v| !v.is_finite());
-        p.text.clear();
-        let mut why = match (cell, odd) {
-            (Cell::Text(span), _) if kind == Kind::Binary && !is_asked => {
-                s.set_cell(row, Cell::Bytes(span), p.tape);
-                return;
-            }
-            (_, Some(v)) if s.set_odd(row, v) => return p.is_exact = false,
-            (Cell::Unfit(why), _) => Some(why.to_string()),
-            _ if is_container || step.is_json => {
-                p.tape.write_json(p.types, cell, p.text).err().map(String::from)
-            }
-            _ => {
-                p.tape.write_text(cell, p.text);
-                None
-            }
+        if let Some(number) = non_finite_number(cell)
+            && slot.set_odd(row, number)
+        {
+            record.is_exact = false;
+            return;
+        }
+
+        record.scratch.clear();
+        let mut reason = None;
+        let value = if let Cell::Unfit(why) = cell {
+            reason = Some(why.to_string());
+            None
+        } else if plan.is_json || matches!(cell, Cell::Struct(..) | Cell::List(_) | Cell::Map(_)) {
+            reason = record.tape.write_json(record.types, cell, record.scratch).err().map(String::from);
+            Some(Value::Json(record.scratch))
+        } else {
+            record.tape.write_text(cell, record.scratch);
+            scalar_as_json(cell, record.scratch)
         };
-        let value = match cell {
-            Cell::Unfit(_) => None,
-            _ if is_container || step.is_json => Some(Value::Json(p.text)),
-            Cell::Bool(_) | Cell::Int(_) | Cell::Decimal(..) | Cell::Float(_) | Cell::Double(_) => {
-                scalar(&mut Scanner::new(p.text)).ok().flatten()
-            }
-            _ => Some(Value::Plain(p.text)),
-        };
+
         if let Some(value) = value {
-            match if kind.is_container() { Fit::No } else { s.set(row, value) } {
+            let fit = if kind.is_container() { Fit::No } else { slot.set(row, value) };
+            match fit {
                 Fit::Exact => {}
-                Fit::Null => p.is_exact = false,
-                Fit::Near => why = Some(s.target.doubt(value)),
+                Fit::Null => record.is_exact = false,
+                Fit::Near => reason = Some(slot.target.doubt(value)),
                 Fit::No => {
-                    why = Some(value.refusal(Some(kind)));
-                    if !is_asked
-                        && self.tree.get(step.node).is_some_and(|n| n.plain == slot && n.text == NONE)
-                    {
-                        self.note(step.node, self.sort(value));
+                    reason = Some(value.refusal(Some(kind)));
+                    let is_plain_without_text = self
+                        .tree
+                        .get(plan.node)
+                        .is_some_and(|node| node.plain == slot_id && node.text == NONE);
+                    if is_inferred && is_plain_without_text {
+                        self.note_unfit(plan.node, self.sort_of(value));
                     }
                 }
             }
-            self.watch(slot, value);
+            self.note_new_sort(slot_id, value);
         }
-        if let Some(why) = why.filter(|_| !is_replaced) {
-            p.is_exact = false;
-            self.explain(slot, &why);
+
+        // A later column has the values of a replaced one, so nothing is lost there.
+        if !is_replaced && let Some(reason) = reason {
+            record.is_exact = false;
+            self.add_column_reason(slot_id, &reason);
         }
     }
 }

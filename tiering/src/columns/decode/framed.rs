@@ -4,8 +4,9 @@
 //! - A value is decoded completely before any column gets a part of it.
 //! - A bad key is a reason in its row, and never costs the value its columns.
 
-use super::declared::{Placing, Step};
+use super::declared::TapeRecord;
 use super::json::{BATCH_BYTES_MAX, Decoder, NO_RECORD};
+use super::plan::FieldPlan;
 use crate::columns::format::ValueFormat;
 use crate::columns::framing::{Framing, KeyFormat, Known, Name, Part, Records, Side};
 use crate::columns::observed::Used;
@@ -22,85 +23,121 @@ pub(crate) const NO_SCHEMA: &str = "value is not a record with a known schema";
 const PLANS_MAX: usize = 512;
 
 /// A key that is text or a number is decoded as the Avro that it would be.
-static TEXT: LazyLock<Arc<Known>> = LazyLock::new(|| Known::new(Source::new(Format::Avro, "\"string\"")));
-static LONG: LazyLock<Arc<Known>> = LazyLock::new(|| Known::new(Source::new(Format::Avro, "\"long\"")));
+static AVRO_STRING: LazyLock<Arc<Known>> =
+    LazyLock::new(|| Known::new(Source::new(Format::Avro, "\"string\"")));
+static AVRO_LONG: LazyLock<Arc<Known>> = LazyLock::new(|| Known::new(Source::new(Format::Avro, "\"long\"")));
+
+/// An index into `TapeState::plans`.
+type PlanIndex = usize;
 
 /// What was found in a key or value.
-enum Read<'a> {
-    /// It is on the tape, and has the columns of the plan with this number.
-    Tape(usize),
-    /// JSON that follows a frame.
+enum Payload<'a> {
+    /// It is decoded onto the tape, and this plan has its columns.
+    OnTape(PlanIndex),
+    /// It is JSON, here without its frame or envelope, and not decoded yet.
     Json(Cow<'a, [u8]>),
-    /// It has no schema.
-    Other,
+    /// It names no schema, or one that is not known.
+    NoSchema,
 }
 
-pub(super) struct Framed {
+/// The part of a decoder that reads keys and values by their schemas. It is taken out of the decoder while in use, so that
+/// both can be changed.
+pub(super) struct SchemaReader {
     framing: Framing,
     format: ValueFormat,
-    scratch: Scratch,
+    state: TapeState,
 }
 
+/// What is reused from one record to the next.
 #[derive(Default)]
-struct Scratch {
+struct TapeState {
+    /// The cells of the key or value that was decoded last.
     tape: Tape,
+    /// The decoder of JSON that carries or implies its own schema.
     inline: InlineDecoder,
-    text: String,
-    /// Each schema with its columns, and whether a row of this batch has used it.
-    plans: Vec<(Used, Step, bool)>,
+    scratch: String,
+    plans: Vec<SchemaPlan>,
 }
 
-impl Framed {
+/// A schema with the columns of its fields.
+struct SchemaPlan {
+    source: Used,
+    root: FieldPlan,
+    is_used_in_batch: bool,
+}
+
+impl SchemaReader {
     /// The schemas that were used since the last call.
     pub fn take_used(&mut self) -> Vec<Used> {
-        self.scratch
-            .plans
-            .iter_mut()
-            .filter_map(|(used, _, is_used)| std::mem::take(is_used).then(|| used.clone()))
-            .collect()
+        let mut used = Vec::new();
+        for plan in &mut self.state.plans {
+            if plan.is_used_in_batch {
+                plan.is_used_in_batch = false;
+                used.push(plan.source.clone());
+            }
+        }
+        used
     }
 }
 
-fn varint(mut v: u64) -> Vec<u8> {
+/// Encodes a number as Avro does: zigzag, and then seven bits to a byte.
+fn avro_long(number: i64) -> Vec<u8> {
+    let mut zigzag = ((number << 1) ^ (number >> 63)).cast_unsigned();
     let mut out = Vec::new();
-    while v >= 0x80 {
-        out.push(v as u8 | 0x80);
-        v >>= 7;
+    while zigzag >= 0x80 {
+        out.push(zigzag as u8 | 0x80);
+        zigzag >>= 7;
     }
-    out.push(v as u8);
+    out.push(zigzag as u8);
     out
 }
 
-fn is_text(bytes: &[u8]) -> bool {
-    std::str::from_utf8(bytes)
-        .is_ok_and(|text| !text.contains(|c: char| c.is_control() && !c.is_whitespace()))
+fn avro_string(text: &[u8]) -> Vec<u8> {
+    [&avro_long(text.len() as i64), text].concat()
+}
+
+fn is_printable_text(bytes: &[u8]) -> bool {
+    let Ok(text) = std::str::from_utf8(bytes) else { return false };
+    !text.contains(|character: char| character.is_control() && !character.is_whitespace())
 }
 
 impl Decoder {
-    /// Decodes with these schemas what has one, in a topic of this format.
+    /// Makes the decoder use these schemas for the keys and values that have one, in a topic of this format.
     pub fn framed(mut self, format: &ValueFormat, framing: &Framing) -> Decoder {
         let is_needed = !framing.is_empty()
             || matches!(format, ValueFormat::Registry | ValueFormat::Connect | ValueFormat::Bytes);
-        let framed = || {
-            Box::new(Framed { framing: framing.clone(), format: format.clone(), scratch: Scratch::default() })
-        };
-        self.framed = is_needed.then(framed);
+        self.schema_reader = is_needed.then(|| {
+            Box::new(SchemaReader {
+                framing: framing.clone(),
+                format: format.clone(),
+                state: TapeState::default(),
+            })
+        });
         self
     }
 
-    /// Adds a row of each record; null where it is not wanted.
-    pub fn decode_records(&mut self, records: &Records<'_>, wanted: impl Fn(usize) -> bool) {
-        let Some(mut f) = self.framed.take() else { return self.decode(records.values, wanted) };
-        let reads_keys = !f.framing.keys.known.is_empty()
-            || !matches!(f.framing.key_format, KeyFormat::Auto | KeyFormat::Bytes);
+    /// Adds a row for each record. The row is null where the record is not wanted.
+    pub fn decode_records(&mut self, records: &Records<'_>, is_wanted: impl Fn(usize) -> bool) {
+        let Some(mut reader) = self.schema_reader.take() else {
+            self.decode(records.values, is_wanted);
+            return;
+        };
+        let reads_keys = !reader.framing.keys.known.is_empty()
+            || !matches!(reader.framing.key_format, KeyFormat::Auto | KeyFormat::Bytes);
+
         for row in 0..records.values.len() {
-            let part = |side| records.part(side, row).filter(|_| wanted(row));
-            if let Some(key) = reads_keys.then(|| part(Side::Key)).flatten() {
-                self.put_key(&mut f, key);
+            if reads_keys
+                && let Some(key) = records.part(Side::Key, row)
+                && is_wanted(row)
+            {
+                self.put_key(&mut reader, key);
             }
-            self.push_framed(&mut f, part(Side::Value));
+            match records.part(Side::Value, row) {
+                Some(value) if is_wanted(row) => self.push_framed(&mut reader, value),
+                _ => self.next_row(),
+            }
         }
-        self.framed = Some(f);
+        self.schema_reader = Some(reader);
     }
 
     /// Adds a row for a value without key and headers.
@@ -110,173 +147,250 @@ impl Decoder {
 
     /// Adds a row for a value without its key.
     pub fn push_part(&mut self, value: Option<Part<'_>>) {
-        let Some(mut f) = self.framed.take() else { return self.push_text(value.map(|part| part.bytes)) };
-        self.push_framed(&mut f, value);
-        self.framed = Some(f);
-    }
-
-    /// The number of the plan for a schema.
-    #[inline]
-    fn planned(&self, s: &mut Scratch, side: Side, schema: &Arc<Schema>, root: u32) -> usize {
-        let is_it = |(used, ..): &(Used, Step, bool)| {
-            Arc::ptr_eq(&used.schema, schema) && used.root == root && used.side == side
+        let Some(value) = value else {
+            self.next_row();
+            return;
         };
-        let at = s.plans.iter().position(is_it).unwrap_or_else(|| {
-            let used = Used { side, schema: schema.clone(), root };
-            s.plans.truncate(PLANS_MAX - 1);
-            s.plans.push((used.clone(), self.plan(&used), true));
-            s.plans.len() - 1
-        });
-        s.plans.get_mut(at).into_iter().for_each(|(.., is_used)| *is_used = true);
-        at
-    }
-
-    /// Decodes a key or value by the schema that the topic or the part itself names.
-    #[inline]
-    fn read<'a>(&self, f: &mut Framed, side: Side, part: Part<'a>) -> Result<Read<'a>, String> {
-        let schemas = f.framing.side(side);
-        let (schema, root, payload) = match (schemas.plain.at(part.append_us), part.framed) {
-            (Some(name), _) => {
-                let schema =
-                    schemas.known.get(name).ok_or_else(|| format!("{name} is not known"))?.schema()?;
-                (schema, schema.root(&schemas.plain.message)?, Cow::Borrowed(part.bytes))
-            }
-            (None, Some(framed)) => {
-                let Some(known) = schemas.known.get(&Name::Tag(framed.tag)) else { return Ok(Read::Other) };
-                // JSON needs no schema to be decoded.
-                if known.source.format == Format::Json && known.schema().is_err() {
-                    return Ok(Read::Json(framed.payload()?));
-                }
-                let (root, payload) = known.schema()?.open(&framed)?;
-                (known.schema()?, root, payload)
-            }
-            (None, None) => return Ok(Read::Other),
-        };
-        if schema.is_json() {
-            // The members of a key have the types of their values.
-            (side == Side::Value).then(|| self.planned(&mut f.scratch, side, schema, root.ty));
-            return Ok(Read::Json(payload));
-        }
-        schema.read(root, &payload, &mut f.scratch.tape)?;
-        Ok(Read::Tape(self.planned(&mut f.scratch, side, schema, root.ty)))
-    }
-
-    fn read_inline(
-        &self,
-        s: &mut Scratch,
-        side: Side,
-        bytes: &[u8],
-        is_envelope: bool,
-    ) -> Result<usize, String> {
-        let schema = if is_envelope {
-            s.inline.envelope(bytes, &mut s.tape)
+        if let Some(mut reader) = self.schema_reader.take() {
+            self.push_framed(&mut reader, value);
+            self.schema_reader = Some(reader);
         } else {
-            s.inline.object(bytes, &mut s.tape)
-        }?;
-        Ok(self.planned(s, side, &schema, 0))
+            self.push_text(value.bytes);
+        }
     }
 
-    fn read_as(&self, s: &mut Scratch, known: &Known, avro: &[u8]) -> Result<usize, String> {
-        let (schema, root) = known.schema().and_then(|schema| Ok((schema, schema.root("")?)))?;
-        schema.read(root, avro, &mut s.tape).map(|()| self.planned(s, Side::Key, schema, root.ty))
+    /// Finds or makes the plan for a schema, and marks it as used in this batch.
+    #[inline]
+    fn use_plan(&self, state: &mut TapeState, side: Side, schema: &Arc<Schema>, root: u32) -> PlanIndex {
+        for (index, plan) in state.plans.iter_mut().enumerate() {
+            if Arc::ptr_eq(&plan.source.schema, schema)
+                && plan.source.root == root
+                && plan.source.side == side
+            {
+                plan.is_used_in_batch = true;
+                return index;
+            }
+        }
+
+        // In a full list, the new plan replaces the last one.
+        state.plans.truncate(PLANS_MAX - 1);
+        let source = Used { side, schema: schema.clone(), root };
+        state.plans.push(SchemaPlan { root: self.plan_schema(&source), source, is_used_in_batch: true });
+        state.plans.len() - 1
+    }
+
+    /// Decodes a key or value by the schema that the topic named at its append time, or else by the one that its frame names.
+    #[inline]
+    fn read_by_schema<'a>(
+        &self,
+        reader: &mut SchemaReader,
+        side: Side,
+        part: Part<'a>,
+    ) -> Result<Payload<'a>, String> {
+        let schemas = reader.framing.side(side);
+        let schema;
+        let root;
+        let body;
+        if let Some(name) = schemas.plain.at(part.append_us) {
+            schema = schemas.known.get(name).ok_or_else(|| format!("{name} is not known"))?.schema()?;
+            root = schema.root(&schemas.plain.message)?;
+            body = Cow::Borrowed(part.bytes);
+        } else if let Some(framed) = part.framed
+            && let Some(known) = schemas.known.get(&Name::Tag(framed.tag))
+        {
+            // JSON needs no schema to be decoded.
+            if known.source.format == Format::Json && known.schema().is_err() {
+                return Ok(Payload::Json(framed.payload()?));
+            }
+            schema = known.schema()?;
+            (root, body) = schema.open(&framed)?;
+        } else {
+            return Ok(Payload::NoSchema);
+        }
+
+        if schema.is_json() {
+            // A key's schema is not reported as used, because the members of a key have the types of their values.
+            if side == Side::Value {
+                self.use_plan(&mut reader.state, side, schema, root.ty);
+            }
+            return Ok(Payload::Json(body));
+        }
+
+        schema.read(root, &body, &mut reader.state.tape)?;
+        Ok(Payload::OnTape(self.use_plan(&mut reader.state, side, schema, root.ty)))
+    }
+
+    /// Decodes an envelope of Kafka Connect, which has a schema and a payload, onto the tape.
+    fn read_envelope(&self, state: &mut TapeState, side: Side, json: &[u8]) -> Result<PlanIndex, String> {
+        let schema = state.inline.envelope(json, &mut state.tape)?;
+        Ok(self.use_plan(state, side, &schema, 0))
+    }
+
+    /// Decodes a key that is JSON onto the tape, with a schema that is made from its values.
+    fn read_json_key(&self, state: &mut TapeState, json: &[u8]) -> Result<PlanIndex, String> {
+        let schema = state.inline.object(json, &mut state.tape)?;
+        Ok(self.use_plan(state, Side::Key, &schema, 0))
+    }
+
+    fn read_avro_key(&self, state: &mut TapeState, known: &Known, avro: &[u8]) -> Result<PlanIndex, String> {
+        let schema = known.schema()?;
+        let root = schema.root("")?;
+        schema.read(root, avro, &mut state.tape)?;
+        Ok(self.use_plan(state, Side::Key, schema, root.ty))
+    }
+
+    /// Decodes a key onto the tape: by its schema, or else by the topic's key format. `None` if it gets no columns.
+    fn read_key(&self, reader: &mut SchemaReader, key: Part<'_>) -> Result<Option<PlanIndex>, String> {
+        let bytes = key.bytes;
+        match self.read_by_schema(reader, Side::Key, key)? {
+            Payload::OnTape(plan) => return Ok(Some(plan)),
+            Payload::Json(json) => return self.read_json_key(&mut reader.state, &json).map(Some),
+            Payload::NoSchema => {}
+        }
+
+        let state = &mut reader.state;
+        let plan = match reader.framing.key_format {
+            KeyFormat::Connect => match InlineDecoder::untyped(bytes) {
+                Some(json) => self.read_json_key(state, json)?,
+                None => self.read_envelope(state, Side::Key, bytes)?,
+            },
+            KeyFormat::Json => self.read_json_key(state, bytes)?,
+            KeyFormat::String => self.read_avro_key(state, &AVRO_STRING, &avro_string(bytes))?,
+            KeyFormat::Long => {
+                let number =
+                    i64::from_be_bytes(bytes.try_into().map_err(|_| "it does not have eight bytes")?);
+                self.read_avro_key(state, &AVRO_LONG, &avro_long(number))?
+            }
+            KeyFormat::Guess if is_printable_text(bytes) => match self.read_json_key(state, bytes) {
+                Ok(plan) => plan,
+                Err(_) => self.read_avro_key(state, &AVRO_STRING, &avro_string(bytes))?,
+            },
+            KeyFormat::Registry => return Err("it names no known schema".into()),
+            _ => return Ok(None),
+        };
+        Ok(Some(plan))
+    }
+
+    #[inline]
+    fn read_value<'a>(&self, reader: &mut SchemaReader, value: Part<'a>) -> Result<Payload<'a>, String> {
+        if !matches!(reader.format, ValueFormat::Connect) {
+            return self.read_by_schema(reader, Side::Value, value);
+        }
+        match InlineDecoder::untyped(value.bytes) {
+            Some(json) => Ok(Payload::Json(json.into())),
+            None => self.read_envelope(&mut reader.state, Side::Value, value.bytes).map(Payload::OnTape),
+        }
     }
 
     /// Gives the tape to the columns of a plan. True if they have all of it.
     #[inline]
-    fn put_tape(&mut self, s: &mut Scratch, plan: usize, bytes: usize) -> bool {
-        let Some((used, step, _)) = s.plans.get(plan) else { return false };
-        let mut p = Placing::new(&s.tape, used.schema.types(), &mut s.text, bytes);
-        self.put(&mut p, step, 0, self.row);
-        p.is_exact && step.is_complete
+    fn put_tape(&mut self, state: &mut TapeState, plan: PlanIndex, encoded_bytes: usize) -> bool {
+        let Some(plan) = state.plans.get(plan) else { return false };
+        let mut record =
+            TapeRecord::new(&state.tape, plan.source.schema.types(), &mut state.scratch, encoded_bytes);
+        self.put_cell(&mut record, &plan.root, 0, self.row);
+        record.is_exact && plan.root.is_complete
     }
 
-    fn put_key(&mut self, f: &mut Framed, key: Part<'_>) {
-        let (format, bytes) = (f.framing.key_format, key.bytes);
-        let plan = self.read(f, Side::Key, key).and_then(|read| {
-            let text =
-                |s: &mut Scratch| self.read_as(s, &TEXT, &[&varint(2 * bytes.len() as u64), bytes].concat());
-            let s = &mut f.scratch;
-            match (read, format) {
-                (Read::Tape(plan), _) => Ok(plan),
-                (Read::Json(json), _) => self.read_inline(s, Side::Key, &json, false),
-                (_, KeyFormat::Connect) if let Some(json) = InlineDecoder::untyped(bytes) => {
-                    self.read_inline(s, Side::Key, json, false)
+    /// Decodes a key into the current row, and stays in that row.
+    fn put_key(&mut self, reader: &mut SchemaReader, key: Part<'_>) {
+        match self.read_key(reader, key) {
+            Ok(Some(plan)) => {
+                if self.reserve_room(&reader.state.tape) {
+                    self.put_tape(&mut reader.state, plan, key.bytes.len());
                 }
-                (_, KeyFormat::Json | KeyFormat::Connect) => {
-                    self.read_inline(s, Side::Key, bytes, format == KeyFormat::Connect)
-                }
-                (_, KeyFormat::String) => text(s),
-                (_, KeyFormat::Long) => {
-                    let v = i64::from_be_bytes(bytes.try_into().map_err(|_| "it does not have eight bytes")?);
-                    self.read_as(s, &LONG, &varint((v << 1 ^ v >> 63).cast_unsigned()))
-                }
-                (_, KeyFormat::Guess) if is_text(bytes) => {
-                    self.read_inline(s, Side::Key, bytes, false).or_else(|_| text(s))
-                }
-                (_, KeyFormat::Registry) => Err("it names no known schema".into()),
-                _ => return Ok(None),
             }
-            .map(Some)
-        });
-        match plan {
-            Ok(plan) => drop(
-                plan.filter(|_| self.has_room(&f.scratch))
-                    .map(|plan| self.put_tape(&mut f.scratch, plan, bytes.len())),
-            ),
-            Err(why) => self.reasons.push(format!("key: {why}")),
+            Ok(None) => {}
+            Err(reason) => self.reasons.push(format!("key: {reason}")),
         }
-        self.tell();
-        self.end_row();
+
+        // Settle the key now, so that a value that fails does not undo its reasons.
+        self.report_reasons();
+        self.clear_row_state();
     }
 
-    /// Counts the tape's text against what a batch can hold.
-    fn has_room(&mut self, s: &Scratch) -> bool {
-        self.bytes = self.bytes.saturating_add(s.tape.text_bytes());
-        self.bytes <= BATCH_BYTES_MAX / 2
+    /// Counts the tape's text against what a batch can hold. False if the batch is full.
+    fn reserve_room(&mut self, tape: &Tape) -> bool {
+        self.batch_bytes = self.batch_bytes.saturating_add(tape.text_bytes());
+        self.batch_bytes <= BATCH_BYTES_MAX / 2
     }
 
+    /// Adds a row for a value that may have a schema.
     #[inline]
-    fn push_framed(&mut self, f: &mut Framed, value: Option<Part<'_>>) {
-        let Some(value) = value.filter(|_| f.format != ValueFormat::Bytes) else {
-            return self.push_text(None);
-        };
-        let tag = value.framed.map(|framed| framed.tag).filter(|_| f.framing.values.plain.schemas.is_empty());
-        let (row, read) = match f.format {
-            ValueFormat::Connect if let Some(json) = InlineDecoder::untyped(value.bytes) => {
-                (self.row, Ok(Read::Json(json.into())))
+    fn push_framed(&mut self, reader: &mut SchemaReader, value: Part<'_>) {
+        if reader.format == ValueFormat::Bytes {
+            self.next_row();
+            return;
+        }
+
+        let topic_names_schema = !reader.framing.values.plain.schemas.is_empty();
+        let schema_id = if topic_names_schema { None } else { value.framed.map(|framed| framed.tag) };
+
+        match self.read_value(reader, value) {
+            Ok(Payload::OnTape(plan)) => {
+                self.push_tape(&mut reader.state, plan, value.bytes.len(), schema_id)
             }
-            ValueFormat::Connect => {
-                (self.row, self.read_inline(&mut f.scratch, Side::Value, value.bytes, true).map(Read::Tape))
+            Ok(Payload::Json(json)) => self.push_json_payload(&json, schema_id),
+            Ok(Payload::NoSchema) => {
+                let expects_schemas =
+                    reader.format == ValueFormat::Registry || !reader.framing.values.known.is_empty();
+                if expects_schemas && value.framed.is_some_and(|framed| !framed.looks_like_json()) {
+                    self.push_problem(format!("{NO_SCHEMA}: {}", Name::Tag(schema_id.unwrap_or(Tag::Id(0)))));
+                } else {
+                    self.push_text(value.bytes);
+                }
             }
-            _ => (self.row, self.read(f, Side::Value, value)),
-        };
-        let expects_schemas = f.format == ValueFormat::Registry || !f.framing.values.known.is_empty();
-        let is_text = || value.framed.is_none_or(|framed| framed.looks_like_json());
-        let problem = match read {
-            Ok(Read::Tape(plan)) if self.has_room(&f.scratch) => {
-                let is_exact = self.put_tape(&mut f.scratch, plan, value.bytes.len());
-                self.by_schema
-                    .extend(self.rest.is_some().then(|| (row, is_exact && f.scratch.tape.is_finite())));
-                self.schema_ids.extend(tag.map(|tag| (row, tag)));
-                self.accept();
-                self.end_row();
-                return self.push_text(None);
+            Err(reason) if reader.format == ValueFormat::Connect => {
+                self.push_problem(format!("{NO_RECORD}record of Kafka Connect: {reason}"));
             }
-            Ok(Read::Tape(_)) => format!("{NO_RECORD}record of its schema: the batch is full"),
-            Ok(Read::Json(json)) => {
-                let objects = self.objects;
-                self.push_text(Some(&json));
-                self.schema_ids.pop_if(|(at, _)| *at == row);
-                return self.schema_ids.extend(tag.filter(|_| self.objects > objects).map(|tag| (row, tag)));
-            }
-            Ok(Read::Other) if !expects_schemas || is_text() => return self.push_text(Some(value.bytes)),
-            Ok(Read::Other) => format!("{NO_SCHEMA}: {}", Name::Tag(tag.unwrap_or(Tag::Id(0)))),
-            Err(why) if f.format == ValueFormat::Connect => {
-                format!("{NO_RECORD}record of Kafka Connect: {why}")
-            }
-            Err(why) => format!("{NO_RECORD}record of its schema: {why}"),
-        };
-        self.problems.push((row, problem));
-        self.push_text(None);
+            Err(reason) => self.push_problem(format!("{NO_RECORD}record of its schema: {reason}")),
+        }
+    }
+
+    /// Adds a row for the value that is on the tape.
+    #[inline]
+    fn push_tape(
+        &mut self,
+        state: &mut TapeState,
+        plan: PlanIndex,
+        encoded_bytes: usize,
+        schema_id: Option<Tag>,
+    ) {
+        if !self.reserve_room(&state.tape) {
+            self.push_problem(format!("{NO_RECORD}record of its schema: the batch is full"));
+            return;
+        }
+
+        let is_exact = self.put_tape(state, plan, encoded_bytes);
+        if self.rest.is_some() {
+            self.by_schema.push((self.row, is_exact && state.tape.is_finite()));
+        }
+        if let Some(schema_id) = schema_id {
+            self.schema_ids.push((self.row, schema_id));
+        }
+
+        self.accept_row();
+        self.clear_row_state();
+        self.next_row();
+    }
+
+    /// Adds a row for JSON that was in a frame or an envelope.
+    fn push_json_payload(&mut self, json: &[u8], schema_id: Option<Tag>) {
+        let row = self.row;
+        let objects_before = self.objects;
+        self.push_text(json);
+        let is_decoded = self.objects > objects_before;
+
+        // Only the id of the outer frame counts, not one that was found inside the payload.
+        self.schema_ids.pop_if(|(id_row, _)| *id_row == row);
+        if is_decoded && let Some(schema_id) = schema_id {
+            self.schema_ids.push((row, schema_id));
+        }
+    }
+
+    /// Adds a row for a value that did not decode.
+    fn push_problem(&mut self, problem: String) {
+        self.problems.push((self.row, problem));
+        self.next_row();
     }
 }

@@ -3,259 +3,381 @@
 //! Invariants:
 //! - Each container column reads its value by itself, and its children are decoded like the keys of a record.
 //! - A survey only counts: it changes no cell and gives no reason, so `verify` needs no `lake.nesting`.
-//! - A value makes at most `CELLS_A_BYTE` cells for each of its bytes, however many fields its structs have.
+//! - A value makes at most `CELLS_PER_BYTE` cells for each of its bytes, however many fields its structs have.
 //!
-//! Called by `json`.
+//! Called by `object`.
 
-use super::json::{Decoder, Event, json_text};
-use super::scan::{self, Fault, Scanner};
+use super::escapes;
+use super::json::{Decoder, RowEvent};
+use super::object::{read_json_text, read_scalar};
+use super::place::NOT_COVERED;
+use super::scan::{self, Scanner, SyntaxError};
 use crate::columns::kind::{Kind, Nesting};
 use crate::columns::list::DEPTH_MAX;
 use crate::columns::observed::Sort;
 use crate::columns::path::{self, ELEMENT, IN_ARRAY, IN_OBJECT, KEY, LEVELS_MAX, VALUE};
-use crate::columns::tree::NONE;
+use crate::columns::tree::{NONE, Node};
 use crate::columns::value::Value;
 use std::collections::BTreeMap;
 
-const CELLS_A_BYTE: usize = 16;
+const CELLS_PER_BYTE: usize = 16;
 /// The first records of a decoder, in which objects that have a column as a whole are searched for keys that repeat.
 const SAMPLED_RECORDS: u64 = 32;
 
-/// Calls `each` at every element of the array, or at every key of the object, that begins here.
-fn each<'a>(
-    s: &mut Scanner<'a>,
-    mut each: impl FnMut(&mut Scanner<'a>) -> Result<(), Fault>,
-) -> Result<(), Fault> {
-    let (end, no_comma) =
-        if s.peek() == b'[' { (b']', scan::NO_COMMA_ARRAY) } else { (b'}', scan::NO_COMMA) };
-    s.at += 1;
-    while s.token() != end {
-        each(s)?;
-        match s.token() {
-            b',' => s.at += 1,
-            b if b == end => break,
-            _ => return Err(no_comma),
+/// Goes through the array or object that begins here. `read_item` must consume one element, or one key with its value.
+fn for_each_item<'a>(
+    scanner: &mut Scanner<'a>,
+    mut read_item: impl FnMut(&mut Scanner<'a>) -> Result<(), SyntaxError>,
+) -> Result<(), SyntaxError> {
+    let is_array = scanner.peek() == b'[';
+    let closing = if is_array { b']' } else { b'}' };
+    scanner.at += 1;
+
+    while scanner.peek_token() != closing {
+        read_item(scanner)?;
+        match scanner.peek_token() {
+            b',' => scanner.at += 1,
+            byte if byte == closing => break,
+            _ => return Err(if is_array { scan::NO_COMMA_ARRAY } else { scan::NO_COMMA }),
         }
-        if s.token() == end {
+        if scanner.peek_token() == closing {
             return Err(scan::NO_VALUE);
         }
     }
-    s.at += 1;
+
+    scanner.at += 1;
     Ok(())
 }
 
-/// Reads a key and its colon.
-fn key(s: &mut Scanner<'_>) -> Result<String, Fault> {
-    if s.peek() != b'"' {
-        return Err(scan::NO_KEY);
-    }
-    s.at += 1;
-    let (span, mut plain) = (s.string()?.span, Vec::new());
-    scan::unescape(s.get(span), &mut plain);
-    if s.token() != b':' {
-        return Err(scan::NO_COLON);
-    }
-    s.at += 1;
-    s.token();
-    Ok(String::from_utf8(plain).unwrap_or_default())
+/// Reads and unescapes a key, and moves on to its value.
+fn read_key(scanner: &mut Scanner<'_>) -> Result<String, SyntaxError> {
+    scanner.expect_token(b'"', scan::NO_KEY)?;
+    let span = scanner.read_string()?.span;
+    let mut key = Vec::new();
+    escapes::unescape(scanner.bytes_of(span), &mut key);
+
+    scanner.expect_token(b':', scan::NO_COLON)?;
+    scanner.skip_spaces();
+    Ok(String::from_utf8(key).unwrap_or_default())
 }
 
 /// Where the next children of a list or map go.
 #[derive(Clone, Copy)]
-struct Children {
+struct ChildRows {
     /// The node of the step into the container.
     inside: u32,
-    first: usize,
-    most: usize,
+    first_row: usize,
+    /// Children beyond this number are only counted.
+    count_max: usize,
+    /// The number of objects and arrays around the container.
     depth: u32,
 }
 
+struct DecodedChildren {
+    count: usize,
+    /// Columns took all of every child.
+    is_exact: bool,
+}
+
+/// What the container columns of a path made of an array or an object.
+#[derive(Default)]
+struct ContainerMatch {
+    /// Some column has the value's shape: a list for an array, a struct or a map for an object.
+    has_column: bool,
+    /// The path's main column is among those.
+    has_plain_column: bool,
+    /// One of those took all of the value.
+    is_exact: bool,
+}
+
 impl Decoder {
-    /// Decodes an array or an object at a node that is in a container or has one, or that may be surveyed.
-    pub(super) fn container(
+    /// Decodes the array or object that begins here into every column of its path. True if columns took all of it, or if it
+    /// `is_covered` by a column that holds a whole object around it.
+    pub(super) fn decode_container(
         &mut self,
-        s: &mut Scanner<'_>,
-        node: u32,
+        scanner: &mut Scanner<'_>,
+        node_id: u32,
         depth: u32,
         is_covered: bool,
-    ) -> Result<bool, Fault> {
-        let (start, is_array) = (s.at, s.peek() == b'[');
-        let (mut at, mut is_exact, mut has_plain) = (0, None, false);
-        while let Some((n, &(slot, inside))) =
-            self.tree.get(node).and_then(|n| Some((n, n.containers.get(at)?)))
-        {
-            let is_plain = n.plain == slot;
-            if self.slots.get(slot as usize).is_some_and(|c| (c.target.kind == Kind::List) == is_array) {
-                s.at = start;
-                is_exact = Some(self.fill(s, slot, inside, depth)? || is_exact == Some(true));
-                has_plain |= is_plain;
-            }
-            at += 1;
-        }
-        let Some(n) = self.tree.get(node) else { return s.skip(depth).map(|_| false) };
-        let (is_inner, has_string, is_bare) = (n.level > 0, n.has_string, n.slots.is_empty());
-        if is_exact.is_some() && n.slots.len() == 1 && !n.carries && n.whole == NONE {
-            return Ok(is_covered || is_exact == Some(true));
-        }
-        let is_free = n.containers.is_empty() && !n.is_asked && n.level < LEVELS_MAX;
-        let surveys = match self.nesting {
-            _ if is_inner => n.may_nest,
-            Nesting::Flat => false,
-            Nesting::Lists => is_array && has_string,
-            Nesting::Nested => depth == 1 && n.may_nest && n.whole == NONE,
+    ) -> Result<bool, SyntaxError> {
+        let start = scanner.at;
+        let is_array = scanner.peek() == b'[';
+        let matched = self.fill_matching_containers(scanner, node_id, depth)?;
+
+        let Some(node) = self.tree.get(node_id) else {
+            scanner.skip_value(depth)?;
+            return Ok(false);
         };
-        if is_free && surveys {
-            self.survey(s, node, depth)?;
-            if is_inner && is_bare {
+        let has_single_column = node.slots.len() == 1 && !node.carries && node.whole == NONE;
+        if matched.has_column && has_single_column {
+            return Ok(is_covered || matched.is_exact);
+        }
+
+        let is_in_container = node.level > 0;
+        let has_string_column = node.has_string;
+        let has_columns = !node.slots.is_empty();
+        if self.should_survey(node, is_array, depth) {
+            self.survey(scanner, node_id, depth)?;
+            if is_in_container && !has_columns {
                 return Ok(false);
             }
         }
-        s.at = start;
-        let is_taken = match is_inner || is_array || depth as usize >= DEPTH_MAX {
-            true => json_text(s, depth).map(|value| self.place(node, value, is_covered))?,
-            false => self.flat_object(s, node, depth, is_covered || has_plain)?,
+
+        // Read the value again for the columns that are no containers.
+        scanner.at = start;
+        let is_taken = if is_in_container || is_array || depth as usize >= DEPTH_MAX {
+            let value = read_json_text(scanner, depth)?;
+            self.place(node_id, value, is_covered)
+        } else {
+            self.decode_flattened_object(scanner, node_id, depth, is_covered || matched.has_plain_column)?
         };
-        Ok(is_covered || is_exact.map_or(is_taken, |is_exact| is_exact || has_string))
+
+        let is_complete = if matched.has_column { matched.is_exact || has_string_column } else { is_taken };
+        Ok(is_covered || is_complete)
     }
 
-    /// Counts what is in an array or an object that has no column.
-    fn survey(&mut self, s: &mut Scanner<'_>, node: u32, depth: u32) -> Result<(), Fault> {
-        let is_array = s.peek() == b'[';
-        self.note(node, if is_array { Sort::Array } else { Sort::Struct });
-        let inside = self.tree.child(node, if is_array { IN_ARRAY } else { IN_OBJECT });
-        match is_array {
-            _ if inside == NONE => s.skip(depth).map(drop),
-            true => self.elements(s, Children { inside, first: 0, most: usize::MAX, depth }).map(drop),
-            false => self.fields_of(s, inside, depth).map(drop),
-        }
-    }
+    /// Reads the next value once for each container column of its shape. If there is none, the scanner does not move.
+    #[inline]
+    fn fill_matching_containers(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        node_id: u32,
+        depth: u32,
+    ) -> Result<ContainerMatch, SyntaxError> {
+        let start = scanner.at;
+        let is_array = scanner.peek() == b'[';
 
-    /// Gives the value to one container. True if it took all of it.
-    fn fill(&mut self, s: &mut Scanner<'_>, slot: u32, inside: u32, depth: u32) -> Result<bool, Fault> {
-        let (row, log_from) = (self.row, self.log.len());
-        let Some(c) = self.slots.get_mut(slot as usize) else { return Err(scan::NO_VALUE) };
-        let (kind, width, first) = (c.target.kind, c.width, c.spans().map_or(0, |spans| spans.begin(row)));
-        // An element has at least two bytes with its comma, so narrow ones need no counting.
-        let mut most = usize::MAX;
-        if width > 2 * CELLS_A_BYTE && kind != Kind::Struct {
-            let (span, _) = s.skip(depth)?;
-            (most, s.at) = (2 + (span.to - span.from) * CELLS_A_BYTE / width, span.from);
-        }
-        let children = Children { inside, first, most, depth };
-        let (mut count, is_exact) = match kind {
-            Kind::List => self.elements(s, children)?,
-            Kind::Map => self.entries(s, children)?,
-            _ => (0, self.fields_of(s, inside, depth)?),
-        };
-        if kind == Kind::Struct && !is_exact {
-            self.note_strangers(inside, log_from);
-        }
-        if count > most {
-            self.undo(log_from..self.log.len());
-            self.explain(slot, "it has too many elements that are nearly empty");
-            count = usize::MAX;
-        }
-        if let Some(spans) =
-            self.slots.get_mut(slot as usize).and_then(|c| c.spans()).filter(|_| count <= most)
+        let mut matched = ContainerMatch::default();
+        let mut position = 0;
+        while let Some(node) = self.tree.get(node_id)
+            && let Some(&(slot_id, inside)) = node.containers.get(position)
         {
-            spans.set(row, count);
-            self.log.push(Event::Set(slot, row as u32));
-            self.watch(slot, Value::Json(""));
+            if let Some(slot) = self.slots.get(slot_id as usize)
+                && (slot.target.kind == Kind::List) == is_array
+            {
+                scanner.at = start;
+                matched.has_column = true;
+                matched.has_plain_column |= node.plain == slot_id;
+                matched.is_exact |= self.fill_container(scanner, slot_id, inside, depth)?;
+            }
+            position += 1;
         }
-        Ok(is_exact && count <= most)
+        Ok(matched)
     }
 
-    /// Counts an object that has keys for which its struct has no field, because a map may fit better.
-    fn note_strangers(&mut self, inside: u32, log_from: usize) {
-        let events = self.log.get(log_from..).unwrap_or_default();
-        let is_stranger =
-            |node| self.tree.get(node).is_some_and(|n| n.parent == inside && n.slots.is_empty());
-        if events.iter().any(|e| matches!(e, Event::Unfit(node, _) if is_stranger(*node))) {
-            let has_field = events.iter().any(|e| matches!(e, Event::Set(..)));
-            self.note(inside, if has_field { Sort::Object } else { Sort::Struct });
+    /// Whether inference may give this path a container column, and so needs to know what its values hold.
+    fn should_survey(&self, node: &Node, is_array: bool, depth: u32) -> bool {
+        if !node.containers.is_empty() || node.is_asked || node.level >= LEVELS_MAX {
+            return false;
+        }
+        if node.level > 0 {
+            return node.may_nest;
+        }
+        match self.nesting {
+            Nesting::Flat => false,
+            Nesting::Lists => is_array && node.has_string,
+            Nesting::Nested => depth == 1 && node.may_nest && node.whole == NONE,
         }
     }
 
-    fn fields_of(&mut self, s: &mut Scanner<'_>, inside: u32, depth: u32) -> Result<bool, Fault> {
-        let untracked = self.untracked;
-        s.at += 1;
-        let is_empty = s.token() == b'}';
-        let is_exact = self.object(s, inside, depth, false)? || is_empty;
-        // Only this struct has keys that were not counted.
-        if std::mem::replace(&mut self.untracked, untracked) > untracked {
-            self.note(inside, Sort::Text);
+    /// Counts what is in an array or an object, by decoding it below a node that has no columns.
+    fn survey(&mut self, scanner: &mut Scanner<'_>, node_id: u32, depth: u32) -> Result<(), SyntaxError> {
+        let is_array = scanner.peek() == b'[';
+        self.note_unfit(node_id, if is_array { Sort::Array } else { Sort::Struct });
+
+        let inside = self.tree.child(node_id, if is_array { IN_ARRAY } else { IN_OBJECT });
+        if inside == NONE {
+            scanner.skip_value(depth)?;
+        } else if is_array {
+            self.decode_list(scanner, ChildRows { inside, first_row: 0, count_max: usize::MAX, depth })?;
+        } else {
+            self.decode_struct(scanner, inside, depth)?;
         }
+        Ok(())
+    }
+
+    /// Reads the next value into one container column, whose children are below the node `inside`. True if it took all of it.
+    fn fill_container(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        slot_id: u32,
+        inside: u32,
+        depth: u32,
+    ) -> Result<bool, SyntaxError> {
+        let row = self.row;
+        let log_from = self.undo_log.len();
+        let Some(slot) = self.slots.get_mut(slot_id as usize) else { return Err(scan::NO_VALUE) };
+        let kind = slot.target.kind;
+        let cells_per_child = slot.width;
+        let first_row = slot.spans().map_or(0, |spans| spans.begin(row));
+
+        // An element has at least two bytes with its comma, so narrow ones need no counting.
+        let mut count_max = usize::MAX;
+        if cells_per_child > 2 * CELLS_PER_BYTE && kind != Kind::Struct {
+            let (span, _) = scanner.skip_value(depth)?;
+            count_max = 2 + (span.to - span.from) * CELLS_PER_BYTE / cells_per_child;
+            scanner.at = span.from;
+        }
+
+        let rows = ChildRows { inside, first_row, count_max, depth };
+        let children = match kind {
+            Kind::List => self.decode_list(scanner, rows)?,
+            Kind::Map => self.decode_map(scanner, rows)?,
+            _ => DecodedChildren { count: 0, is_exact: self.decode_struct(scanner, inside, depth)? },
+        };
+        if kind == Kind::Struct && !children.is_exact {
+            self.note_keys_without_field(inside, log_from);
+        }
+        if children.count > count_max {
+            self.undo(log_from..self.undo_log.len());
+            self.add_column_reason(slot_id, "it has too many elements that are nearly empty");
+            return Ok(false);
+        }
+
+        if let Some(spans) = self.slots.get_mut(slot_id as usize).and_then(|slot| slot.spans()) {
+            spans.set(row, children.count);
+            self.undo_log.push(RowEvent::Set { slot: slot_id, row: row as u32 });
+            self.note_new_sort(slot_id, Value::Json(""));
+        }
+        Ok(children.is_exact)
+    }
+
+    /// Counts an object that has keys for which its struct has no field, because a map may fit better. The object's events
+    /// begin at `log_from`.
+    fn note_keys_without_field(&mut self, inside: u32, log_from: usize) {
+        let events = self.undo_log.get(log_from..).unwrap_or_default();
+        let is_key_without_field = |event: &RowEvent| {
+            let RowEvent::Unfit { node, .. } = *event else { return false };
+            self.tree.get(node).is_some_and(|node| node.parent == inside && node.slots.is_empty())
+        };
+
+        if events.iter().any(is_key_without_field) {
+            let has_set_field = events.iter().any(RowEvent::is_set);
+            self.note_unfit(inside, if has_set_field { Sort::Object } else { Sort::Struct });
+        }
+    }
+
+    /// Decodes the object that begins here into the fields below the node `inside`. True if they took all of it.
+    fn decode_struct(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        inside: u32,
+        depth: u32,
+    ) -> Result<bool, SyntaxError> {
+        let untracked_before = self.untracked;
+        scanner.at += 1;
+        let is_empty = scanner.peek_token() == b'}';
+        let is_exact = self.decode_members(scanner, inside, depth, NOT_COVERED)? || is_empty;
+
+        // Keys that got no node are charged to this struct, not to the whole batch.
+        if self.untracked > untracked_before {
+            self.note_unfit(inside, Sort::Text);
+        }
+        self.untracked = untracked_before;
         Ok(is_exact)
     }
 
-    /// Decodes the value here as the child with this row, in which no key has been seen yet.
-    fn child(&mut self, s: &mut Scanner<'_>, node: u32, row: usize, depth: u32) -> Result<bool, Fault> {
-        if node == NONE {
-            return s.skip(depth + 1).map(|_| false);
+    /// Decodes the next value into this row of a list's or map's children. True if columns took all of it.
+    fn decode_child(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        node_id: u32,
+        row: usize,
+        depth: u32,
+    ) -> Result<bool, SyntaxError> {
+        if node_id == NONE {
+            scanner.skip_value(depth + 1)?;
+            return Ok(false);
         }
-        self.stamps += 1;
-        let outer = (self.row, self.stamp);
-        (self.row, self.stamp) = (row, self.stamps);
-        let is_exact = self.value(s, node, depth + 1, false);
-        (self.row, self.stamp) = outer;
-        is_exact
+
+        // With a stamp of its own, the child's keys are not taken for duplicates of the previous child's.
+        self.last_stamp += 1;
+        let outer_stamp = std::mem::replace(&mut self.stamp, self.last_stamp);
+        let outer_row = std::mem::replace(&mut self.row, row);
+        let result = self.decode_value(scanner, node_id, depth + 1, NOT_COVERED);
+        self.row = outer_row;
+        self.stamp = outer_stamp;
+        result
     }
 
-    /// Returns how many elements there are, and whether columns took all of them.
-    fn elements(&mut self, s: &mut Scanner<'_>, c: Children) -> Result<(usize, bool), Fault> {
-        let (element, mut count, mut is_exact) = (self.tree.child(c.inside, ELEMENT), 0, true);
-        each(s, |s| {
-            is_exact &=
-                self.child(s, if count < c.most { element } else { NONE }, c.first + count, c.depth)?;
+    /// Decodes the array that begins here into the elements of a list.
+    fn decode_list(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        rows: ChildRows,
+    ) -> Result<DecodedChildren, SyntaxError> {
+        let element_node = self.tree.child(rows.inside, ELEMENT);
+        let mut count = 0;
+        let mut is_exact = true;
+        for_each_item(scanner, |scanner| {
+            let node_id = if count < rows.count_max { element_node } else { NONE };
+            is_exact &= self.decode_child(scanner, node_id, rows.first_row + count, rows.depth)?;
             count += 1;
             Ok(())
         })?;
-        Ok((count, is_exact))
+        Ok(DecodedChildren { count, is_exact })
     }
 
-    /// The same for a map. Of duplicate keys the last wins, because engines refuse a map that has a key twice.
-    fn entries(&mut self, s: &mut Scanner<'_>, c: Children) -> Result<(usize, bool), Fault> {
-        let mut places = BTreeMap::new();
-        each(s, |s| {
-            places.insert(key(s)?, s.at);
-            s.skip(c.depth + 1).map(drop)
+    /// Decodes the object that begins here into the entries of a map.
+    fn decode_map(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        rows: ChildRows,
+    ) -> Result<DecodedChildren, SyntaxError> {
+        // A first pass finds the last value of each key, because engines refuse a map that has a key twice.
+        let mut value_starts = BTreeMap::new();
+        for_each_item(scanner, |scanner| {
+            let key = read_key(scanner)?;
+            value_starts.insert(key, scanner.at);
+            scanner.skip_value(rows.depth + 1)?;
+            Ok(())
         })?;
-        let (end, mut is_exact) = (s.at, true);
-        let mut entries: Vec<(String, usize)> = places.into_iter().collect();
-        entries.sort_unstable_by_key(|(_, at)| *at);
-        let (keys, values) = (self.tree.child(c.inside, KEY), self.tree.child(c.inside, VALUE));
-        for ((key, at), row) in entries.iter().take(c.most).zip(c.first..) {
-            let outer = std::mem::replace(&mut self.row, row);
-            self.place(keys, Value::Plain(key), false);
-            (self.row, s.at) = (outer, *at);
-            is_exact &= self.child(s, values, row, c.depth)?;
+        let end = scanner.at;
+        let mut entries: Vec<(String, usize)> = value_starts.into_iter().collect();
+        entries.sort_unstable_by_key(|(_, value_start)| *value_start);
+
+        let key_node = self.tree.child(rows.inside, KEY);
+        let value_node = self.tree.child(rows.inside, VALUE);
+        let mut is_exact = true;
+        for ((key, value_start), row) in entries.iter().take(rows.count_max).zip(rows.first_row..) {
+            let outer_row = std::mem::replace(&mut self.row, row);
+            self.place(key_node, Value::Plain(key), NOT_COVERED);
+            self.row = outer_row;
+
+            scanner.at = *value_start;
+            is_exact &= self.decode_child(scanner, value_node, row, rows.depth)?;
         }
-        s.at = end;
-        Ok((entries.len(), is_exact))
+
+        scanner.at = end;
+        Ok(DecodedChildren { count: entries.len(), is_exact })
     }
 
     /// Counts the keys of an object that an inferred column takes as a whole, if this record is in the sample.
-    pub(super) fn sample(&mut self, text: &str, slot: u32, node: u32, depth: u32) {
-        let is_inferred = self.slots.get(slot as usize).is_some_and(|c| !c.is_asked());
-        if self.samples && is_inferred && self.records <= SAMPLED_RECORDS {
-            // The text was scanned before, so it has no fault.
-            let _ = self.keys(&mut Scanner::new(text), node, depth);
+    pub(super) fn sample_keys(&mut self, text: &str, slot_id: u32, node_id: u32, depth: u32) {
+        let is_inferred = self.slots.get(slot_id as usize).is_some_and(|slot| !slot.is_asked());
+        if self.is_inferring && is_inferred && self.records_seen <= SAMPLED_RECORDS {
+            // The text was scanned before, so it has no syntax error.
+            let _ = self.note_keys(&mut Scanner::new(text), node_id, depth);
         }
     }
 
-    fn keys(&mut self, s: &mut Scanner<'_>, node: u32, depth: u32) -> Result<(), Fault> {
-        self.note(node, Sort::Object);
-        each(s, |s| {
-            let key = key(s)?;
-            let child = if path::is_step(&key) { NONE } else { self.tree.child_of(node, &key, true) };
-            let is_new = self.tree.get(child).is_some_and(|n| n.slots.is_empty());
-            let value = match s.peek() {
-                b'{' if is_new && depth as usize + 1 < DEPTH_MAX => return self.keys(s, child, depth + 1),
-                b'{' | b'[' => Some(json_text(s, depth + 1)?),
-                _ => super::json::scalar(s)?,
+    /// Notes for inference the object that begins here and, recursively, its keys that have no column.
+    fn note_keys(&mut self, scanner: &mut Scanner<'_>, node_id: u32, depth: u32) -> Result<(), SyntaxError> {
+        self.note_unfit(node_id, Sort::Object);
+        for_each_item(scanner, |scanner| {
+            let key = read_key(scanner)?;
+            let child = if path::is_step(&key) { NONE } else { self.tree.child_of(node_id, &key, true) };
+            let lacks_column = self.tree.get(child).is_some_and(|node| node.slots.is_empty());
+
+            let value = match scanner.peek() {
+                b'{' if lacks_column && depth as usize + 1 < DEPTH_MAX => {
+                    return self.note_keys(scanner, child, depth + 1);
+                }
+                b'{' | b'[' => Some(read_json_text(scanner, depth + 1)?),
+                _ => read_scalar(scanner)?,
             };
-            if let Some(value) = value.filter(|_| is_new) {
-                self.note(child, self.sort(value));
+            if lacks_column && let Some(value) = value {
+                self.note_unfit(child, self.sort_of(value));
             }
             Ok(())
         })

@@ -6,178 +6,223 @@
 //!
 //! Called by the decoders of JSON and CSV.
 
-use super::json::{Decoder, Event};
+use super::json::{Decoder, RowEvent};
 use crate::columns::observed::Sort;
 use crate::columns::slots::{Fit, Slot};
 use crate::columns::tree::NONE;
 use crate::columns::value::Value;
 
 /// Reasons that one row reports; further ones are only counted, unless they are about a column that partitions.
-const NOTES_MAX: usize = 3;
+const REASONS_MAX: usize = 3;
+
+/// The argument `is_covered` for a value that no column holds as part of a whole object.
+pub(super) const NOT_COVERED: bool = false;
 
 /// What the columns of a path made of a value.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Placed {
-    /// Some column has it exactly.
+pub(super) struct Placement {
+    /// Some column has the value exactly.
     pub is_taken: bool,
-    /// The path needs no other column for it.
-    is_whole: bool,
+    /// The path needs no other column for the value.
+    columns_suffice: bool,
+}
+
+/// Whether the row gets a reason because this column does not hold the value. `is_plain`: it is its path's main column.
+fn reports_refusal(slot: &Slot, value: Value<'_>, is_plain: bool, has_text_column: bool) -> bool {
+    if slot.is_replaced {
+        return false;
+    }
+    let kind = slot.target.kind;
+    if slot.is_asked() || (matches!(value, Value::Word(_)) && !kind.is_container()) {
+        return true;
+    }
+    if !is_plain || slot.is_inexact {
+        return false;
+    }
+
+    // Other columns become text, unless the value has no say in that, or they partition and so got text beside them.
+    kind.is_number() || kind.is_container() || value.no_value().is_some() || has_text_column
 }
 
 impl Decoder {
-    pub(super) fn note(&mut self, node: u32, sort: Sort) {
-        self.log.push(Event::Unfit(node, sort));
-        self.unfit += 1;
+    /// Notes for inference that a value of this sort found no fitting column. It is counted if the row is accepted.
+    pub(super) fn note_unfit(&mut self, node: u32, sort: Sort) {
+        self.undo_log.push(RowEvent::Unfit { node, sort });
+        self.events_to_count += 1;
     }
 
-    pub(super) fn sort(&self, value: Value<'_>) -> Sort {
+    /// Notes for inference the value's sort, if its column is watched and has not had that sort.
+    pub(super) fn note_new_sort(&mut self, slot_id: u32, value: Value<'_>) {
+        if let Some(sort) = self.slots.get(slot_id as usize).and_then(|slot| slot.news(value)) {
+            self.undo_log.push(RowEvent::NewSort { slot: slot_id, sort });
+            self.events_to_count += 1;
+        }
+    }
+
+    /// The sort under which inference counts the value, by the version of the rules that this decoder follows.
+    pub(super) fn sort_of(&self, value: Value<'_>) -> Sort {
         if self.is_inexact { value.sort() } else { value.exact_sort(self.dialect) }
     }
 
-    /// Gives a value to the columns of its path that hold it.
+    /// Gives a value to the columns of its path. True if one of them took it, or if it `is_covered` by a column that holds a
+    /// whole object around it.
     #[inline]
-    pub(super) fn place(&mut self, node: u32, value: Value<'_>, is_covered: bool) -> bool {
-        let Some(n) = self.tree.get(node) else {
+    pub(super) fn place(&mut self, node_id: u32, value: Value<'_>, is_covered: bool) -> bool {
+        let Some(node) = self.tree.get(node_id) else {
             self.untracked += u64::from(!is_covered);
             return is_covered;
         };
+
         // Nearly all paths have one column, and it holds their values.
-        if let Some(s) = self.slots.get_mut(n.only as usize)
-            && s.set_plainly(self.row, value)
+        if let Some(slot) = self.slots.get_mut(node.only as usize)
+            && slot.set_plainly(self.row, value)
         {
-            self.log.push(Event::Set(n.only, self.row as u32));
+            self.undo_log.push(RowEvent::Set { slot: node.only, row: self.row as u32 });
             return true;
         }
-        self.place_apart(node, value, is_covered)
+        self.place_slowly(node_id, value, is_covered)
     }
 
-    /// Like `place`, for a path with several columns or none, and for a value that needs a closer look.
+    /// The slow path of `place`: for a path with several columns or none, and for a value that needs a closer look.
     #[inline(never)]
-    fn place_apart(&mut self, node: u32, value: Value<'_>, is_covered: bool) -> bool {
-        let has_plain = self.tree.get(node).is_some_and(|n| n.plain != NONE);
+    fn place_slowly(&mut self, node_id: u32, value: Value<'_>, is_covered: bool) -> bool {
+        let has_plain_column = self.tree.get(node_id).is_some_and(|node| node.plain != NONE);
+        let Placement { is_taken, columns_suffice } = self.set_all_columns(node_id, value);
+
         // Keep the column complete, even though a column above it now has the whole object.
-        let Placed { is_taken, is_whole } = self.set_all(node, value);
-        if !is_whole && (!is_covered || has_plain) {
-            self.note(node, self.sort(value));
+        if !columns_suffice && (!is_covered || has_plain_column) {
+            self.note_unfit(node_id, self.sort_of(value));
         }
         is_covered || (is_taken && (self.rest.is_none() || !value.is_rounded()))
     }
 
-    pub(super) fn set_all(&mut self, node: u32, value: Value<'_>) -> Placed {
-        let Some(n) = self.tree.get(node) else { return Placed::default() };
-        let (plain, text, whole, count, level) = (n.plain, n.text, n.whole, n.slots.len(), n.level);
-        let (mut out, mut refused) = (Placed { is_taken: false, is_whole: n.is_asked }, NONE);
-        let (is_word, mut is_near) = (matches!(value, Value::Word(_)), false);
-        for at in 0..count {
-            let slot = self.tree.get(node).and_then(|n| n.slots.get(at)).copied().unwrap_or(NONE);
-            let Some(s) = self.slots.get_mut(slot as usize) else { continue };
-            let (fit, kind) = (s.set(self.row, value), s.target.kind);
-            // Other columns become text, unless the value has no say in that, or they partition and so got text beside them.
-            let stays =
-                || kind.is_number() || kind.is_container() || value.no_value().is_some() || text != NONE;
-            let is_strict = fit == Fit::No && slot == plain && !s.is_inexact && stays();
+    /// Offers a value to every column of its path, and gives the row reasons where one changes or refuses it.
+    pub(super) fn set_all_columns(&mut self, node_id: u32, value: Value<'_>) -> Placement {
+        let Some(node) = self.tree.get(node_id) else { return Placement::default() };
+        let plain_slot = node.plain;
+        let text_slot = node.text;
+        let whole_slot = node.whole;
+        let column_count = node.slots.len();
+        let is_in_container = node.level > 0;
+
+        let mut columns_suffice = node.is_asked;
+        let mut is_exact_somewhere = false;
+        let mut is_changed_somewhere = false;
+        let mut refusing_slot = NONE;
+        // The loop changes the decoder, so it cannot borrow the node's list.
+        for position in 0..column_count {
+            let Some(&slot_id) = self.tree.get(node_id).and_then(|node| node.slots.get(position)) else {
+                continue;
+            };
+            let Some(slot) = self.slots.get_mut(slot_id as usize) else { continue };
+            let is_plain = slot_id == plain_slot;
+
+            let fit = slot.set(self.row, value);
+            if matches!(fit, Fit::Exact | Fit::Near) {
+                self.undo_log.push(RowEvent::Set { slot: slot_id, row: self.row as u32 });
+            }
             match fit {
-                Fit::Exact | Fit::Near => self.log.push(Event::Set(slot, self.row as u32)),
-                Fit::No
-                    if !s.is_replaced && (s.is_asked() || is_strict || (is_word && !kind.is_container())) =>
-                {
-                    refused = slot;
+                Fit::Exact => is_exact_somewhere = true,
+                Fit::Near if !slot.is_replaced => {
+                    let reason = slot.target.doubt(value);
+                    self.add_column_reason(slot_id, &reason);
+                    is_changed_somewhere = true;
                 }
-                Fit::No | Fit::Null => {}
+                Fit::No if reports_refusal(slot, value, is_plain, text_slot != NONE) => {
+                    refusing_slot = slot_id
+                }
+                Fit::Near | Fit::No | Fit::Null => {}
             }
-            if fit == Fit::Near && !s.is_replaced {
-                let why = s.target.doubt(value);
-                self.explain(slot, &why);
-                is_near = true;
-            }
-            self.watch(slot, value);
-            out.is_taken |= fit == Fit::Exact;
+
+            self.note_new_sort(slot_id, value);
             // A wider type may hold a number, even if the text column beside a narrow one took it.
-            out.is_whole |= fit != Fit::No && (slot == plain || (slot == text && !self.may_widen(value)));
+            columns_suffice |=
+                fit != Fit::No && (is_plain || (slot_id == text_slot && !self.may_widen(value)));
         }
-        out.is_taken &= !is_near;
-        if refused != NONE || (is_word && count == 0 && level == 0) {
-            self.refuse(refused, node, value);
-        } else if count == 0 && self.slots.get(whole as usize).is_some_and(Slot::is_asked) {
-            self.add_reason(format!("{}: it is not an object", self.tree.path(node).join(".")));
+
+        let is_word_without_column = matches!(value, Value::Word(_)) && column_count == 0 && !is_in_container;
+        if refusing_slot != NONE || is_word_without_column {
+            self.add_refusal(refusing_slot, node_id, value);
+        } else if column_count == 0 && self.slots.get(whole_slot as usize).is_some_and(Slot::is_asked) {
+            self.add_reason(format!("{}: it is not an object", self.tree.path(node_id).join(".")));
         }
-        out
+        Placement { is_taken: is_exact_somewhere && !is_changed_somewhere, columns_suffice }
     }
 
+    /// Whether the value may be a reason to give its path a column of a wider type.
     fn may_widen(&self, value: Value<'_>) -> bool {
         let never = [Sort::Text, Sort::Json, Sort::Code, Sort::Bool, Sort::Int, Sort::Date, Sort::Time];
-        !never.contains(&self.sort(value))
-    }
-
-    /// Counts the value if its column has not had one of its sort.
-    pub(super) fn watch(&mut self, slot: u32, value: Value<'_>) {
-        if let Some(sort) = self.slots.get(slot as usize).and_then(|s| s.news(value)) {
-            self.log.push(Event::Taken(slot, sort));
-            self.unfit += 1;
-        }
+        !never.contains(&self.sort_of(value))
     }
 
     /// Records why a column refused the value, or, for a key without a column, why no column could take it.
     #[cold]
-    fn refuse(&mut self, slot: u32, node: u32, value: Value<'_>) {
-        let Some(c) = self.columns.list().get(slot as usize) else {
+    fn add_refusal(&mut self, slot_id: u32, node_id: u32, value: Value<'_>) {
+        let Some(column) = self.columns.list().get(slot_id as usize) else {
             // The reason must stay in one piece for those who split a row's error.
-            let name = self.tree.path(node).join(".").replace(crate::row_error::AND, ", ");
-            return self.add_reason(format!("{name}: {}", value.refusal(None)));
+            let name = self.tree.path(node_id).join(".").replace(crate::row_error::AND, ", ");
+            self.add_reason(format!("{name}: {}", value.refusal(None)));
+            return;
         };
-        let kind = Some(c.kind).filter(|_| c.is_asked || !matches!(value, Value::Word(_)));
-        self.explain(slot, &value.refusal(kind));
+
+        let names_type = column.is_asked || !matches!(value, Value::Word(_));
+        let reason = value.refusal(names_type.then_some(column.kind));
+        self.add_column_reason(slot_id, &reason);
     }
 
-    /// Gives the row a reason about this column.
+    /// Gives the row a reason that begins with this column's name.
     #[cold]
-    pub(super) fn explain(&mut self, slot: u32, why: &str) {
-        let Some(c) = self.columns.list().get(slot as usize) else { return };
+    pub(super) fn add_column_reason(&mut self, slot_id: u32, reason: &str) {
+        let Some(column) = self.columns.list().get(slot_id as usize) else { return };
         // Use the path for a column that is about to be renamed, because its name will be stale when this is read.
-        let name = if c.takes_name && c.parent.is_none() {
-            crate::columns::path::shown(&c.path)
+        let name = if column.takes_name && column.parent.is_none() {
+            crate::columns::path::shown(&column.path)
         } else {
-            self.columns.full_name(c)
+            self.columns.full_name(column)
         };
-        self.add_reason(format!("{name}: {why}"));
+        self.add_reason(format!("{name}: {reason}"));
     }
 
     fn add_reason(&mut self, reason: String) {
-        self.log.push(Event::Noted(self.reasons.len() as u32));
+        self.undo_log.push(RowEvent::Reason { index: self.reasons.len() as u32 });
         self.reasons.push(reason);
     }
 
-    /// Undoes a range of the row's undo log.
-    pub(super) fn undo(&mut self, log: std::ops::Range<usize>) {
-        for event in self.log.get_mut(log).unwrap_or_default() {
-            match std::mem::replace(event, Event::Undone) {
-                Event::Set(slot, row) => {
-                    if let Some(s) = self.slots.get_mut(slot as usize) {
-                        s.undo(row as usize);
+    /// Undoes a range of the row's undo log. Events and reasons are blanked, not removed, because indexes refer to later ones.
+    pub(super) fn undo(&mut self, events: std::ops::Range<usize>) {
+        for event in self.undo_log.get_mut(events).unwrap_or_default() {
+            match std::mem::replace(event, RowEvent::Undone) {
+                RowEvent::Set { slot, row } => {
+                    if let Some(slot) = self.slots.get_mut(slot as usize) {
+                        slot.undo(row as usize);
                     }
                 }
-                Event::Noted(at) => {
-                    if let Some(reason) = self.reasons.get_mut(at as usize) {
+                RowEvent::Reason { index } => {
+                    if let Some(reason) = self.reasons.get_mut(index as usize) {
                         reason.clear();
                     }
                 }
-                Event::Unfit(..) | Event::Taken(..) | Event::Undone => {}
+                RowEvent::Unfit { .. } | RowEvent::NewSort { .. } | RowEvent::Undone => {}
             }
         }
     }
 
-    /// Accepts the current row, which decoded.
-    pub(super) fn accept(&mut self) {
+    /// Accepts the current row, which decoded: reports its reasons and counts its values for inference.
+    pub(super) fn accept_row(&mut self) {
         self.objects += 1;
         if !self.reasons.is_empty() {
-            self.tell();
+            self.report_reasons();
         }
-        for event in self.log.iter().take(if self.unfit > 0 { usize::MAX } else { 0 }) {
+        if self.events_to_count == 0 {
+            return;
+        }
+
+        for event in &self.undo_log {
             match *event {
-                Event::Unfit(node, sort) => self.tree.count(node, sort),
-                Event::Taken(slot, sort) => {
-                    if let Some(s) = self.slots.get_mut(slot as usize) {
-                        s.taken.add(sort, 1);
+                RowEvent::Unfit { node, sort } => self.tree.count(node, sort),
+                RowEvent::NewSort { slot, sort } => {
+                    if let Some(slot) = self.slots.get_mut(slot as usize) {
+                        slot.taken.add(sort, 1);
                     }
                 }
                 _ => {}
@@ -185,25 +230,42 @@ impl Decoder {
         }
     }
 
-    /// Returns how many it has dropped. Those of partition columns stay, because `lake status` counts rows by them.
-    fn cut_reasons(&mut self) -> usize {
-        let kept = Vec::from_iter(self.columns.list().iter().filter(|c| c.keeps_type));
-        let goes = |why: &mut String| {
-            !kept.iter().any(|c| why.strip_prefix(&c.name).is_some_and(|rest| rest.starts_with(": ")))
-        };
-        self.reasons.extract_if(NOTES_MAX.., goes).count()
+    /// Drops the reasons beyond `REASONS_MAX` and returns their number. Those of partition columns stay, because `lake status`
+    /// counts rows by them.
+    fn drop_excess_reasons(&mut self) -> usize {
+        if self.reasons.len() <= REASONS_MAX {
+            return 0;
+        }
+
+        let partition_columns: Vec<_> =
+            self.columns.list().iter().filter(|column| column.keeps_type).collect();
+        let may_drop =
+            |reason: &mut String| !partition_columns.iter().any(|column| is_about(reason, &column.name));
+        self.reasons.extract_if(REASONS_MAX.., may_drop).count()
     }
 
     /// Joins the row's reasons into one note.
     #[cold]
-    pub(super) fn tell(&mut self) {
-        self.reasons.retain(|why| !why.is_empty());
-        let more = if self.reasons.len() > NOTES_MAX { self.cut_reasons() } else { 0 };
-        if !self.reasons.is_empty() {
-            let more = if more > 0 { format!("; and {more} more") } else { String::new() };
-            // The row's key may have given reasons already.
-            let before = self.notes.pop_if(|(row, _)| *row == self.row).map(|(_, text)| text + "; ");
-            self.notes.push((self.row, before.unwrap_or_default() + &self.reasons.join("; ") + &more));
+    pub(super) fn report_reasons(&mut self) {
+        self.reasons.retain(|reason| !reason.is_empty());
+        let dropped = self.drop_excess_reasons();
+        if self.reasons.is_empty() {
+            return;
         }
+
+        // The row's key may have given reasons already.
+        let mut note = match self.notes.pop_if(|(row, _)| *row == self.row) {
+            Some((_, key_note)) => key_note + "; ",
+            None => String::new(),
+        };
+        note += &self.reasons.join("; ");
+        if dropped > 0 {
+            note += &format!("; and {dropped} more");
+        }
+        self.notes.push((self.row, note));
     }
+}
+
+fn is_about(reason: &str, column_name: &str) -> bool {
+    reason.strip_prefix(column_name).is_some_and(|rest| rest.starts_with(": "))
 }

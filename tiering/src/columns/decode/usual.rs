@@ -3,68 +3,103 @@
 //! A member is usual if its key followed the previous one last time, too, has one column, and has a plain value that this column
 //! takes as it is. Nearly all members are.
 //!
-//! Invariant: a usual member has the same effects as in `json`, which goes on at the first one that is not.
+//! Invariant: a usual member has the same effects as in `object`, which goes on at the first one that is not.
 
-use super::json::{Decoder, Event};
-use super::scan::{Number, Scanner, Span};
+use super::json::{Decoder, RowEvent};
+use super::scan::{Number, Scanner, TextSpan};
 use crate::columns::slots::Slot;
 use crate::columns::tree::NONE;
 use crate::columns::value::Value;
 
-/// Gives the value here to the slot. `None` if that takes more; otherwise whether it was set, which null is not.
+/// Where the fast path left the scanner.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum FastPathStop {
+    /// The next member is not a usual one.
+    BeforeKey,
+    /// No comma directly follows the last member, as at the end of the object.
+    AfterValue,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum UsualValue {
+    Set,
+    Null,
+}
+
+/// Reads the next value into the slot. `None` if it needs the slow path; the scanner's position is then meaningless.
 #[inline(always)]
-fn plain_value(s: &mut Scanner<'_>, slot: &mut Slot, row: usize) -> Option<bool> {
-    let from = s.at;
-    let is_set = match s.peek() {
+fn set_usual_value(scanner: &mut Scanner<'_>, slot: &mut Slot, row: usize) -> Option<UsualValue> {
+    let from = scanner.at;
+    let is_set = match scanner.peek() {
         b'"' => {
-            let (rest, len) = s.plain_string()?;
+            let (rest, len) = scanner.read_plain_string()?;
+            let inside_quotes = TextSpan { from: from + 1, to: scanner.at - 1 };
             slot.set_text_plainly(row, rest, len)
-                || slot.set_plainly(row, Value::Plain(s.text(Span { from: from + 1, to: s.at - 1 })))
+                || slot.set_plainly(row, Value::Plain(scanner.text_of(inside_quotes)))
         }
-        b'-' | b'0'..=b'9' => match s.number_or_word()? {
-            Number::Int(v) => slot.set_plainly(row, Value::Int(v, &[])),
-            Number::Float(v) => slot.set_plainly(row, Value::Float(v, s.get(Span { from, to: s.at }))),
+        b'-' | b'0'..=b'9' => match scanner.try_number()? {
+            Number::Int(int) => slot.set_plainly(row, Value::Int(int, &[])),
+            Number::Float(float) => slot.set_plainly(row, Value::Float(float, scanner.bytes_since(from))),
             Number::Huge => false,
         },
-        b'n' => return s.passes(b"null").then_some(false),
-        b't' => s.passes(b"true") && slot.set_plainly(row, Value::Bool(true, "true")),
-        _ => s.passes(b"false") && slot.set_plainly(row, Value::Bool(false, "false")),
+        b'n' => return scanner.consume_word(b"null").then_some(UsualValue::Null),
+        b't' => scanner.consume_word(b"true") && slot.set_plainly(row, Value::Bool(true, "true")),
+        _ => scanner.consume_word(b"false") && slot.set_plainly(row, Value::Bool(false, "false")),
     };
-    is_set.then_some(true)
+    is_set.then_some(UsualValue::Set)
 }
 
 impl Decoder {
-    /// Decodes usual members of the object `node`, from the opening quote of the key that follows `last`, and moves `last` on.
-    /// True if it stopped after a member's value, false if before a key.
-    #[inline(never)]
-    pub(super) fn usual_members(&mut self, scanner: &mut Scanner<'_>, node: u32, last: &mut u32) -> bool {
-        let (row, stamp) = (self.row, self.stamp);
-        let next = if *last == NONE {
-            self.tree.get(node).map(|n| n.first)
+    /// The node of the key that followed `previous` in `object` last time, or came first if `previous` is `NONE`.
+    #[inline(always)]
+    pub(super) fn expected_key(&self, object: u32, previous: u32) -> u32 {
+        if previous == NONE {
+            self.tree.get(object).map_or(NONE, |node| node.first)
         } else {
-            self.tree.get(*last).map(|n| n.next)
-        };
-        // A copy, which can stay in registers.
-        let (mut s, mut at) = (scanner.clone(), next.unwrap_or(NONE));
-        while let Some(n) = self.tree.get_mut(at).filter(|n| n.row != stamp)
-            && let Some(slot) = self.slots.get_mut(n.only as usize)
-            && s.passes_lead(&n.lead)
-            && let Some(is_set) = plain_value(&mut s, slot, row)
-        {
-            let from = self.log.len() as u32;
-            if is_set {
-                self.log.push(Event::Set(n.only, row as u32));
-            }
-            (n.row, n.kept, n.log) = (stamp, NONE, (from, self.log.len() as u32));
-            (*last, at) = (at, n.next);
-            if s.peek() != b',' {
-                scanner.at = s.at;
-                return true;
-            }
-            s.at += 1;
-            s.at += usize::from(s.peek() == b' ');
-            scanner.at = s.at;
+            self.tree.get(previous).map_or(NONE, |node| node.next)
         }
-        false
+    }
+
+    /// Decodes usual members of `object`, from the opening quote of the key that follows `previous`, and moves `previous` on.
+    #[inline(never)]
+    pub(super) fn decode_usual_members(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        object: u32,
+        previous: &mut u32,
+    ) -> FastPathStop {
+        let row = self.row;
+        let stamp = self.stamp;
+        let mut expected = self.expected_key(object, *previous);
+        // A copy can stay in registers, and `scanner` moves only past members that are complete.
+        let mut ahead = scanner.clone();
+
+        // A node that has this stamp already is a duplicate key, whose first value the slow path must undo.
+        while let Some(node) = self.tree.get_mut(expected)
+            && node.row != stamp
+            && let Some(slot) = self.slots.get_mut(node.only as usize)
+            && ahead.consume_member_prefix(&node.lead)
+            && let Some(value) = set_usual_value(&mut ahead, slot, row)
+        {
+            let log_from = self.undo_log.len() as u32;
+            if value == UsualValue::Set {
+                self.undo_log.push(RowEvent::Set { slot: node.only, row: row as u32 });
+            }
+            node.row = stamp;
+            node.kept = NONE;
+            node.log = (log_from, self.undo_log.len() as u32);
+
+            *previous = expected;
+            expected = node.next;
+
+            if ahead.peek() != b',' {
+                scanner.at = ahead.at;
+                return FastPathStop::AfterValue;
+            }
+            ahead.at += 1;
+            ahead.at += usize::from(ahead.peek() == b' ');
+            scanner.at = ahead.at;
+        }
+        FastPathStop::BeforeKey
     }
 }

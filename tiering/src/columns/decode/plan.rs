@@ -1,0 +1,182 @@
+//! Maps the fields of a schema to the decoder's columns once, so that no record needs a look-up by name.
+//!
+//! Called by `framed`; `declared` follows the plans.
+
+use super::json::Decoder;
+use crate::columns::declare::{kind_of, lone_key};
+use crate::columns::framing::Side;
+use crate::columns::kind::Kind;
+use crate::columns::observed::Used;
+use crate::columns::path::{ELEMENT, KEY, OF_KEY, VALUE};
+use crate::columns::tree::ROOT;
+use schemas::types::{Type, TypeId, Types};
+
+/// The columns for one place in a schema.
+#[derive(Default)]
+pub(super) struct FieldPlan {
+    pub node: u32,
+    /// The slot of the only column, if that has the field's own type.
+    pub only_slot: Option<u32>,
+    pub whole_columns: Vec<WholeColumn>,
+    pub containers: Vec<ContainerPlan>,
+    /// The fields of a struct that have top-level columns of their own.
+    pub flattened: Vec<ChildPlan>,
+    /// The schema says that the field holds any JSON.
+    pub is_json: bool,
+    /// Every part of the value has a column.
+    pub is_complete: bool,
+}
+
+/// A column that takes a field's value as a whole.
+pub(super) struct WholeColumn {
+    pub slot: u32,
+    /// The column takes the value without a conversion.
+    pub has_own_type: bool,
+}
+
+/// A struct, list or map column for a field of the same kind.
+pub(super) struct ContainerPlan {
+    pub slot: u32,
+    /// The plans of a struct's fields, of a list's element, or of a map's key and value.
+    pub children: Vec<ChildPlan>,
+}
+
+pub(super) struct ChildPlan {
+    /// The child's position in its parent's type.
+    pub index: u32,
+    pub plan: FieldPlan,
+}
+
+struct PlannedChildren {
+    plans: Vec<ChildPlan>,
+    /// Every part of every child has a column.
+    is_complete: bool,
+}
+
+/// Where a field's columns are. Only at the top level are structs flattened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ColumnScope {
+    TopLevel,
+    InContainer,
+}
+
+impl FieldPlan {
+    fn has_columns(&self) -> bool {
+        !self.whole_columns.is_empty() || !self.containers.is_empty() || !self.flattened.is_empty()
+    }
+}
+
+impl Decoder {
+    /// Plans the columns of a whole key or value.
+    pub(super) fn plan_schema(&self, used: &Used) -> FieldPlan {
+        let types = used.schema.types();
+        let side_node = if used.side == Side::Key { self.tree.known(ROOT, OF_KEY) } else { Some(ROOT) };
+        let node_id = match types.get(used.root) {
+            Type::Struct(_) => side_node,
+            // Any other type has no field names, so its column is under a fixed key.
+            root_type => {
+                side_node.and_then(|node_id| self.tree.known(node_id, lone_key(used.side, root_type)))
+            }
+        };
+        self.plan_field(types, node_id, used.root, ColumnScope::TopLevel)
+    }
+
+    /// Plans how a value of this type goes into the columns at a node and below it. Without a node the plan is empty.
+    fn plan_field(
+        &self,
+        types: &Types,
+        node_id: Option<u32>,
+        type_id: TypeId,
+        scope: ColumnScope,
+    ) -> FieldPlan {
+        let Some(node_id) = node_id else { return FieldPlan::default() };
+        let Some(node) = self.tree.get(node_id) else { return FieldPlan::default() };
+        let field_kind = kind_of(types.get(type_id));
+        let is_json = *types.get(type_id) == Type::Json;
+        let mut plan = FieldPlan { node: node_id, is_json, ..FieldPlan::default() };
+
+        for &slot_id in node.slots.iter().chain([&node.whole]) {
+            let Some(slot) = self.slots.get(slot_id as usize) else { continue };
+            let column_kind = slot.target.kind;
+
+            if column_kind == field_kind
+                && let Some(&(_, inside)) =
+                    node.containers.iter().find(|(container, _)| *container == slot_id)
+                && let Some(children) = self.plan_children(types, inside, type_id)
+            {
+                plan.containers.push(ContainerPlan { slot: slot_id, children: children.plans });
+                plan.is_complete |= children.is_complete && !slot.is_replaced;
+            } else {
+                let holds_kind =
+                    column_kind == field_kind || (column_kind == Kind::Long && field_kind == Kind::Int);
+                // Only the conversion tells a watched column the sorts of its values.
+                let has_own_type = holds_kind && !is_json && !slot.is_watched();
+                plan.whole_columns.push(WholeColumn { slot: slot_id, has_own_type });
+                plan.is_complete |= !slot.is_replaced;
+            }
+        }
+
+        if scope == ColumnScope::TopLevel && field_kind == Kind::Struct {
+            let fields = self.plan_struct_fields(types, node_id, type_id, ColumnScope::TopLevel);
+            plan.flattened = fields.plans;
+            plan.is_complete |= fields.is_complete;
+        }
+
+        if let [column] = plan.whole_columns.as_slice()
+            && column.has_own_type
+            && plan.containers.is_empty()
+            && plan.flattened.is_empty()
+        {
+            plan.only_slot = Some(column.slot);
+        }
+        plan
+    }
+
+    /// Plans the children of a container column, which are below the node `inside`. `None` if the type has no children.
+    fn plan_children(&self, types: &Types, inside: u32, type_id: TypeId) -> Option<PlannedChildren> {
+        let scope = ColumnScope::InContainer;
+        let value_type = match types.get(type_id) {
+            Type::Struct(_) => return Some(self.plan_struct_fields(types, inside, type_id, scope)),
+            Type::List(value_type) | Type::Map(value_type) => *value_type,
+            _ => return None,
+        };
+        let kind = kind_of(types.get(type_id));
+
+        let mut plans = Vec::new();
+        if kind == Kind::Map
+            && let Some(key_node) = self.tree.known(inside, KEY).and_then(|node_id| self.tree.get(node_id))
+            && let Some(&key_slot) = key_node.slots.first()
+        {
+            let plan = FieldPlan { only_slot: Some(key_slot), ..FieldPlan::default() };
+            plans.push(ChildPlan { index: 0, plan });
+        }
+
+        let value_node = self.tree.known(inside, if kind == Kind::List { ELEMENT } else { VALUE });
+        let plan = self.plan_field(types, value_node, value_type, scope);
+        let is_complete = plan.is_complete;
+        plans.push(ChildPlan { index: plans.len() as u32, plan });
+        Some(PlannedChildren { plans, is_complete })
+    }
+
+    /// Plans those fields of a struct that have columns below the node `parent`.
+    fn plan_struct_fields(
+        &self,
+        types: &Types,
+        parent: u32,
+        type_id: TypeId,
+        scope: ColumnScope,
+    ) -> PlannedChildren {
+        let mut plans = Vec::new();
+        let mut is_complete = true;
+        for (index, field) in (0..).zip(types.fields(type_id)) {
+            // No field may reach the columns of the record's key.
+            let node_id = if field.name == OF_KEY { None } else { self.tree.known(parent, &field.name) };
+            let plan = self.plan_field(types, node_id, field.ty, scope);
+            is_complete &= plan.is_complete;
+            if plan.has_columns() {
+                plans.push(ChildPlan { index, plan });
+            }
+        }
+        PlannedChildren { plans, is_complete }
+    }
+}
