@@ -17,7 +17,7 @@ use crate::iceberg::stats;
 use crate::layout::{self, Day, FileName};
 use crate::pool::StopFlag;
 use crate::store::{PutError, Store};
-use crate::write::parquet::{self as ours, ENCODE_BYTES, FileBuilder, Finished};
+use crate::write::parquet::{DROPPED, ENCODE_BYTES, FileBuilder, Finished};
 use crate::write::rows::{RowBuilder, Rows, Typed};
 use ::parquet::errors::ParquetError;
 use arrow_schema::ArrowError;
@@ -57,47 +57,51 @@ pub enum ConvertError {
     Stopped,
 }
 
-/// What is to be converted.
+/// The offsets of one partition that are to be converted, and where their files go.
 #[derive(Clone, Debug)]
+// RENAME: ConversionRange
 pub struct Range {
     /// The table's place below the lake's root.
     pub location: String,
     pub id: TopicPartition,
     /// Where the first file begins: at `start`, or earlier at the end of the partition's last file, to leave no hole.
     pub base: i64,
-    /// Offsets [start, to).
+    /// The offsets [start, to) are read from the log.
     pub start: i64,
     pub to: i64,
     /// Append time of the row before; no row gets an earlier one.
     pub append_floor_ms: i64,
-    /// Part of every name.
+    /// A random part of every file's name.
     pub random: u32,
 }
 
 /// The stored result of a conversion.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
+// RENAME: ConvertedRange
 pub struct Converted {
     pub start: i64,
-    /// Where it ended: `to`, or earlier at a bound.
+    /// Where the conversion ended: at the range's end, or earlier at a limit on its size.
     pub end: i64,
     /// The offsets that its files cover; empty, at `Range::base`, without a file.
     pub covers: std::ops::Range<i64>,
-    /// What `crate::cold::prove` gave, if the caller has proven the files.
+    /// If the caller has proven the files against the log: each leader epoch in the range, with its first offset.
     pub proof: Option<Vec<(i32, i64)>>,
-    /// Their paths below the lake's root.
+    /// The paths of all stored files below the lake's root.
     pub files: Vec<String>,
-    /// The same files as a manifest names them.
+    /// The manifest entries of the files for the topic's table.
     pub data: Vec<DataFile>,
-    /// Files of the table of dead letters; `files` names them, too.
+    /// The manifest entries of the files for the table of dead letters.
     pub dead: Vec<DataFile>,
     pub rows: u64,
     /// Records that did not parse and have no row.
     pub dropped: u64,
     pub bytes: u64,
+    /// The last append time, which is the floor for the next range.
     pub append_floor_ms: i64,
 }
 
 /// Names that may exist in the store because of a range.
+// RENAME: AttemptedPaths
 pub type Attempts = Arc<Mutex<Vec<String>>>;
 
 /// The whole batches of a chunk: header, bytes and append time of each. The CRC is not checked.
@@ -105,41 +109,68 @@ pub(crate) fn batches(chunk: &Chunk) -> impl Iterator<Item = (BatchHeader, &[u8]
     let mut position = 0;
     std::iter::from_fn(move || {
         let rest = chunk.bytes.get(position..)?;
-        let h = BatchHeader::read(rest)?;
-        let batch = rest.get(..h.total_len()?)?;
-        let append_ms = if h.is_log_append_time() { h.max_timestamp } else { chunk.append_ms(position) };
+        let header = BatchHeader::read(rest)?;
+        let batch = rest.get(..header.total_len()?)?;
+        let append_ms =
+            if header.is_log_append_time() { header.max_timestamp } else { chunk.append_ms(position) };
         position += batch.len();
-        Some((h, batch, append_ms))
+        Some((header, batch, append_ms))
     })
 }
 
-/// Files under construction for one range.
+/// Fails unless the batch has offsets in [next_offset, end). Its CRC is not checked yet, so the header may be damaged.
+pub(super) fn check_batch_offsets(header: &BatchHeader, next_offset: i64, end: i64) -> Result<(), LogError> {
+    if header.last_offset() < next_offset || header.base_offset >= end {
+        let message = format!("batch {}..{} at {next_offset}", header.base_offset, header.last_offset());
+        return Err(LogError::Corrupt(message));
+    }
+    Ok(())
+}
+
+/// The files under construction for one range.
+// RENAME: RangeConverter
 pub(crate) struct Conversion<'a, S> {
     range: &'a Range,
     store: &'a Arc<Store>,
     attempts: &'a Attempts,
     shaper: Shaper<S>,
-    /// Rows that are not in a file yet, and the day of these and of the file's.
-    rows: RowBuilder,
+    /// The rows that are not in a file yet.
+    buffered: RowBuilder,
+    /// The day of the buffered rows and of the open files.
     day: Day,
-    /// The open file's typed columns, how its rows were decoded if they were, and its builder.
-    file: Option<(Columns, Option<Provenance>, FileBuilder)>,
-    /// Records dropped in the range that the open file covers.
+
+    file: Option<OpenFile>,
+    /// The offset at which the open file, or else the next one, starts.
+    file_start: i64,
+    /// The number of records that were dropped since `file_start`.
     file_dropped: u64,
     /// How the dropped records were decoded, for the footer of a file whose rows are not decoded.
-    dropped_as: Option<Provenance>,
-    /// Records that did not parse, as rows of the table of dead letters.
-    dead: Option<FileBuilder>,
-    dead_start: i64,
-    /// Where the next file starts.
-    file_start: i64,
-    /// Everything below is converted.
-    at: i64,
+    dropped_provenance: Option<Provenance>,
+
+    /// The open file for the table of dead letters, which gets the records that did not parse.
+    dead_letters: Option<FileBuilder>,
+    dead_letters_start: i64,
+
+    /// All offsets below this one are buffered or in a file.
+    next_offset: i64,
     log_bytes: u64,
-    done: Converted,
+    result: Converted,
 }
 
-/// Converts `range`. `read` gives batches from an offset on, below the range's end.
+struct OpenFile {
+    columns: Columns,
+    /// How the file's rows were decoded, if they were.
+    provenance: Option<Provenance>,
+    builder: FileBuilder,
+}
+
+struct StoredFile {
+    path: String,
+    entry: DataFile,
+    rows: u64,
+}
+
+/// Converts `range` into stored files. `read` gives batches from an offset on, below the range's end.
 pub async fn convert<S: ColumnSource>(
     range: &Range,
     shaper: Shaper<S>,
@@ -148,15 +179,16 @@ pub async fn convert<S: ColumnSource>(
     attempts: &Attempts,
     stop: &StopFlag,
 ) -> Result<Converted, ConvertError> {
-    let mut c = Conversion::new(range, shaper, store, attempts);
-    while c.at < range.to && !c.is_full() {
+    let mut conversion = Conversion::new(range, shaper, store, attempts);
+    while conversion.next_offset < range.to && !conversion.is_full() {
         if stop.is_set() {
             return Err(ConvertError::Stopped);
         }
-        let chunk = read(c.at)?.ok_or(ConvertError::Missing { at: c.at, to: range.to })?;
-        c.add_chunk(&chunk).await?;
+        let offset = conversion.next_offset;
+        let chunk = read(offset)?.ok_or(ConvertError::Missing { at: offset, to: range.to })?;
+        conversion.add_chunk(&chunk).await?;
     }
-    c.finish().await
+    conversion.finish().await
 }
 
 impl<'a, S: ColumnSource> Conversion<'a, S> {
@@ -171,17 +203,17 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
             store,
             attempts,
             shaper,
-            rows: RowBuilder::new(range.id.partition.0, range.start),
+            buffered: RowBuilder::new(range.id.partition.0, range.start),
             day: Day(0),
             file: None,
-            file_dropped: 0,
-            dropped_as: None,
-            dead: None,
-            dead_start: range.start,
             file_start: range.base,
-            at: range.start,
+            file_dropped: 0,
+            dropped_provenance: None,
+            dead_letters: None,
+            dead_letters_start: range.start,
+            next_offset: range.start,
             log_bytes: 0,
-            done: Converted {
+            result: Converted {
                 start: range.start,
                 append_floor_ms: range.append_floor_ms,
                 ..Default::default()
@@ -191,200 +223,231 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
 
     /// Stores the open files and ends the range.
     pub(crate) async fn finish(mut self) -> Result<Converted, ConvertError> {
-        self.end_file().await?;
-        self.done.dropped += self.file_dropped;
-        (self.done.end, self.done.covers) = (self.at, self.range.base..self.file_start);
-        Ok(self.done)
+        self.flush_and_close_files().await?;
+
+        self.result.dropped += self.file_dropped;
+        self.result.end = self.next_offset;
+        self.result.covers = self.range.base..self.file_start;
+        Ok(self.result)
     }
 
     /// Announces rows of `day` from an existing file, which dropped `dropped` records when it was decoded as `provenance` says.
     pub(crate) fn begin_file(&mut self, day: Day, dropped: u64, provenance: Provenance) {
         self.shaper.recall(&provenance.framing);
-        (self.day, self.file_dropped, self.dropped_as) = (day, dropped, (dropped > 0).then_some(provenance));
+        self.day = day;
+        self.file_dropped = dropped;
+        self.dropped_provenance = (dropped > 0).then_some(provenance);
     }
 
-    /// Adds rows of another file.
+    /// Adds rows of an existing file. If the open file is full, they begin a new one.
     pub(crate) async fn add_rows(&mut self, rows: Rows) -> Result<(), ConvertError> {
         if self.is_full() {
-            self.close(rows.first_offset().unwrap_or(self.at)).await?;
+            self.close_file(rows.first_offset().unwrap_or(self.next_offset)).await?;
         }
-        self.encode_rows(rows).await
+        self.write_in_slices(rows).await
     }
 
     /// Marks all offsets below `end` as converted.
     pub(crate) fn cover(&mut self, end: i64) {
-        self.at = self.at.max(end);
+        self.next_offset = self.next_offset.max(end);
     }
 
     fn is_full(&self) -> bool {
-        let file = self.file.as_ref().map_or(0, |(.., f)| f.size());
-        self.log_bytes >= LOG_BYTES_MAX || file + self.rows.bytes() / 4 >= FILE_BYTES_MAX
+        let encoded_bytes = self.file.as_ref().map_or(0, |file| file.builder.size());
+        // The buffered rows are taken to compress to a quarter.
+        let expected_file_bytes = encoded_bytes + self.buffered.bytes() / 4;
+        self.log_bytes >= LOG_BYTES_MAX || expected_file_bytes >= FILE_BYTES_MAX
     }
 
     async fn add_chunk(&mut self, chunk: &Chunk) -> Result<(), ConvertError> {
-        let before = self.at;
-        for (h, batch, append_ms) in batches(chunk) {
+        let chunk_start = self.next_offset;
+        for (header, batch, append_ms) in batches(chunk) {
             if self.is_full() {
                 break;
             }
-            // The header's CRC is not checked yet, so trust it only for the order of offsets.
-            if h.last_offset() < self.at || h.base_offset >= self.range.to {
-                let why = format!("batch {}..{} at {}", h.base_offset, h.last_offset(), self.at);
-                return Err(LogError::Corrupt(why).into());
-            }
-            self.add_batch(&h, batch, append_ms, chunk.is_aborted(&h)).await?;
+            check_batch_offsets(&header, self.next_offset, self.range.to)?;
+            self.add_batch(&header, batch, append_ms, chunk.is_aborted(&header)).await?;
         }
+
         // Fail if there was no progress, because reading on from the same offset would loop for ever.
-        if self.at == before {
-            return Err(ConvertError::Missing { at: self.at, to: self.range.to });
+        if self.next_offset == chunk_start {
+            return Err(ConvertError::Missing { at: self.next_offset, to: self.range.to });
         }
         Ok(())
     }
 
+    /// Buffers the rows of a batch. One of an aborted transaction only moves the offset and the time on.
     async fn add_batch(
         &mut self,
-        h: &BatchHeader,
+        header: &BatchHeader,
         batch: &[u8],
         append_ms: i64,
         is_aborted: bool,
     ) -> Result<(), ConvertError> {
-        let append_ms = append_time(append_ms, self.done.append_floor_ms).max(0);
-        self.done.append_floor_ms = append_ms;
+        let append_ms = append_time(append_ms, self.result.append_floor_ms).max(0);
+        self.result.append_floor_ms = append_ms;
+
         let day = Day::of_ms(append_ms);
         if day != self.day {
-            self.end_file().await?;
+            self.flush_and_close_files().await?;
             self.day = day;
         }
+
         if !is_aborted {
-            self.rows.push(h, batch, append_ms);
+            self.buffered.push(header, batch, append_ms);
         }
-        self.at = h.next_offset();
+        self.next_offset = header.next_offset();
         self.log_bytes += batch.len() as u64;
-        if self.rows.bytes() >= ENCODE_BYTES { self.encode().await } else { Ok(()) }
-    }
 
-    /// Moves the buffered rows into the open file, or into a new one if their typed columns differ.
-    async fn encode(&mut self) -> Result<(), ConvertError> {
-        if self.rows.rows() == 0 {
-            return Ok(());
-        }
-        let rows = self.rows.take()?;
-        self.encode_rows(rows).await
-    }
-
-    async fn encode_rows(&mut self, rows: Rows) -> Result<(), ConvertError> {
-        if rows.len() <= SHAPED_ROWS_MAX {
-            return self.encode_some(rows).await;
-        }
-        for from in (0..rows.len()).step_by(SHAPED_ROWS_MAX) {
-            self.encode_some(rows.slice(from, SHAPED_ROWS_MAX.min(rows.len() - from))).await?;
+        if self.buffered.bytes() >= ENCODE_BYTES {
+            self.flush().await?;
         }
         Ok(())
     }
 
-    async fn encode_some(&mut self, rows: Rows) -> Result<(), ConvertError> {
-        let typed = self.shaper.shape(&rows).await?;
-        let (first, columns) = (rows.first_offset().unwrap_or(self.at), self.shaper.columns().clone());
-        let made = typed.as_ref().map(|_| self.shaper.provenance());
-        if self.file.as_ref().is_some_and(|(has, how, _)| !has.fills_like(&columns) || *how != made) {
-            self.close(first).await?;
+    /// Moves the buffered rows into a file.
+    async fn flush(&mut self) -> Result<(), ConvertError> {
+        if self.buffered.rows() == 0 {
+            return Ok(());
         }
-        let bad = self.set_aside(&rows, typed.as_ref())?;
+        let rows = self.buffered.take()?;
+        self.write_in_slices(rows).await
+    }
+
+    async fn write_in_slices(&mut self, rows: Rows) -> Result<(), ConvertError> {
+        if rows.len() <= SHAPED_ROWS_MAX {
+            return self.decode_and_write(rows).await;
+        }
+        for from in (0..rows.len()).step_by(SHAPED_ROWS_MAX) {
+            let len = SHAPED_ROWS_MAX.min(rows.len() - from);
+            self.decode_and_write(rows.slice(from, len)).await?;
+        }
+        Ok(())
+    }
+
+    /// Decodes the typed columns of rows, and adds the rows to the open file or to a new one.
+    async fn decode_and_write(&mut self, rows: Rows) -> Result<(), ConvertError> {
+        let typed = self.shaper.shape(&rows).await?;
+        let columns = self.shaper.columns().clone();
+        let provenance = typed.is_some().then(|| self.shaper.provenance());
+
+        // A file has one set of columns and one way of decoding, and these rows may have changed either.
+        if let Some(file) = &self.file
+            && (!file.columns.fills_like(&columns) || file.provenance != provenance)
+        {
+            self.close_file(rows.first_offset().unwrap_or(self.next_offset)).await?;
+        }
+
+        let bad_rows = self.set_bad_rows_aside(&rows, typed.as_ref())?;
         let file = match &mut self.file {
-            Some((.., file)) => file,
-            none => {
-                let id = &self.range.id;
-                let mut file = FileBuilder::new(id.topic, id.partition.0, self.file_start, &columns)?;
-                // Record the format whenever values were decoded, even if there are no typed columns.
-                let provenance = made.clone().or_else(|| self.dropped_as.clone());
-                provenance.iter().flat_map(Provenance::pairs).for_each(|(key, value)| file.say(key, value));
-                &mut none.insert((columns, made, file)).2
-            }
+            Some(file) => file,
+            None => self.file.insert(self.new_file(columns, provenance)?),
         };
-        file.write(rows, typed, &bad)?;
+        file.builder.write(rows, typed, &bad_rows)?;
         crash_points::reached(crash_points::ENCODE);
         Ok(())
     }
 
+    fn new_file(&self, columns: Columns, provenance: Option<Provenance>) -> Result<OpenFile, ParquetError> {
+        let mut builder = self.new_builder(self.file_start, &columns)?;
+        // Record the format whenever values were decoded, even if there are no typed columns.
+        if let Some(provenance) = provenance.as_ref().or(self.dropped_provenance.as_ref()) {
+            builder.record_provenance(provenance);
+        }
+        Ok(OpenFile { columns, provenance, builder })
+    }
+
+    fn new_builder(&self, start: i64, columns: &Columns) -> Result<FileBuilder, ParquetError> {
+        FileBuilder::new(self.range.id.topic, self.range.id.partition.0, start, columns)
+    }
+
     /// Drops or dead-letters the rows that did not parse, as `lake.bad.records` says. Returns the rows to leave out.
-    fn set_aside(&mut self, rows: &Rows, typed: Option<&Typed>) -> Result<Vec<usize>, ConvertError> {
-        let (way, bad) = self.shaper.set_aside(typed);
-        match way {
-            _ if bad.is_empty() => {}
-            BadRecords::Drop => self.file_dropped += bad.len() as u64,
+    fn set_bad_rows_aside(&mut self, rows: &Rows, typed: Option<&Typed>) -> Result<Vec<usize>, ConvertError> {
+        let (policy, bad_rows) = self.shaper.set_aside(typed);
+        if bad_rows.is_empty() {
+            return Ok(bad_rows);
+        }
+
+        match policy {
+            BadRecords::Drop => self.file_dropped += bad_rows.len() as u64,
             BadRecords::Dlq => {
-                let id = &self.range.id;
-                let file = match &mut self.dead {
-                    Some(file) => file,
-                    none => none.insert(FileBuilder::new(
-                        id.topic,
-                        id.partition.0,
-                        self.dead_start,
-                        &Columns::default(),
-                    )?),
+                let builder = match &mut self.dead_letters {
+                    Some(builder) => builder,
+                    None => self
+                        .dead_letters
+                        .insert(self.new_builder(self.dead_letters_start, &Columns::default())?),
                 };
-                let problems = typed.map(|t| t.problems.clone()).unwrap_or_default();
-                file.write_only(rows.clone(), problems, &bad)?;
+                let problems = typed.map(|typed| typed.problems.clone()).unwrap_or_default();
+                builder.write_only(rows.clone(), problems, &bad_rows)?;
             }
             BadRecords::Raw | BadRecords::Suspend => return Ok(Vec::new()),
         }
-        Ok(bad)
+        Ok(bad_rows)
     }
 
-    /// Puts the file that is under construction, with the rows so far; it covers everything up to here.
-    async fn end_file(&mut self) -> Result<(), ConvertError> {
-        self.encode().await?;
-        self.close(self.at).await?;
-        self.close_dead(self.at).await
+    /// Stores the open files with all rows so far.
+    async fn flush_and_close_files(&mut self) -> Result<(), ConvertError> {
+        self.flush().await?;
+        self.close_file(self.next_offset).await?;
+        self.close_dead_letters(self.next_offset).await
     }
 
-    /// Puts the dead letters of the day, if there are any.
-    async fn close_dead(&mut self, end: i64) -> Result<(), ConvertError> {
-        let Some(file) = self.dead.take() else { return Ok(()) };
-        let location = layout::dead_letters(&self.range.location, &self.range.id.topic.to_string());
-        let (path, described, _) = self.put(file, self.dead_start, end, &location).await?;
-        self.done.dead.push(described);
-        self.done.files.push(path);
-        self.dead_start = end;
+    /// Stores the open file, if it has rows; it covers everything up to `end`.
+    async fn close_file(&mut self, end: i64) -> Result<(), ConvertError> {
+        let Some(OpenFile { mut builder, .. }) = self.file.take() else { return Ok(()) };
+        if builder.rows() == 0 {
+            // The count of dropped records carries over to the next file.
+            return Ok(());
+        }
+
+        let dropped = std::mem::take(&mut self.file_dropped);
+        self.result.dropped += dropped;
+        if dropped > 0 {
+            builder.say(DROPPED, dropped.to_string());
+        }
+
+        let stored = self.store_file(builder, self.file_start, end, &self.range.location).await?;
+        self.result.bytes += stored.entry.bytes as u64;
+        self.result.data.push(stored.entry);
+        self.result.files.push(stored.path);
+        self.result.rows += stored.rows;
+        self.file_start = end;
         Ok(())
     }
 
-    /// Completes a file and stores it: its path, its entry, its rows.
-    async fn put(
+    /// Stores the dead letters of the day, if there are any.
+    async fn close_dead_letters(&mut self, end: i64) -> Result<(), ConvertError> {
+        let Some(builder) = self.dead_letters.take() else { return Ok(()) };
+        let location = layout::dead_letters(&self.range.location, &self.range.id.topic.to_string());
+
+        let stored = self.store_file(builder, self.dead_letters_start, end, &location).await?;
+        self.result.dead.push(stored.entry);
+        self.result.files.push(stored.path);
+        self.dead_letters_start = end;
+        Ok(())
+    }
+
+    /// Completes a file that covers the offsets [base, end), and stores it in the table at `location`.
+    async fn store_file(
         &self,
-        file: FileBuilder,
+        builder: FileBuilder,
         base: i64,
         end: i64,
         location: &str,
-    ) -> Result<(String, DataFile, u64), ConvertError> {
-        let Finished { parts, rows, leader_epoch, footer } = file.finish(end)?;
-        let (partition, random) = (self.range.id.partition.0, self.range.random);
-        let name = FileName { day: self.day, partition, base, end, leader_epoch, random };
+    ) -> Result<StoredFile, ConvertError> {
+        let Finished { parts, rows, leader_epoch, footer } = builder.finish(end)?;
+        let bytes: usize = parts.iter().map(|part| part.len()).sum();
+        let partition = self.range.id.partition.0;
+        let name = FileName { day: self.day, partition, base, end, leader_epoch, random: self.range.random };
         let path = name.path(location);
-        let bytes: usize = parts.iter().map(|p| p.len()).sum();
+
+        // The name is noted before the object can exist, so that the caller can remove it after a failure.
         self.attempts.lock().push(path.clone());
         crash_points::reached(crash_points::PUT);
-        self.store.put(&path, parts).await.map_err(|e| ConvertError::Put(path.clone(), e))?;
+        self.store.put(&path, parts).await.map_err(|error| ConvertError::Put(path.clone(), error))?;
         crash_points::reached(crash_points::PUT_REPLY);
-        let described = stats::data_file(self.store.uri(&path), self.day.0, bytes as i64, &footer);
-        Ok((path, described, rows as u64))
-    }
 
-    /// Puts the file that is under construction, if it has rows; it covers everything up to `end`.
-    async fn close(&mut self, end: i64) -> Result<(), ConvertError> {
-        // If no file is stored, the count of dropped records carries over to the next one.
-        let Some((.., mut file)) = self.file.take().filter(|(.., f)| f.rows() > 0) else { return Ok(()) };
-        let dropped = std::mem::take(&mut self.file_dropped);
-        self.done.dropped += dropped;
-        if dropped > 0 {
-            file.say(ours::DROPPED, dropped.to_string());
-        }
-        let (path, described, rows) = self.put(file, self.file_start, end, &self.range.location).await?;
-        self.done.bytes += described.bytes as u64;
-        self.done.data.push(described);
-        self.done.files.push(path);
-        self.done.rows += rows;
-        self.file_start = end;
-        Ok(())
+        let entry = stats::data_file(self.store.uri(&path), self.day.0, bytes as i64, &footer);
+        Ok(StoredFile { path, entry, rows: rows as u64 })
     }
 }

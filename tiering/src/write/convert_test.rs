@@ -47,7 +47,7 @@ struct Row {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Rec {
+pub(crate) struct TestRecord {
     timestamp: i64,
     key: Blob,
     value: Blob,
@@ -55,6 +55,7 @@ pub(crate) struct Rec {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
+// RENAME: TestBatchKind
 pub(crate) enum Kind {
     Data,
     Control,
@@ -66,6 +67,7 @@ pub(crate) enum Kind {
 }
 
 #[derive(Clone, Debug)]
+// RENAME: TestBatch
 pub(crate) struct Batch {
     pub kind: Kind,
     pub codec: Codec,
@@ -73,11 +75,12 @@ pub(crate) struct Batch {
     pub epoch_step: i32,
     pub append_step_ms: i64,
     pub producer: Option<(i64, i16, i32)>,
-    pub records: Vec<Rec>,
+    pub records: Vec<TestRecord>,
 }
 
 /// A log of batches with what its rows must be.
 #[derive(Default)]
+// RENAME: TestLog
 pub(crate) struct Log {
     /// (base, next, append time, bytes)
     pub batches: Vec<(i64, i64, i64, Bytes)>,
@@ -89,19 +92,19 @@ pub(crate) struct Log {
     append_floor_ms: i64,
 }
 
-fn fix_crc(b: &mut [u8]) {
-    let h = BatchHeader::read(b).unwrap();
+fn fix_crc(bytes: &mut [u8]) {
+    let header = BatchHeader::read(bytes).unwrap();
     for crc in 0..4 {
-        b[17 + crc] = 0;
+        bytes[17 + crc] = 0;
     }
-    let crc = crc32c_of(&b[21..h.total_len().unwrap()]);
-    b[17..21].copy_from_slice(&crc.to_be_bytes());
+    let crc = crc32c_of(&bytes[21..header.total_len().unwrap()]);
+    bytes[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
 /// Bit by bit: tests need no other crate for it.
-fn crc32c_of(b: &[u8]) -> u32 {
+fn crc32c_of(bytes: &[u8]) -> u32 {
     let mut crc = u32::MAX;
-    for byte in b {
+    for byte in bytes {
         crc ^= u32::from(*byte);
         for _ in 0..8 {
             crc = if crc & 1 == 1 { (crc >> 1) ^ 0x82f6_3b78 } else { crc >> 1 };
@@ -115,85 +118,107 @@ impl Log {
         Log { append_ms, append_floor_ms: append_ms, ..Log::default() }
     }
 
-    pub fn push(&mut self, b: &Batch) {
-        let base = self.end + b.gap;
-        self.epoch += b.epoch_step;
-        self.append_ms += b.append_step_ms;
+    pub fn push(&mut self, batch: &Batch) {
+        let base = self.end + batch.gap;
+        self.epoch += batch.epoch_step;
+        self.append_ms += batch.append_step_ms;
         self.append_floor_ms = self.append_floor_ms.max(self.append_ms);
-        let mut builder = BatchBuilder::new(b.codec).placed(base, self.epoch);
-        if b.kind == Kind::Control {
+
+        let mut builder = BatchBuilder::new(batch.codec).placed(base, self.epoch);
+        if batch.kind == Kind::Control {
             builder = builder.control();
         }
-        if let Some((id, epoch, sequence)) = b.producer {
+        if let Some((id, epoch, sequence)) = batch.producer {
             builder = builder.producer(id, epoch, sequence);
         }
-        for r in &b.records {
+        for record in &batch.records {
             let headers: Vec<(&str, Option<&[u8]>)> =
-                r.headers.iter().map(|(k, v)| (k.as_str(), v.as_deref())).collect();
+                record.headers.iter().map(|(key, value)| (key.as_str(), value.as_deref())).collect();
             builder.push(NewRecord {
-                timestamp: r.timestamp,
-                key: r.key.as_deref(),
-                value: r.value.as_deref(),
+                timestamp: record.timestamp,
+                key: record.key.as_deref(),
+                value: record.value.as_deref(),
                 headers: &headers,
             });
         }
+
         let mut bytes = builder.finish().unwrap().to_vec();
-        match b.kind {
+        match batch.kind {
             Kind::BadCrc => *bytes.last_mut().unwrap() ^= 1,
             Kind::NotTheCodec => {
-                bytes[22] = (bytes[22] & !7) | if b.codec == Codec::Gzip { 4 } else { 1 };
+                bytes[22] = (bytes[22] & !7) | if batch.codec == Codec::Gzip { 4 } else { 1 };
                 fix_crc(&mut bytes);
             }
             Kind::OneTooFew => {
-                bytes[57..61].copy_from_slice(&(b.records.len() as i32 + 1).to_be_bytes());
+                bytes[57..61].copy_from_slice(&(batch.records.len() as i32 + 1).to_be_bytes());
                 fix_crc(&mut bytes);
             }
             Kind::Data | Kind::Control => {}
         }
-        let h = BatchHeader::read(&bytes).unwrap();
-        self.expect(b, &h, &bytes);
-        self.end = h.next_offset();
+
+        let header = BatchHeader::read(&bytes).unwrap();
+        self.expect(batch, &header, &bytes);
+        self.end = header.next_offset();
         self.batches.push((base, self.end, self.append_ms, bytes.into()));
     }
 
-    fn expect(&mut self, b: &Batch, h: &BatchHeader, bytes: &[u8]) {
+    fn expect(&mut self, batch: &Batch, header: &BatchHeader, bytes: &[u8]) {
         let common = Row {
-            offset: h.base_offset,
+            offset: header.base_offset,
             append_time: self.append_floor_ms * 1000,
             leader_epoch: self.epoch,
-            attributes: i32::from(h.attributes),
-            base_offset: h.base_offset,
-            producer: b.producer.map(|(i, e, s)| (i, i32::from(e), s)),
+            attributes: i32::from(header.attributes),
+            base_offset: header.base_offset,
+            producer: batch.producer.map(|(id, epoch, sequence)| (id, i32::from(epoch), sequence)),
             ..Row::default()
         };
-        match b.kind {
+        match batch.kind {
             Kind::Control => {}
             Kind::BadCrc | Kind::NotTheCodec | Kind::OneTooFew => {
                 self.rows.push(Row { value: Some(bytes.to_vec()), has_error: true, ..common });
             }
-            Kind::Data => self.rows.extend(b.records.iter().enumerate().map(|(i, r)| {
-                let us = r.timestamp.checked_mul(1000);
+            Kind::Data => self.rows.extend(batch.records.iter().enumerate().map(|(index, record)| {
+                let micros = record.timestamp.checked_mul(1000);
                 Row {
-                    offset: h.base_offset + i as i64,
-                    timestamp: us.filter(|_| r.timestamp != -1),
-                    key: r.key.clone(),
-                    value: r.value.clone(),
-                    headers: r.headers.clone(),
-                    has_error: us.is_none(),
+                    offset: header.base_offset + index as i64,
+                    timestamp: micros.filter(|_| record.timestamp != -1),
+                    key: record.key.clone(),
+                    value: record.value.clone(),
+                    headers: record.headers.clone(),
+                    has_error: micros.is_none(),
                     ..common.clone()
                 }
             })),
         }
     }
 
+    /// The rows of a range that begins at `start`. A broken batch that straddles the start has its row there.
+    fn expected_rows_from(&self, start: i64) -> Vec<Row> {
+        let mut expected = Vec::new();
+        for row in &self.rows {
+            if row.offset >= start {
+                expected.push(row.clone());
+            } else if self.end_of_broken_batch(row).is_some_and(|end| end > start) {
+                expected.push(Row { offset: start, ..row.clone() });
+            }
+        }
+        expected
+    }
+
+    /// The offset after the batch, if the row stands for a whole one.
+    fn end_of_broken_batch(&self, row: &Row) -> Option<i64> {
+        let (_, next, _, bytes) = self.batches.iter().find(|(base, ..)| *base == row.offset)?;
+        (row.has_error && row.value.as_deref() == Some(&bytes[..])).then_some(*next)
+    }
+
     /// Like the log's reader: whole batches from the one that holds `from`, a few at a time.
     pub fn read(&self, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
         let mut bytes = Vec::new();
         let mut appended = Vec::new();
-        for (base, next, ms, b) in &self.batches {
+        for (base, next, append_ms, batch) in &self.batches {
             if *next > from && *base < to && appended.len() < 3 {
-                appended.push((bytes.len(), *ms));
-                bytes.extend_from_slice(b);
+                appended.push((bytes.len(), *append_ms));
+                bytes.extend_from_slice(batch);
             }
         }
         Ok((!bytes.is_empty()).then(|| Chunk::new(bytes.into(), appended)))
@@ -201,6 +226,7 @@ impl Log {
 }
 
 /// A store in its own folder.
+// RENAME: TestStore
 pub(crate) struct Place {
     pub dir: tempfile::TempDir,
     pub store: Arc<Store>,
@@ -246,7 +272,7 @@ impl Place {
 
     fn rows(&self, path: &str) -> Vec<Row> {
         let reader = ParquetRecordBatchReaderBuilder::try_new(self.open(path)).unwrap().build().unwrap();
-        reader.flat_map(|b| rows_of(&b.unwrap())).collect()
+        reader.flat_map(|batch| rows_of(&batch.unwrap())).collect()
     }
 
     fn metadata(&self, path: &str) -> Arc<ParquetMetaData> {
@@ -256,49 +282,50 @@ impl Place {
     }
 }
 
-fn blob(column: &dyn Array, i: usize) -> Blob {
-    let a = column.as_binary::<i32>();
-    (!a.is_null(i)).then(|| a.value(i).to_vec())
+fn blob(column: &dyn Array, row: usize) -> Blob {
+    let array = column.as_binary::<i32>();
+    (!array.is_null(row)).then(|| array.value(row).to_vec())
 }
 
-fn rows_of(b: &RecordBatch) -> Vec<Row> {
-    let column = |name: &str| b.column_by_name(name).unwrap();
-    let int = |name: &str, i: usize| {
-        let a = column(name).as_primitive::<Int32Type>();
-        (!a.is_null(i)).then(|| a.value(i))
+fn rows_of(batch: &RecordBatch) -> Vec<Row> {
+    let column = |name: &str| batch.column_by_name(name).unwrap();
+    let int = |name: &str, row: usize| {
+        let array = column(name).as_primitive::<Int32Type>();
+        (!array.is_null(row)).then(|| array.value(row))
     };
-    let long = |name: &str, i: usize| {
-        let a = column(name).as_primitive::<Int64Type>();
-        (!a.is_null(i)).then(|| a.value(i))
+    let long = |name: &str, row: usize| {
+        let array = column(name).as_primitive::<Int64Type>();
+        (!array.is_null(row)).then(|| array.value(row))
     };
-    let time = |name: &str, i: usize| {
-        let a = column(name).as_primitive::<TimestampMicrosecondType>();
-        (!a.is_null(i)).then(|| a.value(i))
+    let time = |name: &str, row: usize| {
+        let array = column(name).as_primitive::<TimestampMicrosecondType>();
+        (!array.is_null(row)).then(|| array.value(row))
     };
     assert!(column(schema::HEADERS).null_count() == 0 && column(schema::PARTITION).null_count() == 0);
-    assert_eq!(column(schema::SCHEMA_ID).null_count(), b.num_rows());
-    (0..b.num_rows())
-        .map(|i| {
-            assert_eq!(int(schema::PARTITION, i), Some(3));
-            let headers = column(schema::HEADERS).as_list::<i32>().value(i);
+    assert_eq!(column(schema::SCHEMA_ID).null_count(), batch.num_rows());
+
+    (0..batch.num_rows())
+        .map(|row| {
+            assert_eq!(int(schema::PARTITION, row), Some(3));
+            let headers = column(schema::HEADERS).as_list::<i32>().value(row);
             let pairs = headers.as_struct();
             let keys = pairs.column(0).as_string::<i32>();
             Row {
-                offset: long(schema::OFFSET, i).unwrap(),
-                timestamp: time(schema::TIMESTAMP, i),
-                append_time: time(schema::APPEND_TIME, i).unwrap(),
-                leader_epoch: int(schema::LEADER_EPOCH, i).unwrap(),
-                attributes: int(schema::ATTRIBUTES, i).unwrap(),
-                base_offset: long(schema::BATCH_BASE_OFFSET, i).unwrap(),
-                producer: long(schema::PRODUCER_ID, i).map(|id| {
-                    (id, int(schema::PRODUCER_EPOCH, i).unwrap(), int(schema::BASE_SEQUENCE, i).unwrap())
+                offset: long(schema::OFFSET, row).unwrap(),
+                timestamp: time(schema::TIMESTAMP, row),
+                append_time: time(schema::APPEND_TIME, row).unwrap(),
+                leader_epoch: int(schema::LEADER_EPOCH, row).unwrap(),
+                attributes: int(schema::ATTRIBUTES, row).unwrap(),
+                base_offset: long(schema::BATCH_BASE_OFFSET, row).unwrap(),
+                producer: long(schema::PRODUCER_ID, row).map(|id| {
+                    (id, int(schema::PRODUCER_EPOCH, row).unwrap(), int(schema::BASE_SEQUENCE, row).unwrap())
                 }),
-                key: blob(column(schema::KEY), i),
-                value: blob(column(schema::VALUE), i),
+                key: blob(column(schema::KEY), row),
+                value: blob(column(schema::VALUE), row),
                 headers: (0..keys.len())
-                    .map(|h| (keys.value(h).to_string(), blob(pairs.column(1), h)))
+                    .map(|header| (keys.value(header).to_string(), blob(pairs.column(1), header)))
                     .collect(),
-                has_error: !column(schema::ERROR).is_null(i),
+                has_error: !column(schema::ERROR).is_null(row),
             }
         })
         .collect()
@@ -309,7 +336,7 @@ fn blobs() -> impl Strategy<Value = Blob> {
         1 => Just(None),
         1 => Just(Some(Vec::new())),
         4 => prop::collection::vec(any::<u8>(), 1..40).prop_map(Some),
-        1 => (1000usize..60_000, any::<u8>()).prop_map(|(n, b)| Some(vec![b; n])),
+        1 => (1000usize..60_000, any::<u8>()).prop_map(|(len, byte)| Some(vec![byte; len])),
     ]
 }
 
@@ -324,14 +351,10 @@ fn timestamps() -> impl Strategy<Value = i64> {
     ]
 }
 
-fn records() -> impl Strategy<Value = Vec<Rec>> {
+fn records() -> impl Strategy<Value = Vec<TestRecord>> {
     let headers = prop::collection::vec(("[a-cß]{0,2}", blobs()), 0..4);
-    let record = (timestamps(), blobs(), blobs(), headers).prop_map(|(timestamp, key, value, headers)| Rec {
-        timestamp,
-        key,
-        value,
-        headers,
-    });
+    let record = (timestamps(), blobs(), blobs(), headers)
+        .prop_map(|(timestamp, key, value, headers)| TestRecord { timestamp, key, value, headers });
     prop::collection::vec(record, 1..12)
 }
 
@@ -362,13 +385,17 @@ proptest! {
     #[test]
     fn what_is_read_back_is_what_was_produced(batches in prop::collection::vec(batches(), 1..14), cut in 0i64..8) {
         let mut log = Log::new(EVENING);
-        batches.iter().for_each(|b| log.push(b));
+        for batch in &batches {
+            log.push(batch);
+        }
+
         // A log start may lie inside a batch.
         let start = cut.min(log.end - 1);
         let place = Place::new();
         let before = log.batches.iter().filter(|(_, next, _, _)| *next <= start).map(|(_, _, ms, _)| *ms);
         let done = place.convert(&log, start, before.fold(EVENING, i64::max)).unwrap();
         prop_assert_eq!((done.start, done.end), (start, log.end));
+
         let mut at = start;
         let mut rows = Vec::new();
         for path in &done.files {
@@ -377,23 +404,16 @@ proptest! {
             at = name.end;
             let of_file = place.rows(path);
             prop_assert!(!of_file.is_empty());
-            for r in &of_file {
-                prop_assert_eq!(Day::of_ms(r.append_time / 1000), name.day);
-                prop_assert!((name.base..name.end).contains(&r.offset));
+            for row in &of_file {
+                prop_assert_eq!(Day::of_ms(row.append_time / 1000), name.day);
+                prop_assert!((name.base..name.end).contains(&row.offset));
             }
             prop_assert_eq!(name.leader_epoch, of_file.last().unwrap().leader_epoch);
             rows.extend(of_file);
         }
-        prop_assert!(rows.is_sorted_by_key(|r| r.append_time));
-        // A batch that cannot be decoded and starts below the range stands at the range's start.
-        let expected: Vec<Row> = log.rows.iter().filter_map(|r| {
-            let straddles = r.has_error && r.value.as_ref().is_some_and(|v| v.len() >= 61 && r.offset == r.base_offset)
-                && log.batches.iter().any(|(base, next, _, b)| *base == r.offset && *next > start && Some(b.to_vec()) == r.value);
-            match r.offset >= start {
-                true => Some(r.clone()),
-                false => straddles.then(|| Row { offset: start, ..r.clone() }),
-            }
-        }).collect();
+        prop_assert!(rows.is_sorted_by_key(|row| row.append_time));
+
+        let expected = log.expected_rows_from(start);
         prop_assert_eq!(done.rows as usize, expected.len());
         prop_assert_eq!(rows, expected);
     }
@@ -402,10 +422,10 @@ proptest! {
 pub(crate) fn plain(append_step_ms: i64, values: &[&str]) -> Batch {
     let records = values
         .iter()
-        .map(|v| Rec {
+        .map(|value| TestRecord {
             timestamp: EVENING,
             key: Some(b"k".to_vec()),
-            value: Some(v.as_bytes().to_vec()),
+            value: Some(value.as_bytes().to_vec()),
             headers: vec![("h".into(), None)],
         })
         .collect();
@@ -436,16 +456,18 @@ fn a_range_over_midnight_is_one_file_per_day() {
             format!("ns/t/data/dt=2026-03-10/kp=00003/{}-{}-2-0000feed.parquet", zeros(3), zeros(14)),
         ]
     );
-    let m = place.metadata(&done.files[0]);
+
+    let metadata = place.metadata(&done.files[0]);
     let footer = |key: &str| {
-        let pairs = m.file_metadata().key_value_metadata().unwrap();
-        pairs.iter().find(|p| p.key == key).and_then(|p| p.value.clone()).unwrap_or_default()
+        let pairs = metadata.file_metadata().key_value_metadata().unwrap();
+        pairs.iter().find(|pair| pair.key == key).and_then(|pair| pair.value.clone()).unwrap_or_default()
     };
     assert_eq!(footer(ours::TOPIC_ID), "07070707-0707-0707-0707-070707070707");
     assert_eq!((footer(ours::PARTITION), footer(ours::OFFSET_START)), ("3".into(), "0".into()));
     assert_eq!((footer(ours::OFFSET_END), footer(ours::LEADER_EPOCHS)), ("3".into(), "0:0,2:2".into()));
     assert!(footer(ours::WRITER_VERSION).starts_with("lipno "));
     assert_eq!(done.append_floor_ms, EVENING + 5_500);
+
     // The next range goes on from there, whatever the clock says.
     let mut next = Log { end: 14, ..Log::new(EVENING) };
     next.push(&plain(0, &["e"]));
@@ -459,9 +481,10 @@ fn columns_and_field_ids_are_frozen() {
     log.push(&plain(0, &["a"]));
     let place = Place::new();
     let file = &place.convert(&log, 0, 0).unwrap().files[0];
-    let m = place.metadata(file);
+
+    let metadata = place.metadata(file);
     let mut text = String::new();
-    ::parquet::schema::printer::print_schema(&mut StringWriter(&mut text), m.file_metadata().schema());
+    ::parquet::schema::printer::print_schema(&mut StringWriter(&mut text), metadata.file_metadata().schema());
     assert_eq!(text, FROZEN);
 }
 
@@ -494,9 +517,9 @@ const FROZEN: &str = "message kafka {
 
 struct StringWriter<'a>(&'a mut String);
 impl std::io::Write for StringWriter<'_> {
-    fn write(&mut self, b: &[u8]) -> std::io::Result<usize> {
-        self.0.push_str(std::str::from_utf8(b).unwrap());
-        Ok(b.len())
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        self.0.push_str(std::str::from_utf8(bytes).unwrap());
+        Ok(bytes.len())
     }
     fn flush(&mut self) -> std::io::Result<()> {
         Ok(())
@@ -514,36 +537,39 @@ fn pages_encodings_and_statistics_are_as_designed() {
     let place = Place::new();
     let done = place.convert(&log, 0, 0).unwrap();
     assert_eq!((done.rows, done.files.len()), (20_000, 1));
-    let m = place.metadata(&done.files[0]);
-    assert_eq!(m.num_row_groups(), 1);
-    let group = m.row_group(0);
-    for (i, c) in group.columns().iter().enumerate() {
-        let path = c.column_path().string();
-        let last = path.split('.').next().unwrap().to_string();
-        assert_eq!(c.compression(), Compression::ZSTD(Default::default()), "{path}");
-        let pages = &m.offset_index().unwrap()[0][i];
-        let first_rows: Vec<i64> = pages.page_locations().iter().map(|p| p.first_row_index).collect();
-        assert!(first_rows.windows(2).all(|w| w[1] - w[0] <= 2048), "{path}: {first_rows:?}");
+
+    let metadata = place.metadata(&done.files[0]);
+    assert_eq!(metadata.num_row_groups(), 1);
+    let group = metadata.row_group(0);
+    for (leaf, chunk) in group.columns().iter().enumerate() {
+        let path = chunk.column_path().string();
+        let root = path.split('.').next().unwrap().to_string();
+        assert_eq!(chunk.compression(), Compression::ZSTD(Default::default()), "{path}");
+        let pages = &metadata.offset_index().unwrap()[0][leaf];
+        let first_rows: Vec<i64> = pages.page_locations().iter().map(|page| page.first_row_index).collect();
+        assert!(first_rows.windows(2).all(|pair| pair[1] - pair[0] <= 2048), "{path}: {first_rows:?}");
         assert!(first_rows.len() >= 9, "{path}: {first_rows:?}");
-        let is_blob = [schema::KEY, schema::VALUE, schema::HEADERS].contains(&last.as_str());
-        assert_eq!(c.statistics().is_none(), is_blob, "{path}: statistics");
-        let has_dictionary = c.dictionary_page_offset().is_some();
+
+        let is_blob = [schema::KEY, schema::VALUE, schema::HEADERS].contains(&root.as_str());
+        assert_eq!(chunk.statistics().is_none(), is_blob, "{path}: statistics");
+        let has_dictionary = chunk.dictionary_page_offset().is_some();
         assert!(
-            c.encodings().all(|e| e != Encoding::DELTA_BINARY_PACKED),
+            chunk.encodings().all(|encoding| encoding != Encoding::DELTA_BINARY_PACKED),
             "{path}: not every reader knows it"
         );
-        assert_eq!(has_dictionary, !is_blob && last != schema::OFFSET, "{path}");
+        assert_eq!(has_dictionary, !is_blob && root != schema::OFFSET, "{path}");
     }
-    let required: Vec<&str> = m
+
+    let required: Vec<&str> = metadata
         .file_metadata()
         .schema()
         .get_fields()
         .iter()
-        .filter(|f| f.get_basic_info().repetition() == Repetition::REQUIRED)
-        .map(|f| f.name())
+        .filter(|field| field.get_basic_info().repetition() == Repetition::REQUIRED)
+        .map(|field| field.name())
         .collect();
     assert_eq!(required, [schema::PARTITION, schema::OFFSET, schema::APPEND_TIME, schema::ATTRIBUTES]);
-    let sorted: Vec<i32> = group.sorting_columns().unwrap().iter().map(|s| s.column_idx).collect();
+    let sorted: Vec<i32> = group.sorting_columns().unwrap().iter().map(|column| column.column_idx).collect();
     assert_eq!(sorted, [0, 1]);
 }
 
@@ -561,6 +587,7 @@ fn a_range_ends_early_at_the_bound_and_never_skips() {
     let second = place.convert(&log, first.end, 0).unwrap();
     assert_eq!((second.start, second.end), (first.end, 160));
     assert_eq!(first.rows + second.rows, 160);
+
     // A hole where data should be is an error, not a silent skip.
     log.end = 161;
     assert!(matches!(place.convert(&log, 160, 0), Err(ConvertError::Missing { at: 160, to: 161 })));

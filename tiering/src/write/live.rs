@@ -7,7 +7,7 @@
 //!
 //! Runs on a thread of a pool. Live files are never merged, filled or verified, so their footers say nothing of their rows.
 
-use super::convert::{ConvertError, SHAPED_ROWS_MAX, batches};
+use super::convert::{ConvertError, SHAPED_ROWS_MAX, batches, check_batch_offsets};
 use super::parquet::{ENCODE_BYTES, FileBuilder, Finished};
 use super::rows::RowBuilder;
 use crate::columns::{ColumnSource, Shaper};
@@ -24,28 +24,31 @@ use storage::LogError;
 use storage::machine::roll::append_time;
 use storage::read::Chunk;
 
-/// Records of which an ordinary commit should take care: bytes of log, and also of rows, because a log may be compressed.
+/// More than this many bytes are left to an ordinary commit. It counts for the log and also for the rows, because a log may be
+/// compressed.
+// RENAME: LIVE_BYTES_MAX
 pub const BYTES_MAX: u64 = 64 << 20;
 
-/// A file that is not stored yet. Its description has no path.
+/// A live file that is not stored yet. Its description has no path.
+// RENAME: EncodedLiveFile
 pub struct Encoded {
     pub file: DataFile,
     pub parts: Vec<Bytes>,
 }
 
-struct Encoding<S> {
+struct LiveEncoder<S> {
     topic: TopicId,
     shaper: Shaper<S>,
-    /// Rows that are not in a file yet, and their day.
-    rows: RowBuilder,
-    day: Day,
+    /// The rows that are not in a file yet.
+    buffered: RowBuilder,
+    buffered_day: Day,
     files: BTreeMap<Day, FileBuilder>,
-    /// Bytes of the rows that are in files.
-    bytes: u64,
+    /// What the rows that are in files took in memory.
+    flushed_bytes: u64,
 }
 
 /// Converts `spans` and moves their append times on. `read` gives batches of the span with this number from an offset on. The
-/// shaper's source must refuse changes to the columns. `None` if the rows have more than `BYTES_MAX`.
+/// shaper's source must refuse changes to the columns. `None` if the rows are too large for live files.
 pub async fn encode<S: ColumnSource>(
     topic: TopicId,
     spans: &mut [Span],
@@ -53,84 +56,104 @@ pub async fn encode<S: ColumnSource>(
     read: impl Fn(usize, i64) -> Result<Option<Chunk>, LogError>,
     stop: &StopFlag,
 ) -> Result<Option<Vec<Encoded>>, ConvertError> {
-    let mut e = Encoding {
+    let mut encoder = LiveEncoder {
         topic,
         shaper,
-        rows: RowBuilder::new(SHARED, 0),
-        day: Day(0),
+        buffered: RowBuilder::new(SHARED, 0),
+        buffered_day: Day(0),
         files: BTreeMap::new(),
-        bytes: 0,
+        flushed_bytes: 0,
     };
-    for (n, span) in spans.iter_mut().enumerate() {
-        e.rows.begin(span.partition, span.start);
-        let mut at = span.start;
-        while at < span.end {
+
+    for (index, span) in spans.iter_mut().enumerate() {
+        encoder.buffered.begin(span.partition, span.start);
+        let mut offset = span.start;
+        while offset < span.end {
             if stop.is_set() {
                 return Err(ConvertError::Stopped);
             }
-            let missing = || ConvertError::Missing { at, to: span.end };
-            let chunk = read(n, at)?.ok_or_else(missing)?;
-            let Some(next) = e.add(&chunk, at, span).await? else { return Ok(None) };
-            at = next;
+            let chunk = read(index, offset)?.ok_or(ConvertError::Missing { at: offset, to: span.end })?;
+            let Some(next_offset) = encoder.add_chunk(&chunk, offset, span).await? else { return Ok(None) };
+            offset = next_offset;
         }
     }
-    e.flush().await?;
-    let finish = |(day, file): (Day, FileBuilder)| {
-        let Finished { parts, footer, .. } = file.finish(0)?;
-        let bytes: usize = parts.iter().map(Bytes::len).sum();
-        Ok(Encoded { file: stats::data_file(String::new(), day.0, bytes as i64, &footer), parts })
-    };
-    e.files.into_iter().filter(|(_, file)| file.rows() > 0).map(finish).collect::<Result<_, _>>().map(Some)
+
+    encoder.flush().await?;
+    encoder.finish_files().map(Some)
 }
 
-impl<S: ColumnSource> Encoding<S> {
+impl<S: ColumnSource> LiveEncoder<S> {
     /// Adds a chunk that begins at `from`, and returns the offset after it. `None` once there are too many rows.
-    async fn add(&mut self, chunk: &Chunk, from: i64, span: &mut Span) -> Result<Option<i64>, ConvertError> {
-        let mut at = from;
-        for (h, batch, append_ms) in batches(chunk) {
-            if h.last_offset() < at || h.base_offset >= span.end {
-                return Err(LogError::Corrupt(format!(
-                    "batch {}..{} at {at}",
-                    h.base_offset,
-                    h.last_offset()
-                ))
-                .into());
-            }
+    async fn add_chunk(
+        &mut self,
+        chunk: &Chunk,
+        from: i64,
+        span: &mut Span,
+    ) -> Result<Option<i64>, ConvertError> {
+        let mut offset = from;
+        for (header, batch, append_ms) in batches(chunk) {
+            check_batch_offsets(&header, offset, span.end)?;
+
             let append_ms = append_time(append_ms, span.append_ms.unwrap_or(0)).max(0);
             let day = Day::of_ms(append_ms);
-            if day != self.day || self.rows.bytes() >= ENCODE_BYTES {
+            if day != self.buffered_day || self.buffered.bytes() >= ENCODE_BYTES {
                 self.flush().await?;
             }
-            if self.bytes > BYTES_MAX {
+            if self.flushed_bytes > BYTES_MAX {
                 return Ok(None);
             }
-            if !chunk.is_aborted(&h) {
-                self.rows.push(&h, batch, append_ms);
+
+            if !chunk.is_aborted(&header) {
+                self.buffered.push(&header, batch, append_ms);
             }
-            (at, span.append_ms, self.day) = (h.next_offset(), Some(append_ms), day);
+            self.buffered_day = day;
+            span.append_ms = Some(append_ms);
+            offset = header.next_offset();
         }
-        if at == from { Err(ConvertError::Missing { at, to: span.end }) } else { Ok(Some(at)) }
+
+        // Without progress, the caller would read from the same offset for ever.
+        if offset == from {
+            return Err(ConvertError::Missing { at: offset, to: span.end });
+        }
+        Ok(Some(offset))
     }
 
     /// Moves the buffered rows into the file of their day.
     async fn flush(&mut self) -> Result<(), ConvertError> {
-        if self.rows.rows() == 0 {
+        if self.buffered.rows() == 0 {
             return Ok(());
         }
-        self.bytes += self.rows.bytes() as u64;
-        let all = self.rows.take()?;
+        self.flushed_bytes += self.buffered.bytes() as u64;
+
+        let all = self.buffered.take()?;
         for from in (0..all.len()).step_by(SHAPED_ROWS_MAX) {
             let rows = all.slice(from, SHAPED_ROWS_MAX.min(all.len() - from));
             let typed = self.shaper.shape(&rows).await?;
-            let (_, bad) = self.shaper.set_aside(typed.as_ref());
-            let file = match self.files.entry(self.day) {
-                Entry::Occupied(file) => file.into_mut(),
-                Entry::Vacant(none) => {
-                    none.insert(FileBuilder::new(self.topic, SHARED, 0, self.shaper.columns())?)
+            let (_, bad_rows) = self.shaper.set_aside(typed.as_ref());
+
+            let file = match self.files.entry(self.buffered_day) {
+                Entry::Occupied(entry) => entry.into_mut(),
+                Entry::Vacant(entry) => {
+                    entry.insert(FileBuilder::new(self.topic, SHARED, 0, self.shaper.columns())?)
                 }
             };
-            file.write(rows, typed, &bad)?;
+            file.write(rows, typed, &bad_rows)?;
         }
         Ok(())
+    }
+
+    /// Completes the files that have rows.
+    fn finish_files(self) -> Result<Vec<Encoded>, ConvertError> {
+        let mut encoded = Vec::new();
+        for (day, builder) in self.files {
+            if builder.rows() == 0 {
+                continue;
+            }
+            let Finished { parts, footer, .. } = builder.finish(0)?;
+            let bytes: usize = parts.iter().map(Bytes::len).sum();
+            let file = stats::data_file(String::new(), day.0, bytes as i64, &footer);
+            encoded.push(Encoded { file, parts });
+        }
+        Ok(encoded)
     }
 }

@@ -1,13 +1,15 @@
 //! New data files: a range of a partition's log becomes Parquet.
 //!
-//! `rows` turns record batches into Arrow arrays, `parquet` writes them with `encode`, and `convert` carries one range through both and into the
-//! store. `shared` does the same for small ranges of many partitions, and `live` for a live table.
+//! `row_builder` turns record batches into the Arrow arrays of `rows`, `parquet` writes them with `encode`, and `convert` carries
+//! one range through both and into the store. `shared` does the same for small ranges of many partitions, and `live` for a live
+//! table.
 
 pub(crate) mod cast;
 pub mod convert;
 mod encode;
 pub mod live;
 pub mod parquet;
+mod row_builder;
 pub mod rows;
 pub mod shared;
 mod typed;

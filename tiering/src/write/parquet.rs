@@ -14,15 +14,16 @@
 use crate::cold::rows::{ALL, OTHER_COLUMNS, SUMS, Sums};
 use crate::cold::seal;
 use crate::columns::Columns;
+use crate::footer::Provenance;
 use crate::iceberg::schema::id_of;
 use crate::layout::SHARED;
 use crate::schema;
 use crate::write::cast::as_type;
-use crate::write::encode::Writer;
-use crate::write::rows::{RowBuilder, Rows, Typed};
+use crate::write::encode::RowGroupWriter;
+use crate::write::rows::{EpochStart, RowBuilder, Rows, Typed, note_epoch};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};
-use arrow_array::{RecordBatch, UInt32Array};
+use arrow_array::{ArrowPrimitiveType, RecordBatch, UInt32Array};
 use arrow_schema::Schema;
 use arrow_select::concat::concat_batches;
 use arrow_select::filter::filter_record_batch;
@@ -32,7 +33,7 @@ use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::basic::{Compression, Encoding, Type as Physical, ZstdLevel};
 use parquet::errors::ParquetError;
-use parquet::file::metadata::{KeyValue, ParquetMetaData, SortingColumn};
+use parquet::file::metadata::{KeyValue, ParquetMetaData, RowGroupMetaData, SortingColumn};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
 use parquet::schema::types::{ColumnPath, SchemaDescriptor, Type, TypePtr};
 use protocol::ids::TopicId;
@@ -64,17 +65,22 @@ pub const WRITER_VERSION: &str = "lipno.writer.version";
 /// Records in the range that have no row since they did not parse (`lake.bad.records=drop`).
 pub const DROPPED: &str = "lipno.rows.dropped";
 
+/// The writer's settings for a file in the order of (partition, offset).
+// RENAME: WRITER_PROPERTIES
 pub(crate) static PROPERTIES: LazyLock<WriterProperties> = LazyLock::new(properties);
 
-/// The same for an arranged file, which must not claim the order of offsets.
+/// The writer's settings for an arranged file, which must not claim the order of offsets.
+// RENAME: ARRANGED_WRITER_PROPERTIES
 pub(crate) static ARRANGED: LazyLock<WriterProperties> =
     LazyLock::new(|| properties().into_builder().set_sorting_columns(None).build());
 
+/// The path of the `key` or the `value` of a record's headers.
+fn header_column(field: &str) -> ColumnPath {
+    ColumnPath::from(["kafka_headers", "list", "element", field].map(String::from).to_vec())
+}
+
 fn properties() -> WriterProperties {
-    let column = |name: &str| ColumnPath::from(name);
-    let header =
-        |name: &str| ColumnPath::from(["kafka_headers", "list", "element", name].map(String::from).to_vec());
-    let mut p = WriterProperties::builder()
+    let mut builder = WriterProperties::builder()
         // Use the usual form, because some readers distrust string statistics if they cannot parse this.
         .set_created_by(concat!("lipno version ", env!("CARGO_PKG_VERSION"), " (build release)").to_string())
         .set_compression(Compression::ZSTD(ZstdLevel::default()))
@@ -87,62 +93,82 @@ fn properties() -> WriterProperties {
             SortingColumn { column_idx: 1, descending: false, nulls_first: false },
         ]))
         .set_statistics_enabled(EnabledStatistics::Chunk);
+
     for name in [schema::PARTITION, schema::OFFSET, schema::TIMESTAMP, schema::APPEND_TIME] {
-        p = p.set_column_statistics_enabled(column(name), EnabledStatistics::Page);
+        builder = builder.set_column_statistics_enabled(ColumnPath::from(name), EnabledStatistics::Page);
     }
+
     // Offsets are unique, so a dictionary is useless, and before 1.10 Iceberg's vectorised readers know no other encoding than
-    // these.
-    p = p.set_column_dictionary_enabled(column(schema::OFFSET), false);
-    for path in [column(schema::KEY), column(schema::VALUE), header("key"), header("value")] {
-        p = p
+    // plain and dictionary.
+    builder = builder.set_column_dictionary_enabled(ColumnPath::from(schema::OFFSET), false);
+
+    for path in [
+        ColumnPath::from(schema::KEY),
+        ColumnPath::from(schema::VALUE),
+        header_column("key"),
+        header_column("value"),
+    ] {
+        builder = builder
             .set_column_dictionary_enabled(path.clone(), false)
             .set_column_encoding(path.clone(), Encoding::PLAIN)
             .set_column_statistics_enabled(path, EnabledStatistics::None);
     }
-    p.build()
+    builder.build()
 }
 
 /// Size of the pieces in which a file is held, and so of the writes to a local lake. The allocator would keep larger ones for
 /// ever once freed, and a non-preemptive kernel stays in a 1 MB write for milliseconds while a client's thread waits for the CPU.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Rows to read at once: at most `most`, and fewer if rows are large, so that a batch stays in the megabytes, far below the limit
-/// of Arrow's 32-bit offsets.
-pub fn batch_rows(file: &ParquetMetaData, most: usize) -> usize {
-    let row_bytes = |g: &parquet::file::metadata::RowGroupMetaData| {
-        // A null in a list takes next to nothing in a file, but a whole cell when it is read.
-        let in_lists = g.columns().iter().filter(|c| c.column_descr().max_rep_level() > 0);
-        let cells = in_lists.fold(0i64, |n, c| n.saturating_add(c.num_values() - g.num_rows()));
-        g.total_byte_size().saturating_add(cells.saturating_mul(8)) / g.num_rows().max(1)
-    };
-    let largest = file.row_groups().iter().map(row_bytes).max().unwrap_or(0).max(1);
-    usize::try_from(READ_BYTES / largest).unwrap_or(most).clamp(1, most)
+/// How many rows of a file to read at once: at most `rows_max`, and fewer if rows are large, so that a batch stays in the
+/// megabytes, far below the limit of Arrow's 32-bit offsets.
+pub fn batch_rows(file: &ParquetMetaData, rows_max: usize) -> usize {
+    let row_bytes = file.row_groups().iter().map(mean_row_bytes).max().unwrap_or(0).max(1);
+    usize::try_from(READ_BYTES / row_bytes).unwrap_or(rows_max).clamp(1, rows_max)
+}
+
+/// About how much memory a row of this group takes when it is read.
+fn mean_row_bytes(group: &RowGroupMetaData) -> i64 {
+    const CELL_BYTES: i64 = 8;
+
+    // A null in a list takes next to nothing in a file, but a whole cell when it is read.
+    let mut list_cells = 0i64;
+    for column in group.columns() {
+        if column.column_descr().max_rep_level() > 0 {
+            list_cells = list_cells.saturating_add(column.num_values() - group.num_rows());
+        }
+    }
+
+    let bytes = group.total_byte_size().saturating_add(list_cells.saturating_mul(CELL_BYTES));
+    bytes / group.num_rows().max(1)
 }
 
 /// Where the writer's bytes go: pieces that never grow, so that nothing is copied twice.
 #[derive(Default)]
+// RENAME: FilePieces
 pub(crate) struct Pieces {
-    done: Vec<Bytes>,
-    last: Vec<u8>,
+    full: Vec<Bytes>,
+    open: Vec<u8>,
 }
 
 impl Pieces {
     pub(crate) fn into_parts(self) -> Vec<Bytes> {
-        self.done.into_iter().chain([self.last.into()]).collect()
+        self.full.into_iter().chain([self.open.into()]).collect()
     }
 }
 
 impl Write for Pieces {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.last.capacity() == 0 {
-            self.last.reserve_exact(PIECE_BYTES);
+        if self.open.capacity() == 0 {
+            self.open.reserve_exact(PIECE_BYTES);
         }
-        let n = bytes.len().min(self.last.capacity() - self.last.len());
-        self.last.extend_from_slice(bytes.get(..n).unwrap_or_default());
-        if self.last.len() == self.last.capacity() {
-            self.done.push(std::mem::take(&mut self.last).into());
+
+        let written = bytes.len().min(self.open.capacity() - self.open.len());
+        self.open.extend_from_slice(bytes.get(..written).unwrap_or_default());
+        if self.open.len() == self.open.capacity() {
+            self.full.push(std::mem::take(&mut self.open).into());
         }
-        Ok(n)
+        Ok(written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -150,36 +176,38 @@ impl Write for Pieces {
     }
 }
 
-/// A finished file.
+/// A complete Parquet file in memory.
+// RENAME: FinishedFile
 pub struct Finished {
     pub parts: Vec<Bytes>,
     pub rows: usize,
-    /// Where everything in it is, for the table's manifest.
+    /// The file's metadata, from which its manifest entry is made.
     pub footer: ParquetMetaData,
     /// Epoch of the last batch that gave rows.
     pub leader_epoch: i32,
 }
 
-/// A file under construction.
+/// A Parquet data file under construction.
+// RENAME: DataFileBuilder
 pub struct FileBuilder {
     topic: TopicId,
     partition: i32,
     start: i64,
     schema: Arc<Schema>,
-    writer: Writer,
+    writer: RowGroupWriter,
     /// Bytes of complete row groups and of the one under construction, as of the last encoding.
     encoded_bytes: usize,
     rows: usize,
-    epochs: Vec<(i32, i64)>,
-    pairs: Vec<(&'static str, String)>,
+    epochs: Vec<EpochStart>,
+    footer_pairs: Vec<(&'static str, String)>,
     sums: Sums,
 }
 
 /// The library stores a decimal of one digit in 64 bits, but Iceberg's specification asks for 32, and Spark and Trino warn.
-fn as_specified(t: &TypePtr) -> TypePtr {
-    Arc::new(match t.as_ref().clone() {
+fn with_iceberg_decimals(parquet_type: &TypePtr) -> TypePtr {
+    Arc::new(match parquet_type.as_ref().clone() {
         Type::GroupType { basic_info, fields } => {
-            Type::GroupType { basic_info, fields: fields.iter().map(as_specified).collect() }
+            Type::GroupType { basic_info, fields: fields.iter().map(with_iceberg_decimals).collect() }
         }
         Type::PrimitiveType { basic_info, type_length, scale, precision: 1, .. } => Type::PrimitiveType {
             basic_info,
@@ -193,23 +221,34 @@ fn as_specified(t: &TypePtr) -> TypePtr {
 }
 
 /// How every data file with these columns is written.
+// RENAME: writer_options
 pub(crate) fn options(schema: &Schema) -> Result<ArrowWriterOptions, ParquetError> {
     let root = ArrowSchemaConverter::new().schema_root("kafka").convert(schema)?.root_schema_ptr();
-    let options = ArrowWriterOptions::new().with_parquet_schema(SchemaDescriptor::new(as_specified(&root)));
+    let options =
+        ArrowWriterOptions::new().with_parquet_schema(SchemaDescriptor::new(with_iceberg_decimals(&root)));
     Ok(options.with_properties(PROPERTIES.clone()).with_skip_arrow_metadata(true))
 }
 
 /// A batch of another file with the same columns, in the order and with the names and types of `schema`.
+// RENAME: conform_batch
 pub(crate) fn conformed(schema: &Arc<Schema>, batch: &RecordBatch) -> Result<RecordBatch, ParquetError> {
-    // By id: a reader gives the columns in the file's order, and their names may have moved since.
-    let read = batch.schema();
-    let places: BTreeMap<i32, usize> = (0..).zip(read.fields()).map(|(at, f)| (id_of(f), at)).collect();
-    let columns = schema.fields().iter().map(|f| {
-        let found = places.get(&id_of(f)).and_then(|at| batch.columns().get(*at));
-        let found = found.ok_or_else(|| ParquetError::General(format!("no column {}", f.name())))?;
-        Ok(as_type(found, f.data_type())?)
-    });
-    Ok(RecordBatch::try_new(schema.clone(), columns.collect::<Result<_, ParquetError>>()?)?)
+    // Match by field id: a reader gives the columns in the file's order, and their names may have moved since.
+    let field_ids = batch.schema_ref().fields().iter().map(|field| id_of(field));
+    let arrays_by_id: BTreeMap<i32, _> = field_ids.zip(batch.columns()).collect();
+
+    let mut columns = Vec::with_capacity(schema.fields().len());
+    for field in schema.fields() {
+        let Some(array) = arrays_by_id.get(&id_of(field)) else {
+            return Err(ParquetError::General(format!("no column {}", field.name())));
+        };
+        columns.push(as_type(array, field.data_type())?);
+    }
+    Ok(RecordBatch::try_new(schema.clone(), columns)?)
+}
+
+/// The values of a column of numbers; `None` if it is missing or has another type.
+fn column_values<'a, T: ArrowPrimitiveType>(batch: &'a RecordBatch, name: &str) -> Option<&'a [T::Native]> {
+    Some(batch.column_by_name(name)?.as_primitive_opt::<T>()?.values())
 }
 
 impl FileBuilder {
@@ -221,7 +260,7 @@ impl FileBuilder {
         columns: &Columns,
     ) -> Result<FileBuilder, ParquetError> {
         let schema = schema::with(columns);
-        FileBuilder::of(topic, partition, start, options(&schema)?, schema)
+        FileBuilder::with_options(topic, partition, start, options(&schema)?, schema)
     }
 
     /// An arranged file. The columns with the ids in `sorted` get bounds for each page, so that readers can skip pages.
@@ -230,24 +269,25 @@ impl FileBuilder {
         columns: &Columns,
         sorted: &[i32],
     ) -> Result<FileBuilder, ParquetError> {
-        let (schema, mut properties) = (schema::with(columns), ARRANGED.clone().into_builder());
+        let schema = schema::with(columns);
+        let mut properties = ARRANGED.clone().into_builder();
         for field in schema.fields().iter().filter(|field| sorted.contains(&id_of(field))) {
-            properties = properties.set_column_statistics_enabled(
-                ColumnPath::from(field.name().as_str()),
-                EnabledStatistics::Page,
-            );
+            let path = ColumnPath::from(field.name().as_str());
+            properties = properties.set_column_statistics_enabled(path, EnabledStatistics::Page);
         }
-        FileBuilder::of(topic, SHARED, 0, options(&schema)?.with_properties(properties.build()), schema)
+
+        let arranged_options = options(&schema)?.with_properties(properties.build());
+        FileBuilder::with_options(topic, SHARED, 0, arranged_options, schema)
     }
 
-    fn of(
+    fn with_options(
         topic: TopicId,
         partition: i32,
         start: i64,
         options: ArrowWriterOptions,
         schema: Arc<Schema>,
     ) -> Result<FileBuilder, ParquetError> {
-        let writer = Writer::new(schema.clone(), options)?;
+        let writer = RowGroupWriter::new(schema.clone(), options)?;
         Ok(FileBuilder {
             topic,
             partition,
@@ -257,28 +297,35 @@ impl FileBuilder {
             encoded_bytes: 0,
             rows: 0,
             epochs: Vec::new(),
-            pairs: Vec::new(),
+            footer_pairs: Vec::new(),
             sums: Sums::default(),
         })
     }
 
     /// Adds a key-value pair to the footer.
+    // RENAME: add_footer_pair
     pub fn say(&mut self, key: &'static str, value: String) {
-        self.pairs.push((key, value));
+        self.footer_pairs.push((key, value));
+    }
+
+    /// Says in the footer how the rows' values were decoded.
+    pub(super) fn record_provenance(&mut self, provenance: &Provenance) {
+        self.footer_pairs.extend(provenance.pairs());
     }
 
     /// Adds one batch, with its header and all its bytes, to a file without typed columns.
-    pub fn push(&mut self, h: &BatchHeader, batch: &[u8], append_ms: i64) -> Result<(), ParquetError> {
+    pub fn push(&mut self, header: &BatchHeader, batch: &[u8], append_ms: i64) -> Result<(), ParquetError> {
         let mut rows = RowBuilder::new(self.partition, self.start);
-        rows.push(h, batch, append_ms);
+        rows.push(header, batch, append_ms);
         self.write(rows.take()?, None, &[])
     }
 
-    /// Adds rows with their typed columns, except the rows in `dropped`.
+    /// Adds rows with their typed columns, except the rows in `dropped`, which is sorted.
     pub fn write(&mut self, rows: Rows, typed: Option<Typed>, dropped: &[usize]) -> Result<(), ParquetError> {
-        for (epoch, at) in rows.epochs() {
-            self.begin_epoch(epoch, at);
+        for start in rows.epochs() {
+            note_epoch(&mut self.epochs, start.epoch, start.offset);
         }
+
         let mut batch = rows.finish(&self.schema, typed)?;
         if !dropped.is_empty() {
             let stays = (0..batch.num_rows()).map(|row| Some(dropped.binary_search(&row).is_err()));
@@ -287,16 +334,17 @@ impl FileBuilder {
         self.append(&batch)
     }
 
-    /// Adds only some rows, with their values and problems, to a file without typed columns.
+    /// Adds only the rows in the sorted list `wanted`, with their values and problems, to a file without typed columns.
     pub fn write_only(
         &mut self,
         rows: Rows,
         problems: Vec<(usize, String)>,
         wanted: &[usize],
     ) -> Result<(), ParquetError> {
-        for (epoch, at) in rows.epochs_of(wanted) {
-            self.begin_epoch(epoch, at);
+        for start in rows.epochs_of(wanted) {
+            note_epoch(&mut self.epochs, start.epoch, start.offset);
         }
+
         let typed = Typed { problems, ..Typed::default() };
         let batch = rows.finish(&self.schema, Some(typed))?;
         let stays = (0..batch.num_rows()).map(|row| Some(wanted.binary_search(&row).is_ok()));
@@ -304,51 +352,44 @@ impl FileBuilder {
     }
 
     /// Adds rows of another file with the same columns.
+    // RENAME: write_existing_rows
     pub fn write_again(&mut self, batch: &RecordBatch) -> Result<(), ParquetError> {
-        let batch = self.taken_over(batch)?;
+        let batch = self.adopt_batch(batch)?;
         self.append(&batch)
     }
 
     /// Adds rows of several files with the same columns, in the order of (partition, offset).
     pub fn write_sorted(&mut self, batches: &[RecordBatch]) -> Result<(), ParquetError> {
-        let all = batches.iter().map(|b| self.taken_over(b)).collect::<Result<Vec<_>, _>>()?;
-        let all = concat_batches(&self.schema, &all)?;
-        let column = |name: &str| all.column_by_name(name);
-        let partitions = column(schema::PARTITION).and_then(|a| a.as_primitive_opt::<Int32Type>());
-        let offsets = column(schema::OFFSET).and_then(|a| a.as_primitive_opt::<Int64Type>());
-        let (Some(partitions), Some(offsets)) = (partitions, offsets) else {
-            return Err(ParquetError::General("no partition or offset".into()));
-        };
-        let keys: Vec<(i32, i64)> =
-            partitions.values().iter().copied().zip(offsets.values().iter().copied()).collect();
-        let mut order: Vec<u32> = (0..keys.len() as u32).collect();
-        order.sort_by_key(|row| keys.get(*row as usize));
+        let adopted = batches.iter().map(|batch| self.adopt_batch(batch)).collect::<Result<Vec<_>, _>>()?;
+        let all = concat_batches(&self.schema, &adopted)?;
+
+        let missing = || ParquetError::General("no partition or offset".into());
+        let partitions = column_values::<Int32Type>(&all, schema::PARTITION).ok_or_else(missing)?;
+        let offsets = column_values::<Int64Type>(&all, schema::OFFSET).ok_or_else(missing)?;
+        let sort_keys: Vec<_> = partitions.iter().copied().zip(offsets.iter().copied()).collect();
+
+        let mut order: Vec<u32> = (0..sort_keys.len() as u32).collect();
+        order.sort_by_key(|row| sort_keys.get(*row as usize));
         self.append(&take_record_batch(&all, &UInt32Array::from(order))?)
     }
 
     /// Reorders and casts a batch's columns to this file's schema, and notes its leader epochs.
-    fn taken_over(&mut self, batch: &RecordBatch) -> Result<RecordBatch, ParquetError> {
-        let column = |name: &str| batch.column_by_name(name);
-        let epochs = column(schema::LEADER_EPOCH).and_then(|a| a.as_primitive_opt::<Int32Type>());
-        let offsets = column(schema::OFFSET).and_then(|a| a.as_primitive_opt::<Int64Type>());
-        if let (Some(epochs), Some(offsets)) = (epochs, offsets) {
-            for (epoch, at) in epochs.values().iter().zip(offsets.values()) {
-                self.begin_epoch(*epoch, *at);
+    fn adopt_batch(&mut self, batch: &RecordBatch) -> Result<RecordBatch, ParquetError> {
+        if let Some(epochs) = column_values::<Int32Type>(batch, schema::LEADER_EPOCH)
+            && let Some(offsets) = column_values::<Int64Type>(batch, schema::OFFSET)
+        {
+            for (epoch, offset) in epochs.iter().zip(offsets) {
+                note_epoch(&mut self.epochs, *epoch, *offset);
             }
         }
         conformed(&self.schema, batch)
-    }
-
-    fn begin_epoch(&mut self, epoch: i32, at: i64) {
-        if self.epochs.last().is_none_or(|(e, _)| *e != epoch) {
-            self.epochs.push((epoch, at));
-        }
     }
 
     /// Adds rows that have the file's schema.
     pub(crate) fn append(&mut self, batch: &RecordBatch) -> Result<(), ParquetError> {
         self.rows += batch.num_rows();
         self.sums.add(batch, &ALL).ok_or_else(|| ParquetError::General(OTHER_COLUMNS.into()))?;
+
         self.writer.write(batch)?;
         if self.writer.group_bytes() >= ROW_GROUP_BYTES_MAX {
             self.writer.end_group()?;
@@ -357,7 +398,7 @@ impl FileBuilder {
         Ok(())
     }
 
-    /// The sums of the rows so far.
+    /// The row count and checksum of each partition so far.
     pub(crate) fn sums(&self) -> &Sums {
         &self.sums
     }
@@ -373,7 +414,6 @@ impl FileBuilder {
 
     /// Completes the file, which covers the offsets [start, end).
     pub fn finish(mut self, end: i64) -> Result<Finished, ParquetError> {
-        let epochs: Vec<String> = self.epochs.iter().map(|(e, at)| format!("{e}:{at}")).collect();
         let mut pairs = vec![
             (TOPIC_ID, self.topic.to_string()),
             (SUMS, self.sums.text()),
@@ -381,6 +421,8 @@ impl FileBuilder {
         ];
         // A shared file lists its partitions and ranges in `shared::RANGES` instead.
         if self.partition != SHARED {
+            let epochs: Vec<String> =
+                self.epochs.iter().map(|start| format!("{}:{}", start.epoch, start.offset)).collect();
             pairs.extend([
                 (PARTITION, self.partition.to_string()),
                 (OFFSET_START, self.start.to_string()),
@@ -388,16 +430,17 @@ impl FileBuilder {
                 (LEADER_EPOCHS, epochs.join(",")),
             ]);
         }
-        for (key, value) in pairs.into_iter().chain(std::mem::take(&mut self.pairs)) {
+        for (key, value) in pairs.into_iter().chain(std::mem::take(&mut self.footer_pairs)) {
             self.writer.file.append_key_value_metadata(KeyValue::new(key.to_string(), value));
         }
+
         self.writer.end_group()?;
         let (footer, parts) = seal::finish(&mut self.writer.file)?;
         Ok(Finished {
             parts,
             rows: self.rows,
             footer,
-            leader_epoch: self.epochs.last().map_or(0, |(e, _)| *e),
+            leader_epoch: self.epochs.last().map_or(0, |start| start.epoch),
         })
     }
 }
@@ -421,23 +464,32 @@ mod tests {
         };
         let columns = Columns::new(vec![column(100, "d", Kind::Double), column(101, "s", Kind::String)]);
         let mut file = FileBuilder::new(TopicId(Uuid([1; 16])), 3, 0, &columns).unwrap();
-        let mut b = BatchBuilder::new(Codec::None);
+        let mut builder = BatchBuilder::new(Codec::None);
         // More distinct values than a dictionary takes.
-        let n = 40_000;
-        (0..n).for_each(|i| {
-            b.push(NewRecord { timestamp: i * 1_000 % 7_919, key: Some(b"k"), ..NewRecord::default() })
-        });
-        let batch = b.finish().unwrap();
+        let row_count = 40_000;
+        for row in 0..row_count {
+            builder.push(NewRecord {
+                timestamp: row * 1_000 % 7_919,
+                key: Some(b"k"),
+                ..NewRecord::default()
+            });
+        }
+        let batch = builder.finish().unwrap();
         let mut rows = RowBuilder::new(3, 0);
         rows.push(&BatchHeader::read(&batch).unwrap(), &batch, 5_000);
-        let d: ArrayRef = Arc::new((0..n).map(|i| Some(i as f64 / 3.0)).collect::<Float64Array>());
-        let s: ArrayRef = Arc::new((0..n).map(|i| Some(i.to_string())).collect::<StringArray>());
-        let typed = Typed { columns: vec![d, s], ..Default::default() };
+
+        let doubles: ArrayRef =
+            Arc::new((0..row_count).map(|row| Some(row as f64 / 3.0)).collect::<Float64Array>());
+        let strings: ArrayRef =
+            Arc::new((0..row_count).map(|row| Some(row.to_string())).collect::<StringArray>());
+        let typed = Typed { columns: vec![doubles, strings], ..Default::default() };
         file.write(rows.take().unwrap(), Some(typed), &[]).unwrap();
+
         let known = [Encoding::PLAIN, Encoding::RLE, Encoding::RLE_DICTIONARY, Encoding::PLAIN_DICTIONARY];
-        for c in file.finish(n).unwrap().footer.row_group(0).columns() {
-            let unknown: Vec<Encoding> = c.encodings().filter(|e| !known.contains(e)).collect();
-            assert_eq!(unknown, [], "{}", c.column_path());
+        for chunk in file.finish(row_count).unwrap().footer.row_group(0).columns() {
+            let unknown: Vec<Encoding> =
+                chunk.encodings().filter(|encoding| !known.contains(encoding)).collect();
+            assert_eq!(unknown, [], "{}", chunk.column_path());
         }
     }
 
@@ -446,9 +498,11 @@ mod tests {
     fn rows_of_several_files_are_sorted_by_partition_and_offset() {
         use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
         let rows = |partition, base: i64| {
-            let mut b = BatchBuilder::new(Codec::None).placed(base, 0);
-            (0..2).for_each(|_| b.push(NewRecord::default()));
-            let batch = b.finish().unwrap();
+            let mut builder = BatchBuilder::new(Codec::None).placed(base, 0);
+            for _ in 0..2 {
+                builder.push(NewRecord::default());
+            }
+            let batch = builder.finish().unwrap();
             let mut rows = RowBuilder::new(partition, 0);
             rows.push(&BatchHeader::read(&batch).unwrap(), &batch, 5_000);
             rows.take().unwrap().finish(&schema::TABLE, None).unwrap()
@@ -457,11 +511,13 @@ mod tests {
         file.write_sorted(&[rows(2, 0), rows(1, 10), rows(1, 0)]).unwrap();
         let parts = file.finish(1).unwrap().parts;
         let bytes: Bytes = parts.iter().flat_map(|part| part.to_vec()).collect::<Vec<u8>>().into();
+
         let mut found = Vec::new();
-        for b in ParquetRecordBatchReaderBuilder::try_new(bytes).unwrap().build().unwrap() {
-            let b = b.unwrap();
-            let partitions = b.column_by_name(schema::PARTITION).unwrap().as_primitive::<Int32Type>().clone();
-            let offsets = b.column_by_name(schema::OFFSET).unwrap().as_primitive::<Int64Type>().clone();
+        for batch in ParquetRecordBatchReaderBuilder::try_new(bytes).unwrap().build().unwrap() {
+            let batch = batch.unwrap();
+            let partitions =
+                batch.column_by_name(schema::PARTITION).unwrap().as_primitive::<Int32Type>().clone();
+            let offsets = batch.column_by_name(schema::OFFSET).unwrap().as_primitive::<Int64Type>().clone();
             found.extend(partitions.values().iter().copied().zip(offsets.values().iter().copied()));
         }
         assert_eq!(found, [(1, 0), (1, 1), (1, 10), (1, 11), (2, 0), (2, 1)]);

@@ -8,6 +8,7 @@ use schemas::frame::Tag;
 use std::sync::Arc;
 
 /// The result of decoding values into typed columns.
+// RENAME: TypedColumns
 pub struct Typed {
     pub columns: Vec<ArrayRef>,
     /// Rows that could not be decoded, and why, in order.
@@ -35,50 +36,64 @@ impl Default for Typed {
     }
 }
 
-/// Merges two lists by row, joining the texts of the same row.
-pub(crate) fn merged(mut a: Vec<(usize, String)>, b: Vec<(usize, String)>) -> Vec<(usize, String)> {
-    if a.is_empty() {
-        return b;
+/// Merges two lists of texts that are sorted by row, joining the texts of the same row.
+// RENAME: merge_row_texts
+pub(crate) fn merged(mut entries: Vec<(usize, String)>, more: Vec<(usize, String)>) -> Vec<(usize, String)> {
+    if entries.is_empty() {
+        return more;
     }
-    a.extend(b);
-    a.sort_by_key(|(row, _)| *row);
-    a.dedup_by(|next, first| {
-        let is_same = next.0 == first.0;
-        if is_same {
-            first.1 = format!("{}{AND}{}", first.1, next.1);
+
+    entries.extend(more);
+    // The sort is stable, so within a row the first list's text stays in front.
+    entries.sort_by_key(|(row, _)| *row);
+    entries.dedup_by(|(row, text), (kept_row, kept_text)| {
+        let is_same_row = row == kept_row;
+        if is_same_row {
+            kept_text.push_str(AND);
+            kept_text.push_str(text);
         }
-        is_same
+        is_same_row
     });
-    a
+    entries
 }
 
-/// A column of schema ids as text, most of which are the same.
-pub(crate) fn numbers(n: usize, numbers: &[(usize, Tag)]) -> ArrayRef {
-    if numbers.is_empty() {
-        return new_null_array(&DataType::Utf8, n);
+/// A text column with these schema ids, which are sorted by row, and null in all other rows.
+// RENAME: schema_id_column
+pub(crate) fn numbers(row_count: usize, schema_ids: &[(usize, Tag)]) -> ArrayRef {
+    if schema_ids.is_empty() {
+        return new_null_array(&DataType::Utf8, row_count);
     }
-    let (mut out, mut last) = (StringBuilder::new(), (None, String::new()));
-    let mut numbers = numbers.iter().peekable();
-    for row in 0..n {
-        match numbers.next_if(|(at, _)| *at == row) {
-            Some((_, number)) => {
-                if last.0 != Some(*number) {
-                    last = (Some(*number), number.to_string());
-                }
-                out.append_value(&last.1);
-            }
-            None => out.append_null(),
+
+    let mut column = StringBuilder::new();
+    let mut schema_ids = schema_ids.iter().peekable();
+    // Most rows have the id of the row before, so it is formatted only when it changes.
+    let mut last_id = None;
+    let mut last_text = String::new();
+    for row in 0..row_count {
+        let Some(&(_, id)) = schema_ids.next_if(|(id_row, _)| *id_row == row) else {
+            column.append_null();
+            continue;
+        };
+        if last_id != Some(id) {
+            last_id = Some(id);
+            last_text = id.to_string();
         }
+        column.append_value(&last_text);
     }
-    Arc::new(out.finish())
+    Arc::new(column.finish())
 }
 
-/// A column that has a text in few rows.
-pub(crate) fn texts(n: usize, texts: Vec<(usize, String)>) -> ArrayRef {
-    if texts.is_empty() {
-        return new_null_array(&DataType::Utf8, n);
+/// A column with these texts, which are sorted by row, and null in all other rows.
+// RENAME: sparse_text_column
+pub(crate) fn texts(row_count: usize, entries: Vec<(usize, String)>) -> ArrayRef {
+    if entries.is_empty() {
+        return new_null_array(&DataType::Utf8, row_count);
     }
-    let mut texts = texts.into_iter().peekable();
-    let texts = (0..n).map(|row| texts.next_if(|(at, _)| *at == row).map(|(_, text)| text));
-    Arc::new(texts.collect::<StringArray>())
+
+    let mut entries = entries.into_iter().peekable();
+    let cells = (0..row_count).map(|row| {
+        let (_, text) = entries.next_if(|(text_row, _)| *text_row == row)?;
+        Some(text)
+    });
+    Arc::new(cells.collect::<StringArray>())
 }

@@ -6,117 +6,217 @@
 //!
 //! Called by `chunk` for dictionaries and for pages without one.
 
+use super::zero_padded;
 use parquet::data_type::ByteArray;
 use parquet::file::statistics::{Statistics, ValueStatistics};
 
 const BYTES_MAX: usize = 64;
 
-/// The bounds so far, by the column's type; `None` before the first value.
+#[derive(Clone, Copy, Debug)]
+pub struct MinMax<T> {
+    pub min: T,
+    pub max: T,
+}
+
+/// What a column of byte arrays holds. The bounds of text must stay valid UTF-8.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ByteContent {
+    Text,
+    Binary,
+}
+
+/// The bounds of a column chunk so far, by its type; `None` before the first value.
 #[derive(Clone, Debug)]
-pub enum Bounds {
-    Int(Option<(i32, i32)>),
-    Long(Option<(i64, i64)>),
-    Double(Option<(f64, f64)>),
-    Bytes { is_text: bool, of: Option<(Vec<u8>, Vec<u8>)> },
+pub enum ColumnBounds {
+    Int(Option<MinMax<i32>>),
+    Long(Option<MinMax<i64>>),
+    Double(Option<MinMax<f64>>),
+    Bytes(ByteContent, Option<MinMax<Vec<u8>>>),
 }
 
-fn widen<T: Copy + PartialOrd>(bounds: &mut Option<(T, T)>, mut values: impl Iterator<Item = T>) {
-    let Some(first) = bounds.or_else(|| values.next().map(|v| (v, v))) else { return };
-    *bounds = Some(
-        values.fold(first, |(min, max), v| (if v < min { v } else { min }, if v > max { v } else { max })),
-    );
-}
+impl ColumnBounds {
+    /// Takes in values in the plain encoding.
+    pub fn add(&mut self, plain: &[u8]) {
+        match self {
+            ColumnBounds::Int(bounds) => widen(bounds, fixed_values(plain).map(i32::from_le_bytes)),
+            ColumnBounds::Long(bounds) => widen(bounds, fixed_values(plain).map(i64::from_le_bytes)),
+            ColumnBounds::Double(bounds) => {
+                widen(bounds, fixed_values(plain).map(f64::from_le_bytes).filter(|value| !value.is_nan()));
+            }
+            ColumnBounds::Bytes(_, bounds) => widen_bytes(bounds, plain),
+        }
+    }
 
-/// The first eight bytes of a value as a number that sorts like them. `rest` begins with the value.
-#[inline]
-fn head(rest: &[u8], len: usize) -> u64 {
-    match rest.first_chunk() {
-        Some(first) => u64::from_be_bytes(*first) & !u64::MAX.checked_shr(8 * len.min(8) as u32).unwrap_or(0),
-        None => {
-            (0..8).fold(0, |n, i| n << 8 | u64::from(rest.get(i).filter(|_| i < len).copied().unwrap_or(0)))
+    pub fn into_statistics(self, nulls: u64) -> Statistics {
+        match self {
+            ColumnBounds::Int(bounds) => Statistics::Int32(number_statistics(bounds, nulls)),
+            ColumnBounds::Long(bounds) => Statistics::Int64(number_statistics(bounds, nulls)),
+            ColumnBounds::Double(bounds) => {
+                Statistics::Double(number_statistics(bounds.map(with_outer_zeros), nulls))
+            }
+            ColumnBounds::Bytes(content, bounds) => {
+                Statistics::ByteArray(byte_statistics(bounds, content, nulls))
+            }
         }
     }
 }
 
-fn widen_bytes(bounds: &mut Option<(Vec<u8>, Vec<u8>)>, mut plain: &[u8]) {
-    let mut found = bounds
-        .as_ref()
-        .map(|(min, max)| ((head(min, min.len()), &min[..]), (head(max, max.len()), &max[..])));
+fn fixed_values<const WIDTH: usize>(plain: &[u8]) -> impl Iterator<Item = [u8; WIDTH]> {
+    let (values, _) = plain.as_chunks();
+    values.iter().copied()
+}
+
+fn widen<T: Copy + PartialOrd>(bounds: &mut Option<MinMax<T>>, mut values: impl Iterator<Item = T>) {
+    if bounds.is_none() {
+        *bounds = values.next().map(|first| MinMax { min: first, max: first });
+    }
+    let Some(initial) = *bounds else { return };
+
+    *bounds = Some(values.fold(initial, |MinMax { min, max }, value| MinMax {
+        min: if value < min { value } else { min },
+        max: if value > max { value } else { max },
+    }));
+}
+
+/// A value with its first eight bytes as a number that sorts like them, which decides most comparisons.
+#[derive(Clone, Copy)]
+struct PrefixedBytes<'a> {
+    prefix: u64,
+    bytes: &'a [u8],
+}
+
+impl<'a> PrefixedBytes<'a> {
+    /// `rest` begins with `bytes` and may go on, so that even a short value is read as one word.
+    #[inline]
+    fn new(bytes: &'a [u8], rest: &[u8]) -> PrefixedBytes<'a> {
+        let prefix = match rest.first_chunk() {
+            Some(word) => {
+                let bits_beyond_value = u64::MAX.checked_shr(8 * bytes.len().min(8) as u32).unwrap_or(0);
+                u64::from_be_bytes(*word) & !bits_beyond_value
+            }
+            None => u64::from_be_bytes(zero_padded(bytes)),
+        };
+        PrefixedBytes { prefix, bytes }
+    }
+
+    #[inline(always)]
+    fn is_below(self, other: PrefixedBytes<'_>) -> bool {
+        self.prefix <= other.prefix && self.bytes < other.bytes
+    }
+}
+
+/// Takes in values that each have their length in four bytes before them. The bounds are copied only once, at the end.
+fn widen_bytes(bounds: &mut Option<MinMax<Vec<u8>>>, mut plain: &[u8]) {
+    let mut borrowed = bounds.as_ref().map(|MinMax { min, max }| MinMax {
+        min: PrefixedBytes::new(min, min),
+        max: PrefixedBytes::new(max, max),
+    });
+
     while let Some((len, rest)) = plain.split_first_chunk()
-        && let Some((value, next)) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)
+        && let Some((bytes, after_value)) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)
     {
-        let value = (head(rest, value.len()), value);
-        let (min, max) = found.get_or_insert((value, value));
-        if value.0 <= min.0 && value.1 < min.1 {
-            *min = value;
-        } else if value.0 >= max.0 && value.1 > max.1 {
-            *max = value;
+        let value = PrefixedBytes::new(bytes, rest);
+        let so_far = borrowed.get_or_insert(MinMax { min: value, max: value });
+        if value.is_below(so_far.min) {
+            so_far.min = value;
+        } else if so_far.max.is_below(value) {
+            so_far.max = value;
         }
-        plain = next;
+        plain = after_value;
     }
-    *bounds = found.map(|(min, max)| (min.1.to_vec(), max.1.to_vec()));
+
+    *bounds = borrowed.map(|MinMax { min, max }| MinMax { min: min.bytes.to_vec(), max: max.bytes.to_vec() });
 }
 
-/// At most `BYTES_MAX` bytes that are not above `value`, or with `is_upper` not below it. Only if there are none, all of it.
-fn cut(value: &[u8], is_text: bool, is_upper: bool) -> Vec<u8> {
+/// The two zeros compare as equal, so a bound of zero must include both.
+fn with_outer_zeros(MinMax { min, max }: MinMax<f64>) -> MinMax<f64> {
+    MinMax { min: if min == 0.0 { -0.0 } else { min }, max: if max == 0.0 { 0.0 } else { max } }
+}
+
+fn value_statistics<T>(bounds: Option<MinMax<T>>, nulls: u64) -> ValueStatistics<T> {
+    let (min, max) = bounds.map(|bounds| (bounds.min, bounds.max)).unzip();
+    let distinct_count = None;
+    let is_deprecated = false;
+    ValueStatistics::new(min, max, distinct_count, Some(nulls), is_deprecated)
+}
+
+/// Numbers also fill Parquet's older fields for the bounds, which assume a signed order.
+fn number_statistics<T>(bounds: Option<MinMax<T>>, nulls: u64) -> ValueStatistics<T> {
+    value_statistics(bounds, nulls).with_backwards_compatible_min_max(true)
+}
+
+fn byte_statistics(
+    bounds: Option<MinMax<Vec<u8>>>,
+    content: ByteContent,
+    nulls: u64,
+) -> ValueStatistics<ByteArray> {
+    let Some(MinMax { min, max }) = bounds else {
+        return value_statistics(None, nulls).with_backwards_compatible_min_max(false);
+    };
+
+    let lower = lower_bound(&min, content);
+    let upper = upper_bound(&max, content);
+    let is_min_exact = lower == min;
+    let is_max_exact = upper == max;
+    value_statistics(Some(MinMax { min: ByteArray::from(lower), max: ByteArray::from(upper) }), nulls)
+        .with_backwards_compatible_min_max(false)
+        .with_min_is_exact(is_min_exact)
+        .with_max_is_exact(is_max_exact)
+}
+
+/// The whole characters within the first `BYTES_MAX` bytes; `None` if the value is not text.
+fn truncated_text(value: &[u8], content: ByteContent) -> Option<&str> {
+    if content != ByteContent::Text {
+        return None;
+    }
+    let text = std::str::from_utf8(value).ok()?;
+    text.get(..text.floor_char_boundary(BYTES_MAX))
+}
+
+fn truncated_bytes(value: &[u8]) -> Vec<u8> {
+    value.get(..BYTES_MAX).unwrap_or(value).to_vec()
+}
+
+/// At most `BYTES_MAX` bytes that are not above `value`.
+fn lower_bound(value: &[u8], content: ByteContent) -> Vec<u8> {
+    match truncated_text(value, content) {
+        Some(text) => text.into(),
+        None => truncated_bytes(value),
+    }
+}
+
+/// At most `BYTES_MAX` bytes that are not below `value`; all of it if there are no such bytes.
+fn upper_bound(value: &[u8], content: ByteContent) -> Vec<u8> {
     if value.len() <= BYTES_MAX {
         return value.to_vec();
     }
-    if let Some(text) = std::str::from_utf8(value).ok().filter(|_| is_text) {
-        let mut kept = text.get(..text.floor_char_boundary(BYTES_MAX)).unwrap_or_default().to_string();
-        while is_upper && let Some(last) = kept.pop() {
-            if let Some(next) =
-                char::from_u32(u32::from(last) + 1).filter(|c| c.len_utf8() == last.len_utf8())
-            {
-                kept.push(next);
-                break;
-            }
-        }
-        return if kept.is_empty() { value.to_vec() } else { kept.into_bytes() };
-    }
-    let mut kept = value.get(..BYTES_MAX).unwrap_or_default().to_vec();
-    while is_upper && let Some(last) = kept.pop() {
-        if last < u8::MAX {
-            kept.push(last + 1);
-            break;
-        }
-    }
-    if kept.is_empty() { value.to_vec() } else { kept }
+    let raised = match truncated_text(value, content) {
+        Some(text) => increment_text(text.to_string()),
+        None => increment_bytes(truncated_bytes(value)),
+    };
+    raised.unwrap_or_else(|| value.to_vec())
 }
 
-impl Bounds {
-    /// Takes in values in the plain encoding.
-    pub fn add(&mut self, plain: &[u8]) {
-        let longs = || plain.as_chunks().0.iter();
-        match self {
-            Bounds::Int(b) => widen(b, plain.as_chunks().0.iter().map(|v| i32::from_le_bytes(*v))),
-            Bounds::Long(b) => widen(b, longs().map(|v| i64::from_le_bytes(*v))),
-            Bounds::Double(b) => widen(b, longs().map(|v| f64::from_le_bytes(*v)).filter(|v| !v.is_nan())),
-            Bounds::Bytes { of, .. } => widen_bytes(of, plain),
+/// Raises the last character that has a successor of the same length, and drops those after it.
+fn increment_text(mut text: String) -> Option<Vec<u8>> {
+    while let Some(last) = text.pop() {
+        if let Some(next) = char::from_u32(u32::from(last) + 1)
+            && next.len_utf8() == last.len_utf8()
+        {
+            text.push(next);
+            return Some(text.into_bytes());
         }
     }
+    None
+}
 
-    pub fn statistics(self, nulls: u64) -> Statistics {
-        fn of<T>(bounds: Option<(T, T)>, nulls: u64, is_signed: bool) -> ValueStatistics<T> {
-            let (min, max) = bounds.unzip();
-            ValueStatistics::new(min, max, None, Some(nulls), false)
-                .with_backwards_compatible_min_max(is_signed)
-        }
-        match self {
-            Bounds::Int(b) => Statistics::Int32(of(b, nulls, true)),
-            Bounds::Long(b) => Statistics::Int64(of(b, nulls, true)),
-            Bounds::Double(b) => {
-                let outer =
-                    |(min, max)| (if min == 0.0 { -0.0 } else { min }, if max == 0.0 { 0.0 } else { max });
-                Statistics::Double(of(b.map(outer), nulls, true))
-            }
-            Bounds::Bytes { of: None, .. } => Statistics::ByteArray(of(None, nulls, false)),
-            Bounds::Bytes { is_text, of: Some((min, max)) } => {
-                let (lower, upper) = (cut(&min, is_text, false), cut(&max, is_text, true));
-                let (is_min, is_max) = (lower == min, upper == max);
-                let both = of(Some((ByteArray::from(lower), ByteArray::from(upper))), nulls, false);
-                Statistics::ByteArray(both.with_min_is_exact(is_min).with_max_is_exact(is_max))
-            }
+/// Raises the last byte that can be raised, and drops those after it.
+fn increment_bytes(mut bytes: Vec<u8>) -> Option<Vec<u8>> {
+    while let Some(last) = bytes.pop() {
+        if last < u8::MAX {
+            bytes.push(last + 1);
+            return Some(bytes);
         }
     }
+    None
 }

@@ -17,20 +17,22 @@ use crate::store::Store;
 use crate::write::convert::{Attempts, ConvertError, Converted, Range, batches};
 use crate::write::parquet::{ENCODE_BYTES, FileBuilder, Finished};
 use crate::write::rows::RowBuilder;
+use protocol::ids::TopicId;
 use std::sync::Arc;
 use storage::LogError;
 use storage::machine::roll::append_time;
 use storage::read::Chunk;
 
-/// A range with up to this many log bytes may go into a shared file, which needs at least `RANGES_MIN` ranges. Fewer ranges get a
-/// file each, which suits readers of one partition better.
+/// A range with up to this many log bytes may go into a shared file.
 pub const RANGE_BYTES_MAX: u64 = 256 << 10;
+/// A shared file needs at least this many ranges. Fewer get a file each, which suits readers of one partition better.
 pub const RANGES_MIN: usize = 8;
-/// Rows after which no further range is begun.
+/// A shared file takes no further batch once it has this many rows.
 const ROWS_MAX: usize = 32_768;
 
-/// The result of `convert_many`.
+/// What became of the ranges that were offered for one shared file.
 #[derive(Debug, Default)]
+// RENAME: SharedConversion
 pub struct Many {
     /// For each range its converted part, or `None` if it is left to its own conversion. The first part holds the shared file.
     pub parts: Vec<Option<Converted>>,
@@ -47,111 +49,155 @@ pub async fn convert_many<S: ColumnSource>(
     stop: &StopFlag,
     now_ms: i64,
 ) -> Result<Many, ConvertError> {
-    let mut g = Gathering { rows: RowBuilder::new(SHARED, 0), day: None };
-    let (mut parts, mut spans, mut holder) = (Vec::with_capacity(ranges.len()), Vec::new(), None);
-    for (n, range) in ranges.iter().enumerate() {
+    let mut shared = SharedRows { builder: RowBuilder::new(SHARED, 0), spans: Vec::new(), day: None };
+    let mut parts = Vec::with_capacity(ranges.len());
+    for (index, range) in ranges.iter().enumerate() {
         if stop.is_set() {
             return Err(ConvertError::Stopped);
         }
-        if g.is_full() {
-            parts.push(None);
-            continue;
-        }
-        let (partition, base, before) = (range.id.partition.0, range.start, g.rows.rows());
-        let (end, append_floor_ms) = g.add(range, |at| read(n, at));
-        if end == base {
-            parts.push(None);
-            continue;
-        }
-        let rows = (g.rows.rows() - before) as u64;
-        spans.push(Span { partition, base: range.base, end, rows });
-        holder.get_or_insert(n);
-        parts.push(Some(Converted {
-            start: base,
-            end,
-            covers: range.base..end,
-            rows,
-            append_floor_ms,
-            ..Converted::default()
-        }));
+        parts.push(shared.add_range(range, |offset| read(index, offset)));
     }
-    let (Some(holder), Some(first)) = (holder, ranges.first()) else { return Ok(Many { parts }) };
-    if g.rows.rows() == 0 {
-        parts.iter_mut().flatten().for_each(|part| part.covers.end = part.covers.start);
+
+    // The first range that joined answers for the file.
+    let Some(holder) = parts.iter().position(Option::is_some) else { return Ok(Many { parts }) };
+    let Some(first) = ranges.first() else { return Ok(Many { parts }) };
+    if shared.builder.rows() == 0 {
+        // The offsets are converted, but no file covers them.
+        for part in parts.iter_mut().flatten() {
+            part.covers.end = part.covers.start;
+        }
         return Ok(Many { parts });
     }
-    let day = g.day.unwrap_or(Day(0));
-    let rows = g.rows.take()?;
-    let typed = shaper.shape(&rows).await?;
-    let columns = shaper.columns();
-    let mut file = FileBuilder::new(first.id.topic, SHARED, now_ms, columns)?;
-    if typed.is_some() {
-        shaper.provenance().pairs().into_iter().for_each(|(k, v)| file.say(k, v));
-    }
-    file.say(RANGES, text(&spans));
-    file.write(rows, typed, &[])?;
-    crash_points::reached(crash_points::ENCODE);
+
+    let day = shared.day.unwrap_or(Day(0));
     let end = now_ms.saturating_add(1);
-    let Finished { parts: bytes, footer, .. } = file.finish(end)?;
     let name = FileName { day, partition: SHARED, base: now_ms, end, leader_epoch: 0, random: first.random };
-    let (path, size) = (name.path(&first.location), bytes.iter().map(|p| p.len()).sum::<usize>());
+    let file = shared.encode(&mut shaper, first.id.topic, name).await?;
+    let bytes: usize = file.parts.iter().map(|part| part.len()).sum();
+
+    let path = name.path(&first.location);
     if let Some(attempts) = attempts.get(holder) {
         attempts.lock().push(path.clone());
     }
     crash_points::reached(crash_points::PUT);
-    store.put(&path, bytes).await.map_err(|e| ConvertError::Put(path.clone(), e))?;
+    store.put(&path, file.parts).await.map_err(|error| ConvertError::Put(path.clone(), error))?;
     crash_points::reached(crash_points::PUT_REPLY);
+
     if let Some(Some(part)) = parts.get_mut(holder) {
-        part.data = vec![stats::data_file(store.uri(&path), day.0, size as i64, &footer)];
-        (part.files, part.bytes) = (vec![path], size as u64);
+        part.data = vec![stats::data_file(store.uri(&path), day.0, bytes as i64, &file.footer)];
+        part.files = vec![path];
+        part.bytes = bytes as u64;
     }
     Ok(Many { parts })
 }
 
-struct Gathering {
-    rows: RowBuilder,
-    /// The day of all rows.
+/// The rows that are collected for one shared file.
+struct SharedRows {
+    builder: RowBuilder,
+    spans: Vec<Span>,
+    /// The day of all rows, which the first batch sets.
     day: Option<Day>,
 }
 
-impl Gathering {
+/// How far a range has been read.
+struct RangeProgress {
+    next_offset: i64,
+    last_append_ms: i64,
+}
+
+impl SharedRows {
     fn is_full(&self) -> bool {
-        self.rows.bytes() >= ENCODE_BYTES || self.rows.rows() >= ROWS_MAX
+        self.builder.bytes() >= ENCODE_BYTES || self.builder.rows() >= ROWS_MAX
     }
 
-    /// Adds the rows of a range. Returns the offset that it reached and the last append time.
-    fn add(
+    /// Adds as much of a range as can join the file; `None` if that is nothing.
+    fn add_range(
+        &mut self,
+        range: &Range,
+        read: impl FnMut(i64) -> Result<Option<Chunk>, LogError>,
+    ) -> Option<Converted> {
+        if self.is_full() {
+            return None;
+        }
+
+        let partition = range.id.partition.0;
+        let rows_before = self.builder.rows();
+        self.builder.begin(partition, range.start);
+        let progress = self.add_batches(range, read);
+        let end = progress.next_offset;
+        if end == range.start {
+            return None;
+        }
+
+        let rows = (self.builder.rows() - rows_before) as u64;
+        self.spans.push(Span { partition, base: range.base, end, rows });
+        Some(Converted {
+            start: range.start,
+            end,
+            covers: range.base..end,
+            rows,
+            append_floor_ms: progress.last_append_ms,
+            ..Converted::default()
+        })
+    }
+
+    /// Adds a range's batches until it ends, the file is full, another day begins, or the log cannot be read.
+    fn add_batches(
         &mut self,
         range: &Range,
         mut read: impl FnMut(i64) -> Result<Option<Chunk>, LogError>,
-    ) -> (i64, i64) {
-        let (mut at, mut floor_ms) = (range.start, range.append_floor_ms);
-        self.rows.begin(range.id.partition.0, range.start);
-        while at < range.to {
+    ) -> RangeProgress {
+        let mut progress = RangeProgress { next_offset: range.start, last_append_ms: range.append_floor_ms };
+        while progress.next_offset < range.to {
+            let chunk_start = progress.next_offset;
             // Leave a read error to the range's own conversion, which starts here and reports it.
-            let Ok(Some(chunk)) = read(at) else { break };
-            let before = at;
-            for (h, batch, append_ms) in batches(&chunk) {
+            let Ok(Some(chunk)) = read(chunk_start) else { break };
+
+            for (header, batch, append_ms) in batches(&chunk) {
                 if self.is_full() {
                     break;
                 }
-                if h.last_offset() < at || h.base_offset >= range.to {
-                    return (at, floor_ms);
+                if header.last_offset() < progress.next_offset || header.base_offset >= range.to {
+                    return progress;
                 }
-                let append_ms = append_time(append_ms, floor_ms).max(0);
+
+                let append_ms = append_time(append_ms, progress.last_append_ms).max(0);
                 let day = Day::of_ms(append_ms);
                 if *self.day.get_or_insert(day) != day {
-                    return (at, floor_ms);
+                    return progress;
                 }
-                if !chunk.is_aborted(&h) {
-                    self.rows.push(&h, batch, append_ms);
+
+                if !chunk.is_aborted(&header) {
+                    self.builder.push(&header, batch, append_ms);
                 }
-                (at, floor_ms) = (h.next_offset(), append_ms);
+                progress = RangeProgress { next_offset: header.next_offset(), last_append_ms: append_ms };
             }
-            if at == before {
+
+            if progress.next_offset == chunk_start {
                 break;
             }
         }
-        (at, floor_ms)
+        progress
+    }
+
+    /// Decodes the rows' typed columns and writes the Parquet file in memory.
+    async fn encode<S: ColumnSource>(
+        &mut self,
+        shaper: &mut Shaper<S>,
+        topic: TopicId,
+        name: FileName,
+    ) -> Result<Finished, ConvertError> {
+        let rows = self.builder.take()?;
+        let typed = shaper.shape(&rows).await?;
+
+        let mut file = FileBuilder::new(topic, SHARED, name.base, shaper.columns())?;
+        if typed.is_some() {
+            file.record_provenance(&shaper.provenance());
+        }
+        file.say(RANGES, text(&self.spans));
+        file.write(rows, typed, &[])?;
+        crash_points::reached(crash_points::ENCODE);
+
+        Ok(file.finish(name.end)?)
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! Called by table maintenance and by rebuilds, on a thread of the pool.
 
-use super::{FILE_BYTES_MAX, RANGES, Span, joined, of_footer, rows_of, text};
+use super::{FILE_BYTES_MAX, RANGES, Span, footer_pair, joined, of_footer, rows_of, text};
 use crate::cold::rows::{ALL, DIFFER, Sums};
 use crate::columns::Columns;
 use crate::footer::Provenance;
@@ -24,7 +24,7 @@ use ::parquet::errors::ParquetError;
 use ::parquet::file::reader::ChunkReader;
 use arrow_array::RecordBatch;
 use protocol::ids::TopicId;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A shared file of this size is left as it is: a merge holds all rows in memory.
@@ -34,54 +34,79 @@ const ROWS_BYTES_MAX: usize = 192 << 20;
 /// Single-partition files below this size go into shared ones, if at least `PARTITIONS_MIN` partitions have such files.
 const SMALL_BYTES: i64 = 64 << 10;
 const PARTITIONS_MIN: usize = 64;
-/// Files of one merge.
+/// The most files that one merge reads.
 const FILES_MAX: usize = 2_048;
 
-/// The files for the next merge into a shared file; `None` if none is due. See `compact::plan`. `may_share`: single-partition
-/// files may be included.
-pub fn plan(files: &[Named], today: Day, apart: &BTreeSet<String>, may_share: bool) -> Option<Vec<Named>> {
-    let is_small = |(n, f): &&Named| f.bytes < if n.is_shared() { FULL_BYTES } else { SMALL_BYTES };
-    let ids = |f: &DataFile| f.value_counts.keys().copied().collect::<Vec<i32>>();
-    let mut all: Vec<(Day, Vec<i32>, &Named)> = files
-        .iter()
-        .filter(|f| is_small(f) && !apart.contains(&f.1.path))
-        .map(|f| (f.0.day, ids(&f.1), f))
-        .collect();
-    all.sort_by(|(a, x, (n, _)), (b, y, (m, _))| {
-        (a, x, n.base, n.partition).cmp(&(b, y, m.base, m.partition))
-    });
-    for alike in all.chunk_by(|(a, x, _), (b, y, _)| (a, x) == (b, y)) {
-        let own: BTreeSet<i32> =
-            alike.iter().filter(|(.., f)| !f.0.is_shared()).map(|(.., f)| f.0.partition).collect();
-        let is_over = alike.first().is_some_and(|(day, ..)| *day < today);
-        let takes_own = may_share && own.len() >= PARTITIONS_MIN;
-        let may: Vec<&Named> =
-            alike.iter().map(|(.., f)| *f).filter(|f| takes_own || f.0.is_shared()).collect();
-        let classes: BTreeSet<u32> = may.iter().map(|f| class(f.1.bytes)).collect();
+/// What files must have in common to be merged.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct MergeKey {
+    day: Day,
+    field_ids: Vec<i32>,
+}
+
+/// The files for the next merge into a shared file; `None` if none is due. `today` is the day that still grows. Files whose URI
+/// is in `excluded` are never merged, and single-partition files only with `may_share`.
+pub fn plan(files: &[Named], today: Day, excluded: &BTreeSet<String>, may_share: bool) -> Option<Vec<Named>> {
+    for (key, mut candidates) in group_small_files(files, excluded) {
+        let unshared = candidates.iter().filter(|(name, _)| !name.is_shared());
+        let partitions: BTreeSet<i32> = unshared.map(|(name, _)| name.partition).collect();
+        if !may_share || partitions.len() < PARTITIONS_MIN {
+            candidates.retain(|(name, _)| name.is_shared());
+        }
+        candidates.sort_by_key(|(name, _)| (name.base, name.partition));
+
         // For a past day all sizes merge together; otherwise a file is rewritten once per size class.
-        let groups = match is_over {
-            true => vec![may],
-            false => {
-                let of = |c| may.iter().copied().filter(|f| class(f.1.bytes) == c).collect();
-                classes.into_iter().map(of).collect()
-            }
+        let inputs = if key.day < today {
+            choose_inputs(&candidates, 2)
+        } else {
+            group_by_size_class(&candidates).values().find_map(|group| choose_inputs(group, MERGE_AT))
         };
-        for group in groups {
-            let mut bytes = 0;
-            let fits = |f: &&&Named| {
-                bytes += f.1.bytes;
-                bytes <= FULL_BYTES * 2
-            };
-            let chosen: Vec<Named> =
-                group.iter().take_while(fits).take(FILES_MAX).map(|f| (**f).clone()).collect();
-            let total: i64 = chosen.iter().map(|f| f.1.bytes).sum();
-            let enough = if is_over { 2 } else { MERGE_AT };
-            if chosen.len() >= enough || (chosen.len() >= 2 && total >= FULL_BYTES) {
-                return Some(chosen);
-            }
+        if inputs.is_some() {
+            return inputs;
         }
     }
     None
+}
+
+fn group_small_files<'a>(
+    files: &'a [Named],
+    excluded: &BTreeSet<String>,
+) -> BTreeMap<MergeKey, Vec<&'a Named>> {
+    let mut groups: BTreeMap<MergeKey, Vec<&Named>> = BTreeMap::new();
+    for named in files {
+        let (name, file) = named;
+        let bytes_limit = if name.is_shared() { FULL_BYTES } else { SMALL_BYTES };
+        if file.bytes < bytes_limit && !excluded.contains(&file.path) {
+            let key = MergeKey { day: name.day, field_ids: file.value_counts.keys().copied().collect() };
+            groups.entry(key).or_default().push(named);
+        }
+    }
+    groups
+}
+
+fn group_by_size_class<'a>(files: &[&'a Named]) -> BTreeMap<u32, Vec<&'a Named>> {
+    let mut groups: BTreeMap<u32, Vec<&Named>> = BTreeMap::new();
+    for &named in files {
+        let (_, file) = named;
+        groups.entry(class(file.bytes)).or_default().push(named);
+    }
+    groups
+}
+
+/// As many of the first candidates as one merge can take, if they are at least `files_min` or would make a full file.
+fn choose_inputs(candidates: &[&Named], files_min: usize) -> Option<Vec<Named>> {
+    let mut inputs = Vec::new();
+    let mut bytes = 0;
+    for (name, file) in candidates.iter().take(FILES_MAX) {
+        if bytes + file.bytes > FULL_BYTES * 2 {
+            break;
+        }
+        bytes += file.bytes;
+        inputs.push((*name, file.clone()));
+    }
+
+    let is_due = inputs.len() >= files_min || (inputs.len() >= 2 && bytes >= FULL_BYTES);
+    is_due.then_some(inputs)
 }
 
 /// Merges files of any partitions into one shared file, which is stored but not committed. Also returns the URIs that it
@@ -96,44 +121,75 @@ pub async fn merge(
     attempts: &Attempts,
     stop: &StopFlag,
 ) -> Result<(DataFile, BTreeSet<String>), CompactError> {
-    let Some((first, file)) = inputs.first() else { return Err(CompactError::Gone(location.to_string())) };
-    let (mut batches, mut spans, mut provenance, mut bytes) = (Vec::new(), Vec::new(), None, 0);
-    let mut merged = BTreeSet::new();
-    for (_, input) in inputs {
+    let Some((first_name, first_file)) = inputs.first() else {
+        return Err(CompactError::Gone(location.to_string()));
+    };
+    let MergeInput { batches, spans, provenance, uris } = read_inputs(store, inputs, stop).await?;
+    if uris.len() < 2 {
+        return Err(CompactError::Mixed(store.path_of(&first_file.path).unwrap_or_default()));
+    }
+
+    // In the name of a shared file, base and end are times. Other names have offsets there, which must not count.
+    let shared_inputs = || inputs.iter().filter(|(name, file)| name.is_shared() && uris.contains(&file.path));
+    let base = shared_inputs().map(|(name, _)| name.base).min().unwrap_or(0);
+    let end = shared_inputs().map(|(name, _)| name.end).max().unwrap_or(base + 1);
+    let name = FileName { day: first_name.day, partition: SHARED, base, end, leader_epoch: 0, random };
+
+    let write_error = |error| CompactError::Parquet(location.to_string(), error);
+    let file_columns = columns.of_file(|id| first_file.value_counts.contains_key(&id));
+    let mut builder = FileBuilder::new(topic, SHARED, base, &file_columns).map_err(write_error)?;
+    builder.write_sorted(&batches).map_err(write_error)?;
+    drop(batches);
+
+    builder.say(RANGES, text(&joined(spans)));
+    if let Some(provenance) = &provenance {
+        builder.record_provenance(provenance);
+    }
+    let merged = store_file(store, builder, name, location, attempts).await?;
+    Ok((merged, uris))
+}
+
+/// The contents of the files that a merge replaces.
+#[derive(Default)]
+struct MergeInput {
+    batches: Vec<RecordBatch>,
+    spans: Vec<Span>,
+    /// How all of these rows were decoded; `None` before the first file.
+    provenance: Option<Provenance>,
+    uris: BTreeSet<String>,
+}
+
+/// Reads files into memory, and skips those that cannot share a footer with the ones before them.
+async fn read_inputs(store: &Store, inputs: &[Named], stop: &StopFlag) -> Result<MergeInput, CompactError> {
+    let mut all = MergeInput::default();
+    let mut memory_bytes = 0;
+    for (_, file) in inputs {
         if stop.is_set() {
             return Err(CompactError::Stopped);
         }
-        let path = store.path_of(&input.path).ok_or_else(|| StoreError::NotOurs(input.path.clone()))?;
-        let part = match read(store, &path, |_| true).await {
+
+        let path = store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
+        let rows = match read_span_rows(store, &path, |_| true).await {
             Err(CompactError::Mixed(_)) => continue,
-            part => part?,
+            result => result?,
         };
-        let Some(both) = part.provenance.joined(provenance.as_ref()) else { continue };
-        bytes += part.rows.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
-        if bytes > ROWS_BYTES_MAX {
+        let Some(provenance) = rows.provenance.joined(all.provenance.as_ref()) else { continue };
+
+        memory_bytes += rows.batches.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
+        if memory_bytes > ROWS_BYTES_MAX {
             return Err(CompactError::Large(path));
         }
-        provenance = Some(both);
-        spans.extend(part.spans);
-        batches.extend(part.rows);
-        merged.insert(input.path.clone());
+
+        all.provenance = Some(provenance);
+        all.spans.extend(rows.spans);
+        all.batches.extend(rows.batches);
+        all.uris.insert(file.path.clone());
     }
-    if merged.len() < 2 {
-        return Err(CompactError::Mixed(store.path_of(&file.path).unwrap_or_default()));
-    }
-    let failed = |e: ParquetError| CompactError::Parquet(location.to_string(), e);
-    let ours = |f: &&Named| f.0.is_shared() && merged.contains(&f.1.path);
-    let base = inputs.iter().filter(ours).map(|(n, _)| n.base).min().unwrap_or(0);
-    let end = inputs.iter().filter(ours).map(|(n, _)| n.end).max().unwrap_or(base + 1);
-    let mut out = FileBuilder::new(topic, SHARED, base, &columns_of(file, columns)).map_err(failed)?;
-    out.write_sorted(&batches).map_err(failed)?;
-    drop(batches);
-    out.say(RANGES, text(&joined(spans)));
-    let name = FileName { day: first.day, partition: SHARED, base, end, leader_epoch: 0, random };
-    Ok((put(store, out, name, location, provenance, attempts).await?, merged))
+    Ok(all)
 }
 
-/// Writes a partition's part of a shared file as a file of its own, which is stored and not committed.
+/// Writes the partition and offsets that `name` gives, out of the shared `file`, as a file of their own. That is stored but not
+/// committed.
 pub async fn extract(
     store: &Arc<Store>,
     topic: TopicId,
@@ -144,92 +200,109 @@ pub async fn extract(
     attempts: &Attempts,
 ) -> Result<DataFile, CompactError> {
     let path = store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
-    let is_wanted = |s: &Span| s.partition == name.partition && name.base <= s.base && s.end <= name.end;
-    let part = read(store, &path, is_wanted).await?;
-    let failed = |e: ParquetError| CompactError::Parquet(path.clone(), e);
-    let columns = columns.only(|c| part.ids.contains(&c.id));
-    let mut out = FileBuilder::new(topic, name.partition, name.base, &columns).map_err(failed)?;
-    part.rows.iter().try_for_each(|b| out.write_again(b)).map_err(failed)?;
-    put(store, out, FileName { random, ..*name }, location, Some(part.provenance), attempts).await
+    let is_wanted =
+        |span: &Span| span.partition == name.partition && name.base <= span.base && span.end <= name.end;
+    let rows = read_span_rows(store, &path, is_wanted).await?;
+
+    let write_error = |error| CompactError::Parquet(path.clone(), error);
+    let columns = columns.only(|column| rows.field_ids.contains(&column.id));
+    let mut builder = FileBuilder::new(topic, name.partition, name.base, &columns).map_err(write_error)?;
+    for batch in &rows.batches {
+        builder.write_again(batch).map_err(write_error)?;
+    }
+    builder.record_provenance(&rows.provenance);
+
+    store_file(store, builder, FileName { random, ..*name }, location, attempts).await
 }
 
-fn columns_of(file: &DataFile, all: &Columns) -> Columns {
-    all.of_file(|id| file.value_counts.contains_key(&id))
-}
-
-async fn put(
+/// Completes a file, stores it, and returns its entry for a manifest.
+async fn store_file(
     store: &Arc<Store>,
-    mut out: FileBuilder,
+    builder: FileBuilder,
     name: FileName,
     location: &str,
-    provenance: Option<Provenance>,
     attempts: &Attempts,
 ) -> Result<DataFile, CompactError> {
-    provenance.iter().flat_map(Provenance::pairs).for_each(|(key, value)| out.say(key, value));
     let path = name.path(location);
     let Finished { parts, footer, .. } =
-        out.finish(name.end).map_err(|e| CompactError::Parquet(path.clone(), e))?;
-    let bytes: usize = parts.iter().map(|p| p.len()).sum();
+        builder.finish(name.end).map_err(|error| CompactError::Parquet(path.clone(), error))?;
+    let bytes: usize = parts.iter().map(|part| part.len()).sum();
+
+    // The name is noted before the object can exist, so that the caller can remove it after a failure.
     attempts.lock().push(path.clone());
-    store.put(&path, parts).await.map_err(|e| CompactError::Put(path.clone(), e))?;
+    store.put(&path, parts).await.map_err(|error| CompactError::Put(path.clone(), error))?;
     Ok(stats::data_file(store.uri(&path), name.day.0, bytes as i64, &footer))
 }
 
-/// Rows of some ranges of a file.
-struct Part {
-    rows: Vec<RecordBatch>,
+/// The rows of some ranges of a file.
+struct SpanRows {
+    batches: Vec<RecordBatch>,
     spans: Vec<Span>,
     provenance: Provenance,
-    /// Field ids of the file's columns.
-    ids: BTreeSet<i32>,
+    field_ids: BTreeSet<i32>,
 }
 
-async fn read(store: &Store, path: &str, wanted: impl Fn(&Span) -> bool) -> Result<Part, CompactError> {
-    match store.local_path(path) {
-        Some(local) => {
-            let file = std::fs::File::open(&local).map_err(|source| match source.kind() {
-                std::io::ErrorKind::NotFound => CompactError::Gone(path.to_string()),
-                _ => StoreError::Io { path: path.to_string(), source }.into(),
-            })?;
-            read_from(file, path, wanted)
-        }
-        None => {
-            let bytes = store.get(path, FILE_BYTES_MAX).await?;
-            read_from(bytes.ok_or_else(|| CompactError::Gone(path.to_string()))?, path, wanted)
-        }
+async fn read_span_rows(
+    store: &Store,
+    path: &str,
+    is_wanted: impl Fn(&Span) -> bool,
+) -> Result<SpanRows, CompactError> {
+    if let Some(local) = store.local_path(path) {
+        let file = std::fs::File::open(&local).map_err(|source| match source.kind() {
+            std::io::ErrorKind::NotFound => CompactError::Gone(path.to_string()),
+            _ => StoreError::Io { path: path.to_string(), source }.into(),
+        })?;
+        decode_span_rows(file, path, is_wanted)
+    } else {
+        let bytes = store.get(path, FILE_BYTES_MAX).await?;
+        let bytes = bytes.ok_or_else(|| CompactError::Gone(path.to_string()))?;
+        decode_span_rows(bytes, path, is_wanted)
     }
 }
 
-fn read_from<T: ChunkReader + 'static>(
+/// Decodes the wanted ranges of a Parquet file. It fails with `Mixed` if the file cannot be part of a shared one.
+fn decode_span_rows<T: ChunkReader + 'static>(
     input: T,
     path: &str,
-    wanted: impl Fn(&Span) -> bool,
-) -> Result<Part, CompactError> {
-    let broken = |e: ParquetError| CompactError::Parquet(path.to_string(), e);
-    let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(broken)?;
-    let says_dropped = |p: &::parquet::file::metadata::KeyValue| p.key == DROPPED;
-    let mut pairs = builder.metadata().file_metadata().key_value_metadata().into_iter().flatten();
+    is_wanted: impl Fn(&Span) -> bool,
+) -> Result<SpanRows, CompactError> {
+    let read_error = |error| CompactError::Parquet(path.to_string(), error);
+    let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(read_error)?;
+    let footer = builder.metadata();
+
     // Refuse a file with dropped records, because their count applies to a single partition's file as a whole.
-    let spans = of_footer(builder.metadata()).filter(|_| !pairs.any(says_dropped));
-    let spans = spans.ok_or_else(|| CompactError::Mixed(path.to_string()))?;
-    let provenance = Provenance::of(builder.metadata());
-    let ids = crate::iceberg::schema::ids(builder.schema().fields()).into_iter().collect();
-    let rows = batch_rows(builder.metadata(), BATCH_ROWS);
-    let selection = rows_of(&spans, &wanted);
-    let due = Sums::of_footer(builder.metadata()).filter(|_| spans.iter().all(&wanted));
-    let (mut all, mut bytes, mut sums) = (Vec::new(), 0, Sums::default());
-    for batch in builder.with_row_selection(selection).with_batch_size(rows).build().map_err(broken)? {
-        let batch = batch.map_err(|e| CompactError::Arrow(path.to_string(), e))?;
-        bytes += batch.get_array_memory_size();
-        if bytes > ROWS_BYTES_MAX {
+    if footer_pair(footer, DROPPED).is_some() {
+        return Err(CompactError::Mixed(path.to_string()));
+    }
+    let mut spans = of_footer(footer).ok_or_else(|| CompactError::Mixed(path.to_string()))?;
+    let provenance = Provenance::of(footer);
+    let field_ids = crate::iceberg::schema::ids(builder.schema().fields()).into_iter().collect();
+    let reads_whole_file = spans.iter().all(&is_wanted);
+    let expected_sums = if reads_whole_file { Sums::of_footer(footer) } else { None };
+
+    let batch_size = batch_rows(footer, BATCH_ROWS);
+    let selection = rows_of(&spans, &is_wanted);
+    let reader =
+        builder.with_row_selection(selection).with_batch_size(batch_size).build().map_err(read_error)?;
+
+    let mut batches = Vec::new();
+    let mut memory_bytes = 0;
+    let mut sums = Sums::default();
+    for batch in reader {
+        let batch = batch.map_err(|error| CompactError::Arrow(path.to_string(), error))?;
+        memory_bytes += batch.get_array_memory_size();
+        if memory_bytes > ROWS_BYTES_MAX {
             return Err(CompactError::Large(path.to_string()));
         }
         sums.add(&batch, &ALL);
-        all.push(batch);
+        batches.push(batch);
     }
-    // Otherwise the merged file would have valid checksums for damaged rows.
-    if due.is_some_and(|due| due != sums) {
-        return Err(broken(ParquetError::General(DIFFER.into())));
+
+    // Without this check the merged file would have valid checksums for damaged rows.
+    if expected_sums.is_some_and(|expected| expected != sums) {
+        return Err(read_error(ParquetError::General(DIFFER.into())));
     }
-    Ok(Part { rows: all, spans: spans.into_iter().filter(wanted).collect(), provenance, ids })
+
+    spans.retain(is_wanted);
+    Ok(SpanRows { batches, spans, provenance, field_ids })
 }

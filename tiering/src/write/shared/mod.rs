@@ -18,7 +18,7 @@ use crate::store::{Store, StoreError};
 use crate::write::parquet::{OFFSET_END, OFFSET_START, PARTITION};
 use ::parquet::arrow::arrow_reader::{RowSelection, RowSelector};
 use ::parquet::errors::ParquetError;
-use ::parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
+use ::parquet::file::metadata::{KeyValue, ParquetMetaData, ParquetMetaDataReader};
 
 /// Key of the footer: `partition:first offset-end:rows` of each range, with commas, in the order of the rows.
 pub const RANGES: &str = "lipno.ranges";
@@ -26,7 +26,9 @@ pub const RANGES: &str = "lipno.ranges";
 /// No shared file is larger: it is read whole.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
+/// Why the ranges of a stored file could not be read. Each string is the file's path.
 #[derive(Debug, thiserror::Error)]
+// RENAME: SharedFileError
 pub enum SharedError {
     #[error("{0}")]
     Store(#[from] StoreError),
@@ -40,6 +42,7 @@ pub enum SharedError {
 
 /// Offsets [base, end) of one partition that a file covers, and the number of rows in them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+// RENAME: PartitionSpan
 pub struct Span {
     pub partition: i32,
     pub base: i64,
@@ -48,81 +51,101 @@ pub struct Span {
 }
 
 /// The footer's text for these ranges.
+// RENAME: format_spans
 pub fn text(spans: &[Span]) -> String {
-    let one = |s: &Span| format!("{}:{}-{}:{}", s.partition, s.base, s.end, s.rows);
-    spans.iter().map(one).collect::<Vec<_>>().join(",")
+    let format_span = |span: &Span| format!("{}:{}-{}:{}", span.partition, span.base, span.end, span.rows);
+    spans.iter().map(format_span).collect::<Vec<_>>().join(",")
 }
 
+/// Parses the ranges in a footer; `None` if any is malformed.
+// RENAME: parse_spans
 pub(crate) fn parse(text: &str) -> Option<Vec<Span>> {
-    let one = |part: &str| {
-        let mut fields = part.split([':', '-']);
-        let span = Span {
-            partition: fields.next()?.parse().ok()?,
-            base: fields.next()?.parse().ok()?,
-            end: fields.next()?.parse().ok()?,
-            rows: fields.next()?.parse().ok()?,
-        };
-        (fields.next().is_none() && span.base <= span.end).then_some(span)
-    };
-    text.split(',').map(one).collect()
+    text.split(',').map(parse_span).collect()
 }
 
-/// The ranges of a file, shared or not.
-pub fn of_footer(file: &ParquetMetaData) -> Option<Vec<Span>> {
-    let pairs = file.file_metadata().key_value_metadata()?;
-    let pair = |key: &str| pairs.iter().find(|p| p.key == key)?.value.as_deref();
-    let rows = u64::try_from(file.file_metadata().num_rows()).ok()?;
-    if let Some(ranges) = pair(RANGES) {
+fn parse_span(text: &str) -> Option<Span> {
+    let mut fields = text.split([':', '-']);
+    let span = Span {
+        partition: fields.next()?.parse().ok()?,
+        base: fields.next()?.parse().ok()?,
+        end: fields.next()?.parse().ok()?,
+        rows: fields.next()?.parse().ok()?,
+    };
+    (fields.next().is_none() && span.base <= span.end).then_some(span)
+}
+
+fn footer_pair<'a>(footer: &'a ParquetMetaData, key: &str) -> Option<&'a KeyValue> {
+    footer.file_metadata().key_value_metadata()?.iter().find(|pair| pair.key == key)
+}
+
+fn footer_value<'a>(footer: &'a ParquetMetaData, key: &str) -> Option<&'a str> {
+    footer_pair(footer, key)?.value.as_deref()
+}
+
+/// The ranges of a file, shared or not. `None` if the footer names none, or if their rows do not add up to the file's.
+// RENAME: spans_of_footer
+pub fn of_footer(footer: &ParquetMetaData) -> Option<Vec<Span>> {
+    let rows = u64::try_from(footer.file_metadata().num_rows()).ok()?;
+    if let Some(ranges) = footer_value(footer, RANGES) {
         let spans = parse(ranges)?;
-        let all = spans.iter().try_fold(0u64, |n, s| n.checked_add(s.rows));
-        return (all == Some(rows)).then_some(spans);
+        let rows_in_spans = spans.iter().try_fold(0u64, |sum, span| sum.checked_add(span.rows))?;
+        return (rows_in_spans == rows).then_some(spans);
     }
-    let number = |key| pair(key)?.parse::<i64>().ok();
-    let partition = i32::try_from(number(PARTITION)?).ok()?;
-    Some(vec![Span { partition, base: number(OFFSET_START)?, end: number(OFFSET_END)?, rows }])
+
+    Some(vec![Span {
+        partition: footer_value(footer, PARTITION)?.parse().ok()?,
+        base: footer_value(footer, OFFSET_START)?.parse().ok()?,
+        end: footer_value(footer, OFFSET_END)?.parse().ok()?,
+        rows,
+    }])
 }
 
-/// The ranges that a stored file covers.
+/// Reads the ranges that a stored file covers.
+// RENAME: read_file_spans
 pub async fn spans(store: &Store, path: &str) -> Result<Vec<Span>, SharedError> {
-    let broken = |e| SharedError::Parquet(path.to_string(), e);
     let reader = ParquetMetaDataReader::new();
-    let footer = match store.local_path(path) {
-        Some(local) => {
-            let file = std::fs::File::open(&local).map_err(|source| match source.kind() {
-                std::io::ErrorKind::NotFound => SharedError::Gone(path.to_string()),
-                _ => StoreError::Io { path: path.to_string(), source }.into(),
-            })?;
-            reader.parse_and_finish(&file).map_err(broken)?
-        }
-        None => {
-            let bytes = store.get(path, FILE_BYTES_MAX).await?;
-            let bytes = bytes.ok_or_else(|| SharedError::Gone(path.to_string()))?;
-            reader.parse_and_finish(&bytes).map_err(broken)?
-        }
+    let footer = if let Some(local) = store.local_path(path) {
+        let file = std::fs::File::open(&local).map_err(|source| match source.kind() {
+            std::io::ErrorKind::NotFound => SharedError::Gone(path.to_string()),
+            _ => StoreError::Io { path: path.to_string(), source }.into(),
+        })?;
+        reader.parse_and_finish(&file)
+    } else {
+        let bytes = store.get(path, FILE_BYTES_MAX).await?;
+        let bytes = bytes.ok_or_else(|| SharedError::Gone(path.to_string()))?;
+        reader.parse_and_finish(&bytes)
     };
+
+    let footer = footer.map_err(|error| SharedError::Parquet(path.to_string(), error))?;
     of_footer(&footer).ok_or_else(|| SharedError::Ranges(path.to_string()))
 }
 
-/// Chooses the rows of some of a file's ranges.
-pub fn rows_of(spans: &[Span], wanted: impl Fn(&Span) -> bool) -> RowSelection {
-    let one = |s: &Span| match wanted(s) {
-        true => RowSelector::select(s.rows as usize),
-        false => RowSelector::skip(s.rows as usize),
-    };
-    spans.iter().map(one).collect::<Vec<_>>().into()
+/// Selects the rows of the wanted ranges, given all ranges of a file in the footer's order.
+// RENAME: select_span_rows
+pub fn rows_of(spans: &[Span], is_wanted: impl Fn(&Span) -> bool) -> RowSelection {
+    let mut selectors = Vec::with_capacity(spans.len());
+    for span in spans {
+        let rows = span.rows as usize;
+        selectors.push(if is_wanted(span) { RowSelector::select(rows) } else { RowSelector::skip(rows) });
+    }
+    selectors.into()
 }
 
 /// Sorts ranges and joins adjacent ones.
+// RENAME: coalesce_spans
 pub(crate) fn joined(mut spans: Vec<Span>) -> Vec<Span> {
     spans.sort();
-    let mut out: Vec<Span> = Vec::with_capacity(spans.len());
-    for s in spans {
-        match out.last_mut().filter(|last| (last.partition, last.end) == (s.partition, s.base)) {
-            Some(last) => (last.end, last.rows) = (s.end, last.rows + s.rows),
-            None => out.push(s),
+    let mut coalesced: Vec<Span> = Vec::with_capacity(spans.len());
+    for span in spans {
+        match coalesced.last_mut() {
+            Some(last) if last.partition == span.partition && last.end == span.base => {
+                last.end = span.end;
+                last.rows += span.rows;
+            }
+            _ => coalesced.push(span),
         }
     }
-    out
+    coalesced
 }
 
 #[cfg(test)]

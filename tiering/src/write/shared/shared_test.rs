@@ -17,6 +17,7 @@ fn ranges_are_read_back_and_neighbours_become_one() {
     for broken in ["", "0:1", "0:5-1:3", "0:0-1:1,", "0:0-1:1:7", "x:0-1:1", "0:0-1:-1"] {
         assert_eq!(parse(broken), None, "{broken}");
     }
+
     let all = vec![span(1, 5, 9, 4), span(0, 10, 20, 7), span(0, 0, 10, 10), span(1, 10, 11, 1)];
     assert_eq!(joined(all), [span(0, 0, 20, 17), span(1, 5, 9, 4), span(1, 10, 11, 1)]);
 }
@@ -29,26 +30,30 @@ fn file(partition: i32, day: i32, base: i64, bytes: i64) -> Named {
 
 #[test]
 fn shared_files_of_one_size_are_merged_and_so_are_those_of_very_many_partitions() {
-    let plan = |files: &[Named]| plan(files, Day(10), &BTreeSet::new(), true).map(|p| p.len());
-    let shared = |n: i64, day| (0..n).map(|i| file(SHARED, day, i, 100_000)).collect::<Vec<_>>();
+    let plan = |files: &[Named]| plan(files, Day(10), &BTreeSet::new(), true).map(|inputs| inputs.len());
+    let shared =
+        |count: i64, day| (0..count).map(|base| file(SHARED, day, base, 100_000)).collect::<Vec<_>>();
     assert_eq!((plan(&shared(7, 10)), plan(&shared(8, 10)), plan(&shared(2, 9))), (None, Some(8), Some(2)));
+
     let mixed: Vec<Named> = shared(7, 10).into_iter().chain([file(SHARED, 10, 9, 3 << 20)]).collect();
     assert_eq!(plan(&mixed), None, "a large one is not written again for the sake of seven small ones");
     assert_eq!(plan(&[file(SHARED, 9, 0, 5 << 20), file(SHARED, 9, 1, 5 << 20)]), None, "large enough");
-    let own = |n: i32, bytes| (0..n).map(|p| file(p, 10, 0, bytes)).collect::<Vec<_>>();
+
+    let own =
+        |count: i32, bytes| (0..count).map(|partition| file(partition, 10, 0, bytes)).collect::<Vec<_>>();
     assert_eq!((plan(&own(63, 1_000)), plan(&own(64, 1_000))), (None, Some(64)));
     assert_eq!(plan(&own(100, 100_000)), None, "they are large enough for one each");
-    let one: Vec<Named> = (0..100).map(|i| file(0, 10, i, 1_000)).collect();
+    let one: Vec<Named> = (0..100).map(|base| file(0, 10, base, 1_000)).collect();
     assert_eq!(plan(&one), None, "one partition's are merged with their neighbours");
 }
 
-/// `merge::plan` without the day in `chunk_by`, or without `may_share`.
+/// `merge::plan` without the day in `MergeKey`, or without `may_share`.
 #[test]
 fn shared_files_have_rows_of_one_day_and_only_of_partitions_that_may_share() {
     let two_days = [file(SHARED, 8, 0, 1_000), file(SHARED, 9, 1, 1_000)];
     assert!(plan(&two_days, Day(10), &BTreeSet::new(), true).is_none());
     // What was dropped is counted for a partition's file as a whole.
-    let own: Vec<Named> = (0..64).map(|p| file(p, 10, 0, 1_000)).collect();
+    let own: Vec<Named> = (0..64).map(|partition| file(partition, 10, 0, 1_000)).collect();
     assert!(plan(&own, Day(10), &BTreeSet::new(), false).is_none());
     assert!(plan(&own, Day(10), &BTreeSet::new(), true).is_some());
 }
@@ -72,22 +77,24 @@ mod together {
     fn chunk(log: Log<'_>, from: i64) -> Option<Chunk> {
         let at = (from / 2) as usize;
         let (append_ms, is_transactional) = *log.get(at)?;
-        let mut b = BatchBuilder::new(Codec::None).placed(2 * at as i64, 0);
+        let mut builder = BatchBuilder::new(Codec::None).placed(2 * at as i64, 0);
         if is_transactional {
-            b = b.producer(9, 0, 0).transactional();
+            builder = builder.producer(9, 0, 0).transactional();
         }
-        (0..2).for_each(|_| b.push(NewRecord { value: Some(b"v"), ..NewRecord::default() }));
+        for _ in 0..2 {
+            builder.push(NewRecord { value: Some(b"v"), ..NewRecord::default() });
+        }
         let aborted = AbortedTxn { producer_id: 9, first_offset: 0, last_offset: 1, last_stable: 0 };
-        Some(Chunk::new(b.finish().unwrap(), vec![(0, append_ms)]).with_aborted(vec![aborted]))
+        Some(Chunk::new(builder.finish().unwrap(), vec![(0, append_ms)]).with_aborted(vec![aborted]))
     }
 
     /// Converts all of these logs into one file; what became of each, and the ranges that the file says it has.
     async fn convert(logs: &[Log<'_>]) -> (Vec<Option<Converted>>, Vec<Span>) {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
-        let range = |(p, log): (i32, &Log<'_>)| Range {
+        let range = |(partition, log): (i32, &Log<'_>)| Range {
             location: "ns/t".into(),
-            id: TopicPartition { topic: TopicId(Uuid([7; 16])), partition: PartitionIndex(p) },
+            id: TopicPartition { topic: TopicId(Uuid([7; 16])), partition: PartitionIndex(partition) },
             base: 0,
             start: 0,
             to: 2 * log.len() as i64,
@@ -98,10 +105,11 @@ mod together {
         let attempts: Vec<Attempts> = logs.iter().map(|_| Attempts::default()).collect();
         let columns = OwnColumns::default();
         let shaper = Shaper::new(Arc::new(Format::default()), &columns);
-        let read = |n: usize, from| Ok(chunk(logs[n], from));
+        let read = |index: usize, from| Ok(chunk(logs[index], from));
+
         let done = convert_many(&ranges, shaper, read, &store, &attempts, &StopFlag::default(), 5).await;
         let parts = done.unwrap().parts;
-        let file = parts.iter().flatten().find_map(|p| p.files.first()).unwrap();
+        let file = parts.iter().flatten().find_map(|part| part.files.first()).unwrap();
         let spans = spans(&store, file).await.unwrap();
         (parts, spans)
     }
@@ -110,26 +118,27 @@ mod together {
         Span { partition, base: 0, end, rows }
     }
 
-    /// `Gathering::add` without its look at the day: rows would be in another day's partition. And where a range ends that was
-    /// taken in part: its span in the footer says the same as what is committed.
+    /// `SharedRows::add_range` without its look at the day: rows would be in another day's partition. And where a range ends
+    /// that was taken in part: its span in the footer says the same as what is committed.
     #[tokio::test]
     async fn ranges_end_where_another_day_begins() {
         let (parts, spans) =
             convert(&[&[(1_000, false)], &[(2_000, false), (DAY_MS + 1, false)], &[(DAY_MS + 5, false)]])
                 .await;
-        let ends: Vec<_> = parts.iter().map(|p| p.as_ref().map(|p| (p.end, p.append_floor_ms))).collect();
+        let ends: Vec<_> =
+            parts.iter().map(|part| part.as_ref().map(|part| (part.end, part.append_floor_ms))).collect();
         assert_eq!(ends, [Some((2, 1_000)), Some((2, 2_000)), None], "the rest has files of its own");
         assert_eq!(spans, [span(0, 2, 2), span(1, 2, 2)]);
         let file = &parts[0].as_ref().unwrap().data[0];
         assert_eq!((file.day, file.rows), (0, 4));
     }
 
-    /// `Gathering::add` without `is_aborted`: only topics of eight partitions and more come here, and no test that aborts
+    /// `SharedRows::add_range` without `is_aborted`: only topics of eight partitions and more come here, and no test that aborts
     /// transactions has so many.
     #[tokio::test]
     async fn rows_of_aborted_transactions_are_in_no_shared_file() {
         let (parts, spans) = convert(&[&[(1_000, true), (1_000, false)], &[(1_000, true)]]).await;
-        let ends: Vec<_> = parts.iter().map(|p| p.as_ref().map(|p| (p.end, p.rows))).collect();
+        let ends: Vec<_> = parts.iter().map(|part| part.as_ref().map(|part| (part.end, part.rows))).collect();
         assert_eq!(ends, [Some((4, 2)), Some((2, 0))], "their offsets are committed all the same");
         assert_eq!(spans, [span(0, 4, 2), span(1, 2, 0)]);
     }
