@@ -15,7 +15,6 @@
 //! Invariants:
 //! - Nothing is written into a namespace before it is known to be this cluster's.
 //! - In a folder that is not shared, nothing is written into a table while it has files at or past its committed offsets.
-//! - This crate need not be optimised, because it starts all work on rows through `tiering::jobs`.
 
 pub mod arrange;
 pub mod cluster;

@@ -21,11 +21,10 @@ use storage::read::Chunk;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
 use tiering::columns::Format;
 use tiering::iceberg::manifest::DataFile;
-use tiering::jobs::verify;
 use tiering::layout::FileName;
 use tiering::read;
 use tiering::store::Store;
-use tiering::verify::{ArrangedFiles, Partition, Report, SharedFiles, Source};
+use tiering::verify::{ArrangedFiles, Partition, Report, SharedFiles, Source, verify};
 
 /// The verdict on a table.
 #[derive(Clone, Debug, Serialize)]
@@ -312,7 +311,7 @@ async fn prove_partition(
     (files, shared): (&[DataFile], &SharedFiles),
     range: Offsets,
     is_stopped: impl Fn() -> bool,
-    mut progress: impl FnMut(u64),
+    progress: impl FnMut(u64),
 ) -> Result<Report, LakeError> {
     let partition = log.partition();
     let (columns, format) = (columns::of_table(&seen.table), seen.format.clone());
@@ -343,8 +342,8 @@ async fn prove_partition(
         timed_from,
         shared_ms,
     };
-    let mut source = Committed { log, end: committed };
-    let report = verify(store, &of, &mut source, &is_stopped, &mut progress).await;
+    let source = Committed { log, end: committed };
+    let report = verify(store, &of, source, is_stopped, progress).await;
     report.map_err(|e| LakeError::at(format_args!("partition {partition}"), e))
 }
 

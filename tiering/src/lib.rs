@@ -8,7 +8,7 @@
 //! - `repair` checks, compares and cuts the data files of a table that has lost objects.
 //! - `iceberg` is the table format, `layout` has the names of objects, and `store` is the object store.
 //! - `machine` decides when a range is cut and when a file is committed.
-//! - `pool` has the threads that do the work, and `jobs` is how other crates start it.
+//! - `pool` has the threads that do the work.
 
 pub mod arrange;
 pub mod claim;
@@ -19,7 +19,6 @@ mod error;
 pub mod footer;
 pub mod iceberg;
 pub mod import;
-pub mod jobs;
 pub mod latest;
 pub mod layout;
 pub mod machine;

@@ -15,7 +15,7 @@ use tiering::LakeError::{self, Conflict, Damaged, Refused, Stopped};
 use tiering::cold::{Entry, File};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
-use tiering::write::convert::Range;
+use tiering::write::convert::{Range, convert};
 
 /// Reads a file against its checksums, at most `rate` bytes a second.
 async fn scan(job: &MergeJob<'_>, entry: &Entry, rate: Option<u64>) -> Result<(), LakeError> {
@@ -124,7 +124,7 @@ async fn rewrite(
     job.lake.schemas.search_again(job.topic);
     while range.start < name.end {
         let shaper = source.clone().shaper_of_old_rows(format.clone(), job.stop);
-        let done = tiering::jobs::convert(&range, shaper, &read, &job.store, &job.attempts, job.stop).await;
+        let done = convert(&range, shaper, &read, &job.store, &job.attempts, job.stop).await;
         let done = check_has(log, name.base).map(|()| done)??;
         (range.base, range.start, range.append_floor_ms) = (done.covers.end, done.end, done.append_floor_ms);
         change.add.extend(done.data);

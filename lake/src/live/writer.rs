@@ -233,7 +233,7 @@ async fn encode(
     let (format, tally) =
         (format_of(&table.broker, topic), Arc::new(Mutex::new(table.tally().lock().clone())));
     let shaper = table.shaper(format, |table| Frozen { columns: table.columns(), tally, table });
-    match tiering::jobs::encode_live(topic, spans, shaper, &read, &stop).await {
+    match tiering::write::live::encode(topic, spans, shaper, &read, &stop).await {
         Err(ConvertError::Shape(ShapeError::Columns(Conflict(_)))) => Ok(None),
         done => Ok(done?),
     }

@@ -24,11 +24,10 @@ use std::sync::Arc;
 use tiering::LakeError::{self, Refused, Retry, Stopped};
 use tiering::columns::Columns;
 use tiering::iceberg::manifest::DataFile;
-use tiering::jobs::{merge, merge_shared};
 use tiering::layout::{Day, FileName, location_of};
 use tiering::machine::commit::Answer;
 use tiering::pool::StopFlag;
-use tiering::rewrite::compact::{CompactError, Named, plan, plan_dead};
+use tiering::rewrite::compact::{CompactError, Named, merge, plan, plan_dead};
 use tiering::store::Store;
 use tiering::write::convert::Attempts;
 use tiering::write::shared;
@@ -368,7 +367,7 @@ impl MergeJob<'_> {
         let all = || inputs.iter().map(|(_, f)| f.path.clone()).collect();
         let (merged, remove) = match is_one {
             true => (merge(store, topic, location, inputs, &columns, random, attempts, stop).await?, all()),
-            false => merge_shared(store, topic, location, inputs, &columns, random, attempts, stop).await?,
+            false => shared::merge(store, topic, location, inputs, &columns, random, attempts, stop).await?,
         };
         let add = vec![merged];
         Ok(match is_dead {

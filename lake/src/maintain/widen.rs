@@ -13,9 +13,9 @@
 use super::merge::{Change, MergeJob};
 use crate::cluster::questions::Question;
 use crate::cluster::role;
-use crate::columns::format_of;
+use crate::columns::{self, format_of};
 use crate::write::unproposed::JobFiles;
-use crate::{Lake, columns, record};
+use crate::{Lake, record};
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::{self, BoxStream};
@@ -30,10 +30,9 @@ use tiering::LakeError::{self, Conflict, Retry, Stopped};
 use tiering::columns::learn::Registry;
 use tiering::columns::{Column, ColumnSource, Columns, Format, Observed, overdue};
 use tiering::iceberg::manifest::DataFile;
-use tiering::jobs::fill;
 use tiering::layout;
 use tiering::pool::{Pool, StopFlag};
-use tiering::rewrite::fill::{FillError, Wanted};
+use tiering::rewrite::fill::{FillError, Wanted, fill};
 use tiering::store::Store;
 use tiering::write::convert::Attempts;
 

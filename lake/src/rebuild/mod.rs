@@ -18,13 +18,13 @@ mod shadow;
 mod times;
 mod types;
 
+use crate::Lake;
 use crate::cluster::logs::{self, Log};
 use crate::cluster::role;
 use crate::columns::{self, TableColumns};
 use crate::maintain::merge::{begin_history, named};
-use crate::record::accepted;
+use crate::record::{self, accepted};
 use crate::verify::Progress;
-use crate::{Lake, record};
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
 use metadata::{Command, LakeRebuild, LakeTable, RebuildStep};
@@ -37,14 +37,13 @@ use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry, Stopped};
 use tiering::columns::{AnyColumns, Format, Shaper};
 use tiering::iceberg::commit::Base;
 use tiering::iceberg::manifest::DataFile;
-use tiering::jobs::{convert, extract, retype};
 use tiering::layout::FileName;
 use tiering::pool::StopFlag;
 use tiering::rewrite::compact::{CompactError, Named};
-use tiering::rewrite::retype::RetypeError;
+use tiering::rewrite::retype::{RetypeError, retype};
 use tiering::store::Store;
-use tiering::write::convert::{Attempts, Converted, Range};
-use tiering::write::shared::{self, SharedError};
+use tiering::write::convert::{Attempts, Converted, Range, convert};
+use tiering::write::shared::{self, SharedError, extract};
 pub use types::rebuild;
 
 /// The most retries after the table changed during the swap, or a file was merged before it could be read.

@@ -10,9 +10,8 @@ use crate::cluster::logs::Log;
 use crate::verify::Progress;
 use crate::write::conversions::may_share;
 use metadata::RebuildStep;
-use tiering::jobs::convert_many;
 use tiering::write::convert::{Attempts, Range};
-use tiering::write::shared::{Many, RANGES_MIN};
+use tiering::write::shared::{Many, RANGES_MIN, convert_many};
 
 /// Ranges that are offered for one file.
 const RANGES_MAX: usize = 1_024;

@@ -15,9 +15,10 @@ use tiering::LakeError::{self, Conflict, Damaged};
 use tiering::columns::{AnyColumns, Columns, Shaper};
 use tiering::iceberg::manifest::DataFile;
 use tiering::layout::{self, FileName};
-use tiering::write::convert::Range;
+use tiering::rewrite::retype::retype;
+use tiering::write::convert::{Range, convert};
 use tiering::write::shared::Span;
-use tiering::{arrange, cold, jobs, repair};
+use tiering::{arrange, cold, repair};
 
 /// The files of a table, of its `<table>_log` and of its dead letters.
 #[derive(Default)]
@@ -168,7 +169,7 @@ impl FileMaker<'_> {
 
         let range =
             self.conversion(OffsetRange { partition: name.partition, start: name.base, end: name.end });
-        let done = jobs::retype(&range, &path, &self.columns(), self.shaper(), store, attempts, stop).await?;
+        let done = retype(&range, &path, &self.columns(), self.shaper(), store, attempts, stop).await?;
         let done = done.ok_or_else(unfit)?;
         if self.is_cold(name.partition) {
             cold::check_replacement(store, std::slice::from_ref(&bare), &done.data, stop).await?;
@@ -220,7 +221,7 @@ impl FileMaker<'_> {
         let mut left = Range { to: end, append_floor_ms: *times.start(), ..self.conversion(range) };
         let mut made = NextFiles::default();
         while left.start < end {
-            let done = jobs::convert(&left, self.shaper(), &read, store, attempts, stop).await;
+            let done = convert(&left, self.shaper(), &read, store, attempts, stop).await;
             if log.unbroken_from() > range.start {
                 return Err(left_log(range));
             }

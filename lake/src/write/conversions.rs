@@ -21,12 +21,11 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tiering::LakeError::{self, Stopped};
 use tiering::columns::{AnyColumns, BadRecords, Shaper};
-use tiering::jobs::{convert, convert_many};
 use tiering::machine::upload;
 use tiering::pool::{Slot, StopFlag};
 use tiering::store::Store;
-use tiering::write::convert::{Attempts, Converted, Range};
-use tiering::write::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN};
+use tiering::write::convert::{Attempts, Converted, Range, convert};
+use tiering::write::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN, convert_many};
 use tokio::sync::mpsc;
 
 /// The result of background work, sent to the lake write task.
