@@ -5,7 +5,7 @@
 //! - Every replica deletes by itself, below its own high watermark.
 //! - Every replica keeps what the lake needs, because it may be elected and become the only source of those rows.
 //! - A full disk lifts that rule, but not for a cold topic, whose table is the only copy.
-//! - No record is released here, because that needs a look at the lake: see `lake::cold::release`.
+//! - No record is released here, because that needs a look at the lake: see `lake::jobs::cold::release`.
 
 use crate::broker::Broker;
 use crate::config::topic::LakeMode;

@@ -4,8 +4,8 @@ use crate::heal;
 use crate::http::console;
 use crate::http::relay::{self, Relayed};
 use bytes::{BufMut, Bytes, BytesMut};
-use lake::Lake;
-use lake::cluster::questions;
+use lake::service::questions;
+use lake::service::state::LakeService;
 use lipno_broker::broker::Broker;
 use lipno_broker::peer::ask::{AskError, plain, reach};
 use lipno_broker::transactions::hanging;
@@ -30,12 +30,13 @@ pub enum Question {
 }
 
 /// Answers other brokers from now on, and lets DeleteTopics reach them.
-pub fn listen(broker: &Arc<Broker>, lake: &Arc<Lake>, relayed: Relayed) {
+pub fn listen(broker: &Arc<Broker>, lake: &Arc<LakeService>, relayed: Relayed) {
     let (of, weak) = (Arc::downgrade(broker), Arc::downgrade(lake));
     broker.calls.answer_with(Box::new(move |question| {
         let both = of.upgrade().zip(weak.upgrade());
-        let task = both
-            .map(|(broker, lake)| lake.runtime.clone().spawn(serve(broker, lake, relayed.clone(), question)));
+        let task = both.map(|(broker, lake)| {
+            lake.shared.runtime.clone().spawn(serve(broker, lake, relayed.clone(), question))
+        });
         Box::pin(async move {
             let Some(task) = task else { return Bytes::new() };
             task.await.unwrap_or_default()
@@ -51,7 +52,7 @@ pub fn listen(broker: &Arc<Broker>, lake: &Arc<Lake>, relayed: Relayed) {
     }));
 }
 
-async fn serve(broker: Arc<Broker>, lake: Arc<Lake>, relayed: Relayed, question: Bytes) -> Bytes {
+async fn serve(broker: Arc<Broker>, lake: Arc<LakeService>, relayed: Relayed, question: Bytes) -> Bytes {
     let (said, bytes) = match answer(&broker, &lake, &relayed, &question).await {
         Ok((said, bytes)) => (Ok(said), bytes),
         Err(why) => (Err(why.to_string()), Bytes::new()),
@@ -68,7 +69,7 @@ async fn serve(broker: Arc<Broker>, lake: Arc<Lake>, relayed: Relayed, question:
 
 async fn answer(
     broker: &Arc<Broker>,
-    lake: &Arc<Lake>,
+    lake: &Arc<LakeService>,
     relayed: &Relayed,
     question: &[u8],
 ) -> Result<(Value, Bytes), AskError> {

@@ -14,6 +14,7 @@ use crate::http::{self, HttpThread, Starting};
 use crate::identity;
 use crate::listen::{self, Bound};
 use crate::sql::{self, Sql};
+use lake::service::state::LakeService;
 use lipno_broker::broker::Broker;
 use lipno_broker::cleaner::Cleaner;
 use lipno_broker::clock::Clock;
@@ -57,7 +58,7 @@ pub struct Running {
     pub addresses: Vec<SocketAddr>,
     pub http: SocketAddr,
     pub net: Arc<Net>,
-    lake: Arc<lake::Lake>,
+    lake: Arc<LakeService>,
     /// The network threads live as long as these.
     threads: Vec<NetworkThread>,
     dirs: Vec<(Arc<Dir>, std::thread::JoinHandle<()>)>,
@@ -149,7 +150,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         Broker::new(config, live.clone(), clock, metadata, incarnation, epoch, replicas, groups, txns);
     let broker = Arc::new(broker);
     broker.compare_clocks();
-    let lake = lake::prepare(&broker, &member.secret).await.map_err(other)?;
+    let lake = lake::service::start::prepare(&broker, &member.secret).await.map_err(other)?;
     let relayed = http::relay::Relayed::default();
     crate::questions::listen(&broker, &lake, relayed.clone());
     let dirs = broker.replicas.dirs().iter().cloned().map(dir_thread).collect::<Result<Vec<_>, _>>()?;
@@ -211,7 +212,7 @@ fn start_sql(
 /// What runs by itself on a broker that is ready.
 fn background_tasks(
     broker: &Arc<Broker>,
-    lake: &Arc<lake::Lake>,
+    lake: &Arc<LakeService>,
     sql: &Arc<Sql>,
 ) -> Vec<tokio::task::JoinHandle<()>> {
     let found = hanging::Found::default();
@@ -219,13 +220,13 @@ fn background_tasks(
         housekeeping::start(broker.clone()),
         tokio::spawn(cluster::symptoms::run(broker.clone(), lake.clone(), sql.clone(), found.clone())),
         tokio::spawn(hanging::run(broker.clone(), found)),
-        tokio::spawn(crate::heal::run(broker.clone(), lake.clone())),
+        tokio::spawn(crate::heal::run(broker.clone(), lake.cold.clone())),
         tokio::spawn(cluster::mover::run(broker.clone())),
     ];
     if broker.config.lake.reads_table_always {
         tasks.push(tokio::spawn(lipno_broker::lake::commit_waiters::run(broker.clone())));
     }
-    tasks.extend(lake::start(broker, lake));
+    tasks.extend(lake::service::start::start(broker, lake));
     tasks
 }
 
@@ -271,7 +272,7 @@ impl Running {
 
     /// Hands partitions over, takes no more connections and requests, answers those in flight, writes checkpoints, leaves Raft.
     pub async fn stop(self) {
-        let last_save = lake::saves::last::begin(&self.broker, &self.lake).await;
+        let last_save = lake::jobs::saves::last::begin(&self.broker, &self.lake.saves).await;
         let began = self.broker.clock.instant_now();
         drop(self.admin);
         sql::forget(&self.broker.config);
@@ -289,7 +290,7 @@ impl Running {
         }
         self.audit.stop().await;
         if let Some(last_save) = last_save {
-            last_save.finish(&self.broker, &self.lake).await;
+            last_save.finish(&self.broker, &self.lake.saves).await;
         }
         drop(self.threads);
         if tokio::time::timeout(Duration::from_millis(limits::LAKE_STOP_MS_MAX), self.lake.stop())

@@ -468,9 +468,13 @@ fn links_and_runbooks_lead_somewhere() {
 const DOORS: [(&str, &[&str]); 9] = [
     (
         "Evidence::attest(",
-        &["lake/src/evidence/mod.rs", "lake/src/saves/newest.rs", "tiering/src/store/removal.rs"],
+        &[
+            "lake/src/jobs/saves/newest.rs",
+            "lake/src/table/removal/evidence.rs",
+            "tiering/src/store/removal.rs",
+        ],
     ),
-    ("FilesSeen::attest(", &["lake/src/cold/release.rs"]),
+    ("FilesSeen::attest(", &["lake/src/jobs/cold/release.rs"]),
     (".delete_stream(", &["tiering/src/store/removal.rs"]),
     ("objects().await?.delete(", &["tiering/src/store/removal.rs"]),
     ("objects().await?.rename(", &["tiering/src/store/removal.rs"]),

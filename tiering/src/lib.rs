@@ -7,7 +7,6 @@
 //! - `cold` reads data files back as record batches, and proves that they can be the only copy.
 //! - `repair` checks, compares and cuts the data files of a table that has lost objects.
 //! - `iceberg` is the table format, `layout` has the names of objects, and `store` is the object store.
-//! - `machine` decides when a range is cut and when a file is committed.
 //! - `pool` has the threads that do the work.
 
 pub mod arrange;
@@ -21,7 +20,6 @@ pub mod iceberg;
 pub mod import;
 pub mod latest;
 pub mod layout;
-pub mod machine;
 pub mod orphans;
 pub mod pool;
 pub mod read;

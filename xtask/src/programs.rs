@@ -12,8 +12,8 @@ const PREFIX: &str = "tests: ";
 const COMPUTING: [&str; 7] =
     ["golden", "fuzz", "loom", "tidy", "lipno-rules", "lipno-protocol", "lipno-metadata"];
 /// These start first, so that none of them is left for the end.
-const LONGEST: [&str; 8] =
-    ["cluster", "wire", "lake", "security", "bounds", "lipno-tiering", "sim", "lipno-raft"];
+const LONGEST: [&str; 9] =
+    ["cluster", "wire", "lake", "security", "bounds", "lipno-tiering", "lipno-lake", "sim", "lipno-raft"];
 
 /// A test program's name, its package's folder and its file, if this message of cargo announces one. Unit tests of a library
 /// have the name of their package.

@@ -5,7 +5,7 @@ use super::{Args, SameConfigs};
 use crate::http::registry::OWNER;
 use crate::schema_text::{differences, readable};
 use clap::Subcommand;
-use lake::publish::escaped;
+use lake::table::names::escaped;
 use registry::{Draft, Reference, Version};
 use reqwest::Method;
 use schemas::Format;

@@ -11,7 +11,7 @@ use super::entry::configured_secret;
 use super::notes;
 use crate::identity;
 use crate::restore::{move_beyond, until_won};
-use lake::saves::newest::Reader;
+use lake::jobs::saves::newest::Reader;
 use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
 use lipno_broker::topics::is_internal;
@@ -168,8 +168,8 @@ fn rows_beyond_logs(config: &BrokerConfig, image: &Image) -> Vec<String> {
 async fn saves(config: &BrokerConfig, image: &Image) -> Result<Option<Reader>, String> {
     let namespace = image.shared_lake.as_ref().map_or(&config.lake.namespace, |shared| &shared.namespace);
     let look = async {
-        let Some(store) = lake::open_store(config)? else { return Ok(None) };
-        let line = lake::evidence::find_line(&store, image, namespace).await?;
+        let Some(store) = lake::table::lake::open_store(config)? else { return Ok(None) };
+        let line = lake::table::removal::look::find_line(&store, image, namespace).await?;
         let mut reader = Reader::new(Arc::new(store), &line.namespace);
         let newest = reader.newest().await?;
         // The saves of another cluster are none of this one's business, unless that was restored from this one.
@@ -252,7 +252,7 @@ async fn keep_other_rows(store: &Store, before: &Image, after: &Image) -> Result
             continue;
         }
 
-        let marker = lake::evidence::mark_fork(store, &table.location).await?;
+        let marker = lake::table::removal::fork::mark_fork(store, &table.location).await?;
         warnings.push(format!(
             "Table {0} has rows of another cluster, which consumers do not get, and `lipno lake rebuild` may replace. Their files stay \
              until you delete {1}. Before a rebuild, `lipno lake repair {2} --live --as NEW` makes a topic that has them.",

@@ -215,10 +215,10 @@ impl Status {
         status
             .notes
             .extend(beyond_the_lake(broker, &image).into_iter().chain(lake_on_one_disk(broker, &image)));
-        status.notes.extend(lake::cluster::sharing::troubles(&image));
-        status.notes.extend(lake::publish::status::note(broker, &image));
-        status.notes.extend(lake::saves::notes(broker, &image));
-        status.problems.extend(image.saves.replaced_by.as_deref().map(lake::saves::replaced));
+        status.notes.extend(lake::service::sharing::troubles(&image));
+        status.notes.extend(lake::jobs::publish::status::note(broker, &image));
+        status.notes.extend(lake::jobs::saves::notes(broker, &image));
+        status.problems.extend(image.saves.replaced_by.as_deref().map(lake::table::saves::replaced));
         status.notes.extend((!image.closed.is_empty()).then(|| {
             let names = named(image.closed.values().map(|closed| closed.name.clone()), image.closed.len());
             format!("deleted topics keep their logs until their tables have their last records: {names}")

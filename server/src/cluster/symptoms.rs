@@ -13,9 +13,11 @@ use super::troubles::{
 };
 use crate::set_aside::SetAsideEntry;
 use crate::sql::{self, Sql};
-use lake::Lake;
-use lake::status::view::{committed, has_new};
+use lake::jobs::write::view::has_new;
+use lake::service::state::LakeService;
+use lake::table::progress::committed;
 use lipno_broker::broker::Broker;
+use lipno_broker::lake::wants;
 use lipno_broker::replicas::{Replica, named};
 use lipno_broker::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::Image;
@@ -48,7 +50,7 @@ struct Symptoms {
 
 pub async fn run(
     broker: Arc<Broker>,
-    lake: Arc<Lake>,
+    lake: Arc<LakeService>,
     sql: Arc<Sql>,
     hanging: lipno_broker::transactions::hanging::Found,
 ) {
@@ -68,7 +70,13 @@ pub async fn run(
 }
 
 impl Symptoms {
-    fn look(&mut self, broker: &Broker, lake: &Lake, sql: &Sql, replicas: &[Arc<Replica>]) -> Vec<Finding> {
+    fn look(
+        &mut self,
+        broker: &Broker,
+        lake: &LakeService,
+        sql: &Sql,
+        replicas: &[Arc<Replica>],
+    ) -> Vec<Finding> {
         let (image, now_ms) = (broker.metadata.image(), broker.clock.mono_ms());
         let waiting = replicas.iter().filter(|p| p.is_sync_pending() && p.leading().is_some());
         let still = self.writes.look(now_ms, waiting.map(|p| (p.id, p.ends().high_watermark, p)));
@@ -95,18 +103,18 @@ impl Symptoms {
             FULL.of(dirs(Trouble::Full)),
             SLOW.of(dirs(Trouble::Slow)),
             SLOW_BROKER.of(broker.slowness.why_aside()),
-            COLD.of(lake::cold::status::unwell(broker, lake)),
+            COLD.of(lake::jobs::cold::status::unwell(broker, &lake.cold)),
             SAVES.quoting(Vec::from_iter(lake.saves.failure(now_ms, STILL_MS))),
-            DOUBT.quoting(Vec::from_iter(lake.findings.doubt().filter(|_| !image.is_replaced()))),
-            KEPT_FILES.quoting(lake.findings.kept_files(broker)),
+            DOUBT.quoting(Vec::from_iter(lake.shared.findings.doubt().filter(|_| !image.is_replaced()))),
+            KEPT_FILES.quoting(lake.shared.findings.kept_files(broker)),
             SET_ASIDE.of(lake
                 .cold
                 .set_aside
                 .lock()
                 .iter()
                 .map(|log| SetAsideEntry::of(&image, log).to_string())),
-            PUBLISH.quoting(lake::publish::status::troubles(broker, lake)),
-            CATALOGS.quoting(lake::publish::status::disagreements(lake)),
+            PUBLISH.quoting(lake::jobs::publish::status::troubles(broker, &lake.outers)),
+            CATALOGS.quoting(lake::jobs::publish::status::disagreements(&lake.outers)),
             SQL.quoting(if let sql::State::Down(why) = sql.state() { vec![why] } else { Vec::new() }),
             SCHEDULED.of(sql.failing()),
             KEYS.quoting(Vec::from_iter(lake.vendor.get().and_then(|vendor| vendor.error()))),
@@ -117,7 +125,7 @@ impl Symptoms {
     fn of_lake(
         &mut self,
         broker: &Broker,
-        lake: &Lake,
+        lake: &LakeService,
         image: &Image,
         replicas: &[Arc<Replica>],
     ) -> [Option<Finding>; 4] {
@@ -125,7 +133,7 @@ impl Symptoms {
         let behind = replicas.iter().filter(|_| writes).filter_map(|p| {
             let at = committed(image, p.id);
             owners::converts(image, broker.me, p.id).filter(|_| has_new(p, at))?;
-            let topic = broker.topics.by_id(p.id.topic).filter(|t| lake::wants(t))?;
+            let topic = broker.topics.by_id(p.id.topic).filter(|t| wants(t))?;
             Some((p.id, at.unwrap_or(-1), topic))
         });
         let behind = self.tables.look(broker.clock.mono_ms(), behind);
@@ -133,8 +141,8 @@ impl Symptoms {
         let (mut still, mut suspended) = (BTreeSet::new(), BTreeSet::new());
         for (topic, ms) in behind {
             let (config, failure) =
-                (topic.config.load(), lake.failures.last(topic.id).filter(|_| ms >= STILL_MS));
-            let is_suspended = failure.is_some() && lake.failures.is_suspended(topic.id);
+                (topic.config.load(), lake.shared.failures.last(topic.id).filter(|_| ms >= STILL_MS));
+            let is_suspended = failure.is_some() && lake.shared.failures.is_suspended(topic.id);
             let patience_ms = config.lake_commit_interval_ms.saturating_mul(2).saturating_add(TABLE_STILL_MS);
             if config.lake_format.bad == BadRecords::Suspend && is_suspended {
                 suspended.insert(topic.name.to_string());
@@ -142,10 +150,15 @@ impl Symptoms {
                 still.insert(topic.name.to_string());
             }
         }
-        let is_failing = (is_needed && lake.trouble().is_some()) || is_missed(broker, image, replicas);
-        let lost = lake.lost.topics().into_iter().filter(|_| writes);
+        let is_failing = (is_needed && lake.shared.trouble().is_some()) || is_missed(broker, image, replicas);
+        let lost = lake.shared.lost.topics().into_iter().filter(|_| writes);
         let lost = lost.filter_map(|id| Some(broker.topics.by_id(id)?.name.to_string()));
-        [STORE.of(is_failing.then(|| lake.uri())), TABLE.of(still), FILES.of(lost), SUSPENDED.of(suspended)]
+        [
+            STORE.of(is_failing.then(|| lake.shared.uri())),
+            TABLE.of(still),
+            FILES.of(lost),
+            SUSPENDED.of(suspended),
+        ]
     }
 }
 
@@ -154,7 +167,7 @@ fn is_missed(broker: &Broker, image: &Image, replicas: &[Arc<Replica>]) -> bool 
     let is_left = |p: &Arc<Replica>| {
         let state = image.partition(p.id).filter(|state| state.led_by() == Some(broker.me));
         state.is_some_and(|state| owners::converter(image, state).is_none())
-            && broker.topics.by_id(p.id.topic).is_some_and(|t| lake::wants(&t))
+            && broker.topics.by_id(p.id.topic).is_some_and(|t| wants(&t))
     };
     image.shared_lake.as_ref().is_some_and(|shared| shared.troubles.contains_key(&broker.me))
         && replicas.iter().any(is_left)

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use lake::Lake;
+use lake::jobs::cold::ColdTables;
 use lipno_broker::broker::Broker;
 use lipno_broker::metrics::table::LOG_DAMAGE;
 use lipno_broker::replicas::{Replica, named};
@@ -40,19 +40,19 @@ struct Case {
     lost_due_ms: i64,
 }
 
-pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
+pub async fn run(broker: Arc<Broker>, cold: Arc<ColdTables>) {
     ["released", "mended", "copied", "lost"]
         .into_iter()
         .for_each(|remedy| LOG_DAMAGE.counter(&[remedy]).increment(0));
     let scans = broker.replicas.dirs().iter().map(|dir| scan::slowly(&broker, dir));
-    tokio::join!(watch(&broker, &lake), join_all(scans));
+    tokio::join!(watch(&broker, &cold), join_all(scans));
 }
 
 fn is_unwell(p: &Replica) -> bool {
     (p.reader().is_suspected() || !p.damage().is_empty()) && p.why_offline().is_none()
 }
 
-async fn watch(broker: &Arc<Broker>, lake: &Lake) {
+async fn watch(broker: &Arc<Broker>, cold: &ColdTables) {
     let (mut cases, mut work) = (BTreeMap::<TopicPartition, Case>::new(), FuturesUnordered::new());
     let mut news = None;
     loop {
@@ -78,14 +78,14 @@ async fn watch(broker: &Arc<Broker>, lake: &Lake) {
                 due_ms: i64::MAX,
                 lost_due_ms: if with_lost { now_ms + LOST_AGAIN_MS } else { case.lost_due_ms },
             };
-            work.push(treat(broker, lake, p, with_lost));
+            work.push(treat(broker, cold, p, with_lost));
             true
         });
     }
 }
 
 /// Scans where the log is suspected, and repairs the known damage. Damage at one offset triggers a scan of its whole segment.
-async fn treat(broker: &Arc<Broker>, lake: &Lake, p: Arc<Replica>, with_lost: bool) -> TopicPartition {
+async fn treat(broker: &Arc<Broker>, cold: &ColdTables, p: Arc<Replica>, with_lost: bool) -> TopicPartition {
     for suspicion in p.reader().take_suspicions() {
         let further = match suspicion {
             Suspicion::At(offset) => match scan::near(&p, offset).await {
@@ -99,17 +99,17 @@ async fn treat(broker: &Arc<Broker>, lake: &Lake, p: Arc<Replica>, with_lost: bo
             }
         };
         if let Some(offsets) = further {
-            heal_all(broker, lake, &p, false).await;
+            heal_all(broker, cold, &p, false).await;
             scan::soon(&p, offsets).await;
         }
     }
-    heal_all(broker, lake, &p, with_lost).await;
+    heal_all(broker, cold, &p, with_lost).await;
     p.id
 }
 
-async fn heal_all(broker: &Arc<Broker>, lake: &Lake, p: &Arc<Replica>, with_lost: bool) {
+async fn heal_all(broker: &Arc<Broker>, cold: &ColdTables, p: &Arc<Replica>, with_lost: bool) {
     for d in p.damage().into_iter().filter(|d| with_lost || !d.is_lost) {
-        if heal(broker, lake, p, d).await == Step::CopyAnew {
+        if heal(broker, cold, p, d).await == Step::CopyAnew {
             return;
         }
     }
@@ -133,10 +133,10 @@ fn others(broker: &Broker, p: &Replica) -> Option<Vec<(BrokerId, bool)>> {
 }
 
 /// Tries the remedies for one damaged range; returns the final step.
-async fn heal(broker: &Arc<Broker>, lake: &Lake, p: &Arc<Replica>, d: Damage) -> Step {
+async fn heal(broker: &Arc<Broker>, cold: &ColdTables, p: &Arc<Replica>, d: Damage) -> Step {
     let Some(replicas) = others(broker, p) else { return Step::Wait };
     let what = format!("offsets {} to {} are damaged in {}", d.from, d.to - 1, p.dir().path.display());
-    if lake::cold::release::early(broker, lake, p, d.to).await {
+    if lake::jobs::cold::release::early(broker, cold, p, d.to).await {
         LOG_DAMAGE.counter(&["released"]).increment(1);
         tracing::warn!(
             "{}: {what}, and were released, because the table has them: check that disk",

@@ -37,7 +37,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use lake::Lake;
+use lake::service::state::LakeService;
 use lipno_broker::broker::Broker;
 use lipno_broker::config::Secret;
 use lipno_broker::limits;
@@ -57,7 +57,7 @@ const LOOK_LASTS: u32 = 20;
 #[derive(Clone)]
 struct Http {
     broker: Arc<Broker>,
-    lake: Arc<Lake>,
+    lake: Arc<LakeService>,
     sql: Arc<Sql>,
     metrics: PrometheusHandle,
     /// One page of metrics is made at a time, because each takes a copy of all committed offsets.
@@ -112,7 +112,7 @@ fn is_probe(path: &str) -> bool {
 /// All routes of a broker that serves. `secret` is the cluster's.
 pub fn service(
     broker: Arc<Broker>,
-    lake: Arc<Lake>,
+    lake: Arc<LakeService>,
     sql: Arc<Sql>,
     metrics: PrometheusHandle,
     secret: &Secret,
@@ -183,7 +183,7 @@ async fn render(State(h): State<Http>, Extension(caller): Extension<Caller>) -> 
     api::series::followers(&mut text, &topics);
     api::series::topics(&mut text, &topics);
     api::series::partitions(&mut text, &h.broker, &topics);
-    api::series::columns(&mut text, &h.broker, &h.lake, &topics);
+    api::series::columns(&mut text, &h.broker, &h.lake.shared, &topics);
     api::series::published(&mut text, &h.broker, &h.lake);
     api::series::latest(&mut text, &h.broker, &h.lake, &topics);
     api::series::sql(&mut text, &h.sql);
@@ -252,7 +252,7 @@ async fn ready(State(h): State<Http>, caller: Option<Extension<Caller>>) -> (Sta
     let is_behind = !h.has_caught_up.load(Ordering::Acquire);
     let failure = h
         .recent_failure()
-        .or_else(|| image.saves.replaced_by.as_deref().map(lake::saves::replaced))
+        .or_else(|| image.saves.replaced_by.as_deref().map(lake::table::saves::replaced))
         .or_else(|| is_behind.then(|| "its replicas are still catching up".into()));
     let (code, first) = match failure {
         None if quorum.has_quorum && image.gives_roles(broker.me, broker.incarnation) => {

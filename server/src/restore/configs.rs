@@ -1,8 +1,8 @@
 //! Keeps the configs that were in effect for each topic, although the new brokers may have other defaults. Pure.
 
 use super::report::Report;
-use lake::saves::format::Notes;
-use lake::saves::gather::KEPT_TOPICS;
+use lake::jobs::saves::gather::KEPT_TOPICS;
+use lake::table::saves::format::Notes;
 use lipno_broker::config::dynamic::Live;
 use lipno_broker::config::topic::{DEFINITIONS, effective, is_ignored_when_cold};
 use lipno_broker::config::{BrokerConfig, TopicConfig};

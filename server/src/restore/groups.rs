@@ -6,8 +6,8 @@
 use super::inventory::unless_lost;
 use super::plan::{PartitionPlan, TopicPlan};
 use super::report::{GroupReport, Report};
-use lake::saves::format::{self, GroupOffset, Notes, Offsets};
-use lake::saves::newest::Reader;
+use lake::jobs::saves::newest::Reader;
+use lake::table::saves::format::{self, GroupOffset, Notes, Offsets};
 use protocol::ids::TopicId;
 use rules::cold::saves::Mark;
 use std::collections::{BTreeMap, BTreeSet};

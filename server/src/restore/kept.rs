@@ -2,10 +2,10 @@
 
 use super::inventory::unless_lost;
 use super::source::Source;
-use lake::saves::format;
-use lake::saves::gather::SQL_TOPIC;
-use lake::saves::newest::Reader;
-use lake::saves::records::{SavedRecord, decode};
+use lake::jobs::saves::gather::SQL_TOPIC;
+use lake::jobs::saves::newest::Reader;
+use lake::jobs::saves::records::{SavedRecord, decode};
+use lake::table::saves::format;
 use metadata::{Image, Topic};
 use protocol::ids::TopicId;
 use serde_json::Value;

@@ -4,7 +4,7 @@ use super::Job;
 use super::fill::PartitionFill;
 use super::plan::{Plan, TopicPlan};
 use super::report::Fate;
-use lake::saves::format::Offsets;
+use lake::table::saves::format::Offsets;
 use lipno_broker::clock::Clock;
 use lipno_broker::lake::cold::keeps_bytes;
 use lipno_broker::topics::OFFSETS_TOPIC;

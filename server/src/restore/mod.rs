@@ -32,8 +32,8 @@ use crate::cluster::entry::configured_secret;
 use crate::cluster::notes;
 use crate::identity::{self, random_uuid};
 use futures::{StreamExt, TryStreamExt};
-use lake::saves::format::{Notes, RestoreNote};
-use lake::saves::newest::Reader;
+use lake::jobs::saves::newest::Reader;
+use lake::table::saves::format::{Notes, RestoreNote};
 use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
 use metadata::lake::restore::Wishes;
@@ -142,7 +142,8 @@ pub async fn list_saves(config: &BrokerConfig) -> Result<Vec<SaveSummary>, Strin
 fn open(config: &BrokerConfig, may_write: bool) -> Result<Reader, String> {
     let namespace = &config.lake.namespace;
     let place = config.lake.url.as_deref().unwrap_or("the data folder's lake");
-    let store = lake::open_store(config)?.ok_or_else(|| source::no_saves(place, namespace, &[]))?;
+    let store =
+        lake::table::lake::open_store(config)?.ok_or_else(|| source::no_saves(place, namespace, &[]))?;
     Ok(Reader::new(Arc::new(if may_write { store } else { store.read_only() }), namespace))
 }
 
@@ -237,7 +238,7 @@ async fn carry_out(job: &Job<'_>, reader: &mut Reader, mut plan: Plan, fence: u6
         source::keep_saves(reader).await?;
     }
     for location in plan.tables.values().filter_map(|table| table.awaits_files_at.as_ref()) {
-        lake::evidence::mark_fork(&reader.store, location).await?;
+        lake::table::removal::fork::mark_fork(&reader.store, location).await?;
     }
     let rewritten = rewrite::tables(job, &reader.store, &mut plan).await?;
 
@@ -355,7 +356,7 @@ async fn beyond(store: &Store, table: &LakeTable, saved_ms: i64) -> Result<Vec<S
     for file in store.list_all(&layout::data_prefix(&table.location)).await? {
         let is_old = file.modified_ms < saved_ms - OLD_MS
             && layout::FileName::parse(&file.path).is_some_and(|name| name.is_shared());
-        if !is_old && lake::is_beyond(store, table, &file.path).await {
+        if !is_old && lake::table::removal::kept::is_beyond(store, table, &file.path).await {
             found.push(file.path);
         }
     }

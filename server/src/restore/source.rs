@@ -5,8 +5,8 @@
 use super::inventory::{copy, unless_lost};
 use super::report::{Report, SaveSummary};
 use super::{Job, at_once};
-use lake::saves::format::RestoreNote;
-use lake::saves::newest::{Newest, PastSave, Reader};
+use lake::jobs::saves::newest::{Newest, PastSave, Reader};
+use lake::table::saves::format::RestoreNote;
 use lipno_broker::clock::Clock;
 use lipno_broker::topics::is_internal;
 use metadata::Image;

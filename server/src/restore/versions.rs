@@ -7,8 +7,8 @@
 use super::inventory::{Inventory, Survey, unless_lost};
 use super::source::Source;
 use super::{OLD_MS, at_once};
-use lake::record::as_table;
-use lake::saves::newest::PastSave;
+use lake::jobs::saves::newest::PastSave;
+use lake::table::record::as_table;
 use metadata::lake::restore::{follow_version, other_version};
 use metadata::{Image, LakeLatest, LakeTable};
 use protocol::ids::TopicId;
@@ -375,7 +375,8 @@ impl<'a> Chooser<'a> {
             if plan.other.is_some() && excess(&state.offsets, &plan.version.record.offsets) > 0 {
                 continue;
             }
-            let survey = plan.inventory.survey(self.store, &lake::latest::as_table(state)).await?;
+            let survey =
+                plan.inventory.survey(self.store, &lake::table::record::latest_as_table(state)).await?;
             // A damaged table cannot give what its state table would lose.
             if survey.lost().next().is_none() || !plan.version.is_whole() {
                 plan.is_displaced |= survey.is_displaced || survey.original.is_some();

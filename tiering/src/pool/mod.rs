@@ -1,6 +1,6 @@
 //! The threads that convert ranges and maintain tables.
 //!
-//! They use idle CPU time where there is some, and otherwise the share that `machine::share` gives them.
+//! They use idle CPU time where there is some, and otherwise the share that `share` gives them.
 //!
 //! Invariants:
 //! - At most `size` conversions and one maintenance job run at once, so a merge that takes minutes delays no new rows.
@@ -11,11 +11,12 @@
 //! Called by the lake write task and by table maintenance.
 
 mod scheduler;
+mod share;
 
 use crate::LakeError::{self, Retry};
-use crate::machine::share::{CpuShare, StarvationDetector, ThreadPriority};
 use parking_lot::Mutex;
 use scheduler::ProcThread;
+use share::{CpuShare, StarvationDetector, ThreadPriority};
 use std::future::Future;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -2,7 +2,7 @@
 //!
 //! Where there are no statistics, as outside Linux, the priority stays at its initial value.
 
-use crate::machine::share::ThreadPriority;
+use super::share::ThreadPriority;
 use std::path::{Path, PathBuf};
 
 /// The time slice of a thread of low priority. It is longer than Linux's own, which is at most 3 ms.

@@ -14,15 +14,36 @@ use crate::columns::{ColumnSource, Shaper};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
 use crate::layout::{Day, SHARED};
-use crate::machine::live::Span;
 use crate::pool::StopFlag;
 use bytes::Bytes;
 use protocol::ids::TopicId;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use storage::LogError;
 use storage::machine::roll::append_time;
 use storage::read::Chunk;
+use wrong::Rule;
+
+/// The offsets [start, end) of one partition, in one leader epoch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    pub partition: i32,
+    pub epoch: i32,
+    pub start: i64,
+    pub end: i64,
+    /// Before the conversion, the append time of the previous row, if a live file has that row. Afterwards, that of the last row.
+    pub append_ms: Option<i64>,
+}
+
+impl Span {
+    /// Whether the log may have lost records of it that a newer version of the table has. Ask after the log was read, because
+    /// compaction and retention go on as soon as records are committed.
+    pub fn is_overtaken(&self, committed: i64, log_start: i64, is_compacted: bool) -> bool {
+        let is_compacted = is_compacted && !wrong::is(Rule::LiveIgnoresCompaction);
+        committed > self.start && (is_compacted || log_start > self.start)
+    }
+}
 
 /// More than this many bytes are left to an ordinary commit. It counts for the log and also for the rows, because a log may be
 /// compressed.

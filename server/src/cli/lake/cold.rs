@@ -76,7 +76,7 @@ pub(super) fn saves(saves: &Value) -> String {
     let (number, seconds) =
         (cell(saves, "number"), saves.get("age_ms").and_then(Value::as_i64).unwrap_or(0) / 1000);
     match ["replaced_by", "error"].map(|key| saves.get(key).and_then(Value::as_str)) {
-        [Some(by), _] => format!("saves: {}\n", lake::saves::replaced(by)),
+        [Some(by), _] => format!("saves: {}\n", lake::table::saves::replaced(by)),
         [None, Some(why)] => format!("saves: none for {seconds} s: {}\n", one_line(why)),
         [None, None] if number == "0" => "saves: the first one is being made\n".into(),
         [None, None] => format!("saves: number {number} is {seconds} s old\n"),

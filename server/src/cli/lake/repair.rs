@@ -2,7 +2,7 @@
 
 use super::{Answer, Broker, one_line};
 use clap::Args;
-use lake::repair::{FileCounts, RepairOutcome, RepairReport};
+use lake::jobs::repair::{FileCounts, RepairOutcome, RepairReport};
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;

@@ -18,10 +18,12 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
-use lake::maintain::begin_again;
-use lake::snapshots::{self, NoAnswer, SnapshotEnd};
-use lake::verify::{self, Progress};
-use lake::{Lake, rebuild, status};
+use lake::jobs::{begin_again, rebuild};
+use lake::service::snapshots::{self, SnapshotEnd};
+use lake::service::state::LakeService;
+use lake::service::{commands, status, verify};
+use lake::table::job::Progress;
+use lake::table::no_answer::NoAnswer;
 use lipno_broker::broker::Broker;
 use lipno_broker::limits;
 use lipno_broker::log_text::logged;
@@ -48,7 +50,7 @@ const RETRY: Duration = Duration::from_millis(10);
 #[derive(Clone)]
 pub struct Api {
     broker: Arc<Broker>,
-    lake: Arc<Lake>,
+    lake: Arc<LakeService>,
     /// Limits concurrent listings of all tables or of all files of one table, because each takes much memory.
     lists: Arc<Turns>,
     proofs: Arc<Jobs>,
@@ -217,7 +219,7 @@ fn unavailable(why: String) -> Failure {
 }
 
 impl Api {
-    pub fn new(broker: Arc<Broker>, lake: Arc<Lake>) -> Api {
+    pub fn new(broker: Arc<Broker>, lake: Arc<LakeService>) -> Api {
         let (proofs, rebuilds) = (Jobs::on(&lake.audits), Jobs::on(&lake.rebuilds));
         Api { broker, lake, lists: Arc::new(Turns::new(2, 1)), proofs, rebuilds }
     }
@@ -282,7 +284,7 @@ pub async fn offsets(
     Path(topic): Path<String>,
     q: Parameters,
 ) -> Result<Response, Failure> {
-    let history = snapshots::history(&api.broker, &api.lake, &*api.topic(&topic)?).await?;
+    let history = snapshots::history(&api.broker, &api.lake.shared, &*api.topic(&topic)?).await?;
     Ok(answer(StatusCode::OK, &history.offsets(number(&q, "snapshot")?).await?))
 }
 
@@ -307,7 +309,7 @@ async fn snapshot(
         (None, Some(time)) => snapshots::offset_of_time(&api.broker, &entry, partition, time).await?,
         _ => return Err(bad("give either offset or time (in milliseconds since 1970)")),
     };
-    let history = snapshots::history(&api.broker, &api.lake, &entry).await?;
+    let history = snapshots::history(&api.broker, &api.lake.shared, &entry).await?;
     let image = api.broker.metadata.image();
     let gaps = image.lake.get(&entry.id).and_then(|t| t.gaps.get(&partition)).map_or(&[][..], Vec::as_slice);
     let snapshot = history.containing(gaps, partition, offset).await?;
@@ -326,7 +328,7 @@ async fn seek(
     if group.len() > limits::GROUP_ID_MAX {
         return Err(bad("the group's name is too long"));
     }
-    let history = snapshots::history(&api.broker, &api.lake, &entry).await?;
+    let history = snapshots::history(&api.broker, &api.lake.shared, &entry).await?;
     let end = history.offsets(Some(snapshot)).await?;
     api.broker.audit.room().await;
     let change = async move {
@@ -364,8 +366,8 @@ async fn rebuild_table(
     }
     api.broker.audit.room().await;
     Ok(lines_of(api.rebuilds.clone(), caller.sender(), move |job| async move {
-        let (stop, told) = (api.lake.rebuilds.stop_flag(), |p| job.progress(p));
-        let done = rebuild::rebuild(&api.broker, &api.lake, &entry, &stop, || job.is_stopped(), told).await;
+        let told = |p| job.progress(p);
+        let done = commands::rebuild(&api.broker, &api.lake, &entry, || job.is_stopped(), told).await;
         caller.access(REBUILD).changed(Op::Alter, Kind::Topic, &topic, "rebuild", outcome(&done));
         Ok(json!(done?))
     }))
@@ -392,7 +394,7 @@ async fn plan_again(
     Path(topic): Path<String>,
 ) -> Result<Response, Failure> {
     let _turn = api.lists.wait(&caller.sender()).await;
-    Ok(answer(StatusCode::OK, &begin_again::plan_for(&api.broker, &api.lake, &topic).await?.1))
+    Ok(answer(StatusCode::OK, &begin_again::plan_for(&api.broker, &api.lake.shared, &topic).await?.1))
 }
 
 async fn begin_again(
@@ -401,11 +403,11 @@ async fn begin_again(
     Path(topic): Path<String>,
 ) -> Result<Response, Failure> {
     let turn = api.lists.wait(&caller.sender()).await;
-    let (entry, plan) = begin_again::plan_for(&api.broker, &api.lake, &topic).await?;
+    let (entry, plan) = begin_again::plan_for(&api.broker, &api.lake.shared, &topic).await?;
     drop(turn);
     api.broker.audit.room().await;
     let change = async move {
-        let done = begin_again::begin(&api.broker, &api.lake, &entry, plan).await;
+        let done = begin_again::begin(&api.broker, &api.lake.shared, &entry, plan).await;
         caller.access(AGAIN).changed(Op::Alter, Kind::Topic, &topic, "begin the table again", outcome(&done));
         done
     };
@@ -420,7 +422,7 @@ async fn open_history(
     let entry = api.topic(&topic)?;
     api.broker.audit.room().await;
     let change = async move {
-        let done = lake::cold::status::open_history(&api.broker, &entry).await;
+        let done = lake::jobs::cold::status::open_history(&api.broker, &entry).await;
         caller.access(HISTORY).changed(Op::Alter, Kind::Topic, &topic, "open the history", outcome(&done));
         done.map(|()| json!({ "topic": topic }))
     };

@@ -9,11 +9,12 @@
 use crate::cluster::status::Status;
 use crate::cluster::troubles;
 use crate::sql::{Sql, State};
-use lake::Lake;
-use lake::columns::of_table;
-use lake::publish::Kind;
-use lake::publish::status::lag_ms;
-use lake::status::crowded;
+use lake::jobs::publish::Kind;
+use lake::jobs::publish::status::lag_ms;
+use lake::service::state::LakeService;
+use lake::service::status::crowded;
+use lake::table::columns::of_table;
+use lake::table::lake::Lake;
 use lipno_broker::broker::Broker;
 use lipno_broker::lake::space;
 use lipno_broker::metrics::table::{self, Metric};
@@ -125,7 +126,7 @@ pub fn partitions(out: &mut String, broker: &Broker, all: &[Arc<TopicEntry>]) {
     let image = broker.metadata.image();
     for t in all {
         for p in t.locals() {
-            let Some(n) = lake::status::view::lag(&image, t, p) else { continue };
+            let Some(n) = lake::table::progress::lag(&image, t, p) else { continue };
             table::LAKE_LAG.line(out, &[&t.name, &p.id.partition.0.to_string()], n);
         }
     }
@@ -150,18 +151,18 @@ pub fn columns(out: &mut String, broker: &Broker, lake: &Lake, all: &[Arc<TopicE
 }
 
 /// How far the entries of this broker's tables in outer catalogs are behind.
-pub fn published(out: &mut String, broker: &Broker, lake: &Lake) {
+pub fn published(out: &mut String, broker: &Broker, lake: &LakeService) {
     table::LAKE_PUBLISH_LAG.begin(out);
     for kind in [Kind::Glue, Kind::Rest] {
-        table::LAKE_PUBLISH_LAG.line(out, &[kind.word()], lag_ms(broker, lake, kind) as f64 / 1000.0);
+        table::LAKE_PUBLISH_LAG.line(out, &[kind.word()], lag_ms(broker, &lake.outers, kind) as f64 / 1000.0);
     }
 }
 
 /// How far this broker's state tables are behind.
-pub fn latest(out: &mut String, broker: &Broker, lake: &Lake, all: &[Arc<TopicEntry>]) {
+pub fn latest(out: &mut String, broker: &Broker, lake: &LakeService, all: &[Arc<TopicEntry>]) {
     table::LAKE_LATEST_LAG.begin(out);
     for t in all {
-        let Some(ms) = lake::latest::lag_ms(broker, lake, t.id) else { continue };
+        let Some(ms) = lake::jobs::latest::lag_ms(broker, &lake.latest, t.id) else { continue };
         table::LAKE_LATEST_LAG.line(out, &[&t.name], ms as f64 / 1000.0);
     }
 }

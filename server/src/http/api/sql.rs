@@ -15,8 +15,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
-use lake::Lake;
-use lake::live::Rows;
+use lake::jobs::live::Rows;
+use lake::service::state::LakeService;
 use lipno_broker::broker::Broker;
 use lipno_broker::browse::{Content, Message, Query};
 use lipno_broker::limits::HTTP_BODY_BYTES_MAX;
@@ -44,7 +44,7 @@ const RECORDS_MAX: usize = 64;
 #[derive(Clone)]
 struct Api {
     broker: Arc<Broker>,
-    lake: Arc<Lake>,
+    lake: Arc<LakeService>,
     /// Where the store is, without a key.
     settings: Arc<BTreeMap<String, String>>,
     names: crate::http::auth::guard::Names,
@@ -69,9 +69,9 @@ pub fn documented() -> impl Iterator<Item = &'static Doc> {
     ROUTES.iter().map(|r| &r.doc)
 }
 
-pub fn router(broker: Arc<Broker>, lake: Arc<Lake>) -> Router {
+pub fn router(broker: Arc<Broker>, lake: Arc<LakeService>) -> Router {
     // The catalog has logged an error already.
-    let settings = tables::for_clients(&broker.config.lake, &lake.uri()).unwrap_or_default();
+    let settings = tables::for_clients(&broker.config.lake, &lake.shared.uri()).unwrap_or_default();
     let (settings, names) =
         (super::catalog::without_key(settings).into(), crate::http::auth::guard::Names::of(&broker.config));
     super::routes::router(&ROUTES).with_state(Api { broker, lake, settings, names })
@@ -82,9 +82,9 @@ async fn about(State(api): State<Api>) -> Json<Value> {
 }
 
 async fn place(State(Api { lake, settings, .. }): State<Api>) -> Json<Value> {
-    let live = lake::live::namespace(&lake.namespace);
+    let live = lake::jobs::live::namespace(&lake.shared.namespace);
     Json(
-        json!({ "namespace": lake.namespace, "live_namespace": live, "warehouse": lake.uri(), "settings": *settings, "is_drill": lake.is_drill }),
+        json!({ "namespace": lake.shared.namespace, "live_namespace": live, "warehouse": lake.shared.uri(), "settings": *settings, "is_drill": lake.shared.is_drill }),
     )
 }
 
@@ -97,7 +97,7 @@ fn fields(columns: &Columns) -> Vec<Value> {
 
 async fn list(State(api): State<Api>, Extension(caller): Extension<Caller>, q: Params) -> Json<Value> {
     let (image, fixed) = (api.broker.metadata.image(), fields(&Columns::default()));
-    let mut all = tables::shown(&api.broker, &api.lake, &image, super::catalog::Space::Live);
+    let mut all = tables::shown(&api.broker, &api.lake.shared, &image, super::catalog::Space::Live);
     all.retain(|table| caller.sees(&image, table.topic));
     // Of several with one name, the one that the catalog loads.
     all.sort_by(|a, b| (&a.name, a.version == 0, a.rows).cmp(&(&b.name, b.version == 0, b.rows)));
@@ -105,9 +105,12 @@ async fn list(State(api): State<Api>, Extension(caller): Extension<Caller>, q: P
     let mut whole = std::collections::BTreeMap::new();
     for table in all.iter().filter(|table| table.rows == Rows::Latest && q.flag("columns")) {
         let latest = image.lake.get(&table.topic).and_then(|own| own.latest.as_ref());
-        if let (Some(latest), Ok(store)) = (latest, api.lake.store()) {
+        if let (Some(latest), Ok(store)) = (latest, api.lake.shared.store()) {
             // Its columns are unknown while the store is away; a query says why.
-            let metadata = lake::record::metadata(&store, &lake::latest::as_table(latest)).await.ok();
+            let metadata =
+                lake::table::record::metadata(&store, &lake::table::record::latest_as_table(latest))
+                    .await
+                    .ok();
             whole.insert(table.topic, metadata.and_then(|m| m.current_schema()?.get("fields").cloned()));
         }
     }
@@ -116,7 +119,7 @@ async fn list(State(api): State<Api>, Extension(caller): Extension<Caller>, q: P
         let (own, is_records) = (image.lake.get(&table.topic), table.rows == Rows::Records);
         let typed = own
             .filter(|_| q.flag("columns") && may_read && is_records)
-            .map(|own| lake::columns::of_table(own));
+            .map(|own| lake::table::columns::of_table(own));
         let has_records = api
             .broker
             .topics

@@ -13,11 +13,13 @@ use axum::extract::Request;
 use axum::routing::any;
 use axum::{Extension, Router};
 use bytes::Bytes;
-use lake::keys::{Key, Reader};
-use lake::live::{self, Rows};
-use lake::{Lake, wants};
+use lake::jobs::live::{self, Rows};
+use lake::service::keys::{Key, Reader};
+use lake::service::state::LakeService;
+use lake::table::lake::Lake;
 use lipno_broker::broker::Broker;
 use lipno_broker::config::lake::{ClientConfig, LakeConfig};
+use lipno_broker::lake::wants;
 use lipno_broker::security::Op;
 use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
@@ -30,7 +32,7 @@ use tiering::store::{Environment, ForClients, StoreError, bucket_of};
 
 struct LakeTables {
     caller: Caller,
-    lake: Arc<Lake>,
+    lake: Arc<LakeService>,
     for_clients: BTreeMap<String, String>,
     is_private: bool,
     has_own_key: bool,
@@ -54,8 +56,8 @@ pub(super) fn for_clients(c: &LakeConfig, uri: &str) -> Result<BTreeMap<String, 
 }
 
 /// Serves `/v1` and all that is below.
-pub fn router(broker: &Broker, lake: Arc<Lake>) -> Router {
-    let for_clients = for_clients(&broker.config.lake, &lake.uri()).unwrap_or_else(|e| {
+pub fn router(broker: &Broker, lake: Arc<LakeService>) -> Router {
+    let for_clients = for_clients(&broker.config.lake, &lake.shared.uri()).unwrap_or_else(|e| {
         tracing::warn!("the catalog does not tell clients where the lake's store is: {e}");
         BTreeMap::new()
     });
@@ -111,16 +113,16 @@ pub(super) fn shown(broker: &Broker, lake: &Lake, image: &Image, space: Space) -
 
 impl Tables for LakeTables {
     fn namespace(&self) -> &str {
-        &self.lake.namespace
+        &self.lake.shared.namespace
     }
 
     fn warehouse(&self) -> String {
-        self.lake.uri()
+        self.lake.shared.uri()
     }
 
     fn list(&self, space: Space) -> Vec<String> {
         let image = self.caller.broker.metadata.image();
-        let seen = shown(&self.caller.broker, &self.lake, &image, space)
+        let seen = shown(&self.caller.broker, &self.lake.shared, &image, space)
             .into_iter()
             .filter(|t| (space != Space::Live || t.rows.is_live()) && self.caller.sees(&image, t.topic));
         let mut names: Vec<String> = seen.map(|t| t.name).collect();
@@ -132,8 +134,9 @@ impl Tables for LakeTables {
 
     fn find(&self, space: Space, table: &str) -> Result<Option<Listed>, Refusal> {
         let image = self.caller.broker.metadata.image();
-        let named =
-            shown(&self.caller.broker, &self.lake, &image, space).into_iter().filter(|t| t.name == table);
+        let named = shown(&self.caller.broker, &self.lake.shared, &image, space)
+            .into_iter()
+            .filter(|t| t.name == table);
         let listed = named.min_by_key(|t| (t.version == 0, t.rows));
         let topic = listed.as_ref().map(|t| t.topic);
         match self.caller.finds_table("LoadTable", Op::Read, &image, table, topic) {
@@ -143,7 +146,7 @@ impl Tables for LakeTables {
     }
 
     async fn load(&self, table: &Listed) -> Result<Bytes, LakeError> {
-        let store = self.lake.store()?;
+        let store = self.lake.shared.store()?;
         let path =
             store.path_of(&table.metadata_location).ok_or_else(|| Damaged("it is not in the lake".into()))?;
         let found = store.get(&path, METADATA_BYTES_MAX).await?;
@@ -151,7 +154,7 @@ impl Tables for LakeTables {
     }
 
     async fn load_live(&self, table: &Listed) -> Result<(String, Bytes), LakeError> {
-        let state = live::load(&self.caller.broker, &self.lake, table.topic, table.rows).await?;
+        let state = live::load(&self.caller.broker, &self.lake.live, table.topic, table.rows).await?;
         Ok((state.location, state.metadata))
     }
 
@@ -168,7 +171,7 @@ impl Tables for LakeTables {
         }
         // From the file that the answer names, because the table may have begun again elsewhere meanwhile.
         let prefix = table.metadata_location.rsplitn(3, '/').nth(2).unwrap_or_default();
-        let store = self.lake.store().map_err(NoKey::Failed)?;
+        let store = self.lake.shared.store().map_err(NoKey::Failed)?;
         let paths = store
             .path_of(prefix)
             .filter(|path| path.contains('/'))

@@ -38,7 +38,7 @@ use super::api;
 use super::auth::guard::Names;
 use crate::sql::Sql;
 use axum::Router;
-use lake::Lake;
+use lake::service::state::LakeService;
 use lipno_broker::broker::Broker;
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ pub const TABLES: &str = "/console/v1/tables";
 #[derive(Clone)]
 struct Console {
     broker: Arc<Broker>,
-    lake: Arc<Lake>,
+    lake: Arc<LakeService>,
     sql: Arc<Sql>,
     lake_api: api::lake::Api,
     names: Names,
@@ -59,7 +59,12 @@ struct Console {
 }
 
 /// Empty if the console is switched off.
-pub fn router(broker: &Arc<Broker>, lake: &Arc<Lake>, sql: &Arc<Sql>, lake_api: api::lake::Api) -> Router {
+pub fn router(
+    broker: &Arc<Broker>,
+    lake: &Arc<LakeService>,
+    sql: &Arc<Sql>,
+    lake_api: api::lake::Api,
+) -> Router {
     if !broker.config.console.is_on {
         return Router::new();
     }

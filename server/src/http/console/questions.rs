@@ -7,7 +7,7 @@ use crate::http::auth::authenticate::LISTENER;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use lake::Lake;
+use lake::service::state::LakeService;
 use lipno_broker::broker::Broker;
 use lipno_broker::browse::{self, Page, Place};
 use lipno_broker::connection::local;
@@ -59,7 +59,7 @@ pub async fn ask<T: serde::de::DeserializeOwned>(
 /// Answers another broker.
 pub async fn answer(
     broker: &Arc<Broker>,
-    lake: &Lake,
+    lake: &LakeService,
     question: Question,
 ) -> Result<(Value, Bytes), AskError> {
     match question {
@@ -136,7 +136,11 @@ pub async fn places(
 }
 
 /// A search takes the CPU time that producers and consumers leave, as the lake's jobs do.
-async fn messages_here(broker: &Arc<Broker>, lake: &Lake, query: browse::Query) -> Result<Page, AskError> {
+async fn messages_here(
+    broker: &Arc<Broker>,
+    lake: &LakeService,
+    query: browse::Query,
+) -> Result<Page, AskError> {
     if query.texts.is_empty() {
         return blocking(broker, &READS, move |broker| browse::read(broker, &query)).await;
     }
@@ -148,7 +152,7 @@ async fn messages_here(broker: &Arc<Broker>, lake: &Lake, query: browse::Query) 
 /// The messages of partitions that broker `at` leads.
 pub async fn messages(
     broker: &Arc<Broker>,
-    lake: &Lake,
+    lake: &LakeService,
     at: BrokerId,
     query: browse::Query,
 ) -> Result<Page, AskError> {

@@ -142,7 +142,7 @@ pub(super) async fn with_decoded(
     is_whole: bool,
 ) -> Vec<Value> {
     let (registry, format) = (
-        lake::schemas::of_topic(&console.broker, &console.lake, topic.id),
+        lake::table::schemas::of_topic(&console.broker, &console.lake.shared, topic.id),
         topic.config.load().lake_format.clone(),
     );
     let (mut out, mut known, mut tape) =

@@ -7,6 +7,7 @@ use super::Console;
 use super::messages::gather;
 use crate::http::auth::rights::Caller;
 use lipno_broker::browse::{self, Page, Query};
+use lipno_broker::lake::wants;
 use lipno_broker::topics::TopicEntry;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ struct Found {
 
 fn table(console: &Console, topic: &TopicEntry) -> Option<String> {
     let (image, config) = (console.broker.metadata.image(), topic.config.load());
-    let is_whole = lake::wants(topic)
+    let is_whole = wants(topic)
         && config.lake_format.raw
         && config.lake_format.bad == BadRecords::Raw
         && config.lake_retention_ms < 0;

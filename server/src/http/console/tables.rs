@@ -9,7 +9,9 @@ use crate::http::auth::rights::{self, Caller};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use lake::{Lake, record, status};
+use lake::service::status;
+use lake::table::lake::Lake;
+use lake::table::record;
 use lipno_broker::security::Op;
 use metadata::LakeTable;
 use parking_lot::Mutex;
@@ -145,9 +147,11 @@ pub(super) async fn one(
     let may_read = reads(caller.access(TABLE).quiet()) && reads(caller.access(TABLE));
     let contents = match may_read && !table.metadata.is_empty() && !status.size_unknown {
         true => {
-            let read =
-                tokio::time::timeout(STORE_WAIT, console.contents.of(&console.lake, table, status.files))
-                    .await;
+            let read = tokio::time::timeout(
+                STORE_WAIT,
+                console.contents.of(&console.lake.shared, table, status.files),
+            )
+            .await;
             read.map_err(|_| "the lake's store does not answer".to_string())
                 .and_then(|read| read.map_err(|e| e.to_string()))
         }
@@ -158,8 +162,8 @@ pub(super) async fn one(
         "status": status,
         "store_error": found.store_error.as_ref().or(contents.as_ref().err()),
         "namespace": namespace,
-        "live_namespace": status.topic.as_ref().map(|_| lake::live::namespace(namespace)),
-        "is_in_s3": console.lake.uri().starts_with("s3"),
+        "live_namespace": status.topic.as_ref().map(|_| lake::jobs::live::namespace(namespace)),
+        "is_in_s3": console.lake.shared.uri().starts_with("s3"),
         "may_read": may_read,
         "contents": contents.as_ref().ok(),
     })))

@@ -10,6 +10,7 @@ use crate::http::auth::rights::Caller;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
 use lipno_broker::browse::{Place, Tally};
+use lipno_broker::lake::wants;
 use lipno_broker::security::{Kind, Op, audit};
 use lipno_broker::topics::TopicEntry;
 use metadata::Image;
@@ -81,7 +82,7 @@ impl Row {
             "bytes_in": sees_bytes.then_some(bytes_in),
             "bytes_out": sees_bytes.then_some(bytes_out),
             "table": image.lake.get(&t.id).map(|table| &table.table),
-            "table_lag": lake::wants(t).then_some(self.tally.table_lag),
+            "table_lag": wants(t).then_some(self.tally.table_lag),
         })
     }
 }

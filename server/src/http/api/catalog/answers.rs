@@ -82,7 +82,7 @@ pub fn elsewhere(uri: &str) -> Response {
 fn known<T: Tables>(tables: &T, namespace: &str) -> Result<Space, Failure> {
     match namespace {
         name if name == tables.namespace() => Ok(Space::Committed),
-        name if name == lake::live::namespace(tables.namespace()) => Ok(Space::Live),
+        name if name == lake::jobs::live::namespace(tables.namespace()) => Ok(Space::Live),
         _ => Err(Failure::no_namespace(namespace)),
     }
 }
@@ -90,7 +90,9 @@ fn known<T: Tables>(tables: &T, namespace: &str) -> Result<Space, Failure> {
 pub fn list_namespaces<T: Tables>(tables: &T, parameters: &Parameters) -> Result<Response, Failure> {
     let page = parameters.page()?;
     let all = match parameters.get("parent") {
-        None | Some("") => vec![tables.namespace().to_string(), lake::live::namespace(tables.namespace())],
+        None | Some("") => {
+            vec![tables.namespace().to_string(), lake::jobs::live::namespace(tables.namespace())]
+        }
         Some(parent) => {
             known(tables, parent)?;
             Vec::new()

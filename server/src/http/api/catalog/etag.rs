@@ -34,7 +34,7 @@ pub fn matches(if_none_match: &str, tag: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lake::live::Rows;
+    use lake::jobs::live::Rows;
     use protocol::{Uuid, ids::TopicId};
 
     fn table(version: u64, topic: u8) -> Listed {

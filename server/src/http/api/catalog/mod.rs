@@ -25,7 +25,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use errors::Failure;
-use lake::live::Rows;
+use lake::jobs::live::Rows;
 use lipno_broker::limits::{self, HTTP_BODY_BYTES_MAX};
 use protocol::ids::TopicId;
 use routes::Action;

@@ -9,7 +9,8 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
-use lake::repair::{self, Purpose, RepairOutcome, RepairReport, RepairRequest};
+use lake::jobs::repair::{Purpose, RepairOutcome, RepairReport, RepairRequest};
+use lake::service::commands;
 use lipno_broker::log_text::logged;
 use lipno_broker::security::{Kind, Op};
 use lipno_broker::topic_admin;
@@ -157,7 +158,7 @@ pub async fn handle(
 
     api.broker.audit.room().await;
     Ok(lines_of(api.rebuilds.clone(), caller.sender(), move |job| async move {
-        let done = repair::run(&api.broker, &api.lake, &request, &|| job.is_stopped()).await;
+        let done = commands::repair(&api.broker, &api.lake, &request, &|| job.is_stopped()).await;
         if request.acts {
             audit(&caller, request.folder.as_ref().unwrap_or(&name), &request, &done);
         }

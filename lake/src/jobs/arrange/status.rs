@@ -1,0 +1,160 @@
+//! What waits to be arranged in a table, and what its owner should know. The table's owner finds it out with each step.
+
+use crate::table::columns;
+use crate::table::job::TableJob;
+use crate::table::machine::exclusion::Mark;
+use lipno_broker::config::topic::TopicConfig;
+use metadata::LakeTable;
+use parking_lot::Mutex;
+use protocol::ids::TopicId;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use tiering::LakeError::{self, Damaged};
+use tiering::arrange::plan::{self, Files};
+use tiering::columns::{Column, Columns, Role};
+use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::schema::{SPEC_ID, id_by_name};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// The table's version that the numbers are of.
+    pub version: u64,
+    /// The ordered files, if the topic's configs ask for arranging.
+    pub waiting_files: usize,
+    pub waiting_bytes: i64,
+    /// Why they are not arranged, unless they are simply not due yet.
+    pub waits_because: Option<String>,
+    pub arranged_files: usize,
+    pub arranged_bytes: i64,
+    /// Partitions of the current spec that have files.
+    pub partitions: usize,
+    /// Rows that were arranged for the current spec, and whose partitions got no files of their own.
+    pub rest_rows: i64,
+    /// The size of `<table>_log`.
+    pub log_bytes: i64,
+    /// By partition column: the rows in which it is null, because the value does not fit its type.
+    pub unfit_rows: BTreeMap<String, u64>,
+    pub warnings: Vec<String>,
+}
+
+/// The status of each arranged table that this broker owns.
+pub(crate) type ArrangeStatuses = Mutex<BTreeMap<TopicId, Status>>;
+
+/// The count of unfit rows by column id and by file, because it takes a read of the file.
+pub(super) type Unfit = BTreeMap<(i32, String), u64>;
+
+fn bytes(files: &[DataFile]) -> i64 {
+    files.iter().map(|file| file.bytes).sum()
+}
+
+impl Status {
+    /// Drops the word of a rebuild that `table` no longer has, because its command returns before the owner looks again.
+    pub(crate) fn without_ended_rebuild(mut self, table: Option<&LakeTable>) -> Status {
+        self.waits_because
+            .take_if(|why| why == Mark::RebuildBegun.reason() && table.is_none_or(|t| t.rebuild.is_none()));
+        self
+    }
+
+    pub(super) fn of(table: &LakeTable, config: &TopicConfig, files: &Files, spec_id: i32) -> Status {
+        let waiting = if config.lake_layout.is_empty() { &[][..] } else { &files.ordered };
+        let own =
+            || files.arranged.iter().filter(|file| spec_id != SPEC_ID && plan::spec_id(file) == spec_id);
+        let rest_rows = own().filter(|file| file.partition.is_none()).map(|file| file.rows).sum();
+        let too_many = (rest_rows > 0).then(|| {
+            format!(
+                "{rest_rows} rows share files with other partitions, because a day had more of them than lake.partition.max allowed then, or \
+                 a value is longer than 256 bytes or one that DuckDB would not find, such as a time before 1970. Use \
+                 bucket(16, COLUMN) or a coarser transform in lake.partition.by; lipno lake rebuild applies a change to these rows"
+            )
+        });
+        Status {
+            version: table.version,
+            waiting_files: waiting.len(),
+            waiting_bytes: bytes(waiting),
+            arranged_files: files.arranged.len(),
+            arranged_bytes: bytes(&files.arranged),
+            partitions: BTreeSet::from_iter(own().filter_map(|file| Some(&file.partition.as_ref()?.values)))
+                .len(),
+            rest_rows,
+            log_bytes: bytes(&files.log),
+            warnings: too_many.into_iter().collect(),
+            ..Status::default()
+        }
+    }
+}
+
+/// What is left to do until a column can get another type.
+fn cure(all: &Columns, column: &Column, config: &TopicConfig, files: &Files) -> String {
+    let specs = files.arranged.iter().filter_map(|file| Some(&file.partition.as_ref()?.spec));
+    let has_files = specs.flat_map(|spec| &spec.fields).any(|field| field.source == column.id);
+    let first = match config.lake_layout.partitions_by(all, column.id) {
+        true => format!(
+            "To change its type, take {} out of lake.partition.by, run lipno lake rebuild, and name the type in lake.columns",
+            column.name
+        ),
+        false if has_files => "Another type in lake.columns needs one run of lipno lake rebuild".into(),
+        false => "The current snapshot has no such files".into(),
+    };
+    format!(
+        "{first}. The type applies with new records or a further rebuild, once the snapshots with such files have expired \
+         (see lake.snapshots.min)"
+    )
+}
+
+fn unfit_warning(all: &Columns, column: &Column, count: u64, cure: &str) -> String {
+    let text = all.living().find(|c| c.role == Role::Text && c.path == column.path);
+    format!(
+        "{} is null in {count} rows whose values do not fit its type {}, which it keeps because files are partitioned by it; the values \
+         are in {}. {cure}",
+        column.name,
+        column.kind,
+        text.map_or("kafka_value", |text| &text.name),
+    )
+}
+
+/// Adds what the columns that keep their types have to say.
+pub(super) async fn add_unfit(
+    status: &mut Status,
+    job: &TableJob<'_>,
+    (table, config): (&LakeTable, &TopicConfig),
+    files: &Files,
+    known: &mut Unfit,
+) -> Result<(), LakeError> {
+    let (all, errors, mut before) =
+        (columns::of_table(table), id_by_name(tiering::schema::ERROR), std::mem::take(known));
+    for column in all.roots().filter(|c| c.keeps_type) {
+        let may_have = |f: &&DataFile| {
+            f.null_counts.get(&errors) != Some(&f.rows) && f.null_counts.get(&column.id) > Some(&0)
+        };
+        let mut count = 0;
+        for file in files.ordered.iter().chain(&files.arranged).filter(may_have) {
+            let key = (column.id, file.path.clone());
+            let own = match before.remove(&key) {
+                Some(own) => own,
+                None => match tiering::arrange::count_unfit(&job.store, file, column).await {
+                    // Arranging and `verify` report such a file.
+                    Err(Damaged(_)) => continue,
+                    own => own?,
+                },
+            };
+            known.insert(key, own);
+            count += own;
+        }
+        if count > 0 {
+            status.unfit_rows.insert(column.name.clone(), count);
+            status.warnings.push(unfit_warning(&all, column, count, &cure(&all, column, config, files)));
+        }
+    }
+    for c in config.lake_format.overruled(&all) {
+        let unit =
+            if c.kind.is_timestamp() || c.reading.unit.is_some() { " and keeps its unit," } else { "" };
+        status.warnings.push(format!(
+            "lake.columns does not apply to {}, which stays {}{unit} because files are partitioned by it. {}",
+            c.name,
+            c.kind,
+            cure(&all, c, config, files)
+        ));
+    }
+    Ok(())
+}

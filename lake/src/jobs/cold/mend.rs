@@ -1,0 +1,154 @@
+//! Looks for damaged files of a cold table, and writes such a file again while a replica still has its records.
+//!
+//! A folder is scanned as often as the logs are, and at their pace. A bucket checks its objects itself, so there only the files
+//! that a read has failed on are looked at.
+
+use super::ColdTables;
+use crate::table::checks::Fresh;
+use crate::table::files::data_files;
+use crate::table::job::{Change, TableJob};
+use crate::table::loss::{self, with_advice};
+use crate::table::shaper::TableColumns;
+use crate::table::state::lost::Harm;
+use crate::table::{columns, logs};
+use lipno_broker::topics::TopicEntry;
+use metadata::Checked;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tiering::LakeError::{self, Conflict, Damaged, Refused, Stopped};
+use tiering::cold::{Entry, File};
+use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::schema::id_by_name;
+use tiering::write::convert::{Range, convert};
+
+/// Reads a file against its checksums, at most `rate` bytes a second.
+async fn scan(job: &TableJob<'_>, entry: &Entry, rate: Option<u64>) -> Result<(), LakeError> {
+    let (file, mut at) = (File::open(&job.store, entry).await?, 0);
+    while let Some(next) = file.scan(&job.store, at).await? {
+        if job.stop.is_set() {
+            return Err(Stopped);
+        }
+        tokio::time::sleep(Duration::from_millis(rate.map_or(0, |rate| (next - at) * 1000 / rate.max(1))))
+            .await;
+        at = next;
+    }
+    Ok(())
+}
+
+/// Checks the files with these paths, or all of them, newest first.
+pub(super) async fn look(
+    job: &TableJob<'_>,
+    tables: &ColdTables,
+    topic: &TopicEntry,
+    paths: Option<BTreeSet<String>>,
+) -> Result<(), LakeError> {
+    let Some(table) = job.broker.metadata.image().lake.get(&job.topic).cloned() else { return Ok(()) };
+    let files = data_files(&job.store, &table).await?;
+    let mut all: Vec<(Entry, &DataFile)> =
+        files.iter().filter_map(|f| Some((Entry::of(&job.store, f, None)?, f))).collect();
+    tables
+        .trouble(job.topic, |t| t.damaged.retain(|path, _| all.iter().any(|(entry, _)| entry.path == *path)));
+    all.retain(|(entry, _)| paths.as_ref().is_none_or(|paths| paths.contains(&entry.path)));
+    all.sort_by_key(|(entry, _)| std::cmp::Reverse((entry.name.day, entry.name.base)));
+    let rate = paths.is_none().then_some(job.broker.config.cluster.scan_bytes_per_second);
+    for (entry, file) in all {
+        let why = match scan(job, &entry, rate).await {
+            Err(Damaged(why)) => why,
+            sound => {
+                sound?;
+                tables.trouble(job.topic, |t| t.damaged.remove(&entry.path));
+                continue;
+            }
+        };
+        match rewrite(job, topic, &entry, file).await {
+            Ok(()) => {
+                tracing::warn!("lake: table {}: {why}; the file was written again from the log", table.table)
+            }
+            // It was merged and deleted during the scan.
+            Err(Conflict(_)) => {}
+            Err(Stopped) => return Err(Stopped),
+            Err(e) => {
+                let text = format!("{why}, and it cannot be written again: {e}");
+                let text = with_advice(&job.broker.metadata.image(), job.topic, &text);
+                let is_given_up = loss::is_given_up(&job.broker.metadata.image(), job.topic, file);
+                let harm = Harm { why: text.clone(), is_given_up };
+                if tables.trouble(job.topic, |t| t.damaged.insert(entry.path.clone(), harm)).is_none() {
+                    job.broker.metrics.lake.failed(&format!("table {}: {text}", table.table));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn check_has(log: &logs::Log, from: i64) -> Result<(), LakeError> {
+    const LACKS: &str = "the log no longer has its records. Put it back from a backup or an earlier version";
+    if log.unbroken_from() <= from { Ok(()) } else { Err(Refused(LACKS.into())) }
+}
+
+async fn rewrite(
+    job: &TableJob<'_>,
+    topic: &TopicEntry,
+    entry: &Entry,
+    file: &DataFile,
+) -> Result<(), LakeError> {
+    let table = job.broker.metadata.image().lake.get(&job.topic).cloned().unwrap_or_default();
+    if data_files(&job.store, &table).await?.iter().all(|f| f.path != file.path) {
+        return Err(Conflict("the table no longer has it".into()));
+    }
+    let (name, logs) = (entry.name, logs::all(job.broker, job.lake, topic).await?);
+    let Some(log) = logs.iter().find(|log| log.partition() == name.partition) else {
+        return Err(Refused(format!(
+            "it has rows of several partitions. Run `lipno lake repair {}`",
+            topic.name
+        )));
+    };
+    check_has(log, name.base)?;
+    // The rows keep within the append times that they had, because their neighbours' stay.
+    let ms = |bounds: &std::collections::BTreeMap<i32, Vec<u8>>| {
+        let us = bounds.get(&id_by_name(tiering::schema::APPEND_TIME))?.first_chunk()?;
+        Some(i64::from_le_bytes(*us).div_euclid(1000))
+    };
+    let (append_floor_ms, last_ms) = (ms(&file.lower).unwrap_or(0), ms(&file.upper).unwrap_or(i64::MAX));
+    let random = u32::from_be_bytes(*job.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+    let range = Range {
+        location: table.location.clone(),
+        id: log.id,
+        base: name.base,
+        start: name.base,
+        to: name.end,
+        append_floor_ms,
+        random,
+    };
+    let read = |from| log.chunk_at(from, name.end).map(|chunk| chunk.map(|chunk| chunk.appended_by(last_ms)));
+    let source = TableColumns { broker: job.broker.clone(), lake: job.lake.clone(), topic: job.topic };
+    let (format, mut change, mut range) =
+        (columns::format_of(job.broker, job.topic), Change::default(), range);
+    job.lake.schemas.search_again(job.topic);
+    while range.start < name.end {
+        let shaper = source.clone().shaper_of_old_rows(format.clone(), job.stop);
+        let done = convert(&range, shaper, &read, &job.store, &job.attempts, job.stop).await;
+        let done = check_has(log, name.base).map(|()| done)??;
+        (range.base, range.start, range.append_floor_ms) = (done.covers.end, done.end, done.append_floor_ms);
+        change.add.extend(done.data);
+    }
+    if range.base != name.end {
+        return Err(Refused(format!(
+            "its last offsets have no rows. Run `lipno lake repair {}`",
+            topic.name
+        )));
+    }
+    let (location, columns) = (
+        job.log_location(&table),
+        job.broker.metadata.image().lake.get(&job.topic).map(|t| columns::of_table(t)),
+    );
+    if tiering::layout::location_of(&entry.path) == location {
+        change.add =
+            tiering::arrange::copy_bare(job.work(&location, &columns.unwrap_or_default()), &change.add)
+                .await?;
+    }
+    Fresh::new(&job.store, &change.add).prove(name.partition, name.base..name.end, &read, job.stop).await?;
+    change.remove.insert(file.path.clone());
+    let is_in = job.commit_checked(change, Some(Checked::default())).await?;
+    is_in.then_some(()).ok_or_else(|| Refused("other commits were faster each time".into()))
+}

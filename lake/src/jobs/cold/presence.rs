@@ -1,0 +1,157 @@
+//! Sees whether the lake has the files of some offsets now.
+//!
+//! Invariant: nothing comes from a cache. Each file takes one request: the table's metadata, manifest list and manifests and the
+//! footers of shared files are read, and the other data files are asked for their last byte, because a HEAD also finds an
+//! archived object, which nobody can read.
+
+use super::{ColdTables, reads};
+use crate::table::files::{data_files, index_of};
+use crate::table::removal::evidence;
+use futures::StreamExt;
+use lipno_broker::broker::Broker;
+use lipno_broker::peer::ask;
+use metadata::Image;
+use metadata::lake::owners;
+use protocol::ids::{TopicId, TopicPartition};
+use rules::cold::place::{self, Place};
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::LakeError::{self, Damaged, Retry};
+use tiering::cold::{Files, Index, Piece};
+use tiering::store::Store;
+
+const REQUESTS_AT_ONCE: usize = 16;
+/// How long one table may take.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// What is sent to another broker, which reads it as a `service::questions::Question`.
+#[derive(Serialize)]
+pub(crate) enum PresenceMessage {
+    Files(TopicId, Vec<PartitionRange>),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PartitionRange {
+    pub id: TopicPartition,
+    pub offsets: Range<i64>,
+}
+
+/// How much of a range the lake has.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Presence {
+    /// From the range's start up to this offset.
+    pub end: i64,
+    /// What is wrong at `end`; `None` if it is the range's end, or the table is not that far yet.
+    pub lack: Option<String>,
+}
+
+/// Looks for ranges of one topic. A broker that does not reach the lake asks one that does.
+pub(super) async fn of(
+    broker: &Arc<Broker>,
+    tables: &ColdTables,
+    topic: TopicId,
+    ranges: &[PartitionRange],
+) -> Result<Vec<Presence>, LakeError> {
+    let image = broker.metadata.image();
+    if owners::term(&image, broker.me).is_some() {
+        let found = tokio::time::timeout(PATIENCE, here(broker, tables, topic, ranges)).await;
+        return found.map_err(|_| Retry("the lake's store does not answer".into()))?;
+    }
+
+    let writer =
+        owners::writers(&image).next().ok_or_else(|| Retry("no live broker reaches the lake".into()))?;
+    let question = PresenceMessage::Files(topic, ranges.to_vec());
+    let broker = broker.clone();
+    let asked =
+        tables.lake.runtime.spawn(async move { ask::one(&broker, writer, &question, PATIENCE).await });
+    Ok(asked.await.map_err(|_| LakeError::Stopped)??)
+}
+
+pub(crate) async fn here(
+    broker: &Arc<Broker>,
+    tables: &ColdTables,
+    topic: TopicId,
+    ranges: &[PartitionRange],
+) -> Result<Vec<Presence>, LakeError> {
+    if wrong::is(wrong::Rule::ReleaseWithoutFiles) {
+        return Ok(ranges.iter().map(|range| Presence { end: range.offsets.end, lack: None }).collect());
+    }
+    evidence::recent(broker, &tables.lake).await?;
+
+    let image = broker.metadata.image();
+    let store = tables.lake.store()?;
+    let table = image.lake.get(&topic).ok_or_else(|| Retry("the topic has no table".into()))?;
+    let files = data_files(&store, table).await.inspect_err(|_| tables.lake.lost.suspect(topic))?;
+    let index = index_of(&store, table, &files, None);
+    let search =
+        FileSearch { broker, tables, store: &store, image: &image, index, footers: Files::default() };
+
+    let mut all = Vec::new();
+    for range in ranges {
+        all.push(search.presence(range).await?);
+    }
+    Ok(all)
+}
+
+struct FileSearch<'a> {
+    broker: &'a Arc<Broker>,
+    tables: &'a ColdTables,
+    store: &'a Store,
+    image: &'a Image,
+    index: Index,
+    footers: Files,
+}
+
+impl FileSearch<'_> {
+    /// How far the table names files for a range. Adds those of them that were not opened on the way to `unseen`.
+    async fn named(&self, range: &PartitionRange, unseen: &mut Vec<Piece>) -> Result<Presence, LakeError> {
+        let mut end = range.offsets.start;
+        let is_proven = self.image.open_cold(range.id).is_some_and(|cold| cold.proven_from <= end);
+
+        while is_proven && end < range.offsets.end {
+            match place::of(self.image, range.id, end) {
+                Place::Later => break,
+                Place::Blank { to } => end = to,
+                Place::File => {
+                    match self.index.find(self.store, &self.footers, range.id.partition.0, end).await {
+                        Ok(Some(piece)) => {
+                            end = piece.span.end;
+                            unseen.extend(Some(piece).filter(|piece| !piece.entry.name.is_shared()));
+                        }
+                        Ok(None) => {
+                            return Ok(Presence { end, lack: Some("no file of the table covers it".into()) });
+                        }
+                        Err(Damaged(why)) => {
+                            self.tables.lake.lost.suspect(range.id.topic);
+                            return Ok(Presence { end, lack: Some(why) });
+                        }
+                        Err(why) => return Err(why),
+                    }
+                }
+            }
+        }
+        Ok(Presence { end, lack: None })
+    }
+
+    async fn presence(&self, range: &PartitionRange) -> Result<Presence, LakeError> {
+        let mut pieces = Vec::new();
+        let named = self.named(range, &mut pieces).await?;
+
+        let requests = Vec::from_iter(pieces.iter().map(|piece| {
+            self.store.get_range(&piece.entry.path, piece.entry.bytes.saturating_sub(1)..piece.entry.bytes)
+        }));
+        let mut last_bytes = futures::stream::iter(requests).buffered(REQUESTS_AT_ONCE);
+        for Piece { entry, span } in &pieces {
+            let lack = match last_bytes.next().await.transpose()?.flatten() {
+                Some(byte) if !byte.is_empty() => continue,
+                Some(_) => format!("{} is shorter than its manifest says", entry.path),
+                None => format!("{} is missing", entry.path),
+            };
+            reads::suspect(self.broker, self.tables, range.id.topic, entry);
+            return Ok(Presence { end: span.base.max(range.offsets.start), lack: Some(lack) });
+        }
+        Ok(named)
+    }
+}

@@ -1,0 +1,290 @@
+//! What the brokers with a topic's logs do for a live table: say where the partitions end, convert records, and commit early.
+//!
+//! Invariants:
+//! - Nothing is kept between two questions.
+//! - Only the broker that would commit a partition converts it, so that a row has the append time that it will have in the table.
+//! - A conversion changes neither the table's columns nor the counts from which they are inferred.
+//!
+//! Called by `round`, on this broker or through `service::questions`.
+
+use super::machine::{Part, Readable};
+use crate::table::columns::format_of;
+use crate::table::lake::{FULL, Lake};
+use crate::table::names::uuid_text;
+use crate::table::progress::append_ms_before;
+use crate::table::record::has_offsets;
+use crate::table::shaper::TableColumns;
+use bytes::Bytes;
+use futures::future::{join_all, try_join_all};
+use lipno_broker::broker::Broker;
+use lipno_broker::handler::k02_list_offsets::latest;
+use lipno_broker::limits::LAST_ROWS_MS_MAX;
+use lipno_broker::peer::ask::{AskError, SOON, plain};
+use lipno_broker::replicas::{Replica, chunk_at};
+use metadata::lake::owners;
+use parking_lot::Mutex;
+use protocol::ids::TopicId;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::LakeError::{self, Conflict, Refused, Retry, Stopped};
+use tiering::columns::{Change, ColumnSource, Columns, Passed, ShapeError, Tally};
+use tiering::iceberg::manifest::DataFile;
+use tiering::layout;
+use tiering::pool::{Pool, StopFlag};
+use tiering::write::convert::ConvertError;
+use tiering::write::live::{BYTES_MAX, Encoded, Span};
+use tokio::time::Instant;
+
+/// How often a follower's high watermark, and the progress of a commit, are checked.
+const LOOK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(20));
+
+/// What is sent to another broker, which reads it as a `service::questions::Question`.
+#[derive(Serialize)]
+pub(crate) enum LiveMessage {
+    Live(TopicId, Question),
+}
+
+/// Objects that are to be stored, each with its path below the lake's root.
+pub type Unstored = Vec<(String, Vec<Bytes>)>;
+
+/// A question for a live table. Each variant's comment names the type of its answer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Question {
+    /// The `Readable` of each partition that the broker is sure to lead.
+    Ends,
+    /// `Made`, once the files are stored.
+    Convert(Vec<Span>),
+    /// `()`, once the table has these offsets of these partitions, or after some seconds.
+    Commit(Vec<(i32, i64)>),
+}
+
+/// The result of a conversion.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Made {
+    Files(Part<DataFile>),
+    /// The records need other columns, or they are too many.
+    NeedsCommit,
+    /// Trying again does not help.
+    Refused(String),
+}
+
+pub async fn answer(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    pool: &Pool,
+    topic: TopicId,
+    question: Question,
+) -> Result<(Value, Bytes), AskError> {
+    match question {
+        Question::Ends => plain(ends(broker, topic).await),
+        Question::Convert(spans) => {
+            let _held = lake.held.job(topic);
+            let (made, files) = convert(broker, lake, pool, topic, spans).await?;
+            let stored = tokio::time::timeout(2 * SOON, store(broker, lake, files)).await;
+            stored.map_err(|_| AskError::refused("the lake's store does not answer"))??;
+            plain(made)
+        }
+        Question::Commit(to) => {
+            commit(broker, topic, &to).await;
+            plain(())
+        }
+    }
+}
+
+/// The first offset of the replica's partition that the table lacks, as far as this broker knows.
+fn committed(broker: &Broker, replica: &Replica) -> i64 {
+    let image = broker.metadata.image();
+    image.lake.get(&replica.id.topic).and_then(|t| t.offsets.get(&replica.id.partition.0)).map_or(0, |at| *at)
+}
+
+pub async fn ends(broker: &Broker, topic: TopicId) -> BTreeMap<i32, Readable> {
+    let Some(entry) = broker.topics.by_id(topic) else { return BTreeMap::new() };
+    let one = async |replica: &Arc<Replica>| {
+        let leading = latest(broker, replica).await?;
+        let e = leading.ends;
+        let readable = Readable::new(leading.epoch, e.log_start, e.high_watermark, e.last_stable);
+        Some((replica.id.partition.0, readable.beside(committed(broker, replica))))
+    };
+    join_all(entry.locals().map(one)).await.into_iter().flatten().collect()
+}
+
+/// Commits without waiting for `lake.commit.interval.ms`, until the table has these offsets.
+pub async fn commit(broker: &Broker, topic: TopicId, to: &[(i32, i64)]) {
+    let (_hurry, until) =
+        (broker.hurry.begin(topic), Instant::now() + Duration::from_millis(LAST_ROWS_MS_MAX));
+    let mut images = broker.metadata.images();
+    while !has_offsets(&images.borrow_and_update(), topic, to.iter().copied()) && Instant::now() < until {
+        // The write task may be waiting for a sync, which it notices only when it polls.
+        broker.hurry.wake();
+        if let Ok(Err(_)) = tokio::time::timeout(LOOK.1, images.changed()).await {
+            return;
+        }
+    }
+}
+
+/// Stores objects at once. They are not synced, because no broker gives them out after a crash.
+pub async fn store(broker: &Broker, lake: &Lake, objects: Unstored) -> Result<(), LakeError> {
+    if !objects.is_empty() && lake.must_pause() {
+        return Err(Refused(FULL.into()));
+    }
+    let store = lake.store()?;
+    let one = async |(path, parts): (String, Vec<Bytes>)| {
+        broker.metrics.lake.stored_live(parts.iter().map(Bytes::len).sum());
+        store.write(&path, parts).await.map_err(|e| LakeError::at(format_args!("storing {path}"), e))
+    };
+    try_join_all(objects.into_iter().map(one)).await.map(drop)
+}
+
+/// The replica to read a span from, if this broker still converts its partition in the span's epoch.
+fn replica(broker: &Broker, topic: TopicId, span: &Span) -> Result<Arc<Replica>, LakeError> {
+    let replica = broker.topics.by_id(topic).and_then(|t| t.local(span.partition).cloned());
+    let image = broker.metadata.image();
+    let is_mine = |r: &Arc<Replica>| {
+        let epoch = owners::converts(&image, broker.me, r.id).map(|e| e.0);
+        epoch == Some(span.epoch) && r.confirmed_epoch() == epoch
+    };
+    replica
+        .filter(is_mine)
+        .ok_or_else(|| Conflict(format!("partition {} has just got another leader", span.partition)))
+}
+
+/// Waits until a follower has learned that the span's records are committed. Only then does it know which were aborted.
+async fn reach(replica: &Replica, span: &Span, until: Instant) -> Result<(), LakeError> {
+    loop {
+        let e = replica.ends();
+        if Readable::new(span.epoch, e.log_start, e.high_watermark, e.last_stable).end >= span.end {
+            return Ok(());
+        }
+        if Instant::now() >= until {
+            return Err(Retry(format!(
+                "the replica of partition {} on the lake's writer is behind",
+                span.partition
+            )));
+        }
+        tokio::time::sleep(LOOK.0).await;
+    }
+}
+
+/// Converts spans into live files, and returns these for the caller to store.
+pub async fn convert(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    pool: &Pool,
+    topic: TopicId,
+    mut spans: Vec<Span>,
+) -> Result<(Made, Unstored), LakeError> {
+    let image = broker.metadata.image();
+    let table = image
+        .lake
+        .get(&topic)
+        .filter(|t| !t.dropped)
+        .ok_or_else(|| Refused("the table was deleted".into()))?;
+    let store = lake.store_of(&image, layout::namespace(&table.location)).await?;
+    let replicas = spans.iter().map(|s| replica(broker, topic, s)).collect::<Result<Vec<_>, _>>()?;
+    let until = Instant::now() + SOON;
+    for (replica, span) in replicas.iter().zip(&mut spans) {
+        reach(replica, span, until).await?;
+        span.append_ms = span.append_ms.or_else(|| owners::last_append_ms(&image, replica.id));
+    }
+    let slot = pool.next_slot().await.ok_or(Stopped)?;
+    let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
+    let read: Vec<(Arc<Replica>, Span)> = replicas.iter().cloned().zip(spans.iter().copied()).collect();
+    let stop = pool.stop_flag();
+    let job = async move || encode(source, &replicas, &mut spans, &stop).await.map(|files| (spans, files));
+    let done = pool.result_of(slot, job).await;
+    let is_overtaken = |(r, span): &(Arc<Replica>, Span)| {
+        let (log_start, is_compacted) = (r.ends().log_start, r.config.load().clean.is_some());
+        span.is_overtaken(committed(broker, r), log_start, is_compacted)
+    };
+    let (spans, files) = match done {
+        _ if read.iter().any(is_overtaken) => return Ok((Made::NeedsCommit, Vec::new())),
+        Ok((spans, Some(files))) => (spans, files),
+        Ok((_, None)) => return Ok((Made::NeedsCommit, Vec::new())),
+        Err(LakeError::Suspended(why)) => return Ok((Made::Refused(why), Vec::new())),
+        Err(e) => return Err(e),
+    };
+    // A follower may have truncated its log for a new leader while it was read.
+    spans.iter().try_for_each(|s| replica(broker, topic, s).map(drop))?;
+    let name = |Encoded { file, parts }: Encoded| {
+        let path = layout::live_object(&table.location, &uuid_text(broker), ".parquet");
+        (DataFile { path: store.uri(&path), ..file }, (path, parts))
+    };
+    let (files, unstored) = files.into_iter().map(name).unzip();
+    Ok((Made::Files(Part { spans, files }), unstored))
+}
+
+/// `None` if the spans need an ordinary commit.
+async fn encode(
+    table: TableColumns,
+    replicas: &[Arc<Replica>],
+    spans: &mut [Span],
+    stop: &StopFlag,
+) -> Result<Option<Vec<Encoded>>, LakeError> {
+    let mut bytes = 0;
+    for (replica, span) in replicas.iter().zip(&mut *spans) {
+        // A read error is reported by the conversion.
+        bytes += replica.reader().available(span.start, span.end, BYTES_MAX + 1).unwrap_or(0);
+        span.append_ms = span.append_ms.or_else(|| Some(append_ms_before(replica, span.start)));
+    }
+    if bytes > BYTES_MAX {
+        return Ok(None);
+    }
+    let ends: Vec<i64> = spans.iter().map(|s| s.end).collect();
+    let read =
+        |n: usize, from| replicas.get(n).zip(ends.get(n)).map_or(Ok(None), |(r, to)| chunk_at(r, from, *to));
+    let topic = table.topic;
+    let (format, tally) =
+        (format_of(&table.broker, topic), Arc::new(Mutex::new(table.tally().lock().clone())));
+    let shaper = table.shaper(format, |table| Frozen { columns: table.columns(), tally, table });
+    match tiering::write::live::encode(topic, spans, shaper, &read, stop).await {
+        Err(ConvertError::Shape(ShapeError::Columns(Conflict(_)))) => Ok(None),
+        done => Ok(done?),
+    }
+}
+
+/// A table's columns as they are, for a conversion that must not change them.
+struct Frozen {
+    table: TableColumns,
+    columns: (Columns, Passed),
+    /// A copy, because the commit of these rows counts them again.
+    tally: Arc<Mutex<Tally>>,
+}
+
+impl ColumnSource for Frozen {
+    fn columns(&self) -> (Columns, Passed) {
+        self.columns.clone()
+    }
+
+    fn tally(&self) -> Arc<Mutex<Tally>> {
+        self.tally.clone()
+    }
+
+    fn has_rows(&self) -> bool {
+        self.table.has_rows()
+    }
+
+    async fn is_exact(&self, id: i32) -> Result<bool, LakeError> {
+        self.table.is_exact(id).await
+    }
+
+    async fn add(
+        &self,
+        _have: usize,
+        change: Change,
+        passed: &Passed,
+    ) -> Result<(Columns, Passed), LakeError> {
+        // Paths without a column need no record, because live files are never filled.
+        let is_none = change.new.is_empty() && change.left_out.is_empty() && change.sorts.is_empty();
+        let same = || (self.columns.0.clone(), self.columns.1.with(passed));
+        is_none.then(same).ok_or_else(|| Conflict("the records need other columns".into()))
+    }
+
+    async fn upgrade(&self) -> Result<(), LakeError> {
+        Ok(())
+    }
+
+    fn crowded(&self, _keys: usize) {}
+}

@@ -1,0 +1,72 @@
+//! Finds the writers of the lake whose configs for outer catalogs differ from this broker's.
+//!
+//! Such a broker leaves its tables unpublished, or takes others' entries for strays, and nothing else would show that.
+//!
+//! Runs beside the loop of `task`, and before entries are removed.
+
+use super::{Kind, Outer, names};
+use futures::future::join_all;
+use lipno_broker::broker::Broker;
+use lipno_broker::peer::ask::{self, SOON};
+use metadata::lake::owners;
+use protocol::ids::BrokerId;
+use serde::{Deserialize, Serialize};
+
+/// What is sent to another broker, which reads it as a `service::questions::Question`.
+#[derive(Serialize)]
+pub(crate) enum PublishMessage {
+    Publishing,
+}
+
+/// What a broker's configs say about publishing.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Configured {
+    places: Vec<String>,
+    /// Its `lake.publish`.
+    by_default: bool,
+}
+
+impl Configured {
+    pub fn of(broker: &Broker) -> Configured {
+        let places = Kind::all(&broker.config.lake).map(|(_, place)| place).collect();
+        Configured { places, by_default: names::by_default(broker) }
+    }
+}
+
+/// The other writers that disagree.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Disagreement {
+    /// They do not have the catalog.
+    pub lacking: Vec<BrokerId>,
+    /// They have it, with another `lake.publish`.
+    pub other_default: Vec<BrokerId>,
+    /// One has not answered. The cluster's status names such a broker anyway.
+    pub is_incomplete: bool,
+}
+
+impl Disagreement {
+    pub async fn find(broker: &Broker, outer: &Outer) -> Disagreement {
+        let others: Vec<BrokerId> =
+            owners::writers(&broker.metadata.image()).filter(|id| *id != broker.me).collect();
+        let ask =
+            async |id| (id, ask::one::<Configured>(broker, id, &PublishMessage::Publishing, SOON).await);
+        let mut found = Disagreement::default();
+        for (id, theirs) in join_all(others.into_iter().map(ask)).await {
+            match theirs {
+                Ok(theirs) if !theirs.places.contains(&outer.place) => found.lacking.push(id),
+                Ok(theirs) if theirs.by_default != names::by_default(broker) => found.other_default.push(id),
+                Ok(_) => {}
+                Err(_) => found.is_incomplete = true,
+            }
+        }
+        found
+    }
+
+    pub fn sentences(&self, place: &str) -> impl Iterator<Item = String> {
+        let lacks = move |id: &BrokerId| format!("broker {} does not publish its tables in {place}", id.0);
+        let differs = move |id: &BrokerId| {
+            format!("broker {} has another lake.publish, so no entry of {place} is removed", id.0)
+        };
+        self.lacking.iter().map(lacks).chain(self.other_default.iter().map(differs))
+    }
+}

@@ -1,0 +1,161 @@
+//! A table's entry in Glue, in the form that Athena and Iceberg's own libraries read.
+//!
+//! Invariants:
+//! - An update replaces the whole entry, so what others have added is copied: descriptions, comments and parameters.
+//! - Names, types and comments keep to Glue's limits. Engines read the schema from the metadata file, so nothing is lost by that.
+
+use crate::jobs::publish::catalog::{Line, Target, items, members, text};
+use crate::jobs::publish::machine::{Entry, Origin};
+use serde_json::{Map, Value, json};
+
+const LOCATION: &str = "metadata_location";
+const CLUSTER: &str = "lipno.cluster.id";
+/// What a broker last wrote into `metadata_location`. Engines copy it when they commit, so the two differ then.
+const WRITTEN: &str = "lipno.metadata_location";
+/// In a column's parameters: the comment that a broker wrote, so that a person's is told from it.
+const COMMENT: &str = "lipno.comment";
+/// Glue's limits, in UTF-16 units.
+const LINE_MAX: usize = 255;
+const TYPE_MAX: usize = 131_072;
+
+pub fn read(line: &Line, table: &Value) -> Entry {
+    let parameter = |key: &str| text(table, &format!("/Parameters/{key}")).to_string();
+    let file = parameter(LOCATION);
+    let origin =
+        match parameter(CLUSTER) == line.cluster_id || line.former_clusters.contains(&parameter(CLUSTER)) {
+            // Somebody has pointed it at a table of their own.
+            _ if !line.is_inside(&file) && !line.is_inside(text(table, "/StorageDescriptor/Location")) => {
+                Origin::Other
+            }
+            true if parameter(WRITTEN) == file => Origin::Ours,
+            true => Origin::Changed,
+            false if line.is_inside(&file) => Origin::ByHand,
+            false => Origin::Other,
+        };
+    Entry { file, origin }
+}
+
+/// The Hive name of a type in Iceberg's JSON.
+fn type_of(iceberg: &Value) -> String {
+    let inner = |key: &str| iceberg.get(key).map(type_of).unwrap_or_default();
+    match (iceberg.as_str(), text(iceberg, "/type")) {
+        (Some("long"), _) => "bigint".into(),
+        (Some("timestamptz"), _) => "timestamp".into(),
+        (Some(same), _) => same.into(),
+        (None, "list") => format!("array<{}>", inner("element")),
+        (None, "map") => format!("map<{},{}>", inner("key"), inner("value")),
+        (None, _) => {
+            let field = |f: &Value| {
+                format!("{}:{}", text(f, "/name"), f.get("type").map(type_of).unwrap_or_default())
+            };
+            format!("struct<{}>", items(iceberg, "/fields").iter().map(field).collect::<Vec<_>>().join(","))
+        }
+    }
+}
+
+/// As much of a text as fits into `max` units, without the characters that Glue refuses.
+fn fitting(text: &str, max: usize) -> String {
+    let mut units = 0;
+    let clean =
+        text.chars().map(|c| if c.is_control() || ('\u{fffe}'..='\u{ffff}').contains(&c) { ' ' } else { c });
+    let fits = |c: &char| {
+        units += c.len_utf16();
+        units <= max
+    };
+    clean.take_while(fits).collect()
+}
+
+/// `None` if Glue cannot hold its name or its type. `before` is the column of that name in the entry.
+fn column(field: &Value, before: &Value) -> Option<Value> {
+    let (name, kind) = (text(field, "/name"), type_of(field.get("type")?));
+    if name.is_empty()
+        || name.len() > LINE_MAX
+        || fitting(name, LINE_MAX) != name
+        || fitting(&kind, TYPE_MAX) != kind
+    {
+        return None;
+    }
+    let (ours, had) = (fitting(text(field, "/doc"), LINE_MAX), text(before, "/Comment"));
+    let is_a_persons = !had.is_empty() && had != text(before, &format!("/Parameters/{COMMENT}"));
+    let comment = if is_a_persons { had } else { &ours };
+    let mut parameters = members(before, "/Parameters");
+    parameters.remove(COMMENT);
+    parameters.extend((!ours.is_empty()).then(|| (COMMENT.into(), json!(ours))));
+    let is_optional = field.get("required") != Some(&json!(true));
+    let own = [
+        ("id", field.get("id")?.to_string()),
+        ("optional", is_optional.to_string()),
+        ("current", true.to_string()),
+    ];
+    parameters.extend(own.map(|(key, value)| (format!("iceberg.field.{key}"), json!(value))));
+    let mut column = json!({ "Name": name, "Type": kind, "Parameters": parameters });
+    column.as_object_mut()?.extend((!comment.is_empty()).then(|| ("Comment".into(), json!(comment))));
+    Some(column)
+}
+
+/// The `TableInput` that shows `target`. `before` is the entry as `GetTable` gave it, or null.
+pub fn input(name: &str, before: &Value, target: &Target, cluster_id: &str) -> Value {
+    let mut parameters = members(before, "/Parameters");
+    let previous = parameters.insert(LOCATION.into(), json!(target.file)).filter(|file| *file != target.file);
+    parameters.extend(previous.map(|file| ("previous_metadata_location".into(), file)));
+    let own = [("table_type", "ICEBERG"), (CLUSTER, cluster_id), (WRITTEN, &target.file)];
+    parameters.extend(own.map(|(key, value)| (key.into(), json!(value))));
+    let had: Map<String, Value> = items(before, "/StorageDescriptor/Columns")
+        .iter()
+        .map(|c| (text(c, "/Name").into(), c.clone()))
+        .collect();
+    let fields = target.table.current_schema().map_or(&[][..], |schema| items(schema, "/fields"));
+    let columns = fields.iter().filter_map(|f| column(f, had.get(text(f, "/name")).unwrap_or(&Value::Null)));
+    let mut storage = members(before, "/StorageDescriptor");
+    // Glue refuses it beside columns.
+    storage.remove("SchemaReference");
+    storage
+        .extend([("Location".into(), json!(target.table.location)), ("Columns".into(), columns.collect())]);
+    let mut input = members(before, "");
+    input.retain(|key, value| {
+        ["Description", "Owner", "Retention"].contains(&key.as_str()) && *value != "" && !value.is_null()
+    });
+    let own = [
+        ("Name", json!(name)),
+        ("TableType", json!("EXTERNAL_TABLE")),
+        // Athena needs the list. Iceberg keeps a table's partitions in its metadata.
+        ("PartitionKeys", json!([])),
+        ("Parameters", parameters.into()),
+        ("StorageDescriptor", storage.into()),
+    ];
+    input.extend(own.map(|(key, value)| (key.into(), value)));
+    input.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn field(kind: Value, doc: &str) -> Value {
+        json!({ "id": 7, "name": "c", "required": false, "type": kind, "doc": doc })
+    }
+
+    #[test]
+    fn nested_types_get_hives_names() {
+        let item = json!({ "type": "struct", "fields": [field(json!("long"), ""), field(json!("decimal(9,2)"), "")] });
+        let map = json!({ "type": "map", "key": "string", "value": { "type": "list", "element": item } });
+        assert_eq!(type_of(&map), "map<string,array<struct<c:bigint,c:decimal(9,2)>>>");
+    }
+
+    #[test]
+    fn what_glue_refuses_is_cleaned_cut_or_left_out() {
+        let made = column(&field(json!("int"), &format!("a\nb{}", "😀".repeat(200))), &Value::Null).unwrap();
+        assert_eq!(text(&made, "/Comment"), format!("a b{}", "😀".repeat(126)));
+        let wide = json!({ "type": "struct", "fields": vec![field(json!("string"), ""); 15_000] });
+        assert_eq!(column(&field(wide, ""), &Value::Null), None);
+    }
+
+    #[test]
+    fn a_persons_comment_stays_and_ours_follows_the_table() {
+        let comment = |doc, before: &Value| column(&field(json!("int"), doc), before).unwrap();
+        let mut made = comment("older rows lack it", &Value::Null);
+        assert_eq!(comment("", &made).get("Comment"), None);
+        made["Comment"] = json!("in cents");
+        assert_eq!(comment("", &comment("another", &made))["Comment"], "in cents");
+    }
+}

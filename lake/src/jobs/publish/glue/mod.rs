@@ -1,0 +1,258 @@
+//! The client of AWS Glue's Data Catalog: JSON over POST, signed with the bucket's keys.
+//!
+//! Invariants:
+//! - Each update has the `VersionId` that was read, and `SkipArchive`, because Glue keeps only 100,000 versions of a table.
+//! - An entry is never deleted to be replaced, because queries would fail in between.
+
+mod entry;
+
+use super::catalog::{Catalog, Found, Line, PAGES_MAX, Stray, Target, items, text, words};
+use super::machine::Origin;
+use lipno_broker::config::catalogs::GlueConfig;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use tiering::LakeError::{self, Conflict, Refused, Retry};
+use tiering::store::{Call, Calls, Reply};
+
+/// A name that no table has, because theirs have no `-`. Calls for it show the broker's rights without changing anything.
+const PROBE: &str = "lipno-check-of-rights";
+const MISSING: &str = "EntityNotFoundException";
+const EXISTS: &str = "AlreadyExistsException";
+const DENIED: &str = "AccessDeniedException";
+
+pub struct Glue<'a> {
+    line: &'a Line,
+    config: &'a GlueConfig,
+    url: String,
+    region: &'a str,
+}
+
+/// A call that Glue has answered with an error, or not at all.
+struct Fault {
+    /// Such as `EntityNotFoundException`; empty without an answer.
+    code: String,
+    error: LakeError,
+}
+
+impl From<Fault> for LakeError {
+    fn from(fault: Fault) -> LakeError {
+        fault.error
+    }
+}
+
+/// Reads an answer with an error. `resource` names what the action was for.
+fn fault(action: &str, resource: &str, reply: &Reply) -> Fault {
+    let body: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+    // The code may come as `namespace#Code:detail`.
+    let code = reply.error_type.as_deref().unwrap_or_else(|| text(&body, "/__type"));
+    let code = words(code.split(':').next().and_then(|code| code.rsplit('#').next()).unwrap_or_default());
+    let whole = String::from_utf8_lossy(&reply.body);
+    let message =
+        [text(&body, "/Message"), text(&body, "/message"), &whole].into_iter().find(|m| !m.is_empty());
+    let name = if code.is_empty() { format!("status {}", reply.status) } else { code.clone() };
+    let said = format!("Glue answers {action} with {name}: {}", words(message.unwrap_or_default()));
+    let error = match code.as_str() {
+        "ConcurrentModificationException" | EXISTS | MISSING => Conflict(said),
+        DENIED | "AccessDenied" => {
+            Refused(format!("the broker needs the IAM action glue:{action} on {resource}. {said}"))
+        }
+        "UnrecognizedClientException"
+        | "InvalidClientTokenId"
+        | "InvalidSignatureException"
+        | "SignatureDoesNotMatch"
+        | "ExpiredTokenException" => {
+            Retry(format!("check the broker's key and clock, and lake.glue.region. {said}"))
+        }
+        "ThrottlingException" | "OperationTimeoutException" | "InternalServiceException" => Retry(said),
+        _ if reply.status >= 500 || reply.status == 429 => Retry(said),
+        _ => Refused(said),
+    };
+    Fault { code, error }
+}
+
+/// `None` in place of the error with this code.
+fn unless(code: &str, answer: Result<Value, Fault>) -> Result<Option<Value>, LakeError> {
+    match answer {
+        Err(fault) if fault.code == code => Ok(None),
+        answer => Ok(Some(answer?)),
+    }
+}
+
+/// Glue's URL, unless it is AWS's own. Fails if a variable has an invalid one.
+pub fn endpoint(calls: &Calls, config: &GlueConfig) -> Result<Option<String>, LakeError> {
+    Ok(calls.endpoint(("lake.glue.endpoint", config.endpoint.as_deref()), "glue")?)
+}
+
+impl<'a> Glue<'a> {
+    pub fn new(line: &'a Line, config: &'a GlueConfig) -> Result<Glue<'a>, LakeError> {
+        let region = config.region.as_ref().unwrap_or(&line.calls.region);
+        let url = endpoint(&line.calls, config)?;
+        let url = url.unwrap_or_else(|| line.calls.at_aws("glue", region));
+        tracing::info!("lake: Glue is at {url}, in region {region}");
+        if *region != line.calls.region {
+            let bucket = &line.calls.region;
+            tracing::warn!(
+                "lake.glue.region is {region}, but the bucket is in {bucket}: only Athena in {region} shows the tables"
+            );
+        }
+        Ok(Glue { line, config, url: format!("{url}/"), region })
+    }
+
+    async fn call(&self, action: &str, mut body: Value) -> Result<Value, Fault> {
+        if let (Some(id), Some(body)) = (&self.config.catalog_id, body.as_object_mut()) {
+            body.insert("CatalogId".into(), json!(id));
+        }
+        let headers = vec![
+            ("content-type", "application/x-amz-json-1.1".into()),
+            ("x-amz-target", format!("AWSGlue.{action}")),
+        ];
+        let signed_for = Some(("glue", self.region));
+        let call = Call { method: "POST", url: &self.url, headers, body: body.to_string(), signed_for };
+        let unanswered = |error| Fault { code: String::new(), error };
+        let hint = |why| format!("{why}. Check lake.glue.region ({}) and the network", self.region);
+        let reply = self.line.send(call).await.map_err(|e| unanswered(e.map_text(hint)))?;
+        match (reply.status, reply.body.is_empty()) {
+            (200, true) => Ok(Value::Null),
+            (200, false) => serde_json::from_slice(&reply.body).map_err(|_| {
+                unanswered(Retry(format!("{} is not Glue, because its answer is no JSON", self.url)))
+            }),
+            _ => Err(fault(action, &format!("database {} in {}", self.config.database, self.region), &reply)),
+        }
+    }
+
+    /// The members of a call for one table.
+    fn table(&self, name: &str) -> Value {
+        json!({ "DatabaseName": self.config.database, "Name": name })
+    }
+
+    fn update_of(&self, input: Value, version_id: &str) -> Value {
+        json!({ "DatabaseName": self.config.database, "TableInput": input, "VersionId": version_id, "SkipArchive": true })
+    }
+
+    async fn make_database(&self) -> Result<(), LakeError> {
+        let name = &self.config.database;
+        match unless(MISSING, self.call("GetDatabase", json!({ "Name": name })).await)? {
+            Some(answer) if answer.get("Database").is_some() => Ok(()),
+            Some(_) => Err(Retry(format!("{} is not Glue, because its answer has no database", self.url))),
+            None => unless(
+                EXISTS,
+                self.call("CreateDatabase", json!({ "DatabaseInput": { "Name": name } })).await,
+            )
+            .map(drop),
+        }
+    }
+}
+
+impl Catalog for Glue<'_> {
+    async fn check(&self) -> Result<(), LakeError> {
+        self.make_database().await?;
+        let probes = [
+            ("GetTable", self.table(PROBE)),
+            ("UpdateTable", self.update_of(json!({ "Name": PROBE }), "0")),
+            ("DeleteTable", self.table(PROBE)),
+        ];
+        let mut missing = Vec::new();
+        for (action, body) in probes {
+            match self.call(action, body).await {
+                // Lake Formation and other accounts deny any call for a table that does not exist, so that says nothing.
+                Err(Fault { error: Refused(why), code })
+                    if code == DENIED
+                        && !why.contains("Lake Formation")
+                        && !why.contains("resource-based") =>
+                {
+                    missing.push(why);
+                }
+                Err(Fault { error: away @ Retry(_), .. }) => return Err(away),
+                _ => {}
+            }
+        }
+        if missing.is_empty() { Ok(()) } else { Err(Refused(missing.join("; "))) }
+    }
+
+    async fn read(&self, name: &str) -> Result<Option<Found>, LakeError> {
+        let Some(mut answer) = unless(MISSING, self.call("GetTable", self.table(name)).await)? else {
+            return Ok(None);
+        };
+        let body = answer
+            .get_mut("Table")
+            .ok_or_else(|| Retry("Glue answers GetTable without a table".into()))?
+            .take();
+        let entry = entry::read(self.line, &body);
+        Ok(Some(Found { location: entry.file.clone(), entry, body, is_whole: true }))
+    }
+
+    async fn create(&self, name: &str, target: &Target) -> Result<(), LakeError> {
+        let input = entry::input(name, &Value::Null, target, &self.line.cluster_id);
+        let body = json!({ "DatabaseName": self.config.database, "TableInput": input });
+        if unless(MISSING, self.call("CreateTable", body.clone()).await)?.is_none() {
+            self.make_database().await?;
+            self.line.was_emptied.set(true);
+            self.call("CreateTable", body).await?;
+        }
+        Ok(())
+    }
+
+    async fn update(&self, name: &str, found: &Found, target: &Target) -> Result<(), LakeError> {
+        let version_id = text(&found.body, "/VersionId");
+        if version_id.is_empty() {
+            return Err(Refused(
+                "Glue gives the table no VersionId, so an update could undo a newer one".into(),
+            ));
+        }
+        let input = entry::input(name, &found.body, target, &self.line.cluster_id);
+        Ok(self.call("UpdateTable", self.update_of(input, version_id)).await.map(drop)?)
+    }
+
+    async fn delete(&self, name: &str) -> Result<(), LakeError> {
+        unless(MISSING, self.call("DeleteTable", self.table(name)).await).map(drop)
+    }
+
+    async fn strays(&self, wanted: &BTreeSet<String>) -> Result<Vec<Stray>, LakeError> {
+        let first = json!({ "DatabaseName": self.config.database, "MaxResults": 100 });
+        let (mut names, mut body) = (Vec::new(), first);
+        for _ in 0..PAGES_MAX {
+            let Some(page) = unless(MISSING, self.call("GetTables", body.clone()).await)? else {
+                return Ok(names);
+            };
+            let is_ours =
+                |t: &&Value| matches!(entry::read(self.line, t).origin, Origin::Ours | Origin::Changed);
+            let ours = items(&page, "/TableList").iter().filter(is_ours).map(|t| text(t, "/Name"));
+            names.extend(ours.filter(|name| !wanted.contains(*name)).map(|name| (name.to_string(), Ok(()))));
+            match (text(&page, "/NextToken"), body.as_object_mut()) {
+                ("", _) | (_, None) => return Ok(names),
+                (token, Some(body)) => body.insert("NextToken".into(), json!(token)),
+            };
+        }
+        Err(Refused(format!("Glue's list of tables has more than {PAGES_MAX} pages")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn errors_are_read_in_each_form_that_aws_sends() {
+        let of = |status, header: Option<&str>, body: &'static str| {
+            fault(
+                "GetTable",
+                "shop",
+                &Reply { status, error_type: header.map(String::from), body: body.into() },
+            )
+        };
+        assert_eq!(of(400, None, r#"{"__type":"com.amazonaws.glue#EntityNotFoundException"}"#).code, MISSING);
+        assert_eq!(of(400, Some("AlreadyExistsException:http://internal/"), "{}").code, EXISTS);
+        let throttled = of(400, None, r#"{"__type":"ThrottlingException","message":"Rate\nexceeded"}"#);
+        assert_eq!(
+            throttled.error,
+            Retry("Glue answers GetTable with ThrottlingException: Rate exceeded".into())
+        );
+        assert_eq!(
+            of(502, None, "<h1>Bad</h1>").error,
+            Retry("Glue answers GetTable with status 502: <h1>Bad</h1>".into())
+        );
+        assert!(
+            matches!(of(400, Some(DENIED), "").error, Refused(why) if why.contains("IAM action glue:GetTable on shop"))
+        );
+    }
+}

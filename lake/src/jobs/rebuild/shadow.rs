@@ -1,0 +1,110 @@
+//! Keeps a rebuild's files in a shadow table, whose metadata is recorded in Raft, until the real table takes them.
+//!
+//! Invariants:
+//! - One commit records many ranges, because most partitions of a large topic have few rows.
+//! - A file and all of its ranges are recorded together, so that no range is rebuilt twice.
+//! - An unrecorded file is protected by its held name, and is rebuilt again if the broker stops first.
+//!
+//! Called by the rebuild.
+
+use super::{Job, Stop};
+use crate::table::commit::objects;
+use crate::table::job::Progress;
+use crate::table::names::uuid_text;
+use crate::table::record::{accepted, rebuild_as_table};
+use crate::table::{columns, role};
+use metadata::{Command, RebuildStep};
+use std::sync::Arc;
+use tiering::LakeError::Conflict;
+use tiering::iceberg::commit::{Addition, to_merge};
+use tiering::iceberg::expire::Retention;
+use tiering::iceberg::manifest::DataFile;
+use tiering::read;
+
+/// The held ranges are recorded once there are this many, or once their files reach `BYTES`.
+const STEPS: usize = 1_024;
+const BYTES: i64 = 64 << 20;
+
+/// Ranges that are rebuilt but not yet recorded in Raft.
+#[derive(Default)]
+pub struct Held {
+    steps: Vec<RebuildStep>,
+    files: Vec<DataFile>,
+    bytes: i64,
+}
+
+impl<P: FnMut(Progress)> Job<'_, P> {
+    /// Holds rebuilt ranges with all of their files, and records them once enough have accumulated.
+    pub(super) async fn keep(&mut self, steps: Vec<RebuildStep>, files: Vec<DataFile>) -> Result<(), Stop> {
+        for step in &steps {
+            self.shadow.offsets.insert(step.partition, step.to);
+            if let Some(from) = step.from_log {
+                self.shadow.log_from.entry(step.partition).or_insert(from);
+            }
+        }
+        self.held.bytes += files.iter().map(|f| f.bytes).sum::<i64>();
+        self.held.steps.extend(steps);
+        self.held.files.extend(files);
+        match self.held.steps.len() >= STEPS || self.held.bytes >= BYTES {
+            true => self.make_last().await,
+            false => Ok(()),
+        }
+    }
+
+    /// Records the held ranges in Raft, so that they need not be rebuilt again.
+    pub(super) async fn make_last(&mut self) -> Result<(), Stop> {
+        let Held { steps, files, .. } = std::mem::take(&mut self.held);
+        let mut steps = steps.into_iter();
+        let Some(RebuildStep { partition, to, from_log }) = steps.next() else { return Ok(()) };
+        let table = self.record()?;
+        let base = match self.base.take() {
+            Some(base) => base,
+            None => {
+                let (store, broker, topic) = (&self.store, self.broker, self.topic);
+                let t = rebuild_as_table(&self.shadow);
+                Arc::new(objects::load(store, broker, topic.id, &topic.name, &t).await?)
+            }
+        };
+        let merged = read::entries(&self.store, to_merge(&base.manifests)).await?;
+        let id = self.broker.fresh_uuid().0;
+        let snapshot_id = i64::from_be_bytes(*id.first_chunk().unwrap_or(&[0; 8])) & i64::MAX;
+        let addition = Addition {
+            location: self.shadow.location.clone(),
+            location_uri: self.store.uri(&self.shadow.location),
+            version: self.shadow.version + 1,
+            uuid: uuid_text(self.broker),
+            snapshot_id: snapshot_id.max(1),
+            now_ms: self.broker.clock.now().wall_ms,
+            files,
+            offsets: self.shadow.offsets.clone(),
+            columns: columns::of_table(&table),
+            // The shadow table needs no time travel.
+            keep: Retention { all_ms: 0, min: 1, hourly_ms: 0, ..Retention::default() },
+            merged,
+            ..Addition::default()
+        };
+        let (metadata, next) = objects::store_all(&self.store, &self.attempts, base, addition).await?;
+        let step = Command::CommitLakeRebuild {
+            topic: self.topic.id,
+            location: self.shadow.location.clone(),
+            base: self.shadow.version,
+            metadata: metadata.path.clone(),
+            partition,
+            to,
+            from_log,
+            more: steps.collect(),
+        };
+        let answer =
+            accepted(role::propose(self.broker, self.lake, self.term, step).await.map(|a| a.outcome));
+        let now =
+            self.record()?.rebuild.clone().ok_or_else(|| Conflict("the rebuild was cancelled".into()))?;
+        if now.metadata != metadata.path {
+            return Err(answer
+                .err()
+                .unwrap_or_else(|| Conflict("another rebuild of this table is running".into()))
+                .into());
+        }
+        (self.shadow, self.base) = (now, Some(Arc::new(next)));
+        Ok(())
+    }
+}

@@ -1,0 +1,267 @@
+//! Gets the data files that a plan calls for. A sound file in the right folder is used as it is; all else is copied.
+//!
+//! Invariant: no object is removed, moved or replaced.
+
+use super::Purpose;
+use super::choose::{Choice, Shape};
+use super::plan::{OffsetRange, RepairPlan};
+use super::survey::{Source, Survey};
+use crate::table::checks::Fresh;
+use crate::table::columns;
+use crate::table::job::TableJob;
+use crate::table::logs::Log;
+use crate::table::names::random;
+use crate::table::shaper::TableColumns;
+use protocol::ids::{PartitionIndex, TopicPartition};
+use tiering::LakeError::{self, Conflict, Damaged};
+use tiering::columns::{AnyColumns, Columns, Shaper};
+use tiering::iceberg::manifest::DataFile;
+use tiering::layout::{self, FileName};
+use tiering::rewrite::retype::retype;
+use tiering::write::convert::{Range, convert};
+use tiering::write::shared::Span;
+use tiering::{arrange, cold, repair};
+
+/// The files of a table, of its `<table>_log` and of its dead letters.
+#[derive(Default)]
+pub(super) struct NextFiles {
+    pub own: Vec<DataFile>,
+    pub copies: Vec<DataFile>,
+    pub dead: Vec<DataFile>,
+}
+
+pub(super) struct FileMaker<'a> {
+    pub job: &'a TableJob<'a>,
+    pub survey: &'a Survey,
+    pub plan: &'a RepairPlan,
+    /// Of the table that gets the files.
+    pub location: &'a str,
+}
+
+impl FileMaker<'_> {
+    /// For a new topic, whole files are still those of the old table: `cover` copies them.
+    pub async fn make(&self, logs: &[Log]) -> Result<NextFiles, LakeError> {
+        let survey = self.survey;
+        let stays = |file: &&DataFile| survey.keeps_arranged(file.day);
+        let mut next = NextFiles {
+            own: survey
+                .own
+                .remains
+                .listed
+                .values()
+                .filter(|file| file.is_arranged())
+                .filter(stays)
+                .cloned()
+                .collect(),
+            copies: survey.copies.remains.listed.values().filter(stays).cloned().collect(),
+            dead: Vec::new(),
+        };
+
+        for (index, ranges) in self.plan.taken() {
+            let Some(source) = survey.sources.get(index) else { continue };
+            if !survey.stays_arranged(source) {
+                self.add_source(&mut next, source, &ranges).await?;
+            }
+        }
+        for range in self.plan.ranges_where(|planned| planned.rows == Choice::Log) {
+            let log = logs.iter().find(|log| log.partition() == range.partition);
+            self.add_from_log(&mut next, log.ok_or_else(|| left_log(range))?, range).await?;
+        }
+        Ok(next)
+    }
+
+    /// The table's columns now, since a conversion may add some. The ids in `lost+found/` may mean other columns.
+    fn columns(&self) -> Columns {
+        let image = self.job.broker.metadata.image();
+        let table = image.lake.get(&self.job.topic).unwrap_or(&self.survey.table);
+        if self.survey.purpose.has_only_files() { Columns::default() } else { columns::of_table(table) }
+    }
+
+    fn dead_location(&self) -> String {
+        layout::dead_letters(self.location, &self.job.topic.to_string())
+    }
+
+    async fn add_source(
+        &self,
+        next: &mut NextFiles,
+        source: &Source,
+        ranges: &[OffsetRange],
+    ) -> Result<(), LakeError> {
+        let is_mend = self.survey.purpose == Purpose::Mend;
+        let mut files: Vec<DataFile> = source.entries().cloned().collect();
+        if source.is_dead_letters {
+            if is_mend {
+                next.dead.extend(self.trim(&files, ranges, &self.dead_location(), false).await?);
+            }
+            return Ok(());
+        }
+
+        if source.shape == Shape::Lot {
+            files = repair::order(self.job.work(self.location, &self.columns()), &files).await?;
+        }
+        let files = self.trim(&files, ranges, self.location, !is_mend && source.has_dropped()).await?;
+        if source.shape == Shape::LogCopy && is_mend {
+            for file in files {
+                self.add_with_columns(next, file).await?;
+            }
+        } else {
+            next.own.extend(files);
+        }
+        Ok(())
+    }
+
+    /// Files with exactly the rows that ordered `files` have in `ranges`.
+    async fn trim(
+        &self,
+        files: &[DataFile],
+        ranges: &[OffsetRange],
+        location: &str,
+        forgets_dropped: bool,
+    ) -> Result<Vec<DataFile>, LakeError> {
+        let mut trimmed = Vec::new();
+        for file in files {
+            let spans = match FileName::parse(&file.path).filter(|name| !name.is_shared()) {
+                Some(FileName { partition, base, end, .. }) => vec![Span { partition, base, end, rows: 0 }],
+                None => arrange::ranges(&self.job.store, std::slice::from_ref(file)).await?,
+            };
+            let parts: Vec<Span> = spans.iter().flat_map(|span| parts_of(*span, ranges)).collect();
+            let may_stay = match self.survey.purpose {
+                Purpose::Mend => layout::location_of(&file.path) == self.job.store.uri(location),
+                Purpose::Revive => !forgets_dropped,
+                Purpose::LostAndFound | Purpose::Stray => false,
+            };
+            if may_stay && parts == spans {
+                trimmed.push(file.clone());
+                continue;
+            }
+
+            let columns = self.columns();
+            for part in parts {
+                trimmed.extend(
+                    repair::cut(self.job.work(location, &columns), file, part, forgets_dropped).await?,
+                );
+            }
+        }
+        Ok(trimmed)
+    }
+
+    fn conversion(&self, range: OffsetRange) -> Range {
+        Range {
+            location: self.location.to_string(),
+            id: TopicPartition { topic: self.job.topic, partition: PartitionIndex(range.partition) },
+            base: range.start,
+            start: range.start,
+            to: range.end,
+            append_floor_ms: 0,
+            random: random(self.job.broker) as u32,
+        }
+    }
+
+    fn shaper(&self) -> Shaper<AnyColumns> {
+        let TableJob { broker, lake, topic, stop, .. } = *self.job;
+        let table = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
+        table.shaper_of_old_rows(columns::format_of(broker, topic), stop)
+    }
+
+    /// Decodes the values of one partition's file, which has no typed columns.
+    async fn add_with_columns(&self, next: &mut NextFiles, bare: DataFile) -> Result<(), LakeError> {
+        let TableJob { store, attempts, stop, .. } = self.job;
+        let unfit = || Damaged(format!("{}: it cannot be decoded again", bare.path));
+        let (path, name) = store.path_of(&bare.path).zip(FileName::parse(&bare.path)).ok_or_else(unfit)?;
+
+        let range =
+            self.conversion(OffsetRange { partition: name.partition, start: name.base, end: name.end });
+        let done = retype(&range, &path, &self.columns(), self.shaper(), store, attempts, stop).await?;
+        let done = done.ok_or_else(unfit)?;
+        if self.is_cold(name.partition) {
+            cold::check_replacement(store, std::slice::from_ref(&bare), &done.data, stop).await?;
+        }
+        next.own.extend(done.data);
+        next.dead.extend(done.dead);
+        Ok(())
+    }
+
+    fn is_cold(&self, partition: i32) -> bool {
+        self.survey.partitions.get(&partition).is_some_and(|facts| facts.cold.is_some())
+    }
+
+    /// The append times of the rows before and after a range. New rows must keep between them, whatever this replica's times are.
+    fn times_around(&self, range: OffsetRange) -> std::ops::RangeInclusive<i64> {
+        let mut earliest = 0;
+        let mut latest = self.survey.table.append_ms.get(&range.partition).copied().unwrap_or(i64::MAX);
+        for planned in self.plan.ranges.iter().filter(|planned| planned.range.partition == range.partition) {
+            let source = planned
+                .rows
+                .offer()
+                .filter(|offer| offer.rows > 0)
+                .and_then(|offer| self.survey.sources.get(offer.source));
+            match source.and_then(|source| source.tallies.get(&planned.range.position())) {
+                Some(tally) if planned.range.start < range.start => earliest = earliest.max(tally.last_ms),
+                Some(tally) => latest = latest.min(tally.first_ms),
+                None => {}
+            }
+        }
+        earliest..=latest
+    }
+
+    async fn add_from_log(
+        &self,
+        next: &mut NextFiles,
+        log: &Log,
+        range: OffsetRange,
+    ) -> Result<(), LakeError> {
+        let TableJob { store, attempts, stop, .. } = self.job;
+        let times = self.times_around(range);
+        let end = batch_end(
+            log,
+            range,
+            self.survey.table.offsets.get(&range.partition).map_or(range.end, |end| *end),
+        )?;
+        let read =
+            |from| log.chunk_at(from, end).map(|chunk| chunk.map(|chunk| chunk.appended_by(*times.end())));
+
+        let mut left = Range { to: end, append_floor_ms: *times.start(), ..self.conversion(range) };
+        let mut made = NextFiles::default();
+        while left.start < end {
+            let done = convert(&left, self.shaper(), &read, store, attempts, stop).await;
+            if log.unbroken_from() > range.start {
+                return Err(left_log(range));
+            }
+            let done = done?;
+            left = Range {
+                base: done.covers.end,
+                start: done.end,
+                append_floor_ms: done.append_floor_ms,
+                ..left
+            };
+            made.own.extend(done.data);
+            made.dead.extend(done.dead);
+        }
+        if self.is_cold(range.partition) {
+            Fresh::new(store, &made.own).prove(range.partition, range.start..end, &read, stop).await?;
+        }
+
+        next.own.extend(self.trim(&made.own, &[range], self.location, false).await?);
+        next.dead.extend(self.trim(&made.dead, &[range], &self.dead_location(), false).await?);
+        Ok(())
+    }
+}
+
+fn left_log(range: OffsetRange) -> LakeError {
+    Conflict(format!("the log no longer has {range}"))
+}
+
+/// Where the batch ends that has a range's last offset. A log gives only whole batches, but a file may end within one.
+fn batch_end(log: &Log, range: OffsetRange, committed: i64) -> Result<i64, LakeError> {
+    let chunk = log
+        .chunk_at(range.end - 1, committed)
+        .map_err(|e| Conflict(format!("reading {range} from the log: {e}")))?;
+    let header = chunk.and_then(|chunk| protocol::records::BatchHeader::read(&chunk.bytes));
+    Ok(header.ok_or_else(|| left_log(range))?.next_offset())
+}
+
+fn parts_of(span: Span, ranges: &[OffsetRange]) -> impl Iterator<Item = Span> {
+    let own = ranges.iter().filter(move |range| range.partition == span.partition);
+    own.map(move |range| Span { base: span.base.max(range.start), end: span.end.min(range.end), ..span })
+        .filter(|part| part.base < part.end)
+}

@@ -1,0 +1,207 @@
+//! Repairs a table in its place.
+//!
+//! Invariant: the commit is a compare-and-set on the version that was surveyed. Appends wait from the last survey until then.
+
+use super::cover::{Coverage, by_partition};
+use super::files::{FileMaker, NextFiles};
+use super::folder::TableFolder;
+use super::plan::{OffsetRange, PlannedRange, RepairPlan};
+use super::report::{RepairOutcome, RepairReport};
+use super::survey::Survey;
+use super::version::FreshVersion;
+use super::{RepairJob, RepairRequest};
+use crate::table::job::TableJob;
+use crate::table::{checks, columns, fill, pauses, record, role, version_hint};
+use metadata::{Command, DeadLetters, LakeRepair, RepairedTable};
+use std::collections::BTreeSet;
+use tiering::LakeError::{self, Conflict};
+use tiering::iceberg::manifest::DataFile;
+use tiering::layout::{self, FileName};
+
+const ATTEMPTS: usize = 5;
+/// The most names of lost files that one repair puts into the cluster's metadata.
+const LOST_NAMES_MAX: usize = 1_000;
+
+fn has_changed(folder: &TableFolder, files: &[DataFile]) -> bool {
+    let uris: BTreeSet<&String> = files.iter().map(|file| &file.path).collect();
+    folder.is_broken() || !folder.remains.listed.keys().eq(uris)
+}
+
+impl RepairJob<'_> {
+    /// Call it after a first survey, so that appends do not wait while all files are read.
+    pub(super) async fn mend(
+        &mut self,
+        request: &RepairRequest,
+        on_mended: impl FnOnce(),
+    ) -> Result<RepairReport, LakeError> {
+        let TableJob { broker, lake, topic, .. } = *self.job;
+        let turn = lake.turn(topic);
+        let _own_appends_wait = turn.write().await;
+        let _others_wait = pauses::ask_for(broker, lake, topic).await;
+        lake.schemas.search_again(topic);
+
+        let mut attempts = 0;
+        let report = loop {
+            attempts += 1;
+            match self.mend_once(request).await {
+                Err(Conflict(why)) if attempts < ATTEMPTS => {
+                    tracing::info!("lake: a repair starts again, because {why}")
+                }
+                done => break done?,
+            }
+        };
+
+        if report.outcome == RepairOutcome::Done {
+            tracing::warn!(
+                "lake: table {} is repaired; up to {} records are lost",
+                report.table,
+                report.missing_offsets
+            );
+            lake.lost.forget(topic);
+            lake.failures.forget(topic);
+            on_mended();
+            version_hint::mend(broker, lake, &self.job.store, topic).await;
+        }
+        Ok(report)
+    }
+
+    async fn mend_once(&mut self, request: &RepairRequest) -> Result<RepairReport, LakeError> {
+        let job = self.job;
+        let survey = self.survey().await?;
+        let plan = RepairPlan::of(&survey);
+        let report = RepairReport::of(&job.store, request, &survey, &plan);
+        if report.outcome != RepairOutcome::Planned {
+            return Ok(report);
+        }
+        // The folders that this broker has made may be lost, too.
+        job.store.forget_folders();
+
+        let maker = FileMaker { job, survey: &survey, plan: &plan, location: &survey.table.location };
+        let mut files = maker.make(&self.logs).await?;
+        files.own = self.with_all_columns(&survey, files.own).await?;
+        let wanted = survey.partitions.iter().map(|(&partition, facts)| {
+            (
+                partition,
+                OffsetRange {
+                    partition,
+                    start: facts.covered_from().max(facts.wanted.start),
+                    end: facts.wanted.end,
+                },
+            )
+        });
+        let coverage = Coverage {
+            job,
+            wanted: wanted.collect(),
+            gaps: plan.ranges_where(PlannedRange::is_gap),
+            copies_to: None,
+        };
+        let gaps = coverage.complete(files.own.iter_mut().chain(&mut files.copies)).await?;
+
+        let repair = LakeRepair {
+            gaps: by_partition(&gaps),
+            kept: self.kept_paths(&survey, &report, &files),
+            ..survey.table.repair.clone()
+        };
+        let is_latest_stale = survey.lost_state.is_some() || !report.gaps_closed.is_empty();
+        let next = RepairedTable {
+            repair,
+            is_latest_stale,
+            ..self.store_versions(&request.name, &survey, files).await?
+        };
+
+        self.may_go_on()?;
+        let metadata = next.metadata.clone();
+        let command = Command::RepairLakeTable { topic: job.topic, next: Box::new(next) };
+        let answer = role::propose(job.broker, job.lake, job.term, command).await;
+        // A refusal may be the answer to a second copy of the command.
+        let current = job.broker.metadata.image().lake.get(&job.topic).map(|table| table.metadata.clone());
+        if metadata.is_none() || metadata != current {
+            record::accepted(answer.map(|answered| answered.outcome))?;
+        }
+        Ok(RepairReport { outcome: RepairOutcome::Done, ..report })
+    }
+
+    /// A file that was replaced may lack columns that the table has got since.
+    async fn with_all_columns(
+        &self,
+        survey: &Survey,
+        files: Vec<DataFile>,
+    ) -> Result<Vec<DataFile>, LakeError> {
+        let TableJob { broker, lake, store, topic, attempts, .. } = self.job;
+        let image = broker.metadata.image();
+        let table = image.lake.get(topic).unwrap_or(&survey.table);
+
+        let (listed, new): (Vec<_>, Vec<_>) =
+            files.into_iter().partition(|file| survey.own.remains.listed.contains_key(&file.path));
+        let filled = fill::complete((broker, lake), store, *topic, table, new.clone(), attempts).await?;
+        if image.cold.contains_key(topic) {
+            checks::successors(store, &new, &filled).await?;
+        }
+        Ok([listed, filled].concat())
+    }
+
+    fn kept_paths(&self, survey: &Survey, report: &RepairReport, files: &NextFiles) -> BTreeSet<String> {
+        let path_of = |uri: &String| self.job.store.path_of(uri);
+        let mut kept = survey.table.repair.kept.clone();
+        kept.extend(report.kept.iter().filter_map(|file| path_of(&file.file)));
+
+        // Somebody may put a lost file back. The sweep knows those of one partition by the offsets in their names.
+        let lost = survey.own.lost.iter().filter(|_| !report.missing.is_empty()).map(|file| &file.path);
+        let nameless = lost.filter(|uri| FileName::parse(uri).is_none_or(|name| name.is_shared()));
+        kept.extend(nameless.take(LOST_NAMES_MAX).filter_map(path_of));
+
+        for path in [&files.own, &files.copies, &files.dead]
+            .into_iter()
+            .flatten()
+            .filter_map(|file| path_of(&file.path))
+        {
+            kept.remove(&path);
+        }
+        kept.retain(|path| !path.starts_with(&layout::lost_and_found("")));
+        kept
+    }
+
+    /// Only a table that is broken or gets other files loses its snapshots.
+    async fn store_versions(
+        &self,
+        topic_name: &str,
+        survey: &Survey,
+        files: NextFiles,
+    ) -> Result<RepairedTable, LakeError> {
+        let job = self.job;
+        let table = &*survey.table;
+        let version = |location, former, files| FreshVersion {
+            topic_name,
+            table,
+            location,
+            former,
+            files,
+            columns: Default::default(),
+            starts: Default::default(),
+        };
+        let mut next = RepairedTable { base: table.version, ..RepairedTable::default() };
+
+        if has_changed(&survey.own, &files.own) {
+            let columns =
+                columns::of_table(job.broker.metadata.image().lake.get(&job.topic).unwrap_or(&survey.table));
+            let own = version(&table.location, survey.own.remains.metadata.as_ref(), files.own);
+            next.metadata =
+                Some(FreshVersion { columns, starts: survey.starts.clone(), ..own }.store(job).await?);
+        }
+        if let Some(log) = table.log().filter(|_| has_changed(&survey.copies, &files.copies)) {
+            next.log = Some(
+                version(&log.location, survey.copies.remains.metadata.as_ref(), files.copies)
+                    .store(job)
+                    .await?,
+            );
+        }
+        if has_changed(&survey.dead, &files.dead) {
+            let location = layout::dead_letters(&table.location, &job.topic.to_string());
+            let metadata =
+                version(&location, survey.dead.remains.metadata.as_ref(), files.dead).store(job).await?;
+            next.dead_letters =
+                Some(DeadLetters { table: format!("{}_dlq", table.table), location, metadata });
+        }
+        Ok(next)
+    }
+}

@@ -1,0 +1,110 @@
+//! Saves: copies of the cluster's metadata in the lake, from which `lipno restore` makes a cluster.
+//!
+//! - `task` stores them as `rules::cold::saves` decides, with what `gather` collects from the brokers.
+//! - `table::saves::format` has their bytes, and `newest` reads them for a restore.
+//! - `records` keeps what a save needs of the two topics without a table, and `last` saves at a clean stop.
+//!
+//! Invariant: where there are saves, a file is removed only if it was listed before a save that does not need it (`fence`).
+
+pub mod gather;
+pub mod last;
+pub mod newest;
+pub mod records;
+pub(crate) mod task;
+
+use crate::table::lake::Lake;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::Secret;
+use metadata::Image;
+use parking_lot::Mutex;
+use serde::Serialize;
+use std::sync::{Arc, OnceLock};
+
+const DRILL: &str = "this cluster is a drill: it only reads the lake, and new records stay on its disk. It works until the live \
+                     cluster has removed the files of the save that it was made from";
+
+/// What this broker has for storing saves.
+pub struct Saves {
+    lake: Arc<Lake>,
+    /// The cluster's secret.
+    secret: Secret,
+    /// Why this broker's saves fail, and since when on the monotonic clock.
+    failure: Mutex<Option<(String, i64)>>,
+    /// When this broker first saw that saves are on, by the wall clock.
+    on_since_ms: OnceLock<i64>,
+    /// What a clean stop has read for the next save.
+    of_stop: Mutex<Option<last::StopNotes>>,
+}
+
+impl Saves {
+    pub(crate) fn new(lake: &Arc<Lake>, secret: Secret) -> Saves {
+        Saves {
+            lake: lake.clone(),
+            secret,
+            failure: Mutex::default(),
+            on_since_ms: OnceLock::new(),
+            of_stop: Mutex::default(),
+        }
+    }
+
+    /// Why this broker's saves have been failing for at least `ms`.
+    pub fn failure(&self, now_ms: i64, ms: i64) -> Option<String> {
+        self.failure.lock().clone().filter(|(_, since_ms)| now_ms - since_ms >= ms).map(|(why, _)| why)
+    }
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Status {
+    /// Of the last save that counts; 0 before the first.
+    pub number: u64,
+    pub age_ms: i64,
+    /// The cluster that has taken the lake over.
+    pub replaced_by: Option<String>,
+    /// Only the broker that saves knows this.
+    pub error: Option<String>,
+}
+
+/// `None` without saves.
+pub fn status(broker: &Broker, saving: &Saves) -> Option<Status> {
+    let saves =
+        Some(broker.metadata.image().saves.clone()).filter(|saves| saves.is_on && !saving.lake.is_drill)?;
+    let error = saving.failure(broker.clock.mono_ms(), 0);
+    Some(Status {
+        number: saves.number,
+        age_ms: age_ms(broker, saving),
+        replaced_by: saves.replaced_by.clone(),
+        error,
+    })
+}
+
+/// The notes of `lipno cluster status` on what a restore could give.
+pub fn notes(broker: &Broker, image: &Image) -> Vec<String> {
+    if image.is_drill() {
+        return vec![DRILL.into()];
+    }
+    let (mut all, cluster) = (Vec::new(), &broker.config.cluster);
+    // A lake in the data folder is lost with it.
+    if !image.saves.is_on && !image.lake.is_empty() && broker.config.lake.url.is_some() {
+        all.push(
+            "the lake has no saves, so lipno restore cannot make a cluster from it: set lake.saves=true"
+                .into(),
+        );
+    }
+    if image.saves.is_on && *image.security != Default::default() {
+        let is_configured = cluster.secret.is_some() || cluster.secret_file.is_some();
+        let place = if is_configured { "the configs" } else { "raft/cluster.secret" };
+        all.push(format!("a restore gives users and ACLs back only with the cluster's secret: keep a copy of it from {place} elsewhere"));
+    }
+    if !image.cold.is_empty() && !image.is_lake_a_safe_place() && !image.is_replaced() {
+        all.push(
+            "cold topics release nothing more, because the lake is a folder of one broker: share it".into(),
+        );
+    }
+    all
+}
+
+/// The time since the last save, or since the first one was due.
+fn age_ms(broker: &Broker, saving: &Saves) -> i64 {
+    let (saves, now_ms) = (broker.metadata.image().saves.clone(), broker.clock.now().wall_ms);
+    (now_ms - if saves.number > 0 { saves.at_ms } else { *saving.on_since_ms.get_or_init(|| now_ms) }).max(0)
+}

@@ -1,0 +1,218 @@
+//! Reads the newest save, and takes the lake over with the next one. For `lipno restore` and `lipno cluster recover`.
+//!
+//! Invariant: a takeover counts only if it directly follows the saves that were read, and a listing shows no later one.
+
+use crate::table::saves::format::{self, Notes, Offsets, Save};
+use bytes::Bytes;
+use lipno_broker::config::Secret;
+use metadata::lake::{restore, saved};
+use metadata::{Image, SaveHead};
+use protocol::ids::Uuid;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tiering::LakeError::{self, Conflict, Damaged};
+use tiering::store::{Evidence, PutError, Store};
+use tiering::{claim, layout};
+
+/// Saves that are read at once.
+const AT_ONCE: usize = 32;
+
+/// The saves of a namespace, as far as they were read.
+pub struct Reader {
+    pub store: Arc<Store>,
+    pub namespace: String,
+    /// `None` for one that is torn or damaged.
+    read: BTreeMap<u64, Option<Save>>,
+}
+
+pub struct Newest {
+    pub head: SaveHead,
+    pub notes: Notes,
+    /// Without its secrets.
+    pub image: Image,
+    secrets: Bytes,
+    /// The highest number in use. The saves between `head` and this one are torn or damaged.
+    pub top: u64,
+}
+
+impl Newest {
+    /// The warning for the operator, if later saves cannot be read.
+    pub fn damage(&self) -> Option<String> {
+        (self.top > self.head.number).then(|| {
+            format!(
+                "the saves after {} are damaged, so this one may name files that are gone. No file of a table is removed until \
+                 `lipno lake verify` has passed it",
+                self.head.number
+            )
+        })
+    }
+
+    /// Adds users, ACLs and the cluster's default configs to the image. False if the secret is not the cluster's.
+    pub fn unlock(&mut self, secret: &Secret) -> bool {
+        format::decrypt(secret, &self.secrets)
+            .is_some_and(|json| saved::apply_secret(&mut self.image, &json).is_ok())
+    }
+}
+
+/// Any save that can be read.
+#[derive(Clone, Default)]
+pub struct PastSave {
+    pub head: SaveHead,
+    pub notes: Notes,
+    /// Without its secrets.
+    pub image: Image,
+    /// False if a save that it follows is lost. The image then has only what has changed since.
+    pub is_complete: bool,
+    secrets: Bytes,
+}
+
+impl PastSave {
+    /// Adds its users, ACLs and default configs to `image`. False if the secret is not its cluster's.
+    pub fn unlock_into(&self, image: &mut Image, secret: &Secret) -> bool {
+        format::decrypt(secret, &self.secrets).is_some_and(|json| saved::apply_secret(image, &json).is_ok())
+    }
+
+    /// `None` unless `lipno restore` has stored it.
+    pub fn as_takeover(&self) -> Option<format::RestoreNote> {
+        self.notes.restore.filter(|note| note.takeover == self.head.number)
+    }
+}
+
+impl Reader {
+    pub fn new(store: Arc<Store>, namespace: &str) -> Reader {
+        Reader { store, namespace: namespace.into(), read: BTreeMap::new() }
+    }
+
+    /// The newest save that can be put together; `None` if there are no saves. After `Conflict`, ask again.
+    pub async fn newest(&mut self) -> Result<Option<Newest>, LakeError> {
+        let mut numbers = format::numbers(&self.store, &self.namespace).await?;
+        numbers.sort_unstable();
+        let (Some(top), mut chain) = (numbers.last().copied(), Vec::<Save>::new()) else { return Ok(None) };
+        for some in numbers.rchunks(AT_ONCE) {
+            self.load(some).await?;
+            for save in some.iter().rev().filter_map(|number| self.read.get(number)?.as_ref()) {
+                // A save that the later ones do not follow ends them, because the one that they need is damaged.
+                if chain.last().is_some_and(|later| {
+                    later.head.follows != Some(save.head.id) || later.head.number != save.head.number + 1
+                }) {
+                    chain.clear();
+                }
+                chain.push(save.clone());
+                if save.head.follows.is_none() {
+                    return join(chain, top).map(Some);
+                }
+            }
+        }
+        Err(Damaged(format!(
+            "none of the saves in {} is whole",
+            self.store.uri(&layout::saves(&self.namespace))
+        )))
+    }
+
+    async fn load(&mut self, numbers: &[u64]) -> Result<(), LakeError> {
+        let unread: Vec<u64> =
+            numbers.iter().copied().filter(|number| !self.read.contains_key(number)).collect();
+        let loads = unread.iter().map(|number| Save::load(&self.store, &self.namespace, *number));
+        self.read.extend(unread.iter().copied().zip(futures::future::try_join_all(loads).await?));
+        Ok(())
+    }
+
+    /// The saves up to `top`, oldest first, without the damaged ones. After `Conflict`, ask again.
+    pub async fn history(&mut self, top: u64) -> Result<Vec<PastSave>, LakeError> {
+        for some in format::numbers(&self.store, &self.namespace).await?.chunks(AT_ONCE) {
+            self.load(some).await?;
+        }
+
+        let mut all = Vec::<PastSave>::new();
+        for save in self.read.range(..=top).filter_map(|(_, save)| save.as_ref()) {
+            let before = all.last().filter(|before| {
+                save.head.follows == Some(before.head.id) && save.head.number == before.head.number + 1
+            });
+            let mut next = before.cloned().unwrap_or_default();
+            next.is_complete |= save.head.follows.is_none();
+            next.head = save.head.clone();
+            next.notes = save.notes.clone();
+            if !save.secrets.is_empty() {
+                next.secrets = save.secrets.clone();
+            }
+            if saved::apply_public(&mut next.image, &save.changes).is_ok() {
+                all.push(next);
+            }
+        }
+        Ok(all)
+    }
+
+    pub async fn offsets(&self, name: &str) -> Result<Offsets, LakeError> {
+        serde_json::from_slice(&format::part(&self.store, &self.namespace, name).await?)
+            .map_err(|e| Damaged(format!("{name}: {e}")))
+    }
+
+    /// The evidence for moving files: the caller's own save, with the number `takeover`, is still the newest.
+    pub async fn evidence(&self, takeover: u64) -> Result<Evidence, LakeError> {
+        let evidence = Evidence::attest(&self.store);
+        if format::numbers(&self.store, &self.namespace).await?.into_iter().max() != Some(takeover) {
+            return Err(LakeError::Refused("another restore has taken the lake over meanwhile".into()));
+        }
+        Ok(evidence)
+    }
+
+    /// Stores `image` as the save after `top`, and notes that in it. `Conflict` if another save was faster.
+    pub async fn take_over(
+        &self,
+        top: u64,
+        image: &mut Image,
+        notes: &Notes,
+        secret: &Secret,
+        (id, at_ms): (Uuid, i64),
+    ) -> Result<(), LakeError> {
+        let (number, lost) = (top + 1, || Conflict("another save was faster".into()));
+        let head = SaveHead {
+            id,
+            number,
+            cluster_id: image.cluster_id.clone(),
+            version: image.version,
+            at_ms,
+            follows: None,
+        };
+        let stored = self
+            .store
+            .put(
+                &format::path(&self.namespace, number),
+                vec![Save::encode(&head, notes, image, None, secret)?],
+            )
+            .await;
+        let highest = format::numbers(&self.store, &self.namespace).await?.into_iter().max();
+        match stored {
+            Err(PutError::NotStored(_) | PutError::Unknown(_)) if highest > Some(top) => return Err(lost()),
+            stored => stored?,
+        }
+        if highest != Some(number) {
+            return Err(lost());
+        }
+        restore::took_over(image, id, number, at_ms);
+        let tables = image.lake.values().map(|table| layout::namespace(&table.location));
+        for namespace in tables.chain([self.namespace.as_str()]).collect::<BTreeSet<_>>() {
+            claim::take_over(&self.store, namespace, &image.cluster_id).await?;
+        }
+        Ok(())
+    }
+}
+
+/// `chain` has the newest save first, and a whole one last.
+fn join(chain: Vec<Save>, top: u64) -> Result<Newest, LakeError> {
+    let (head, notes, image, secrets) = Default::default();
+    let mut all = Newest { head, notes, image, secrets, top };
+    for save in chain.into_iter().rev() {
+        saved::apply_public(&mut all.image, &save.changes)
+            .map_err(|e| Damaged(format!("save {}: {e}", save.head.number)))?;
+        (all.head, all.notes) = (save.head, save.notes);
+        all.secrets = if save.secrets.is_empty() { all.secrets } else { save.secrets };
+    }
+    if all.image.level > metadata::LEVEL {
+        return Err(LakeError::Refused(format!(
+            "the saves have metadata level {}, which needs a later release",
+            all.image.level
+        )));
+    }
+    Ok(all)
+}

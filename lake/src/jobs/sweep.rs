@@ -1,0 +1,344 @@
+//! Removes orphan files (a "sweep") and the files of dropped tables.
+//!
+//! Invariants:
+//! - No file is removed that a broker may still commit. A sole writer knows these files by itself.
+//! - In a shared lake the order of steps ensures that, without a clock: files are listed, brokers that cannot be asked lose their
+//!   writer terms, the others report the files that they hold, and the table is read last. So a sweep is harmless even if the
+//!   table's owner changed meanwhile.
+//! - Where there are saves, files are removed only after a save that began when they were found unused.
+//!
+//! Called by the maintenance task.
+
+use crate::table::configs::LATEST_KEPT_MS;
+use crate::table::lake::Lake;
+use crate::table::machine::exclusion::Work;
+use crate::table::marks::TableMarks;
+use crate::table::names::name_of;
+use crate::table::peers::Holding;
+use crate::table::record::accepted;
+use crate::table::removal::door::TableRemoval;
+use crate::table::removal::kept;
+use crate::table::role::{self, owns};
+use lipno_broker::broker::Broker;
+use lipno_broker::peer::ask::{self, SOON};
+use metadata::lake::owners::{keepers, signed};
+use metadata::{Command, LakeTable};
+use parking_lot::Mutex;
+use protocol::ids::TopicId;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tiering::LakeError;
+use tiering::orphans::seen::Seen;
+use tiering::orphans::sweep::{Ages, Current, Swept, unused};
+use tiering::pool::StopFlag;
+use tiering::store::{Found, Store};
+/// After the controller has been silent for this long, the image may name files that the tables no longer have.
+const STALE_MS: u64 = 10_000;
+
+/// No writer holds its staging files, so only their age tells one that is being written from one that was left behind.
+const STAGING_MS_MIN: i64 = 60_000;
+/// Metadata files of former versions stay for this long, or for `lake.orphan.age.ms` if that is less.
+const FORMER_MS: i64 = 3_600_000;
+/// The memory limit for what sweeps cache, over all tables.
+const SEEN_BYTES: usize = 16 << 20;
+
+/// What is sent to another broker, which reads it as a `service::questions::Question`.
+#[derive(Serialize)]
+pub(crate) enum SweepMessage {
+    Held { topic: TopicId },
+}
+
+/// For a table's location, the URIs of the metadata files that outer catalogs may name. `None` while that is unknown.
+pub type PublishedFiles<'a> = &'a dyn Fn(&str, &Ages) -> Option<Vec<String>>;
+
+/// What earlier sweeps have read, by table location.
+#[derive(Default)]
+pub struct SweepCache(Mutex<BTreeMap<String, Seen>>);
+
+impl SweepCache {
+    /// Takes what was read of a table. If the whole cache is over its limit, it is cleared first.
+    fn take(&self, location: &str) -> Seen {
+        let mut all = self.0.lock();
+        if all.values().map(Seen::bytes).sum::<usize>() > SEEN_BYTES {
+            all.clear();
+        }
+        all.remove(location).unwrap_or_default()
+    }
+
+    fn put_back(&self, location: &str, seen: Seen) {
+        self.0.lock().insert(location.to_string(), seen);
+    }
+
+    /// Forgets tables that no longer exist.
+    pub fn retain(&self, is_there: impl Fn(&str) -> bool) {
+        self.0.lock().retain(|location, _| is_there(location));
+    }
+}
+
+/// The files stored before this call that any broker may still commit to a table of a shared lake. Afterwards the image has the
+/// commits of all files that they have released. `None` if this broker is no longer the owner, or another did not answer.
+async fn held_anywhere(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<Holding> {
+    let ask = async || -> Result<Holding, LakeError> {
+        let command = signed(broker.me, broker.epoch, role::term(broker), Command::SweepLakeTable { topic });
+        accepted(broker.metadata.propose(command).await)?;
+        let mut all = Holding { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };
+        for id in keepers(&broker.metadata.image(), broker.me) {
+            let theirs: Holding = ask::one(broker, id, &SweepMessage::Held { topic }, SOON).await?;
+            all.paths.extend(theirs.paths);
+            all.is_busy |= theirs.is_busy;
+        }
+        Ok(all)
+    };
+    let table = || name_of(&broker.metadata.image(), topic);
+    ask()
+        .await
+        .inspect_err(|why| tracing::info!("lake: unused files of {} stay for now: {why}", table()))
+        .ok()
+}
+
+/// What `read` finds for the table's rebuild. A rebuild deletes its own metadata when it ends, so a failure counts only if the
+/// rebuild is still the same afterwards.
+async fn of_current_rebuild(
+    table: impl Fn() -> Option<Arc<LakeTable>>,
+    read: impl AsyncFn(&LakeTable) -> Result<BTreeSet<String>, LakeError>,
+) -> Result<BTreeSet<String>, LakeError> {
+    let place = |table: &LakeTable| table.rebuild.as_ref().map(|r| r.location.clone());
+    while let Some(before) = table() {
+        let found = read(&before).await;
+        if found.is_ok() || table().is_some_and(|now| place(&now) == place(&before)) {
+            return found;
+        }
+    }
+    Ok(BTreeSet::new())
+}
+
+struct Sweeper<'a> {
+    broker: &'a Broker,
+    lake: &'a Lake,
+    cache: &'a SweepCache,
+    published: PublishedFiles<'a>,
+    store: &'a Store,
+    topic: TopicId,
+    ages: Ages,
+    stop: &'a StopFlag,
+}
+
+impl Sweeper<'_> {
+    /// The state of the table at this location, which may be one beside the topic's. `None` if it has begun again somewhere
+    /// else, or if it is unknown what outer catalogs name.
+    fn current(&self, location: &str) -> Option<Current> {
+        let image = self.broker.metadata.image();
+        let table = image.lake.get(&self.topic)?;
+        let (.., metadata) = table
+            .beside()
+            .chain([(&table.table, &table.location, &table.metadata)])
+            .find(|(_, at, _)| *at == location)?;
+        let version =
+            table.latest.as_ref().filter(|l| l.location == location).map_or(table.version, |l| l.version);
+        Some(Current { version, metadata: metadata.clone(), kept: self.kept(location)? })
+    }
+
+    fn kept(&self, location: &str) -> Option<Vec<String>> {
+        (self.published)(location, &self.ages)
+    }
+
+    /// `held` plus the files that a rebuild has recorded in Raft, which it may no longer hold, and those that a repair keeps.
+    async fn with_rebuild(&self, mut held: BTreeSet<String>) -> Result<BTreeSet<String>, LakeError> {
+        let table = || self.broker.metadata.image().lake.get(&self.topic).cloned();
+        let read = async |table: &LakeTable| kept::for_rebuild(self.store, table).await;
+        held.extend(of_current_rebuild(table, read).await?);
+        held.extend(kept::for_repair(self.store, &table().unwrap_or_default()).await?);
+        Ok(held)
+    }
+
+    async fn one(&self, location: &str) -> Result<Option<Swept>, LakeError> {
+        if self.kept(location).is_none() {
+            tracing::debug!(
+                "lake: unused files at {location} stay until outer catalogs have said what they name"
+            );
+            return Ok(None);
+        }
+        let mut seen = self.cache.take(location);
+        let done = match role::alone(self.broker, self.lake).await {
+            Some(_alone) => self.alone(location, &mut seen).await,
+            None => self.among_others(location, &mut seen).await,
+        };
+        self.cache.put_back(location, seen);
+        done
+    }
+
+    async fn alone(&self, location: &str, seen: &mut Seen) -> Result<Option<Swept>, LakeError> {
+        let (store, when) = (self.store, (self.broker.clock.now().wall_ms, &self.ages));
+        store
+            .sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms.max(STAGING_MS_MIN)))
+            .await?;
+        let found = store.list_all(location).await?;
+        let held = self.with_rebuild(self.lake.held.all()).await?;
+        let found = unused(store, found, &held, self.current(location), when, (seen, self.stop)).await?;
+        self.remove_once_saved(location, found, seen).await
+    }
+
+    /// Removes unused files, once no save needs them. `None` if they must stay for now.
+    async fn remove_once_saved(
+        &self,
+        location: &str,
+        mut found: Vec<Found>,
+        seen: &mut Seen,
+    ) -> Result<Option<Swept>, LakeError> {
+        if found.is_empty() {
+            return Ok(Some(Swept::default()));
+        }
+
+        let has_rows = found
+            .iter()
+            .any(|file| file.path.ends_with(".parquet") && !tiering::layout::is_latest_file(&file.path));
+        let Some(removal) = TableRemoval::ask(self.broker, self.lake, self.topic, has_rows).await? else {
+            return Ok(None);
+        };
+        if self.broker.metadata.image().saves.is_on {
+            // An outer catalog may have got the version that was saved until now.
+            let when = (self.broker.clock.now().wall_ms, &self.ages);
+            found =
+                unused(self.store, found, &BTreeSet::new(), self.current(location), when, (seen, self.stop))
+                    .await?;
+        }
+
+        let swept = Swept { objects: found.len() as u64, bytes: found.iter().map(|file| file.bytes).sum() };
+        removal.remove(found, self.stop).await?;
+        Ok(Some(swept))
+    }
+
+    async fn among_others(&self, location: &str, seen: &mut Seen) -> Result<Option<Swept>, LakeError> {
+        let (store, when) = (self.store, (self.broker.clock.now().wall_ms, &self.ages));
+        store
+            .sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms.max(STAGING_MS_MIN)))
+            .await?;
+        let found = store.list_all(location).await?;
+        // Check locally first, because most sweeps find nothing and need not ask other brokers.
+        let (held, current) = (self.lake.held.of(self.topic), self.current(location));
+        let found = unused(store, found, &held, current, when, (seen, self.stop)).await?;
+        if found.is_empty() {
+            return Ok(Some(Swept::default()));
+        }
+        let Some(holding) = held_anywhere(self.broker, self.lake, self.topic).await else { return Ok(None) };
+        let held = self.with_rebuild(holding.paths).await?;
+        let found = unused(store, found, &held, self.current(location), when, (seen, self.stop)).await;
+        self.remove_once_saved(location, found?, seen).await
+    }
+}
+
+/// Sweeps a table and those beside it. `Ok(None)` means that it must be repeated later. Fails with `Stopped` if the broker
+/// stops.
+pub async fn table(
+    broker: &Broker,
+    lake: &Lake,
+    cache: &SweepCache,
+    published: PublishedFiles<'_>,
+    topic: TopicId,
+    location: &str,
+    stop: &StopFlag,
+) -> Result<Option<Swept>, LakeError> {
+    if !may_sweep(broker, lake, topic) {
+        return Ok(None);
+    }
+    let (orphan_ms, store) = (broker.config.lake.orphan_age_ms, lake.store()?);
+    let ages = Ages { orphan_ms, former_ms: orphan_ms.min(FORMER_MS) };
+    let mut sweeper = Sweeper { broker, lake, cache, published, store: &store, topic, ages, stop };
+    let Some(mut swept) = sweeper.one(location).await? else { return Ok(None) };
+    let Some(table) = broker.metadata.image().lake.get(&topic).cloned() else { return Ok(Some(swept)) };
+    for (_, location, _) in table.beside() {
+        if table.latest.as_ref().is_some_and(|l| l.location == *location) {
+            sweeper.ages.orphan_ms = orphan_ms.min(LATEST_KEPT_MS);
+        }
+        let Some(more) = sweeper.one(location).await? else { return Ok(None) };
+        swept = Swept { objects: swept.objects + more.objects, bytes: swept.bytes + more.bytes };
+    }
+    Ok(Some(swept))
+}
+
+/// Empties a dropped table's location. Removes only files that were listed while the location was still that
+/// table's, because the next owner may free it for a new table before a slow broker removes them. `None` if some broker may still
+/// store files there.
+async fn empty(
+    broker: &Broker,
+    lake: &Lake,
+    topic: TopicId,
+    location: &str,
+) -> Result<Option<usize>, LakeError> {
+    let (store, mut removed) = (lake.store()?, 0);
+    loop {
+        let alone = role::alone(broker, lake).await.filter(|_| !broker.metadata.image().saves.is_on);
+        let found = store.list_all(location).await?;
+        if alone.is_none() && held_anywhere(broker, lake, topic).await.is_none_or(|h| h.is_busy) {
+            return Ok(None);
+        }
+
+        let Some(removal) = TableRemoval::ask(broker, lake, topic, false).await? else { return Ok(None) };
+        if found.is_empty() {
+            store.remove_folders(location).await?;
+            store.forget_folders();
+            return Ok(Some(removed));
+        }
+        removed += found.len();
+        removal.remove(found, &StopFlag::default()).await?;
+    }
+}
+
+/// Removes a dropped table's files, then its Raft record. Whatever remains is left to the next pass.
+pub async fn dropped(
+    broker: &Broker,
+    lake: &Lake,
+    topic: TopicId,
+    table: &LakeTable,
+) -> Result<(), LakeError> {
+    let term = role::term(broker);
+    // A state table may have files before its first commit, and so may `<table>_log`.
+    let mut early = vec![tiering::layout::latest(&table.location, &topic.to_string())];
+    early.extend(
+        table.arranged.as_ref().map(|_| tiering::layout::log_table(&table.location, &topic.to_string())),
+    );
+    let others = table.beside().map(|(_, location, _)| location).filter(|location| !early.contains(location));
+    for location in others.chain(&early).chain([&table.location]) {
+        let Some(removed) = empty(broker, lake, topic, location).await? else { return Ok(()) };
+        if removed > 0 || !early.contains(location) {
+            tracing::info!("lake: deleted {removed} files of the dropped table at {location}");
+        }
+    }
+    // Use `role::propose`: a late copy of the command would free the location for another table while a retry empties it.
+    accepted(role::propose(broker, lake, term, Command::ForgetLakeTable { topic }).await.map(|a| a.outcome))
+}
+
+/// Whether this broker may look for a table's orphan files.
+fn may_sweep(broker: &Broker, lake: &Lake, topic: TopicId) -> bool {
+    let image = broker.metadata.image();
+    owns(broker, topic)
+        && image.gives_roles(broker.me, broker.incarnation)
+        && broker.metadata.controller_silent_ms() < STALE_MS
+        && image.lake.contains_key(&topic)
+        && TableMarks::of(broker, lake, &image, topic).allow(Work::RemoveOrphans)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metadata::LakeRebuild;
+    use std::cell::Cell;
+
+    #[tokio::test]
+    async fn a_rebuild_that_ends_while_a_sweep_reads_its_metadata_is_no_failure() {
+        for ends in [true, false] {
+            let is_running = Cell::new(true);
+            let rebuild = || is_running.get().then(LakeRebuild::default);
+            let table = || Some(Arc::new(LakeTable { rebuild: rebuild(), ..LakeTable::default() }));
+            let read = async |table: &LakeTable| {
+                is_running.set(!ends);
+                table
+                    .rebuild
+                    .as_ref()
+                    .map_or(Ok(BTreeSet::new()), |_| Err(LakeError::Damaged("missing".into())))
+            };
+            assert_eq!(of_current_rebuild(table, read).await.is_ok(), ends);
+        }
+    }
+}

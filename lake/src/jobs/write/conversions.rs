@@ -1,0 +1,375 @@
+//! Converts ranges of logs into files in the store; many small ranges share one thread of the pool.
+//!
+//! Invariants:
+//! - Every range is reported once, even if its thread dies.
+//! - A file's name is noted before the file is stored.
+//! - Small ranges of one table share a file and are reported together.
+//!
+//! Called by the lake write task, which decides what is converted.
+
+use super::machine::upload;
+use crate::table::checks::Fresh;
+use crate::table::commit::answer::Answer;
+use crate::table::configs::may_share;
+use crate::table::lake::Lake;
+use crate::table::progress::append_ms_before;
+use crate::table::removal::{evidence, unproposed};
+use crate::table::shaper::TableColumns;
+use crate::table::{columns, commit};
+use futures::{FutureExt, StreamExt};
+use lipno_broker::broker::Broker;
+use lipno_broker::replicas::{Replica, chunk_at};
+use protocol::ids::{TopicId, TopicPartition};
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use tiering::LakeError::{self, Stopped};
+use tiering::columns::{AnyColumns, Shaper};
+use tiering::pool::{Slot, StopFlag};
+use tiering::store::Store;
+use tiering::write::convert::{Attempts, Converted, Range, convert};
+use tiering::write::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN, convert_many};
+use tokio::sync::mpsc;
+
+/// The result of background work, sent to the lake write task.
+pub enum Report {
+    Event(TopicPartition, upload::Event),
+    /// A conversion succeeded; the result includes the append time that it reached.
+    Converted(TopicPartition, Converted),
+    /// Ranges of one table were converted into one file, which the first range holds.
+    Shared(Vec<(TopicPartition, Converted)>),
+    Table(TopicId, Result<(), LakeError>),
+    /// The result of storing a version of a table.
+    Written(TopicId, Result<Box<commit::Stored>, LakeError>),
+    /// The result of proposing a version.
+    Commit(TopicId, Answer),
+}
+
+pub async fn send(to: &mpsc::Sender<Report>, report: Report) {
+    // Fails only when the broker stops; the next start cleans up.
+    if to.send(report).await.is_err() {
+        tracing::debug!("a report of the lake came after its end");
+    }
+}
+
+/// Removes the files of an uncommitted range, but only from a folder that is not shared. Elsewhere the sweep for orphan files
+/// removes them, because once another broker has committed later rows, the offsets no longer show whether a commit with an
+/// unknown outcome named these files.
+pub async fn discard(
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    id: TopicPartition,
+    files: Vec<String>,
+    reports: mpsc::Sender<Report>,
+) {
+    let image = broker.metadata.image();
+    let is_alone = metadata::lake::owners::may_remove_files(&image, broker.me);
+    // The remaining files of a lost table are never removed.
+    let is_current = |file: &str| image.lake.get(&id.topic).is_none_or(|t| file.starts_with(&t.location));
+    let mut gone = true;
+    for file in files.iter().filter(|file| is_alone && !lake.is_in_s3() && is_current(file)) {
+        let removed = async {
+            lake.store()?
+                .delete(&evidence::recent(&broker, &lake).await?, file)
+                .await
+                .map_err(LakeError::from)
+        };
+        if let Err(e) = removed.await {
+            broker.metrics.lake.failed(&format!("removing {file}, which was not committed: {e}"));
+            gone = false;
+        }
+    }
+    send(&reports, Report::Event(id, upload::Event::Discarded(gone))).await;
+}
+
+/// The most log bytes in a job that has several ranges.
+const JOB_BYTES_MAX: u64 = 4 << 20;
+/// The most ranges in one job.
+const JOB_RANGES_MAX: usize = 1_024;
+/// The most ranges of one job in progress at once. All but one of them wait for the store.
+const AT_ONCE: usize = 256;
+
+/// A range that is due.
+pub struct Order {
+    pub replica: Arc<Replica>,
+    /// See `Range::base`.
+    pub base: i64,
+    pub start: i64,
+    pub to: i64,
+    /// The topic is cold, so the files are read back and compared with the log.
+    pub needs_proof: bool,
+    /// Append time of the previous row, if it is known.
+    pub append_floor_ms: Option<i64>,
+    /// The table's location.
+    pub location: String,
+}
+
+impl Order {
+    /// Whether the range is small enough to share a file with others.
+    fn is_small(&self) -> bool {
+        let bytes = self.replica.reader().available(self.start, self.to, RANGE_BYTES_MAX);
+        bytes.is_ok_and(|bytes| bytes < RANGE_BYTES_MAX)
+    }
+
+    fn range(&self, report: &ConversionReport) -> Range {
+        let random = u32::from_be_bytes(*report.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+        // Append times continue from the previous row, even across a restart.
+        let append_floor_ms =
+            self.append_floor_ms.unwrap_or_else(|| append_ms_before(&self.replica, self.start));
+        let Order { base, start, to, .. } = *self;
+        Range { location: self.location.clone(), id: report.id, base, start, to, append_floor_ms, random }
+    }
+
+    /// Adds the proof to the result of the conversion, if the range needs one. `files` has those of the range.
+    async fn proven(
+        &self,
+        files: &Fresh<'_>,
+        mut done: Converted,
+        stop: &StopFlag,
+    ) -> Result<Converted, LakeError> {
+        if self.needs_proof {
+            let read = |from| chunk_at(&self.replica, from, self.to);
+            done.proof =
+                Some(files.prove(self.replica.id.partition.0, done.start..done.end, &read, stop).await?);
+            tiering::crash_points::reached(tiering::crash_points::PROVEN);
+        }
+        Ok(done)
+    }
+
+    /// The range's bytes in the log, counted up to `JOB_BYTES_MAX`.
+    fn bytes(&self) -> u64 {
+        // A read error is reported later, by the conversion.
+        self.replica.reader().available(self.start, self.to, JOB_BYTES_MAX).unwrap_or(JOB_BYTES_MAX)
+    }
+}
+
+/// The ranges of one job: one large or many small ones.
+#[derive(Default)]
+pub struct Job {
+    orders: Vec<Order>,
+    bytes: u64,
+}
+
+impl Job {
+    pub fn is_empty(&self) -> bool {
+        self.orders.is_empty()
+    }
+
+    /// Takes a range, or gives it back if it does not fit.
+    pub fn add(&mut self, order: Order) -> Result<(), Order> {
+        let bytes = order.bytes();
+        let is_full = self.bytes + bytes > JOB_BYTES_MAX || self.orders.len() >= JOB_RANGES_MAX;
+        if is_full && !self.is_empty() {
+            return Err(order);
+        }
+        self.bytes += bytes;
+        self.orders.push(order);
+        Ok(())
+    }
+
+    /// Converts the ranges on a thread of the pool.
+    pub fn run(self, slot: Slot, broker: &Arc<Broker>, lake: &Arc<Lake>, reports: &mpsc::Sender<Report>) {
+        // On a full disk only conversions make room for a cold topic.
+        let makes_room = |order: &Order| order.needs_proof && is_disk_full(broker, &order.replica);
+        if self.orders.iter().any(|order| broker.hurry.has(order.replica.id.topic))
+            || self.orders.first().is_some_and(makes_room)
+        {
+            slot.hurry();
+        }
+        let reported = |order: Order| {
+            let id = order.replica.id;
+            let (broker, attempts, reports) = (broker.clone(), lake.held.range(id), reports.clone());
+            (order, ConversionReport { id, broker, lake: lake.clone(), attempts, reports, is_sent: false })
+        };
+        let orders: Vec<_> = self.orders.into_iter().map(reported).collect();
+        let (of, stop) = (lake.clone(), lake.pool.stop_flag_of(&slot));
+        let job = move || async move {
+            let (lake, stop) = (&of, &stop);
+            let one = |(order, report): (Order, ConversionReport)| async move {
+                let result = run(&report, lake, order, stop).await;
+                report.send(result).await;
+            };
+            let alone = share(lake, orders, stop).await;
+            // A panic fails only its own range, whose report is sent on drop.
+            let apart = |order| AssertUnwindSafe(one(order)).catch_unwind().map(drop);
+            futures::stream::iter(alone).for_each_concurrent(AT_ONCE, apart).await;
+        };
+        // If no thread can be started, the job is dropped, and dropping its reports sends the failures.
+        if let Err(e) = lake.pool.run(slot, job) {
+            broker.metrics.lake.failed(&format!("a thread to write tables could not be started: {e}"));
+        }
+    }
+}
+
+/// Whether the disk of a replica's log dir is nearly full.
+pub fn is_disk_full(broker: &Broker, replica: &Replica) -> bool {
+    lipno_broker::lake::space::must_let_go(&replica.dir().path, broker.config.lake.hold_free_percent)
+}
+
+type Reported = (Order, ConversionReport);
+
+/// Converts small ranges into shared files where a table has enough of them; returns the other ranges.
+async fn share(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> Vec<Reported> {
+    let mut tables: BTreeMap<TopicId, Vec<Reported>> = BTreeMap::new();
+    let mut alone = Vec::new();
+    for (order, report) in orders {
+        match order.is_small() && may_share(&report.broker, report.id.topic) {
+            true => tables.entry(report.id.topic).or_default().push((order, report)),
+            false => alone.push((order, report)),
+        }
+    }
+    for mut small in tables.into_values() {
+        small.sort_by_key(|(_, report)| report.id);
+        while small.len() >= RANGES_MIN && !stop.is_set() {
+            let before = small.len();
+            small = share_one(lake, small, stop).await;
+            if small.len() == before {
+                break;
+            }
+        }
+        alone.extend(small);
+    }
+    alone
+}
+
+/// Converts as many of these ranges into one file as fit; returns the others.
+async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> Vec<Reported> {
+    let Some((_, first)) = orders.first() else { return orders };
+    let (broker, topic) = (first.broker.clone(), first.id.topic);
+    let Ok(store) = lake.store() else { return orders };
+    let ranges: Vec<Range> = orders.iter().map(|(order, report)| order.range(report)).collect();
+    let attempts: Vec<Attempts> = orders.iter().map(|(_, report)| report.attempts.clone()).collect();
+    let read = |n: usize, from| match orders.get(n) {
+        Some((order, _)) => chunk_at(&order.replica, from, order.to),
+        None => Ok(None),
+    };
+    let (shaper, now_ms) = (shaper(&broker, lake, topic), broker.clock.now().wall_ms);
+    let done = convert_many(&ranges, shaper, &read, &store, &attempts, stop, now_ms);
+    // After a panic or an error the ranges are converted one by one, which finds the range at fault.
+    let parts = match AssertUnwindSafe(done).catch_unwind().await {
+        Ok(Ok(Many { parts })) => all_proven(&store, &orders, parts, stop).await,
+        _ => None,
+    };
+    let Some(parts) = parts else {
+        orders.iter().for_each(|(_, report)| report.remove_files());
+        return orders;
+    };
+    let (mut told, mut left, mut reports) = (Vec::new(), Vec::new(), Vec::new());
+    for ((order, report), part) in orders.into_iter().zip(parts) {
+        match part {
+            Some(part) => {
+                told.push((report.id, part));
+                reports.push(report);
+            }
+            None => left.push((order, report)),
+        }
+    }
+    // The range that holds the file comes first.
+    told.sort_by_key(|(_, part)| part.files.is_empty());
+    if let Some(first) = reports.first() {
+        let to = first.reports.clone();
+        reports.iter_mut().for_each(|r| r.is_sent = true);
+        send(&to, Report::Shared(told)).await;
+    }
+    left
+}
+
+/// The parts of a shared file with their proofs; `None` if one fails.
+async fn all_proven(
+    store: &Store,
+    orders: &[Reported],
+    parts: Vec<Option<Converted>>,
+    stop: &StopFlag,
+) -> Option<Vec<Option<Converted>>> {
+    let data: Vec<_> = parts.iter().flatten().flat_map(|part| part.data.clone()).collect();
+    let (files, mut all) = (Fresh::new(store, &data), Vec::with_capacity(parts.len()));
+    for ((order, _), part) in orders.iter().zip(parts) {
+        all.push(match part {
+            Some(part) => Some(order.proven(&files, part, stop).await.ok()?),
+            None => None,
+        });
+    }
+    Some(all)
+}
+
+fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Shaper<AnyColumns> {
+    let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
+    source.shaper(columns::format_of(broker, topic), std::convert::identity)
+}
+
+/// Converts one range.
+async fn run(
+    report: &ConversionReport,
+    lake: &Arc<Lake>,
+    order: Order,
+    stop: &StopFlag,
+) -> Result<Converted, LakeError> {
+    if stop.is_set() {
+        return Err(Stopped);
+    }
+    let store = lake.store()?;
+    let shaper = shaper(&report.broker, lake, report.id.topic);
+    let (range, to) = (order.range(report), order.to);
+    let read = |from| chunk_at(&order.replica, from, to);
+    let done = convert(&range, shaper, &read, &store, &report.attempts, stop).await?;
+    order.proven(&Fresh::new(&store, &done.data), done, stop).await
+}
+
+/// Reports how a conversion ended, even if its thread dies.
+struct ConversionReport {
+    id: TopicPartition,
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    attempts: Attempts,
+    reports: mpsc::Sender<Report>,
+    is_sent: bool,
+}
+
+impl ConversionReport {
+    fn named(&self, why: &str) -> String {
+        format!("partition {}: {why}", self.id.partition.0)
+    }
+
+    fn tell(&self, why: &str) {
+        self.lake.failed(&self.broker, self.id.topic, &self.named(why));
+    }
+
+    fn remove_files(&self) {
+        unproposed::remove(&self.broker, &self.lake, self.id.topic, self.attempts.lock().clone());
+    }
+
+    fn failed(&self) -> Report {
+        // `discard` follows, but acts only in a folder that is not shared.
+        self.remove_files();
+        Report::Event(self.id, upload::Event::ConvertFailed { leftovers: self.attempts.lock().clone() })
+    }
+
+    async fn send(mut self, result: Result<Converted, LakeError>) {
+        self.is_sent = true;
+        let report = match result {
+            Ok(c) => Report::Converted(self.id, c),
+            Err(why) => {
+                match why {
+                    Stopped => {}
+                    LakeError::Suspended(why) => {
+                        self.lake.suspended(&self.broker, self.id.topic, &self.named(&why))
+                    }
+                    why => self.tell(&why.to_string()),
+                }
+                self.failed()
+            }
+        };
+        send(&self.reports, report).await;
+    }
+}
+
+impl Drop for ConversionReport {
+    fn drop(&mut self) {
+        if !self.is_sent {
+            self.tell("writing its new records was interrupted; it is tried again");
+            if self.reports.try_send(self.failed()).is_err() {
+                tracing::error!("{}: its lake conversion ended without a report", self.id);
+            }
+        }
+    }
+}

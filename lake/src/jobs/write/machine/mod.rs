@@ -1,0 +1,10 @@
+//! The write task's pure machines: `upload` decides when a range is cut, and `commit` when its files are committed.
+
+pub mod commit;
+#[cfg(test)]
+mod commit_test;
+pub mod upload;
+#[cfg(test)]
+mod upload_test;
+#[cfg(test)]
+mod world_test;

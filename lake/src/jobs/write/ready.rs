@@ -1,0 +1,97 @@
+//! Creates or cleans a topic's table before its first rows.
+//!
+//! Invariant: in a folder that is not shared, nothing is written into a table while it has files at or past its committed offsets.
+
+use crate::table::lake::Lake;
+use crate::table::machine::exclusion::Work;
+use crate::table::marks::TableMarks;
+use crate::table::names::name_of;
+use crate::table::removal::door::TableRemoval;
+use crate::table::removal::evidence;
+use crate::table::removal::kept::is_beyond;
+use crate::table::{record, role};
+use lipno_broker::broker::Broker;
+use metadata::{Command, Image, LakeTable};
+use protocol::ids::TopicId;
+use tiering::LakeError::{self, Refused};
+use tiering::layout;
+
+/// Creates a topic's table, or cleans the existing one, so that it may be written. An error names the topic.
+pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
+    let Err(why) = make_or_clean(broker, lake, topic).await else {
+        lake.failures.forget(topic);
+        let image = broker.metadata.image();
+        image.lake.get(&topic).filter(|_| image.shared_lake.is_some()).inspect(|t| lake.copies.forget(t));
+        return Ok(());
+    };
+    let image = broker.metadata.image();
+    lake.failures.keep(&image, topic, &why.to_string());
+    Err(LakeError::at(name_of(&image, topic), why))
+}
+
+async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
+    evidence::check_before_write(broker, lake).await?;
+    let image = broker.metadata.image();
+    if image.shared_lake.is_some() {
+        // Another broker may have removed a dropped table from the same place.
+        lake.store()?.forget_folders();
+    }
+    if let Some(table) = image.lake.get(&topic) {
+        return clean(broker, lake, &image, topic, table).await;
+    }
+    let Some(state) = image.topics.get(&topic) else { return Err(Refused("the topic was deleted".into())) };
+    let closed = image.closed.get(&topic);
+    let table = layout::table_name(closed.map_or(&state.name, |c| &c.name));
+    let mut location = layout::location(&lake.namespace, &table);
+    // If the location has files that belong to no known table, use another one so that they are never mixed in.
+    let store = lake.store_of(&image, &lake.namespace).await?;
+    let found = store.list(&location).await?;
+    if closed.is_some()
+        || !found.folders.is_empty()
+        || found.objects.iter().any(|path| *path != layout::restore_note(&location))
+    {
+        location = layout::location_apart(&location, &topic.to_string());
+    }
+    record::accepted(broker.metadata.propose(Command::CreateLakeTable { topic, table, location }).await)
+}
+
+/// Removes a table's files that reach past their partition's committed offset, and leftovers of interrupted puts.
+///
+/// This is done only in a folder, where readers may use globs. In S3, listing all files would delay the first commit, and in a
+/// shared folder the files may be another broker's; there the sweep for orphan files removes them later.
+pub(crate) async fn clean(
+    broker: &Broker,
+    lake: &Lake,
+    image: &Image,
+    topic: TopicId,
+    table: &LakeTable,
+) -> Result<(), LakeError> {
+    let store = lake.store_of(image, layout::namespace(&table.location)).await?;
+    if !TableMarks::of(broker, lake, image, topic).allow(Work::RemoveOrphans) || !store.is_folder() {
+        return Ok(());
+    }
+    let Some(_alone) = role::alone(broker, lake).await else { return Ok(()) };
+    let mut beyond = Vec::new();
+    for day in store.list(&layout::data_prefix(&table.location)).await?.folders {
+        for folder in store.list(&day).await?.folders {
+            // With saves they may be those of a cluster that has taken over. The sweep removes them by their age.
+            if !image.saves.is_on {
+                store.sweep_staging(&folder).await?;
+            }
+            for object in store.list_all(&folder).await? {
+                beyond.extend(is_beyond(&store, table, &object.path).await.then_some(object));
+            }
+        }
+    }
+    if beyond.is_empty() {
+        return Ok(());
+    }
+
+    let Some(removal) = TableRemoval::ask(broker, lake, topic, false).await? else {
+        return Ok(());
+    };
+    beyond
+        .iter()
+        .for_each(|object| tracing::info!("lake: removing {}, which was never committed", object.path));
+    removal.remove(beyond, &Default::default()).await
+}

@@ -1,0 +1,138 @@
+//! The part of the lake write task that creates or cleans a topic's table before its first rows.
+
+use super::{Cut, TableState, WriteTask};
+use crate::jobs::write::commits::TableCommits;
+use crate::jobs::write::conversions::{Report, send};
+use crate::jobs::write::machine::commit;
+use crate::jobs::write::machine::upload::Event;
+use crate::jobs::write::ready::ready_table;
+use lipno_broker::lake::wants;
+use lipno_broker::topics::TopicEntry;
+use metadata::Image;
+use metadata::lake::owners;
+use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tiering::LakeError;
+use tiering::layout::table_name;
+
+/// The backoff after a table could not be created or cleaned.
+const TABLE_RETRY_MS: i64 = 2_000;
+/// The most tables that are created at once.
+const TABLES_AT_ONCE: usize = 256;
+/// If more tables than this are missing, topics that already have records skip the empty first version.
+const MISSING_FEW: usize = 16;
+
+impl WriteTask {
+    /// Chooses which of the topics without a table version get an empty one.
+    pub(super) fn find_missing(&mut self, image: &Image) {
+        let mut missing: Vec<(Arc<TopicEntry>, bool)> =
+            self.watch.missing().map(|t| (t.clone(), image.lake.contains_key(&t.id))).collect();
+        if missing.len() > MISSING_FEW {
+            missing.retain(|(t, _)| !self.has_rows(t.id));
+        }
+        // If several topics map to one table name, the topic with exactly that name goes first, then the oldest. The others wait.
+        let is_other = |t: &TopicEntry| table_name(&t.name) != *t.name;
+        let number = |t: &TopicEntry| image.topics.get(&t.id).map_or(u64::MAX, |t| t.number);
+        missing.sort_by_cached_key(|(t, _)| (is_other(t), number(t), t.name.clone()));
+        let mut names = BTreeSet::new();
+        missing.retain(|(t, is_known)| *is_known || names.insert(table_name(&t.name)));
+        missing.retain(|(t, _)| owners::owner(image, t.id) == Some(self.broker.me));
+        self.missing = missing.into_iter().map(|(t, _)| t).collect();
+    }
+
+    /// Whether rows of the topic are being converted, or soon will be.
+    pub(super) fn has_rows(&self, topic: TopicId) -> bool {
+        let first = TopicPartition { topic, partition: PartitionIndex(0) };
+        self.parts.range(first..).next().is_some_and(|(id, _)| id.topic == topic)
+    }
+
+    /// Gives tables without rows their first version, which is empty.
+    pub(super) fn make_tables(&mut self) {
+        if self.missing.is_empty() || self.lake.must_pause() {
+            return;
+        }
+        let room = TABLES_AT_ONCE.saturating_sub(self.asked).min(self.writes.available_permits());
+        let image = self.broker.metadata.image();
+        for _ in 0..room {
+            let Some(t) = self.missing.pop_front() else { return };
+            // Skip a table that was created meanwhile, is switched off, or has another owner.
+            let is_made = image.lake.get(&t.id).is_some_and(|l| !l.metadata.is_empty());
+            if !wants(&t) || is_made || owners::owner(&image, t.id) != Some(self.broker.me) {
+                continue;
+            }
+            if matches!(self.tables.get(&t.id), Some(TableState::Ready)) {
+                self.commits.entry(t.id).or_insert_with(|| TableCommits::new(t.name.clone()));
+                self.on_commit(t.id, commit::Event::Create);
+            } else {
+                self.ask_for_table(t.id);
+            }
+        }
+    }
+
+    pub(super) fn take_table(&mut self, topic: TopicId, result: Result<(), LakeError>) {
+        match result {
+            Ok(()) => {
+                self.tables.insert(topic, TableState::Ready);
+                self.waiting.extend(self.tableless.remove(&topic).into_iter().flatten());
+                if !self.has_rows(topic) {
+                    self.missing.extend(self.broker.topics.by_id(topic));
+                }
+            }
+            // The topic was deleted while its table was being created, which is no failure.
+            Err(_) if !self.broker.metadata.image().topics.contains_key(&topic) => {
+                self.tables.remove(&topic);
+            }
+            Err(e) => {
+                // The error already names the topic.
+                self.broker.metrics.lake.failed(&e.to_string());
+                let again = self.broker.clock.now().mono_ms + TABLE_RETRY_MS;
+                self.tables.insert(topic, TableState::RetryAt(again));
+            }
+        }
+    }
+
+    /// Queues a range for the pool, or for its table if that is not ready.
+    pub(super) fn line_up(&mut self, cut: Cut) {
+        let topic = cut.id.topic;
+        let is_ready = matches!(self.tables.get(&topic), Some(TableState::Ready));
+        if is_ready && self.broker.metadata.image().lake.contains_key(&topic) {
+            return self.waiting.push_back(cut);
+        }
+        self.tableless.entry(topic).or_default().push(cut);
+        self.ask_for_table(topic);
+    }
+
+    /// Retries the tables that ranges wait for, and fails the ranges of deleted topics.
+    pub(super) fn ask_again(&mut self) {
+        let topics: Vec<TopicId> = self.tableless.keys().copied().collect();
+        for topic in topics {
+            if self.broker.topics.by_id(topic).is_some() {
+                self.ask_for_table(topic);
+                continue;
+            }
+            self.tables.remove(&topic);
+            for cut in self.tableless.remove(&topic).into_iter().flatten() {
+                self.on(cut.id, Event::ConvertFailed { leftovers: vec![] });
+            }
+        }
+    }
+
+    /// Starts to create or clean a topic's table, unless that is done, in progress or has just failed.
+    pub(super) fn ask_for_table(&mut self, topic: TopicId) {
+        let now_ms = self.broker.clock.now().mono_ms;
+        match self.tables.get(&topic) {
+            Some(TableState::Asked | TableState::Ready) => return,
+            Some(TableState::RetryAt(t)) if now_ms < *t => return,
+            _ => {}
+        }
+        self.tables.insert(topic, TableState::Asked);
+        self.asked += 1;
+        let (broker, lake, reports) = (self.broker.clone(), self.lake.clone(), self.reports.clone());
+        let ready = async move {
+            let result = ready_table(&broker, &lake, topic).await;
+            send(&reports, Report::Table(topic, result)).await;
+        };
+        self.effects.spawn_on(ready, &self.lake.tasks.handle());
+    }
+}

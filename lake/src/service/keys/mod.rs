@@ -1,0 +1,160 @@
+//! Temporary keys of the store that read a single table, for `lake.catalog.client.config=vended`.
+//!
+//! Invariants:
+//! - The broker's own key is never given out.
+//! - No key is given out before one was seen to be refused outside of its table, because some stores ignore policies.
+//! - A key is reused only for its user and its table, and only in the first quarter of its life.
+//!
+//! Called by the catalog, after it has checked the user's right to read the table.
+
+mod sts;
+
+use crate::table::lake::Lake;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::catalogs::VendingConfig;
+use parking_lot::Mutex;
+use protocol::ids::TopicId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use sts::Sts;
+use tiering::LakeError::{self, Refused, Retry};
+use tiering::store::{Calls, SessionKey};
+use tiering::{claim, layout};
+use tokio::sync::OnceCell;
+
+/// The most keys that are kept; each has some 2 KB.
+const KEYS_MAX: usize = 4_096;
+/// A load must be answered before its connection is closed for its silence.
+const WAIT: Duration = Duration::from_secs(10);
+/// After a failure, loads that need a new key fail at once for this long, so that they cannot flood STS.
+const FAILED_MS: i64 = 1_000;
+
+/// A key for one table.
+pub struct Key {
+    pub key: SessionKey,
+    /// In milliseconds since 1970.
+    pub expires_ms: i64,
+}
+
+/// Who gets a key for which table. The topic is part of it, because a dropped table's folder may go to another one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Reader {
+    pub principal: Arc<str>,
+    pub topic: TopicId,
+    /// The table's folder, below the lake's root.
+    pub location: String,
+}
+
+pub struct Vendor {
+    sts: Sts,
+    calls: Arc<Calls>,
+    /// Each with the time on the monotonic clock until which it is given out. Loads that come at once share one call.
+    keys: Mutex<BTreeMap<Reader, (i64, Arc<OnceCell<Arc<Key>>>)>>,
+    is_checked: OnceCell<()>,
+    /// Why the last key could not be made, and when.
+    failure: Mutex<Option<(LakeError, i64)>>,
+}
+
+impl Vendor {
+    pub(crate) fn new(config: &VendingConfig, calls: Arc<Calls>) -> Result<Vendor, LakeError> {
+        let (keys, is_checked, failure) = Default::default();
+        Ok(Vendor { sts: Sts::new(config, &calls)?, calls, keys, is_checked, failure })
+    }
+
+    /// Why this broker's last attempt to make a key has failed, if it has.
+    pub fn error(&self) -> Option<String> {
+        self.failure.lock().as_ref().map(|(why, _)| why.to_string())
+    }
+
+    fn slot(&self, reader: &Reader, now_ms: i64) -> Arc<OnceCell<Arc<Key>>> {
+        let mut keys = self.keys.lock();
+        if let Some((_, slot)) = keys.get(reader).filter(|(until_ms, _)| now_ms < *until_ms) {
+            return slot.clone();
+        }
+        keys.retain(|_, (until_ms, _)| now_ms < *until_ms);
+        if keys.len() >= KEYS_MAX {
+            let oldest =
+                keys.iter().min_by_key(|(_, (until_ms, _))| *until_ms).map(|(reader, _)| reader.clone());
+            oldest.and_then(|reader| keys.remove(&reader));
+        }
+        keys.entry(reader.clone())
+            .or_insert((now_ms + self.sts.seconds * 1_000 / 4, Arc::default()))
+            .1
+            .clone()
+    }
+
+    /// The reader's key. `file` is the path of an object of its table. `record` is called with each new one, which is given out only if that succeeds.
+    pub async fn key(
+        &self,
+        broker: &Broker,
+        reader: &Reader,
+        file: &str,
+        record: impl FnOnce(&Key) -> Result<(), LakeError>,
+    ) -> Result<Arc<Key>, LakeError> {
+        let make = async || {
+            let key = self.make(broker, reader, Some(file)).await?;
+            record(&key).map(|()| Arc::new(key))
+        };
+        self.slot(reader, broker.clock.mono_ms()).get_or_try_init(make).await.cloned()
+    }
+
+    async fn make(&self, broker: &Broker, reader: &Reader, file: Option<&str>) -> Result<Key, LakeError> {
+        if let Some((why, _)) =
+            self.failure.lock().as_ref().filter(|(_, ms)| broker.clock.mono_ms() - ms < FAILED_MS)
+        {
+            return Err(why.clone());
+        }
+        let work = async {
+            let key = self.sts.assume_role(&self.calls, &reader.principal, &reader.location).await?;
+            if let Some(file) = file {
+                self.is_checked.get_or_try_init(|| self.check(&key, file)).await?;
+            }
+            Ok(key)
+        };
+        let late = |_| Err(Retry("STS or the store does not answer in time".into()));
+        let made = tokio::time::timeout(WAIT, work).await.unwrap_or_else(late);
+        broker.metrics.lake.made_key(made.is_ok());
+        let failure = made.as_ref().err().map(|why| (why.clone(), broker.clock.mono_ms()));
+        if let (Err(why), None) = (&made, std::mem::replace(&mut *self.failure.lock(), failure)) {
+            tracing::warn!("lake: keys for single tables cannot be made: {why}");
+        }
+        made
+    }
+
+    /// Checks that a key reads this object of its table, and not the namespace's marker.
+    async fn check(&self, key: &Key, file: &str) -> Result<(), LakeError> {
+        let may_read = async |path| {
+            self.calls
+                .may_read(&key.key, path)
+                .await
+                .map_err(|e| LakeError::at("checking that a key reads only its table", e))
+        };
+        let marker = claim::marker(layout::namespace(file));
+        if may_read(&marker).await? {
+            return Err(Refused(format!(
+                "the store ignores the policy of a key, because one for a single table can read {marker}. Set \
+                 lake.catalog.client.config=settings, and give engines keys of their own"
+            )));
+        }
+        let why = "a key cannot read its table: the role needs s3:GetObject on the lake. If the bucket has a KMS key, it also needs \
+                   kms:Decrypt, and the broker AWS_SSE_KMS_KEY_ID";
+        may_read(file).await?.then_some(()).ok_or_else(|| Refused(why.into()))
+    }
+}
+
+/// Makes a key that nobody gets, so that a wrong role or right is named at the start. Tries again until that works.
+pub(crate) async fn try_out(broker: Arc<Broker>, lake: Arc<Lake>, vendor: Arc<Vendor>) {
+    // No table has this folder, because theirs have no `-`.
+    let location = layout::location(&lake.namespace, "check-of-rights");
+    let reader = Reader { principal: "broker".into(), topic: TopicId::default(), location };
+    let mut failures = 0_u32;
+    loop {
+        if vendor.make(&broker, &reader, None).await.is_ok() {
+            return;
+        }
+        failures = failures.saturating_add(1);
+        let pause_ms = crate::jobs::publish::machine::pause_ms(failures, 0);
+        tokio::time::sleep(Duration::from_millis(pause_ms.unsigned_abs())).await;
+    }
+}

@@ -1,0 +1,204 @@
+//! STS's `AssumeRole` with a session policy that allows reading one table.
+//!
+//! Invariant: a key can do only what both the role and the policy allow, so the policy alone bounds it.
+
+use super::Key;
+use crate::jobs::publish::catalog::words;
+use lipno_broker::config::catalogs::VendingConfig;
+use serde::Deserialize;
+use serde_json::json;
+use tiering::LakeError::{self, Refused, Retry};
+use tiering::store::{Bucket, Call, Calls, SessionKey};
+
+/// The most characters of a session's name.
+const SESSION_MAX: usize = 64;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Response {
+    assume_role_result: AssumeRoleResult,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct AssumeRoleResult {
+    credentials: Credentials,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Credentials {
+    access_key_id: String,
+    secret_access_key: String,
+    session_token: String,
+    expiration: String,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ErrorResponse {
+    error: Error,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Error {
+    code: String,
+    message: String,
+}
+
+pub struct Sts {
+    url: String,
+    role_arn: Option<String>,
+    pub seconds: i64,
+}
+
+/// The name under which AWS's logs show the user.
+fn session_name(principal: &str) -> String {
+    let user = principal.strip_prefix("User:").unwrap_or(principal);
+    let allowed = |c: char| if c.is_ascii_alphanumeric() || "_+=,.@-".contains(c) { c } else { '_' };
+    "lipno-".chars().chain(user.chars().map(allowed)).take(SESSION_MAX).collect()
+}
+
+/// `partition` is `aws`, or that of China or GovCloud.
+fn policy(partition: &str, bucket: &Bucket, location: &str, kms_key: Option<&str>) -> String {
+    let folder = [&*bucket.name, &*bucket.prefix, location].into_iter().filter(|part| !part.is_empty());
+    let objects = format!("arn:{partition}:s3:::{}/*", folder.collect::<Vec<_>>().join("/"));
+    let read = json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": objects });
+    // Only a key's own ARN can be a resource. An id or an alias is left to the role's policy.
+    let is_arn = |key: &&str| key.starts_with("arn:") && key.contains(":key/");
+    let decrypt = kms_key.map(|key| {
+        let resource = Some(key).filter(is_arn).unwrap_or("*");
+        let through_s3 = json!({ "StringLike": { "kms:ViaService": "s3.*.amazonaws.com*" } });
+        json!({ "Effect": "Allow", "Action": "kms:Decrypt", "Resource": resource, "Condition": through_s3 })
+    });
+    let statements: Vec<_> = std::iter::once(read).chain(decrypt).collect();
+    let text = json!({ "Version": "2012-10-17", "Statement": statements });
+    // STS takes no characters beyond Latin-1, so they are escaped.
+    let ascii = |unit: u16| {
+        u8::try_from(unit)
+            .ok()
+            .filter(u8::is_ascii)
+            .map_or_else(|| format!("\\u{unit:04x}"), |b| char::from(b).into())
+    };
+    text.to_string().encode_utf16().map(ascii).collect()
+}
+
+fn key_of(body: &str) -> Option<Key> {
+    let c = quick_xml::de::from_str::<Response>(body).ok()?.assume_role_result.credentials;
+    let expires_ms = chrono::DateTime::parse_from_rfc3339(c.expiration.trim()).ok()?.timestamp_millis();
+    let [id, secret, token] =
+        [c.access_key_id, c.secret_access_key, c.session_token].map(|part| part.trim().to_string());
+    // The client that checks the key would panic on what no header can carry.
+    let fits = [&id, &secret, &token]
+        .iter()
+        .all(|part| !part.is_empty() && part.bytes().all(|b| b.is_ascii_graphic()));
+    fits.then_some(Key { key: SessionKey { id, secret, token }, expires_ms })
+}
+
+impl Sts {
+    pub fn new(config: &VendingConfig, calls: &Calls) -> Result<Sts, LakeError> {
+        let named = calls.endpoint(("lake.s3.sts.endpoint", config.sts_endpoint.as_deref()), "sts")?;
+        let url = match (named.or_else(|| calls.other_store.clone()), &config.role_arn) {
+            (Some(url), _) => url,
+            (None, Some(_)) => calls.at_aws("sts", &calls.region),
+            (None, None) => {
+                return Err(Refused(
+                    "lake.catalog.client.config=vended needs lake.s3.role.arn on AWS".into(),
+                ));
+            }
+        };
+        Ok(Sts { url: format!("{url}/"), role_arn: config.role_arn.clone(), seconds: config.seconds })
+    }
+
+    /// A key that reads the objects below `location`.
+    pub async fn assume_role(
+        &self,
+        calls: &Calls,
+        principal: &str,
+        location: &str,
+    ) -> Result<Key, LakeError> {
+        let role = self.role_arn.as_deref();
+        let partition =
+            role.and_then(|arn| arn.split(':').nth(1)).filter(|p| p.starts_with("aws")).unwrap_or("aws");
+        let body = form_urlencoded::Serializer::new(String::new())
+            .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15")])
+            .extend_pairs(role.map(|arn| ("RoleArn", arn)))
+            .append_pair("RoleSessionName", &session_name(principal))
+            .append_pair("DurationSeconds", &self.seconds.to_string())
+            .append_pair("Policy", &policy(partition, &calls.bucket, location, calls.kms_key()))
+            .finish();
+        let headers = vec![("content-type", "application/x-www-form-urlencoded".into())];
+        let signed_for = Some(("sts", calls.region.as_str()));
+        let reply = calls.send(Call { method: "POST", url: &self.url, headers, body, signed_for }).await?;
+        let body = String::from_utf8_lossy(&reply.body);
+        if reply.status == 200 {
+            return key_of(&body)
+                .ok_or_else(|| Retry(format!("the answer of {} has no key: is it an STS?", self.url)));
+        }
+        let Error { code, message } =
+            quick_xml::de::from_str::<ErrorResponse>(&body).map(|r| r.error).unwrap_or_default();
+        let said = words(&if code.is_empty() {
+            format!("status {}: {body}", reply.status)
+        } else {
+            format!("{code}: {message}")
+        });
+        let said = format!("STS answers AssumeRole with {said}");
+        Err(match (code.as_str(), role) {
+            ("AccessDenied", Some(role)) => Refused(format!(
+                "the broker needs the IAM action sts:AssumeRole on {role}, which must trust it. {said}"
+            )),
+            ("AccessDenied", None) => Refused(format!(
+                "MinIO makes keys only for a user's own key, not for a service account. {said}"
+            )),
+            _ => Retry(said),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+
+    #[test]
+    fn a_policy_names_one_folder_in_ascii() {
+        let of = |prefix: &str, kms| {
+            policy("aws-cn", &Bucket { name: "b".into(), prefix: prefix.into() }, "lipno/orders", kms)
+        };
+        let read = |text: String| serde_json::from_str::<Value>(&text).unwrap()["Statement"].clone();
+        assert_eq!(
+            read(of("", None)),
+            json!([{ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws-cn:s3:::b/lipno/orders/*" }])
+        );
+        assert!(of("城\"市😀", None).is_ascii());
+        assert_eq!(read(of("城\"市😀", None))[0]["Resource"], "arn:aws-cn:s3:::b/城\"市😀/lipno/orders/*");
+        let resources =
+            ["arn:aws:kms:r:1:key/k", "alias/lake"].map(|key| read(of("", Some(key)))[1]["Resource"].clone());
+        assert_eq!(resources, ["arn:aws:kms:r:1:key/k", "*"]);
+    }
+
+    #[test]
+    fn a_sessions_name_has_what_sts_allows_of_the_user() {
+        assert_eq!(session_name("User:CN=Zoë Smith,O=x"), "lipno-CN=Zo__Smith,O=x");
+        assert_eq!(session_name(&"a".repeat(99)).len(), SESSION_MAX);
+    }
+
+    #[test]
+    fn only_a_whole_key_is_taken() {
+        let body = |token: &str| {
+            let key = format!(
+                "<AccessKeyId>A</AccessKeyId><SecretAccessKey>s</SecretAccessKey><SessionToken>{token}</SessionToken>"
+            );
+            let until = "<Expiration>2027-01-01T00:00:00Z</Expiration>";
+            format!(
+                "<AssumeRoleResponse><AssumeRoleResult><Credentials>{key}{until}</Credentials></AssumeRoleResult></AssumeRoleResponse>"
+            )
+        };
+        assert_eq!(
+            key_of(&body("\n t+/= \n")).map(|k| (k.key.token, k.expires_ms)),
+            Some(("t+/=".into(), 1_798_761_600_000))
+        );
+        assert!(key_of(&body("")).or(key_of(&body("a\nb"))).or(key_of("<html/>")).is_none());
+    }
+}

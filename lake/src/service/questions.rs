@@ -1,0 +1,145 @@
+//! Hands each question of another broker to the part of the lake that answers it.
+//!
+//! Invariant: the lower floors send their own enums, whose variants have the same JSON as those of `Question`.
+
+use crate::jobs::publish::agreement;
+use crate::jobs::{cold, live, saves, widen};
+use crate::service::sharing;
+use crate::service::state::LakeService;
+use crate::service::status::lags;
+use crate::table::logs;
+use crate::table::peers::{Holding, writers};
+use bytes::Bytes;
+use lipno_broker::broker::Broker;
+use lipno_broker::lake::final_commit;
+use lipno_broker::peer::ask::{AskError, plain};
+use protocol::ids::TopicId;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A question to another broker. Each variant's comment names the type of its answer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Question {
+    /// `sharing::Configured`.
+    Configured,
+    /// `agreement::Configured`.
+    Publishing,
+    /// `bool`: whether the asked broker finds this object in its lake.
+    Sees { path: String },
+    /// `Holding`.
+    Held { topic: TopicId },
+    /// A `lags::Lag` for each entry.
+    Lags(Vec<lags::Asked>),
+    /// The type that the `logs::Question` names.
+    Log(TopicId, logs::Question),
+    /// `widen::Filled`, from the table's owner.
+    Fill { topic: TopicId },
+    /// `()`. Begins, renews or ends a pause of the table's commits of rows.
+    Pause { topic: TopicId, id: u64, is_over: bool },
+    /// `i64`: the number of records that are still not in the table.
+    LastRows { topic: TopicId, patience_ms: u64 },
+    /// The type that the `live::writer::Question` names.
+    Live(TopicId, live::writer::Question),
+    /// The type that the `cold::reads::Question` names.
+    Cold(cold::reads::Question),
+    /// The type that the `saves::gather::Question` names.
+    Saves(saves::gather::Question),
+    /// `()`.
+    Stop(saves::last::StopQuestion),
+    /// A `cold::presence::Presence` for each range.
+    Files(TopicId, Vec<cold::presence::PartitionRange>),
+}
+
+/// Asks the other writers to commit their remaining records of a topic. Returns the reasons why rows may be missing.
+pub async fn last_rows(broker: &Broker, topic: TopicId, patience: Duration) -> Vec<String> {
+    let question = Question::LastRows { topic, patience_ms: patience.as_millis() as u64 };
+    // Wait only a quarter longer, because the whole deletion has only twice `patience`.
+    let left = writers::<i64>(broker, &broker.metadata.image(), &question, patience + patience / 4).await;
+    let trouble = |left: Result<i64, AskError>| match left {
+        Ok(records) => {
+            (records > 0).then(|| format!("another broker did not write {records} of them in time"))
+        }
+        Err(why) => Some(why.to_string()),
+    };
+    left.into_iter().filter_map(trouble).collect()
+}
+
+/// Answers another broker: JSON, and the bytes of a log that go with it.
+pub async fn answer(
+    broker: &Arc<Broker>,
+    service: &Arc<LakeService>,
+    question: Question,
+) -> Result<(Value, Bytes), AskError> {
+    match question {
+        Question::Configured => plain(sharing::Configured::of(broker, &service.shared)),
+        Question::Publishing => plain(agreement::Configured::of(broker)),
+        Question::Sees { path } => plain(sharing::sees(broker, &service.shared, &path).await?),
+        Question::Held { topic } => {
+            let holding =
+                Holding { paths: service.shared.held.of(topic), is_busy: service.shared.held.has(topic) };
+            // Do not answer while stopping, because a stop releases the files of commits with an unknown outcome.
+            if service.shared.pool.stop_flag().is_set() {
+                Err(AskError::refused("it is stopping"))
+            } else {
+                plain(holding)
+            }
+        }
+        Question::Lags(asked) => plain(lags::here(broker, service, asked).await?),
+        Question::Log(topic, question) => logs::answer(broker, topic, question).await,
+        Question::Live(topic, question) => {
+            live::writer::answer(broker, &service.shared, &service.live.pool, topic, question).await
+        }
+        Question::Cold(question) => cold::reads::answer(broker, &service.cold, question).await,
+        Question::Saves(question) => saves::gather::answer(broker, question).await,
+        Question::Stop(question) => plain(saves::last::answer(broker, &service.saves, question).await?),
+        Question::Files(topic, ranges) => {
+            plain(cold::presence::here(broker, &service.cold, topic, &ranges).await?)
+        }
+        Question::Fill { topic } => plain(widen::for_another(broker, &service.widener, topic).await),
+        Question::Pause { topic, id, is_over } => {
+            service.shared.pauses.set(topic, id, is_over, broker.clock.now().mono_ms);
+            plain(())
+        }
+        Question::LastRows { topic, patience_ms } => {
+            let Some(entry) = broker.topics.by_id(topic) else { return plain(0) };
+            let patience = Duration::from_millis(patience_ms.min(lipno_broker::limits::LAST_ROWS_MS_MAX));
+            plain(final_commit::own_rows(broker, &entry, patience).await)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::jobs::{publish, sweep};
+    use crate::table::pauses::PauseMessage;
+
+    fn assert_understood(message: impl Serialize) {
+        let sent = serde_json::to_string(&message).unwrap();
+        let read: Question = serde_json::from_str(&sent).unwrap();
+
+        assert_eq!(serde_json::to_string(&read).unwrap(), sent);
+    }
+
+    #[test]
+    fn what_the_lower_floors_send_is_understood() {
+        let topic = TopicId::default();
+        let stop = saves::last::StopQuestion::Save { patience: Duration::ZERO };
+
+        assert_understood(logs::LogMessage::Log(topic, logs::Question::Reach(vec![0])));
+        assert_understood(PauseMessage::Pause { topic, id: 1, is_over: true });
+        assert_understood(sweep::SweepMessage::Held { topic });
+        assert_understood(widen::FillMessage::Fill { topic });
+        assert_understood(publish::agreement::PublishMessage::Publishing);
+        assert_understood(saves::gather::GatherMessage::Saves(saves::gather::Question::Marks));
+        assert_understood(saves::last::StopMessage::Stop(stop));
+        assert_understood(live::writer::LiveMessage::Live(topic, live::writer::Question::Ends));
+        assert_understood(cold::reads::ReadMessage::Cold(cold::reads::Question::Suspect(
+            topic,
+            "file".into(),
+        )));
+        assert_understood(cold::presence::PresenceMessage::Files(topic, Vec::new()));
+    }
+}

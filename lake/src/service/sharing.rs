@@ -1,0 +1,265 @@
+//! Makes this broker a writer of a shared lake.
+//!
+//! The sole writer shares the lake, and each broker proves at each start that it reaches the same one.
+//!
+//! Invariants:
+//! - A broker stores no file of a table before its proof.
+//! - A broker that cannot write the lake says why, in its log and in the image.
+//! - Nothing is done on a lone broker or below `MOVES_LEVEL`.
+//!
+//! Spawned by `service::start`.
+
+use crate::service::questions::Question;
+use crate::table::lake::Lake;
+use crate::table::role;
+use futures::future::join_all;
+use lipno_broker::broker::Broker;
+use lipno_broker::peer::ask::{self, SOON};
+use metadata::lake::owners::{members, term};
+use metadata::{Command, Image, LakeSharing, MOVES_LEVEL, Outcome, SharedLake};
+use protocol::ids::BrokerId;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::LakeError::{self, Refused};
+use tiering::layout::PROOF;
+use tiering::store::Store;
+
+/// The first and the longest wait before the next attempt.
+const AGAIN_MIN: Duration = Duration::from_millis(100);
+const AGAIN_MAX: Duration = Duration::from_secs(10);
+/// Characters of a reason that go into the image.
+const WHY_CHARS_MAX: usize = 600;
+
+/// What a broker's configs say of the lake.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Configured {
+    uri: String,
+    /// The lake is in S3, or `lake.shared=true`.
+    is_shared: bool,
+}
+
+impl Configured {
+    pub fn of(broker: &Broker, lake: &Lake) -> Configured {
+        let is_shared = broker.config.lake.is_shared || lake.is_in_s3();
+        // Open the store, because only then is a folder's URI the one that tables use, without symlinks. Errors are reported
+        // elsewhere.
+        let opened = is_shared.then(|| lake.store().ok()).flatten();
+        Configured { uri: opened.map_or_else(|| lake.uri(), |store| store.uri("")), is_shared }
+    }
+
+    /// Why a broker with these configs is no writer of the shared lake at `uri`.
+    fn unlike(&self, uri: &str) -> Option<String> {
+        match (self.uri == uri, self.is_shared) {
+            (true, true) => None,
+            (true, false) => {
+                Some(format!("the cluster shares {uri}, but lake.shared is not true on this broker"))
+            }
+            (false, _) => Some(format!(
+                "its lake is {}, but the cluster's is {uri}. Give all brokers the same lake.url",
+                self.uri
+            )),
+        }
+    }
+}
+
+/// Why a broker is no writer yet.
+enum Hindrance {
+    /// Probably temporary, so it is not reported.
+    Passing(String),
+    Trouble(String),
+}
+
+struct Joiner<'a> {
+    broker: &'a Broker,
+    lake: &'a Lake,
+    /// This run of the broker has proved that it reaches the lake.
+    is_proved: bool,
+    /// The sole writer of a lake that is not shared was asked for its configs.
+    has_compared: bool,
+}
+
+/// Runs until the broker stops.
+pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
+    let mut images = broker.metadata.images();
+    let mut joiner = Joiner { broker: &broker, lake: &lake, is_proved: false, has_compared: false };
+    let (mut again, mut told) = (AGAIN_MIN, String::new());
+    while !lake.pool.stop_flag().is_set() {
+        let image = images.borrow_and_update().clone();
+        match joiner.step(&image).await {
+            Ok(()) if images.changed().await.is_err() => return,
+            Ok(()) => {
+                again = AGAIN_MIN;
+                continue;
+            }
+            Err(Hindrance::Passing(why)) => tracing::debug!("lake: this broker is no writer yet: {why}"),
+            Err(Hindrance::Trouble(why)) if why != told => {
+                broker.metrics.lake.failed(&format!("the lake is not shared with this broker: {why}"));
+                told = why;
+            }
+            Err(Hindrance::Trouble(_)) => {}
+        }
+        tokio::time::sleep(again).await;
+        again = (2 * again).min(AGAIN_MAX);
+    }
+}
+
+impl Joiner<'_> {
+    async fn step(&mut self, image: &Image) -> Result<(), Hindrance> {
+        let me = self.broker.me;
+        if image.level < MOVES_LEVEL || !image.gives_roles(me, self.broker.incarnation) {
+            return Ok(());
+        }
+        match (&image.shared_lake, image.sole_writer) {
+            (Some(_), _) if term(image, me).is_some() => Ok(()),
+            (Some(shared), _) => self.join(image, shared).await,
+            (None, Some(writer)) if writer != me => self.compare(image, writer).await,
+            (None, _) if image.registered().nth(1).is_some() => self.share(image).await,
+            (None, _) => Ok(()),
+        }
+    }
+
+    async fn say(&self, uri: &str, change: LakeSharing) -> Result<(), Hindrance> {
+        let command =
+            Command::ShareLake { id: self.broker.me, epoch: self.broker.epoch, uri: uri.into(), change };
+        match role::until_answered(self.broker, self.lake, command).await.map(|a| a.outcome) {
+            Ok(Outcome::Refused(why)) => Err(Hindrance::Passing(why.to_string())),
+            Ok(_) => Ok(()),
+            Err(e) => Err(Hindrance::Passing(e.to_string())),
+        }
+    }
+
+    /// On the sole writer, shares the lake if the configs say so.
+    async fn share(&mut self, image: &Image) -> Result<(), Hindrance> {
+        let (lake, namespace) = (self.lake, self.lake.namespace.clone());
+        if !(self.broker.config.lake.is_shared || lake.is_in_s3()) {
+            return Ok(());
+        }
+        // `Passing`, because the sole writer reports its store's failures elsewhere.
+        let uri = lake.store_of(image, &namespace).await.map_err(|e| Hindrance::Passing(e.into()))?.uri("");
+        let _nobody_removes = lake.alone.write().await;
+        self.say(&uri, LakeSharing::Begin { namespace, now_ms: self.broker.clock.now().wall_ms }).await?;
+        self.is_proved = true;
+        tracing::info!("lake: {uri} is shared with the other brokers from now on");
+        Ok(())
+    }
+
+    /// Warns once if this broker's `lake.url` or `lake.shared` has no effect, because the sole writer has other values.
+    async fn compare(&mut self, image: &Image, writer: BrokerId) -> Result<(), Hindrance> {
+        let config = &self.broker.config.lake;
+        if self.has_compared || !image.is_live(writer) || (config.url.is_none() && !config.is_shared) {
+            return Ok(());
+        }
+        let theirs: Configured = ask::one(self.broker, writer, &Question::Configured, SOON)
+            .await
+            .map_err(|e| Hindrance::Passing(e.to_string()))?;
+        self.has_compared = true;
+        let own = Configured::of(self.broker, self.lake);
+        // If the sole writer is about to share the lake, `join` reports the difference.
+        if own != theirs && !theirs.is_shared {
+            tracing::warn!(
+                "lake: lake.url and lake.shared of this broker ({}) have no effect, because broker {} has the lake in {} and \
+                 does not share it. Give all brokers the same values",
+                own.uri,
+                writer.0,
+                theirs.uri
+            );
+        }
+        Ok(())
+    }
+
+    async fn join(&mut self, image: &Image, shared: &SharedLake) -> Result<(), Hindrance> {
+        let me = self.broker.me;
+        let short = |why: &str| why.chars().take(WHY_CHARS_MAX).collect::<String>();
+        let is_news = |why: &str| shared.troubles.get(&me) != Some(&short(why));
+        if let Some(why) = Configured::of(self.broker, self.lake).unlike(&shared.uri) {
+            if is_news(&why) || shared.members.contains_key(&me) || members(image).next().is_none() {
+                self.say(&shared.uri, LakeSharing::Leave { why: short(&why) }).await?;
+            }
+            return Err(Hindrance::Trouble(why));
+        }
+        let proved = if self.is_proved { Ok(()) } else { self.prove(image, shared).await };
+        if let Err(Hindrance::Trouble(why)) = &proved
+            && is_news(why)
+        {
+            self.say(&shared.uri, LakeSharing::Trouble { why: short(why) }).await?;
+        }
+        proved?;
+        self.is_proved = true;
+        self.say(&shared.uri, LakeSharing::Join).await?;
+        tracing::info!("lake: this broker writes {} together with the others", shared.uri);
+        Ok(())
+    }
+
+    /// Checks that the lake has the cluster's claim, and that another member finds a file that this broker has just stored. The
+    /// second check is skipped only by a member when all other members are down.
+    async fn prove(&self, image: &Image, shared: &SharedLake) -> Result<(), Hindrance> {
+        let store = self.lake.store().map_err(|e| Hindrance::Trouble(e.into()))?;
+        let is_claimed = tiering::claim::is_claimed(&store, &shared.namespace).await;
+        if !is_claimed.map_err(|e| Hindrance::Trouble(format!("lake.url: {e}")))? {
+            return Err(Hindrance::Trouble(format!(
+                "{}. If no broker has {} and this is all that is left of the lake, create that file with the text {}",
+                not_the_same(&store, "it lacks the files that they wrote"),
+                tiering::claim::marker(&shared.namespace),
+                tiering::claim::content(&image.cluster_id)
+            )));
+        }
+        self.lake.store_of(image, &shared.namespace).await.map_err(|e| Hindrance::Trouble(e.into()))?;
+        let me = self.broker.me;
+        let others: Vec<BrokerId> = members(image).filter(|id| *id != me && image.is_live(*id)).collect();
+        if others.is_empty() {
+            let nobody = || Hindrance::Passing("no broker that writes the lake is live".into());
+            return shared.members.contains_key(&me).then_some(()).ok_or_else(nobody);
+        }
+        let path = format!("{}/{PROOF}{}", shared.namespace, uuid::Uuid::new_v4());
+        let failed = |e: String| Hindrance::Trouble(format!("lake.url: {}", e.replace(&path, "a test file")));
+        store.put(&path, vec!["1".into()]).await.map_err(|e| failed(e.to_string()))?;
+        let question = Question::Sees { path: path.clone() };
+        let seen =
+            join_all(others.iter().map(|id| ask::one::<bool>(self.broker, *id, &question, 2 * SOON))).await;
+        if let Err(why) = store.remove_test_file(&path).await {
+            tracing::info!("lake: the test file {path} stays: {why}");
+        }
+        match (seen.contains(&Ok(true)), seen.contains(&Ok(false))) {
+            (true, _) => Ok(()),
+            (false, true) => Err(Hindrance::Trouble(not_the_same(
+                &store,
+                "they do not find a file that it has just written",
+            ))),
+            (false, false) => {
+                let seen = Vec::from_iter(seen.iter().map(|said| said.as_ref().map_err(ToString::to_string)));
+                Err(Hindrance::Passing(format!("no other writer answers: {seen:?}")))
+            }
+        }
+    }
+}
+
+fn not_the_same(store: &Store, because: &str) -> String {
+    let (what, advice) = match store.is_folder() {
+        true => ("folder", "Mount the same file system at this path on all brokers"),
+        false => ("bucket", "Give all brokers the same lake.s3.endpoint"),
+    };
+    let uri = store.uri("");
+    format!("its {uri} is not the same {what} as that of the other brokers: {because}. {advice}")
+}
+
+/// Whether this broker finds the proof that another one has just stored.
+pub async fn sees(broker: &Broker, lake: &Lake, path: &str) -> Result<bool, LakeError> {
+    let image = broker.metadata.image();
+    let shared = image.shared_lake.as_ref().ok_or_else(|| Refused("the lake is not shared".into()))?;
+    Configured::of(broker, lake).unlike(&shared.uri).map(Refused).map_or(Ok(()), Err)?;
+    if !path.starts_with(&format!("{}/{PROOF}", shared.namespace)) {
+        return Err(Refused(format!("{path} is not the name of a proof")));
+    }
+    Ok(lake.store()?.get(path, 1).await?.is_some())
+}
+
+/// Which brokers cannot write the shared lake, and why.
+pub fn troubles(image: &Image) -> Option<String> {
+    let shared = image.shared_lake.as_ref()?;
+    let one = |(id, _): (BrokerId, _)| {
+        Some(format!("broker {} writes no tables: {}", id.0, shared.troubles.get(&id)?))
+    };
+    let all: Vec<String> = image.registered().filter_map(one).collect();
+    (!all.is_empty()).then(|| all.join("; "))
+}

@@ -1,0 +1,232 @@
+//! Maps a table's snapshots to offsets and back: `lipno lake offsets`, `snapshot` and `seek`.
+//!
+//! Invariant: a snapshot's offsets come from its own summary or manifest list. Called by the HTTP API.
+
+use crate::table::lake::Lake;
+use crate::table::no_answer::NoAnswer;
+use crate::table::{logs, record};
+use lipno_broker::broker::Broker;
+use lipno_broker::groups::{self, CommitItem, CommitRequest};
+use lipno_broker::topics::TopicEntry;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tiering::iceberg::metadata::{OFFSETS, STARTS, Snapshot, TableMetadata, parse_offsets};
+use tiering::read;
+use tiering::store::Store;
+
+/// A snapshot, and where it ends.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct SnapshotEnd {
+    pub snapshot_id: i64,
+    pub sequence_number: i64,
+    pub timestamp_ms: i64,
+    /// The next offset of each partition; all rows of the snapshot are below it.
+    pub offsets: BTreeMap<i32, i64>,
+}
+
+/// First and next offsets of partitions, as a snapshot has them.
+type Ends = (BTreeMap<i32, i64>, BTreeMap<i32, i64>);
+
+fn ends(said: &BTreeMap<String, String>) -> Option<Ends> {
+    let starts = said.get(STARTS).and_then(|text| parse_offsets(text)).unwrap_or_default();
+    Some((starts, parse_offsets(said.get(OFFSETS)?)?))
+}
+
+/// A table's snapshots, with the store for reading offsets that the metadata file leaves out.
+pub struct History {
+    pub metadata: TableMetadata,
+    store: Option<Arc<Store>>,
+}
+
+/// The table's history as it is now.
+pub async fn history(broker: &Broker, lake: &Lake, topic: &TopicEntry) -> Result<History, NoAnswer> {
+    let image = broker.metadata.image();
+    let table = image.lake.get(&topic.id).filter(|t| !t.metadata.is_empty());
+    let table =
+        table.ok_or_else(|| NoAnswer::NotFound(format!("topic {} has no snapshot yet", topic.name)))?;
+    let store = lake.store()?;
+    let metadata = record::metadata(&store, table).await?;
+    Ok(History { metadata, store: Some(store) })
+}
+
+impl History {
+    async fn ends(&self, s: &Snapshot) -> Result<Ends, NoAnswer> {
+        if let Some(ends) = ends(&s.summary) {
+            return Ok(ends);
+        }
+        let said = match &self.store {
+            Some(store) => read::offsets(store, s).await?,
+            None => BTreeMap::new(),
+        };
+        let none = || {
+            NoAnswer::NotFound(format!("snapshot {} does not say at which offsets it ends", s.snapshot_id))
+        };
+        ends(&said).ok_or_else(none)
+    }
+
+    async fn end_of(&self, s: &Snapshot) -> Result<SnapshotEnd, NoAnswer> {
+        let (_, offsets) = self.ends(s).await?;
+        let (snapshot_id, sequence_number) = (s.snapshot_id, s.sequence_number);
+        Ok(SnapshotEnd { snapshot_id, sequence_number, timestamp_ms: s.timestamp_ms, offsets })
+    }
+
+    /// Where the given snapshot ends, or the current one if none is given.
+    pub async fn offsets(&self, snapshot: Option<i64>) -> Result<SnapshotEnd, NoAnswer> {
+        let found = match snapshot {
+            Some(id) => self.metadata.snapshots.iter().find(|s| s.snapshot_id == id),
+            None => self.metadata.current(),
+        };
+        let found = found.ok_or_else(|| match snapshot {
+            Some(id) => NoAnswer::NotFound(format!("the table has no snapshot {id}; it may have expired")),
+            None => NoAnswer::NotFound("the table has no snapshot yet".into()),
+        })?;
+        self.end_of(found).await
+    }
+
+    /// The oldest remaining snapshot that contains an offset. `gaps` are the partition's offsets that the table never got.
+    pub async fn containing(
+        &self,
+        gaps: &[(i64, i64)],
+        partition: i32,
+        offset: i64,
+    ) -> Result<SnapshotEnd, NoAnswer> {
+        let none = |why: String| {
+            NoAnswer::NotFound(format!("no snapshot has offset {offset} of partition {partition}: {why}"))
+        };
+        if let Some((from, to)) = gaps.iter().find(|(from, to)| (*from..*to).contains(&offset)) {
+            return Err(none(format!(
+                "the log had lost offsets {from} to {} before they were written to the table",
+                to - 1
+            )));
+        }
+        // A binary search works, because offsets only grow.
+        let all = &self.metadata.snapshots;
+        let (mut low, mut high) = (0, all.len());
+        while let Some(s) = all.get(low + (high - low) / 2).filter(|_| low < high) {
+            let (_, next) = self.ends(s).await?;
+            match next.get(&partition).is_some_and(|next| *next > offset) {
+                true => high = low + (high - low) / 2,
+                false => low += (high - low) / 2 + 1,
+            }
+        }
+        let Some(found) = all.get(low) else { return Err(none("it is not in the table yet".into())) };
+        // Rows that `lake.retention.ms` removed are still in older snapshots, until those expire.
+        match self.ends(found).await?.0.get(&partition) {
+            Some(start) if offset < *start => Err(none(format!(
+                "lake.retention.ms removed rows below offset {start}, and the snapshots that had them have expired"
+            ))),
+            _ => self.end_of(found).await,
+        }
+    }
+}
+
+/// The offset of the first record at or after a time.
+pub async fn offset_of_time(
+    broker: &Broker,
+    topic: &TopicEntry,
+    partition: i32,
+    time_ms: i64,
+) -> Result<i64, NoAnswer> {
+    let absent = || {
+        NoAnswer::NotFound(format!("the broker that writes the lake has no replica of partition {partition}"))
+    };
+    if broker.metadata.image().shared_lake.is_none() {
+        topic.local(partition).ok_or_else(absent)?;
+    }
+    match logs::offset_of_time(broker, topic, partition, time_ms).await {
+        // Records before the log start may also be at or after that time.
+        Ok((log_start, Some(offset))) if offset == log_start && log_start > 0 => {
+            Err(NoAnswer::NotFound(format!(
+                "the log may no longer have the first record of that time: partition {partition} begins at offset {log_start}. \
+             Ask with --offset"
+            )))
+        }
+        Ok((_, Some(offset))) => Ok(offset),
+        Ok((_, None)) => {
+            Err(NoAnswer::NotFound(format!("partition {partition} has no record at or after {time_ms}")))
+        }
+        Err(why) => Err(NoAnswer::Unavailable(format!("the time could not be looked up: {why}"))),
+    }
+}
+
+pub fn no_partition(topic: &TopicEntry, partition: i32) -> NoAnswer {
+    NoAnswer::NotFound(format!("topic {} has no partition {partition}", topic.name))
+}
+
+/// Sets a group's offsets to a snapshot's end. As with Kafka's own reset, the group must be empty.
+pub async fn seek(
+    broker: &Arc<Broker>,
+    topic: &TopicEntry,
+    end: &SnapshotEnd,
+    group: String,
+) -> Result<(), NoAnswer> {
+    let item = |(partition, offset): (&i32, &i64)| CommitItem {
+        topic: topic.name.to_string(),
+        partition: *partition,
+        offset: *offset,
+        leader_epoch: -1,
+        metadata: String::new(),
+    };
+    let request = CommitRequest {
+        generation: -1,
+        retention_ms: -1,
+        knows_epochs: true,
+        items: end.offsets.iter().map(item).collect(),
+        ..CommitRequest::default()
+    };
+    let name = group.clone();
+    let code = groups::commit_anywhere(broker, group, request).await;
+    if code.is_ok() {
+        return Ok(());
+    }
+    Err(NoAnswer::Refused(format!(
+        "the offsets of group {name} were not set (Kafka error code {}). Stop its consumers first; if it has none, try again",
+        code.0
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tiering::iceberg::expire::Retention;
+    use tiering::iceberg::metadata::Append;
+
+    fn append(n: i64, starts: BTreeMap<i32, i64>) -> Append {
+        let offsets = [(0, n * 100), (1, n)].into();
+        Append { snapshot_id: n, now_ms: n * 10, offsets, starts, ..Append::default() }
+    }
+
+    async fn found(h: &History, partition: i32, offset: i64) -> Option<i64> {
+        h.containing(&[], partition, offset).await.ok().map(|s| s.snapshot_id)
+    }
+
+    #[tokio::test]
+    async fn snapshots_know_their_offsets() {
+        let metadata =
+            TableMetadata::new("0a1b2c3d-0000-4000-8000-000000000001", "file:///lake/t", 1, "t", "id");
+        let mut h = History { metadata, store: None };
+        assert!(matches!(h.offsets(None).await, Err(NoAnswer::NotFound(_))));
+        let keep = Retention::default();
+        for n in 1..=3 {
+            h.metadata = h.metadata.append(&append(n, BTreeMap::new()), None, &keep);
+        }
+        assert_eq!(h.offsets(Some(2)).await.unwrap().offsets, [(0, 200), (1, 2)].into());
+        assert_eq!(h.offsets(None).await.unwrap().snapshot_id, 3);
+        for (offset, id) in [(0, Some(1)), (99, Some(1)), (100, Some(2)), (299, Some(3)), (300, None)] {
+            assert_eq!(found(&h, 0, offset).await, id, "{offset}");
+        }
+        assert!(found(&h, 7, 0).await.is_none() && h.offsets(Some(9)).await.is_err());
+        let gap = h.containing(&[(90, 110)], 0, 99).await.unwrap_err();
+        assert!(matches!(gap, NoAnswer::NotFound(why) if why.contains("lost offsets 90 to 109")));
+        // Two commits on, rows below 150 are taken out, and the first snapshots are forgotten.
+        h.metadata = h.metadata.append(&append(4, [(0, 150)].into()), None, &keep);
+        h.metadata = h.metadata.append(&append(5, BTreeMap::new()), None, &keep);
+        assert_eq!(found(&h, 0, 120).await, Some(2), "an older one still has it");
+        assert_eq!(found(&h, 0, 399).await, Some(4));
+        h.metadata.snapshots.retain(|s| s.snapshot_id > 3);
+        assert_eq!(found(&h, 0, 150).await, Some(4));
+        let gone = h.containing(&[], 0, 149).await.unwrap_err();
+        assert!(matches!(gone, NoAnswer::NotFound(why) if why.contains("below offset 150")));
+    }
+}

@@ -1,0 +1,175 @@
+//! Checks the lake before the broker serves, and starts the loops of all jobs.
+
+use crate::jobs::write::ready::clean;
+use crate::jobs::{cold, latest, publish, saves, write};
+use crate::service::state::LakeService;
+use crate::service::status::lost;
+use crate::service::{keys, maintenance, sharing};
+use crate::table::lake::Location;
+use crate::table::removal::evidence;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::Secret;
+use lipno_broker::config::source::Values;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::LakeError::{self, Refused, Retry};
+use tiering::store::StoreError;
+
+/// How long startup waits for a store that may be unreachable.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A warning if `lake.s3.*` is set although the lake is in a folder, because those settings are ignored.
+fn without_bucket(set: &Values, folder: &Path) -> Option<String> {
+    let is_idle = |(k, v): &(&String, &String)| k.starts_with("lake.s3.") && !v.trim().is_empty();
+    let idle: Vec<&str> = set.iter().filter(is_idle).map(|(k, _)| k.as_str()).collect();
+    (!idle.is_empty()).then(|| {
+        format!(
+            "ignored: {}, because lake.url does not name a bucket (s3://bucket/prefix). The lake is in the folder {}",
+            idle.join(", "),
+            folder.display()
+        )
+    })
+}
+
+/// A warning if the folder's path has `#` or `?`, where some engines end a URL's path. Escaping them is no remedy, because other
+/// engines take the paths in a table literally.
+fn odd_path(folder: &Path) -> Option<String> {
+    let folder = folder.display().to_string();
+    folder.contains(['#', '?']).then(|| {
+        format!(
+            "the lake is in {folder}: PyIceberg and others cannot open tables there, because # and ? end the path of a \
+             URL. Set lake.url to another folder"
+        )
+    })
+}
+
+/// Checks the lake's configs and removes files that were never committed. Call it before serving requests, and after the broker's
+/// registration, which voids late commits of the previous run.
+pub async fn prepare(broker: &Arc<Broker>, secret: &Secret) -> Result<Arc<LakeService>, LakeError> {
+    let service = LakeService::new(broker, secret)?;
+
+    match service.shared.is_drill {
+        // Only an open store has the absolute path of a folder.
+        true => drop(service.shared.store()?),
+        false => first_look(broker, &service).await?,
+    }
+    Ok(Arc::new(service))
+}
+
+/// Checks the store, and whose lake it is, so that an old copy of a data folder takes no record.
+async fn first_look(broker: &Broker, service: &LakeService) -> Result<(), LakeError> {
+    let lake = &service.shared;
+    match &lake.place {
+        Location::S3(..) => ask_bucket(broker, service).await?,
+        Location::Folder(folder) => {
+            let remarks = [without_bucket(&broker.config.set, folder), odd_path(folder)];
+            remarks.iter().flatten().for_each(|remark| tracing::warn!("{remark}"));
+        }
+    }
+
+    // The writers of a shared lake look once they have joined it.
+    let image = broker.metadata.image();
+    if !metadata::lake::owners::may_remove_files(&image, broker.me)
+        || image.lake.is_empty()
+        || lake.failures.of_store().is_some()
+    {
+        return Ok(());
+    }
+    let look = tokio::time::timeout(PROBE_TIMEOUT, evidence::check_before_write(broker, lake)).await;
+    // With saves, cleaning waits for the first write, because it needs a save, and none is made before the broker is ready.
+    if look != Ok(Ok(())) || lake.is_in_s3() || image.saves.is_on {
+        return Ok(());
+    }
+
+    for (topic, table) in image.lake.iter() {
+        // A table that cannot be cleaned now is cleaned before the first write into it.
+        if let Err(e) = clean(broker, lake, &image, *topic, table).await {
+            lake.failed(broker, *topic, &format!("looking for files that were never committed failed: {e}"));
+        }
+    }
+    Ok(())
+}
+
+/// Starts the lake's loops on the current runtime. `LakeService::stop` ends their work, and then the caller aborts them.
+pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<tokio::task::JoinHandle<()>> {
+    let lake = &service.shared;
+    cold::reads::listen(broker, &service.cold);
+    if lake.is_drill {
+        return Vec::new();
+    }
+
+    let fill_older_files = service.fill_older_files(broker);
+    let mut tasks = vec![
+        tokio::spawn(cold::release::run(broker.clone(), service.cold.clone())),
+        tokio::spawn(cold::task::run(broker.clone(), service.cold.clone())),
+        tokio::spawn(saves::task::run(broker.clone(), service.saves.clone())),
+        tokio::spawn(publish::task::run(broker.clone(), lake.clone(), service.outers.clone())),
+        tokio::spawn(write::task::run(
+            broker.clone(),
+            lake.clone(),
+            service.write_stop.clone(),
+            fill_older_files,
+        )),
+        tokio::spawn(write::deleted_topics::run(broker.clone())),
+        tokio::spawn(lost::run(broker.clone(), lake.clone())),
+        tokio::spawn(sharing::run(broker.clone(), lake.clone())),
+        tokio::spawn(futures::FutureExt::map(latest::keep(broker.clone(), service.latest.clone()), drop)),
+        tokio::spawn(maintenance::run(broker.clone(), service.clone())),
+    ];
+
+    if let Some(vendor) = service.vendor.get() {
+        tasks.push(tokio::spawn(keys::try_out(broker.clone(), lake.clone(), vendor.clone())));
+    }
+    tasks
+}
+
+/// Checks that the bucket refuses to replace an object. An error aborts startup.
+async fn ask_bucket(broker: &Broker, service: &LakeService) -> Result<(), LakeError> {
+    let lake = &service.shared;
+    let store = lake.store()?;
+    if let (Some(config), Some(calls)) = (&broker.config.lake.vending, store.calls()) {
+        let vendor = keys::Vendor::new(config, calls)?;
+        service.vendor.get_or_init(|| Arc::new(vendor));
+    }
+    if let (Some(config), Some(calls)) = (&broker.config.lake.glue, store.calls()) {
+        publish::glue::endpoint(&calls, config)?;
+    }
+    let asked = match tokio::time::timeout(PROBE_TIMEOUT, lake.probe(&store, &lake.namespace)).await {
+        Ok(Err(e @ (StoreError::NoConditionalPut(_) | StoreError::Url(..)))) => {
+            return Err(Refused(format!("lake.url: {e}")));
+        }
+        Ok(asked) => asked.map_err(|e| LakeError::at("lake.url", e)),
+        Err(_) => Err(Retry("lake.url: the store does not answer".into())),
+    };
+    // An unreachable store does not keep the broker from serving; it is probed again before the first write.
+    if let Err(why) = lake.failures.asked_store(asked) {
+        broker.metrics.lake.failed(&why.to_string());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn folders_that_urls_end_at_are_named() {
+        let is_odd = |path: &str| odd_path(Path::new(path)).is_some_and(|why| why.contains(path));
+        assert!(is_odd("/data/C#/lake") && is_odd("/data/why?/lake"));
+        assert!(!is_odd("/data/a b%20ü'+&[x]/lake"));
+    }
+
+    #[test]
+    fn settings_of_a_bucket_that_nobody_names_are_told() {
+        let set = |keys: &[(&str, &str)]| keys.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
+        let told = |values: Values| without_bucket(&values, Path::new("/data/lake"));
+        assert_eq!(told(set(&[("lake.s3.region", ""), ("node.id", "1")])), None);
+        let why = told(set(&[("lake.s3.region", "eu"), ("lake.s3.endpoint", "http://a"), ("node.id", "1")]))
+            .unwrap();
+        assert!(
+            why.starts_with("ignored: lake.s3.endpoint, lake.s3.region,") && why.contains("/data/lake"),
+            "{why}"
+        );
+    }
+}

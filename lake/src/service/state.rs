@@ -1,0 +1,98 @@
+//! Owns the state of each job, and stops them all.
+
+use crate::jobs::arrange::status::ArrangeStatuses;
+use crate::jobs::cold::ColdTables;
+use crate::jobs::latest::LatestKeeper;
+use crate::jobs::live::Live;
+use crate::jobs::publish::Outer;
+use crate::jobs::saves::Saves;
+use crate::jobs::sweep::SweepCache;
+use crate::jobs::widen::{self, Widener};
+use crate::jobs::write::task::WriteStop;
+use crate::service::keys::Vendor;
+use crate::table::fill::FillOlderFiles;
+use crate::table::lake::Lake;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::Secret;
+use std::sync::{Arc, OnceLock};
+use tiering::LakeError;
+use tiering::pool::Pool;
+
+/// The lake of this broker with all of its jobs. Each job gets only `shared` and its own state.
+pub struct LakeService {
+    pub shared: Arc<Lake>,
+
+    pub(super) write_stop: Arc<WriteStop>,
+    pub(super) widener: Arc<Widener>,
+    pub(super) sweeps: SweepCache,
+    pub(super) arranged: ArrangeStatuses,
+    pub latest: Arc<LatestKeeper>,
+    pub live: Live,
+    pub cold: Arc<ColdTables>,
+    pub saves: Arc<Saves>,
+    /// The outer catalogs in which tables are published.
+    pub outers: Arc<[Outer]>,
+    /// With `lake.catalog.client.config=vended`.
+    pub vendor: OnceLock<Arc<Vendor>>,
+
+    /// Runs `lipno lake verify`, one proof at a time, alongside the conversions.
+    pub audits: Arc<Pool>,
+    /// Runs rebuilds and repairs, one at a time.
+    pub rebuilds: Arc<Pool>,
+    /// Runs the console's searches, one at a time.
+    pub searches: Arc<Pool>,
+}
+
+impl LakeService {
+    pub(super) fn new(broker: &Broker, secret: &Secret) -> Result<LakeService, LakeError> {
+        let cores = std::thread::available_parallelism().map_or(1, |count| count.get());
+        let shared = Arc::new(Lake::new(broker, cores)?);
+
+        Ok(LakeService {
+            write_stop: Arc::default(),
+            widener: Arc::new(Widener::new(&shared)),
+            sweeps: SweepCache::default(),
+            arranged: ArrangeStatuses::default(),
+            latest: Arc::new(LatestKeeper::new(&shared)),
+            live: Live::new(&shared, cores),
+            cold: Arc::new(ColdTables::new(&shared)),
+            saves: Arc::new(Saves::new(&shared, secret.clone())),
+            outers: Outer::all(&broker.config.lake).into(),
+            vendor: OnceLock::new(),
+            audits: Arc::new(shared.pool.beside()),
+            rebuilds: Arc::new(shared.pool.beside()),
+            searches: Arc::new(shared.pool.beside()),
+            shared,
+        })
+    }
+
+    /// Lets `write` and `rebuild` wait for `widen`.
+    pub(super) fn fill_older_files(&self, broker: &Arc<Broker>) -> FillOlderFiles {
+        let broker = broker.clone();
+        let widener = self.widener.clone();
+
+        Arc::new(move |topic| {
+            let broker = broker.clone();
+            let widener = widener.clone();
+            Box::pin(async move { widen::before_rows(&broker, &widener, topic).await })
+        })
+    }
+
+    /// Stops all work and returns when none is in progress. Files that it leaves behind are removed at the next start.
+    pub async fn stop(&self) {
+        self.write_stop.ask();
+
+        self.shared.pool.stop().await;
+        self.audits.stop().await;
+        self.rebuilds.stop().await;
+        self.searches.stop().await;
+        self.widener.awaited.stop().await;
+        self.widener.background.stop().await;
+        self.latest.pool.stop().await;
+        self.cold.proofs.stop().await;
+        self.cold.scans.stop().await;
+        self.live.pool.stop().await;
+
+        self.write_stop.wait().await;
+    }
+}

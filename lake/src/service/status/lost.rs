@@ -1,0 +1,110 @@
+//! Finds the tables that lack files, so that the status can say so.
+//!
+//! Invariants:
+//! - A table's files are listed only after it has become a suspect.
+//! - A finding counts only if the table's version stayed the same throughout the check.
+//! - Only tables that still get rows are checked, so `lake.mode=off` clears a finding.
+//!
+//! Spawned by `service::start`. Code that fails to read a table calls `suspect`.
+
+use crate::table::lake::Lake;
+use crate::table::loss::{self, Loss, of, with_advice};
+use crate::table::role;
+use crate::table::state::lost::Harm;
+use lipno_broker::broker::Broker;
+use lipno_broker::lake::wants;
+use metadata::LakeTable;
+use protocol::ids::TopicId;
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::store::Store;
+
+/// The shortest pause between two checks. The pause is `SLOWNESS` times as long as the last check, because a listing can be
+/// large.
+const PAUSE: Duration = Duration::from_secs(2);
+/// Small, because a finding holds releases back until the next check, also if its file is back.
+const SLOWNESS: u32 = 5;
+/// In a folder, each check looks for the metadata files of this many tables, in rotation.
+const GLANCES: usize = 8;
+
+fn table(broker: &Broker, topic: TopicId) -> Option<Arc<LakeTable>> {
+    broker.topics.by_id(topic).filter(|t| wants(t))?;
+    broker.metadata.image().lake.get(&topic).filter(|t| !t.metadata.is_empty()).cloned()
+}
+
+/// Suspects the next few tables after `last` if their metadata file is gone; returns the last of them.
+async fn glance(broker: &Broker, lake: &Lake, store: &Store, last: Option<TopicId>) -> Option<TopicId> {
+    let image = broker.metadata.image();
+    let next: Vec<TopicId> = image.lake.keys().copied().filter(|id| Some(*id) > last).take(GLANCES).collect();
+    drop(image);
+    for (id, table) in next.iter().filter_map(|id| Some((*id, table(broker, *id)?))) {
+        if role::owns(broker, id) && store.is_gone(&table.metadata).await.unwrap_or(true) {
+            lake.lost.suspect(id);
+        }
+    }
+    next.get(GLANCES - 1).copied()
+}
+
+async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
+    let Some(seen) = table(broker, topic) else { return lake.lost.forget(topic) };
+    // An unreachable store is a separate problem, so the table's entry stays as it was.
+    let Ok(loss) = of(store, &seen).await else { return };
+    match loss {
+        None => lake.lost.forget(topic),
+        Some(Loss { why, files, .. })
+            if table(broker, topic).is_some_and(|now| now.version == seen.version) =>
+        {
+            let image = broker.metadata.image();
+            let why = with_advice(&image, topic, &why);
+            let is_given_up = !files.is_empty() && files.iter().all(|f| loss::is_given_up(&image, topic, f));
+            if lake.lost.confirm(topic, Harm { why: why.clone(), is_given_up }) {
+                tracing::warn!("lake: table {} lacks files: {why}", seen.table);
+            }
+        }
+        Some(_) => {}
+    }
+}
+
+/// Sleeps for `pause`, or until a table that lacks files is repaired, which another broker may do.
+async fn rest(broker: &Broker, lake: &Lake, pause: Duration) {
+    let harmed = lake.lost.topics();
+    let repairs = || Vec::from_iter(harmed.iter().map(|topic| Some(table(broker, *topic)?.repair.clone())));
+    let before = repairs();
+
+    let mut left = pause;
+    while !left.is_zero() && repairs() == before {
+        tokio::time::sleep(left.min(PAUSE)).await;
+        left = left.saturating_sub(PAUSE);
+    }
+}
+
+/// Runs until the broker stops.
+pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
+    if !role::until_writer(&broker).await {
+        return;
+    }
+    // A restore may have found these damaged, which the status must say even if no record or reader comes.
+    for (topic, _) in broker.metadata.image().lake.iter().filter(|(_, table)| table.is_unverified) {
+        lake.lost.suspect(*topic);
+    }
+
+    let (mut last, mut pause) = (None, PAUSE);
+    while role::until_writer(&broker).await {
+        rest(&broker, &lake, pause).await;
+        let (b, l, began_ms) = (broker.clone(), lake.clone(), broker.clock.mono_ms());
+        let look = async move {
+            let store = l.store().ok()?;
+            let last = if store.is_folder() { glance(&b, &l, &store, last).await } else { None };
+            for topic in l.lost.suspects() {
+                examine(&b, &l, &store, topic).await;
+            }
+            last
+        };
+        // A broker without tables opens no store and starts no thread.
+        if !broker.metadata.image().lake.is_empty() {
+            last = lake.tasks.handle().spawn(look).await.unwrap_or_default();
+        }
+        let took_ms = u64::try_from(broker.clock.mono_ms() - began_ms).unwrap_or(0);
+        pause = (SLOWNESS * Duration::from_millis(took_ms)).clamp(PAUSE, 150 * PAUSE);
+    }
+}

@@ -1,0 +1,363 @@
+//! How far each table lags behind its topic, and how large it is: `lipno lake status`.
+//!
+//! Invariants:
+//! - A status reflects one state of the Raft record.
+//! - A lag is never negative.
+//!
+//! Called by the HTTP API.
+
+mod doubts;
+pub(crate) mod lags;
+pub(crate) mod lost;
+mod obstacles;
+
+use crate::jobs::publish::status::{CatalogStatus, Published, add_missing, catalogs};
+use crate::jobs::{arrange, cold, latest, saves};
+use crate::service::sharing;
+use crate::service::state::LakeService;
+use crate::table::lake::Lake;
+use crate::table::loss::with_advice;
+use crate::table::{columns, record};
+use lags::Lag;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::topic::LakeMode;
+use lipno_broker::lake::wants;
+use lipno_broker::topics::TopicEntry;
+use metadata::{Image, LakeTable};
+use protocol::ids::TopicId;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::LakeError::{self, Retry};
+use tiering::columns::{COLUMNS_MAX, Column, Columns, Format, Kind, Nesting, Role, ValueFormat};
+use tiering::iceberg::metadata::TableMetadata;
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Status {
+    /// None for a table whose topic is gone.
+    pub topic: Option<String>,
+    /// The deleted topic whose log stays until this table has its records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
+    pub topic_id: String,
+    pub table: String,
+    pub location: String,
+    pub metadata: Option<String>,
+    pub mode: &'static str,
+    pub version: u64,
+    pub partitions: usize,
+    /// The broker that maintains the table.
+    pub owner: Option<i32>,
+    /// Records that could be in the table and are not, over all partitions.
+    pub lag_offsets: i64,
+    /// Age of the oldest of those records.
+    pub lag_ms: i64,
+    pub lag_bytes: u64,
+    pub rows: i64,
+    pub files: i64,
+    pub bytes: i64,
+    pub columns: usize,
+    /// The most columns that are added automatically.
+    pub columns_max: usize,
+    /// Columns that lack some values of their path, each with an explanation.
+    pub columns_incomplete: BTreeMap<String, String>,
+    /// Guesses, and columns that look wrong.
+    pub columns_doubtful: Vec<doubts::Doubtful>,
+    /// The most keys in one batch since the start that got no column because of the column limit; 0 once there is room.
+    pub keys_without_column: usize,
+    /// A setting that has no effect, and why.
+    pub warning: Option<&'static str>,
+    pub snapshots: usize,
+    pub last_commit_ms: Option<i64>,
+    pub dead_letters: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub latest: Option<latest::Status>,
+    /// Only for a cold topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cold: Option<cold::status::Status>,
+    /// Only for a table that is or was to be partitioned or sorted, and once its owner has looked at it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub arranged: Option<arrange::status::Status>,
+    /// Ranges of offsets that the log had lost before they were converted, or that a repair gave up.
+    pub gaps: usize,
+    /// What keeps new records out of the table, and why its metadata could not be read.
+    pub error: Option<String>,
+    /// Why this broker's last load of the live table failed, if it did within the last minutes.
+    pub live_error: Option<String>,
+    /// Its entries, and those of its dead letters, in outer catalogs.
+    pub published: Vec<Published>,
+    /// The metadata could not be read, so rows, files, bytes and snapshots are unknown and given as 0.
+    pub size_unknown: bool,
+}
+
+impl Status {
+    fn add_error(&mut self, why: String) {
+        self.error = Some(match self.error.take() {
+            Some(other) if other != why => format!("{other}; {why}"),
+            _ => why,
+        });
+    }
+}
+
+/// The status of the requested tables, and what applies to all of them.
+#[derive(Clone, Debug, Serialize)]
+pub struct Overview {
+    pub tables: Vec<Status>,
+    /// The live brokers that write the lake.
+    pub writers: Vec<i32>,
+    /// Why the store cannot be written or read, or which brokers do not reach it.
+    pub store_error: Option<String>,
+    /// The outer catalogs in this broker's configs.
+    pub catalogs: Vec<CatalogStatus>,
+    /// Why this broker cannot make keys for single tables.
+    pub keys_error: Option<String>,
+    /// Null without saves.
+    pub saves: Option<saves::Status>,
+}
+
+/// Whether more columns may be added to a table automatically.
+fn has_room(columns: &Columns, columns_max: usize) -> bool {
+    columns.outer().filter(|c| !c.path.is_empty() && c.role != Role::List).count()
+        < columns_max.min(COLUMNS_MAX)
+}
+
+/// How many keys got no column because of the column limit, if the table is still at that limit.
+pub fn crowded(lake: &Lake, t: &TopicEntry, columns: &Columns) -> usize {
+    match has_room(columns, t.config.load().lake_format.columns_max) {
+        true => 0,
+        false => lake.tallies.crowded(t.id, columns.len()),
+    }
+}
+
+const UNVERIFIED: &str =
+    "the cluster was recovered, so unused files stay until lipno lake verify has passed for this topic";
+
+const HELD_BACK: &str = "some of its types or configs need metadata level 5 and have no effect yet: upgrade all brokers, and \
+                         remove level.max";
+
+fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
+    let mut s = Status { topic_id: id.to_string(), mode: "off", ..Status::default() };
+    let table = image.lake.get(&id);
+    let columns = table.map(|t| columns::of_table(t)).unwrap_or_default();
+    if let Some(t) = table {
+        s.table.clone_from(&t.table);
+        s.location.clone_from(&t.location);
+        (s.version, s.columns) = (t.version, columns.outer().count());
+        s.columns_incomplete = incomplete(&columns);
+        s.gaps = t.gaps.values().map(Vec::len).sum();
+    }
+    s.owner = metadata::lake::owners::owner(image, id).map(|id| id.0);
+    (s.error, s.published) = (lag.why, lag.published);
+    s.arranged = lag.arranged.map(|found| found.without_ended_rebuild(table.map(|t| &**t)));
+    lag.latest_error.into_iter().chain(lag.cold_error).for_each(|why| s.add_error(why));
+    s.cold = cold::status::of(image, id, lag.cold);
+    // Use the same image as for the rows, because the topic may be gone in a newer one.
+    s.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
+    let Some(entry) = broker.topics.by_id(id) else { return s };
+    (s.lag_offsets, s.lag_ms, s.lag_bytes) = (lag.offsets, lag.ms, lag.bytes);
+    s.keys_without_column = lag.keys_without_column;
+    if table.is_some() {
+        s.gaps += lag.new_gaps;
+    }
+    let format = entry.config.load().lake_format.clone();
+    s.columns_max = format.columns_max;
+    let is_held_back = || {
+        let usable = Format {
+            nesting: format.nesting.filter(|n| *n == Nesting::Flat),
+            is_held_back: false,
+            ..format.held_back()
+        };
+        (usable != *format).then_some(HELD_BACK)
+    };
+    s.warning = table.filter(|t| t.is_unverified).map(|_| UNVERIFIED);
+    s.warning = s.warning.or_else(|| is_held_back().filter(|_| !image.supports(metadata::TYPES_LEVEL)));
+    s.warning = s.warning.or_else(|| warning(&format, &columns));
+    s.columns_doubtful = doubts::of(&entry.name, &format, &columns);
+    s.topic = Some(entry.name.to_string()).filter(|_| !entry.is_closed);
+    s.partitions = entry.count() as usize;
+    if entry.config.load().lake_mode == LakeMode::Copy {
+        s.mode = "copy";
+    }
+    s
+}
+
+/// Applies only to a table with rows, which `status` checks once it has the metadata.
+const BARE: &str = "no typed columns, because most values are not JSON objects. For CSV, set lake.value.format=csv and \
+                    lake.csv.header; for Avro or Protobuf without the subject TOPIC-value, lake.value.format=registry or \
+                    lake.value.schema; with lake.value.format=json, kafka_error has the reason for each row";
+const ENVELOPE: &str = "the values look like Kafka Connect's JSON with schemas: lake.value.format=connect gives their payloads typed columns";
+const GIVEN_UP: &str = "new rows have no typed columns, because their schema registry has been away for lake.schema.wait.ms. They get \
+                        them when it is back";
+const WRONG_STATE: &str =
+    "its state table lacks the changes of records that were gone, or had no bytes, before it read them";
+const REPLACED: &str = "the schema registry has another schema under an id than it had before, so older records may be misread in a rebuild";
+
+/// Warns of a config that has no effect, or of a table that has no typed columns because a config is missing.
+fn warning(format: &Format, columns: &Columns) -> Option<&'static str> {
+    let is_bare = format.typed && !columns.living().any(|c| !c.path.is_empty() && !c.is_key());
+    let has = |start: &[&str]| columns.outer().any(|c| c.path.iter().take(start.len()).eq(start));
+    match &format.value {
+        ValueFormat::Csv(csv) if csv.header.is_empty() => {
+            Some("lake.value.format=csv has no effect without lake.csv.header")
+        }
+        ValueFormat::Auto if is_bare => Some(BARE),
+        ValueFormat::Auto if has(&["schema", "fields"]) && has(&["payload"]) => Some(ENVELOPE),
+        _ => None,
+    }
+}
+
+/// Columns that lack some values under their plain name, each with an explanation.
+pub fn incomplete(columns: &Columns) -> BTreeMap<String, String> {
+    let has_text = |c: &Column| columns.living().any(|t| t.role == Role::Text && t.path == c.path);
+    let is_one = |c: &&Column| c.is_open || (c.role == Role::Plain && c.kind != Kind::String && has_text(c));
+    let notes = columns.notes();
+    columns
+        .living()
+        .filter(is_one)
+        .filter_map(|c| Some((columns.full_name(c), notes.get(&c.id)?.clone())))
+        .collect()
+}
+
+fn total(m: &TableMetadata, key: &str) -> i64 {
+    m.current().and_then(|s| s.summary.get(key)?.parse().ok()).unwrap_or(0)
+}
+
+fn add_metadata(s: &mut Status, m: &TableMetadata) {
+    s.rows = total(m, "total-records");
+    (s.files, s.bytes) = (total(m, "total-data-files"), total(m, "total-files-size"));
+    s.snapshots = m.snapshots.len();
+    s.last_commit_ms = m.current().map(|s| s.timestamp_ms);
+}
+
+/// How long a status waits for a table's metadata. It is short because the lag, which is known without the store, matters most
+/// when the store is unreachable.
+const METADATA_WAIT: Duration = Duration::from_secs(5);
+
+const NO_DELETES: &str = "files cannot be removed, because the bucket denies deletes. Commits, saves and releases go on, but \
+                          unused and expired files stay. Give the broker the right s3:DeleteObject";
+const AWAY: &str = "the lake's store does not answer";
+
+/// Awaits the store for up to `METADATA_WAIT`. A timeout sets `is_away`, and later calls then fail at once.
+async fn soon<T>(
+    answer: impl Future<Output = Result<T, LakeError>>,
+    is_away: &mut bool,
+) -> Result<T, LakeError> {
+    if !*is_away && let Ok(answer) = tokio::time::timeout(METADATA_WAIT, answer).await {
+        return answer;
+    }
+    *is_away = true;
+    Err(Retry(AWAY.into()))
+}
+
+/// Adds the table's size from its metadata.
+async fn add_size(
+    broker: &Broker,
+    lake: &Lake,
+    (id, t): (TopicId, &LakeTable),
+    s: &mut Status,
+    is_away: &mut bool,
+) {
+    let read = async |t: &LakeTable| record::metadata(&*lake.store()?, t).await;
+    let explained = |e: LakeError| match e {
+        LakeError::Damaged(why) => with_advice(&broker.metadata.image(), id, &why),
+        e => e.to_string(),
+    };
+    s.metadata = Some(format!("{}/{}", lake.uri(), t.metadata));
+    match soon(read(t), is_away).await {
+        Ok(m) => add_metadata(s, &m),
+        Err(e) => {
+            s.size_unknown = true;
+            s.add_error(explained(e));
+        }
+    }
+    if let Some(latest) = &t.latest {
+        let status = async { latest::status(broker, &*lake.store()?, (id, t), latest).await };
+        match soon(status, is_away).await {
+            Ok(status) => s.latest = Some(status),
+            Err(e) => s.add_error(explained(e)),
+        }
+    }
+    if let Some(d) = &t.dead_letters {
+        match soon(read(&record::as_table(d)), is_away).await {
+            Ok(m) => s.dead_letters = total(&m, "total-records"),
+            Err(e) => s.add_error(explained(e)),
+        }
+    }
+}
+
+/// Whether a topic has a table or wants one.
+pub fn is_listed(broker: &Broker, image: &Image, id: TopicId) -> bool {
+    image.lake.contains_key(&id) || broker.topics.by_id(id).is_some_and(|t| wants(&t))
+}
+
+/// The status of the tables that `is_wanted` selects, including those of deleted topics.
+pub async fn status(
+    broker: &Arc<Broker>,
+    service: &Arc<LakeService>,
+    is_wanted: impl Fn(&Image, TopicId) -> bool + Send + 'static,
+) -> Overview {
+    let image = broker.metadata.image();
+    let topics = image.topics.keys().chain(image.lake.keys()).copied();
+    let ids = Vec::from_iter(topics.filter(|id| is_wanted(&image, *id)).collect::<BTreeSet<_>>());
+    let (mut tables, mut is_away) = (Vec::with_capacity(ids.len()), false);
+    for (id, lag) in lags::all(broker, service, &image, &ids).await {
+        let mut s = of_topic(broker, &image, id, lag);
+        if let Some(t) = image.lake.get(&id).filter(|t| !t.metadata.is_empty()) {
+            add_size(broker, &service.shared, (id, t), &mut s, &mut is_away).await;
+            if s.size_unknown && !is_away && metadata::lake::owners::writes(&image, broker.me) {
+                service.shared.lost.suspect(id);
+            }
+        }
+        s.live_error = service.live.error(id);
+        add_missing(broker, &service.outers, (&image, id), &mut s.published);
+        s.warning = s.warning.filter(|text| *text != BARE || s.rows > 0);
+        if columns::has_given_up_schemas(broker, id) {
+            s.warning = Some(GIVEN_UP);
+        }
+        s.warning = s
+            .latest
+            .as_ref()
+            .filter(|latest| s.gaps > 0 || latest.has_gaps)
+            .map(|_| WRONG_STATE)
+            .or(s.warning);
+        s.warning = s.warning.or_else(|| service.shared.schemas.has_replaced(id).then_some(REPLACED));
+        tables.push(s);
+    }
+    tables.sort_by(|a, b| (&a.topic, &a.table).cmp(&(&b.topic, &b.table)));
+    let store_error = service.shared.trouble().or_else(|| is_away.then(|| AWAY.to_string()));
+    let store_error = store_error.or_else(|| sharing::troubles(&image));
+    let denies_deletes = service.shared.denies_deletes();
+    let store_error = store_error.or_else(|| denies_deletes.then(|| NO_DELETES.to_string()));
+    let writers = metadata::lake::owners::writers(&image).map(|id| id.0).collect();
+    let keys_error = service.vendor.get().and_then(|vendor| vendor.error());
+    Overview {
+        tables,
+        writers,
+        store_error,
+        catalogs: catalogs(&service.outers),
+        keys_error,
+        saves: saves::status(broker, &service.saves),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_that_was_raised_leaves_room() {
+        let column = |n: i32| Column { id: n, path: vec![n.to_string()], ..Column::default() };
+        let columns = Columns::new((1..=3).map(column).chain([Column::default()]).collect());
+        assert!(!has_room(&columns, 3) && has_room(&columns, 4), "what has no path of its own takes no room");
+    }
+
+    #[test]
+    fn errors_are_told_once() {
+        let mut s = Status::default();
+        for why in ["no key", "no key", "v1 is missing"] {
+            s.add_error(why.into());
+        }
+        assert_eq!(s.error.as_deref(), Some("no key; v1 is missing"));
+    }
+}

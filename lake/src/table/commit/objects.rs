@@ -1,0 +1,112 @@
+//! Loads and stores the Iceberg objects of a version: its manifests, manifest list and metadata file.
+
+use crate::table::names::uuid_text;
+use crate::table::record;
+use lipno_broker::broker::Broker;
+use metadata::LakeTable;
+use protocol::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tiering::LakeError::{self, Conflict, Damaged, Retry};
+use tiering::iceberg::commit::{Addition, Base, Object, Prepared, append};
+use tiering::iceberg::manifest::{self, Entry, Status};
+use tiering::iceberg::metadata::TableMetadata;
+use tiering::store::Store;
+use tiering::write::convert::Attempts;
+use tiering::{crash_points, read};
+
+/// Reads the state that the record names; a table without a commit begins empty.
+pub(crate) async fn load(
+    store: &Store,
+    broker: &Broker,
+    topic: TopicId,
+    name: &str,
+    t: &LakeTable,
+) -> Result<Base, LakeError> {
+    let location = store.uri(&t.location);
+    if t.metadata.is_empty() {
+        let uuid = uuid_text(broker);
+        let now_ms = broker.clock.now().wall_ms;
+        let table = TableMetadata::new(&uuid, &location, now_ms, name, &topic.to_string());
+        return Ok(Base { table, at: None, manifests: Vec::new() });
+    }
+    let table = record::metadata(store, t).await?;
+    let manifests = match table.current() {
+        Some(s) => read::manifests(store, s).await?,
+        None => Vec::new(),
+    };
+    Ok(Base { table, at: Some(store.uri(&t.metadata)), manifests })
+}
+
+/// Builds on a blocking thread, because a table with many snapshots takes milliseconds and clients should not wait for that.
+async fn build(base: Arc<Base>, addition: Arc<Addition>) -> Result<Prepared, LakeError> {
+    let built = tokio::task::spawn_blocking(move || append(&base, &addition)).await;
+    built.map_err(|e| Retry(e.to_string()))?.map_err(|e| Damaged(e.to_string()))
+}
+
+/// Builds a version and stores its objects, each after those that it names.
+pub(crate) async fn store_all(
+    store: &Arc<Store>,
+    attempts: &Attempts,
+    base: Arc<Base>,
+    addition: Addition,
+) -> Result<(Object, Base), LakeError> {
+    let addition = Arc::new(addition);
+    let mut built = build(base.clone(), addition.clone()).await?;
+    if let Some(cut) = built.cut {
+        let root = Some(read::root(store, &base.table, cut).await);
+        built = build(base, Arc::new(Addition { root, ..Arc::unwrap_or_clone(addition) })).await?;
+    }
+    let Prepared { objects, metadata, next, .. } = built;
+    let mut paths = Vec::with_capacity(objects.len() + 1);
+    for o in objects.into_iter().chain([metadata.clone()]) {
+        attempts.lock().push(o.path.clone());
+        let written = store.write(&o.path, vec![o.bytes]).await;
+        written.map_err(|e| LakeError::at(format_args!("storing {}", o.path), e))?;
+        crash_points::reached(step_of(&o.path));
+        paths.push(o.path);
+    }
+    // In a folder the objects are synced together, before the version is proposed.
+    let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+    store.settle(&paths).await.map_err(|e| LakeError::at(format_args!("storing {}", metadata.path), e))?;
+    Ok((metadata, next))
+}
+
+/// Adds to `merged` the manifests that name the files to remove. Fails if one of the files is no longer in the table.
+pub(super) async fn find_removed(
+    store: &Store,
+    base: &Base,
+    removed: &BTreeSet<String>,
+    merged: &mut BTreeMap<String, Vec<Entry>>,
+) -> Result<(), LakeError> {
+    let is_removed = |e: &&Entry| e.status != Status::Deleted && removed.contains(&e.file.path);
+    let mut left = removed.len();
+    for m in base.manifests.iter().filter(|_| !removed.is_empty()) {
+        let entries = match merged.get(&m.path) {
+            Some(entries) => entries.clone(),
+            None => {
+                let bytes = read::fetch(store, &m.path).await?;
+                manifest::read(&bytes).map_err(|e| Damaged(format!("{}: {e}", m.path)))?
+            }
+        };
+        let found = entries.iter().filter(is_removed).count();
+        left = left.saturating_sub(found);
+        if found > 0 {
+            merged.insert(m.path.clone(), entries);
+        }
+    }
+    if left > 0 {
+        Err(Conflict(format!("{left} of the files to replace are no longer in the table")))
+    } else {
+        Ok(())
+    }
+}
+
+/// The crash point that follows storing this object of a commit.
+fn step_of(path: &str) -> &'static str {
+    match path.rsplit_once('/') {
+        Some((_, name)) if name.ends_with(".json") => crash_points::METADATA,
+        Some((_, name)) if name.starts_with("snap-") => crash_points::LIST,
+        _ => crash_points::MANIFEST,
+    }
+}

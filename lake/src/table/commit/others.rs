@@ -1,0 +1,114 @@
+//! Stores the next versions of the tables that are committed atomically with a topic's own: its dead letters and `<table>_log`.
+
+use super::objects::{find_removed, load, store_all};
+use crate::table::names::{snapshot_id, uuid_text};
+use crate::table::{columns, record};
+use bytes::Bytes;
+use lipno_broker::broker::Broker;
+use metadata::{ARRANGE_LEVEL, COLUMN_ID_FIRST, DeadLetters, LakeArranged, LakeTable};
+use protocol::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tiering::columns::Columns;
+use tiering::iceberg::commit::{Addition, to_merge};
+use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::metadata::TableMetadata;
+use tiering::store::Store;
+use tiering::write::convert::Attempts;
+use tiering::{LakeError, layout, read};
+
+/// The files to add, and the URIs of those to remove.
+type Change = (Vec<DataFile>, BTreeSet<String>);
+
+pub(super) struct Others<'a> {
+    pub broker: &'a Broker,
+    pub store: &'a Arc<Store>,
+    pub attempts: &'a Attempts,
+    pub topic: TopicId,
+    pub table: &'a LakeTable,
+}
+
+impl Others<'_> {
+    fn log_location(&self) -> String {
+        layout::log_table(&self.table.location, &self.topic.to_string())
+    }
+
+    /// Takes the files of `<table>_log` out of a commit's.
+    pub fn take_copies(&self, files: &mut Vec<DataFile>, removed: &mut BTreeSet<String>) -> Change {
+        let folder = self.store.uri(&self.log_location());
+        let is_copy = |uri: &String| layout::location_of(uri) == folder;
+        (
+            files.extract_if(.., |file| is_copy(&file.path)).collect(),
+            removed.extract_if(.., is_copy).collect(),
+        )
+    }
+
+    /// The new record, and the bytes of its metadata file; `None` if nothing changes. `addition` is that of the topic's table.
+    pub async fn dead_letters(
+        &self,
+        change: Change,
+        addition: &Addition,
+    ) -> Result<Option<(DeadLetters, Bytes)>, LakeError> {
+        let location = || layout::dead_letters(&self.table.location, &self.topic.to_string());
+        self.write(self.table.dead_letters.as_ref(), ("dlq", location), change, addition).await
+    }
+
+    pub async fn log(&self, change: Change, addition: &Addition) -> Result<Option<DeadLetters>, LakeError> {
+        Ok(self
+            .write(self.table.log(), ("log", || self.log_location()), change, addition)
+            .await?
+            .map(|(log, _)| log))
+    }
+
+    /// What Raft must know of a version with this metadata.
+    pub async fn arranged(
+        &self,
+        next: &TableMetadata,
+        log: Option<DeadLetters>,
+    ) -> Result<Option<LakeArranged>, LakeError> {
+        let Some(ledger) = record::ledger(next)? else { return Ok(None) };
+        // First, because an older broker would apply the commit without these fields.
+        columns::raise(self.broker, ARRANGE_LEVEL).await?;
+        let partition_columns = ledger.sources().into_iter().filter(|id| *id >= COLUMN_ID_FIRST).collect();
+        Ok(Some(LakeArranged { partition_columns, log }))
+    }
+
+    async fn write(
+        &self,
+        old: Option<&DeadLetters>,
+        (suffix, location): (&str, impl FnOnce() -> String),
+        (files, removed): Change,
+        addition: &Addition,
+    ) -> Result<Option<(DeadLetters, Bytes)>, LakeError> {
+        if files.is_empty() && removed.is_empty() {
+            return Ok(None);
+        }
+        let Others { broker, store, attempts, topic, table } = *self;
+        let new = || DeadLetters {
+            table: format!("{}_{suffix}", table.table),
+            location: location(),
+            metadata: String::new(),
+        };
+        let mut own = old.cloned().unwrap_or_else(new);
+        let base = load(store, broker, topic, &own.table, &record::as_table(&own)).await?;
+        let mut merged = read::entries(store, to_merge(&base.manifests)).await?;
+        find_removed(store, &base, &removed, &mut merged).await?;
+        let addition = Addition {
+            location: own.location.clone(),
+            location_uri: store.uri(&own.location),
+            uuid: uuid_text(broker),
+            snapshot_id: snapshot_id(broker),
+            files,
+            removed,
+            starts: BTreeMap::new(),
+            columns: Columns::default(),
+            layout: None,
+            merged,
+            completes: addition.is_overwrite && !base.manifests.is_empty(),
+            ..addition.clone()
+        };
+        let (metadata, _) = store_all(store, attempts, Arc::new(base), addition).await?;
+        own.metadata = metadata.path;
+        Ok(Some((own, metadata.bytes)))
+    }
+}

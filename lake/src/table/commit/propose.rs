@@ -1,0 +1,102 @@
+//! Proposes a stored version of a table to Raft, and tells what became of it.
+
+use super::answer::Answer;
+use crate::table::lake::Lake;
+use crate::table::names::name_of;
+use crate::table::role;
+use lipno_broker::broker::Broker;
+use metadata::lake::owners::{Fate, fate};
+use metadata::{Checked, Command, DeadLetters, LakeArranged, LakeMove, Outcome, Refusal};
+use protocol::ids::TopicId;
+use tiering::columns::ALL;
+use tiering::crash_points;
+
+/// The rebuild that a version completes.
+pub struct Ended {
+    pub location: String,
+    /// The rebuild has read every key of every row.
+    pub saw_all: bool,
+}
+
+/// Proposes a stored version to Raft. After `Unknown` it may already be committed; if not, it will not be while this broker keeps
+/// running.
+pub async fn propose(
+    broker: &Broker,
+    lake: &Lake,
+    (topic, term): (TopicId, u64),
+    base: u64,
+    metadata: String,
+    moves: Vec<LakeMove>,
+    Beside { dead_letters, settled, checked, arranged }: Beside,
+    rebuild: Option<Ended>,
+) -> Answer {
+    crash_points::reached(crash_points::PROPOSED);
+    let passed_to = rebuild.as_ref().and_then(|r| r.saw_all.then_some(ALL));
+    let rebuild = rebuild.map(|r| r.location);
+    let file = metadata.clone();
+    let commit = Command::CommitLakeTable {
+        topic,
+        base,
+        metadata,
+        moves,
+        dead_letters,
+        rebuild,
+        passed_to,
+        settled,
+        checked,
+        arranged,
+    };
+    let answer = role::propose(broker, lake, term, commit).await;
+    crash_points::reached(crash_points::APPLIED);
+    let name = || name_of(&broker.metadata.image(), topic);
+    if let Ok(role::Answered { outcome, is_repeated: true }) = &answer {
+        match fate(&broker.metadata.image(), topic, base, &file, Some(outcome)) {
+            Fate::Committed => return Answer::Done,
+            Fate::Open => return Answer::Unknown,
+            Fate::Lost => {}
+        }
+    }
+    match answer.map(|a| a.outcome) {
+        Ok(Outcome::Refused(
+            e @ (Refusal::LakeVersion { .. } | Refusal::LakeConflict { .. } | Refusal::LakePartitionColumn),
+        )) => {
+            match broker.metadata.image().shared_lake {
+                // The brokers of a shared lake race all the time.
+                Some(_) => tracing::debug!("lake: table of {}: a commit is repeated, because {e}", name()),
+                None => tracing::info!("lake: table of {}: a commit is repeated, because {e}", name()),
+            }
+            Answer::Conflict
+        }
+        Ok(Outcome::Refused(
+            e @ (Refusal::NotLakeWriter(_)
+            | Refusal::NotLakeOwner(_)
+            | Refusal::Unproven(_)
+            | Refusal::UnknownTopic),
+        )) => {
+            tracing::info!("lake: table of {}: a commit is given up, because {e}", name());
+            Answer::Refused
+        }
+        Ok(Outcome::Refused(e)) => {
+            broker.metrics.lake.failed(&format!("table of {}: a commit was refused: {e}", name()));
+            Answer::Refused
+        }
+        Ok(_) => Answer::Done,
+        Err(e) => {
+            broker
+                .metrics
+                .lake
+                .failed(&format!("table of {}: it is unknown whether a commit succeeded: {e}", name()));
+            Answer::Unknown
+        }
+    }
+}
+
+/// What is proposed with a version besides its rows.
+#[derive(Default)]
+pub struct Beside {
+    pub dead_letters: Option<DeadLetters>,
+    /// Columns that no file lacks any more.
+    pub settled: Vec<i32>,
+    pub checked: Option<Checked>,
+    pub arranged: Option<LakeArranged>,
+}

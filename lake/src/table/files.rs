@@ -1,0 +1,45 @@
+//! The data files of a table's version: by their kind, by their names, and by their offsets.
+
+use crate::table::{columns, record};
+use metadata::LakeTable;
+use tiering::LakeError;
+use tiering::arrange::plan::Files;
+use tiering::cold::Index;
+use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::schema::id_by_name;
+use tiering::layout::FileName;
+use tiering::rewrite::compact::Named;
+use tiering::store::Store;
+
+/// The files of the version that the record names.
+pub async fn by_kind(store: &Store, table: &LakeTable) -> Result<Files, LakeError> {
+    Ok(Files::of(record::files(store, table).await?, record::log_files(store, table).await?))
+}
+
+/// A file's lower or upper bound of a column that every table has, and that is a whole number or a time.
+pub(crate) fn bound(bounds: &std::collections::BTreeMap<i32, Vec<u8>>, column: &str) -> Option<i64> {
+    let bytes = bounds.get(&id_by_name(column))?;
+    bytes
+        .first_chunk()
+        .map(|b| i64::from_le_bytes(*b))
+        .or_else(|| Some(i32::from_le_bytes(*bytes.first_chunk()?).into()))
+}
+
+/// A table's ordered files with their parsed names. A file whose name does not parse is left out, and so is never touched.
+pub(crate) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<Named>, LakeError> {
+    Ok(record::files(store, table).await?.into_iter().filter_map(|f| named_one(store, f)).collect())
+}
+
+pub(crate) fn named_one(store: &Store, f: DataFile) -> Option<Named> {
+    Some((FileName::parse(&store.path_of(&f.path)?)?, f))
+}
+
+/// The ordered files of the version that the record names, with those of its `<table>_log`.
+pub async fn data_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, LakeError> {
+    let files = by_kind(store, table).await?;
+    Ok([files.ordered, files.log].concat())
+}
+
+pub fn index_of(store: &Store, table: &LakeTable, files: &[DataFile], before: Option<&Index>) -> Index {
+    Index::of(store, files, columns::of_table(table).rest().map(|(_, rest)| rest.id), before)
+}

@@ -1,0 +1,168 @@
+//! An owner's work on one table, and the commit with which it replaces files.
+//!
+//! Invariant: that commit is the same compare-and-set as every other, so a concurrent append forces a retry.
+
+use crate::table::commit::answer::Answer;
+use crate::table::commit::propose::propose;
+use crate::table::commit::{self, Stored, Write};
+use crate::table::lake::Lake;
+use crate::table::{checks, expired, pauses, role, version_hint};
+use lipno_broker::broker::Broker;
+use metadata::Checked;
+use protocol::ids::TopicId;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tiering::LakeError::{self, Refused, Retry, Stopped};
+use tiering::iceberg::manifest::DataFile;
+use tiering::pool::StopFlag;
+use tiering::store::Store;
+use tiering::write::convert::Attempts;
+
+/// The most attempts at a commit that loses to appends. From the second attempt on, appends wait.
+const TRIES: usize = 5;
+
+/// The files that merges or retention remove from a table, and the files that replace them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Change {
+    pub(crate) add: Vec<DataFile>,
+    pub(crate) remove: BTreeSet<String>,
+    pub(crate) dead_add: Vec<DataFile>,
+    pub(crate) dead_remove: BTreeSet<String>,
+    pub(crate) starts: BTreeMap<i32, i64>,
+}
+
+impl Change {
+    pub(crate) fn of(add: Vec<DataFile>, remove: BTreeSet<String>) -> Change {
+        Change { add, remove, ..Change::default() }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Change::default()
+    }
+
+    pub(crate) fn bytes(&self) -> i64 {
+        self.add.iter().chain(&self.dead_add).map(|f| f.bytes).sum()
+    }
+
+    /// Adds a later merge. If its input includes an earlier merge's output, that file never becomes part of the table.
+    pub(crate) fn and(&mut self, later: Change) {
+        let both = [
+            (&mut self.add, &mut self.remove, later.add, later.remove),
+            (&mut self.dead_add, &mut self.dead_remove, later.dead_add, later.dead_remove),
+        ];
+        for (add, remove, more, gone) in both {
+            remove.extend(gone.iter().filter(|uri| add.iter().all(|f| f.path != **uri)).cloned());
+            add.retain(|f| !gone.contains(&f.path));
+            add.extend(more);
+        }
+    }
+}
+
+pub(crate) struct TableJob<'a> {
+    pub(crate) broker: &'a Arc<Broker>,
+    pub(crate) lake: &'a Arc<Lake>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) topic: TopicId,
+    /// The writer term in which the work began.
+    pub(crate) term: u64,
+    pub(crate) attempts: Attempts,
+    pub(crate) stop: &'a StopFlag,
+}
+
+impl TableJob<'_> {
+    /// Fails if this work can no longer commit, because the table's owner or the writer term has changed.
+    pub(crate) fn check_charge(&self) -> Result<(), LakeError> {
+        let is_in_charge = role::is_in_charge(self.broker, self.topic, self.term);
+        is_in_charge.then_some(()).ok_or_else(|| Refused("the table has got another owner".into()))
+    }
+
+    /// Commits the change as the table's next version. Returns false if appends won each time; the next pass tries again.
+    pub(crate) async fn commit(&self, change: Change) -> Result<bool, LakeError> {
+        let image = self.broker.metadata.image();
+        let Some(table) = image.lake.get(&self.topic).filter(|_| image.cold.contains_key(&self.topic)) else {
+            return self.commit_checked(change, None).await;
+        };
+        if change.starts.is_empty() && !change.remove.is_empty() {
+            checks::replacement(&self.store, table, &change.remove, &change.add, self.stop).await?;
+        }
+        let expired = change.starts.iter().map(|(partition, below)| (*partition, *below)).collect();
+        self.commit_checked(change, Some(Checked { expired, ..Checked::default() })).await
+    }
+
+    /// The same, once the files of a cold table were read back.
+    pub(crate) async fn commit_checked(
+        &self,
+        change: Change,
+        checked: Option<Checked>,
+    ) -> Result<bool, LakeError> {
+        let turn = self.lake.turn(self.topic);
+        // Whoever makes appends wait must not lose to this commit either.
+        drop(turn.read().await);
+        let mut held = None;
+        for attempt in 0..TRIES {
+            if self.stop.is_set() {
+                return Err(Stopped);
+            }
+            if attempt > 0 && held.is_none() {
+                held = Some((turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic).await));
+            }
+            let stored = commit::write(
+                self.lake,
+                Write {
+                    broker: self.broker.clone(),
+                    store: self.store.clone(),
+                    attempts: self.attempts.clone(),
+                    topic: self.topic,
+                    name: "".into(),
+                    known: None,
+                    ends: BTreeMap::new(),
+                    files: change.add.clone(),
+                    dead: change.dead_add.clone(),
+                    removed: change.remove.clone(),
+                    dead_removed: change.dead_remove.clone(),
+                    starts: change.starts.clone(),
+                    shows_open: false,
+                    is_overwrite: false,
+                    checked: checked.clone(),
+                },
+            );
+            let stored = stored.await?;
+            let (beside, Stored { base, metadata, bytes, dead_letters, next, .. }) =
+                (stored.beside(), stored);
+            let (at, by) = (metadata.clone(), (self.topic, self.term));
+            self.lake.held.mark_proposed(&self.attempts);
+            let answer = propose(self.broker, self.lake, by, base, at, Vec::new(), beside, None).await;
+            let image = self.broker.metadata.image();
+            let record = image.lake.get(&self.topic);
+            match answer {
+                Answer::Conflict => continue,
+                Answer::Refused => return Err(Refused("the commit was refused".into())),
+                Answer::Done => {}
+                // The Raft record shows the outcome, unless it has already moved on. Then the next pass starts over.
+                Answer::Unknown if record.is_none_or(|r| r.metadata != metadata) => {
+                    return Err(Retry("it is unknown whether the commit succeeded".into()));
+                }
+                Answer::Unknown => {}
+            }
+            if let Some(record) = record.filter(|r| r.metadata == metadata) {
+                let table = (self.topic, &**record);
+                version_hint::publish(self.broker, self.lake, &self.store, table, bytes, dead_letters).await;
+            }
+            if let Some(record) = record.filter(|_| !change.starts.is_empty()) {
+                expired::write(&self.store, &record.location, &next.table.starts()).await?;
+            }
+            return Ok(true);
+        }
+        tracing::debug!("lake: {} was committed to all the time, {:?}", self.topic, self.lake.namespace);
+        Ok(false)
+    }
+}
+
+/// The progress of a proof or a rebuild.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct Progress {
+    pub partition: usize,
+    pub partitions: usize,
+    pub rows: u64,
+}

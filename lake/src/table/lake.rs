@@ -1,0 +1,252 @@
+//! The lake as all jobs share it: its store, its threads, and what this broker knows of each table.
+//!
+//! Invariant: nothing is written into a namespace before it is known to be this cluster's.
+
+use crate::table::names::name_of;
+use crate::table::state::copies::Copies;
+use crate::table::state::failures::Failures;
+use crate::table::state::findings::LakeFindings;
+use crate::table::state::held::Held;
+use crate::table::state::lost::Lost;
+use crate::table::state::pauses::Pauses;
+use crate::table::state::schemas::SchemaCache;
+use crate::table::state::tallies::Tallies;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::BrokerConfig;
+use lipno_broker::lake::space;
+use metadata::{Image, LakeTable};
+use protocol::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use tiering::LakeError::{self, Refused, Stopped};
+use tiering::claim::claim;
+use tiering::layout;
+use tiering::pool::{Pool, Tasks};
+use tiering::store::{Bucket, S3Config, Store, StoreError, bucket_of, folder_of};
+use tokio::sync::RwLock;
+
+pub(crate) const FULL: &str =
+    "no more rows are written, because the disk of the lake's folder is nearly full";
+
+/// Where the lake is.
+pub(crate) enum Location {
+    Folder(PathBuf),
+    S3(Bucket, S3Config),
+}
+
+impl Location {
+    fn of(c: &BrokerConfig) -> Result<Location, LakeError> {
+        let Some(url) = &c.lake.url else { return Ok(Location::Folder(c.data_dir.join("lake"))) };
+        match bucket_of(url) {
+            Some(bucket) => Ok(Location::S3(bucket?, c.lake.s3.clone())),
+            None => Ok(Location::Folder(folder_of(url)?)),
+        }
+    }
+
+    fn open(&self) -> Result<Store, StoreError> {
+        match self {
+            Location::Folder(folder) => Store::open(folder),
+            Location::S3(bucket, config) => Store::open_s3(bucket, config),
+        }
+    }
+}
+
+/// The store of these configs, for a command that runs without a broker. `None` if its folder does not exist.
+pub fn open_store(config: &BrokerConfig) -> Result<Option<Store>, LakeError> {
+    match Location::of(config)? {
+        Location::Folder(folder) if !folder.exists() => Ok(None),
+        place => Ok(Some(place.open()?)),
+    }
+}
+
+/// What all jobs of this broker share. A job's own state is in its own struct.
+pub struct Lake {
+    pub(crate) place: Location,
+    pub namespace: String,
+    /// Writes to the lake's folder pause while less than this percentage of its disk is free.
+    pause_percent: u64,
+    store: OnceLock<Arc<Store>>,
+    /// Set once the store has proved that it refuses to replace an object.
+    probed: OnceLock<()>,
+    /// Namespaces that were found to be this cluster's.
+    claimed: parking_lot::Mutex<BTreeSet<String>>,
+    pub(crate) held: Held,
+    pub(crate) copies: Copies,
+    /// One lock per table. Maintenance that lost a race against appends takes it for writing, which makes appends wait.
+    turns: parking_lot::Mutex<BTreeMap<TopicId, Arc<RwLock<()>>>>,
+    /// The counterpart of `turns` between brokers.
+    pub(crate) pauses: Pauses,
+    /// Held for reading while files are removed on the assumption that no other broker writes the lake, and for writing while the
+    /// sole writer makes the lake shared.
+    pub(crate) alone: RwLock<()>,
+    /// The main thread's runtime, which talks to other brokers.
+    pub runtime: tokio::runtime::Handle,
+    pub(crate) pool: Pool,
+    /// Runs the work that commits do between two responses of the store.
+    pub(crate) tasks: Tasks,
+    pub findings: LakeFindings,
+    /// The lake is another cluster's, and is only read.
+    pub is_drill: bool,
+    pub(crate) tallies: Tallies,
+    pub schemas: SchemaCache,
+    pub failures: Failures,
+    pub lost: Lost,
+}
+
+impl Lake {
+    /// Checks the lake's configs, and touches no store yet.
+    pub(crate) fn new(broker: &Broker, cores: usize) -> Result<Lake, LakeError> {
+        let config = &broker.config.lake;
+        let place = Location::of(&broker.config)?;
+        if !layout::is_plain(&config.namespace) {
+            return Err(Refused(format!(
+                "lake.namespace '{}': only lower-case letters, digits and _ are allowed",
+                config.namespace
+            )));
+        }
+
+        Ok(Lake {
+            place,
+            namespace: config.namespace.clone(),
+            pause_percent: config.pause_free_percent,
+            store: OnceLock::new(),
+            probed: OnceLock::new(),
+            claimed: parking_lot::Mutex::default(),
+            held: Held::default(),
+            copies: Copies::default(),
+            turns: parking_lot::Mutex::default(),
+            pauses: Pauses::default(),
+            alone: RwLock::new(()),
+            runtime: tokio::runtime::Handle::current(),
+            pool: Pool::new((cores / 4).clamp(1, 4) as u32),
+            tasks: Tasks::default(),
+            findings: LakeFindings::default(),
+            is_drill: broker.metadata.image().is_drill(),
+            tallies: Tallies::default(),
+            schemas: SchemaCache::default(),
+            failures: Failures::default(),
+            lost: Lost::default(),
+        })
+    }
+
+    /// Whether the store has refused a delete. It is not opened for this.
+    pub(crate) fn denies_deletes(&self) -> bool {
+        self.store.get().is_some_and(|store| store.denies_deletes())
+    }
+
+    pub(crate) fn is_in_s3(&self) -> bool {
+        matches!(self.place, Location::S3(..))
+    }
+
+    /// Whether the disk of the lake's folder is nearly full.
+    pub(crate) fn must_pause(&self) -> bool {
+        match &self.place {
+            Location::Folder(folder) => space::must_pause(folder, self.pause_percent),
+            Location::S3(..) => false,
+        }
+    }
+
+    /// The URI of the lake's root, even if its folder does not exist yet.
+    pub fn uri(&self) -> String {
+        match (self.store.get(), &self.place) {
+            (Some(store), _) => store.uri(""),
+            (None, Location::Folder(folder)) => format!("file://{}", folder.display()),
+            (None, Location::S3(bucket, _)) => bucket.uri(),
+        }
+    }
+
+    /// The store. The first call opens it and creates its folder.
+    pub fn store(&self) -> Result<Arc<Store>, LakeError> {
+        if let Some(s) = self.store.get() {
+            return Ok(s.clone());
+        }
+        let opened = self.place.open().map_err(|e| LakeError::at("lake.url", e))?;
+        let opened = if self.is_drill { opened.read_only() } else { opened };
+        Ok(self.store.get_or_init(|| Arc::new(opened)).clone())
+    }
+
+    /// The store, once the namespace in it is known to be this cluster's.
+    pub(crate) async fn store_of(&self, image: &Image, namespace: &str) -> Result<Arc<Store>, LakeError> {
+        if self.is_drill || self.claimed.lock().contains(namespace) {
+            return self.store();
+        }
+        let store = self.failures.asked_store(self.claim(image, namespace).await)?;
+        self.claimed.lock().insert(namespace.to_string());
+        Ok(store)
+    }
+
+    pub(crate) async fn claim(&self, image: &Image, namespace: &str) -> Result<Arc<Store>, LakeError> {
+        let store = self.store()?;
+        self.probe(&store, namespace).await.map_err(|e| LakeError::at("lake.url", e))?;
+        let is_here = |t: &&Arc<LakeTable>| layout::namespace(&t.location) == namespace;
+        let has_rows = image.lake.values().filter(is_here).any(|t| !t.offsets.is_empty());
+        // A takeover knows only the namespaces that have tables or saves.
+        let former = &image.saves.former_clusters;
+        let may_inherit = !former.is_empty() && !has_rows && !image.is_replaced();
+        if may_inherit
+            && tiering::claim::owner(&store, namespace).await?.is_some_and(|id| former.contains(&id))
+        {
+            tiering::claim::take_over(&store, namespace, &image.cluster_id).await?;
+        }
+        let claimed = claim(&store, namespace, &image.cluster_id, has_rows).await;
+        claimed.map(|()| store).map_err(|e| LakeError::at("lake.url", e))
+    }
+
+    /// Counts and logs that work on a table failed, unless nothing is wrong: the table was dropped, or the broker stops.
+    pub(crate) fn report(&self, broker: &Broker, topic: TopicId, why: &str) {
+        let image = broker.metadata.image();
+        let is_dropped = image.lake.get(&topic).map_or(!image.topics.contains_key(&topic), |t| t.dropped);
+        match is_dropped || self.pool.stop_flag().is_set() {
+            true => tracing::info!("lake: work that is no longer wanted has ended: {why}"),
+            false => broker.metrics.lake.failed(why),
+        }
+    }
+
+    /// Counts and logs a table's failure that will be retried, and keeps it for the table's status.
+    pub(crate) fn failed(&self, broker: &Broker, topic: TopicId, why: &str) {
+        let image = broker.metadata.image();
+        self.failures.keep(&image, topic, why);
+        self.report(broker, topic, &format!("table of {}: {why}", name_of(&image, topic)));
+    }
+
+    /// Like `failed`, for a `LakeError::Suspended`.
+    pub(crate) fn suspended(&self, broker: &Broker, topic: TopicId, why: &str) {
+        let image = broker.metadata.image();
+        self.failures.keep_suspended(&image, topic, why);
+        self.report(broker, topic, &format!("table of {}: {why}", name_of(&image, topic)));
+    }
+
+    /// The store failure or full disk that affects all tables, if any.
+    pub fn trouble(&self) -> Option<String> {
+        let full = || self.must_pause().then(|| FULL.to_string());
+        self.findings.doubt().or_else(|| self.failures.of_store()).or_else(full)
+    }
+
+    /// Checks that the store refuses to replace an object, which the lake relies on. A success is remembered.
+    pub(crate) async fn probe(&self, store: &Store, namespace: &str) -> Result<(), StoreError> {
+        if self.probed.get().is_none() {
+            store.probe(namespace, &uuid::Uuid::new_v4().to_string()).await?;
+            self.probed.get_or_init(|| ());
+        }
+        Ok(())
+    }
+
+    /// A table's commit lock. An append briefly takes it for reading before it begins, and so waits for maintenance that holds
+    /// it.
+    pub(crate) fn turn(&self, topic: TopicId) -> Arc<RwLock<()>> {
+        let mut turns = self.turns.lock();
+        turns.retain(|id, turn| *id == topic || Arc::strong_count(turn) > 1);
+        turns.entry(topic).or_default().clone()
+    }
+}
+
+/// Runs a job in the pool's slot for maintenance.
+pub(crate) async fn on_the_pool<T: Send + 'static>(
+    lake: &Lake,
+    job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
+) -> Result<T, LakeError> {
+    let slot = lake.pool.upkeep_slot().await.ok_or(Stopped)?;
+    let ordinary = lake.runtime.clone();
+    lake.pool.result_of(slot, async move || lipno_broker::freed::after(job(), &ordinary).await).await
+}

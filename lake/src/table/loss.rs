@@ -1,0 +1,127 @@
+//! Finds out which files a table lacks, and whether that matters.
+
+use crate::table::files::bound;
+use crate::table::record;
+use lipno_broker::broker::Broker;
+use metadata::{Image, LakeTable};
+use protocol::ids::TopicId;
+use std::collections::BTreeMap;
+use tiering::LakeError::{self, Retry};
+use tiering::iceberg::manifest::DataFile;
+use tiering::read;
+use tiering::schema::{OFFSET, PARTITION};
+use tiering::store::Store;
+
+/// What is wrong with a table.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Loss {
+    /// The first problem that was found.
+    pub why: String,
+    /// Rows in files that are still there; `None` if the metadata cannot be read.
+    pub intact_rows: Option<i64>,
+    /// The data files that are missing or too short; empty if the metadata cannot be read.
+    pub files: Vec<DataFile>,
+}
+
+/// What a table, its dead letters or its `<table>_log` lack. An error says that the store did not answer.
+pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, LakeError> {
+    let dead = Vec::from_iter(table.dead_letters.iter().chain(table.log()).map(record::as_table));
+    let (mut first, mut intact_rows, mut lacking) = (None, 0, Vec::new());
+    for t in [table].into_iter().chain(&dead).filter(|t| !t.metadata.is_empty()) {
+        let files = async {
+            match record::metadata(store, t).await?.current() {
+                Some(snapshot) => read::live_files(store, snapshot).await,
+                None => Ok(Vec::new()),
+            }
+        };
+        let files = files.await;
+        let there = store.list_all(&t.location).await?;
+        let there: BTreeMap<String, u64> =
+            there.iter().map(|found| (store.uri(&found.path), found.bytes)).collect();
+        let lack = |f: &DataFile| match there.get(&f.path) {
+            None => Some(format!("{} is missing", f.path)),
+            Some(bytes) if *bytes < f.bytes.unsigned_abs() => {
+                Some(format!("{} has only {bytes} of {} bytes", f.path, f.bytes))
+            }
+            Some(_) => None,
+        };
+        let files = match files {
+            Ok(files) => files,
+            Err(e @ Retry(_)) => return Err(e),
+            Err(e) => return Ok(Some(Loss { why: e.to_string(), intact_rows: None, files: Vec::new() })),
+        };
+        first = first.or_else(|| files.iter().find_map(lack));
+        intact_rows += files.iter().filter(|f| lack(f).is_none()).map(|f| f.rows).sum::<i64>();
+        lacking.extend(files.into_iter().filter(|f| lack(f).is_some()));
+    }
+    Ok(first.map(|why| Loss { why, intact_rows: Some(intact_rows), files: lacking }))
+}
+
+/// Whether all rows of a file lie before the first offsets of a cold topic.
+pub(crate) fn is_given_up(image: &Image, topic: TopicId, file: &DataFile) -> bool {
+    let bounds = [(&file.lower, PARTITION), (&file.upper, PARTITION), (&file.upper, OFFSET)];
+    let [Some(from), Some(to), Some(last)] = bounds.map(|(all, name)| bound(all, name)) else { return false };
+    // `lake history` moves the first offsets back.
+    let cold = image.cold.get(&topic).filter(|cold| !cold.wants_history);
+    let is_deleted = |index: i32| {
+        // A quiet partition may end before the file's highest offset.
+        let end = image.lake.get(&topic)?.offsets.get(&index).copied().unwrap_or(0);
+        cold?.partition(index).map(|p| p.is_open && (last < p.first || end <= p.first))
+    };
+    // Bounds of a damaged manifest may be reversed.
+    from <= to && (from..=to).all(|index| i32::try_from(index).ok().and_then(is_deleted) == Some(true))
+}
+
+/// The first file that a table lacks, unless its records were deleted from a cold topic anyway.
+pub(super) async fn lack(
+    broker: &Broker,
+    store: &Store,
+    topic: TopicId,
+) -> Result<Option<String>, LakeError> {
+    let image = broker.metadata.image();
+    let Some(table) = image.lake.get(&topic).filter(|table| !table.dropped) else { return Ok(None) };
+
+    let loss = of(store, table).await?;
+    let matters = |loss: &Loss| {
+        loss.files.is_empty() || !loss.files.iter().all(|file| is_given_up(&image, topic, file))
+    };
+    Ok(loss.filter(matters).map(|loss| loss.why))
+}
+
+/// Adds the way out to a message about a table that lacks files.
+pub(crate) fn with_advice(image: &Image, topic: TopicId, why: &str) -> String {
+    let name = image.topics.get(&topic).filter(|topic| !topic.is_closed()).map(|topic| &topic.name);
+    match name.or_else(|| Some(&image.lake.get(&topic)?.table)) {
+        Some(name) if !why.contains("lipno lake") => {
+            format!("{why}. If it cannot be put back, run `lipno lake repair {name}`")
+        }
+        _ => why.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::ids::Uuid;
+    use tiering::iceberg::schema::id_by_name;
+
+    #[tokio::test]
+    async fn metadata_that_is_missing_is_a_loss_and_a_read_that_fails_is_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        let table = LakeTable { location: "ns/t".into(), metadata: "v1.json".into(), ..LakeTable::default() };
+        assert!(of(&store, &table).await.unwrap().unwrap().why.ends_with("v1.json is missing"));
+        // A link to itself fails every read, while the table's folder can still be listed.
+        std::os::unix::fs::symlink("v1.json", dir.path().join("v1.json")).unwrap();
+        assert!(matches!(of(&store, &table).await, Err(Retry(_))));
+    }
+
+    #[test]
+    fn a_file_with_reversed_bounds_is_not_given_up() {
+        let mut file = DataFile::default();
+        file.lower.insert(id_by_name(PARTITION), 1i32.to_le_bytes().into());
+        file.upper.insert(id_by_name(PARTITION), 0i32.to_le_bytes().into());
+        file.upper.insert(id_by_name(OFFSET), 9i64.to_le_bytes().into());
+        assert!(!is_given_up(&Image::default(), TopicId(Uuid([1; 16])), &file));
+    }
+}

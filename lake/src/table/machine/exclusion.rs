@@ -1,0 +1,131 @@
+//! Decides which work may run on a table at the same time: a job leaves a `Mark`, and other `Work` waits for it.
+//!
+//! Work that is not named here waits for no mark. New rows, widening, rebuilds and repairs may race any job, because each
+//! commit is a compare-and-set, and the loser tries again. Besides, sweeps, merges and arranging share one slot of the pool,
+//! and a commit that must win makes appends wait (`Lake::turn`, `pauses`).
+
+/// What a job shows on a table, in the cluster's metadata or in this broker's memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mark {
+    /// The table's record has a rebuild, which runs or was interrupted.
+    RebuildBegun,
+    /// A rebuild runs on this broker.
+    RebuildRunning,
+    /// That rebuild has been through all rows once, and only catches up with new ones.
+    RebuildCatchingUp,
+    /// Older files lack a column that they are to get.
+    Widening,
+    /// The topic is cold, and some of its older files are not proven yet.
+    Proving,
+    /// `lipno lake history` moves a cold topic's first offsets back.
+    OpeningHistory,
+    /// A recovery or a restore may have taken the table back, and `lipno lake verify` has not passed it since.
+    Unverified,
+    /// Some job on this broker may still store objects.
+    Storing,
+}
+
+/// What a job wants to do to a table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Work {
+    Merge,
+    /// Merge the files of its dead letters, or of its `<table>_log`.
+    MergeBeside,
+    /// Apply `lake.retention.ms`.
+    ExpireRows,
+    /// Apply `retention.ms` to a cold topic.
+    ExpireColdRecords,
+    Arrange,
+    /// Remove files that no version names.
+    RemoveOrphans,
+    /// Remove all files of a table that was dropped.
+    RemoveDropped,
+}
+
+impl Work {
+    /// The rules. The order of marks decides which one the status names.
+    fn waits_for(self) -> &'static [Mark] {
+        match self {
+            // A file of rebuilt rows and newer ones cannot be replaced, so on a busy table the rebuild would never end.
+            Work::Merge => &[Mark::RebuildCatchingUp],
+            // A rebuild relies on where these files end, also when it is resumed.
+            Work::MergeBeside => &[Mark::RebuildCatchingUp, Mark::RebuildBegun],
+            // Each expired row would make the rebuild start over.
+            Work::ExpireRows => &[Mark::RebuildRunning],
+            // They move the same offsets in opposite directions.
+            Work::ExpireColdRecords => &[Mark::OpeningHistory],
+            // These jobs read or replace the ordered files that arranging takes away.
+            Work::Arrange => &[Mark::RebuildBegun, Mark::OpeningHistory, Mark::Proving, Mark::Widening],
+            // The files may be those of versions that the cluster has forgotten.
+            Work::RemoveOrphans => &[Mark::Unverified],
+            // Nothing may be stored after the removal.
+            Work::RemoveDropped => &[Mark::Storing],
+        }
+    }
+
+    /// The mark that keeps this work from a table; `None` if it may run. `has` is asked only for the marks that matter,
+    /// because some take time to find.
+    pub fn obstacle(self, has: impl Fn(Mark) -> bool) -> Option<Mark> {
+        self.waits_for().iter().copied().find(|mark| has(*mark))
+    }
+}
+
+impl Mark {
+    /// Why work waits, in the words of a table's status.
+    pub fn reason(self) -> &'static str {
+        match self {
+            Mark::RebuildBegun | Mark::RebuildRunning | Mark::RebuildCatchingUp => {
+                "a rebuild has begun. If it was interrupted, run lipno lake rebuild again, or with --cancel"
+            }
+            Mark::Widening => "its older files are getting a new column",
+            Mark::Proving | Mark::OpeningHistory => "its older files are being proven",
+            Mark::Unverified => "lipno lake verify has not passed it",
+            Mark::Storing => "files are still being stored",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Mark::*;
+    use super::Work::*;
+    use super::*;
+
+    fn waiting(marks: &[Mark]) -> Vec<Work> {
+        let all = [Merge, MergeBeside, ExpireRows, ExpireColdRecords, Arrange, RemoveOrphans, RemoveDropped];
+        all.into_iter().filter(|work| work.obstacle(|mark| marks.contains(&mark)).is_some()).collect()
+    }
+
+    #[test]
+    fn nothing_waits_on_a_table_without_marks() {
+        assert_eq!(waiting(&[]), []);
+    }
+
+    #[test]
+    fn a_rebuild_holds_more_back_as_it_goes_on() {
+        assert_eq!(waiting(&[RebuildBegun]), [MergeBeside, Arrange]);
+        assert_eq!(waiting(&[RebuildBegun, RebuildRunning]), [MergeBeside, ExpireRows, Arrange]);
+        assert_eq!(
+            waiting(&[RebuildBegun, RebuildRunning, RebuildCatchingUp]),
+            [Merge, MergeBeside, ExpireRows, Arrange]
+        );
+    }
+
+    #[test]
+    fn work_on_older_files_stops_arranging_but_no_merge() {
+        assert_eq!(waiting(&[Widening]), [Arrange]);
+        assert_eq!(waiting(&[Proving]), [Arrange]);
+        assert_eq!(waiting(&[OpeningHistory]), [ExpireColdRecords, Arrange]);
+    }
+
+    #[test]
+    fn files_stay_while_they_may_be_needed() {
+        assert_eq!(waiting(&[Unverified]), [RemoveOrphans]);
+        assert_eq!(waiting(&[Storing]), [RemoveDropped]);
+    }
+
+    #[test]
+    fn a_rebuild_is_named_first_because_it_may_need_the_operator() {
+        assert_eq!(Arrange.obstacle(|_| true), Some(RebuildBegun));
+    }
+}

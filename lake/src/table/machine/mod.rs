@@ -1,0 +1,3 @@
+//! The pure decisions that hold for all jobs.
+
+pub(crate) mod exclusion;

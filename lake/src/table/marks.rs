@@ -1,0 +1,46 @@
+//! Reads the marks that jobs have left on a table, and asks `machine::exclusion` what may run.
+
+use crate::table::fill;
+use crate::table::lake::Lake;
+use crate::table::machine::exclusion::{Mark, Work};
+use lipno_broker::broker::Broker;
+use metadata::Image;
+use protocol::ids::TopicId;
+
+/// The marks of one table, as of the image that the asking job goes by.
+pub struct TableMarks<'a> {
+    broker: &'a Broker,
+    lake: &'a Lake,
+    image: &'a Image,
+    topic: TopicId,
+}
+
+impl<'a> TableMarks<'a> {
+    pub fn of(broker: &'a Broker, lake: &'a Lake, image: &'a Image, topic: TopicId) -> TableMarks<'a> {
+        TableMarks { broker, lake, image, topic }
+    }
+
+    pub fn allow(&self, work: Work) -> bool {
+        self.obstacle(work).is_none()
+    }
+
+    pub fn obstacle(&self, work: Work) -> Option<Mark> {
+        work.obstacle(|mark| self.has(mark))
+    }
+
+    fn has(&self, mark: Mark) -> bool {
+        let table = self.image.lake.get(&self.topic);
+        let cold = self.image.cold.get(&self.topic);
+
+        match mark {
+            Mark::RebuildBegun => table.is_some_and(|table| table.rebuild.is_some()),
+            Mark::RebuildRunning => self.lake.held.is_rebuilt(self.topic),
+            Mark::RebuildCatchingUp => self.lake.held.is_catching_up(self.topic),
+            Mark::Widening => table.is_some_and(|table| fill::is_due(self.broker, self.topic, table)),
+            Mark::Proving => cold.is_some_and(|cold| !cold.is_proven()),
+            Mark::OpeningHistory => cold.is_some_and(|cold| cold.wants_history),
+            Mark::Unverified => table.is_some_and(|table| table.is_unverified),
+            Mark::Storing => self.lake.held.has(self.topic),
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Connects a table's record in the cluster's metadata to its Iceberg metadata in the store.
+
+use metadata::{DeadLetters, Image, LakeLatest, LakeRebuild, LakeTable, Outcome, Refusal};
+use protocol::ids::TopicId;
+use raft::MetadataError;
+use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
+use tiering::iceberg::ledger::{self, Ledger};
+use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::metadata::TableMetadata;
+use tiering::read::{fetch, live_files};
+use tiering::store::Store;
+
+/// Dead letters, or `<table>_log`, as a table of their own.
+pub fn as_table(d: &DeadLetters) -> LakeTable {
+    LakeTable { location: d.location.clone(), metadata: d.metadata.clone(), ..LakeTable::default() }
+}
+
+/// Reads the Iceberg metadata file that the table's record names.
+pub async fn metadata(store: &Store, t: &LakeTable) -> Result<TableMetadata, LakeError> {
+    let at = store.uri(&t.metadata);
+    let bytes = fetch(store, &at).await?;
+    let table: TableMetadata = serde_json::from_slice(&bytes).map_err(|e| Damaged(format!("{at}: {e}")))?;
+    let root = table.location.strip_suffix(&t.location).and_then(|root| root.strip_suffix('/'));
+    if table.location != store.uri(&t.location) && !root.is_some_and(|root| store.stand_in_for(root)) {
+        return Err(Refused(format!(
+            "{at} says that its table is at {}: the lake was moved. Put it back there, or set lake.url to that place",
+            table.location
+        )));
+    }
+    Ok(table)
+}
+
+/// The data files of the version that the record names.
+pub async fn files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, LakeError> {
+    if table.metadata.is_empty() {
+        return Ok(Vec::new());
+    }
+    match metadata(store, table).await?.current() {
+        Some(snapshot) => live_files(store, snapshot).await,
+        None => Ok(Vec::new()),
+    }
+}
+
+/// The same of its `<table>_log`.
+pub async fn log_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, LakeError> {
+    files(store, &table.log().map(as_table).unwrap_or_default()).await
+}
+
+/// A table's partition specs and sort orders, if it ever had its own.
+pub fn ledger(table: &TableMetadata) -> Result<Option<Ledger>, LakeError> {
+    table.ledger().map_err(|e| Damaged(format!("{}: the property {}: {e}", table.location, ledger::PROPERTY)))
+}
+
+/// The result of a proposal to the cluster's metadata. A proposal whose outcome is unknown gives `Retry`.
+pub(crate) fn accepted(answer: Result<Outcome, MetadataError>) -> Result<(), LakeError> {
+    match answer {
+        Ok(Outcome::Refused(e @ (Refusal::LakeVersion { .. } | Refusal::LakeConflict { .. }))) => {
+            Err(Conflict(e.to_string()))
+        }
+        Ok(Outcome::Refused(e)) => Err(Refused(e.to_string())),
+        Ok(_) => Ok(()),
+        Err(e) => Err(Retry(e.to_string())),
+    }
+}
+
+/// Offset ranges that a table lacks because the log lost them first, including the one that the next commit will record.
+pub(crate) fn gaps(table: &LakeTable, partition: i32, log_start: i64) -> Vec<(i64, i64)> {
+    let mut gaps = table.gaps.get(&partition).cloned().unwrap_or_default();
+    let committed = table.offsets.get(&partition).copied().unwrap_or(0);
+    if committed < log_start {
+        gaps.push((committed, log_start));
+    }
+    gaps
+}
+
+/// Whether the topic's table has begun again since `generation`.
+pub fn is_past(image: &Image, topic: TopicId, generation: Option<u32>) -> bool {
+    image.lake.get(&topic).zip(generation).is_some_and(|(t, generation)| t.generation != generation)
+}
+
+pub fn latest_as_table(latest: &LakeLatest) -> LakeTable {
+    LakeTable { location: latest.location.clone(), metadata: latest.metadata.clone(), ..LakeTable::default() }
+}
+
+/// A rebuild as a table of its own.
+pub fn rebuild_as_table(r: &LakeRebuild) -> LakeTable {
+    LakeTable { location: r.location.clone(), metadata: r.metadata.clone(), ..LakeTable::default() }
+}
+
+/// Whether the table has reached these offsets of these partitions.
+pub fn has_offsets(image: &Image, topic: TopicId, mut to: impl Iterator<Item = (i32, i64)>) -> bool {
+    let committed = |p: i32| image.lake.get(&topic)?.offsets.get(&p).copied();
+    to.all(|(p, to)| committed(p) >= Some(to))
+}

@@ -1,0 +1,53 @@
+//! Which of the files that no version names must stay for a repair or a rebuild, and which were never committed.
+
+use crate::table::files::named;
+use crate::table::record::rebuild_as_table;
+use metadata::LakeTable;
+use std::collections::BTreeSet;
+use tiering::LakeError;
+use tiering::layout::{self, FileName};
+use tiering::store::Store;
+use tiering::write::shared;
+
+/// Whether a file that the table does not use must stay: a repair has said so, or it may fill a gap that was accepted.
+pub(crate) fn is_kept(table: &LakeTable, path: &str) -> bool {
+    // A file that reaches past the gap is one that a rebuild has stretched over it.
+    let fills_gap = |name: FileName| {
+        table.repair.gaps_of(name.partition).iter().any(|&(start, end)| start < name.end && name.end <= end)
+    };
+    table.repair.kept.contains(path) || FileName::parse(path).is_some_and(fills_gap)
+}
+
+/// The paths of all files for which `is_kept` holds.
+pub(crate) async fn for_repair(store: &Store, table: &LakeTable) -> Result<BTreeSet<String>, LakeError> {
+    let mut kept = table.repair.kept.clone();
+    if !table.repair.gaps.is_empty() {
+        let objects = store.list_all(&layout::data_prefix(&table.location)).await?;
+        kept.extend(objects.into_iter().map(|object| object.path).filter(|path| is_kept(table, path)));
+    }
+    Ok(kept)
+}
+
+/// The paths of all files that a rebuild still needs. They must not be removed as orphan files.
+pub async fn for_rebuild(store: &Store, table: &LakeTable) -> Result<BTreeSet<String>, LakeError> {
+    let Some(r) = &table.rebuild else { return Ok(BTreeSet::new()) };
+    let own = store.list_all(&r.location).await?;
+    let mut out: BTreeSet<String> = own.into_iter().map(|f| f.path).collect();
+    if !r.metadata.is_empty() {
+        let files = named(store, &rebuild_as_table(r)).await?;
+        out.extend(files.into_iter().filter_map(|(_, f)| store.path_of(&f.path)));
+    }
+    Ok(out)
+}
+
+/// Whether an object is a data file that reaches past a committed offset. One whose ranges cannot be read is not.
+pub async fn is_beyond(store: &Store, table: &LakeTable, object: &str) -> bool {
+    let is_above = |partition: i32, end: i64| table.offsets.get(&partition).is_none_or(|c| end > *c);
+    match FileName::parse(object) {
+        _ if is_kept(table, object) => false,
+        Some(name) if name.is_shared() => shared::spans(store, object)
+            .await
+            .is_ok_and(|spans| spans.iter().any(|s| is_above(s.partition, s.end))),
+        name => name.is_some_and(|name| is_above(name.partition, name.end)),
+    }
+}

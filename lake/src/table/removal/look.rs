@@ -1,0 +1,229 @@
+//! Reads what tells whose a lake is: its saves, its marker, and the place that its tables name. `rules::cold::evidence` judges.
+//!
+//! Invariant: a cluster has one line of saves, whatever `lake.namespace` says later.
+
+use super::fork;
+use crate::table::lake::Lake;
+use crate::table::loss;
+use crate::table::record::{self, accepted};
+use crate::table::saves;
+use crate::table::saves::format::{self, Save};
+use crate::table::state::findings::LakeStanding;
+use lipno_broker::broker::Broker;
+use lipno_broker::lake::wants;
+use metadata::lake::saved;
+use metadata::{COLD_LEVEL, Command, Image, SaveChange};
+use rules::cold::evidence::{SavesSeen, SavesVerdict};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tiering::LakeError::{self, Damaged, Refused, Retry};
+use tiering::store::Store;
+use tiering::{claim, layout};
+use wrong::Rule;
+
+/// The saves of one namespace.
+pub struct SaveLine {
+    pub namespace: String,
+    pub seen: SavesSeen,
+}
+
+async fn read_line(store: &Store, namespace: &str) -> Result<SaveLine, LakeError> {
+    let mut seen = SavesSeen { numbers: format::numbers(store, namespace).await?, ..SavesSeen::default() };
+    seen.numbers.sort_unstable();
+
+    for number in seen.numbers.clone().into_iter().rev() {
+        let Some(save) = Save::load(store, namespace, number).await? else { continue };
+        seen.former_clusters =
+            saved::former_clusters(&save.changes).map_err(|e| Damaged(format!("save {number}: {e}")))?;
+        seen.newest = Some(save.head);
+        break;
+    }
+    Ok(SaveLine { namespace: namespace.into(), seen })
+}
+
+/// The line with the newest save of the image's cluster or of a successor; that of the namespace `usual` if there is none.
+pub async fn find_line(store: &Store, image: &Image, usual: &str) -> Result<SaveLine, LakeError> {
+    let folders = match store.list(layout::SAVES).await.map_err(LakeError::from) {
+        // A key may reach only its own namespaces.
+        Err(why) if why.is_denied() => {
+            let of_tables = image.lake.values().map(|table| layout::namespace(&table.location));
+            of_tables.chain([usual]).map(layout::saves).collect()
+        }
+        listing => std::collections::BTreeSet::from_iter(listing?.folders),
+    };
+
+    let mut lines = vec![SaveLine { namespace: usual.into(), seen: SavesSeen::default() }];
+    for folder in folders {
+        let namespace = folder.rsplit('/').next().unwrap_or_default();
+        match read_line(store, namespace).await {
+            // A key that cannot read these saves cannot have stored them.
+            Err(why) if why.is_denied() && (namespace != usual || image.saves.number == 0) => {}
+            // Another cluster may have a later release.
+            Err(Refused(_)) if namespace != usual => {}
+            line => lines.push(line?),
+        }
+    }
+
+    lines.retain(|line| line.namespace == usual || line.seen.are_related_to(image));
+    let rank = |line: &SaveLine| {
+        let is_own = line.seen.newest.as_ref().is_some_and(|head| head.cluster_id == image.cluster_id);
+        let is_successor = line.seen.former_clusters.contains(&image.cluster_id);
+        (is_own || is_successor, line.seen.are_related_to(image), line.seen.numbers.last().copied())
+    };
+    lines.into_iter().max_by_key(rank).ok_or_else(|| Retry("the lake has no line of saves".into()))
+}
+
+/// Where the tables say that they are, if that is not here. The first table that can be read decides.
+pub(super) async fn other_place(
+    broker: &Broker,
+    lake: &Lake,
+    store: &Store,
+    image: &Image,
+) -> Result<Option<String>, LakeError> {
+    if lake.findings.is_in_place.load(Ordering::Relaxed) {
+        return Ok(None);
+    }
+
+    // A table that gets no rows any more must not hold up those that have begun again here.
+    let written =
+        image.lake.iter().filter(|(id, _)| broker.topics.by_id(**id).is_some_and(|topic| wants(&topic)));
+    let tables =
+        Vec::from_iter(written.map(|(_, table)| table.clone()).filter(|table| !table.metadata.is_empty()));
+    for table in tables {
+        match record::metadata(store, &table).await {
+            Err(Damaged(_)) => continue,
+            Err(Refused(why)) => return Ok(Some(why)),
+            found => drop(found?),
+        }
+        lake.findings.is_in_place.store(true, Ordering::Relaxed);
+        break;
+    }
+    Ok(None)
+}
+
+pub(super) async fn standing(
+    broker: &Broker,
+    lake: &Lake,
+    store: &Arc<Store>,
+) -> Result<LakeStanding, LakeError> {
+    let before = broker.metadata.image();
+    if let Some(by) = &before.saves.replaced_by {
+        return Ok(LakeStanding::InDoubt(saves::replaced(by)));
+    }
+    if before.is_drill() {
+        return Err(Refused("a drill only reads the lake".into()));
+    }
+
+    let usual = before.shared_lake.as_ref().map_or(&lake.namespace, |shared| &shared.namespace);
+    if wrong::is(Rule::AnyLakeWillDo) || (wrong::is(Rule::RemovalWithoutEvidence) && !before.saves.is_on) {
+        return Ok(LakeStanding::Own { line: usual.clone() });
+    }
+    // First, because the saves of a copy say nothing about who writes the original.
+    if let Some(why) = other_place(broker, lake, store, &before).await? {
+        return Ok(LakeStanding::InDoubt(format!(
+            "{why}. To go on from a copy, make a cluster from it with `lipno restore`"
+        )));
+    }
+
+    let SaveLine { namespace: line, seen } =
+        match lake.findings.own_line().filter(|_| before.saves.number > 0) {
+            Some(line) => read_line(store, &line).await?,
+            None => find_line(store, &before, usual).await?,
+        };
+    let mut verdict = seen.judge(&before, &broker.metadata.image());
+    if !matches!(verdict, SavesVerdict::Remembered | SavesVerdict::NeverSaved) {
+        // This broker may not have heard of its own cluster's newest saves yet.
+        accepted(broker.metadata.propose(Command::Many(Vec::new())).await)?;
+        verdict = seen.judge(&before, &broker.metadata.image());
+    }
+
+    match verdict {
+        SavesVerdict::Remembered => Ok(LakeStanding::Own { line }),
+        SavesVerdict::NeverSaved
+            if !before.saves.is_on && seen.newest.is_none() && !seen.numbers.is_empty() =>
+        {
+            Err(Damaged(format!(
+                "no save in {} can be read, so it is unknown whose they are",
+                store.uri(&layout::saves(&line))
+            )))
+        }
+        SavesVerdict::NeverSaved => by_marker(lake, store, &before, line).await,
+        SavesVerdict::Lacking => without_last_save(broker, store, line).await,
+        SavesVerdict::LookAgain => Err(Retry("the cluster has saved during the look at its lake".into())),
+        SavesVerdict::Foreign { owner } => Ok(LakeStanding::InDoubt(format!(
+            "{} has the saves of cluster {owner}, so it is not this cluster's lake. Bring that back, or correct lake.url",
+            store.uri("")
+        ))),
+        SavesVerdict::Overtaken { by } => give_way(broker, store, by).await,
+    }
+}
+
+/// Stops the cluster from taking records, because they would get offsets that the lake has given to others.
+async fn give_way(broker: &Broker, store: &Store, by: String) -> Result<LakeStanding, LakeError> {
+    if !broker.metadata.image().supports(COLD_LEVEL) {
+        return Ok(LakeStanding::InDoubt(format!(
+            "{} has saves of a newer copy of this cluster. Stop this one",
+            store.uri("")
+        )));
+    }
+
+    let answer = broker.metadata.propose(Command::Save(SaveChange::Replaced { by: by.clone() })).await;
+    if !broker.metadata.image().is_replaced() {
+        accepted(answer)?;
+    }
+    Ok(LakeStanding::InDoubt(saves::replaced(&by)))
+}
+
+/// Before the first save, only the marker says whose the lake is.
+async fn by_marker(
+    lake: &Lake,
+    store: &Arc<Store>,
+    image: &Image,
+    line: String,
+) -> Result<LakeStanding, LakeError> {
+    if claim::owner(store, &line).await?.as_ref() == Some(&image.cluster_id) {
+        return Ok(LakeStanding::Own { line });
+    }
+
+    match lake.claim(image, &line).await {
+        Ok(_) => Ok(LakeStanding::Own { line }),
+        Err(Refused(why) | Damaged(why)) => Ok(LakeStanding::InDoubt(why)),
+        Err(why) => Err(why),
+    }
+}
+
+/// A lake that has lost only saves is still the cluster's. An empty place or an older copy lacks more.
+async fn without_last_save(broker: &Broker, store: &Store, line: String) -> Result<LakeStanding, LakeError> {
+    let image = broker.metadata.image();
+    let doubt = |what: String, cure: String| {
+        LakeStanding::InDoubt(format!(
+            "{} lacks this cluster's last save, and {what}. Is it unmounted, emptied or an older copy? No table is written, and \
+             nothing removed or released. Bring the lake back; if this is all that is left, {cure}",
+            store.uri("")
+        ))
+    };
+
+    if claim::owner(store, &line).await?.as_ref() != Some(&image.cluster_id) {
+        let cure =
+            format!("create {} with the text {}", claim::marker(&line), claim::content(&image.cluster_id));
+        return Ok(doubt("its marker".into(), cure));
+    }
+
+    let cold_topics = Vec::from_iter(image.cold.keys().filter_map(|id| image.topics.get(id)).cloned());
+    for topic in cold_topics {
+        // A recovery takes tables back on purpose.
+        let is_recovered = image.lake.get(&topic.id).is_some_and(|table| table.is_unverified);
+        if !is_recovered && fork::is_forked(broker, store, topic.id).await? {
+            return give_way(broker, store, image.cluster_id.clone()).await;
+        }
+        if loss::lack(broker, store, topic.id).await?.is_some() {
+            let name = &topic.name;
+            return Ok(doubt(
+                format!("files of the cold topic {name}"),
+                format!("run `lipno lake repair {name}`"),
+            ));
+        }
+    }
+
+    Ok(LakeStanding::SavesLost { line })
+}

@@ -1,0 +1,40 @@
+//! What all jobs must know of saves: their `format`, and the `fence` between listing files and removing them.
+
+pub mod format;
+
+use crate::table::record::accepted;
+use lipno_broker::broker::Broker;
+use metadata::{Command, SaveChange};
+use std::time::Duration;
+use tiering::LakeError::{self, Refused, Retry};
+
+const FENCE_WAIT: Duration = Duration::from_secs(30);
+
+/// What a cluster says that another one has replaced.
+pub fn replaced(by: &str) -> String {
+    format!(
+        "the lake has a save of cluster {by} that this cluster does not know, so it neither writes the lake nor takes records any \
+         more. Stop it; its disks have what it acknowledged last. If cluster {by} runs elsewhere, leave it at that. If this one is to \
+         go on instead, stop both and run `lipno cluster recover`, which sets records aside that differ from the lake's"
+    )
+}
+
+/// Returns once a save counts that began after the call, or at once without saves. Call it between listing files and removing
+/// them: the newest save then does not need them, and no other cluster had taken the lake over when they were listed.
+pub(crate) async fn fence(broker: &Broker) -> Result<(), LakeError> {
+    if !broker.metadata.image().saves.is_on {
+        return Ok(());
+    }
+    accepted(broker.metadata.propose(Command::Save(SaveChange::Ask)).await)?;
+    let (asked, mut images) = (broker.metadata.image().saves.asked, broker.metadata.images());
+    let answered = async {
+        images.wait_for(|i| i.saves.answered >= asked || i.is_replaced()).await.map(|i| i.saves.clone())
+    };
+    match tokio::time::timeout(FENCE_WAIT, answered).await {
+        Ok(Ok(saves)) => saves
+            .replaced_by
+            .as_ref()
+            .map_or(Ok(()), |by| Err(Refused(format!("cluster {by} has taken the lake over")))),
+        _ => Err(Retry("no file is removed before the next save, which takes long".into())),
+    }
+}

@@ -1,0 +1,370 @@
+//! Gets the schemas that records name, for tables and for the console: from the brokers' registry, an `outside` one, or `glue`.
+//!
+//! Invariants:
+//! - Only a registry's own word says that a schema does not exist. Any other failure makes rows wait.
+//! - A schema that was had once is used while its registry is away, also after a restart, because data files have it.
+//! - Rows that are written again lose no schema: all of the table's files are searched for one that the registry has deleted.
+
+mod glue;
+mod outside;
+
+use crate::table::files::bound;
+use crate::table::lake::Lake;
+use crate::table::state::schemas::{Extent, SchemaCache};
+use crate::table::{columns, record};
+use futures::future::BoxFuture;
+use lipno_broker::broker::Broker;
+use lipno_broker::lake::space;
+use lipno_broker::registry::{self as own, Outage};
+use metadata::SCHEMAS_LEVEL;
+use protocol::ids::TopicId;
+use registry::{Answer, Call, SchemaId, VersionFilter, VersionSelector};
+use schemas::frame::Tag;
+use schemas::{Format, Source};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::LakeError::{self, Damaged, Retry};
+use tiering::columns::learn::{Need, Registry};
+use tiering::columns::{Known, Name, Side};
+use tiering::footer::framing_of;
+use tiering::pool::StopFlag;
+use wrong::Rule;
+
+/// After so long a schema is asked for again, because its registry may have been set up anew. The same for a subject's latest.
+const FRESH_MS: i64 = 300_000;
+const LATEST_FRESH_MS: i64 = 1_000;
+/// For so long after its record was appended, a schema may be missing only because a node of another registry lags.
+const LAG_MS: i64 = 60_000;
+/// How often a registry is asked for what rows wait for, or have stopped waiting for.
+const PROBE_EVERY: Duration = Duration::from_secs(1);
+/// The files whose schemas stand in for a registry while new rows wait: the newest, and others from all of the table's history.
+const NEWEST_FILES: usize = 32;
+const OLDER_FILES: usize = 96;
+/// How often a search of all files lists them, because a merge may remove some before they are read.
+const LISTINGS_MAX: usize = 4;
+
+/// What began an outage. Only an answer to this ends it, because other rows may get theirs from the cache.
+#[derive(Clone)]
+enum Awaited {
+    Schema(Name),
+    Subject(Side),
+}
+
+/// Asks until the registry answers, and then ends the topic's outage.
+fn probe(lookup: &Lookup, awaited: Awaited) -> impl Future<Output = Option<()>> + use<> {
+    let (broker, lake, topic) = (Arc::downgrade(&lookup.broker), Arc::downgrade(&lookup.lake), lookup.topic);
+    async move {
+        loop {
+            tokio::time::sleep(PROBE_EVERY).await;
+            let l = Lookup {
+                broker: broker.upgrade()?,
+                lake: lake.upgrade()?,
+                topic,
+                is_for_rows: false,
+                rewrite: None,
+            };
+            if l.is_over(&awaited).await {
+                return l.broker.registry.outages.lock().remove(&topic).map(drop);
+            }
+        }
+    }
+}
+
+#[derive(Clone)]
+struct Lookup {
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    topic: TopicId,
+    /// Failures count towards `lake.schema.wait.ms`.
+    is_for_rows: bool,
+    /// Set if the rows are in the table already. It ends a search of all files.
+    rewrite: Option<StopFlag>,
+}
+
+/// Where a table gets its schemas; `None` while older brokers are in the cluster.
+pub fn of_table(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Option<Arc<dyn Registry>> {
+    of_rows(broker, lake, topic, None)
+}
+
+/// The same; with `rewrite`, for the job that it stops, which makes rows of the table again from the log.
+pub(crate) fn of_rows(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    topic: TopicId,
+    rewrite: Option<StopFlag>,
+) -> Option<Arc<dyn Registry>> {
+    let lookup = Lookup { broker: broker.clone(), lake: lake.clone(), topic, is_for_rows: true, rewrite };
+    broker.metadata.image().supports(SCHEMAS_LEVEL).then(|| Arc::new(lookup) as _)
+}
+
+/// The same for somebody who only looks at a topic's records.
+pub fn of_topic(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Arc<dyn Registry> {
+    Arc::new(Lookup { broker: broker.clone(), lake: lake.clone(), topic, is_for_rows: false, rewrite: None })
+}
+
+impl Lookup {
+    fn has_outside(&self) -> bool {
+        !self.broker.config.schemas.urls.is_empty()
+    }
+
+    /// Runs on the main thread, because the lake's own threads have no sockets.
+    async fn on_main<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, String>> + Send + 'static,
+    ) -> Result<T, String> {
+        self.lake.runtime.spawn(work).await.unwrap_or_else(|e| Err(e.to_string()))
+    }
+
+    /// `None` if there is no such thing.
+    async fn ask_own(self, call: Call) -> Result<Option<Answer>, String> {
+        match own::ask(&self.broker, &call).await {
+            Err(e) if e.is_missing() => Ok(None),
+            answer => answer.map(Some).map_err(|e| e.message),
+        }
+    }
+
+    async fn fetch(self, name: Name) -> Result<Option<Source>, String> {
+        let call = match name {
+            Name::Tag(Tag::Glue(id)) => return glue::source(&self.broker, &self.lake, id).await,
+            _ if self.has_outside() => {
+                return outside::Outside::of(&self.broker, &self.lake.schemas)?.source(&name).await;
+            }
+            Name::Tag(Tag::Id(id)) => Call::Source(SchemaId::Number(id.cast_signed(), ".".into())),
+            Name::Tag(tag) => Call::Source(SchemaId::Guid(tag.to_string())),
+            Name::Subject(subject, version) => {
+                Call::SourceOf(subject, version.map_or(VersionSelector::Latest, VersionSelector::Number))
+            }
+        };
+        Ok(if let Some(Answer::Source(source)) = self.ask_own(call).await? { Some(source) } else { None })
+    }
+
+    async fn fetch_subject(self, subject: String) -> Result<bool, String> {
+        match self.has_outside() {
+            true => outside::Outside::of(&self.broker, &self.lake.schemas)?.has_subject(&subject).await,
+            false => {
+                self.ask_own(Call::Versions(subject, VersionFilter::All)).await.map(|found| found.is_some())
+            }
+        }
+    }
+
+    /// Puts the schemas of some of the table's files into the cache.
+    async fn recall(&self) -> Result<(), LakeError> {
+        let store = self.lake.store()?;
+        let mut files = columns::files(&self.broker, &store, self.topic).await?;
+        files.sort_by_key(|file| std::cmp::Reverse(bound(&file.upper, tiering::schema::APPEND_TIME)));
+        let (newest, older) = files.split_at(files.len().min(NEWEST_FILES));
+        for file in newest.iter().chain(older.iter().rev().step_by(older.len() / OLDER_FILES + 1)) {
+            self.lake.schemas.add_all(self.topic, &framing_of(&store, file).await?);
+        }
+        Ok(())
+    }
+
+    /// Puts the schemas of all files into the cache.
+    async fn recall_all(&self, stop: &StopFlag) -> Result<(), LakeError> {
+        let (store, mut read) = (self.lake.store()?, BTreeSet::new());
+        for _ in 0..LISTINGS_MAX {
+            let table = self.broker.metadata.image().lake.get(&self.topic).cloned().unwrap_or_default();
+            let mut files = record::files(&store, &table).await?;
+            // The arranged file may be the damaged one that is being written again.
+            files.extend(record::log_files(&store, &table).await?);
+            files.retain(|file| read.insert(file.path.clone()));
+            if files.is_empty() {
+                break;
+            }
+            for file in &files {
+                if stop.is_set() {
+                    return Err(LakeError::Stopped);
+                }
+                self.lake.schemas.add_all(self.topic, &framing_of(&store, file).await?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Recalls once, if the table has used schemas, because its rows must keep those that were deleted in the registry.
+    async fn search(&self) -> Result<(), LakeError> {
+        let (image, searched) = (self.broker.metadata.image(), &self.lake.schemas.searched);
+        let has_used = image.lake.get(&self.topic).is_some_and(|t| columns::of_table(t).has_declared());
+        let extent = if self.rewrite.is_some() { Extent::All } else { Extent::Sample };
+        if has_used && searched.lock().get(&self.topic) < Some(&extent) {
+            let recalled = match &self.rewrite {
+                Some(stop) => self.recall_all(stop).await,
+                None => self.recall().await,
+            };
+            match recalled {
+                // A rebuild of a damaged table must go on.
+                Ok(()) | Err(Damaged(_)) => searched.lock().insert(self.topic, extent),
+                Err(why) => return Err(why),
+            };
+        }
+        Ok(())
+    }
+
+    /// What `known` has, at once or from the table's files; or else the error for which rows wait.
+    async fn without<T>(
+        &self,
+        (awaited, why): (Awaited, String),
+        known: impl Fn(&SchemaCache) -> Option<T>,
+    ) -> Result<T, LakeError> {
+        let is_news = !self.broker.registry.outages.lock().contains_key(&self.topic);
+        if known(&self.lake.schemas).is_none() && is_news && self.is_for_rows {
+            // If the files cannot be read either, the rows wait for the registry.
+            drop(self.recall().await);
+        }
+        known(&self.lake.schemas).ok_or_else(|| self.waits(awaited, why))
+    }
+
+    fn waits(&self, awaited: Awaited, why: String) -> LakeError {
+        let (broker, now_ms) = (&self.broker, self.broker.clock.mono_ms());
+        if self.is_for_rows {
+            let is_full = broker
+                .replicas
+                .dirs()
+                .iter()
+                .any(|d| space::must_let_go(&d.path, broker.config.lake.hold_free_percent));
+            let mut all = broker.registry.outages.lock();
+            let outage = all.entry(self.topic).or_insert_with(|| {
+                self.lake.runtime.spawn(probe(self, awaited));
+                Outage { since_ms: now_ms, is_given_up: false }
+            });
+            outage.is_given_up |= is_full || now_ms - outage.since_ms >= broker.config.schemas.wait_ms;
+        }
+        Retry(format!("rows wait for {why}"))
+    }
+
+    /// Whether the registry answers, or the topic no longer needs it.
+    fn is_over<'a>(&'a self, awaited: &'a Awaited) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Some(topic) = self.broker.topics.by_id(self.topic) else { return true };
+            let format = topic.config.load().lake_format.clone();
+            let is_named = |name| {
+                Side::BOTH.iter().any(|side| format.plain(*side).schemas.iter().any(|(n, _)| n == name))
+            };
+            match awaited {
+                Awaited::Schema(name @ Name::Subject(..)) if !is_named(name) => true,
+                Awaited::Schema(name) => self.find(name, Need::default()).await.is_ok(),
+                Awaited::Subject(side) => self.has_subject(*side).await.is_ok(),
+            }
+        })
+    }
+
+    fn has_key_columns(&self) -> bool {
+        let image = self.broker.metadata.image();
+        image.lake.get(&self.topic).is_some_and(|t| columns::of_table(t).living().any(|c| c.is_key()))
+    }
+
+    async fn find(&self, name: &Name, need: Need) -> Result<Option<Arc<Known>>, LakeError> {
+        let (cache, now) = (&self.lake.schemas, self.broker.clock.now());
+        let (is_latest, cached) =
+            (matches!(name, Name::Subject(_, None)), cache.schemas.lock().get(name).cloned());
+        let fresh_ms = if is_latest || need.is_doubted { LATEST_FRESH_MS } else { FRESH_MS };
+        if let Some((schema, _)) = cached.as_ref().filter(|(_, at_ms)| now.mono_ms - at_ms < fresh_ms) {
+            return Ok(Some(schema.clone()));
+        }
+        let may_lag = need.has_binary
+            && now.wall_ms - need.newest_ms < LAG_MS
+            && self.broker.metadata.image().own_schemas().is_none_or(|_| self.has_outside());
+        let awaited = || Awaited::Schema(name.clone());
+        let (fetched, mut cached) = (self.on_main(self.clone().fetch(name.clone())).await, cached);
+        if matches!((&fetched, &cached), (Ok(None), None)) {
+            self.search().await?;
+            cached = cache.schemas.lock().get(name).cloned();
+        }
+        let found = match (fetched, cached) {
+            (Ok(Some(source)), Some((schema, _))) if source == schema.source => schema,
+            (Ok(Some(source)), _) if is_latest && source.format == Format::Avro => {
+                return Err(self.waits(
+                    awaited(),
+                    format!("a version of {name}, because only the one that wrote plain Avro can read it"),
+                ));
+            }
+            (Ok(Some(source)), cached) => {
+                if cached.is_some() && !is_latest {
+                    tracing::warn!(
+                        "lake: the registry has another schema for {name} than before; new rows get that one"
+                    );
+                    cache.replaced.lock().insert(self.topic, name.clone());
+                }
+                Known::new(source)
+            }
+            (Ok(None) | Err(_), Some((schema, _))) => schema,
+            (Ok(None), None) if matches!(name, Name::Subject(..)) => {
+                return Err(
+                    self.waits(awaited(), format!("{name}, which does not exist: see `lipno schema add`"))
+                );
+            }
+            (Ok(None), None) if may_lag && !matches!(name, Name::Tag(Tag::Glue(_))) => {
+                return Err(Retry(format!(
+                    "rows wait up to a minute for schema {name}, which the registry does not have"
+                )));
+            }
+            (Ok(None), None) => return Ok(None),
+            (Err(_), None) if wrong::is(Rule::OutageIsNoSchema) => return Ok(None),
+            (Err(why), None) => {
+                self.without((awaited(), format!("schema {name}: {why}")), |cache| {
+                    Some(cache.schemas.lock().get(name)?.0.clone())
+                })
+                .await?
+            }
+        };
+        cache.keep(name, &found, now.mono_ms);
+        Ok(Some(found))
+    }
+}
+
+impl Registry for Lookup {
+    fn has_subject(&self, side: Side) -> BoxFuture<'_, Result<bool, LakeError>> {
+        Box::pin(async move {
+            let (image, known) = (self.broker.metadata.image(), |cache: &SchemaCache| {
+                cache.subjects.lock().get(&(self.topic, side)).copied()
+            });
+            let name = image
+                .closed
+                .get(&self.topic)
+                .map(|closed| &closed.name)
+                .or(image.topics.get(&self.topic).map(|t| &t.name));
+            let Some(name) = name.filter(|_| self.has_outside() || image.topic(own::TOPIC).is_some()) else {
+                // The cluster may have had a registry when these rows were first written.
+                if self.rewrite.is_some() {
+                    self.search().await?;
+                }
+                return Ok(self.rewrite.is_some() && known(&self.lake.schemas) == Some(true));
+            };
+            if known(&self.lake.schemas) == Some(true) {
+                return Ok(true);
+            }
+            let subject = format!("{name}-{}", side.name());
+            match self.on_main(self.clone().fetch_subject(subject.clone())).await {
+                Ok(has) => {
+                    if !has {
+                        self.search().await?;
+                    }
+                    let mut all = self.lake.schemas.subjects.lock();
+                    Ok(*all.entry((self.topic, side)).and_modify(|had| *had |= has).or_insert(has))
+                }
+                Err(_) if wrong::is(Rule::OutageIsNoSchema) => Ok(false),
+                // Keys that are numbers look like ids. A table's first key columns are filled in for all older rows.
+                Err(_) if side == Side::Key && !self.has_key_columns() => Ok(false),
+                Err(why) => {
+                    self.without((Awaited::Subject(side), format!("subject {subject}: {why}")), |cache| {
+                        known(cache).filter(|has| *has)
+                    })
+                    .await
+                }
+            }
+        })
+    }
+
+    fn schema<'a>(
+        &'a self,
+        name: &'a Name,
+        need: Need,
+    ) -> BoxFuture<'a, Result<Option<Arc<Known>>, LakeError>> {
+        Box::pin(self.find(name, need))
+    }
+
+    fn upgrade(&self) -> BoxFuture<'_, Result<(), LakeError>> {
+        Box::pin(columns::raise(&self.broker, SCHEMAS_LEVEL))
+    }
+}

@@ -1,0 +1,87 @@
+//! Gives a conversion its table's columns and schemas, and lets it add columns.
+
+use crate::table::columns::{add, is_exact, of_table, upgrade};
+use crate::table::lake::Lake;
+use crate::table::schemas;
+use lipno_broker::broker::Broker;
+use parking_lot::Mutex;
+use protocol::ids::TopicId;
+use std::sync::Arc;
+use tiering::LakeError;
+use tiering::columns::{AnyColumns, Change, ColumnSource, Columns, Format, Passed, Shaper, Tally};
+use tiering::pool::StopFlag;
+
+/// The columns of one topic's table.
+#[derive(Clone)]
+pub struct TableColumns {
+    pub broker: Arc<Broker>,
+    pub lake: Arc<Lake>,
+    pub topic: TopicId,
+}
+
+impl TableColumns {
+    /// A shaper of the table's rows, whose columns `source` keeps.
+    pub fn shaper<S: ColumnSource + 'static>(
+        self,
+        format: Arc<Format>,
+        source: impl FnOnce(TableColumns) -> S,
+    ) -> Shaper<AnyColumns> {
+        let registry = schemas::of_table(&self.broker, &self.lake, self.topic);
+        Shaper::new(format, AnyColumns::new(source(self))).with_registry(registry)
+    }
+
+    /// A shaper for the job that `stop` ends, which makes rows again that the table has. They keep schemas that were deleted since.
+    pub(crate) fn shaper_of_old_rows(self, format: Arc<Format>, stop: &StopFlag) -> Shaper<AnyColumns> {
+        let registry = schemas::of_rows(&self.broker, &self.lake, self.topic, Some(stop.clone()));
+        Shaper::new(format, AnyColumns::new(self)).with_registry(registry)
+    }
+}
+
+impl ColumnSource for TableColumns {
+    fn columns(&self) -> (Columns, Passed) {
+        let image = self.broker.metadata.image();
+        image.lake.get(&self.topic).map(|t| (of_table(t), Passed::of(&t.passed))).unwrap_or_default()
+    }
+
+    fn tally(&self) -> Arc<Mutex<Tally>> {
+        self.lake.tallies.of(self.topic)
+    }
+
+    fn has_rows(&self) -> bool {
+        self.broker
+            .metadata
+            .image()
+            .lake
+            .get(&self.topic)
+            .is_some_and(|t| t.offsets.values().any(|to| *to > 0))
+    }
+
+    async fn is_exact(&self, id: i32) -> Result<bool, LakeError> {
+        is_exact(&self.broker, &*self.lake.store()?, self.topic, id).await
+    }
+
+    async fn add(
+        &self,
+        have: usize,
+        change: Change,
+        passed: &Passed,
+    ) -> Result<(Columns, Passed), LakeError> {
+        add(&self.broker, self.topic, have, change, passed).await?;
+        Ok(self.columns())
+    }
+
+    async fn upgrade(&self) -> Result<(), LakeError> {
+        upgrade(&self.broker).await
+    }
+
+    fn crowded(&self, keys: usize) {
+        let columns = self.columns().0.len();
+        if self.lake.tallies.note_crowded(self.topic, keys, columns) {
+            let name = self.broker.topics.by_id(self.topic).map(|t| t.name.to_string()).unwrap_or_default();
+            tracing::warn!(
+                "lake: topic {name}: {keys} fields of one batch have no column, because the table has as many columns as \
+                 lake.columns.max allows. Raise lake.columns.max, or name the columns that you need in lake.columns"
+            );
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Writes the copies of versions and their hints, one at a time for each table.
+//!
+//! Invariant: a table's hint never goes back while this broker runs, however the copies of two commits overlap.
+
+use metadata::LakeTable;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tiering::store::{Evidence, Store};
+use tiering::{LakeError, crash_points, layout, read};
+use tokio::sync::Mutex;
+
+/// Copies kept for readers that still hold an older hint.
+const KEPT: u64 = 20;
+/// The size limit of a version hint, which is only a number.
+const HINT_BYTES_MAX: u64 = 64;
+/// Old copies are removed once per this many versions.
+const REMOVED: u64 = 16;
+
+/// The version that was copied last, by the table's location.
+#[derive(Default)]
+pub struct Copies(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<u64>>>>);
+
+impl Copies {
+    /// Forgets a table's last copied version, because another broker may have removed the table, and a new one at the same
+    /// location begins at version 1.
+    pub fn forget(&self, table: &LakeTable) {
+        let mut all = self.0.lock();
+        all.remove(&table.location);
+        table.beside().for_each(|(_, location, _)| drop(all.remove(location)));
+    }
+
+    /// Copies a version, unless a later one has been. If it fails, the next commit or `catch_up` does it again. `evidence` is
+    /// awaited only to remove old copies.
+    pub async fn copy(
+        &self,
+        store: &Store,
+        location: &str,
+        version: u64,
+        bytes: bytes::Bytes,
+        evidence: impl Future<Output = Result<Evidence, LakeError>>,
+    ) -> Result<(), LakeError> {
+        let of_table = self.0.lock().entry(location.to_string()).or_default().clone();
+        let mut last = of_table.lock().await;
+        if version <= *last {
+            return Ok(());
+        }
+        store.put_over(&layout::metadata_copy(location, version), bytes).await?;
+        crash_points::reached(crash_points::COPY);
+        store.put_over(&layout::version_hint(location), version.to_string().into()).await?;
+        // Not every version is copied: a commit may leave the table of dead letters as it was.
+        let former = std::mem::replace(&mut *last, version);
+        let former = if former == 0 { version.saturating_sub(1) } else { former };
+        if former / REMOVED == version / REMOVED {
+            return Ok(());
+        }
+        // Delete many at once, because that takes only one request.
+        let first = (former / REMOVED * REMOVED).saturating_sub(KEPT) + 1;
+        let old = version.saturating_sub(KEPT).min(former);
+        let copies: Vec<String> = (first..=old).map(|v| layout::metadata_copy(location, v)).collect();
+        if copies.is_empty() {
+            Ok(())
+        } else {
+            store.unless_denied(store.delete_all(&evidence.await?, copies).await).map_err(LakeError::from)
+        }
+    }
+
+    /// Copies a table's current version if the hint is behind, because a copy may have failed or been interrupted by a kill.
+    pub async fn catch_up(
+        &self,
+        store: &Store,
+        location: &str,
+        version: u64,
+        bytes: impl AsyncFnOnce() -> Result<bytes::Bytes, LakeError>,
+        evidence: impl Future<Output = Result<Evidence, LakeError>>,
+    ) -> Result<(), LakeError> {
+        let of_table = self.0.lock().entry(location.to_string()).or_default().clone();
+        let mut last = of_table.lock().await;
+        let copied = read_hint(store, location).await?;
+        let copied = match copied {
+            Some(v) if v == version && *last == 0 && is_torn(store, location, v).await => None,
+            copied => copied,
+        };
+        // If there is no hint, the remembered version belongs to a dropped table at the same location.
+        if copied.is_some_and(|v| v == version || (v > version && *last >= version)) {
+            *last = version.max(*last);
+            return Ok(());
+        }
+        // Continue from the hint, so that the copies of an earlier run are removed with the next batch.
+        *last = copied.filter(|v| *v < version).unwrap_or_default();
+        drop(last);
+        self.copy(store, location, version, bytes().await?, evidence).await
+    }
+
+    /// Forgets tables that no longer exist.
+    pub fn retain(&self, is_there: impl Fn(&str) -> bool) {
+        self.0.lock().retain(|location, _| is_there(location));
+    }
+}
+
+/// The version that a table's hint names.
+pub(crate) async fn read_hint(store: &Store, location: &str) -> Result<Option<u64>, LakeError> {
+    let hint = store.get(&layout::version_hint(location), HINT_BYTES_MAX).await?;
+    Ok(hint.and_then(|hint| std::str::from_utf8(&hint).ok()?.trim().parse().ok()))
+}
+
+/// Whether a copy from before the start is incomplete. Copies are not synced, so after a power cut only the hint may survive.
+async fn is_torn(store: &Store, location: &str, version: u64) -> bool {
+    if !store.is_folder() {
+        return false;
+    }
+    let copy = read::fetch(store, &store.uri(&layout::metadata_copy(location, version))).await;
+    !copy.is_ok_and(|bytes| serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn seen(store: &Store) -> Result<Evidence, LakeError> {
+        Ok(Evidence::attest(store))
+    }
+
+    #[tokio::test]
+    async fn the_hint_never_goes_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        let copies = Copies::default();
+        for version in [1, 3, 2] {
+            copies.copy(&store, "ns/t", version, "{}".into(), seen(&store)).await.unwrap();
+        }
+        let hint = || std::fs::read_to_string(dir.path().join(layout::version_hint("ns/t"))).unwrap();
+        assert_eq!(hint(), "3");
+        copies.copy(&store, "ns/u", 2, "{}".into(), seen(&store)).await.unwrap();
+        for version in 4..=100 {
+            copies.copy(&store, "ns/t", version, "{}".into(), seen(&store)).await.unwrap();
+        }
+        let there = |v: u64| dir.path().join(layout::metadata_copy("ns/t", v)).exists();
+        let oldest = (1..=100).find(|v| there(*v)).unwrap();
+        assert!((65..=80).contains(&oldest) && (oldest..=100).all(there), "{oldest}");
+        // After a restart: a kill interrupted the copy of version 101.
+        let again = Copies::default();
+        let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
+        again.catch_up(&store, "ns/t", 101, bytes, seen(&store)).await.unwrap();
+        assert_eq!((hint().as_str(), there(101)), ("101", true));
+        let never = async || Err(LakeError::Refused("it is copied already".into()));
+        Copies::default().catch_up(&store, "ns/t", 101, never, seen(&store)).await.unwrap();
+        copies.copy(&store, "ns/t", 102, "{}".into(), seen(&store)).await.unwrap();
+        copies.retain(|location| location == "ns/u");
+        assert_eq!(hint(), "102");
+        copies.copy(&store, "ns/t", 2, "{}".into(), seen(&store)).await.unwrap();
+        assert_eq!(hint(), "2", "a table made anew begins anew");
+    }
+
+    #[tokio::test]
+    async fn a_hint_that_is_behind_or_gone_is_mended_at_any_look() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, copies) = (Store::open(dir.path()).unwrap(), Copies::default());
+        let path = dir.path().join(layout::version_hint("ns/t"));
+        let hint = || std::fs::read_to_string(&path).unwrap();
+        let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
+        copies.copy(&store, "ns/t", 4, "{}".into(), seen(&store)).await.unwrap();
+        // The copy of version 5 failed, and no commit follows.
+        copies.catch_up(&store, "ns/t", 5, bytes, seen(&store)).await.unwrap();
+        assert_eq!(hint(), "5");
+        copies.catch_up(&store, "ns/t", 4, bytes, seen(&store)).await.unwrap();
+        assert_eq!(hint(), "5", "a commit has overtaken the look");
+        std::fs::remove_file(&path).unwrap();
+        copies.catch_up(&store, "ns/t", 2, bytes, seen(&store)).await.unwrap();
+        assert_eq!(hint(), "2", "the table was dropped and made anew between two looks");
+        let copy = dir.path().join(layout::metadata_copy("ns/t", 2));
+        std::fs::write(&copy, "").unwrap();
+        Copies::default().catch_up(&store, "ns/t", 2, bytes, seen(&store)).await.unwrap();
+        assert_eq!(std::fs::read(&copy).unwrap(), b"{}", "a power cut had kept the hint alone");
+    }
+
+    #[tokio::test]
+    async fn copies_of_versions_that_come_now_and_then_go_as_well() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, copies) = (Store::open(dir.path()).unwrap(), Copies::default());
+        // The versions of dead letters have gaps, because only some commits of a table add any.
+        for version in (1..400).step_by(2) {
+            copies.copy(&store, "ns/t__dlq", version, "{}".into(), seen(&store)).await.unwrap();
+        }
+        let there =
+            (1..400).filter(|v| dir.path().join(layout::metadata_copy("ns/t__dlq", *v)).exists()).count();
+        assert!((10..=(KEPT + REMOVED) as usize).contains(&there), "{there}");
+    }
+}

@@ -1,0 +1,80 @@
+//! Copies of table versions for readers without a catalog: `v<N>.metadata.json` and `version-hint.text`.
+//!
+//! Invariants:
+//! - The copies are best effort, and no commit depends on them.
+//! - A table's hint never goes back while this broker runs, however the copies of two commits overlap.
+//! - A hint that another broker's commit has overtaken is written again.
+//!
+//! Called after each commit, by the lake write task, maintenance and rebuilds.
+
+use crate::table::lake::Lake;
+use crate::table::removal::evidence;
+use lipno_broker::broker::Broker;
+use metadata::{DeadLetters, LakeTable};
+use protocol::ids::TopicId;
+use tiering::store::Store;
+use tiering::{layout, read};
+/// The most attempts of `mend`. A table that gets a commit during each of them will get a new hint soon anyway.
+const MENDS_MAX: usize = 3;
+
+/// Copies a newly committed version, and that of the dead letters if the commit changed them. A failure is counted.
+pub async fn publish(
+    broker: &Broker,
+    lake: &Lake,
+    store: &Store,
+    (topic, record): (TopicId, &LakeTable),
+    bytes: bytes::Bytes,
+    dead: Option<(DeadLetters, bytes::Bytes)>,
+) {
+    // With saves, a version is copied once it is saved.
+    if broker.metadata.image().saves.is_on {
+        return;
+    }
+    let dead = dead.map(|(d, bytes)| (d.location, bytes));
+    for (location, bytes) in dead.into_iter().chain([(record.location.clone(), bytes)]) {
+        if let Err(e) =
+            lake.copies.copy(store, &location, record.version, bytes, evidence::recent(broker, lake)).await
+        {
+            let table = &record.table;
+            broker
+                .metrics
+                .lake
+                .failed(&format!("table {table}: copying its metadata for readers without a catalog: {e}"));
+        }
+    }
+    let image = broker.metadata.image();
+    if image.shared_lake.is_some() && image.lake.get(&topic).is_some_and(|t| t.version > record.version) {
+        mend(broker, lake, store, topic).await;
+    }
+}
+
+/// Repairs copies that failed, were interrupted by a kill, or whose hint a slower broker has replaced, because readers without a
+/// catalog would otherwise lag until the next commit. Returns false on a failure, which is counted.
+pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -> bool {
+    let record =
+        || broker.metadata.image().published_table(topic).filter(|t| !t.metadata.is_empty() && !t.dropped);
+    let one = async |location: &str, metadata: &str, version: u64| {
+        let uri = store.uri(metadata);
+        let bytes = async || read::fetch(store, &uri).await;
+        let copied =
+            lake.copies.catch_up(store, location, version, bytes, evidence::recent(broker, lake)).await;
+        if let Err(why) = &copied {
+            broker.metrics.lake.failed(&format!("copying the metadata of the table at {location}: {why}"));
+        }
+        copied.is_ok()
+    };
+    for _ in 0..MENDS_MAX {
+        let Some(table) = record() else { return true };
+        let mut is_copied = one(&table.location, &table.metadata, table.version).await;
+        for (_, location, metadata) in table.beside() {
+            // Use its own version: most commits leave it unchanged, so with the table's each pass would copy it.
+            let version = layout::parse_metadata_file(metadata).unwrap_or(table.version);
+            is_copied &= one(location, metadata, version).await;
+        }
+        let is_overtaken = record().is_some_and(|now| now.version != table.version);
+        if !is_copied || !is_overtaken || broker.metadata.image().shared_lake.is_none() {
+            return is_copied;
+        }
+    }
+    false
+}
