@@ -2,6 +2,8 @@
 //!
 //! Reads the source tree only. Code that is too long for a reason is listed in `SIZE_EXCEPTIONS`.
 
+mod floors;
+
 use metadata::Op;
 use rules::security::apis;
 use std::collections::{BTreeMap, BTreeSet};
