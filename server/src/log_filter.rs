@@ -64,6 +64,15 @@ const LOG_ALIASES: &[(&str, &str)] = &[
     ("lake::status", "lake::service::status"),
     ("lake::write", "lake::jobs::write"),
     ("lake::write", "lake::table::commit"),
+    ("lake::cluster::pauses", "lake::table::pauses"),
+    ("lake::cluster::role", "lake::table::role"),
+    ("lake::cluster::sharing", "lake::service::sharing"),
+    ("lake::evidence::tables", "lake::table::removal::door"),
+    ("lake::maintain::begin_again", "lake::jobs::begin_again"),
+    ("lake::maintain::merge", "lake::jobs::merge"),
+    ("lake::maintain::orphans", "lake::jobs::sweep"),
+    ("lake::maintain::task", "lake::service::maintenance"),
+    ("lake::write::unproposed", "lake::table::removal::unproposed"),
     ("raft::meet", "raft::discovery"),
     ("storage::next", "storage::log::roll"),
     ("storage::truncate", "storage::log::truncate"),
@@ -76,8 +85,10 @@ pub fn log_filter(text: &str) -> String {
     let mut filter = QUIET.to_string();
     for (name, target) in LOG_ALIASES {
         let rests = text.split(',').filter_map(|directive| directive.strip_prefix(*name));
-        for level in rests.filter(|rest| rest.is_empty() || rest.starts_with('=')) {
-            filter.push_str(&format!(",{target}{level}"));
+        // The lake's folders have moved with the modules in them.
+        let is_inner = |rest: &str| name.starts_with("lake::") && rest.starts_with("::");
+        for rest in rests.filter(|rest| rest.is_empty() || rest.starts_with('=') || is_inner(rest)) {
+            filter.push_str(&format!(",{target}{rest}"));
         }
     }
     filter.split(',').chain(text.split(',')).map(for_both_crates).collect::<Vec<_>>().join(",")
@@ -98,6 +109,7 @@ mod tests {
 
     #[test]
     fn a_name_in_rust_log_stands_for_its_aliases() {
+        assert!(log_filter("lake::cold::reads=debug").contains(",lake::jobs::cold::reads=debug,"));
         assert_eq!(
             log_filter("lipno::net=debug,info"),
             "openraft=off,lipno::connection=debug,lipno_broker::connection=debug,lipno::net=debug,lipno_broker::net=debug,info"
