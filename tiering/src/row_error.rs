@@ -1,4 +1,4 @@
-//! The start of `kafka_error`, which holds the parts of a record that its row has no room for.
+//! The stored format of `kafka_error`. Its start holds the parts of a record that its row has no room for.
 //!
 //! ```text
 //! batch at offsets 7..9 cannot be decoded: <why>
@@ -9,6 +9,7 @@
 //! - Consumers of a cold topic get these parts back, so whatever writes the column again keeps them.
 //! - The reasons after them come from decoding and quote the value. `join` keeps those from being read as parts of the record.
 //! - The hex has one entry for each name that `kafka_headers` shows with U+FFFD, in their order.
+//! - The phrases in this file are read back from data files, so their wording must not change.
 
 use crate::write::rows::merged;
 use protocol::records::Record;
@@ -20,6 +21,100 @@ const TIMESTAMP_END: &str = " ms is out of range";
 const NAMES: &str = "header names are not UTF-8, in hex: ";
 /// The separator between two errors of a row.
 pub const AND: &str = "; ";
+
+/// How every reason about the value as a whole begins.
+const VALUE: &str = "value ";
+/// How the reason of a value that could not be decoded begins.
+pub const NO_RECORD: &str = "value is not a ";
+/// How the reason of a value whose schema the registry lacks begins. It is a case of `NO_RECORD`.
+pub const NO_SCHEMA: &str = "value is not a record with a known schema";
+/// How the reason for a bare word such as `NaN` ends.
+pub const NO_JSON: &str = " is not a JSON value";
+/// In a table of latest rows, how a change's own error begins, which stays when its file is written again.
+pub const CHANGE_ERROR_PREFIX: &str = "change: ";
+/// In a table of latest rows, how the error of a change that could not be decoded begins.
+pub const UNDECODED_PREFIX: &str = "change: its value cannot be decoded: ";
+/// The separator between the name of a column or a key and what is wrong with its value.
+const SUBJECT_END: &str = ": ";
+/// How the count that ends a long list of reasons begins.
+const OMITTED: &str = "and ";
+
+/// A text for the `kafka_error` of one row.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RowReason {
+    /// The row's index in its batch.
+    pub row: usize,
+    pub text: String,
+}
+
+/// Converts the pairs of `Decoded::problems`.
+pub fn from_problems(problems: Vec<(usize, String)>) -> Vec<RowReason> {
+    problems.into_iter().map(|(row, text)| RowReason { row, text }).collect()
+}
+
+/// A reason about the column or the key named `subject`.
+pub fn of_subject(subject: &str, why: &str) -> String {
+    format!("{subject}{SUBJECT_END}{why}")
+}
+
+/// Whether any reason in a row's error is about the column with this name.
+pub fn has_reason_about(error: &str, column_name: &str) -> bool {
+    error
+        .split(AND)
+        .filter_map(|reason| reason.strip_prefix(column_name))
+        .any(|rest| rest.starts_with(SUBJECT_END))
+}
+
+/// The end of a list of reasons from which `count` were left out.
+pub fn of_omitted(count: usize) -> String {
+    format!("{OMITTED}{count} more")
+}
+
+/// Whether a reason begins as those of `of_omitted` do.
+pub fn is_of_omitted(reason: &str) -> bool {
+    reason.starts_with(OMITTED)
+}
+
+/// The reason of a CSV record with too few fields.
+pub fn of_short_record(found: usize, expected: usize) -> String {
+    format!("{VALUE}has {found} fields, not {expected}")
+}
+
+/// The reason of a value whose first byte that is not UTF-8 is at `position`.
+pub fn of_invalid_utf8(position: usize) -> String {
+    format!("{VALUE}is not UTF-8 from byte {position} on")
+}
+
+/// Whether a reason is about the value as a whole, and not about one of its keys.
+pub fn is_about_whole_value(reason: &str) -> bool {
+    reason.starts_with(VALUE)
+}
+
+/// Whether the first of these reasons says that the value could not be decoded.
+pub fn begins_with_undecoded_value(reasons: &str) -> bool {
+    reasons.starts_with(NO_RECORD)
+}
+
+/// Whether a row's error says anywhere that the value could not be decoded.
+pub fn mentions_undecoded_value(error: &str) -> bool {
+    error.contains(NO_RECORD)
+}
+
+/// The change's own part of an error in a table of latest rows. It is written first.
+pub fn change_error(error: &str) -> Option<&str> {
+    error.split(AND).next().filter(|reason| reason.starts_with(CHANGE_ERROR_PREFIX))
+}
+
+/// Whether a change's own error says that its value could not be decoded.
+pub fn is_of_undecoded_change(error: &str) -> bool {
+    error.starts_with(UNDECODED_PREFIX)
+}
+
+/// The `price` of a reason such as "price: NaN is not a JSON value"; `None` for any other reason.
+pub fn key_of_bare_word(reason: &str) -> Option<&str> {
+    let (key, _word) = reason.strip_suffix(NO_JSON)?.rsplit_once(SUBJECT_END)?;
+    Some(key)
+}
 
 /// The error of a row that stands for a whole batch, with the offsets `base` to `last`, which cannot be decoded.
 pub fn of_batch(base: i64, last: i64, why: &str) -> String {
@@ -128,12 +223,12 @@ impl<'a> RowError<'a> {
     }
 }
 
-/// Joins the errors of records with the reasons from decoding. Each list has pairs of a row's index and a text, in row order.
-pub fn join(of_records: Vec<(usize, String)>, mut reasons: Vec<(usize, String)>) -> Vec<(usize, String)> {
+/// Joins the errors of records with the reasons from decoding. Each list is in row order.
+pub fn join(of_records: Vec<RowReason>, mut reasons: Vec<RowReason>) -> Vec<RowReason> {
     // A reason may begin with the name of a field, which can be any text.
-    for (_, reason) in &mut reasons {
-        if !RowError::parse(reason).of_record.is_empty() {
-            reason.insert_str(0, "field ");
+    for reason in &mut reasons {
+        if !RowError::parse(&reason.text).of_record.is_empty() {
+            reason.text.insert_str(0, "field ");
         }
     }
     merged(of_records, reasons)
@@ -142,6 +237,17 @@ pub fn join(of_records: Vec<(usize, String)>, mut reasons: Vec<(usize, String)>)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn reasons_in_stored_files_are_recognised() {
+        assert!(begins_with_undecoded_value("value is not a JSON object: x"));
+        assert!(begins_with_undecoded_value(NO_SCHEMA));
+        assert!(is_about_whole_value(NO_RECORD));
+        assert!(is_of_omitted("and 2 more"));
+        assert!(has_reason_about("a: x; id: y", "id"));
+        assert!(!has_reason_about("a: x; id2: y", "id"));
+        assert_eq!(key_of_bare_word("price: NaN is not a JSON value"), Some("price"));
+    }
 
     #[test]
     fn the_parts_of_a_record_come_back() {
@@ -158,12 +264,13 @@ mod tests {
     #[test]
     fn no_reason_is_read_as_a_part_of_the_record() {
         for reason in [of_batch(1, 2, "x"), of_timestamp(i64::MAX, 0), format!("{NAMES}ff")] {
-            let alone = join(Vec::new(), vec![(0, reason.clone())]);
-            assert_eq!(RowError::parse(&alone[0].1).of_record, "", "{reason}");
+            let alone = join(Vec::new(), vec![RowReason { row: 0, text: reason.clone() }]);
+            assert_eq!(RowError::parse(&alone[0].text).of_record, "", "{reason}");
 
             let own = of_timestamp(i64::MIN, 0);
-            let both = join(vec![(0, own.clone())], vec![(0, reason)]);
-            assert_eq!(RowError::parse(&both[0].1).of_record, own);
+            let both =
+                join(vec![RowReason { row: 0, text: own.clone() }], vec![RowReason { row: 0, text: reason }]);
+            assert_eq!(RowError::parse(&both[0].text).of_record, own);
         }
     }
 }

@@ -38,7 +38,7 @@ fn without_typed_columns(
     for group in 0..metadata.num_row_groups() {
         let mut writer = out.next_row_group()?;
         for leaf in (0..schema.num_columns()).filter(|leaf| is_kept(schema.get_column_root(*leaf))) {
-            splice::copy(&mut writer, source, &metadata, (group, leaf))?;
+            splice::copy(&mut writer, source, &metadata, group, leaf)?;
         }
         writer.close()?;
     }

@@ -12,9 +12,10 @@ use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::id_by_name;
 use crate::pool::StopFlag;
 use crate::rewrite::compact::BATCH_ROWS;
+use crate::row_error;
 use crate::schema;
 use crate::store::Store;
-use crate::verify::{Input, at_once};
+use crate::verify::{Input, SizedFile, at_once};
 use crate::write::parquet::{DROPPED, batch_rows, conformed};
 use crate::write::shared::{self, Span};
 use arrow_array::cast::AsArray;
@@ -342,7 +343,7 @@ pub async fn open(store: &Store, spill: &Path, file: &DataFile, stop: &StopFlag)
 /// Splits files into the groups that are fetched together.
 // RENAME: data_file_groups
 pub fn groups(files: &[DataFile]) -> Vec<Vec<&DataFile>> {
-    at_once(files.iter().map(|file| (file, file.bytes)).collect())
+    at_once(files.iter().map(|file| SizedFile { file, bytes: file.bytes }).collect())
 }
 
 /// Gives `each` all rows of the files, with the columns of `schema`.
@@ -387,10 +388,9 @@ fn read_file(
 
 /// Counts the rows of a file in which a column is null because the value does not fit its type.
 pub async fn count_unfit(store: &Store, file: &DataFile, column: &Column) -> Result<u64, LakeError> {
-    let reason_prefix = format!("{}: ", column.name);
     let mut count = 0;
     let mut add_batch = |batch: &RecordBatch| {
-        count += count_nulls_with_reason(batch, &reason_prefix);
+        count += count_nulls_with_reason(batch, &column.name);
         Ok(())
     };
 
@@ -399,8 +399,8 @@ pub async fn count_unfit(store: &Store, file: &DataFile, column: &Column) -> Res
     Ok(count)
 }
 
-/// In a batch of the error column and one typed column, counts the nulls whose row has an error with this prefix.
-fn count_nulls_with_reason(batch: &RecordBatch, reason_prefix: &str) -> u64 {
+/// In a batch of the error column and one typed column, counts the nulls whose row has a reason about that column.
+fn count_nulls_with_reason(batch: &RecordBatch, column_name: &str) -> u64 {
     let [first, second] = batch.columns() else { return 0 };
 
     // A fill puts the typed columns first.
@@ -409,7 +409,7 @@ fn count_nulls_with_reason(batch: &RecordBatch, reason_prefix: &str) -> u64 {
     let values = if errors_come_first { second } else { first };
     let Some(errors) = errors.as_string_opt::<i32>() else { return 0 };
 
-    let has_reason = |error: &str| error.split("; ").any(|reason| reason.starts_with(reason_prefix));
+    let has_reason = |error: &str| row_error::has_reason_about(error, column_name);
     let unfit = errors
         .iter()
         .enumerate()

@@ -127,16 +127,23 @@ async fn survey(work: Work<'_>, inputs: &[DataFile], target: &Target) -> Result<
     Ok((lot, Keyer { spec: target.spec.clone(), slots, keys: target.order.keys.clone() }))
 }
 
+/// Where a row's record is in its topic.
+pub(crate) struct RecordPosition {
+    pub partition: i32,
+    pub offset: i64,
+}
+
 /// The Kafka partition and the offset of each row.
 // RENAME: partitions_and_offsets
-pub(crate) fn places(batch: &RecordBatch) -> Result<impl Iterator<Item = (i32, i64)>, LakeError> {
+pub(crate) fn places(batch: &RecordBatch) -> Result<impl Iterator<Item = RecordPosition>, LakeError> {
     let partitions =
         batch.column_by_name(schema::PARTITION).and_then(|all| all.as_primitive_opt::<Int32Type>());
     let offsets = batch.column_by_name(schema::OFFSET).and_then(|all| all.as_primitive_opt::<Int64Type>());
     let (Some(partitions), Some(offsets)) = (partitions, offsets) else {
         return Err(Damaged(OTHER_COLUMNS.into()));
     };
-    Ok(partitions.values().iter().copied().zip(offsets.values().iter().copied()))
+    let pairs = partitions.values().iter().zip(offsets.values());
+    Ok(pairs.map(|(&partition, &offset)| RecordPosition { partition, offset }))
 }
 
 /// The arranged file that is being written.
@@ -186,7 +193,7 @@ impl ArrangedWriter<'_> {
             None => self.begin(slot, rows)?,
         };
 
-        for (partition, offset) in places(rows)? {
+        for RecordPosition { partition, offset } in places(rows)? {
             let range = self.lot.range_of(partition, offset)?;
             let Some(count) = open.rows_by_range.get_mut(range) else {
                 return Err(Damaged("a row is in a range that its lot does not have".into()));

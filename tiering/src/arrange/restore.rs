@@ -7,7 +7,7 @@ use super::hash::ContentSum;
 use super::input::{self, FileLot};
 use super::keys::Keyer;
 use super::output::JobOutput;
-use super::partition::places;
+use super::partition::{RecordPosition, places};
 use super::sort::Sorter;
 use crate::LakeError::{self, Damaged, Retry, Stopped};
 use crate::columns::Columns;
@@ -86,7 +86,7 @@ struct OrderedWriter<'a> {
 impl OrderedWriter<'_> {
     async fn write(&mut self, batch: &RecordBatch) -> Result<(), LakeError> {
         let mut row_places = Vec::with_capacity(batch.num_rows());
-        for (partition, offset) in places(batch)? {
+        for RecordPosition { partition, offset } in places(batch)? {
             row_places.push(RowPlace { range: self.lot.range_of(partition, offset)?, offset });
         }
 

@@ -12,13 +12,26 @@ const KEYS_MAX: usize = 8;
 const PARTITION_SYNTAX: &str =
     "must be columns, each alone or in year(c), month(c), day(c), hour(c), bucket(n, c) or truncate(n, c)";
 
+/// One term of `lake.partition.by`, such as `day(at)`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionTerm {
+    pub column: String,
+    pub transform: Transform,
+}
+
+/// One term of `lake.sort.by`, such as `price desc`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SortTerm {
+    pub column: String,
+    pub is_descending: bool,
+}
+
 /// What a topic's configs ask for. Names are those of the table's columns, in any case.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 // RENAME: LayoutConfig
 pub struct Wish {
-    pub partition_by: Vec<(String, Transform)>,
-    /// The columns to sort by, each with true for a descending order.
-    pub sort_by: Vec<(String, bool)>,
+    pub partition_by: Vec<PartitionTerm>,
+    pub sort_by: Vec<SortTerm>,
     /// The value of `lake.partition.max`.
     pub partitions_max: usize,
     /// The value of `lake.arrange.interval.ms`.
@@ -60,20 +73,20 @@ fn parse_positive(text: &str) -> Option<u32> {
 }
 
 /// Reads the arguments of `bucket` or `truncate`. Spark writes the number first, and Trino writes it last.
-fn parse_with_number(arguments: &str, transform: fn(u32) -> Transform) -> Option<(String, Transform)> {
+fn parse_with_number(arguments: &str, transform: fn(u32) -> Transform) -> Option<PartitionTerm> {
     let (first, second) = arguments.split_once(',')?;
     if let Some(number) = parse_positive(first)
         && let Some(name) = parse_name(second)
     {
-        return Some((name, transform(number)));
+        return Some(PartitionTerm { column: name, transform: transform(number) });
     }
-    Some((parse_name(first)?, transform(parse_positive(second)?)))
+    Some(PartitionTerm { column: parse_name(first)?, transform: transform(parse_positive(second)?) })
 }
 
-/// Reads a term such as `country`, `day(at)` or `bucket(8, id)`, and returns the column's name with the transform.
-fn parse_partition_term(text: &str) -> Option<(String, Transform)> {
+/// Reads a term such as `country`, `day(at)` or `bucket(8, id)`.
+fn parse_partition_term(text: &str) -> Option<PartitionTerm> {
     let Some((function, rest)) = text.split_once('(') else {
-        return Some((parse_name(text)?, Transform::Identity));
+        return Some(PartitionTerm { column: parse_name(text)?, transform: Transform::Identity });
     };
     let function = function.trim().to_ascii_lowercase();
     let arguments = rest.strip_suffix(')')?;
@@ -89,26 +102,30 @@ fn parse_partition_term(text: &str) -> Option<(String, Transform)> {
         "truncate" => return parse_with_number(arguments, Transform::Truncate),
         _ => return None,
     };
-    Some((parse_name(arguments)?, transform))
+    Some(PartitionTerm { column: parse_name(arguments)?, transform })
 }
 
-/// Reads a term such as `price desc`, and returns the column's name and whether the order is descending.
-fn parse_sort_term(text: &str) -> Option<(String, bool)> {
+/// Reads a term such as `price desc`.
+fn parse_sort_term(text: &str) -> Option<SortTerm> {
     match text.rsplit_once(char::is_whitespace) {
-        Some((column, word)) if word.eq_ignore_ascii_case("desc") => Some((parse_name(column)?, true)),
-        Some((column, word)) if word.eq_ignore_ascii_case("asc") => Some((parse_name(column)?, false)),
-        _ => Some((parse_name(text)?, false)),
+        Some((column, word)) if word.eq_ignore_ascii_case("desc") => {
+            Some(SortTerm { column: parse_name(column)?, is_descending: true })
+        }
+        Some((column, word)) if word.eq_ignore_ascii_case("asc") => {
+            Some(SortTerm { column: parse_name(column)?, is_descending: false })
+        }
+        _ => Some(SortTerm { column: parse_name(text)?, is_descending: false }),
     }
 }
 
 /// Refuses more than `limit` terms, and two terms that name the same column.
-fn check_names<T>(terms: &[(String, T)], limit: usize) -> Result<(), String> {
-    if terms.len() > limit {
+fn check_names(names: &[&str], limit: usize) -> Result<(), String> {
+    if names.len() > limit {
         return Err(format!("must name at most {limit} columns"));
     }
 
-    for (name, _) in terms {
-        let mentions = terms.iter().filter(|(other, _)| other.eq_ignore_ascii_case(name)).count();
+    for name in names {
+        let mentions = names.iter().filter(|other| other.eq_ignore_ascii_case(name)).count();
         if mentions > 1 {
             return Err(format!("must not name {name} twice"));
         }
@@ -117,13 +134,14 @@ fn check_names<T>(terms: &[(String, T)], limit: usize) -> Result<(), String> {
 }
 
 /// Reads `lake.partition.by`. The error says what the value must be.
-pub fn partition_by(text: &str) -> Result<Vec<(String, Transform)>, String> {
+pub fn partition_by(text: &str) -> Result<Vec<PartitionTerm>, String> {
     let parsed: Option<Vec<_>> = terms(text).map(parse_partition_term).collect();
     let parsed = parsed.ok_or(PARTITION_SYNTAX)?;
-    check_names(&parsed, FIELDS_MAX)?;
+    let names: Vec<_> = parsed.iter().map(|term| term.column.as_str()).collect();
+    check_names(&names, FIELDS_MAX)?;
 
     // Without a table, only the fixed columns can be checked.
-    for (name, transform) in &parsed {
+    for PartitionTerm { column: name, transform } in &parsed {
         let Some(SourceColumn { id, kind, .. }) = fixed_column(name) else { continue };
         if id != id_by_name(schema::TIMESTAMP) && id != id_by_name(schema::PARTITION) {
             return Err(format!(
@@ -138,10 +156,11 @@ pub fn partition_by(text: &str) -> Result<Vec<(String, Transform)>, String> {
 }
 
 /// Reads `lake.sort.by`. The error says what the value must be.
-pub fn sort_by(text: &str) -> Result<Vec<(String, bool)>, String> {
+pub fn sort_by(text: &str) -> Result<Vec<SortTerm>, String> {
     let parsed: Option<Vec<_>> = terms(text).map(parse_sort_term).collect();
     let parsed = parsed.ok_or("must be columns, each alone or followed by asc or desc")?;
-    check_names(&parsed, KEYS_MAX)?;
+    let names: Vec<_> = parsed.iter().map(|term| term.column.as_str()).collect();
+    check_names(&names, KEYS_MAX)?;
     Ok(parsed)
 }
 
@@ -253,17 +272,17 @@ impl Wish {
     }
 
     fn partition_fields(&self, columns: &Columns) -> impl Iterator<Item = Result<Field, String>> {
-        self.partition_by.iter().map(|(name, transform)| partition_field(name, *transform, columns))
+        self.partition_by.iter().map(|term| partition_field(&term.column, term.transform, columns))
     }
 
     fn sort_keys(&self, columns: &Columns) -> Result<Vec<SortKey>, String> {
         let mut keys = Vec::new();
-        for (name, is_descending) in &self.sort_by {
-            let SourceColumn { id, name, kind } = source_column("lake.sort.by", name, columns)?;
+        for term in &self.sort_by {
+            let SourceColumn { id, name, kind } = source_column("lake.sort.by", &term.column, columns)?;
             if kind.is_container() {
                 return Err(format!("lake.sort.by names the column {name}, but a {kind} has no order"));
             }
-            keys.push(SortKey { source: id, is_descending: *is_descending });
+            keys.push(SortKey { source: id, is_descending: term.is_descending });
         }
         Ok(keys)
     }
@@ -299,7 +318,10 @@ mod tests {
             ("id", Transform::Bucket(8)),
             ("s", Transform::Truncate(2)),
         ];
-        assert_eq!(all, expected.map(|(name, transform)| (name.to_string(), transform)));
+        assert_eq!(
+            all,
+            expected.map(|(name, transform)| PartitionTerm { column: name.to_string(), transform })
+        );
 
         for bad in [
             "day(",
@@ -320,7 +342,11 @@ mod tests {
         }
         assert_eq!(
             sort_by("a DESC, b asc,c").unwrap(),
-            [("a".into(), true), ("b".into(), false), ("c".into(), false)]
+            [
+                SortTerm { column: "a".into(), is_descending: true },
+                SortTerm { column: "b".into(), is_descending: false },
+                SortTerm { column: "c".into(), is_descending: false }
+            ]
         );
         assert!(sort_by("a down").is_err() && sort_by("day(a)").is_err() && sort_by("").unwrap().is_empty());
     }

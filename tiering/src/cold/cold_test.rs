@@ -102,7 +102,7 @@ impl Table {
             let last =
                 crate::write::convert::batches(&storage::read::Chunk::new(window.clone(), vec![(0, 0)]))
                     .last()
-                    .map(|(header, ..)| header.next_offset());
+                    .map(|batch| batch.header.next_offset());
             assert!(end > at && last == Some(end), "the window from {at} to {end} ends at {last:?}");
             all.extend(consumed(&window, at));
             at = end;

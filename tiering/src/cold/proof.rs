@@ -12,7 +12,7 @@ use crate::LakeError::{self, Damaged, Retry, Stopped};
 use crate::iceberg::manifest::DataFile;
 use crate::pool::StopFlag;
 use crate::store::Store;
-use crate::write::convert::batches;
+use crate::write::convert::{ChunkBatch, batches};
 use crate::write::shared::{Span, joined};
 use bytes::{Buf, Bytes};
 use protocol::records::batch::wrap_sequence;
@@ -270,7 +270,7 @@ pub async fn prove(
         let chunk =
             (log.read)(offset).map_err(|e| Retry(format!("reading the log: {e}")))?.ok_or_else(gone)?;
 
-        for (header, batch, _) in batches(&chunk) {
+        for ChunkBatch { header, bytes: batch, .. } in batches(&chunk) {
             if offset >= log.offsets.end {
                 break;
             }

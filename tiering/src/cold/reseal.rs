@@ -34,7 +34,7 @@ fn copy_with_pairs(
     for (number, group) in footer.row_groups().iter().enumerate() {
         let mut writer = out.next_row_group()?;
         for leaf in 0..group.num_columns() {
-            splice::copy(&mut writer, source, footer, (number, leaf))?;
+            splice::copy(&mut writer, source, footer, number, leaf)?;
         }
         writer.close()?;
     }

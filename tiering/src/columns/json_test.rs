@@ -1,6 +1,8 @@
 //! The decoder beside serde_json: the same values in the same columns, the same values refused.
 
+use super::observed::RowSchemaId;
 use super::*;
+use crate::row_error::{self, RowReason};
 use arrow_array::Array;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float64Type, Int64Type};
@@ -21,6 +23,10 @@ fn columns(of: &[(&str, Kind)]) -> Columns {
 /// As files from before version 4 of the rules have them.
 fn inexact(columns: Columns) -> Columns {
     Columns::new(columns.list().iter().map(|c| Column { is_inexact: true, ..c.clone() }).collect())
+}
+
+fn note(row: usize, text: &str) -> RowReason {
+    RowReason { row, text: text.to_string() }
 }
 
 fn decode(columns: &Columns, values: &[&[u8]]) -> Decoded {
@@ -106,9 +112,12 @@ fn one_odd_token_costs_one_column() {
     assert_eq!(decoded.columns[0].null_count(), 4);
     let s: Vec<_> = decoded.columns[1].as_string::<i32>().iter().flatten().collect();
     assert_eq!(s, ["a", "cut \u{fffd}", "undefined", "M\u{fffd}nchen"]);
-    let rows = |of: &[(usize, String)]| of.iter().map(|(row, _)| *row).collect::<Vec<_>>();
-    assert_eq!((rows(&decoded.problems), rows(&decoded.notes)), (vec![4], vec![0, 1, 2, 3]));
-    assert_eq!(decoded.notes[0].1, "n: NaN is not a JSON value");
+    let rows = |reasons: &[RowReason]| reasons.iter().map(|reason| reason.row).collect::<Vec<_>>();
+    assert_eq!(
+        (rows(&row_error::from_problems(decoded.problems)), rows(&decoded.notes)),
+        (vec![4], vec![0, 1, 2, 3])
+    );
+    assert_eq!(decoded.notes[0].text, "n: NaN is not a JSON value");
     let rest = decoded.rest.unwrap();
     let rest: serde_json::Value = serde_json::from_str(rest.as_string::<i32>().value(2)).unwrap();
     assert_eq!(rest, serde_json::json!({"n": "007", "more": ["NaN", "None"]}));
@@ -151,7 +160,7 @@ fn what_a_program_puts_before_a_value_is_no_part_of_it() {
     assert_eq!(a, [Some(1), Some(2), None, None, None]);
     assert_eq!(
         (decoded.schema_ids, decoded.problems.len(), decoded.objects),
-        (vec![(1, schemas::frame::Tag::Id(258))], 0, 3)
+        (vec![RowSchemaId { row: 1, id: schemas::frame::Tag::Id(258) }], 0, 3)
     );
 }
 
@@ -177,7 +186,10 @@ fn columns_that_were_asked_for_convert_or_say_why_not() {
     assert_eq!(decoded.columns[4].as_string::<i32>().value(1), "{\"a\":1}");
     assert_eq!(
         decoded.notes,
-        [(1, "id: 'x' is not a long; amount: '[1]' is not a double; at: 'soon' is not a timestamptz; and 1 more".into())]
+        [note(
+            1,
+            "id: 'x' is not a long; amount: '[1]' is not a double; at: 'soon' is not a timestamptz; and 1 more"
+        )]
     );
     assert_eq!(decoded.columns[0].as_primitive::<Int64Type>().value(2), 5, "the last of equal keys counts");
     assert!(decoded.unfit.seen.is_empty() && decoded.problems.is_empty());
@@ -231,7 +243,7 @@ fn an_object_in_a_column_of_another_type_has_a_reason() {
         br#"{"amount":{"value":null}}"#,
     ];
     let decoded = decode(&asked(&[("amount", Kind::Double)]), value);
-    let why = |row, text: &str| (row, format!("amount: '{text}' is not a double"));
+    let why = |row, text: &str| note(row, &format!("amount: '{text}' is not a double"));
     assert_eq!(decoded.notes, [why(0, r#"{"value":7}"#), why(1, "{}"), why(3, r#"{"value":null}"#)]);
     assert_eq!(
         (decoded.objects, decoded.rest.unwrap().as_string::<i32>().value(0)),
@@ -256,8 +268,8 @@ fn reasons_name_the_key_while_a_column_waits_for_its_name() {
     let mut list = asked(&[("p", Kind::Long), ("user.id", Kind::Long)]).list().to_vec();
     (list[0].name, list[0].takes_name) = ("p__2".into(), true);
     let decoded = decode(&Columns::new(list), &[br#"{"p":1.5,"user":{"id":"x"}}"#, br#"{"p":NaN}"#]);
-    assert_eq!(decoded.notes[0].1, "p: '1.5' is not a long; user_id: 'x' is not a long");
-    assert!(decoded.notes[1].1.starts_with("p: "), "{:?}", decoded.notes);
+    assert_eq!(decoded.notes[0].text, "p: '1.5' is not a long; user_id: 'x' is not a long");
+    assert!(decoded.notes[1].text.starts_with("p: "), "{:?}", decoded.notes);
 }
 
 #[test]
@@ -274,10 +286,7 @@ fn csv_records_have_the_names_of_the_header() {
     let rest = done.rest.unwrap();
     assert_eq!(rest.as_string::<i32>().value(0), r#"{"more":"z"}"#);
     assert_eq!(rest.as_string::<i32>().value(2), r#"{"id":"x","more":2}"#);
-    assert_eq!(
-        done.notes,
-        [(2, "id: 'x' is not a long".to_string()), (3, "value has 3 fields, not 4".to_string())]
-    );
+    assert_eq!(done.notes, [note(2, "id: 'x' is not a long"), note(3, "value has 3 fields, not 4")]);
     let fails = |header: &str| {
         Decoder::csv(&c, false, &CsvFormat { header: header.into(), ..CsvFormat::default() }).is_err()
     };
@@ -382,10 +391,7 @@ fn a_short_record_has_its_leading_columns() {
     assert_eq!(a, [Some(1), None, None, None, None, None, None, Some(1), None]);
     let b: Vec<_> = done.columns[1].as_string::<i32>().iter().flatten().collect();
     assert_eq!(b, ["x", "b", "b"]);
-    assert_eq!(
-        done.notes[..2],
-        [(0, "value has 2 fields, not 3".to_string()), (7, "c: 'a' is not a long".into())]
-    );
+    assert_eq!(done.notes[..2], [note(0, "value has 2 fields, not 3"), note(7, "c: 'a' is not a long")]);
     let of = |why: &str| format!("value is not a CSV record: {why}");
     assert_eq!(
         done.problems,

@@ -69,11 +69,11 @@ mod time;
 mod tree;
 mod value;
 
+pub use crate::row_error::RowReason;
 pub use any::AnyColumns;
 pub(crate) use builders::push_short;
 pub(crate) use cast::strict as strict_number;
 pub use decode::csv::NO_QUOTE;
-pub(crate) use decode::json::NO_RECORD;
 pub use decode::json::{CsvFormat, Decoded, Decoder, HeaderError};
 pub(crate) use decode::scan::{EXACT_MAX, Number};
 pub use explicit::{ExplicitError, Pinned, parse as parse_explicit};

@@ -5,6 +5,7 @@
 use super::kind::{Kind, Mark};
 use super::list::{Column, Columns, Role};
 use super::observed::{Sort, Sorts};
+use crate::row_error::key_of_bare_word;
 use std::collections::BTreeMap;
 
 /// CSV fields whose meaning depends on the column's decimal mark.
@@ -105,12 +106,6 @@ fn doubt_about(column: &Column, all: &Columns) -> Option<Doubt> {
         _ => Repair::Decimal(','),
     };
     Some(doubt(describe_decision(column)?, repair))
-}
-
-/// The `price` of a reason such as "price: NaN is not a JSON value"; `None` for any other reason.
-fn key_of_bare_word(reason: &str) -> Option<&str> {
-    let (key, _word) = reason.strip_suffix(super::value::NO_JSON)?.rsplit_once(": ")?;
-    Some(key)
 }
 
 /// The keys that a column's values come from, unless its name shows them.

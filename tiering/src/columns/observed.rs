@@ -8,11 +8,26 @@
 //! Built by the decoders, read by `infer`.
 
 use super::framing::Side;
+use crate::row_error::RowReason;
 use arrow_array::ArrayRef;
 use schemas::Schema;
 use schemas::frame::Tag;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+
+/// The schema that a row's value names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RowSchemaId {
+    pub row: usize,
+    pub id: Tag,
+}
+
+/// A row whose value was decoded with a schema.
+pub struct SchemaDecodedRow {
+    pub row: usize,
+    /// The typed columns have all of the value.
+    pub is_whole_in_columns: bool,
+}
 
 /// The result of decoding a batch.
 // RENAME: DecodedBatch
@@ -26,12 +41,14 @@ pub struct Decoded {
     pub rest: Option<ArrayRef>,
     /// Rows that could not be decoded, and why, in order.
     pub problems: Vec<(usize, String)>,
+    /// The rows among `problems` whose value names a schema that is not known.
+    pub rows_without_schema: BTreeSet<usize>,
     /// Rows that decoded but have a column that lacks the written value, with the reason, in order.
-    pub notes: Vec<(usize, String)>,
+    pub notes: Vec<RowReason>,
     /// Ids of schemas that a registry's serializer put before values, by row.
-    pub schema_ids: Vec<(usize, Tag)>,
+    pub schema_ids: Vec<RowSchemaId>,
     /// If `rest` is asked for: the rows that a schema has decoded, each with whether its columns have all of it.
-    pub by_schema: Vec<(usize, bool)>,
+    pub by_schema: Vec<SchemaDecodedRow>,
     /// The values that no column took.
     pub unfit: Observed,
 }

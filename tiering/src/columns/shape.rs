@@ -9,7 +9,6 @@
 //! Called by the conversion for every batch of rows.
 
 use super::declare::{Table, declared};
-use super::decode::framed::NO_SCHEMA;
 use super::decode::json::{Decoded, Decoder};
 use super::format::{BadRecords, Format, ValueFormat};
 use super::framing::{Framing, KeyFormat, Name, Side};
@@ -17,7 +16,7 @@ use super::infer::{InferenceEvidence, had_objects, infer, rest_column};
 use super::kind::Kind;
 use super::learn::{Learner, Needs, Registry, SchemaIds};
 use super::list::{Column, Columns, EVERY_KEY, FIRST_ID, NewColumn, SortsChange};
-use super::observed::Observed;
+use super::observed::{Observed, SchemaDecodedRow};
 use super::passed::Passed;
 use super::path::{is_inner, joined, spellings};
 use super::revise::{Inferred, overdue, widened};
@@ -25,10 +24,11 @@ use super::sample;
 use super::tally::Tally;
 use crate::LakeError;
 use crate::footer::Provenance;
+use crate::row_error::{self, NO_SCHEMA, RowReason};
 use crate::write::rows::{Rows, Typed};
 use arrow_schema::ArrowError;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Limit on the rounds for one batch. Each level of a container may need one, and so does a change by another writer.
@@ -192,19 +192,25 @@ impl<S: ColumnSource> Shaper<S> {
         Ok(self.framing != before)
     }
 
-    /// The policy for bad records, and the rows that it keeps out of the table.
-    pub fn set_aside(&self, typed: Option<&Typed>) -> (BadRecords, Vec<usize>) {
-        let policy = self.format.bad_in(&self.all);
+    /// What becomes of records whose values do not decode.
+    pub fn bad_record_policy(&self) -> BadRecords {
+        self.format.bad_in(&self.all)
+    }
+
+    /// The rows that the policy for bad records keeps out of the table.
+    pub fn set_aside(&self, typed: Option<&Typed>) -> Vec<usize> {
+        let Some(typed) = typed else { return Vec::new() };
+        let policy = self.bad_record_policy();
 
         let mut rows = Vec::new();
-        for (row, reason) in typed.iter().flat_map(|typed| &typed.problems) {
+        for RowReason { row, .. } in &typed.problems {
             // A value whose schema is missing is not dropped, because a rebuild can type it once the schema is there.
-            let is_dropped = policy == BadRecords::Drop && !reason.starts_with(NO_SCHEMA);
+            let is_dropped = policy == BadRecords::Drop && !typed.rows_without_schema.contains(row);
             if is_dropped || policy == BadRecords::Dlq {
                 rows.push(*row);
             }
         }
-        (policy, rows)
+        rows
     }
 
     /// Chooses the columns that the format fills, and returns their decoder.
@@ -537,11 +543,24 @@ impl<S: ColumnSource> Shaper<S> {
 
     /// Turns a decoded batch into what a file's writer needs, unless a bad record suspends the conversion.
     fn typed(&self, rows: &Rows, decoded: Decoded) -> Result<Typed, ShapeError> {
-        let Decoded { mut columns, rest, mut problems, notes, schema_ids, by_schema, .. } = decoded;
+        let Decoded {
+            mut columns,
+            rest,
+            problems,
+            mut rows_without_schema,
+            notes,
+            schema_ids,
+            by_schema,
+            ..
+        } = decoded;
+        let mut problems = row_error::from_problems(problems);
         if self.format.bad_in(&self.all) == BadRecords::Suspend
-            && let Some((row, reason)) = problems.first()
+            && let Some(first) = problems.first()
         {
-            return Err(ShapeError::Suspended(rows.offset(*row).unwrap_or_default(), reason.clone()));
+            return Err(ShapeError::Suspended(
+                rows.offset(first.row).unwrap_or_default(),
+                first.text.clone(),
+            ));
         }
 
         if let Some(rest) = rest
@@ -556,17 +575,25 @@ impl<S: ColumnSource> Shaper<S> {
             && self.format.value == ValueFormat::Auto
             && self.all.has_declared()
         {
-            blame_missing_schemas(rows, &mut problems);
+            blame_missing_schemas(rows, &mut problems, &mut rows_without_schema);
         }
 
         let may_drop_raw = self.may_drop_raw_schema_values();
         let mut kept = Vec::new();
-        for (row, is_whole_in_columns) in by_schema {
+        for SchemaDecodedRow { row, is_whole_in_columns } in by_schema {
             if !is_whole_in_columns || !may_drop_raw {
                 kept.push(row);
             }
         }
-        Ok(Typed { columns, problems, notes, schema_ids, kept, keeps_values: self.format.raw })
+        Ok(Typed {
+            columns,
+            problems,
+            rows_without_schema,
+            notes,
+            schema_ids,
+            kept,
+            keeps_values: self.format.raw,
+        })
     }
 
     /// Whether a value that a schema has decoded may lose its raw bytes. In a table that began with JSON, values with a schema
@@ -581,13 +608,14 @@ impl<S: ColumnSource> Shaper<S> {
 }
 
 /// Gives each failed row whose value names a schema, and is not JSON, the reason that this schema is missing.
-fn blame_missing_schemas(rows: &Rows, problems: &mut [(usize, String)]) {
-    for (row, reason) in problems {
+fn blame_missing_schemas(rows: &Rows, problems: &mut [RowReason], rows_without_schema: &mut BTreeSet<usize>) {
+    for RowReason { row, text } in problems {
         let framed = rows.records().part(Side::Value, *row).and_then(|part| part.framed);
         if let Some(framed) = framed
             && !framed.looks_like_json()
         {
-            *reason = format!("{NO_SCHEMA}: {}", Name::Tag(framed.tag));
+            rows_without_schema.insert(*row);
+            *text = format!("{NO_SCHEMA}: {}", Name::Tag(framed.tag));
         }
     }
 }

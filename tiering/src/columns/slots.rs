@@ -319,7 +319,8 @@ impl Slot {
 pub fn finish(
     slots: &mut [Slot],
     columns: &Columns,
-    (index, data_type): (usize, &DataType),
+    index: usize,
+    data_type: &DataType,
     rows: usize,
 ) -> Result<ArrayRef, ArrowError> {
     let slot = slots.get_mut(index).ok_or_else(|| no_column_of(data_type))?;
@@ -365,7 +366,7 @@ fn finish_container(
     let entry_count = offsets.last().map_or(0, |end| *end as usize);
     let mut finish_children = |fields: &Fields, rows| -> Result<Vec<ArrayRef>, ArrowError> {
         let children = columns.child_indices(id).iter().zip(fields);
-        children.map(|(index, field)| finish(slots, columns, (*index, field.data_type()), rows)).collect()
+        children.map(|(index, field)| finish(slots, columns, *index, field.data_type(), rows)).collect()
     };
 
     match data_type {

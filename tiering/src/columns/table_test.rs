@@ -246,7 +246,9 @@ impl Table {
         }
 
         for (row, error) in texts(&batch, "kafka_error").iter().enumerate() {
-            let reason = decoded.notes.iter().chain(&decoded.problems).find(|(at, _)| *at == row);
+            let note = decoded.notes.iter().find(|note| note.row == row).map(|note| &note.text);
+            let problem = decoded.problems.iter().find(|(at, _)| *at == row).map(|(_, text)| text);
+            let reason = note.or(problem);
             assert_eq!(error.is_some(), reason.is_some(), "{}: {error:?}, {reason:?}", values[row]);
         }
     }

@@ -8,6 +8,7 @@
 //!
 //! Called by the decoders.
 
+use crate::row_error;
 use std::borrow::Cow;
 
 /// Length of a schema registry's prefix: a zero byte and a four-byte id.
@@ -67,7 +68,7 @@ fn read_unusual(value: &[u8], may_be_framed: bool) -> Text<'_> {
             if let Err(error) = std::str::from_utf8(bytes) {
                 let mark_len = value.len() - bytes.len();
                 let position = mark_len + error.valid_up_to();
-                note = Some(format!("value is not UTF-8 from byte {position} on"));
+                note = Some(row_error::of_invalid_utf8(position));
             }
             String::from_utf8_lossy(bytes)
         }

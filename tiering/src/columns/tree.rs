@@ -14,6 +14,7 @@ use super::kind::{Kind, Nesting};
 use super::list::{COLUMNS_MAX, Column, DEPTH_MAX, EVERY_KEY, Role};
 use super::observed::{Counts, Observed, Seen, Sort};
 use super::path;
+use std::ops::Range;
 
 pub const NODES_MAX: usize = 8_192;
 pub const CHILDREN_MAX: usize = 1_024;
@@ -22,6 +23,14 @@ pub const KEY_MAX: usize = 512;
 pub const ROOT: u32 = 0;
 /// Stands for "no node" or "no slot".
 pub const NONE: u32 = u32::MAX;
+
+/// A struct, list or map column of a path.
+#[derive(Clone, Copy)]
+pub struct ContainerSlot {
+    pub slot: u32,
+    /// The node of the step into the container.
+    pub inside: u32,
+}
 
 /// One path: its columns, and what the decoder remembers about its key.
 #[derive(Clone)]
@@ -47,7 +56,7 @@ pub struct Node {
     /// How many containers are around it.
     pub level: usize,
     /// The slots of its structs, lists and maps, each with the node of the step into it.
-    pub containers: Vec<(u32, u32)>,
+    pub containers: Vec<ContainerSlot>,
     /// Its plain column, if any, may give way to a container: inside another one, or under `Nesting::Nested`.
     pub may_nest: bool,
     /// The column that takes the whole object, or `NONE`.
@@ -62,7 +71,7 @@ pub struct Node {
     /// The row that had this key last.
     pub row: u64,
     /// The range of that row's undo log that belongs to this key.
-    pub log: (u32, u32),
+    pub log: Range<u32>,
     /// Its place among that row's values without a column, or `NONE`.
     pub kept: u32,
     /// The values at this path that no column took in this batch.
@@ -93,7 +102,7 @@ impl Node {
             first: NONE,
             next: NONE,
             row: 0,
-            log: (0, 0),
+            log: 0..0,
             kept: NONE,
             counts: Counts::default(),
         }
@@ -202,7 +211,7 @@ impl Tree {
         if whole_object.is_none() {
             node.add_slot(slot, column);
             if let Some(step) = step {
-                node.containers.push((slot, step));
+                node.containers.push(ContainerSlot { slot, inside: step });
             }
         } else if column.kind == Kind::String && node.whole == NONE {
             node.whole = slot;

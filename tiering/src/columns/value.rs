@@ -11,10 +11,8 @@ use super::kind::Kind;
 use super::number::Digits;
 use super::observed::Sort;
 use super::time;
+use crate::row_error::NO_JSON;
 use std::borrow::Cow;
-
-/// How the reason for a bare word ends.
-pub(super) const NO_JSON: &str = " is not a JSON value";
 
 /// What programs write for "no value". It is null in every column but one of text.
 const NO_VALUE: [&str; 10] =

@@ -2,10 +2,11 @@
 //!
 //! Invariant: a value that cannot be decoded still replaces its key's row, so that no older row looks current.
 
-use super::{CHANGE_ERROR_PREFIX, ChangePosition, KeyBytes, KeyRank, StateRow, UNDECODED_PREFIX, rank};
+use super::{ChangePosition, KeyBytes, KeyRank, StateRow, rank};
 use crate::columns::framing::{Part, Schemas};
 use crate::columns::observed::Used;
 use crate::columns::{Framing, Name, Side};
+use crate::row_error::{AND, CHANGE_ERROR_PREFIX, UNDECODED_PREFIX};
 use schemas::json::Json;
 use schemas::tape::{Cell, Tape};
 use schemas::types::{Type, TypeId, Types};
@@ -203,7 +204,7 @@ impl ChangeEvent {
     /// Gives the row the bytes that could not be decoded, and the reason.
     fn set_undecoded(&mut self, why: &str, bytes: &[u8]) {
         // A semicolon separates the reasons in a row's error.
-        self.row.error = Some(format!("{UNDECODED_PREFIX}{}", why.replace("; ", ", ")));
+        self.row.error = Some(format!("{UNDECODED_PREFIX}{}", why.replace(AND, ", ")));
         self.row.value = bytes.to_vec().into();
     }
 

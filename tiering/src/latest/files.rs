@@ -1,8 +1,9 @@
 //! Reads and writes the Parquet files of a state table.
 
-use super::{CHANGE_ERROR_PREFIX, ChangePosition, StateRow};
+use super::{ChangePosition, StateRow};
 use crate::LakeError;
 use crate::columns::Columns;
+use crate::row_error::{self, RowReason};
 use crate::schema::{self, LATEST};
 use crate::store::Store;
 use crate::write::parquet::{PROPERTIES, Pieces, batch_rows, options};
@@ -85,9 +86,8 @@ impl<'a> FixedColumns<'a> {
         let value_start = |index: usize| self.value_offsets.get(index).map_or(0, |start| *start as usize);
         let lsn = if self.lsns.is_valid(index) { self.lsns.value(index) } else { 0 };
 
-        // The change's own error is written first. The other reasons come from decoding, which is done again.
-        let first_reason = self.errors.value(index).split("; ").next();
-        let error = first_reason.filter(|why| why.starts_with(CHANGE_ERROR_PREFIX)).map(String::from);
+        // Only the change's own error is kept. The other reasons come from decoding, which is done again.
+        let error = row_error::change_error(self.errors.value(index)).map(String::from);
 
         StateRow {
             partition: self.partitions.value(index),
@@ -135,8 +135,11 @@ impl StateFileWriter {
 
     /// Appends rows, with the typed columns that were decoded from their values.
     pub fn write(&mut self, rows: &[StateRow], typed: Typed) -> Result<(), ParquetError> {
-        let change_errors =
-            rows.iter().enumerate().filter_map(|(index, row)| Some((index, row.error.clone()?))).collect();
+        let change_errors = rows
+            .iter()
+            .enumerate()
+            .filter_map(|(index, row)| Some(RowReason { row: index, text: row.error.clone()? }))
+            .collect();
         let errors = merged(change_errors, merged(typed.problems, typed.notes));
         let lsns = rows.iter().map(|row| (row.position.lsn != 0).then_some(row.position.lsn));
 

@@ -23,6 +23,7 @@ mod shaping;
 use crate::LakeError;
 use crate::columns::Column;
 use crate::iceberg::metadata::TableMetadata;
+use crate::row_error;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -32,10 +33,6 @@ pub use feed::Source;
 
 /// The table property that has `Saved`.
 pub const PROPERTY: &str = "lipno.latest";
-/// How a row's own error begins, which stays when its file is written again.
-const CHANGE_ERROR_PREFIX: &str = "change: ";
-/// How the error of a row begins whose value could not be decoded.
-const UNDECODED_PREFIX: &str = "change: its value cannot be decoded: ";
 /// The bytes of a key that decide its order. A hash stands for the others.
 const ORDERED_BYTES: usize = 48;
 
@@ -93,7 +90,7 @@ impl StateRow {
     }
 
     fn is_undecoded(&self) -> bool {
-        self.error.as_ref().is_some_and(|why| why.starts_with(UNDECODED_PREFIX))
+        self.error.as_deref().is_some_and(row_error::is_of_undecoded_change)
     }
 }
 

@@ -3,8 +3,9 @@
 //!
 //! Invariant: a value that is unknown is missing from the row's JSON, so it is never taken for a NULL that the source had.
 
+use super::StateRow;
 use super::event::parse_json;
-use super::{CHANGE_ERROR_PREFIX, StateRow};
+use crate::row_error::{AND, CHANGE_ERROR_PREFIX};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use chrono::{NaiveDate, TimeDelta};
@@ -88,7 +89,7 @@ impl Placeholders {
         }
 
         if !unknown.is_empty() {
-            let names = unknown.join(", ").replace("; ", ", ");
+            let names = unknown.join(", ").replace(AND, ", ");
             row.error =
                 Some(format!("{CHANGE_ERROR_PREFIX}the source has not sent the unchanged values of {names}"));
         }

@@ -13,6 +13,7 @@ use crate::columns::{
     BadRecords, Change, Column, ColumnSource, Columns, Decoder, FIRST_ID, Format, Kind, Passed, Shaper,
     Tally, ValueFormat,
 };
+use crate::row_error;
 use crate::write::rows::{Rows, Typed};
 use arrow_array::BinaryArray;
 use parking_lot::Mutex;
@@ -277,7 +278,7 @@ impl StateShaper {
                 let decoded = decoder.finish().map_err(LakeError::damaged)?;
                 Ok(Typed {
                     columns: decoded.columns,
-                    problems: decoded.problems,
+                    problems: row_error::from_problems(decoded.problems),
                     notes: decoded.notes,
                     ..Typed::default()
                 })

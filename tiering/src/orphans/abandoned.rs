@@ -148,7 +148,7 @@ impl TableHistory {
 
             let mut rows = places(batch)?.zip(epochs.values());
             lacks_any |=
-                rows.any(|((partition, offset), epoch)| self.lacks_record(day, partition, offset, *epoch));
+                rows.any(|(record, epoch)| self.lacks_record(day, record.partition, record.offset, *epoch));
             Ok(())
         };
         footer

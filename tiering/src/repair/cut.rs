@@ -7,7 +7,7 @@ use crate::arrange::Work;
 use crate::arrange::hash::ContentSum;
 use crate::arrange::input::{self, FileLot, Footer};
 use crate::arrange::output::JobOutput;
-use crate::arrange::partition::places;
+use crate::arrange::partition::{RecordPosition, places};
 use crate::iceberg::manifest::DataFile;
 use crate::layout::{Day, FileName};
 use crate::schema;
@@ -38,8 +38,9 @@ pub async fn cut(
 
     let mut sum = ContentSum::default();
     let mut copy_rows = |_: &DataFile, batch: RecordBatch| {
-        let is_wanted =
-            |(row_partition, offset)| Some(row_partition == partition && (base..end).contains(&offset));
+        let is_wanted = |record: RecordPosition| {
+            Some(record.partition == partition && (base..end).contains(&record.offset))
+        };
         let wanted: BooleanArray = places(&batch)?.map(is_wanted).collect();
         let rows = filter_record_batch(&batch, &wanted).map_err(LakeError::damaged)?;
         if rows.num_rows() == 0 {

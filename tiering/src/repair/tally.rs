@@ -1,7 +1,7 @@
 //! Sums up rows by ranges of offsets. The sums are those of `cold::rows`, so they cover what a consumer gets.
 
 use crate::LakeError::{self, Damaged};
-use crate::arrange::partition::places;
+use crate::arrange::partition::{RecordPosition, places};
 use crate::arrange::{Work, input};
 use crate::cold::rows::{OTHER_COLUMNS, RecordColumns};
 use crate::iceberg::manifest::DataFile;
@@ -39,7 +39,7 @@ pub(super) struct SeenOffsets(BTreeMap<(i32, i64), u64>);
 impl SeenOffsets {
     /// The rows whose offsets no earlier row had.
     pub fn new_rows(&mut self, batch: &RecordBatch) -> Result<RecordBatch, LakeError> {
-        let is_new = |(partition, offset): (i32, i64)| {
+        let is_new = |RecordPosition { partition, offset }| {
             let word = self.0.entry((partition, offset >> 6)).or_default();
             let before = *word;
             *word |= 1 << (offset & 63);

@@ -1,6 +1,6 @@
 //! Reads a partition's dead letters, so that `verify` can match them with the records that have no row.
 
-use super::found::{DataFileRows, OpenError, RowBatch, at_once, path_of};
+use super::found::{DataFileRows, OpenError, RowBatch, SizedFile, at_once, path_of};
 use super::row::RecordContent;
 use super::{Partition, Report, VerifyError};
 use crate::store::Store;
@@ -22,7 +22,7 @@ pub async fn read(
 ) -> Result<Vec<DeadLetter>, VerifyError> {
     let mut paths_and_sizes = Vec::new();
     for file in scope.dead {
-        paths_and_sizes.push((path_of(store, file)?, file.bytes));
+        paths_and_sizes.push(SizedFile { file: path_of(store, file)?, bytes: file.bytes });
     }
 
     let mut letters = Vec::new();

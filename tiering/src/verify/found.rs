@@ -15,7 +15,7 @@ use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{id_of, ids};
 use crate::rewrite::dropped_records;
-use crate::row_error::RowError;
+use crate::row_error::{self, RowError};
 use crate::schema;
 use crate::store::{Store, StoreError};
 use crate::write::parquet::batch_rows;
@@ -32,8 +32,6 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 /// Files that are fetched at once: a table of many small ones would otherwise take a round trip for each.
 const AHEAD_FILES: usize = 8;
 const AHEAD_BYTES: i64 = 32 << 20;
-/// What `kafka_error` says of a value that did not parse.
-const UNPARSED: &str = "value is not a ";
 /// Rows that are compared at once.
 const BATCH_ROWS: usize = 2_048;
 /// Lower field ids are those of the frozen columns.
@@ -63,17 +61,23 @@ pub enum OpenError {
     Lost(String),
 }
 
-/// Splits files, each with its size, into groups that are fetched together.
+/// A file that is to be fetched, with its size.
+pub struct SizedFile<T> {
+    pub file: T,
+    pub bytes: i64,
+}
+
+/// Splits files into groups that are fetched together.
 // RENAME: fetch_groups
-pub fn at_once<T>(files: Vec<(T, i64)>) -> Vec<Vec<T>> {
+pub fn at_once<T>(files: Vec<SizedFile<T>>) -> Vec<Vec<T>> {
     let mut groups: Vec<Vec<T>> = Vec::new();
     let mut group_bytes = 0_i64;
-    for (file, size) in files {
-        group_bytes = size.saturating_add(group_bytes);
+    for SizedFile { file, bytes } in files {
+        group_bytes = bytes.saturating_add(group_bytes);
         match groups.last_mut() {
             Some(group) if group.len() < AHEAD_FILES && group_bytes <= AHEAD_BYTES => group.push(file),
             _ => {
-                group_bytes = size;
+                group_bytes = bytes;
                 groups.push(vec![file]);
             }
         }
@@ -313,7 +317,7 @@ impl RowBatch {
 
     /// Whether the row says that its value did not parse.
     pub fn says_unparsed(&self, row: usize) -> bool {
-        self.has_error(row) && self.errors.value(row).contains(UNPARSED)
+        self.has_error(row) && row_error::mentions_undecoded_value(self.errors.value(row))
     }
 
     /// Headers as they were sent; `None` if the column is not as it should be.

@@ -20,7 +20,7 @@ mod shared;
 mod wanted;
 
 pub use arranged::ArrangedFiles;
-pub(crate) use found::{at_once, open};
+pub(crate) use found::{SizedFile, at_once, open};
 pub(crate) use input::Input;
 pub use shared::SharedFiles;
 pub use wanted::Source;
@@ -149,10 +149,10 @@ fn groups_in_offset_order(store: &Store, files: &[DataFile]) -> Result<Vec<Vec<O
     for file in files {
         let path = path_of(store, file)?;
         let name = FileName::parse(&path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
-        files_and_sizes.push((OrderedFile { name, path }, file.bytes));
+        files_and_sizes.push(SizedFile { file: OrderedFile { name, path }, bytes: file.bytes });
     }
 
-    files_and_sizes.sort_by_key(|(file, _)| (file.name.base, file.name.end));
+    files_and_sizes.sort_by_key(|SizedFile { file, .. }| (file.name.base, file.name.end));
     Ok(at_once(files_and_sizes))
 }
 

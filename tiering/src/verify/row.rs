@@ -5,6 +5,7 @@
 use super::found::{DataFileRows, RowBatch};
 use super::wanted::{BatchProducer, ExpectedRow, RecordHeader, RecordTime};
 use crate::columns::{Columns, Kind, Records};
+use crate::row_error::{self, AND};
 use crate::write::cast::as_type;
 use crate::write::rows::{KEY_WAS_NULL, VALUE_WAS_NULL};
 use arrow_array::{Array, ArrayRef};
@@ -81,8 +82,9 @@ pub enum ErrorNote {
 impl ErrorNote {
     fn classify(reasons: &str, columns: &Columns) -> ErrorNote {
         // A long list of reasons ends with "and N more".
-        let is_optional = |reason: &str| reason.starts_with("and ") || columns.is_about_other_key(reason);
-        if reasons.split("; ").all(is_optional) { ErrorNote::Optional } else { ErrorNote::Needed }
+        let is_optional =
+            |reason: &str| row_error::is_of_omitted(reason) || columns.is_about_other_key(reason);
+        if reasons.split(AND).all(is_optional) { ErrorNote::Optional } else { ErrorNote::Needed }
     }
 }
 
@@ -139,13 +141,13 @@ pub fn decode_again(records: &Records<'_>, file: &mut DataFileRows) -> Option<Ex
     }
 
     let notes =
-        decoded.notes.into_iter().map(|(row, reasons)| (row, ErrorNote::classify(&reasons, &file.columns)));
+        decoded.notes.into_iter().map(|note| (note.row, ErrorNote::classify(&note.text, &file.columns)));
     Some(ExpectedColumns {
         arrays,
         unparsed_rows: decoded.problems.into_iter().map(|(row, _)| row).collect(),
         notes: notes.collect(),
-        schema_ids: decoded.schema_ids.into_iter().collect(),
-        rows_decoded_by_schema: decoded.by_schema.into_iter().map(|(row, _)| row).collect(),
+        schema_ids: decoded.schema_ids.into_iter().map(|entry| (entry.row, entry.id)).collect(),
+        rows_decoded_by_schema: decoded.by_schema.into_iter().map(|entry| entry.row).collect(),
     })
 }
 

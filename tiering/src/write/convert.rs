@@ -104,8 +104,17 @@ pub struct Converted {
 // RENAME: AttemptedPaths
 pub type Attempts = Arc<Mutex<Vec<String>>>;
 
-/// The whole batches of a chunk: header, bytes and append time of each. The CRC is not checked.
-pub(crate) fn batches(chunk: &Chunk) -> impl Iterator<Item = (BatchHeader, &[u8], i64)> {
+/// A record batch in a chunk of the log.
+pub(crate) struct ChunkBatch<'a> {
+    pub header: BatchHeader,
+    /// The whole batch, including its header.
+    pub bytes: &'a [u8],
+    /// When the batch was appended to the log.
+    pub append_ms: i64,
+}
+
+/// The whole batches of a chunk. The CRC is not checked.
+pub(crate) fn batches(chunk: &Chunk) -> impl Iterator<Item = ChunkBatch<'_>> {
     let mut position = 0;
     std::iter::from_fn(move || {
         let rest = chunk.bytes.get(position..)?;
@@ -114,7 +123,7 @@ pub(crate) fn batches(chunk: &Chunk) -> impl Iterator<Item = (BatchHeader, &[u8]
         let append_ms =
             if header.is_log_append_time() { header.max_timestamp } else { chunk.append_ms(position) };
         position += batch.len();
-        Some((header, batch, append_ms))
+        Some(ChunkBatch { header, bytes: batch, append_ms })
     })
 }
 
@@ -261,7 +270,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
 
     async fn add_chunk(&mut self, chunk: &Chunk) -> Result<(), ConvertError> {
         let chunk_start = self.next_offset;
-        for (header, batch, append_ms) in batches(chunk) {
+        for ChunkBatch { header, bytes: batch, append_ms } in batches(chunk) {
             if self.is_full() {
                 break;
             }
@@ -363,12 +372,12 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
 
     /// Drops or dead-letters the rows that did not parse, as `lake.bad.records` says. Returns the rows to leave out.
     fn set_bad_rows_aside(&mut self, rows: &Rows, typed: Option<&Typed>) -> Result<Vec<usize>, ConvertError> {
-        let (policy, bad_rows) = self.shaper.set_aside(typed);
+        let bad_rows = self.shaper.set_aside(typed);
         if bad_rows.is_empty() {
             return Ok(bad_rows);
         }
 
-        match policy {
+        match self.shaper.bad_record_policy() {
             BadRecords::Drop => self.file_dropped += bad_rows.len() as u64,
             BadRecords::Dlq => {
                 let builder = match &mut self.dead_letters {

@@ -7,7 +7,7 @@
 //!
 //! Runs on a thread of a pool. Live files are never merged, filled or verified, so their footers say nothing of their rows.
 
-use super::convert::{ConvertError, SHAPED_ROWS_MAX, batches, check_batch_offsets};
+use super::convert::{ChunkBatch, ConvertError, SHAPED_ROWS_MAX, batches, check_batch_offsets};
 use super::parquet::{ENCODE_BYTES, FileBuilder, Finished};
 use super::rows::RowBuilder;
 use crate::columns::{ColumnSource, Shaper};
@@ -112,7 +112,7 @@ impl<S: ColumnSource> LiveEncoder<S> {
         span: &mut Span,
     ) -> Result<Option<i64>, ConvertError> {
         let mut offset = from;
-        for (header, batch, append_ms) in batches(chunk) {
+        for ChunkBatch { header, bytes: batch, append_ms } in batches(chunk) {
             check_batch_offsets(&header, offset, span.end)?;
 
             let append_ms = append_time(append_ms, span.append_ms.unwrap_or(0)).max(0);
@@ -150,7 +150,7 @@ impl<S: ColumnSource> LiveEncoder<S> {
         for from in (0..all.len()).step_by(SHAPED_ROWS_MAX) {
             let rows = all.slice(from, SHAPED_ROWS_MAX.min(all.len() - from));
             let typed = self.shaper.shape(&rows).await?;
-            let (_, bad_rows) = self.shaper.set_aside(typed.as_ref());
+            let bad_rows = self.shaper.set_aside(typed.as_ref());
 
             let file = match self.files.entry(self.buffered_day) {
                 Entry::Occupied(entry) => entry.into_mut(),

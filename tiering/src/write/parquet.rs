@@ -17,6 +17,7 @@ use crate::columns::Columns;
 use crate::footer::Provenance;
 use crate::iceberg::schema::id_of;
 use crate::layout::SHARED;
+use crate::row_error::RowReason;
 use crate::schema;
 use crate::write::cast::as_type;
 use crate::write::encode::RowGroupWriter;
@@ -338,7 +339,7 @@ impl FileBuilder {
     pub fn write_only(
         &mut self,
         rows: Rows,
-        problems: Vec<(usize, String)>,
+        problems: Vec<RowReason>,
         wanted: &[usize],
     ) -> Result<(), ParquetError> {
         for start in rows.epochs_of(wanted) {

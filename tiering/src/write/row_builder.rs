@@ -2,7 +2,7 @@
 
 use super::rows::Rows;
 use crate::LakeError::{self, Damaged};
-use crate::row_error::{self, AND};
+use crate::row_error::{self, AND, RowReason};
 use crate::schema;
 use arrow_array::types::{ArrowPrimitiveType, BinaryType, ByteArrayType, Int32Type, Int64Type, Utf8Type};
 use arrow_array::{
@@ -126,7 +126,7 @@ pub struct RowBuilder {
     producer_epoch: NumberColumn<i32>,
     base_sequence: NumberColumn<i32>,
     /// The few rows that have an error, with its text.
-    errors: Vec<(usize, String)>,
+    errors: Vec<RowReason>,
     /// The rows that stand for a whole batch.
     undecodable: Vec<usize>,
     key: BytesColumn,
@@ -294,9 +294,9 @@ impl RowBuilder {
     #[cold]
     fn add_error(&mut self, text: String) {
         let row = self.rows() - 1;
-        match self.errors.last_mut().filter(|(last, _)| *last == row) {
-            Some((_, error)) => error.extend([AND, &text]),
-            None => self.errors.push((row, text)),
+        match self.errors.last_mut().filter(|last| last.row == row) {
+            Some(error) => error.text.extend([AND, &text]),
+            None => self.errors.push(RowReason { row, text }),
         }
     }
 
@@ -304,7 +304,7 @@ impl RowBuilder {
     fn truncate(&mut self, rows: usize) {
         self.offset.truncate(rows);
         self.timestamp.truncate(rows);
-        self.errors.retain(|(row, _)| *row < rows);
+        self.errors.retain(|error| error.row < rows);
         self.key.truncate(rows);
         self.value.truncate(rows);
 
@@ -318,7 +318,8 @@ impl RowBuilder {
     fn push_undecodable(&mut self, header: &BatchHeader, batch: &[u8], reason: &str) {
         let row = self.rows();
         self.undecodable.push(row);
-        self.errors.push((row, row_error::of_batch(header.base_offset, header.last_offset(), reason)));
+        let text = row_error::of_batch(header.base_offset, header.last_offset(), reason);
+        self.errors.push(RowReason { row, text });
 
         self.offset.push(header.base_offset.max(self.start_offset));
         self.timestamp.push(None);

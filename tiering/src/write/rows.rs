@@ -14,7 +14,7 @@
 //! Called by `convert`.
 
 use crate::columns::Records;
-use crate::row_error::{self, RowError};
+use crate::row_error::{self, RowError, RowReason};
 use crate::schema;
 use crate::write::cast::as_type;
 use arrow_array::cast::AsArray;
@@ -62,7 +62,7 @@ pub struct Rows {
     pub(super) producer_epoch: ArrayRef,
     pub(super) base_sequence: ArrayRef,
     /// The few rows that have an error, in order, with its text.
-    pub(super) errors: Vec<(usize, String)>,
+    pub(super) errors: Vec<RowReason>,
     /// The rows that stand for a broken batch, in order. Their value is that batch.
     pub(super) undecodable: Vec<usize>,
     pub(super) key: ArrayRef,
@@ -132,7 +132,7 @@ impl Rows {
     pub fn slice(&self, from: usize, len: usize) -> Rows {
         let to = from + len;
         let is_inside = |row: &usize| (from..to).contains(row);
-        let errors = self.errors.iter().filter(|(row, _)| is_inside(row));
+        let errors = self.errors.iter().filter(|error| is_inside(&error.row));
         Rows {
             partition: self.partition.slice(from, len),
             offsets: self.offsets.slice(from, len),
@@ -144,7 +144,9 @@ impl Rows {
             producer_id: self.producer_id.slice(from, len),
             producer_epoch: self.producer_epoch.slice(from, len),
             base_sequence: self.base_sequence.slice(from, len),
-            errors: errors.map(|(row, why)| (row - from, why.clone())).collect(),
+            errors: errors
+                .map(|error| RowReason { row: error.row - from, text: error.text.clone() })
+                .collect(),
             undecodable: self.undecodable.iter().filter(|row| is_inside(row)).map(|row| row - from).collect(),
             key: self.key.slice(from, len),
             value: self.value.slice(from, len),
@@ -195,7 +197,7 @@ impl Rows {
                 undecodable.push(row);
             }
             if !error.of_record.is_empty() {
-                errors.push((row, error.of_record.to_string()));
+                errors.push(RowReason { row, text: error.of_record.to_string() });
             }
         }
 
@@ -261,7 +263,7 @@ impl Rows {
 
     /// Makes the raw values null, except where they did not decode or `typed` asks to keep them.
     fn drop_decoded_values(&mut self, typed: &Typed) {
-        let mut kept_rows: Vec<usize> = typed.problems.iter().map(|(row, _)| *row).collect();
+        let mut kept_rows: Vec<usize> = typed.problems.iter().map(|problem| problem.row).collect();
         kept_rows.extend(&self.undecodable);
         kept_rows.extend(&typed.kept);
         kept_rows.sort_unstable();

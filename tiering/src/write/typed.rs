@@ -1,10 +1,11 @@
 //! What decoding adds to rows: their typed columns, their errors and the ids of their schemas.
 
-use crate::row_error::AND;
+use crate::columns::observed::RowSchemaId;
+use crate::row_error::{AND, RowReason};
 use arrow_array::builder::StringBuilder;
 use arrow_array::{ArrayRef, StringArray, new_null_array};
 use arrow_schema::DataType;
-use schemas::frame::Tag;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The result of decoding values into typed columns.
@@ -12,11 +13,13 @@ use std::sync::Arc;
 pub struct Typed {
     pub columns: Vec<ArrayRef>,
     /// Rows that could not be decoded, and why, in order.
-    pub problems: Vec<(usize, String)>,
+    pub problems: Vec<RowReason>,
+    /// The rows among `problems` whose value names a schema that is not known.
+    pub rows_without_schema: BTreeSet<usize>,
     /// Rows in which a column lacks the written value, with the reason, in order.
-    pub notes: Vec<(usize, String)>,
+    pub notes: Vec<RowReason>,
     /// Ids of schemas in a registry, by row.
-    pub schema_ids: Vec<(usize, Tag)>,
+    pub schema_ids: Vec<RowSchemaId>,
     /// Rows that keep their values although they decoded.
     pub kept: Vec<usize>,
     /// `kafka_value` keeps every value, not only those that did not decode.
@@ -28,6 +31,7 @@ impl Default for Typed {
         Typed {
             columns: Vec::new(),
             problems: Vec::new(),
+            rows_without_schema: BTreeSet::new(),
             notes: Vec::new(),
             schema_ids: Vec::new(),
             kept: Vec::new(),
@@ -38,19 +42,19 @@ impl Default for Typed {
 
 /// Merges two lists of texts that are sorted by row, joining the texts of the same row.
 // RENAME: merge_row_texts
-pub(crate) fn merged(mut entries: Vec<(usize, String)>, more: Vec<(usize, String)>) -> Vec<(usize, String)> {
+pub(crate) fn merged(mut entries: Vec<RowReason>, more: Vec<RowReason>) -> Vec<RowReason> {
     if entries.is_empty() {
         return more;
     }
 
     entries.extend(more);
     // The sort is stable, so within a row the first list's text stays in front.
-    entries.sort_by_key(|(row, _)| *row);
-    entries.dedup_by(|(row, text), (kept_row, kept_text)| {
-        let is_same_row = row == kept_row;
+    entries.sort_by_key(|entry| entry.row);
+    entries.dedup_by(|entry, kept| {
+        let is_same_row = entry.row == kept.row;
         if is_same_row {
-            kept_text.push_str(AND);
-            kept_text.push_str(text);
+            kept.text.push_str(AND);
+            kept.text.push_str(&entry.text);
         }
         is_same_row
     });
@@ -59,7 +63,7 @@ pub(crate) fn merged(mut entries: Vec<(usize, String)>, more: Vec<(usize, String
 
 /// A text column with these schema ids, which are sorted by row, and null in all other rows.
 // RENAME: schema_id_column
-pub(crate) fn numbers(row_count: usize, schema_ids: &[(usize, Tag)]) -> ArrayRef {
+pub(crate) fn numbers(row_count: usize, schema_ids: &[RowSchemaId]) -> ArrayRef {
     if schema_ids.is_empty() {
         return new_null_array(&DataType::Utf8, row_count);
     }
@@ -70,7 +74,7 @@ pub(crate) fn numbers(row_count: usize, schema_ids: &[(usize, Tag)]) -> ArrayRef
     let mut last_id = None;
     let mut last_text = String::new();
     for row in 0..row_count {
-        let Some(&(_, id)) = schema_ids.next_if(|(id_row, _)| *id_row == row) else {
+        let Some(&RowSchemaId { id, .. }) = schema_ids.next_if(|entry| entry.row == row) else {
             column.append_null();
             continue;
         };
@@ -85,15 +89,15 @@ pub(crate) fn numbers(row_count: usize, schema_ids: &[(usize, Tag)]) -> ArrayRef
 
 /// A column with these texts, which are sorted by row, and null in all other rows.
 // RENAME: sparse_text_column
-pub(crate) fn texts(row_count: usize, entries: Vec<(usize, String)>) -> ArrayRef {
+pub(crate) fn texts(row_count: usize, entries: Vec<RowReason>) -> ArrayRef {
     if entries.is_empty() {
         return new_null_array(&DataType::Utf8, row_count);
     }
 
     let mut entries = entries.into_iter().peekable();
     let cells = (0..row_count).map(|row| {
-        let (_, text) = entries.next_if(|(text_row, _)| *text_row == row)?;
-        Some(text)
+        let entry = entries.next_if(|entry| entry.row == row)?;
+        Some(entry.text)
     });
     Arc::new(cells.collect::<StringArray>())
 }

@@ -10,16 +10,17 @@
 //!
 //! Called by `json`.
 
-use super::csv_fields::{CsvFields, CsvSyntax, without_line_end};
+use super::csv_fields::{CsvFieldError, CsvFields, CsvSyntax, without_line_end};
 use super::csv_number::{CsvNumber, Dialect};
 use super::escapes;
 use super::json::{BATCH_BYTES_MAX, Decoder};
-use super::place::NOT_COVERED;
+use super::place::{NOT_COVERED, PendingReason};
 use super::scan::Number;
 use crate::columns::observed::Sort;
 use crate::columns::tree::{ROOT, Tree};
 use crate::columns::value::Value;
 use crate::columns::{cast, time};
+use crate::row_error;
 use std::collections::{BTreeMap, BTreeSet};
 
 const HEADER_BYTES_MAX: usize = 64 << 10;
@@ -82,7 +83,7 @@ pub enum HeaderError {
     #[error("the header has the name '{0}' twice")]
     Twice(String),
     #[error("the header is not a CSV record: {0}")]
-    Broken(&'static str),
+    Broken(CsvFieldError),
 }
 
 /// The part of a decoder that reads the records of one CSV format.
@@ -350,7 +351,7 @@ impl Decoder {
     fn place_csv_fields(&mut self, text: &str, csv: &mut CsvReader) -> Result<usize, String> {
         let mut field_count = 0;
         for field in CsvFields::new(text, csv.syntax) {
-            let field = field?;
+            let field = field.map_err(|error| error.to_string())?;
             field_count += 1;
             let Some(header_field) = csv.fields.get(field_count - 1) else { continue };
             let Some(value) = csv.parse_field(&field) else { continue };
@@ -394,7 +395,7 @@ impl Decoder {
         }
 
         // Put this before the reasons of single columns, because only the first few are reported.
-        self.reasons.insert(0, format!("value has {found} fields, not {expected}"));
+        self.reasons.insert(0, PendingReason::general(row_error::of_short_record(found, expected)));
         Ok(())
     }
 

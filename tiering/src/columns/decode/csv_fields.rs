@@ -6,10 +6,21 @@
 
 use std::borrow::Cow;
 
-const OPEN_QUOTE: &str = "a quoted field has no closing quote";
+/// Why a record cannot be split into fields.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CsvFieldError {
+    #[error("it has more than one line")]
+    SeveralLines,
+    #[error("a quote inside a field that does not begin with one")]
+    StrayQuote,
+    #[error("text after a closing quote")]
+    TextAfterQuote,
+    #[error("a quoted field has no closing quote")]
+    OpenQuote,
+}
 
 /// A field's text without quoting, or why the record is malformed.
-type FieldResult<'a> = Result<Cow<'a, str>, &'static str>;
+type FieldResult<'a> = Result<Cow<'a, str>, CsvFieldError>;
 
 /// How fields are separated and quoted.
 #[derive(Clone, Copy)]
@@ -46,10 +57,10 @@ impl<'a> CsvFields<'a> {
 
         for byte in field.bytes() {
             if matches!(byte, b'\n' | b'\r') {
-                return Err("it has more than one line");
+                return Err(CsvFieldError::SeveralLines);
             }
             if byte == b'"' && !self.syntax.is_lenient {
-                return Err("a quote inside a field that does not begin with one");
+                return Err(CsvFieldError::StrayQuote);
             }
         }
         Ok(Cow::Borrowed(field))
@@ -60,8 +71,8 @@ impl<'a> CsvFields<'a> {
     fn read_quoted(&mut self, mut text: &'a str, quote: char, escape: char) -> FieldResult<'a> {
         let mut field = Cow::Borrowed("");
         loop {
-            let special_at = text.find([quote, escape]).ok_or(OPEN_QUOTE)?;
-            let (literal, rest) = text.split_at_checked(special_at).ok_or(OPEN_QUOTE)?;
+            let special_at = text.find([quote, escape]).ok_or(CsvFieldError::OpenQuote)?;
+            let (literal, rest) = text.split_at_checked(special_at).ok_or(CsvFieldError::OpenQuote)?;
             if field.is_empty() {
                 field = Cow::Borrowed(literal);
             } else {
@@ -82,12 +93,12 @@ impl<'a> CsvFields<'a> {
                 self.rest = match following {
                     None => None,
                     Some(next) if next == self.syntax.delimiter => Some(text),
-                    Some(_) => return Err("text after a closing quote"),
+                    Some(_) => return Err(CsvFieldError::TextAfterQuote),
                 };
                 return Ok(field);
             } else {
                 // An escape before any other character is text.
-                let next = following.ok_or(OPEN_QUOTE)?;
+                let next = following.ok_or(CsvFieldError::OpenQuote)?;
                 field.to_mut().extend([escape, next]);
             }
         }
@@ -107,7 +118,7 @@ impl<'a> CsvFields<'a> {
         }
 
         // Without its closing quote a record was probably cut at a line break, unless it has tabs, which seldom have quoting.
-        if strict_error == OPEN_QUOTE && self.syntax.delimiter != '\t' {
+        if strict_error == CsvFieldError::OpenQuote && self.syntax.delimiter != '\t' {
             return Err(strict_error);
         }
         self.read_unquoted(text)
@@ -142,7 +153,7 @@ mod tests {
         ] {
             assert_eq!(split(record, ',', Some('"')).as_deref(), Ok(want));
         }
-        assert_eq!(split("\"cut,1", ',', Some('"')), Err(OPEN_QUOTE));
+        assert_eq!(split("\"cut,1", ',', Some('"')), Err(CsvFieldError::OpenQuote));
         assert_eq!(split("\"a\t1", '\t', Some('"')).as_deref(), Ok("\"a|1"));
         assert_eq!(split("\"a\",'b,c'", ',', Some('\'')).as_deref(), Ok("\"a\"|b,c"));
         assert_eq!(split("\"a,b\"", ',', None).as_deref(), Ok("\"a|b\""));

@@ -5,11 +5,13 @@
 //! - A bad key is a reason in its row, and never costs the value its columns.
 
 use super::declared::TapeRecord;
-use super::json::{BATCH_BYTES_MAX, Decoder, NO_RECORD};
+use super::json::{BATCH_BYTES_MAX, Decoder};
+use super::place::PendingReason;
 use super::plan::FieldPlan;
 use crate::columns::format::ValueFormat;
 use crate::columns::framing::{Framing, KeyFormat, Known, Name, Part, Records, Side};
-use crate::columns::observed::Used;
+use crate::columns::observed::{RowSchemaId, SchemaDecodedRow, Used};
+use crate::row_error::{NO_RECORD, NO_SCHEMA};
 use arrow_array::Array;
 use schemas::frame::Tag;
 use schemas::tape::Tape;
@@ -17,8 +19,6 @@ use schemas::{Format, InlineDecoder, Schema, Source};
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
-/// How the error of a value begins whose schema the registry does not have.
-pub(crate) const NO_SCHEMA: &str = "value is not a record with a known schema";
 /// The most schemas whose columns are remembered, and reported for one batch.
 const PLANS_MAX: usize = 512;
 
@@ -301,7 +301,7 @@ impl Decoder {
                 }
             }
             Ok(None) => {}
-            Err(reason) => self.reasons.push(format!("key: {reason}")),
+            Err(reason) => self.reasons.push(PendingReason::general(format!("key: {reason}"))),
         }
 
         // Settle the key now, so that a value that fails does not undo its reasons.
@@ -335,6 +335,7 @@ impl Decoder {
                 let expects_schemas =
                     reader.format == ValueFormat::Registry || !reader.framing.values.known.is_empty();
                 if expects_schemas && value.framed.is_some_and(|framed| !framed.looks_like_json()) {
+                    self.rows_without_schema.insert(self.row);
                     self.push_problem(format!("{NO_SCHEMA}: {}", Name::Tag(schema_id.unwrap_or(Tag::Id(0)))));
                 } else {
                     self.push_text(value.bytes);
@@ -363,10 +364,11 @@ impl Decoder {
 
         let is_exact = self.put_tape(state, plan, encoded_bytes);
         if self.rest.is_some() {
-            self.by_schema.push((self.row, is_exact && state.tape.is_finite()));
+            let is_whole_in_columns = is_exact && state.tape.is_finite();
+            self.by_schema.push(SchemaDecodedRow { row: self.row, is_whole_in_columns });
         }
         if let Some(schema_id) = schema_id {
-            self.schema_ids.push((self.row, schema_id));
+            self.schema_ids.push(RowSchemaId { row: self.row, id: schema_id });
         }
 
         self.accept_row();
@@ -382,9 +384,9 @@ impl Decoder {
         let is_decoded = self.objects > objects_before;
 
         // Only the id of the outer frame counts, not one that was found inside the payload.
-        self.schema_ids.pop_if(|(id_row, _)| *id_row == row);
+        self.schema_ids.pop_if(|inner| inner.row == row);
         if is_decoded && let Some(schema_id) = schema_id {
-            self.schema_ids.push((row, schema_id));
+            self.schema_ids.push(RowSchemaId { row, id: schema_id });
         }
     }
 

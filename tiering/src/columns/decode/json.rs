@@ -16,16 +16,19 @@ use super::csv::CsvReader;
 use super::csv_number::Dialect;
 use super::framed::SchemaReader;
 use super::object::LeftoverMember;
+use super::place::PendingReason;
 use crate::columns::builders::Text;
 use crate::columns::kind::Nesting;
 use crate::columns::list::Columns;
-use crate::columns::observed::{Observed, Sort};
+use crate::columns::observed::{Observed, RowSchemaId, SchemaDecodedRow, Sort};
 use crate::columns::slots::{self, Slot};
 use crate::columns::text;
 use crate::columns::tree::Tree;
+use crate::row_error::{NO_RECORD, RowReason};
 use arrow_array::{Array, BinaryArray};
 use arrow_schema::{ArrowError, DataType};
 use schemas::frame::Tag;
+use std::collections::BTreeSet;
 use std::mem::take;
 
 pub use super::csv::{CsvFormat, HeaderError};
@@ -33,8 +36,6 @@ pub use crate::columns::observed::Decoded;
 
 /// Maximum bytes of values in one batch: the most that an Arrow string array can address.
 pub(super) const BATCH_BYTES_MAX: usize = i32::MAX as usize;
-/// Prefix of the error of a row that could not be decoded.
-pub(crate) const NO_RECORD: &str = "value is not a ";
 
 /// An entry in the undo log of the current row.
 #[derive(Clone, Copy)]
@@ -102,12 +103,14 @@ pub struct Decoder {
     pub(super) untracked: u64,
     /// The rows that did not decode, and why.
     pub(super) problems: Vec<(usize, String)>,
+    /// The rows among `problems` whose value names a schema that is not known.
+    pub(super) rows_without_schema: BTreeSet<usize>,
     /// The rows in which a column lacks the written value, and why.
-    pub(super) notes: Vec<(usize, String)>,
+    pub(super) notes: Vec<RowReason>,
     /// The rows whose value names a schema, with its id.
-    pub(super) schema_ids: Vec<(usize, Tag)>,
+    pub(super) schema_ids: Vec<RowSchemaId>,
     /// If `rest` is asked for, the rows that a schema decoded, and whether the columns have all of each.
-    pub(super) by_schema: Vec<(usize, bool)>,
+    pub(super) by_schema: Vec<SchemaDecodedRow>,
 
     // The current row.
     /// The row's index in the batch, or within a list or map that of the child.
@@ -119,7 +122,7 @@ pub struct Decoder {
     pub(super) events_to_count: usize,
     pub(super) leftovers: Vec<LeftoverMember>,
     /// Why columns lack what the row has; reasons that were undone are empty.
-    pub(super) reasons: Vec<String>,
+    pub(super) reasons: Vec<PendingReason>,
     pub(super) unescaped_key: Vec<u8>,
 }
 
@@ -159,6 +162,7 @@ impl Decoder {
             objects: 0,
             untracked: 0,
             problems: Vec::new(),
+            rows_without_schema: BTreeSet::new(),
             notes: Vec::new(),
             schema_ids: Vec::new(),
             by_schema: Vec::new(),
@@ -255,7 +259,7 @@ impl Decoder {
         let rows = take(&mut self.row);
         let mut columns = Vec::with_capacity(self.roots.len());
         for root in &self.roots {
-            columns.push(slots::finish(&mut self.slots, &self.columns, (root.slot, &root.data_type), rows)?);
+            columns.push(slots::finish(&mut self.slots, &self.columns, root.slot, &root.data_type, rows)?);
         }
         let rest = self.rest.as_mut().map(|rest| rest.finish(rows)).transpose()?;
 
@@ -267,6 +271,7 @@ impl Decoder {
             unfit: self.take_observed(),
             objects: take(&mut self.objects),
             problems: take(&mut self.problems),
+            rows_without_schema: take(&mut self.rows_without_schema),
             notes: take(&mut self.notes),
             schema_ids: take(&mut self.schema_ids),
             by_schema: take(&mut self.by_schema),
@@ -310,10 +315,10 @@ impl Decoder {
         }
 
         if let Some(id) = schema_id {
-            self.schema_ids.push((self.row, Tag::Id(id)));
+            self.schema_ids.push(RowSchemaId { row: self.row, id: Tag::Id(id) });
         }
         if let Some(note) = note {
-            self.reasons.push(note);
+            self.reasons.push(PendingReason::general(note));
         }
         Ok(TextContent::Record)
     }

@@ -16,7 +16,7 @@ use crate::columns::kind::{Kind, Nesting};
 use crate::columns::list::DEPTH_MAX;
 use crate::columns::observed::Sort;
 use crate::columns::path::{self, ELEMENT, IN_ARRAY, IN_OBJECT, KEY, LEVELS_MAX, VALUE};
-use crate::columns::tree::{NONE, Node};
+use crate::columns::tree::{ContainerSlot, NONE, Node};
 use crate::columns::value::Value;
 use std::collections::BTreeMap;
 
@@ -150,7 +150,7 @@ impl Decoder {
         let mut matched = ContainerMatch::default();
         let mut position = 0;
         while let Some(node) = self.tree.get(node_id)
-            && let Some(&(slot_id, inside)) = node.containers.get(position)
+            && let Some(&ContainerSlot { slot: slot_id, inside }) = node.containers.get(position)
         {
             if let Some(slot) = self.slots.get(slot_id as usize)
                 && (slot.target.kind == Kind::List) == is_array

@@ -214,8 +214,8 @@ impl Decoder {
         node.row = self.stamp;
         let earlier_leftover = std::mem::replace(&mut node.kept, NONE);
         if is_duplicate {
-            let (earlier_from, earlier_to) = node.log;
-            self.undo(earlier_from as usize..earlier_to as usize);
+            let earlier_events = node.log.start as usize..node.log.end as usize;
+            self.undo(earlier_events);
             if let Some(leftover) = self.leftovers.get_mut(earlier_leftover as usize) {
                 leftover.is_undone = true;
             }
@@ -224,7 +224,7 @@ impl Decoder {
         let log_from = self.undo_log.len() as u32;
         let is_taken = self.decode_value(scanner, node_id, depth, is_covered)?;
         if let Some(node) = self.tree.get_mut(node_id) {
-            node.log = (log_from, self.undo_log.len() as u32);
+            node.log = log_from..self.undo_log.len() as u32;
         }
         Ok(is_taken)
     }

@@ -11,12 +11,28 @@ use crate::columns::observed::Sort;
 use crate::columns::slots::{Fit, Slot};
 use crate::columns::tree::NONE;
 use crate::columns::value::Value;
+use crate::row_error::{self, AND, RowReason};
 
 /// Reasons that one row reports; further ones are only counted, unless they are about a column that partitions.
 const REASONS_MAX: usize = 3;
 
 /// The argument `is_covered` for a value that no column holds as part of a whole object.
 pub(super) const NOT_COVERED: bool = false;
+
+/// One reason of the current row, before the row's reasons are joined into its note.
+pub(super) struct PendingReason {
+    /// The name of the column or the path that it is about, if it is about one.
+    subject: Option<String>,
+    /// The whole reason, including its subject. It is empty once the reason is undone.
+    text: String,
+}
+
+impl PendingReason {
+    /// A reason about the record's key or value as a whole.
+    pub fn general(text: String) -> PendingReason {
+        PendingReason { subject: None, text }
+    }
+}
 
 /// What the columns of a path made of a value.
 #[derive(Clone, Copy, Default)]
@@ -144,7 +160,7 @@ impl Decoder {
         if refusing_slot != NONE || is_word_without_column {
             self.add_refusal(refusing_slot, node_id, value);
         } else if column_count == 0 && self.slots.get(whole_slot as usize).is_some_and(Slot::is_asked) {
-            self.add_reason(format!("{}: it is not an object", self.tree.path(node_id).join(".")));
+            self.add_reason(self.tree.path(node_id).join("."), "it is not an object");
         }
         Placement { is_taken: is_exact_somewhere && !is_changed_somewhere, columns_suffice }
     }
@@ -160,8 +176,8 @@ impl Decoder {
     fn add_refusal(&mut self, slot_id: u32, node_id: u32, value: Value<'_>) {
         let Some(column) = self.columns.list().get(slot_id as usize) else {
             // The reason must stay in one piece for those who split a row's error.
-            let name = self.tree.path(node_id).join(".").replace(crate::row_error::AND, ", ");
-            self.add_reason(format!("{name}: {}", value.refusal(None)));
+            let name = self.tree.path(node_id).join(".").replace(AND, ", ");
+            self.add_reason(name, &value.refusal(None));
             return;
         };
 
@@ -180,12 +196,13 @@ impl Decoder {
         } else {
             self.columns.full_name(column)
         };
-        self.add_reason(format!("{name}: {reason}"));
+        self.add_reason(name, reason);
     }
 
-    fn add_reason(&mut self, reason: String) {
+    fn add_reason(&mut self, subject: String, why: &str) {
         self.undo_log.push(RowEvent::Reason { index: self.reasons.len() as u32 });
-        self.reasons.push(reason);
+        let text = row_error::of_subject(&subject, why);
+        self.reasons.push(PendingReason { subject: Some(subject), text });
     }
 
     /// Undoes a range of the row's undo log. Events and reasons are blanked, not removed, because indexes refer to later ones.
@@ -199,7 +216,7 @@ impl Decoder {
                 }
                 RowEvent::Reason { index } => {
                     if let Some(reason) = self.reasons.get_mut(index as usize) {
-                        reason.clear();
+                        reason.text.clear();
                     }
                 }
                 RowEvent::Unfit { .. } | RowEvent::NewSort { .. } | RowEvent::Undone => {}
@@ -239,33 +256,36 @@ impl Decoder {
 
         let partition_columns: Vec<_> =
             self.columns.list().iter().filter(|column| column.keeps_type).collect();
-        let may_drop =
-            |reason: &mut String| !partition_columns.iter().any(|column| is_about(reason, &column.name));
+        let may_drop = |reason: &mut PendingReason| {
+            !partition_columns.iter().any(|column| reason.subject.as_ref() == Some(&column.name))
+        };
         self.reasons.extract_if(REASONS_MAX.., may_drop).count()
     }
 
     /// Joins the row's reasons into one note.
     #[cold]
     pub(super) fn report_reasons(&mut self) {
-        self.reasons.retain(|reason| !reason.is_empty());
+        self.reasons.retain(|reason| !reason.text.is_empty());
         let dropped = self.drop_excess_reasons();
         if self.reasons.is_empty() {
             return;
         }
 
         // The row's key may have given reasons already.
-        let mut note = match self.notes.pop_if(|(row, _)| *row == self.row) {
-            Some((_, key_note)) => key_note + "; ",
+        let mut note = match self.notes.pop_if(|note| note.row == self.row) {
+            Some(key_note) => key_note.text,
             None => String::new(),
         };
-        note += &self.reasons.join("; ");
-        if dropped > 0 {
-            note += &format!("; and {dropped} more");
+        for reason in &self.reasons {
+            if !note.is_empty() {
+                note += AND;
+            }
+            note += &reason.text;
         }
-        self.notes.push((self.row, note));
+        if dropped > 0 {
+            note += AND;
+            note += &row_error::of_omitted(dropped);
+        }
+        self.notes.push(RowReason { row: self.row, text: note });
     }
-}
-
-fn is_about(reason: &str, column_name: &str) -> bool {
-    reason.strip_prefix(column_name).is_some_and(|rest| rest.starts_with(": "))
 }

@@ -100,9 +100,8 @@ impl Decoder {
             let column_kind = slot.target.kind;
 
             if column_kind == field_kind
-                && let Some(&(_, inside)) =
-                    node.containers.iter().find(|(container, _)| *container == slot_id)
-                && let Some(children) = self.plan_children(types, inside, type_id)
+                && let Some(container) = node.containers.iter().find(|container| container.slot == slot_id)
+                && let Some(children) = self.plan_children(types, container.inside, type_id)
             {
                 plan.containers.push(ContainerPlan { slot: slot_id, children: children.plans });
                 plan.is_complete |= children.is_complete && !slot.is_replaced;

@@ -87,7 +87,7 @@ impl Decoder {
             }
             node.row = stamp;
             node.kept = NONE;
-            node.log = (log_from, self.undo_log.len() as u32);
+            node.log = log_from..self.undo_log.len() as u32;
 
             *previous = expected;
             expected = node.next;

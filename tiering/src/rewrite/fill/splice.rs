@@ -106,7 +106,8 @@ pub(crate) fn copy<T: ChunkReader, W: Write + Send>(
     writer: &mut SerializedRowGroupWriter<'_, W>,
     source: &T,
     footer: &ParquetMetaData,
-    (group, leaf): (usize, usize),
+    group: usize,
+    leaf: usize,
 ) -> Result<(), ParquetError> {
     let missing = || ParquetError::General("a row group lacks a column".into());
     let row_group = footer.row_groups().get(group).ok_or_else(missing)?;
@@ -205,8 +206,8 @@ pub(super) fn join<T: ChunkReader>(
         for column in &columns {
             for leaf in column.leaves.clone() {
                 match column.origin {
-                    ColumnOrigin::Added => copy(&mut writer, &added_bytes, &added_footer, (group, leaf))?,
-                    ColumnOrigin::Original => copy(&mut writer, source, footer, (group, leaf))?,
+                    ColumnOrigin::Added => copy(&mut writer, &added_bytes, &added_footer, group, leaf)?,
+                    ColumnOrigin::Original => copy(&mut writer, source, footer, group, leaf)?,
                 }
             }
         }

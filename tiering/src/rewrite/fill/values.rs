@@ -5,14 +5,14 @@
 use super::written::{self, JsonRebuilder};
 use super::{ErrorColumns, schemas, splice};
 use crate::columns::decode::csv_number::Dialect;
-use crate::columns::{Columns, Decoded, Decoder, NO_RECORD, Observed, Records, ValueFormat};
+use crate::columns::observed::RowSchemaId;
+use crate::columns::{Columns, Decoded, Decoder, Observed, Records, ValueFormat};
 use crate::footer::Provenance;
 use crate::iceberg::schema::{id_by_name, id_of};
-use crate::row_error::{self, RowError};
+use crate::row_error::{self, AND, RowError, RowReason};
 use crate::schema;
 use crate::write::cast::as_type;
 use crate::write::rows::{merged, numbers, texts};
-use ::schemas::frame::Tag;
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, BinaryArray, BooleanArray, RecordBatch, StringArray, new_null_array};
 use arrow_schema::{ArrowError, DataType};
@@ -20,11 +20,11 @@ use arrow_select::zip::zip;
 use parquet::file::metadata::ParquetMetaData;
 
 /// Texts for `kafka_error`, each with the number of its row, in the order of the rows.
-type RowNotes = Vec<(usize, String)>;
+type RowNotes = Vec<RowReason>;
 
 fn note_of_row(notes: &RowNotes, row: usize) -> Option<&str> {
-    let position = notes.binary_search_by_key(&row, |(noted_row, _)| *noted_row).ok()?;
-    notes.get(position).map(|(_, text)| text.as_str())
+    let position = notes.binary_search_by_key(&row, |note| note.row).ok()?;
+    notes.get(position).map(|note| note.text.as_str())
 }
 
 /// The new columns of one batch.
@@ -33,7 +33,7 @@ struct NewColumns {
     /// Why a column lacks the written value.
     notes: RowNotes,
     /// The ids of the schemas that the values name, by row.
-    schema_ids: Vec<(usize, Tag)>,
+    schema_ids: Vec<RowSchemaId>,
 }
 
 /// The columns that stand for the values in a file without raw ones.
@@ -220,7 +220,8 @@ impl<'a> ColumnFiller<'a> {
         }
 
         // In a file without raw values, rows that do not parse have their reason already.
-        let notes = if self.has_raw_values() { merged(problems, notes) } else { notes };
+        let notes =
+            if self.has_raw_values() { merged(row_error::from_problems(problems), notes) } else { notes };
         Ok(NewColumns { arrays, notes, schema_ids })
     }
 
@@ -252,7 +253,7 @@ impl<'a> ColumnFiller<'a> {
 
         // A row's note about `value_rest` replaces the one about its other columns.
         let mut column_notes = from_columns.notes;
-        column_notes.retain(|(row, _)| note_of_row(&from_rest.notes, *row).is_none());
+        column_notes.retain(|note| note_of_row(&from_rest.notes, note.row).is_none());
         let notes = merged(from_raw.notes, merged(from_rest.notes, column_notes));
         Ok(NewColumns { arrays, notes, schema_ids: Vec::new() })
     }
@@ -264,12 +265,12 @@ impl<'a> ColumnFiller<'a> {
         for (row, text) in old_errors.into_iter().flatten().enumerate() {
             let Some(error) = text.map(RowError::parse) else { continue };
             if !error.of_record.is_empty() {
-                about_records.push((row, error.of_record.to_string()));
+                about_records.push(RowReason { row, text: error.of_record.to_string() });
             }
 
             let new_note = note_of_row(&notes, row).unwrap_or("");
             if let Some(reasons) = self.lasting_reasons(error.reasons, new_note) {
-                lasting.push((row, reasons));
+                lasting.push(RowReason { row, text: reasons });
             }
         }
         row_error::join(about_records, merged(lasting, notes))
@@ -279,20 +280,20 @@ impl<'a> ColumnFiller<'a> {
     /// about the value as a whole or about a bare word, which now looks like text. `new_note` is what decoding has said this time.
     fn lasting_reasons(&self, old_reasons: &str, new_note: &str) -> Option<String> {
         let lacks_raw = !self.has_raw_values();
-        if lacks_raw && old_reasons.starts_with(NO_RECORD) {
+        if lacks_raw && row_error::begins_with_undecoded_value(old_reasons) {
             return Some(old_reasons.to_string());
         }
 
         let columns = self.decoded_columns;
         let needs_raw = |reason: &str| {
-            reason.starts_with("value ")
+            row_error::is_about_whole_value(reason)
                 || (columns.is_about_refused_word(reason) && !new_note.contains(reason))
         };
         let lasting: Vec<&str> = old_reasons
-            .split("; ")
+            .split(AND)
             .filter(|reason| (lacks_raw && needs_raw(reason)) || columns.is_about_other_key(reason))
             .collect();
-        (!lasting.is_empty()).then(|| lasting.join("; "))
+        (!lasting.is_empty()).then(|| lasting.join(AND))
     }
 }
 

@@ -14,7 +14,7 @@ use crate::iceberg::stats;
 use crate::layout::{Day, FileName, SHARED};
 use crate::pool::StopFlag;
 use crate::store::Store;
-use crate::write::convert::{Attempts, ConvertError, Converted, Range, batches};
+use crate::write::convert::{Attempts, ChunkBatch, ConvertError, Converted, Range, batches};
 use crate::write::parquet::{ENCODE_BYTES, FileBuilder, Finished};
 use crate::write::rows::RowBuilder;
 use protocol::ids::TopicId;
@@ -153,7 +153,7 @@ impl SharedRows {
             // Leave a read error to the range's own conversion, which starts here and reports it.
             let Ok(Some(chunk)) = read(chunk_start) else { break };
 
-            for (header, batch, append_ms) in batches(&chunk) {
+            for ChunkBatch { header, bytes: batch, append_ms } in batches(&chunk) {
                 if self.is_full() {
                     break;
                 }
