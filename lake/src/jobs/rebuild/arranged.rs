@@ -5,7 +5,7 @@
 //!
 //! Invariant: an arranged file is removed only if the table had it when the rebuild last began to go through all partitions.
 
-use super::{Job, Stop};
+use super::{RebuildError, RebuildJob};
 use crate::table::columns;
 use crate::table::files::{self, bound};
 use crate::table::job::{Progress, TableJob};
@@ -19,8 +19,9 @@ use tiering::rewrite::compact::Named;
 use tiering::schema::{APPEND_TIME, OFFSET, PARTITION};
 use tiering::write::shared::Span;
 
+/// What a rebuild remembers of a table's arranged files.
 #[derive(Default)]
-pub(super) struct Arranged {
+pub(super) struct ArrangedDays {
     /// The ranges of days by the URIs of their files, because it takes all of their footers to know them.
     ranges: BTreeMap<Vec<String>, Vec<Span>>,
     /// The URIs of the arranged files and their copies whose rows are all rebuilt when a pass ends.
@@ -33,74 +34,92 @@ pub(super) fn uris(files: &Files) -> BTreeSet<String> {
 }
 
 /// Ranges that hold all rows of files whose footers cannot all be read.
-fn by_bounds(files: &[DataFile], table: &LakeTable) -> Vec<Span> {
-    let one = |(partition, committed): (&i32, &i64)| {
-        let is_in = |f: &&DataFile| {
-            bound(&f.lower, PARTITION) <= Some((*partition).into())
-                && bound(&f.upper, PARTITION) >= Some((*partition).into())
+fn ranges_by_bounds(files: &[DataFile], table: &LakeTable) -> Vec<Span> {
+    let span_of = |(partition, committed): (&i32, &i64)| {
+        let may_have_partition = |file: &&DataFile| {
+            bound(&file.lower, PARTITION) <= Some((*partition).into())
+                && bound(&file.upper, PARTITION) >= Some((*partition).into())
         };
-        let base = files.iter().filter(is_in).map(|f| bound(&f.lower, OFFSET).unwrap_or(0)).min()?;
-        let last = files.iter().filter(is_in).map(|f| bound(&f.upper, OFFSET).unwrap_or(i64::MAX)).max()?;
+        let base = files
+            .iter()
+            .filter(may_have_partition)
+            .map(|file| bound(&file.lower, OFFSET).unwrap_or(0))
+            .min()?;
+        let last = files
+            .iter()
+            .filter(may_have_partition)
+            .map(|file| bound(&file.upper, OFFSET).unwrap_or(i64::MAX))
+            .max()?;
         Some(Span { partition: *partition, base, end: last.saturating_add(1).min(*committed), rows: 0 })
     };
-    table.offsets.iter().filter_map(one).filter(|span| span.base < span.end).collect()
+
+    table.offsets.iter().filter_map(span_of).filter(|span| span.base < span.end).collect()
 }
 
-impl<P: FnMut(Progress)> Job<'_, P> {
-    pub(super) async fn stand_ins(&mut self, table: &LakeTable, files: &Files) -> Result<Vec<Named>, Stop> {
-        let (rest, mut out) = (columns::of_table(table).rest().map(|(_, rest)| rest.id), Vec::new());
+impl<P: FnMut(Progress)> RebuildJob<'_, P> {
+    /// Entries that represent the arranged days as if they were ordered files: their copies, or else one for each range.
+    pub(super) async fn stand_ins(
+        &mut self,
+        table: &LakeTable,
+        files: &Files,
+    ) -> Result<Vec<Named>, RebuildError> {
+        let rest_column = columns::of_table(table).rest().map(|(_, rest)| rest.id);
+        let mut stand_ins = Vec::new();
         let unlogged = files.unlogged_days();
+
         for day in BTreeSet::from_iter(files.arranged.iter().map(|file| file.day)) {
             let copies = || files.log.iter().filter(|file| file.day == day);
             if !unlogged.contains(&day)
-                && copies().all(|file| rest.is_none_or(|id| !file.value_counts.contains_key(&id)))
+                && copies().all(|file| rest_column.is_none_or(|id| !file.value_counts.contains_key(&id)))
             {
-                out.extend(copies().filter_map(|file| Some((FileName::parse(&file.path)?, file.clone()))));
+                stand_ins
+                    .extend(copies().filter_map(|file| Some((FileName::parse(&file.path)?, file.clone()))));
                 continue;
             }
-            let own = files.arranged_on(day);
-            let key = Vec::from_iter(own.iter().map(|file| file.path.clone()));
+
+            let day_files = files.arranged_on(day);
+            let key = Vec::from_iter(day_files.iter().map(|file| file.path.clone()));
             let ranges = match self.arranged.ranges.remove(&key) {
                 Some(ranges) => ranges,
                 // A damaged file may be the reason for the rebuild.
-                None => match tiering::arrange::ranges(&self.store, &own).await {
-                    Err(Damaged(_)) => by_bounds(&own, table),
+                None => match tiering::arrange::ranges(&self.store, &day_files).await {
+                    Err(Damaged(_)) => ranges_by_bounds(&day_files, table),
                     ranges => ranges?,
                 },
             };
-            let Some(youngest) = own.iter().max_by_key(|file| bound(&file.upper, APPEND_TIME)) else {
+
+            let Some(youngest) = day_files.iter().max_by_key(|file| bound(&file.upper, APPEND_TIME)) else {
                 continue;
             };
-            let name = |s: &Span| FileName {
+            let name = |span: &Span| FileName {
                 day: Day(day),
-                partition: s.partition,
-                base: s.base,
-                end: s.end,
+                partition: span.partition,
+                base: span.base,
+                end: span.end,
                 leader_epoch: 0,
                 random: 0,
             };
-            out.extend(ranges.iter().map(|s| (name(s), youngest.clone())));
+            stand_ins.extend(ranges.iter().map(|span| (name(span), youngest.clone())));
             self.arranged.ranges.insert(key, ranges);
         }
-        Ok(out)
+        Ok(stand_ins)
     }
 
     /// Makes ordered files of a day in the table. The caller must look at the table again.
-    pub(super) async fn restore_order(&self, day: Day) -> Result<(), Stop> {
-        let (broker, lake, store, attempts) =
-            (self.broker, self.lake, self.store.clone(), self.attempts.clone());
+    pub(super) async fn restore_order(&self, day: Day) -> Result<(), RebuildError> {
         let job = TableJob {
-            broker,
-            lake,
-            store,
+            broker: self.broker,
+            lake: self.lake,
+            store: self.store.clone(),
             topic: self.topic.id,
             term: self.term,
-            attempts,
+            attempts: self.attempts.clone(),
             stop: self.stop,
         };
+
         let table = self.record()?;
         match job.restore_order(&table, &files::by_kind(&self.store, &table).await?, day.0).await {
-            Err(Conflict(_)) => Err(Stop::Merged),
+            Err(Conflict(_)) => Err(RebuildError::Merged),
             Err(why) => Err(LakeError::at(format_args!("the log lacks records of {day}"), why).into()),
             Ok(()) => Ok(()),
         }

@@ -17,38 +17,39 @@ mod quiet;
 mod shadow;
 mod times;
 mod types;
+mod view;
 
 pub(crate) use types::rebuild;
 
-use crate::table::files::{self, named};
+use crate::table::files::named;
 use crate::table::job::{Change, Progress, TableJob};
 use crate::table::lake::Lake;
 use crate::table::logs::{self, Log};
 use crate::table::names::name_of;
-use crate::table::record::{self, accepted, rebuild_as_table};
+use crate::table::record::{accepted, rebuild_as_table};
 use crate::table::removal::unproposed::JobFiles;
 use crate::table::shaper::TableColumns;
 use crate::table::{columns, loss, role};
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
 use metadata::{Command, LakeRebuild, LakeTable, RebuildStep};
-use next::{Known, Next, next};
+use next::{NextRange, next};
 use protocol::ids::TopicId;
 use serde::Serialize;
-use shadow::Held;
+use shadow::UnrecordedRanges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry, Stopped};
 use tiering::columns::{AnyColumns, Format, Shaper};
 use tiering::iceberg::commit::Base;
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::FileName;
 use tiering::pool::StopFlag;
 use tiering::rewrite::compact::{CompactError, Named};
 use tiering::rewrite::retype::{RetypeError, retype};
 use tiering::store::Store;
 use tiering::write::convert::{Attempts, Converted, Range, convert};
-use tiering::write::shared::{self, SharedError, extract};
+use tiering::write::shared::extract;
+use view::{ArrangedFiles, TableView};
 
 /// The most retries after the table changed during the swap, or a file was merged before it could be read.
 const TRIES: usize = 20;
@@ -58,6 +59,7 @@ const BEGINNINGS: usize = 5;
 
 /// The result of a rebuild.
 #[derive(Clone, Debug, Default, Serialize)]
+// RENAME: RebuildReport
 pub struct Rebuilt {
     pub topic: String,
     pub table: String,
@@ -73,32 +75,35 @@ pub struct Rebuilt {
 }
 
 /// Why a rebuild did not finish.
-enum Stop {
+enum RebuildError {
     Failed(LakeError),
     /// A merge has replaced a file that was to be read.
     Merged,
     /// A day that was to be read has just got ordered files in place of its arranged ones.
     Ordered,
     /// Something has changed since the rebuild began, so it must start over.
-    Anew(&'static str),
+    StartOver(&'static str),
 }
 
-impl<T: Into<LakeError> + ToString> From<T> for Stop {
-    fn from(e: T) -> Stop {
+impl<T: Into<LakeError> + ToString> From<T> for RebuildError {
+    fn from(error: T) -> RebuildError {
         // An interrupted rebuild is reported with its own text, and can be run again.
-        Stop::Failed(match (e.to_string(), e.into()) {
-            (text, Stopped) => Retry(text),
-            (_, e) => e,
+        let text = error.to_string();
+        RebuildError::Failed(match error.into() {
+            Stopped => Retry(text),
+            other => other,
         })
     }
 }
 
+// The reasons for starting over, as the operator reads them.
 const LOST: &str = "retention, compaction or an unclean election removed records that it still had to read";
 const CHANGED: &str = "the topic's format was changed";
 const EXPIRED: &str = "lake.retention.ms removed rows that it had already written";
 const MERGED: &str = "files that it had begun to read were merged";
 
-struct Job<'a, P> {
+/// One attempt at a rebuild. `P` receives its progress.
+struct RebuildJob<'a, P> {
     broker: &'a Arc<Broker>,
     lake: &'a Arc<Lake>,
     store: Arc<Store>,
@@ -107,16 +112,19 @@ struct Job<'a, P> {
     /// The writer term in which this attempt began.
     term: u64,
     format: Arc<Format>,
+    /// The names of the files that this rebuild stores, which sweeps leave alone.
     attempts: Attempts,
     stop: &'a StopFlag,
+    /// The record of the shadow table, which has the new files until the swap. Its offsets include the `held` ranges.
     shadow: LakeRebuild,
+    /// The shadow table's metadata after the last checkpoint.
     base: Option<Arc<Base>>,
-    held: Held,
-    arranged: arranged::Arranged,
+    held: UnrecordedRanges,
+    arranged: arranged::ArrangedDays,
     /// The append time that each partition's rebuilt rows have reached.
-    floors: BTreeMap<i32, i64>,
+    append_floors_ms: BTreeMap<i32, i64>,
     /// For a cold table: where each partition's last new file ends.
-    ends: Option<BTreeMap<i32, i64>>,
+    cold_ends: Option<BTreeMap<i32, i64>>,
     rows: u64,
     progress: P,
 }
@@ -133,28 +141,37 @@ async fn rewrite(
     // Held until the end: a stored file is protected first by its held name, and later by the Raft record.
     let held = lake.held.rebuild(topic.id);
     lake.schemas.search_again(topic.id);
-    let (mut begun, mut earlier) = (0, Arc::<[Log]>::default());
+
+    let mut begun = 0;
+    let mut earlier_logs = Arc::<[Log]>::default();
     loop {
-        let holes = |logs: &[Log]| Vec::from_iter(logs.iter().map(Log::known_holes_end));
-        let mut has_learnt = false;
-        let once = match begin(broker, lake, topic, stop, held.names.clone(), &mut progress).await {
+        let mut found_hole = false;
+        let outcome = match begin(broker, lake, topic, stop, held.names.clone(), &mut progress).await {
             Ok(mut job) => {
-                job.logs.iter().zip(earlier.iter()).for_each(|(log, earlier)| log.learn_from(earlier));
-                let (before, ran) = (holes(&job.logs), job.run(&is_stopped).await);
-                (has_learnt, earlier) = (holes(&job.logs) != before, job.logs.clone());
-                ran
+                for (log, earlier) in job.logs.iter().zip(earlier_logs.iter()) {
+                    log.learn_from(earlier);
+                }
+                let known_holes = |logs: &[Log]| Vec::from_iter(logs.iter().map(Log::known_holes_end));
+                let holes_before = known_holes(&job.logs);
+
+                let outcome = job.run(&is_stopped).await;
+                found_hole = known_holes(&job.logs) != holes_before;
+                earlier_logs = job.logs.clone();
+                outcome
             }
-            Err(e) => Err(Stop::Failed(e)),
+            Err(error) => Err(RebuildError::Failed(error)),
         };
-        let why = match once {
+
+        let why = match outcome {
             Ok(done) => {
                 if done.files > 0 || done.replaced > 0 {
                     begin_history(broker, lake, topic.id, stop).await;
                 }
                 break Ok(done);
             }
-            Err(Stop::Failed(why)) => break Err(why),
-            Err(Stop::Merged | Stop::Ordered) => {
+            Err(RebuildError::Failed(why)) => break Err(why),
+            Err(RebuildError::Merged | RebuildError::Ordered) => {
+                // A lost file looks like one that a merge has replaced, so find out which it is.
                 lake.lost.suspect(topic.id);
                 let table = broker.metadata.image().lake.get(&topic.id).cloned().unwrap_or_default();
                 break Err(match loss::of(&*lake.store()?, &table).await? {
@@ -168,13 +185,17 @@ async fn rewrite(
                     ),
                 });
             }
-            Err(Stop::Anew(why)) => why,
+            Err(RebuildError::StartOver(why)) => why,
         };
-        if let Err(e) = cancel(broker, topic).await {
-            break Err(Retry(format!("{why}, and the rebuild could not be cancelled: {e}")));
+
+        if let Err(error) = cancel(broker, topic).await {
+            break Err(Retry(format!("{why}, and the rebuild could not be cancelled: {error}")));
         }
+
         // A beginning that found a hole in a log does not count, because the next one goes around it.
-        begun += usize::from(!has_learnt);
+        if !found_hole {
+            begun += 1;
+        }
         if begun == BEGINNINGS {
             break Err(Conflict(format!(
                 "the rebuild started {BEGINNINGS} times without an end, the last time because {why}. Run it again later"
@@ -187,11 +208,20 @@ async fn rewrite(
 /// Discards the rebuild's progress. Returns false if there was no rebuild.
 pub async fn cancel(broker: &Broker, topic: &TopicEntry) -> Result<bool, LakeError> {
     let image = broker.metadata.image();
-    let Some(r) = image.lake.get(&topic.id).and_then(|t| t.rebuild.as_ref()) else { return Ok(false) };
-    let end = Command::EndLakeRebuild { topic: topic.id, location: r.location.clone() };
+    let Some(rebuild) = image.lake.get(&topic.id).and_then(|table| table.rebuild.as_ref()) else {
+        return Ok(false);
+    };
+    let end = Command::EndLakeRebuild { topic: topic.id, location: rebuild.location.clone() };
     accepted(broker.metadata.propose(end).await).map(|()| true)
 }
 
+/// The random part of the name of a new file or folder.
+fn random_suffix(broker: &Broker) -> u32 {
+    let [first, second, third, fourth, ..] = broker.fresh_uuid().0;
+    u32::from_be_bytes([first, second, third, fourth])
+}
+
+/// Proposes the start of a rebuild, and makes a job for the one that the table's record then has.
 async fn begin<'a, P: FnMut(Progress)>(
     broker: &'a Arc<Broker>,
     lake: &'a Arc<Lake>,
@@ -199,29 +229,33 @@ async fn begin<'a, P: FnMut(Progress)>(
     stop: &'a StopFlag,
     attempts: Attempts,
     progress: P,
-) -> Result<Job<'a, P>, LakeError> {
+) -> Result<RebuildJob<'a, P>, LakeError> {
     let image = broker.metadata.image();
-    let table = image.lake.get(&topic.id).filter(|t| !t.metadata.is_empty());
+    let table = image.lake.get(&topic.id).filter(|table| !table.metadata.is_empty());
     let table = table.ok_or_else(|| Refused(format!("topic {} has no table yet", topic.name)))?;
-    let (term, logs) = (role::term(broker), logs::all(broker, lake, topic).await?.into());
+
+    let term = role::term(broker);
+    let logs = logs::all(broker, lake, topic).await?.into();
     let store = lake.store_of(&image, tiering::layout::namespace(&table.location)).await?;
     let format = columns::format_of(broker, topic.id);
-    // That format has no typed columns, so the files would lose theirs.
+    // Without the registry the format has no typed columns, so the files would lose theirs.
     if columns::has_given_up_schemas(broker, topic.id) {
         return Err(Retry("the schema registry is away. Run it again when it is back".into()));
     }
-    let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+
+    let random = random_suffix(broker);
     let start = Command::StartLakeRebuild {
         topic: topic.id,
         location: format!("{}/rebuild/{random:08x}", table.location),
         format: format!("{format:?}"),
     };
     accepted(broker.metadata.propose(start).await)?;
+
     let image = broker.metadata.image();
-    let shadow = image.lake.get(&topic.id).and_then(|t| t.rebuild.clone());
+    let shadow = image.lake.get(&topic.id).and_then(|table| table.rebuild.clone());
     let shadow = shadow.ok_or_else(|| Conflict("the rebuild was cancelled".into()))?;
-    let (floors, base, held) = (BTreeMap::new(), None, Held::default());
-    Ok(Job {
+
+    Ok(RebuildJob {
         broker,
         lake,
         store,
@@ -232,54 +266,32 @@ async fn begin<'a, P: FnMut(Progress)>(
         attempts,
         stop,
         shadow,
-        base,
-        held,
+        base: None,
+        held: UnrecordedRanges::default(),
         arranged: Default::default(),
-        floors,
-        ends: image.cold.get(&topic.id).map(|_| BTreeMap::new()),
+        append_floors_ms: BTreeMap::new(),
+        cold_ends: image.cold.get(&topic.id).map(|_| BTreeMap::new()),
         rows: 0,
         progress,
     })
 }
 
-/// A version of the table, and what is known of each partition.
-struct View {
-    table: Arc<LakeTable>,
-    partitions: BTreeMap<i32, Known>,
-    /// Files with rows of several partitions, and how many ranges each has.
-    shared: BTreeMap<String, usize>,
-    /// In a shared lake, the earliest append time that each partition's next rows can get.
-    last_append_ms: BTreeMap<i32, i64>,
-    /// The append time of each file's newest row, by its URI.
-    youngest_ms: BTreeMap<String, i64>,
-    /// All ordered files, if the table is cold.
-    cold_files: Vec<DataFile>,
-    /// The URIs of the arranged files and of their copies.
-    arranged: BTreeSet<String>,
-}
-
-/// Files by their partition, in the order of their offsets.
-fn by_partition(files: Vec<Named>) -> BTreeMap<i32, Vec<Named>> {
-    let mut out: BTreeMap<i32, Vec<Named>> = BTreeMap::new();
-    for (name, file) in files {
-        out.entry(name.partition).or_default().push((name, file));
-    }
-    out.values_mut().for_each(|files| files.sort_by_key(|(n, _)| (n.base, n.end)));
-    out
-}
-
-impl<P: FnMut(Progress)> Job<'_, P> {
-    async fn run(&mut self, is_stopped: impl Fn() -> bool) -> Result<Rebuilt, Stop> {
+impl<P: FnMut(Progress)> RebuildJob<'_, P> {
+    /// Rebuilds all rows and swaps the files; catches up and tries again if the table has moved on meanwhile.
+    async fn run(&mut self, is_stopped: impl Fn() -> bool) -> Result<Rebuilt, RebuildError> {
         for pass in 0..TRIES {
             self.lake.held.set_catching_up(self.topic.id, pass > 0);
             // Record the progress even after a failure.
-            let all = self.all(&is_stopped).await;
-            let lasts = self.make_last().await;
-            all.and(lasts)?;
+            let rebuilt = self.rebuild_all(&is_stopped).await;
+            let recorded = self.checkpoint().await;
+            rebuilt?;
+            recorded?;
+
             if let Some(done) = self.swap(&is_stopped).await? {
                 return Ok(done);
             }
         }
+
         Err(Conflict(
             "the table changed each time that its files were to be replaced. Run it again to continue".into(),
         )
@@ -287,189 +299,165 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     }
 
     /// Rebuilds all rows of the table.
-    async fn all(&mut self, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
-        let mut seen = self.view(true).await?;
-        self.arranged.passed.clone_from(&seen.arranged);
+    async fn rebuild_all(&mut self, is_stopped: &impl Fn() -> bool) -> Result<(), RebuildError> {
+        let mut view = self.view(ArrangedFiles::AsStandIns).await?;
+        self.arranged.passed.clone_from(&view.arranged);
+
         // Check before hours of work, because rows may have expired while the rebuild was stopped.
-        let ours = self.files().await?;
-        self.outlived(&seen, &ours).await?;
-        self.resume_ends(&seen, &ours).await?;
-        self.resume_times(&seen, ours).await?;
-        self.quiet(&seen, is_stopped).await?;
+        let rebuilt_files = self.files().await?;
+        self.expired_files(&view, &rebuilt_files).await?;
+        self.resume_ends(&view, &rebuilt_files).await?;
+        self.resume_times(&view, rebuilt_files).await?;
+
+        self.rebuild_quiet_partitions(&view, is_stopped).await?;
+
         let mut tries = 0;
-        for (n, log) in self.logs.clone().iter().enumerate() {
+        for (index, log) in self.logs.clone().iter().enumerate() {
             loop {
                 self.may_go_on(is_stopped)?;
-                self.tell(n + 1);
-                match self.step(&seen, log).await {
+                self.report_progress(index + 1);
+                match self.step(&view, log).await {
                     Ok(true) => {}
                     Ok(false) => break,
-                    Err(Stop::Merged) if tries < TRIES => {
+                    Err(RebuildError::Merged) if tries < TRIES => {
                         tries += 1;
-                        seen = self.view(true).await?;
+                        view = self.view(ArrangedFiles::AsStandIns).await?;
                     }
-                    Err(Stop::Ordered) => seen = self.view(true).await?,
-                    Err(e) => return Err(e),
+                    Err(RebuildError::Ordered) => view = self.view(ArrangedFiles::AsStandIns).await?,
+                    Err(error) => return Err(error),
                 }
             }
         }
         Ok(())
     }
 
-    fn may_go_on(&self, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
+    fn may_go_on(&self, is_stopped: &impl Fn() -> bool) -> Result<(), RebuildError> {
         if self.stop.is_set() || is_stopped() {
             return Err(Retry("the rebuild was interrupted. Run it again to continue".into()).into());
         }
         if !role::is_in_charge(self.broker, self.topic.id, self.term) {
             return Err(Conflict("the table has got another owner. Run it again to continue".into()).into());
         }
-        role::unread(&self.broker.metadata.image(), self.topic.id).map(Retry).map_or(Ok(()), Err)?;
-        // With different formats, new rows and the rebuild would keep renaming each other's columns.
-        match columns::format_of(self.broker, self.topic.id) == self.format {
-            true => Ok(()),
-            false => Err(Stop::Anew(CHANGED)),
+        if let Some(why) = role::unread(&self.broker.metadata.image(), self.topic.id) {
+            return Err(Retry(why).into());
         }
+
+        // With different formats, new rows and the rebuild would keep renaming each other's columns.
+        if columns::format_of(self.broker, self.topic.id) != self.format {
+            return Err(RebuildError::StartOver(CHANGED));
+        }
+        Ok(())
     }
 
     /// Reports progress; `partition` counts from 1.
-    fn tell(&mut self, partition: usize) {
-        let (partitions, rows) = (self.topic.count() as usize, self.rows);
-        (self.progress)(Progress { partition, partitions, rows });
+    fn report_progress(&mut self, partition: usize) {
+        let partitions = self.topic.count() as usize;
+        (self.progress)(Progress { partition, partitions, rows: self.rows });
     }
 
-    fn record(&self) -> Result<Arc<LakeTable>, Stop> {
+    /// The table's newest record in the cluster's metadata.
+    fn record(&self) -> Result<Arc<LakeTable>, RebuildError> {
         self.record_in(&self.broker.metadata.image())
     }
 
-    fn record_in(&self, image: &metadata::Image) -> Result<Arc<LakeTable>, Stop> {
-        let table = image.lake.get(&self.topic.id).filter(|t| !t.dropped);
+    fn record_in(&self, image: &metadata::Image) -> Result<Arc<LakeTable>, RebuildError> {
+        let table = image.lake.get(&self.topic.id).filter(|table| !table.dropped);
         Ok(table
             .ok_or_else(|| Refused(format!("the table of topic {} was deleted", self.topic.name)))?
             .clone())
     }
 
-    /// With `has_stand_ins`, arranged days count among the partitions' files.
-    async fn view(&mut self, has_stand_ins: bool) -> Result<View, Stop> {
-        let image = self.broker.metadata.image();
-        let table = self.record_in(&image)?;
-        let last =
-            |log: &Log| Some((log.partition(), metadata::lake::owners::last_append_ms(&image, log.id)?));
-        let last_append_ms = self.logs.iter().filter_map(last).collect();
-        let all = files::by_kind(&self.store, &table).await?;
-        let mut files =
-            Vec::from_iter(all.ordered.iter().filter_map(|f| Some((FileName::parse(&f.path)?, f.clone()))));
-        if has_stand_ins {
-            files.extend(self.stand_ins(&table, &all).await?);
-        }
-        let starts = record::metadata(&self.store, &table).await?.starts();
-        let dead = match &table.dead_letters {
-            Some(d) => named(&self.store, &record::as_table(d)).await?,
-            None => Vec::new(),
-        };
-        let youngest_ms = times::of_files(&files);
-        let cold_files =
-            all.ordered.iter().chain(&all.log).filter(|_| self.ends.is_some()).cloned().collect();
-        let (files, shared) = self.parted(files).await?;
-        let (mut files, mut dead) = (by_partition(files), by_partition(dead));
-        let mut partitions = BTreeMap::new();
-        for log in self.logs.iter() {
-            let p = log.partition();
-            let known = Known {
-                files: files.remove(&p).unwrap_or_default(),
-                dead: dead.remove(&p).unwrap_or_default(),
-                committed: table.offsets.get(&p).copied().unwrap_or(0),
-                expired: starts.get(&p).copied().unwrap_or(0),
-            };
-            partitions.insert(p, known);
-        }
-        Ok(View {
-            table,
-            partitions,
-            shared,
-            last_append_ms,
-            youngest_ms,
-            cold_files,
-            arranged: arranged::uris(&all),
-        })
-    }
-
-    /// Lists a shared file once for each of its ranges. Also returns how many ranges each shared file has.
-    async fn parted(&self, files: Vec<Named>) -> Result<(Vec<Named>, BTreeMap<String, usize>), Stop> {
-        let (mut out, mut shared) = (Vec::with_capacity(files.len()), BTreeMap::new());
-        for (name, file) in files {
-            if !name.is_shared() {
-                out.push((name, file));
-                continue;
-            }
-            let path = self.store.path_of(&file.path).unwrap_or_default();
-            let spans = match shared::spans(&self.store, &path).await {
-                Err(SharedError::Gone(_)) => return Err(Stop::Merged),
-                found => found?,
-            };
-            shared.insert(file.path.clone(), spans.len());
-            for s in spans {
-                let of = FileName { partition: s.partition, base: s.base, end: s.end, ..name };
-                // The file's other fields are left out, because they cover all of its partitions.
-                out.push((of, DataFile { path: file.path.clone(), ..DataFile::default() }));
-            }
-        }
-        Ok((out, shared))
-    }
-
     /// Rebuilds one range of a partition and passes it to `keep`; returns false if none is left.
-    async fn step(&mut self, seen: &View, log: &Log) -> Result<bool, Stop> {
-        let p = log.partition();
-        let Some(known) = seen.partitions.get(&p) else { return Ok(false) };
-        let at = self.shadow.offsets.get(&p).copied();
-        match next(known, log.unbroken_from(), at, self.shadow.log_from.contains_key(&p)) {
-            Next::Done => return Ok(false),
-            Next::Lost => return Err(Stop::Anew(LOST)),
-            Next::Nothing { to } => {
-                self.keep(vec![RebuildStep { partition: p, to, from_log: None }], Vec::new()).await?
+    async fn step(&mut self, view: &TableView, log: &Log) -> Result<bool, RebuildError> {
+        let partition = log.partition();
+        let Some(known) = view.partitions.get(&partition) else { return Ok(false) };
+
+        match self.next_range(known, log) {
+            NextRange::Done => return Ok(false),
+            NextRange::Lost => return Err(RebuildError::StartOver(LOST)),
+            NextRange::Nothing { to } => {
+                self.keep(vec![RebuildStep { partition, to, from_log: None }], Vec::new()).await?
             }
-            Next::Log { start, to } => {
-                let Some(done) = self.read_log(seen, log, start, to).await? else { return Ok(true) };
-                self.prove_from_log(log, &done).await?;
-                self.floors.insert(p, done.append_floor_ms);
-                self.rows += done.rows;
-                let files = done.data.into_iter().chain(done.dead).collect();
-                self.keep(vec![RebuildStep { partition: p, to: done.end, from_log: Some(start) }], files)
-                    .await?;
-            }
-            Next::File { index, start, to } => {
-                let Some((name, file)) = known.files.get(index) else { return Ok(false) };
-                if file.is_arranged() {
-                    return self.restore_order(name.day).await.and(Err(Stop::Ordered));
-                }
-                let files = match self.read_file(&seen.table, log, file, (start, to)).await? {
-                    Some(done) => {
-                        self.rows += done.rows;
-                        done.data.into_iter().chain(done.dead).collect()
-                    }
-                    None if start > name.base => return Err(Stop::Anew(MERGED)),
-                    None if seen.shared.contains_key(&file.path) => {
-                        // A range with only markers gets no file, because a fill of an empty one would never end.
-                        let own = self.extract(&seen.table, &(*name, file.clone())).await?;
-                        Vec::from_iter((own.rows > 0).then_some(own))
-                    }
-                    None => vec![file.clone()],
-                };
-                self.prove_from_file(seen, (p, start..to), file, &files).await?;
-                self.floors.extend(times::youngest_ms(file).map(|ms| (p, ms)));
-                self.keep(vec![RebuildStep { partition: p, to, from_log: None }], files).await?;
+            NextRange::Log { start, to } => self.rebuild_from_log(view, log, start, to).await?,
+            NextRange::File { index, start, to } => {
+                let Some(source) = known.files.get(index) else { return Ok(false) };
+                self.rebuild_from_file(view, log, source, start, to).await?;
             }
         }
         Ok(true)
     }
 
+    /// What is to be rebuilt next in a log's partition, given the progress so far.
+    fn next_range(&self, known: &next::PartitionFiles, log: &Log) -> NextRange {
+        let rebuilt_to = self.shadow.offsets.get(&log.partition()).copied();
+        let has_switched_to_log = self.shadow.log_from.contains_key(&log.partition());
+        next(known, log.unbroken_from(), rebuilt_to, has_switched_to_log)
+    }
+
+    /// Rebuilds offsets from `start` on. If the log turns out to lack some, nothing is kept and the next step decides again.
+    async fn rebuild_from_log(
+        &mut self,
+        view: &TableView,
+        log: &Log,
+        start: i64,
+        to: i64,
+    ) -> Result<(), RebuildError> {
+        let partition = log.partition();
+        let Some(converted) = self.read_log(view, log, start, to).await? else { return Ok(()) };
+        self.prove_from_log(log, &converted).await?;
+
+        self.append_floors_ms.insert(partition, converted.append_floor_ms);
+        self.rows += converted.rows;
+        let files = converted.data.into_iter().chain(converted.dead).collect();
+        self.keep(vec![RebuildStep { partition, to: converted.end, from_log: Some(start) }], files).await
+    }
+
+    /// Rebuilds the offsets [start, to) from a file of the table. Rows without their records' values are taken over unchanged.
+    async fn rebuild_from_file(
+        &mut self,
+        view: &TableView,
+        log: &Log,
+        source: &Named,
+        start: i64,
+        to: i64,
+    ) -> Result<(), RebuildError> {
+        let partition = log.partition();
+        let (name, file) = source;
+        if file.is_arranged() {
+            self.restore_order(name.day).await?;
+            return Err(RebuildError::Ordered);
+        }
+
+        let files = match self.read_file(&view.table, log, file, start, to).await? {
+            Some(converted) => {
+                self.rows += converted.rows;
+                converted.data.into_iter().chain(converted.dead).collect()
+            }
+            // The file can only stay as a whole, but its first rows are rebuilt already.
+            None if start > name.base => return Err(RebuildError::StartOver(MERGED)),
+            None if view.shared.contains_key(&file.path) => {
+                // A range with only markers gets no file, because a fill of an empty one would never end.
+                let extracted = self.extract(&view.table, source).await?;
+                if extracted.rows > 0 { vec![extracted] } else { Vec::new() }
+            }
+            None => vec![file.clone()],
+        };
+        self.prove_from_file(view, partition, start..to, file, &files).await?;
+
+        if let Some(youngest_ms) = times::youngest_ms(file) {
+            self.append_floors_ms.insert(partition, youngest_ms);
+        }
+        self.keep(vec![RebuildStep { partition, to, from_log: None }], files).await
+    }
+
+    /// Describes the conversion of the offsets [start, to) of a log's partition.
     fn range(&self, table: &LakeTable, log: &Log, start: i64, to: i64) -> Range {
-        let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
-        let floor = self.floors.get(&log.partition()).copied().unwrap_or(0);
-        let base = self
-            .ends
-            .as_ref()
-            .and_then(|ends| ends.get(&log.partition()))
-            .map_or(start, |end| start.min(*end));
+        let random = random_suffix(self.broker);
+        let floor = self.append_floors_ms.get(&log.partition()).copied().unwrap_or(0);
+
+        // A cold table's files leave no hole, so the new one covers from where the last one ends.
+        let last_end = self.cold_ends.as_ref().and_then(|ends| ends.get(&log.partition()));
+        let base = last_end.map_or(start, |end| start.min(*end));
         Range {
             location: table.location.clone(),
             id: log.id,
@@ -487,22 +475,34 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         source.shaper_of_old_rows(self.format.clone(), self.stop)
     }
 
-    /// `None` if the log turns out to lack some of these records, which the table still has.
-    async fn read_log(&self, seen: &View, log: &Log, start: i64, to: i64) -> Result<Option<Converted>, Stop> {
-        let range = self.range_of_log(seen, log, (start, to), log.glance(start, to)?.append_ms_before);
-        let read = |from| seen.chunk_at(log, from, to);
+    /// Converts records of the log. `None` if it turns out to lack some of them, which the table still has.
+    async fn read_log(
+        &self,
+        view: &TableView,
+        log: &Log,
+        start: i64,
+        to: i64,
+    ) -> Result<Option<Converted>, RebuildError> {
+        let range = self.range_of_log(view, log, start, to, log.glance(start, to)?.append_ms_before);
+        let read = |from| view.chunk_at(log, from, to);
         let done = convert(&range, self.shaper(), &read, &self.store, &self.attempts, self.stop).await;
-        Ok((log.unbroken_from() <= start).then_some(done).transpose()?)
+        if log.unbroken_from() > start {
+            return Ok(None);
+        }
+        Ok(Some(done?))
     }
 
     /// Copies a partition's rows unchanged out of a shared file that lacks the records' values.
-    async fn extract(&self, table: &LakeTable, of: &Named) -> Result<DataFile, Stop> {
-        let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
-        let (columns, topic) = (columns::of_table(table), self.topic.id);
-        let done = extract(&self.store, topic, &table.location, of, &columns, random, &self.attempts).await;
-        done.map_err(|e| match e {
-            CompactError::Gone(_) => Stop::Merged,
-            e => e.into(),
+    async fn extract(&self, table: &LakeTable, source: &Named) -> Result<DataFile, RebuildError> {
+        let random = random_suffix(self.broker);
+        let columns = columns::of_table(table);
+        let topic = self.topic.id;
+
+        let done =
+            extract(&self.store, topic, &table.location, source, &columns, random, &self.attempts).await;
+        done.map_err(|error| match error {
+            CompactError::Gone(_) => RebuildError::Merged,
+            error => error.into(),
         })
     }
 
@@ -512,46 +512,55 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         table: &LakeTable,
         log: &Log,
         file: &DataFile,
-        (start, to): (i64, i64),
-    ) -> Result<Option<Converted>, Stop> {
+        start: i64,
+        to: i64,
+    ) -> Result<Option<Converted>, RebuildError> {
         let path = self
             .store
             .path_of(&file.path)
             .ok_or_else(|| Damaged(format!("{} is not in this lake", file.path)))?;
+
         let range = self.range(table, log, start, to);
-        let (columns, shaper) = (columns::of_table(table), self.shaper());
+        let columns = columns::of_table(table);
+        let shaper = self.shaper();
         match retype(&range, &path, &columns, shaper, &self.store, &self.attempts, self.stop).await {
             Ok(done) => Ok(done),
-            Err(RetypeError::Gone(_)) => Err(Stop::Merged),
-            Err(e) => Err(e.into()),
+            Err(RetypeError::Gone(_)) => Err(RebuildError::Merged),
+            Err(error) => Err(error.into()),
         }
     }
 
     /// The rebuild's own files.
-    async fn files(&self) -> Result<Vec<Named>, Stop> {
-        match self.shadow.metadata.is_empty() {
-            true => Ok(Vec::new()),
-            false => Ok(named(&self.store, &rebuild_as_table(&self.shadow)).await?),
+    async fn files(&self) -> Result<Vec<Named>, RebuildError> {
+        if self.shadow.metadata.is_empty() {
+            return Ok(Vec::new());
         }
+        Ok(named(&self.store, &rebuild_as_table(&self.shadow)).await?)
     }
 
     /// The rebuild's files whose rows `lake.retention.ms` has all removed from the table. A partly expired file forces a restart.
-    async fn outlived(&self, seen: &View, ours: &[Named]) -> Result<BTreeSet<String>, Stop> {
-        let (ranges, _) = self.parted(ours.to_vec()).await?;
-        let (mut gone, mut stay) = (BTreeSet::new(), BTreeSet::new());
-        for (n, f) in ranges {
-            let expired = seen.partitions.get(&n.partition).map_or(0, |k| k.expired);
-            if n.base < expired {
-                gone.insert(f.path.clone());
+    async fn expired_files(
+        &self,
+        view: &TableView,
+        rebuilt_files: &[Named],
+    ) -> Result<BTreeSet<String>, RebuildError> {
+        let ranges = self.split_shared(rebuilt_files.to_vec()).await?.ranges;
+        let mut with_expired_rows = BTreeSet::new();
+        let mut with_live_rows = BTreeSet::new();
+        for (name, file) in ranges {
+            let expired = view.partitions.get(&name.partition).map_or(0, |known| known.expired);
+            if name.base < expired {
+                with_expired_rows.insert(file.path.clone());
             }
-            if n.end > expired {
-                stay.insert(f.path);
+            if name.end > expired {
+                with_live_rows.insert(file.path);
             }
         }
-        match gone.is_disjoint(&stay) {
-            true => Ok(gone),
-            false => Err(Stop::Anew(EXPIRED)),
+
+        if !with_expired_rows.is_disjoint(&with_live_rows) {
+            return Err(RebuildError::StartOver(EXPIRED));
         }
+        Ok(with_expired_rows)
     }
 }
 
@@ -560,7 +569,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
 pub(crate) async fn begin_history(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId, stop: &StopFlag) {
     let Ok(store) = lake.store() else { return };
     let held = JobFiles::new(broker, lake, topic);
-    let t = TableJob {
+    let job = TableJob {
         broker,
         lake,
         store,
@@ -569,7 +578,8 @@ pub(crate) async fn begin_history(broker: &Arc<Broker>, lake: &Arc<Lake>, topic:
         attempts: held.names().clone(),
         stop,
     };
-    if let Err(why) = t.commit(Change::default()).await
+
+    if let Err(why) = job.commit(Change::default()).await
         && why != LakeError::Stopped
     {
         let table = name_of(&broker.metadata.image(), topic);

@@ -2,8 +2,10 @@
 //!
 //! Invariant: the rebuild's own metadata is removed only after that commit has succeeded. Called by the rebuild.
 
-use super::next::{self, Exchange, Unfit};
-use super::{Job, MERGED, Rebuilt, Stop, View, cancel};
+use super::next::{self, ReplacedFiles, SwapObstacle};
+use super::proof::ColdCoverage;
+use super::view::ArrangedFiles;
+use super::{MERGED, RebuildError, RebuildJob, Rebuilt, TableView, cancel};
 use crate::table::commit::answer::Answer;
 use crate::table::commit::propose::{Ended, propose};
 use crate::table::commit::{self, Stored, Write};
@@ -13,12 +15,13 @@ use crate::table::{pauses, version_hint};
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{Refused, Retry};
 use tiering::iceberg::manifest::DataFile;
+use tiering::rewrite::compact::Named;
 
 /// The most attempts at the commit while appends wait.
 const ATTEMPTS: usize = 4;
 
 /// How one attempt at the commit ended.
-enum Swapped {
+enum SwapOutcome {
     Done(Rebuilt),
     /// Some files of the table have both rebuilt rows and others.
     Short,
@@ -26,69 +29,121 @@ enum Swapped {
     Overtaken,
 }
 
-impl<P: FnMut(Progress)> Job<'_, P> {
+/// The files that a swap adds to the table and to its dead letters.
+#[derive(Default)]
+struct AddedFiles {
+    files: Vec<DataFile>,
+    dead: Vec<DataFile>,
+}
+
+impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     /// The files to remove from the table, over all partitions. `None` if some of their rows are not rebuilt yet.
-    fn exchange(&self, seen: &View, ours: &BTreeSet<String>) -> Result<Option<Exchange>, Stop> {
-        let (mut all, mut replaced) = (Exchange::default(), BTreeMap::<&str, usize>::new());
-        for (p, known) in &seen.partitions {
-            let to = self.shadow.offsets.get(p).copied().unwrap_or(0);
-            let log_from = self.shadow.log_from.get(p).copied();
-            let e = match next::exchange(known, to, log_from, ours) {
-                Ok(e) => e,
-                Err(Unfit::Short) => return Ok(None),
-                Err(Unfit::Merged) => return Err(Stop::Anew(MERGED)),
+    fn replaced_files(
+        &self,
+        view: &TableView,
+        rebuilt_files: &BTreeSet<String>,
+    ) -> Result<Option<ReplacedFiles>, RebuildError> {
+        let mut all = ReplacedFiles::default();
+        let mut replaced_ranges = BTreeMap::<&str, usize>::new();
+        for (partition, known) in &view.partitions {
+            let to = self.shadow.offsets.get(partition).copied().unwrap_or(0);
+            let log_from = self.shadow.log_from.get(partition).copied();
+            let replaced = match next::exchange(known, to, log_from, rebuilt_files) {
+                Ok(replaced) => replaced,
+                Err(SwapObstacle::Short) => return Ok(None),
+                Err(SwapObstacle::Merged) => return Err(RebuildError::StartOver(MERGED)),
             };
-            for (_, f) in known.files.iter().filter(|(n, f)| n.end <= to && e.removed.contains(&f.path)) {
-                *replaced.entry(&f.path).or_default() += 1;
+
+            for (name, file) in &known.files {
+                if name.end <= to && replaced.removed.contains(&file.path) {
+                    *replaced_ranges.entry(&file.path).or_default() += 1;
+                }
             }
-            all.removed.extend(e.removed);
-            all.dead_removed.extend(e.dead_removed);
-            all.kept += e.kept;
+            all.removed.extend(replaced.removed);
+            all.dead_removed.extend(replaced.dead_removed);
+            all.kept += replaced.kept;
         }
+
         // A shared file is removed only once all of its ranges are rebuilt.
-        let is_part = |(path, n): (&&str, &usize)| seen.shared.get(*path).is_some_and(|all| all != n);
-        Ok((!replaced.iter().any(is_part)).then_some(all))
+        for (uri, count) in replaced_ranges {
+            if view.shared.get(uri).is_some_and(|total| *total != count) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(all))
+    }
+
+    /// The rebuild's files, without those that have expired and those that it took over from the table.
+    async fn added_files(
+        &self,
+        view: &TableView,
+        rebuilt_files: Vec<Named>,
+    ) -> Result<AddedFiles, RebuildError> {
+        let table_files = view.partitions.values().flat_map(|known| &known.files);
+        let listed: BTreeSet<&str> = table_files.map(|(_, file)| file.path.as_str()).collect();
+        let dead_location = tiering::layout::dead_letters(&view.table.location, &self.topic.id.to_string());
+        let dead_prefix = self.store.uri(&tiering::layout::data_prefix(&dead_location));
+        let expired = self.expired_files(view, &rebuilt_files).await?;
+
+        let mut added = AddedFiles::default();
+        for (_, file) in rebuilt_files {
+            if expired.contains(&file.path) || listed.contains(file.path.as_str()) {
+                continue;
+            }
+            if file.path.starts_with(&dead_prefix) {
+                added.dead.push(file);
+            } else {
+                added.files.push(file);
+            }
+        }
+        Ok(added)
     }
 
     /// Replaces the old files with the new ones. `None` if the table has moved on and there is more to rebuild.
-    pub(super) async fn swap(&mut self, is_stopped: &impl Fn() -> bool) -> Result<Option<Rebuilt>, Stop> {
+    pub(super) async fn swap(
+        &mut self,
+        is_stopped: &impl Fn() -> bool,
+    ) -> Result<Option<Rebuilt>, RebuildError> {
         // Make appends wait, because otherwise the swap would never win on a table with constant commits.
         let turn = self.lake.turn(self.topic.id);
-        let (_turn, mut pauses) = (turn.write().await, Vec::new());
+        let _own_appends_wait = turn.write().await;
+        let mut pauses = Vec::new();
+
         // They keep waiting between attempts, because the commit that was under way when they began to wait may still win.
         for _ in 0..ATTEMPTS {
             self.may_go_on(is_stopped)?;
             // A new one each time, because other brokers wait only a minute for each.
             pauses.push(pauses::ask_for(self.broker, self.lake, self.topic.id).await);
             match self.try_swap().await? {
-                Swapped::Done(done) => return Ok(Some(done)),
-                Swapped::Short => break,
-                Swapped::Overtaken => {}
+                SwapOutcome::Done(report) => return Ok(Some(report)),
+                SwapOutcome::Short => break,
+                SwapOutcome::Overtaken => {}
             }
         }
         Ok(None)
     }
 
-    async fn try_swap(&mut self) -> Result<Swapped, Stop> {
-        let seen = self.view(false).await?;
-        let ours = self.files().await?;
-        let paths: BTreeSet<String> = ours.iter().map(|(_, f)| f.path.clone()).collect();
-        let exchange =
-            self.exchange(&seen, &paths)?.filter(|_| seen.arranged.is_subset(&self.arranged.passed));
-        let Some(Exchange { mut removed, dead_removed, kept }) = exchange else { return Ok(Swapped::Short) };
-        removed.extend(seen.arranged.iter().cloned());
-        let there: BTreeSet<&str> =
-            seen.partitions.values().flat_map(|k| &k.files).map(|(_, f)| f.path.as_str()).collect();
-        let dead_at = tiering::layout::dead_letters(&seen.table.location, &self.topic.id.to_string());
-        let dead_at = self.store.uri(&tiering::layout::data_prefix(&dead_at));
-        let gone = self.outlived(&seen, &ours).await?;
-        let is_new = |f: &DataFile| !gone.contains(&f.path) && !there.contains(f.path.as_str());
-        let new = ours.into_iter().filter(|(_, f)| is_new(f));
-        let (dead, files): (Vec<_>, Vec<_>) = new.map(|(_, f)| f).partition(|f| f.path.starts_with(&dead_at));
-        let mut done = Rebuilt {
+    /// Makes one attempt at the commit, against the table's newest version.
+    async fn try_swap(&mut self) -> Result<SwapOutcome, RebuildError> {
+        let view = self.view(ArrangedFiles::LeftOut).await?;
+        let rebuilt_files = self.files().await?;
+        let paths: BTreeSet<String> = rebuilt_files.iter().map(|(_, file)| file.path.clone()).collect();
+
+        let Some(ReplacedFiles { mut removed, dead_removed, kept }) = self.replaced_files(&view, &paths)?
+        else {
+            return Ok(SwapOutcome::Short);
+        };
+        // A file that was arranged after the last pass began may have rows that are not rebuilt.
+        if !view.arranged.is_subset(&self.arranged.passed) {
+            return Ok(SwapOutcome::Short);
+        }
+        removed.extend(view.arranged.iter().cloned());
+        let AddedFiles { files, dead } = self.added_files(&view, rebuilt_files).await?;
+
+        let mut report = Rebuilt {
             topic: self.topic.name.to_string(),
-            table: seen.table.table.clone(),
-            version: seen.table.version,
+            table: view.table.table.clone(),
+            version: view.table.version,
             rows: self.rows,
             files: files.len(),
             replaced: removed.len(),
@@ -96,9 +151,14 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         };
         if files.is_empty() && removed.is_empty() && dead.is_empty() && dead_removed.is_empty() {
             cancel(self.broker, self.topic).await?;
-            return Ok(Swapped::Done(done));
+            return Ok(SwapOutcome::Done(report));
         }
-        let Some(checked) = self.check_all(&seen, &removed, &files).await? else { return Ok(Swapped::Short) };
+
+        let checked = match self.cold_coverage(&view, &removed, &files).await? {
+            ColdCoverage::NotCold => None,
+            ColdCoverage::Complete(checked) => Some(checked),
+            ColdCoverage::HasHole => return Ok(SwapOutcome::Short),
+        };
         let is_cold = checked.is_some();
         let write = Write {
             broker: self.broker.clone(),
@@ -117,26 +177,32 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             is_overwrite: true,
             checked,
         };
+
         let stored = match commit::write(self.lake, write).await {
             // Rows that came meanwhile were not checked, and `checked` would move the end of the last file back.
-            Ok(stored) if is_cold && stored.base != seen.table.version => return Ok(Swapped::Overtaken),
+            Ok(stored) if is_cold && stored.base != view.table.version => return Ok(SwapOutcome::Overtaken),
             Ok(stored) => stored,
             // A merge was faster.
-            Err(_) if self.record()?.version != seen.table.version => return Ok(Swapped::Overtaken),
-            Err(e) => return Err(e.into()),
+            Err(_) if self.record()?.version != view.table.version => return Ok(SwapOutcome::Overtaken),
+            Err(error) => return Err(error.into()),
         };
-        done.version = stored.base + 1;
-        Ok(if self.take_place(stored, kept == 0).await? { Swapped::Done(done) } else { Swapped::Overtaken })
+
+        report.version = stored.base + 1;
+        let is_committed = self.propose_swap(stored, kept).await?;
+        Ok(if is_committed { SwapOutcome::Done(report) } else { SwapOutcome::Overtaken })
     }
 
     /// Proposes the version with the new files; returns false if another commit was faster.
-    async fn take_place(&self, stored: Stored, read_all: bool) -> Result<bool, Stop> {
-        let (beside, Stored { base, metadata, bytes, dead_letters, .. }) = (stored.beside(), stored);
-        let saw_all = read_all && self.format.sees_all();
+    async fn propose_swap(&self, stored: Stored, kept_files: usize) -> Result<bool, RebuildError> {
+        let beside = stored.beside();
+        let Stored { base, metadata, bytes, dead_letters, .. } = stored;
+        let saw_all = kept_files == 0 && self.format.sees_all();
         let ends = Some(Ended { location: self.shadow.location.clone(), saw_all });
-        let (topic, at) = (self.topic.id, metadata.clone());
+        let topic = self.topic.id;
+        let path = metadata.clone();
         let answer =
-            propose(self.broker, self.lake, (topic, self.term), base, at, vec![], beside, ends).await;
+            propose(self.broker, self.lake, (topic, self.term), base, path, vec![], beside, ends).await;
+
         let record = self.record()?;
         match answer {
             Answer::Conflict => return Ok(false),
@@ -155,15 +221,14 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             }
             Answer::Unknown | Answer::Done => {}
         }
+
         if record.metadata == metadata {
             version_hint::publish(self.broker, self.lake, &self.store, (topic, &record), bytes, dead_letters)
                 .await;
         }
-        if let Err(e) = self.remove_shadow().await {
-            self.broker
-                .metrics
-                .lake
-                .failed(&format!("cleaning up after the rebuild of table {}: {e}", record.table));
+        if let Err(error) = self.remove_shadow().await {
+            let text = format!("cleaning up after the rebuild of table {}: {error}", record.table);
+            self.broker.metrics.lake.failed(&text);
         }
         Ok(true)
     }

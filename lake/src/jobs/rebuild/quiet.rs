@@ -4,8 +4,8 @@
 //!
 //! Called by the rebuild, before it goes through the partitions one by one.
 
-use super::next::{Next, next};
-use super::{Job, Stop, View};
+use super::next::NextRange;
+use super::{RebuildError, RebuildJob, TableView};
 use crate::table::configs::may_share;
 use crate::table::job::Progress;
 use crate::table::logs::Log;
@@ -17,7 +17,7 @@ use tiering::write::shared::{Many, RANGES_MIN, convert_many};
 const RANGES_MAX: usize = 1_024;
 
 /// A partition's range that is still to be rebuilt, entirely from the log.
-struct Small<'a> {
+struct SmallRange<'a> {
     log: &'a Log,
     start: i64,
     to: i64,
@@ -25,80 +25,89 @@ struct Small<'a> {
     before_ms: i64,
 }
 
-impl<P: FnMut(Progress)> Job<'_, P> {
+impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     /// Rebuilds as many quiet partitions as can share files.
-    pub(super) async fn quiet(&mut self, seen: &View, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
+    pub(super) async fn rebuild_quiet_partitions(
+        &mut self,
+        view: &TableView,
+        is_stopped: &impl Fn() -> bool,
+    ) -> Result<(), RebuildError> {
         // A cold table's ranges are proven one by one, and merges put small files together later.
-        if !may_share(self.broker, self.topic.id) || self.ends.is_some() {
+        if !may_share(self.broker, self.topic.id) || self.cold_ends.is_some() {
             return Ok(());
         }
+
         let logs = self.logs.clone();
-        let mut small: Vec<Small<'_>> = logs.iter().filter_map(|log| self.small(seen, log)).collect();
+        let mut small: Vec<SmallRange<'_>> =
+            logs.iter().filter_map(|log| self.small_range(view, log)).collect();
         while small.len() >= RANGES_MIN {
             self.may_go_on(is_stopped)?;
             let rest = small.split_off(small.len().min(RANGES_MAX));
-            let (left, is_stuck) = self.share(seen, small).await?;
-            // Leftover ranges have rows of another day, or the file was full. If no file was made, they are rebuilt one by one
-            // later.
-            small = if is_stuck { rest } else { left.into_iter().chain(rest).collect() };
+            small = self.write_shared_file(view, small).await?;
+            small.extend(rest);
         }
         Ok(())
     }
 
-    fn small<'a>(&self, seen: &View, log: &'a Log) -> Option<Small<'a>> {
-        let p = log.partition();
-        let at = self.shadow.offsets.get(&p).copied();
-        let known = seen.partitions.get(&p)?;
-        let Next::Log { start, to } =
-            next(known, log.unbroken_from(), at, self.shadow.log_from.contains_key(&p))
-        else {
-            return None;
-        };
+    /// A partition's next range, if it comes from the log and is small enough to share a file.
+    fn small_range<'a>(&self, view: &TableView, log: &'a Log) -> Option<SmallRange<'a>> {
+        let known = view.partitions.get(&log.partition())?;
+        let NextRange::Log { start, to } = self.next_range(known, log) else { return None };
+
         let glance = log.glance(start, to).ok()?;
-        glance.is_small.then_some(Small { log, start, to, before_ms: glance.append_ms_before })
+        glance.is_small.then_some(SmallRange { log, start, to, before_ms: glance.append_ms_before })
     }
 
-    /// Writes one file with as many ranges as fit; returns the remaining ranges, and true if none fit.
-    async fn share<'a>(
+    /// Writes one file with as many ranges as fit. Returns those to offer again: they have rows of another day, or the file was
+    /// full. If no file was made it returns none, and they are rebuilt one by one later.
+    async fn write_shared_file<'a>(
         &mut self,
-        seen: &View,
-        small: Vec<Small<'a>>,
-    ) -> Result<(Vec<Small<'a>>, bool), Stop> {
-        let range = |s: &Small<'_>| self.range_of_log(seen, s.log, (s.start, s.to), s.before_ms);
-        let ranges: Vec<Range> = small.iter().map(range).collect();
+        view: &TableView,
+        small: Vec<SmallRange<'a>>,
+    ) -> Result<Vec<SmallRange<'a>>, RebuildError> {
+        let ranges: Vec<Range> = small
+            .iter()
+            .map(|range| self.range_of_log(view, range.log, range.start, range.to, range.before_ms))
+            .collect();
         let attempts: Vec<Attempts> = vec![self.attempts.clone(); small.len()];
-        let read = |n: usize, from| match small.get(n) {
-            Some(s) => seen.chunk_at(s.log, from, s.to),
+        let read = |index: usize, from| match small.get(index) {
+            Some(range) => view.chunk_at(range.log, from, range.to),
             None => Ok(None),
         };
+
         let now_ms = self.broker.clock.now().wall_ms;
         let done =
             convert_many(&ranges, self.shaper(), &read, &self.store, &attempts, self.stop, now_ms).await;
         // The error will recur, and be reported, when each range gets its own file.
-        let Ok(Many { parts }) = done else { return Ok((small, true)) };
+        let Ok(Many { parts }) = done else { return Ok(Vec::new()) };
         // The log has turned out to lack records, so they must come from the table's files.
-        if small.iter().any(|s| s.log.unbroken_from() > s.start) {
-            return Ok((small, true));
+        if small.iter().any(|range| range.log.unbroken_from() > range.start) {
+            return Ok(Vec::new());
         }
-        let (mut left, mut steps, mut files) = (Vec::new(), Vec::new(), Vec::new());
-        for (s, part) in small.into_iter().zip(parts) {
+
+        let mut left = Vec::new();
+        let mut steps = Vec::new();
+        let mut files = Vec::new();
+        for (range, part) in small.into_iter().zip(parts) {
             let Some(part) = part else {
-                left.push(s);
+                left.push(range);
                 continue;
             };
-            let partition = s.log.partition();
-            self.floors.insert(partition, part.append_floor_ms);
+
+            let partition = range.log.partition();
+            self.append_floors_ms.insert(partition, part.append_floor_ms);
             self.rows += part.rows;
-            steps.push(RebuildStep { partition, to: part.end, from_log: Some(s.start) });
+            steps.push(RebuildStep { partition, to: part.end, from_log: Some(range.start) });
             files.extend(part.data);
-            if part.end < s.to {
-                left.push(Small { start: part.end, ..s });
+            if part.end < range.to {
+                left.push(SmallRange { start: part.end, ..range });
             }
         }
-        let last = steps.last().map(|s| s.partition);
+
+        let last_partition = steps.last().and_then(|step| usize::try_from(step.partition).ok());
         let is_stuck = steps.is_empty();
         self.keep(steps, files).await?;
-        self.tell(last.and_then(|p| usize::try_from(p).ok()).map_or(1, |p| p + 1));
-        Ok((left, is_stuck))
+        self.report_progress(last_partition.unwrap_or(0) + 1);
+        Ok(if is_stuck { Vec::new() } else { left })
     }
 }

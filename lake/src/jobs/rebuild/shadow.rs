@@ -7,7 +7,7 @@
 //!
 //! Called by the rebuild.
 
-use super::{Job, Stop};
+use super::{RebuildError, RebuildJob};
 use crate::table::commit::objects;
 use crate::table::job::Progress;
 use crate::table::names::uuid_text;
@@ -27,45 +27,54 @@ const BYTES: i64 = 64 << 20;
 
 /// Ranges that are rebuilt but not yet recorded in Raft.
 #[derive(Default)]
-pub struct Held {
+pub struct UnrecordedRanges {
     steps: Vec<RebuildStep>,
     files: Vec<DataFile>,
     bytes: i64,
 }
 
-impl<P: FnMut(Progress)> Job<'_, P> {
+impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     /// Holds rebuilt ranges with all of their files, and records them once enough have accumulated.
-    pub(super) async fn keep(&mut self, steps: Vec<RebuildStep>, files: Vec<DataFile>) -> Result<(), Stop> {
+    pub(super) async fn keep(
+        &mut self,
+        steps: Vec<RebuildStep>,
+        files: Vec<DataFile>,
+    ) -> Result<(), RebuildError> {
         for step in &steps {
             self.shadow.offsets.insert(step.partition, step.to);
             if let Some(from) = step.from_log {
                 self.shadow.log_from.entry(step.partition).or_insert(from);
             }
         }
-        self.held.bytes += files.iter().map(|f| f.bytes).sum::<i64>();
+
+        self.held.bytes += files.iter().map(|file| file.bytes).sum::<i64>();
         self.held.steps.extend(steps);
         self.held.files.extend(files);
-        match self.held.steps.len() >= STEPS || self.held.bytes >= BYTES {
-            true => self.make_last().await,
-            false => Ok(()),
+
+        if self.held.steps.len() >= STEPS || self.held.bytes >= BYTES {
+            self.checkpoint().await?;
         }
+        Ok(())
     }
 
     /// Records the held ranges in Raft, so that they need not be rebuilt again.
-    pub(super) async fn make_last(&mut self) -> Result<(), Stop> {
-        let Held { steps, files, .. } = std::mem::take(&mut self.held);
+    pub(super) async fn checkpoint(&mut self) -> Result<(), RebuildError> {
+        let UnrecordedRanges { steps, files, .. } = std::mem::take(&mut self.held);
         let mut steps = steps.into_iter();
         let Some(RebuildStep { partition, to, from_log }) = steps.next() else { return Ok(()) };
+
         let table = self.record()?;
         let base = match self.base.take() {
             Some(base) => base,
             None => {
-                let (store, broker, topic) = (&self.store, self.broker, self.topic);
-                let t = rebuild_as_table(&self.shadow);
-                Arc::new(objects::load(store, broker, topic.id, &topic.name, &t).await?)
+                let shadow_table = rebuild_as_table(&self.shadow);
+                let loaded =
+                    objects::load(&self.store, self.broker, self.topic.id, &self.topic.name, &shadow_table);
+                Arc::new(loaded.await?)
             }
         };
         let merged = read::entries(&self.store, to_merge(&base.manifests)).await?;
+
         let id = self.broker.fresh_uuid().0;
         let snapshot_id = i64::from_be_bytes(*id.first_chunk().unwrap_or(&[0; 8])) & i64::MAX;
         let addition = Addition {
@@ -84,6 +93,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             ..Addition::default()
         };
         let (metadata, next) = objects::store_all(&self.store, &self.attempts, base, addition).await?;
+
         let step = Command::CommitLakeRebuild {
             topic: self.topic.id,
             location: self.shadow.location.clone(),
@@ -94,17 +104,20 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             from_log,
             more: steps.collect(),
         };
-        let answer =
-            accepted(role::propose(self.broker, self.lake, self.term, step).await.map(|a| a.outcome));
-        let now =
+        let answer = accepted(
+            role::propose(self.broker, self.lake, self.term, step).await.map(|answered| answered.outcome),
+        );
+
+        // The record decides, not the answer: if it names the new metadata, the commit was made.
+        let recorded =
             self.record()?.rebuild.clone().ok_or_else(|| Conflict("the rebuild was cancelled".into()))?;
-        if now.metadata != metadata.path {
-            return Err(answer
-                .err()
-                .unwrap_or_else(|| Conflict("another rebuild of this table is running".into()))
-                .into());
+        if recorded.metadata != metadata.path {
+            answer?;
+            return Err(Conflict("another rebuild of this table is running".into()).into());
         }
-        (self.shadow, self.base) = (now, Some(Arc::new(next)));
+
+        self.shadow = recorded;
+        self.base = Some(Arc::new(next));
         Ok(())
     }
 }

@@ -9,7 +9,7 @@
 //!
 //! Called by the rebuild.
 
-use super::{Job, Stop, View};
+use super::{RebuildError, RebuildJob, TableView};
 use crate::table::job::Progress;
 use crate::table::logs::Log;
 use std::collections::BTreeMap;
@@ -23,32 +23,43 @@ use tiering::write::convert::Range;
 /// Append time of a file's newest row.
 pub(super) fn youngest_ms(file: &DataFile) -> Option<i64> {
     let bytes = file.upper.get(&id_by_name(tiering::schema::APPEND_TIME))?;
-    bytes.first_chunk().map(|b| i64::from_le_bytes(*b).div_euclid(1000))
+    bytes.first_chunk().map(|micros| i64::from_le_bytes(*micros).div_euclid(1000))
 }
 
 /// The `youngest_ms` of each file, by its URI.
-pub(super) fn of_files(files: &[Named]) -> BTreeMap<String, i64> {
-    files.iter().filter_map(|(_, f)| Some((f.path.clone(), youngest_ms(f)?))).collect()
+pub(super) fn youngest_by_uri(files: &[Named]) -> BTreeMap<String, i64> {
+    files.iter().filter_map(|(_, file)| Some((file.path.clone(), youngest_ms(file)?))).collect()
 }
 
-impl View {
-    /// For each of the partition's files from offset `from` on: its end offset, and the latest append time that its rows may get.
-    /// The last item is unbounded in offset.
-    fn limits(&self, partition: i32, from: i64) -> impl Iterator<Item = (i64, i64)> {
+/// The rows below the offset `end` get no later append time than `last_ms`.
+struct AppendTimeLimit {
+    end: i64,
+    last_ms: i64,
+}
+
+impl TableView {
+    /// One limit for each of the partition's files from offset `from` on, and a last one for all further offsets.
+    fn limits(&self, partition: i32, from: i64) -> impl Iterator<Item = AppendTimeLimit> {
         let last_ms = self.last_append_ms.get(&partition).copied();
-        let files = last_ms.and(self.partitions.get(&partition)).map_or(&[][..], |known| &known.files);
-        let last_ms = last_ms.unwrap_or(i64::MAX);
-        let ahead = files.get(files.partition_point(|(n, _)| n.end <= from)..).unwrap_or_default();
-        let limit = move |(n, f): &Named| {
-            (n.end, self.youngest_ms.get(&f.path).map_or(last_ms, |ms| last_ms.min(*ms)))
+        // Only a shared lake has `last_ms`, and only there do the old files limit the times.
+        let files: &[Named] = match self.partitions.get(&partition) {
+            Some(known) if last_ms.is_some() => &known.files,
+            _ => &[],
         };
-        ahead.iter().map(limit).chain([(i64::MAX, last_ms)])
+        let last_ms = last_ms.unwrap_or(i64::MAX);
+
+        let behind = files.partition_point(|(name, _)| name.end <= from);
+        let file_limits = files.iter().skip(behind).map(move |(name, file)| {
+            let youngest_ms = self.youngest_ms.get(&file.path).copied().unwrap_or(last_ms);
+            AppendTimeLimit { end: name.end, last_ms: last_ms.min(youngest_ms) }
+        });
+        file_limits.chain([AppendTimeLimit { end: i64::MAX, last_ms }])
     }
 
     /// The next batches in the offsets [from, to) of this version, with append times capped by `limits`.
     pub(super) fn chunk_at(&self, log: &Log, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
         // After an unclean election the log may have nothing of a file's offsets.
-        for (end, last_ms) in self.limits(log.partition(), from) {
+        for AppendTimeLimit { end, last_ms } in self.limits(log.partition(), from) {
             let chunk = log.chunk_at(from, end.min(to))?;
             if chunk.is_some() || end >= to {
                 return Ok(chunk.map(|chunk| chunk.appended_by(last_ms)));
@@ -58,31 +69,41 @@ impl View {
     }
 }
 
-impl<P: FnMut(Progress)> Job<'_, P> {
+impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     /// A range to convert from the log. `before_ms` is the append time of the record before it.
     pub(super) fn range_of_log(
         &self,
-        seen: &View,
+        view: &TableView,
         log: &Log,
-        (start, to): (i64, i64),
+        start: i64,
+        to: i64,
         before_ms: i64,
     ) -> Range {
-        let range = self.range(&seen.table, log, start, to);
-        let last_ms = seen.limits(log.partition(), start).next().map_or(i64::MAX, |(_, ms)| ms);
-        let latest_ms = seen.last_append_ms.get(&log.partition()).copied().unwrap_or(i64::MAX);
-        let append_floor_ms = range.append_floor_ms.max(before_ms.min(last_ms)).min(latest_ms);
+        let range = self.range(&view.table, log, start, to);
+        let file_limit_ms =
+            view.limits(log.partition(), start).next().map_or(i64::MAX, |limit| limit.last_ms);
+        let partition_limit_ms = view.last_append_ms.get(&log.partition()).copied().unwrap_or(i64::MAX);
+
+        let append_floor_ms = range.append_floor_ms.max(before_ms.min(file_limit_ms)).min(partition_limit_ms);
         Range { append_floor_ms, ..range }
     }
 
     /// In a shared lake, continues from the append times in the files of an earlier attempt, which may have read another replica.
-    pub(super) async fn resume_times(&mut self, seen: &View, ours: Vec<Named>) -> Result<(), Stop> {
-        if seen.last_append_ms.is_empty() || !self.floors.is_empty() {
+    pub(super) async fn resume_times(
+        &mut self,
+        view: &TableView,
+        rebuilt_files: Vec<Named>,
+    ) -> Result<(), RebuildError> {
+        if view.last_append_ms.is_empty() || !self.append_floors_ms.is_empty() {
             return Ok(());
         }
-        let youngest = of_files(&ours);
-        for (name, file) in self.parted(ours).await?.0 {
-            let floor = self.floors.entry(name.partition).or_default();
-            *floor = youngest.get(&file.path).map_or(*floor, |ms| (*floor).max(*ms));
+
+        let youngest = youngest_by_uri(&rebuilt_files);
+        for (name, file) in self.split_shared(rebuilt_files).await?.ranges {
+            let floor = self.append_floors_ms.entry(name.partition).or_default();
+            if let Some(&youngest_ms) = youngest.get(&file.path) {
+                *floor = youngest_ms.max(*floor);
+            }
         }
         Ok(())
     }

@@ -27,7 +27,7 @@ use tiering::rewrite::compact::INPUT_BYTES_MAX;
 use tiering::store::Store;
 
 /// The most files that are sampled, from the oldest on, for the configs that they were written with.
-const FILES_ASKED: usize = 8;
+const FILES_SAMPLED: usize = 8;
 /// The most attempts to add columns while other writers add some too.
 const TRIES: usize = 32;
 
@@ -41,17 +41,21 @@ pub(crate) async fn rebuild(
     is_stopped: impl Fn() -> bool,
     progress: impl FnMut(Progress),
 ) -> Result<Rebuilt, LakeError> {
-    role::unread(&broker.metadata.image(), topic.id).map(Retry).map_or(Ok(()), Err)?;
+    if let Some(why) = role::unread(&broker.metadata.image(), topic.id) {
+        return Err(Retry(why));
+    }
+
     let table = TableColumns { broker: broker.clone(), lake: lake.clone(), topic: topic.id };
     let format = format_of(broker, topic.id);
     // If the table cannot be read, the rebuild says why.
     let paths = outdated(&table, &format).await.unwrap_or_default();
     let done = super::rewrite(broker, lake, topic, stop, &is_stopped, progress).await?;
-    let is_same = || format_of(broker, topic.id) == format;
-    if !paths.is_empty() && done.kept == 0 && is_same() {
-        let is_stopped = || stop.is_set() || is_stopped() || !is_same();
-        retype(&table, &format, &paths, fill_older_files, is_stopped).await.map_err(|e| {
-            e.map_text(|why| {
+
+    let has_same_format = || format_of(broker, topic.id) == format;
+    if !paths.is_empty() && done.kept == 0 && has_same_format() {
+        let is_stopped = || stop.is_set() || is_stopped() || !has_same_format();
+        retype(&table, &format, &paths, fill_older_files, is_stopped).await.map_err(|error| {
+            error.map_text(|why| {
                 format!(
                     "the rows are rebuilt, but types were not found anew: {why}. Name them in lake.columns"
                 )
@@ -70,23 +74,31 @@ async fn bytes_of(store: &Store, file: &DataFile) -> Result<Bytes, LakeError> {
 
 /// The paths whose columns were written under other configs.
 async fn outdated(table: &TableColumns, format: &Format) -> Result<Paths, LakeError> {
-    let (all, mut out) = (table.columns().0, Paths::new());
-    if all.is_empty() || !format.raw || !format.sees_all() {
-        return Ok(out);
+    let (columns, _) = table.columns();
+    let mut paths = Paths::new();
+    if columns.is_empty() || !format.raw || !format.sees_all() {
+        return Ok(paths);
     }
+
     let store = table.lake.store()?;
     let mut files = files(&table.broker, &store, table.topic).await?;
-    let time = id_by_name(tiering::schema::APPEND_TIME);
-    files.sort_by_key(|f| f.lower.get(&time).and_then(|b| b.first_chunk()).map(|b| i64::from_le_bytes(*b)));
-    for file in files.iter().step_by(files.len().div_ceil(FILES_ASKED).max(1)) {
+    let append_time = id_by_name(tiering::schema::APPEND_TIME);
+    files.sort_by_key(|file| {
+        let oldest = file.lower.get(&append_time)?.first_chunk()?;
+        Some(i64::from_le_bytes(*oldest))
+    });
+
+    let stride = files.len().div_ceil(FILES_SAMPLED).max(1);
+    for file in files.iter().step_by(stride) {
         // A damaged file may be the reason for the rebuild.
         if let Ok(bytes) = bytes_of(&store, file).await {
-            out.extend(anew::outdated(format, &all, bytes).unwrap_or_default());
+            paths.extend(anew::outdated(format, &columns, bytes).unwrap_or_default());
         }
     }
-    Ok(out)
+    Ok(paths)
 }
 
+/// Infers the types of `paths` from all files, adds a column for each whose type changes, and fills those columns.
 async fn retype(
     table: &TableColumns,
     format: &Format,
@@ -94,24 +106,29 @@ async fn retype(
     fill_older_files: &FillOlderFiles,
     is_stopped: impl Fn() -> bool,
 ) -> Result<(), LakeError> {
-    let (store, mut seen) = (table.lake.store()?, Observed::default());
+    let store = table.lake.store()?;
+    let mut observed = Observed::default();
     for file in files(&table.broker, &store, table.topic).await? {
         let sorts = anew::sorts(format, paths, bytes_of(&store, &file).await?);
-        seen.add(sorts.map_err(|e| Damaged(format!("{}: {e}", file.path)))?);
+        observed.add(sorts.map_err(|error| Damaged(format!("{}: {error}", file.path)))?);
         if is_stopped() {
             return Err(Retry("it was interrupted".into()));
         }
     }
+
     for _ in 0..TRIES {
-        let (all, passed) = table.columns();
-        let new = anew::retyped(format, &all, &seen);
+        let (columns, passed) = table.columns();
+        let new = anew::retyped(format, &columns, &observed);
         if new.is_empty() {
             fill_older_files(table.topic).await?;
             return Ok(());
         }
-        let (now, _) = table.add(all.len(), new.into(), &passed).await?;
+
+        let (extended, _) = table.add(columns.len(), new.into(), &passed).await?;
         // Retype each path only once, because rows that came meanwhile may need a wider type than these values.
-        seen.seen.retain(|s| now.list().iter().skip(all.len()).all(|c| c.path != s.path));
+        for added in extended.list().iter().skip(columns.len()) {
+            observed.seen.retain(|field| field.path != added.path);
+        }
     }
     Err(Conflict("other writers changed the table's columns during each attempt to add some".into()))
 }
