@@ -15,8 +15,10 @@ use tiering::columns::{Column, Columns, Role};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::{SPEC_ID, id_by_name};
 
+/// How far a table is partitioned and sorted.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
+// RENAME: ArrangeStatus
 pub struct Status {
     /// The table's version that the numbers are of.
     pub version: u64,
@@ -42,25 +44,31 @@ pub struct Status {
 pub(crate) type ArrangeStatuses = Mutex<BTreeMap<TopicId, Status>>;
 
 /// The count of unfit rows by column id and by file, because it takes a read of the file.
-pub(super) type Unfit = BTreeMap<(i32, String), u64>;
+pub(super) type UnfitCounts = BTreeMap<(i32, String), u64>;
 
 fn bytes(files: &[DataFile]) -> i64 {
     files.iter().map(|file| file.bytes).sum()
 }
 
 impl Status {
-    /// Drops the word of a rebuild that `table` no longer has, because its command returns before the owner looks again.
+    /// Stops naming a rebuild as the obstacle once it has ended, because its command returns before the owner looks again.
     pub(crate) fn without_ended_rebuild(mut self, table: Option<&LakeTable>) -> Status {
-        self.waits_because
-            .take_if(|why| why == Mark::RebuildBegun.reason() && table.is_none_or(|t| t.rebuild.is_none()));
+        let has_rebuild = table.is_some_and(|table| table.rebuild.is_some());
+        if !has_rebuild && self.waits_because.as_deref() == Some(Mark::RebuildBegun.reason()) {
+            self.waits_because = None;
+        }
         self
     }
 
+    /// Counts a table's files. `spec_id` is its current partition spec.
     pub(super) fn of(table: &LakeTable, config: &TopicConfig, files: &Files, spec_id: i32) -> Status {
         let waiting = if config.lake_layout.is_empty() { &[][..] } else { &files.ordered };
-        let own =
+        let in_current_spec =
             || files.arranged.iter().filter(|file| spec_id != SPEC_ID && plan::spec_id(file) == spec_id);
-        let rest_rows = own().filter(|file| file.partition.is_none()).map(|file| file.rows).sum();
+        let partitions: BTreeSet<_> =
+            in_current_spec().filter_map(|file| Some(&file.partition.as_ref()?.values)).collect();
+
+        let rest_rows = in_current_spec().filter(|file| file.partition.is_none()).map(|file| file.rows).sum();
         let too_many = (rest_rows > 0).then(|| {
             format!(
                 "{rest_rows} rows share files with other partitions, because a day had more of them than lake.partition.max allowed then, or \
@@ -68,14 +76,14 @@ impl Status {
                  bucket(16, COLUMN) or a coarser transform in lake.partition.by; lipno lake rebuild applies a change to these rows"
             )
         });
+
         Status {
             version: table.version,
             waiting_files: waiting.len(),
             waiting_bytes: bytes(waiting),
             arranged_files: files.arranged.len(),
             arranged_bytes: bytes(&files.arranged),
-            partitions: BTreeSet::from_iter(own().filter_map(|file| Some(&file.partition.as_ref()?.values)))
-                .len(),
+            partitions: partitions.len(),
             rest_rows,
             log_bytes: bytes(&files.log),
             warnings: too_many.into_iter().collect(),
@@ -85,16 +93,19 @@ impl Status {
 }
 
 /// What is left to do until a column can get another type.
-fn cure(all: &Columns, column: &Column, config: &TopicConfig, files: &Files) -> String {
+fn cure(table_columns: &Columns, column: &Column, config: &TopicConfig, files: &Files) -> String {
     let specs = files.arranged.iter().filter_map(|file| Some(&file.partition.as_ref()?.spec));
     let has_files = specs.flat_map(|spec| &spec.fields).any(|field| field.source == column.id);
-    let first = match config.lake_layout.partitions_by(all, column.id) {
-        true => format!(
+
+    let first = if config.lake_layout.partitions_by(table_columns, column.id) {
+        format!(
             "To change its type, take {} out of lake.partition.by, run lipno lake rebuild, and name the type in lake.columns",
             column.name
-        ),
-        false if has_files => "Another type in lake.columns needs one run of lipno lake rebuild".into(),
-        false => "The current snapshot has no such files".into(),
+        )
+    } else if has_files {
+        "Another type in lake.columns needs one run of lipno lake rebuild".into()
+    } else {
+        "The current snapshot has no such files".into()
     };
     format!(
         "{first}. The type applies with new records or a further rebuild, once the snapshots with such files have expired \
@@ -102,8 +113,8 @@ fn cure(all: &Columns, column: &Column, config: &TopicConfig, files: &Files) -> 
     )
 }
 
-fn unfit_warning(all: &Columns, column: &Column, count: u64, cure: &str) -> String {
-    let text = all.living().find(|c| c.role == Role::Text && c.path == column.path);
+fn unfit_warning(table_columns: &Columns, column: &Column, count: u64, cure: &str) -> String {
+    let text = table_columns.living().find(|other| other.role == Role::Text && other.path == column.path);
     format!(
         "{} is null in {count} rows whose values do not fit its type {}, which it keeps because files are partitioned by it; the values \
          are in {}. {cure}",
@@ -113,47 +124,63 @@ fn unfit_warning(all: &Columns, column: &Column, count: u64, cure: &str) -> Stri
     )
 }
 
-/// Adds what the columns that keep their types have to say.
+/// Warns of partition columns, whose types are fixed: of values that do not fit them, and of configs that cannot apply.
+/// `known` caches the counts; those of files that have left the table are dropped.
 pub(super) async fn add_unfit(
     status: &mut Status,
     job: &TableJob<'_>,
-    (table, config): (&LakeTable, &TopicConfig),
+    table: &LakeTable,
+    config: &TopicConfig,
     files: &Files,
-    known: &mut Unfit,
+    known: &mut UnfitCounts,
 ) -> Result<(), LakeError> {
-    let (all, errors, mut before) =
-        (columns::of_table(table), id_by_name(tiering::schema::ERROR), std::mem::take(known));
-    for column in all.roots().filter(|c| c.keeps_type) {
-        let may_have = |f: &&DataFile| {
-            f.null_counts.get(&errors) != Some(&f.rows) && f.null_counts.get(&column.id) > Some(&0)
+    let table_columns = columns::of_table(table);
+    let error_column = id_by_name(tiering::schema::ERROR);
+    let mut earlier_counts = std::mem::take(known);
+
+    for column in table_columns.roots().filter(|column| column.keeps_type) {
+        // Only a file with both an error and a null in this column is worth reading.
+        let may_have = |file: &&DataFile| {
+            file.null_counts.get(&error_column) != Some(&file.rows)
+                && file.null_counts.get(&column.id) > Some(&0)
         };
         let mut count = 0;
         for file in files.ordered.iter().chain(&files.arranged).filter(may_have) {
             let key = (column.id, file.path.clone());
-            let own = match before.remove(&key) {
-                Some(own) => own,
+            let in_file = match earlier_counts.remove(&key) {
+                Some(cached) => cached,
                 None => match tiering::arrange::count_unfit(&job.store, file, column).await {
                     // Arranging and `verify` report such a file.
                     Err(Damaged(_)) => continue,
-                    own => own?,
+                    counted => counted?,
                 },
             };
-            known.insert(key, own);
-            count += own;
+            known.insert(key, in_file);
+            count += in_file;
         }
+
         if count > 0 {
             status.unfit_rows.insert(column.name.clone(), count);
-            status.warnings.push(unfit_warning(&all, column, count, &cure(&all, column, config, files)));
+            status.warnings.push(unfit_warning(
+                &table_columns,
+                column,
+                count,
+                &cure(&table_columns, column, config, files),
+            ));
         }
     }
-    for c in config.lake_format.overruled(&all) {
-        let unit =
-            if c.kind.is_timestamp() || c.reading.unit.is_some() { " and keeps its unit," } else { "" };
+
+    for column in config.lake_format.overruled(&table_columns) {
+        let unit = if column.kind.is_timestamp() || column.reading.unit.is_some() {
+            " and keeps its unit,"
+        } else {
+            ""
+        };
         status.warnings.push(format!(
             "lake.columns does not apply to {}, which stays {}{unit} because files are partitioned by it. {}",
-            c.name,
-            c.kind,
-            cure(&all, c, config, files)
+            column.name,
+            column.kind,
+            cure(&table_columns, column, config, files)
         ));
     }
     Ok(())

@@ -6,8 +6,8 @@
 //!
 //! Called by the maintenance task between its passes.
 
-use super::status::{ArrangeStatuses, Status};
-use super::step::{Memory, Step};
+use super::status::ArrangeStatuses;
+use super::step::{ArrangeMemory, ArrangeStep, DUE_AT_ONCE, StepOutcome};
 use crate::table::job::TableJob;
 use crate::table::lake::{Lake, on_the_pool};
 use crate::table::removal::evidence;
@@ -26,84 +26,118 @@ use tiering::LakeError::{self, Conflict, Stopped};
 const TICK_MS: u64 = 250;
 const RETRY_MS: i64 = 5_000;
 /// A look that finds nothing to do is followed by a pause this many times as long, because it reads all manifests.
-const SLOWNESS: i64 = 20;
+const REST_FACTOR: i64 = 20;
 const PAUSE_MS_MAX: i64 = 60_000;
 
 /// All that a step goes by.
 #[derive(Clone, PartialEq)]
-struct Basis {
+struct StepBasis {
     table: Arc<LakeTable>,
     config: Arc<TopicConfig>,
     cold: Option<Arc<ColdTopic>>,
     has_saves: bool,
 }
 
+/// When a table gets its next step.
 #[derive(Default)]
-struct Looked {
-    basis: Option<Basis>,
+struct TableSchedule {
+    /// What the last step went by.
+    basis: Option<StepBasis>,
     /// The wall time at which a step is due even if nothing changes.
     due_ms: i64,
-    /// On the monotonic clock.
+    /// Until this time on the monotonic clock, a changed basis does not cause a step.
     rests_until_ms: i64,
-    memory: Memory,
+    memory: ArrangeMemory,
 }
 
+impl TableSchedule {
+    /// Whether the table has changed since its last step, and has rested long enough for another.
+    fn has_change_to_see(&self, basis: &StepBasis, mono_ms: i64) -> bool {
+        // The end of a rebuild cuts the rest short, because whoever ran it looks at the status next.
+        let had_rebuild = self.basis.as_ref().is_some_and(|last| last.table.rebuild.is_some());
+        let is_rebuilt = had_rebuild && basis.table.rebuild.is_none();
+        let has_rested = is_rebuilt || mono_ms >= self.rests_until_ms;
+
+        self.basis.as_ref() != Some(basis) && has_rested
+    }
+}
+
+/// Schedules the steps of all arranged tables that this broker owns.
 pub(crate) struct Arranger<'a> {
-    looked: BTreeMap<TopicId, Looked>,
+    schedules: BTreeMap<TopicId, TableSchedule>,
     statuses: &'a ArrangeStatuses,
 }
 
-fn bases(broker: &Broker, image: &Image) -> BTreeMap<TopicId, Basis> {
-    let one = |(id, table): (&TopicId, &Arc<LakeTable>)| {
-        let config = broker.topics.by_id(*id).filter(|topic| !topic.is_closed)?.config.load_full();
-        let is_one =
-            (table.arranged.is_some() || !config.lake_layout.is_empty()) && !table.metadata.is_empty();
-        let basis = || Basis {
-            table: table.clone(),
-            config,
-            cold: image.cold.get(id).cloned(),
-            has_saves: image.saves.is_on,
-        };
-        (is_one && role::owns(broker, *id)).then(|| (*id, basis()))
-    };
-    image.lake.iter().filter_map(one).collect()
+/// This broker's tables that are arranged, or whose configs ask for that.
+fn tables_to_arrange(broker: &Broker, image: &Image) -> BTreeMap<TopicId, StepBasis> {
+    let mut tables = BTreeMap::new();
+    for (id, table) in image.lake.iter() {
+        let Some(topic) = broker.topics.by_id(*id).filter(|topic| !topic.is_closed) else { continue };
+        let config = topic.config.load_full();
+        let has_layout = table.arranged.is_some() || !config.lake_layout.is_empty();
+
+        if has_layout && !table.metadata.is_empty() && role::owns(broker, *id) {
+            let cold = image.cold.get(id).cloned();
+            tables
+                .insert(*id, StepBasis { table: table.clone(), config, cold, has_saves: image.saves.is_on });
+        }
+    }
+    tables
 }
 
+/// Runs one step on the lake's pool. `memory` moves there and back, and is left empty if the step cannot begin.
 async fn step(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
     image: Arc<Image>,
-    (topic, basis): (TopicId, Basis),
-    memory: &mut Memory,
-) -> Result<(Status, i64), LakeError> {
-    let (broker, of, stop, mut own) =
-        (broker.clone(), lake.clone(), lake.pool.stop_flag(), std::mem::take(memory));
-    let work = async move || {
-        evidence::check_before_write(&broker, &of).await?;
-        let (store, held, term) = (of.store()?, JobFiles::new(&broker, &of, topic), role::term(&broker));
-        let job = TableJob {
-            broker: &broker,
-            lake: &of,
-            store,
-            topic,
-            term,
-            attempts: held.names().clone(),
-            stop: &stop,
-        };
-        let done =
-            Step { job: &job, image: &image, table: &basis.table, config: &basis.config, memory: &mut own }
-                .run()
-                .await;
-        Ok((done.map_err(|why| job.check_charge().map_or_else(|e| Conflict(e.into()), |()| why)), own))
+    topic: TopicId,
+    basis: StepBasis,
+    memory: &mut ArrangeMemory,
+) -> Result<StepOutcome, LakeError> {
+    let work = {
+        let broker = broker.clone();
+        let lake = lake.clone();
+        let stop = lake.pool.stop_flag();
+        let mut memory = std::mem::take(memory);
+
+        async move || {
+            evidence::check_before_write(&broker, &lake).await?;
+            let store = lake.store()?;
+            let held = JobFiles::new(&broker, &lake, topic);
+            let job = TableJob {
+                broker: &broker,
+                lake: &lake,
+                store,
+                topic,
+                term: role::term(&broker),
+                attempts: held.names().clone(),
+                stop: &stop,
+            };
+
+            let mut step = ArrangeStep {
+                job: &job,
+                image: &image,
+                table: &basis.table,
+                config: &basis.config,
+                memory: &mut memory,
+            };
+            // A failure after the table has got another owner is only a conflict, which is not reported.
+            let outcome = step.run().await.map_err(|why| match job.check_charge() {
+                Ok(()) => why,
+                Err(not_in_charge) => Conflict(not_in_charge.into()),
+            });
+            Ok((outcome, memory))
+        }
     };
-    let done;
-    (done, *memory) = on_the_pool(lake, work).await?;
-    done
+
+    let (outcome, updated_memory) = on_the_pool(lake, work).await?;
+    *memory = updated_memory;
+    outcome
 }
 
 impl<'a> Arranger<'a> {
     pub fn new(statuses: &'a ArrangeStatuses) -> Arranger<'a> {
-        Arranger { looked: BTreeMap::new(), statuses }
+        Arranger { schedules: BTreeMap::new(), statuses }
     }
 
     /// Takes steps for this long, and at least one round of them. Fails only with `Stopped`.
@@ -120,7 +154,8 @@ impl<'a> Arranger<'a> {
             if now >= until {
                 return Ok(());
             }
-            // A round goes through all tables.
+
+            // The pause grows with the number of tables, because a round goes through all of them.
             let tick = Duration::from_millis(TICK_MS.max(2 * broker.metadata.image().lake.len() as u64));
             tokio::time::sleep_until(if has_more { now } else { until.min(now + tick) }).await;
         }
@@ -128,32 +163,34 @@ impl<'a> Arranger<'a> {
 
     /// Takes one step of each table that is due. Returns whether one has more to do.
     async fn round(&mut self, broker: &Arc<Broker>, lake: &Arc<Lake>) -> Result<bool, LakeError> {
-        let (all, mut has_more) = (bases(broker, &broker.metadata.image()), false);
-        self.looked.retain(|id, _| all.contains_key(id));
-        self.statuses.lock().retain(|id, _| all.contains_key(id));
-        for (id, basis) in all {
-            let (looked, began, image) =
-                (self.looked.entry(id).or_default(), broker.clock.now(), broker.metadata.image());
-            // Whoever ran a rebuild looks at the status next.
-            let is_rebuilt = looked
-                .basis
-                .as_ref()
-                .is_some_and(|b| b.table.rebuild.is_some() && basis.table.rebuild.is_none());
-            let has_rested = is_rebuilt || began.mono_ms >= looked.rests_until_ms;
-            let has_changed = looked.basis.as_ref() != Some(&basis) && has_rested;
-            let Some(table) = image.lake.get(&id).filter(|_| has_changed || began.wall_ms >= looked.due_ms)
-            else {
+        let tables = tables_to_arrange(broker, &broker.metadata.image());
+        self.schedules.retain(|id, _| tables.contains_key(id));
+        self.statuses.lock().retain(|id, _| tables.contains_key(id));
+
+        let mut has_more = false;
+        for (id, basis) in tables {
+            let schedule = self.schedules.entry(id).or_default();
+            let began = broker.clock.now();
+            let is_due =
+                schedule.has_change_to_see(&basis, began.mono_ms) || began.wall_ms >= schedule.due_ms;
+            if !is_due {
                 continue;
-            };
-            // The steps of other tables may have taken long.
-            let basis = Basis { table: table.clone(), cold: image.cold.get(&id).cloned(), ..basis };
-            let done = step(broker, lake, image, (id, basis.clone()), &mut looked.memory).await;
-            let (now, mut statuses) = (broker.clock.now(), self.statuses.lock());
-            let (status, mut rest_ms) =
-                (statuses.entry(id).or_default(), SLOWNESS * (now.mono_ms - began.mono_ms));
-            match done {
-                Ok(found) => {
-                    (*status, looked.due_ms) = found;
+            }
+
+            // Take the newest record, because the steps of other tables may have taken long.
+            let image = broker.metadata.image();
+            let Some(table) = image.lake.get(&id) else { continue };
+            let basis = StepBasis { table: table.clone(), cold: image.cold.get(&id).cloned(), ..basis };
+            let outcome = step(broker, lake, image, id, basis.clone(), &mut schedule.memory).await;
+
+            let now = broker.clock.now();
+            let mut statuses = self.statuses.lock();
+            let status = statuses.entry(id).or_default();
+            let mut rest_ms = REST_FACTOR * (now.mono_ms - began.mono_ms);
+            match outcome {
+                Ok(outcome) => {
+                    *status = outcome.status;
+                    schedule.due_ms = outcome.due_ms;
                     // On a busy machine a look is slow too, and rows must not wait longer than the user allows.
                     rest_ms = rest_ms.min(basis.config.lake_layout.interval_ms);
                 }
@@ -163,23 +200,35 @@ impl<'a> Arranger<'a> {
                         "lake: table {}: arranging is repeated, because {why}",
                         basis.table.table
                     );
-                    looked.due_ms = now.wall_ms + TICK_MS as i64;
+                    schedule.due_ms = now.wall_ms + TICK_MS as i64;
                 }
                 Err(why) => {
-                    if status.waits_because.replace(why.to_string()).as_deref() != Some(&why.to_string()) {
+                    let reason = Some(why.to_string());
+                    if status.waits_because != reason {
+                        status.waits_because = reason;
                         lake.lost.suspect(id);
                         lake.report(broker, id, &format!("arranging table {}: {why}", basis.table.table));
                     }
                     rest_ms = rest_ms.clamp(RETRY_MS, PAUSE_MS_MAX);
-                    looked.due_ms = now.wall_ms + rest_ms;
+                    schedule.due_ms = now.wall_ms + rest_ms;
                 }
             }
-            has_more |= looked.due_ms == i64::MIN;
-            (looked.basis, looked.rests_until_ms) = (Some(basis), now.mono_ms + rest_ms.min(PAUSE_MS_MAX));
+
+            has_more |= schedule.due_ms == DUE_AT_ONCE;
+            schedule.basis = Some(basis);
+            schedule.rests_until_ms = now.mono_ms + rest_ms.min(PAUSE_MS_MAX);
         }
-        let all = self.statuses.lock();
-        UNARRANGED_BYTES.gauge(&[]).set(all.values().map(|s| s.waiting_bytes).sum::<i64>() as f64);
-        ARRANGING_WAITS.gauge(&[]).set(all.values().filter(|s| s.waits_because.is_some()).count() as f64);
+
+        self.update_gauges();
         Ok(has_more)
+    }
+
+    fn update_gauges(&self) {
+        let statuses = self.statuses.lock();
+        let waiting_bytes: i64 = statuses.values().map(|status| status.waiting_bytes).sum();
+        let waiting_tables = statuses.values().filter(|status| status.waits_because.is_some()).count();
+
+        UNARRANGED_BYTES.gauge(&[]).set(waiting_bytes as f64);
+        ARRANGING_WAITS.gauge(&[]).set(waiting_tables as f64);
     }
 }
