@@ -24,7 +24,7 @@ use tiering::layout;
 
 /// What the log of a partition no longer has.
 #[derive(Debug, Serialize)]
-pub struct Missing {
+pub struct MissingRecords {
     pub partition: i32,
     /// The offsets below this one are gone.
     pub below: i64,
@@ -34,6 +34,7 @@ pub struct Missing {
 
 /// The consequences of beginning a table again.
 #[derive(Debug, Serialize)]
+// RENAME: BeginAgainPlan
 pub struct Plan {
     pub table: String,
     /// The first thing that was found to be wrong with the table.
@@ -45,7 +46,7 @@ pub struct Plan {
     /// URI of the new one, once it has begun.
     pub location: Option<String>,
     /// Only the partitions that lack records.
-    pub missing: Vec<Missing>,
+    pub missing: Vec<MissingRecords>,
     #[serde(skip)]
     generation: u32,
 }
@@ -57,16 +58,20 @@ pub async fn plan_for(
     name: &str,
 ) -> Result<(Arc<TopicEntry>, Plan), NoAnswer> {
     let image = broker.metadata.image();
-    let deleted =
-        image.closed.iter().filter(|(_, c)| c.name == name).filter_map(|(id, _)| broker.topics.by_id(*id));
+    let deleted = image
+        .closed
+        .iter()
+        .filter(|(_, closed)| closed.name == name)
+        .filter_map(|(id, _)| broker.topics.by_id(*id));
     let topics: Vec<_> =
-        broker.topics.by_name(name).filter(|t| !t.is_closed).into_iter().chain(deleted).collect();
+        broker.topics.by_name(name).filter(|entry| !entry.is_closed).into_iter().chain(deleted).collect();
+
     let mut refusal = None;
     for topic in topics {
         match plan(broker, lake, &topic).await {
             Ok(plan) => return Ok((topic, plan)),
-            Err(e @ NoAnswer::Unavailable(_)) => return Err(e),
-            Err(e) => refusal = refusal.or(Some(e)),
+            Err(error @ NoAnswer::Unavailable(_)) => return Err(error),
+            Err(error) => refusal = refusal.or(Some(error)),
         }
     }
     Err(refusal.unwrap_or_else(|| NoAnswer::NotFound(format!("there is no topic {}", logged(name)))))
@@ -74,8 +79,8 @@ pub async fn plan_for(
 
 /// Makes the plan for one topic. Refuses if its table is intact.
 async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<Plan, NoAnswer> {
-    let none = || NoAnswer::NotFound(format!("topic {} has no table", topic.name));
-    let table = broker.metadata.image().lake.get(&topic.id).cloned().ok_or_else(none)?;
+    let no_table = || NoAnswer::NotFound(format!("topic {} has no table", topic.name));
+    let table = broker.metadata.image().lake.get(&topic.id).cloned().ok_or_else(no_table)?;
     let store = lake.store()?;
     let Some(Loss { why: lost, intact_rows, .. }) = loss::of(&store, &table).await? else {
         return Err(NoAnswer::Refused(format!(
@@ -83,21 +88,11 @@ async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<P
             table.table, topic.name
         )));
     };
-    let of = |log: &logs::Log| {
-        let reach = log.reach();
-        let compacted_below = reach.whole_from.max(reach.log_start);
-        (compacted_below > 0).then_some(Missing {
-            partition: log.partition(),
-            below: reach.log_start,
-            compacted_below,
-        })
-    };
-    let (logs, image) = (
-        logs::all(broker, lake, topic).await.map_err(|e| NoAnswer::Unavailable(e.into()))?,
-        broker.metadata.image(),
-    );
+
+    let logs = logs::all(broker, lake, topic).await.map_err(|error| NoAnswer::Unavailable(error.into()))?;
+    let image = broker.metadata.image();
     if let Some(log) =
-        logs.iter().find(|log| image.open_cold(log.id).is_some_and(|p| p.first < log.reach().log_start))
+        logs.iter().find(|log| image.open_cold(log.id).is_some_and(|cold| cold.first < log.reach().log_start))
     {
         return Err(NoAnswer::Refused(format!(
             "topic {} is cold, and only table {} has the records of partition {} below offset {}. Put its files back, or run \
@@ -108,16 +103,26 @@ async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<P
             log.reach().log_start
         )));
     }
-    let missing = logs.iter().filter_map(of).collect();
-    let (old_location, generation) = (store.uri(&table.location), table.generation);
+
     Ok(Plan {
         table: table.table.clone(),
         lost,
         intact_rows,
-        old_location,
+        old_location: store.uri(&table.location),
         location: None,
-        missing,
-        generation,
+        missing: logs.iter().filter_map(missing_records).collect(),
+        generation: table.generation,
+    })
+}
+
+/// The records that retention or compaction has removed from a log, if any.
+fn missing_records(log: &logs::Log) -> Option<MissingRecords> {
+    let reach = log.reach();
+    let compacted_below = reach.whole_from.max(reach.log_start);
+    (compacted_below > 0).then_some(MissingRecords {
+        partition: log.partition(),
+        below: reach.log_start,
+        compacted_below,
     })
 }
 
@@ -127,22 +132,26 @@ pub async fn begin(broker: &Broker, lake: &Lake, topic: &TopicEntry, plan: Plan)
     // The namespace's claim and folders may be lost, too.
     store.forget_folders();
     let claimed = claim(&store, &lake.namespace, &broker.metadata.image().cluster_id, false).await;
-    lake.failures.asked_store(claimed.map_err(|e| tiering::LakeError::at("lake.url", e)))?;
+    lake.failures.asked_store(claimed.map_err(|error| tiering::LakeError::at("lake.url", error)))?;
+
     // The new location has a random part, because files of this topic's earlier tables may reappear.
     let name = broker
         .metadata
         .image()
         .closed
         .get(&topic.id)
-        .map_or_else(|| topic.name.to_string(), |c| c.name.clone());
+        .map_or_else(|| topic.name.to_string(), |closed| closed.name.clone());
     let usual = layout::location(&lake.namespace, &layout::table_name(&name));
     let location = layout::location_apart(&usual, &uuid_text(broker));
+
     let command = Command::BeginLakeTableAgain { topic: topic.id, generation: plan.generation, location };
-    let outcome = broker.metadata.propose(command).await.map_err(|e| NoAnswer::Unavailable(e.to_string()))?;
+    let outcome =
+        broker.metadata.propose(command).await.map_err(|error| NoAnswer::Unavailable(error.to_string()))?;
     if let Outcome::Refused(why) = outcome {
         return Err(NoAnswer::Refused(why.to_string()));
     }
-    let location = broker.metadata.image().lake.get(&topic.id).map(|t| store.uri(&t.location));
+
+    let location = broker.metadata.image().lake.get(&topic.id).map(|entry| store.uri(&entry.location));
     let at = location.as_deref().unwrap_or_default();
     tracing::warn!("lake: table {} begins again at {at}, because {}", plan.table, plan.lost);
     Ok(Plan { location, ..plan })

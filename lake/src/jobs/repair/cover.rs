@@ -10,7 +10,8 @@ use tiering::iceberg::manifest::DataFile;
 use tiering::layout;
 use tiering::write::shared::Span;
 
-pub(super) struct Coverage<'a> {
+/// The offsets that a table's files must cover, and the gaps that they may leave.
+pub(super) struct OffsetCoverage<'a> {
     pub job: &'a TableJob<'a>,
     /// By partition, the offsets that consumers may ask for.
     pub wanted: BTreeMap<i32, OffsetRange>,
@@ -31,7 +32,7 @@ fn range_of(span: &Span) -> OffsetRange {
     OffsetRange { partition: span.partition, start: span.base, end: span.end }
 }
 
-impl Coverage<'_> {
+impl OffsetCoverage<'_> {
     /// Replaces the files that need another footer. Returns the gaps, with the offsets that no file could be stretched over. The
     /// plan has found that those have no rows.
     pub async fn complete(
@@ -56,18 +57,20 @@ impl Coverage<'_> {
             let is_read =
                 |span: &Span| self.wanted.get(&span.partition).is_some_and(|wanted| span.end > wanted.start);
             let location = self.copies_to.unwrap_or(layout::location_of(&entry.path));
-            let mut is_due =
+            let mut needs_new_footer =
                 location != layout::location_of(&entry.path) || (!is_sealed && spans.iter().any(is_read));
+
+            // Stretch each span over the hole that follows it.
             for span in &mut spans {
-                if let Ok(index) = holes
-                    .binary_search_by_key(&(span.partition, span.end), |hole| (hole.partition, hole.start))
+                let span_end = (span.partition, span.end);
+                if let Ok(index) = holes.binary_search_by_key(&span_end, |hole| (hole.partition, hole.start))
                 {
                     span.end = holes.remove(index).end;
-                    is_due = true;
+                    needs_new_footer = true;
                 }
             }
 
-            if is_due {
+            if needs_new_footer {
                 let random = random(broker) as u32;
                 let new = cold::reseal(store, location, &entry, &spans, random, (attempts, stop)).await?;
                 cold::check_replacement(store, std::slice::from_ref(file), std::slice::from_ref(&new), stop)
@@ -82,7 +85,9 @@ impl Coverage<'_> {
     fn holes(&self, mut covered: Vec<OffsetRange>) -> Result<Vec<OffsetRange>, LakeError> {
         covered.sort();
         let mut neighbours = covered.iter().zip(covered.iter().skip(1));
-        if let Some((_, twice)) = neighbours.find(|(a, b)| a.partition == b.partition && b.start < a.end) {
+        if let Some((_, twice)) = neighbours
+            .find(|(earlier, later)| earlier.partition == later.partition && later.start < earlier.end)
+        {
             return Err(Damaged(format!("two files would have some of {twice}")));
         }
 

@@ -3,9 +3,9 @@
 //! Invariant: no object is removed, moved or replaced.
 
 use super::Purpose;
-use super::choose::{Choice, Shape};
+use super::choose::{SourceChoice, SourceShape};
 use super::plan::{OffsetRange, RepairPlan};
-use super::survey::{Source, Survey};
+use super::survey::{RowSource, TableSurvey};
 use crate::table::checks::Fresh;
 use crate::table::columns;
 use crate::table::job::TableJob;
@@ -30,29 +30,30 @@ pub(super) struct NextFiles {
     pub dead: Vec<DataFile>,
 }
 
+/// What a trimmed file does with its note of the records that `lake.bad.records=drop` left out.
+#[derive(Clone, Copy, PartialEq)]
+enum DroppedRecords {
+    Remember,
+    Forget,
+}
+
 pub(super) struct FileMaker<'a> {
     pub job: &'a TableJob<'a>,
-    pub survey: &'a Survey,
+    pub survey: &'a TableSurvey,
     pub plan: &'a RepairPlan,
-    /// Of the table that gets the files.
+    /// The location of the table that gets the files.
     pub location: &'a str,
 }
 
 impl FileMaker<'_> {
+    /// Collects the arranged files that stay, then the planned ranges from other files, then those from the logs.
     /// For a new topic, whole files are still those of the old table: `cover` copies them.
     pub async fn make(&self, logs: &[Log]) -> Result<NextFiles, LakeError> {
         let survey = self.survey;
         let stays = |file: &&DataFile| survey.keeps_arranged(file.day);
+        let arranged = survey.own.remains.listed.values().filter(|file| file.is_arranged());
         let mut next = NextFiles {
-            own: survey
-                .own
-                .remains
-                .listed
-                .values()
-                .filter(|file| file.is_arranged())
-                .filter(stays)
-                .cloned()
-                .collect(),
+            own: arranged.filter(stays).cloned().collect(),
             copies: survey.copies.remains.listed.values().filter(stays).cloned().collect(),
             dead: Vec::new(),
         };
@@ -63,7 +64,7 @@ impl FileMaker<'_> {
                 self.add_source(&mut next, source, &ranges).await?;
             }
         }
-        for range in self.plan.ranges_where(|planned| planned.rows == Choice::Log) {
+        for range in self.plan.ranges_where(|planned| planned.rows == SourceChoice::Log) {
             let log = logs.iter().find(|log| log.partition() == range.partition);
             self.add_from_log(&mut next, log.ok_or_else(|| left_log(range))?, range).await?;
         }
@@ -81,26 +82,32 @@ impl FileMaker<'_> {
         layout::dead_letters(self.location, &self.job.topic.to_string())
     }
 
+    /// Adds ordered files with a source's rows in `ranges`. A new topic gets no dead letters.
     async fn add_source(
         &self,
         next: &mut NextFiles,
-        source: &Source,
+        source: &RowSource,
         ranges: &[OffsetRange],
     ) -> Result<(), LakeError> {
         let is_mend = self.survey.purpose == Purpose::Mend;
         let mut files: Vec<DataFile> = source.entries().cloned().collect();
         if source.is_dead_letters {
             if is_mend {
-                next.dead.extend(self.trim(&files, ranges, &self.dead_location(), false).await?);
+                next.dead.extend(
+                    self.trim(&files, ranges, &self.dead_location(), DroppedRecords::Remember).await?,
+                );
             }
             return Ok(());
         }
 
-        if source.shape == Shape::Lot {
+        if source.shape == SourceShape::Lot {
             files = repair::order(self.job.work(self.location, &self.columns()), &files).await?;
         }
-        let files = self.trim(&files, ranges, self.location, !is_mend && source.has_dropped()).await?;
-        if source.shape == Shape::LogCopy && is_mend {
+        let dropped =
+            if !is_mend && source.has_dropped() { DroppedRecords::Forget } else { DroppedRecords::Remember };
+        let files = self.trim(&files, ranges, self.location, dropped).await?;
+
+        if source.shape == SourceShape::LogCopy && is_mend {
             for file in files {
                 self.add_with_columns(next, file).await?;
             }
@@ -116,8 +123,9 @@ impl FileMaker<'_> {
         files: &[DataFile],
         ranges: &[OffsetRange],
         location: &str,
-        forgets_dropped: bool,
+        dropped: DroppedRecords,
     ) -> Result<Vec<DataFile>, LakeError> {
+        let forgets_dropped = dropped == DroppedRecords::Forget;
         let mut trimmed = Vec::new();
         for file in files {
             let spans = match FileName::parse(&file.path).filter(|name| !name.is_shared()) {
@@ -166,13 +174,15 @@ impl FileMaker<'_> {
     /// Decodes the values of one partition's file, which has no typed columns.
     async fn add_with_columns(&self, next: &mut NextFiles, bare: DataFile) -> Result<(), LakeError> {
         let TableJob { store, attempts, stop, .. } = self.job;
-        let unfit = || Damaged(format!("{}: it cannot be decoded again", bare.path));
-        let (path, name) = store.path_of(&bare.path).zip(FileName::parse(&bare.path)).ok_or_else(unfit)?;
+        let undecodable = || Damaged(format!("{}: it cannot be decoded again", bare.path));
+        let (path, name) =
+            store.path_of(&bare.path).zip(FileName::parse(&bare.path)).ok_or_else(undecodable)?;
 
         let range =
             self.conversion(OffsetRange { partition: name.partition, start: name.base, end: name.end });
         let done = retype(&range, &path, &self.columns(), self.shaper(), store, attempts, stop).await?;
-        let done = done.ok_or_else(unfit)?;
+        let done = done.ok_or_else(undecodable)?;
+
         if self.is_cold(name.partition) {
             cold::check_replacement(store, std::slice::from_ref(&bare), &done.data, stop).await?;
         }
@@ -190,20 +200,20 @@ impl FileMaker<'_> {
         let mut earliest = 0;
         let mut latest = self.survey.table.append_ms.get(&range.partition).copied().unwrap_or(i64::MAX);
         for planned in self.plan.ranges.iter().filter(|planned| planned.range.partition == range.partition) {
-            let source = planned
-                .rows
-                .offer()
-                .filter(|offer| offer.rows > 0)
-                .and_then(|offer| self.survey.sources.get(offer.source));
-            match source.and_then(|source| source.tallies.get(&planned.range.position())) {
-                Some(tally) if planned.range.start < range.start => earliest = earliest.max(tally.last_ms),
-                Some(tally) => latest = latest.min(tally.first_ms),
-                None => {}
+            let Some(offer) = planned.rows.offer().filter(|offer| offer.rows > 0) else { continue };
+            let Some(source) = self.survey.sources.get(offer.source) else { continue };
+            let Some(tally) = source.tallies.get(&planned.range.position()) else { continue };
+
+            if planned.range.start < range.start {
+                earliest = earliest.max(tally.last_ms);
+            } else {
+                latest = latest.min(tally.first_ms);
             }
         }
         earliest..=latest
     }
 
+    /// Converts a range from the log, up to the end of its last batch, and trims the files to the range.
     async fn add_from_log(
         &self,
         next: &mut NextFiles,
@@ -212,11 +222,8 @@ impl FileMaker<'_> {
     ) -> Result<(), LakeError> {
         let TableJob { store, attempts, stop, .. } = self.job;
         let times = self.times_around(range);
-        let end = batch_end(
-            log,
-            range,
-            self.survey.table.offsets.get(&range.partition).map_or(range.end, |end| *end),
-        )?;
+        let committed = self.survey.table.offsets.get(&range.partition).copied().unwrap_or(range.end);
+        let end = batch_end(log, range, committed)?;
         let read =
             |from| log.chunk_at(from, end).map(|chunk| chunk.map(|chunk| chunk.appended_by(*times.end())));
 
@@ -227,6 +234,7 @@ impl FileMaker<'_> {
             if log.unbroken_from() > range.start {
                 return Err(left_log(range));
             }
+
             let done = done?;
             left = Range {
                 base: done.covers.end,
@@ -241,8 +249,9 @@ impl FileMaker<'_> {
             Fresh::new(store, &made.own).prove(range.partition, range.start..end, &read, stop).await?;
         }
 
-        next.own.extend(self.trim(&made.own, &[range], self.location, false).await?);
-        next.dead.extend(self.trim(&made.dead, &[range], &self.dead_location(), false).await?);
+        next.own.extend(self.trim(&made.own, &[range], self.location, DroppedRecords::Remember).await?);
+        next.dead
+            .extend(self.trim(&made.dead, &[range], &self.dead_location(), DroppedRecords::Remember).await?);
         Ok(())
     }
 }
@@ -255,11 +264,12 @@ fn left_log(range: OffsetRange) -> LakeError {
 fn batch_end(log: &Log, range: OffsetRange, committed: i64) -> Result<i64, LakeError> {
     let chunk = log
         .chunk_at(range.end - 1, committed)
-        .map_err(|e| Conflict(format!("reading {range} from the log: {e}")))?;
+        .map_err(|error| Conflict(format!("reading {range} from the log: {error}")))?;
     let header = chunk.and_then(|chunk| protocol::records::BatchHeader::read(&chunk.bytes));
     Ok(header.ok_or_else(|| left_log(range))?.next_offset())
 }
 
+/// The intersections of a span with `ranges`.
 fn parts_of(span: Span, ranges: &[OffsetRange]) -> impl Iterator<Item = Span> {
     let own = ranges.iter().filter(move |range| range.partition == span.partition);
     own.map(move |range| Span { base: span.base.max(range.start), end: span.end.min(range.end), ..span })

@@ -1,7 +1,7 @@
 //! Finds the data files of one Iceberg table, in its folder and in `lost+found/`, and checks each of them.
 
-use super::choose::Standing;
-use super::remains::Remains;
+use super::choose::FileStanding;
+use super::remains::MetadataRemains;
 use super::{Purpose, RepairJob, stray};
 use crate::table::removal::door::restored_history;
 use futures::{StreamExt, stream};
@@ -17,16 +17,17 @@ const FILES_AT_ONCE: usize = 4;
 
 /// A sound file of the topic.
 #[derive(Clone)]
-pub(super) struct Candidate {
+pub(super) struct CandidateFile {
     pub file: InspectedFile,
-    pub standing: Standing,
+    pub standing: FileStanding,
     pub modified_ms: i64,
 }
 
+/// What is left of one Iceberg table: of its metadata, and of its data files.
 #[derive(Default)]
 pub(super) struct TableFolder {
-    pub remains: Remains,
-    pub candidates: Vec<Candidate>,
+    pub remains: MetadataRemains,
+    pub candidates: Vec<CandidateFile>,
     /// The listed files that are missing or damaged.
     pub lost: Vec<DataFile>,
     /// By their URIs, the files that cannot be used, and why.
@@ -64,7 +65,7 @@ impl RepairJob<'_> {
         self.job.lake.pool.upkeep_slot().await.map(drop).ok_or(LakeError::Stopped)
     }
 
-    /// `own` is `table` itself, its dead letters or its `<table>_log`.
+    /// Reads the folder of `own`, which is `table` itself, its dead letters or its `<table>_log`.
     pub(super) async fn folder(
         &mut self,
         table: &LakeTable,
@@ -77,9 +78,10 @@ impl RepairJob<'_> {
             objects = self.late_files(own, objects).await?;
         }
         if !self.purpose.has_only_files() {
-            folder.remains = Remains::read(&store, own, &objects).await?;
+            folder.remains = MetadataRemains::read(&store, own, &objects).await?;
             folder.remains.check_history(&store, &mut self.sound_metadata).await?;
         }
+
         objects.extend(store.list_all(&layout::lost_and_found(&own.location)).await?);
         objects.retain(is_data_file);
         self.inspect_all(&objects).await?;
@@ -88,15 +90,15 @@ impl RepairJob<'_> {
         let mut lost = folder.remains.listed.clone();
         for object in objects {
             let uri = store.uri(&object.path);
-            match self
-                .of_topics(&topics, &object)
-                .and_then(|file| self.candidate(table, own, &folder.remains, &object, file))
-            {
+            let file = self.sound_file_of(&topics, &object);
+            match file.and_then(|file| self.candidate(table, own, &folder.remains, &object, file)) {
                 Ok(candidate) => {
                     lost.remove(&uri);
                     folder.candidates.push(candidate);
                 }
-                Err(why) => drop(folder.unusable.insert(uri, why)),
+                Err(why) => {
+                    folder.unusable.insert(uri, why);
+                }
             }
         }
 
@@ -113,7 +115,7 @@ impl RepairJob<'_> {
         let store = &self.job.store;
         let history = restored_history(&self.job.broker.metadata.image(), store, self.job.topic).await?;
         let Some(history) = history else { return Ok(Vec::new()) };
-        let listed = Remains::read(store, table, &objects).await?.listed;
+        let listed = MetadataRemains::read(store, table, &objects).await?.listed;
 
         let mut late = Vec::new();
         for object in objects {
@@ -162,8 +164,8 @@ impl RepairJob<'_> {
         at_home.filter_map(|object| self.inspected.get(&object.path)?.as_ref().ok()?.topic.clone()).collect()
     }
 
-    /// The error says why the object is not a sound file of one of `topics`.
-    fn of_topics(&self, topics: &BTreeSet<String>, object: &Found) -> Result<InspectedFile, String> {
+    /// What was read of an object. The error says why it is not a sound file of one of `topics`.
+    fn sound_file_of(&self, topics: &BTreeSet<String>, object: &Found) -> Result<InspectedFile, String> {
         let file = self.inspected.get(&object.path).ok_or("it was not read")?.clone()?;
         match file.topic.as_ref().filter(|id| !topics.is_empty() && !topics.contains(*id)) {
             Some(_) if self.purpose == Purpose::LostAndFound => Err(format!(
@@ -175,15 +177,15 @@ impl RepairJob<'_> {
         }
     }
 
-    /// The error says why the object cannot be used.
+    /// Judges how sure it is that a sound file belongs to the table `own`. The error says why it cannot be used.
     fn candidate(
         &self,
         table: &LakeTable,
         own: &LakeTable,
-        remains: &Remains,
+        remains: &MetadataRemains,
         object: &Found,
         mut file: InspectedFile,
-    ) -> Result<Candidate, String> {
+    ) -> Result<CandidateFile, String> {
         let home = object.path.strip_prefix(&layout::lost_and_found("")).unwrap_or(&object.path);
         let is_aside = layout::location_of(&object.path) != own.location || table.repair.kept.contains(home);
         let standing = match remains.listed.get(&self.job.store.uri(home)) {
@@ -192,21 +194,21 @@ impl RepairJob<'_> {
             }
             Some(listed) => {
                 file.entry = DataFile { path: file.entry.path, ..listed.clone() };
-                Standing::Listed
+                FileStanding::Listed
             }
-            None if is_aside || self.purpose == Purpose::LostAndFound => Standing::Doubtful,
-            None if self.purpose != Purpose::Stray && is_uncommitted(table, &file) => Standing::Doubtful,
-            None => Standing::Unlisted,
+            None if is_aside || self.purpose == Purpose::LostAndFound => FileStanding::Doubtful,
+            None if self.purpose != Purpose::Stray && is_uncommitted(table, &file) => FileStanding::Doubtful,
+            None => FileStanding::Unlisted,
         };
 
         // Columns are committed before the first file has them. From files alone, no typed column is taken.
-        let now = self.job.broker.metadata.image();
-        let columns = now.lake.get(&self.job.topic).map_or(&table.columns, |newest| &newest.columns);
+        let image = self.job.broker.metadata.image();
+        let columns = image.lake.get(&self.job.topic).map_or(&table.columns, |newest| &newest.columns);
         let next_id = columns.last().map_or(COLUMN_ID_FIRST, |column| column.id + 1);
         let has_unknown = file.entry.value_counts.keys().any(|id| *id >= next_id);
-        if has_unknown && standing != Standing::Listed && !self.purpose.has_only_files() {
+        if has_unknown && standing != FileStanding::Listed && !self.purpose.has_only_files() {
             return Err("it has columns that the table never had".into());
         }
-        Ok(Candidate { file, standing, modified_ms: object.modified_ms })
+        Ok(CandidateFile { file, standing, modified_ms: object.modified_ms })
     }
 }

@@ -2,18 +2,18 @@
 //!
 //! Invariant: the commit is a compare-and-set on the version that was surveyed. Appends wait from the last survey until then.
 
-use super::cover::{Coverage, by_partition};
+use super::cover::{OffsetCoverage, by_partition};
 use super::files::{FileMaker, NextFiles};
 use super::folder::TableFolder;
 use super::plan::{OffsetRange, PlannedRange, RepairPlan};
 use super::report::{RepairOutcome, RepairReport};
-use super::survey::Survey;
+use super::survey::TableSurvey;
 use super::version::FreshVersion;
 use super::{RepairJob, RepairRequest};
 use crate::table::job::TableJob;
 use crate::table::{checks, columns, fill, pauses, record, role, version_hint};
 use metadata::{Command, DeadLetters, LakeRepair, RepairedTable};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{self, Conflict};
 use tiering::iceberg::manifest::DataFile;
 use tiering::layout::{self, FileName};
@@ -22,13 +22,24 @@ const ATTEMPTS: usize = 5;
 /// The most names of lost files that one repair puts into the cluster's metadata.
 const LOST_NAMES_MAX: usize = 1_000;
 
+/// By partition, the offsets that the files must cover for consumers. The range is empty unless the topic is cold.
+fn offsets_to_cover(survey: &TableSurvey) -> BTreeMap<i32, OffsetRange> {
+    let mut ranges = BTreeMap::new();
+    for (&partition, facts) in &survey.partitions {
+        let start = facts.covered_from().max(facts.wanted.start);
+        ranges.insert(partition, OffsetRange { partition, start, end: facts.wanted.end });
+    }
+    ranges
+}
+
+/// Whether a folder needs new metadata to list exactly `files`.
 fn has_changed(folder: &TableFolder, files: &[DataFile]) -> bool {
     let uris: BTreeSet<&String> = files.iter().map(|file| &file.path).collect();
     folder.is_broken() || !folder.remains.listed.keys().eq(uris)
 }
 
 impl RepairJob<'_> {
-    /// Call it after a first survey, so that appends do not wait while all files are read.
+    /// Repairs the table while appends wait. Call it after a first survey, so that they do not wait while all files are read.
     pub(super) async fn mend(
         &mut self,
         request: &RepairRequest,
@@ -65,6 +76,7 @@ impl RepairJob<'_> {
         Ok(report)
     }
 
+    /// Surveys the table again, gets the planned files, and commits metadata for them.
     async fn mend_once(&mut self, request: &RepairRequest) -> Result<RepairReport, LakeError> {
         let job = self.job;
         let survey = self.survey().await?;
@@ -79,19 +91,10 @@ impl RepairJob<'_> {
         let maker = FileMaker { job, survey: &survey, plan: &plan, location: &survey.table.location };
         let mut files = maker.make(&self.logs).await?;
         files.own = self.with_all_columns(&survey, files.own).await?;
-        let wanted = survey.partitions.iter().map(|(&partition, facts)| {
-            (
-                partition,
-                OffsetRange {
-                    partition,
-                    start: facts.covered_from().max(facts.wanted.start),
-                    end: facts.wanted.end,
-                },
-            )
-        });
-        let coverage = Coverage {
+
+        let coverage = OffsetCoverage {
             job,
-            wanted: wanted.collect(),
+            wanted: offsets_to_cover(&survey),
             gaps: plan.ranges_where(PlannedRange::is_gap),
             copies_to: None,
         };
@@ -113,6 +116,7 @@ impl RepairJob<'_> {
         let metadata = next.metadata.clone();
         let command = Command::RepairLakeTable { topic: job.topic, next: Box::new(next) };
         let answer = role::propose(job.broker, job.lake, job.term, command).await;
+
         // A refusal may be the answer to a second copy of the command.
         let current = job.broker.metadata.image().lake.get(&job.topic).map(|table| table.metadata.clone());
         if metadata.is_none() || metadata != current {
@@ -121,10 +125,10 @@ impl RepairJob<'_> {
         Ok(RepairReport { outcome: RepairOutcome::Done, ..report })
     }
 
-    /// A file that was replaced may lack columns that the table has got since.
+    /// Fills the files that come back into the table, because they may lack columns that it has got since they were replaced.
     async fn with_all_columns(
         &self,
-        survey: &Survey,
+        survey: &TableSurvey,
         files: Vec<DataFile>,
     ) -> Result<Vec<DataFile>, LakeError> {
         let TableJob { broker, lake, store, topic, attempts, .. } = self.job;
@@ -140,7 +144,8 @@ impl RepairJob<'_> {
         Ok([listed, filled].concat())
     }
 
-    fn kept_paths(&self, survey: &Survey, report: &RepairReport, files: &NextFiles) -> BTreeSet<String> {
+    /// The paths of the files outside the repaired table that sweeps must leave.
+    fn kept_paths(&self, survey: &TableSurvey, report: &RepairReport, files: &NextFiles) -> BTreeSet<String> {
         let path_of = |uri: &String| self.job.store.path_of(uri);
         let mut kept = survey.table.repair.kept.clone();
         kept.extend(report.kept.iter().filter_map(|file| path_of(&file.file)));
@@ -150,22 +155,21 @@ impl RepairJob<'_> {
         let nameless = lost.filter(|uri| FileName::parse(uri).is_none_or(|name| name.is_shared()));
         kept.extend(nameless.take(LOST_NAMES_MAX).filter_map(path_of));
 
-        for path in [&files.own, &files.copies, &files.dead]
-            .into_iter()
-            .flatten()
-            .filter_map(|file| path_of(&file.path))
-        {
-            kept.remove(&path);
+        for file in files.own.iter().chain(&files.copies).chain(&files.dead) {
+            if let Some(path) = path_of(&file.path) {
+                kept.remove(&path);
+            }
         }
         kept.retain(|path| !path.starts_with(&layout::lost_and_found("")));
         kept
     }
 
+    /// Stores new metadata for the table, its `<table>_log` and its dead letters.
     /// Only a table that is broken or gets other files loses its snapshots.
     async fn store_versions(
         &self,
         topic_name: &str,
-        survey: &Survey,
+        survey: &TableSurvey,
         files: NextFiles,
     ) -> Result<RepairedTable, LakeError> {
         let job = self.job;
@@ -188,13 +192,12 @@ impl RepairJob<'_> {
             next.metadata =
                 Some(FreshVersion { columns, starts: survey.starts.clone(), ..own }.store(job).await?);
         }
+
         if let Some(log) = table.log().filter(|_| has_changed(&survey.copies, &files.copies)) {
-            next.log = Some(
-                version(&log.location, survey.copies.remains.metadata.as_ref(), files.copies)
-                    .store(job)
-                    .await?,
-            );
+            let copies = version(&log.location, survey.copies.remains.metadata.as_ref(), files.copies);
+            next.log = Some(copies.store(job).await?);
         }
+
         if has_changed(&survey.dead, &files.dead) {
             let location = layout::dead_letters(&table.location, &job.topic.to_string());
             let metadata =

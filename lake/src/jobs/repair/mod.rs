@@ -45,6 +45,7 @@ use tiering::pool::StopFlag;
 use tiering::repair::{InspectedFile, Position, RowTally};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: RepairPurpose
 pub enum Purpose {
     /// Repair the table of a topic that still has its logs.
     Mend,
@@ -73,10 +74,11 @@ pub struct RepairRequest {
     /// The name of the topic that has the records afterwards.
     pub name: String,
     pub accepts_gaps: bool,
-    /// Otherwise the repair only reports.
+    /// Whether the repair is carried out; otherwise it only reports.
     pub acts: bool,
 }
 
+/// One run of a repair, with what its surveys have read so far.
 struct RepairJob<'a> {
     job: &'a TableJob<'a>,
     purpose: Purpose,
@@ -86,7 +88,7 @@ struct RepairJob<'a> {
     logs: Vec<Log>,
     /// By their paths, the data files that were read, or why they are damaged.
     inspected: BTreeMap<String, Result<InspectedFile, String>>,
-    /// By the URIs of a source's files.
+    /// The rows that each source has of each range, by the URIs of the source's files.
     tallied: BTreeMap<Vec<String>, BTreeMap<Position, RowTally>>,
     /// The URIs of the manifests and manifest lists that were read.
     sound_metadata: BTreeSet<String>,
@@ -110,11 +112,14 @@ pub(crate) async fn run(
 ) -> Result<RepairReport, LakeError> {
     let image = broker.metadata.image();
     let topic = request.topic;
-    let stray =
-        request.folder.as_ref().map(|folder| stray::record(lake, &image, folder)).transpose()?.map(Arc::new);
+    let stray = match &request.folder {
+        Some(folder) => Some(Arc::new(stray::record(lake, &image, folder)?)),
+        None => None,
+    };
     let table =
         stray.as_ref().or(image.lake.get(&topic)).ok_or_else(|| Refused("the topic has no table".into()))?;
     if request.purpose != Purpose::Mend {
+        // Check the name first, because the survey reads all files.
         revive::place(broker, &request.name, 1)?;
     }
 
@@ -125,6 +130,7 @@ pub(crate) async fn run(
     let held = lake.held.job(topic);
     let job =
         TableJob { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop };
+
     let mut repair = RepairJob {
         job: &job,
         purpose: request.purpose,
@@ -140,6 +146,7 @@ pub(crate) async fn run(
     let survey = repair.survey().await?;
     let plan = RepairPlan::of(&survey);
     let report = RepairReport::of(&job.store, request, &survey, &plan);
+
     if request.purpose == Purpose::LostAndFound {
         lake.findings.late_files.lock().remove(&topic);
     }

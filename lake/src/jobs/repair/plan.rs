@@ -4,9 +4,9 @@
 //! that were found do not add up to those that the table had, or if a cold table must cover them.
 
 use super::Purpose;
-use super::choose::{Choice, Offer, Shape, Standing, choose};
+use super::choose::{FileStanding, RangeOffer, SourceChoice, SourceShape, choose};
 use super::folder::TableFolder;
-use super::survey::{PartitionFacts, Source, Survey};
+use super::survey::{PartitionFacts, RowSource, TableSurvey};
 use crate::table::files::bound;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -70,10 +70,11 @@ pub(super) fn joined(ranges: impl IntoIterator<Item = OffsetRange>) -> Vec<Offse
     all
 }
 
+/// Where the rows and the dead letters of one range come from.
 pub(super) struct PlannedRange {
     pub range: OffsetRange,
-    pub rows: Choice,
-    pub dead: Choice,
+    pub rows: SourceChoice,
+    pub dead: SourceChoice,
     /// The most records that are lost, without those of a gap that was accepted before.
     pub missing: i64,
     /// An earlier repair has made it a gap.
@@ -88,41 +89,49 @@ impl PlannedRange {
     /// Whether it is an accepted gap after the repair.
     pub fn is_gap(&self) -> bool {
         (self.was_gap || self.missing > 0)
-            && self.rows != Choice::Log
+            && self.rows != SourceChoice::Log
             && self.rows.rows() + self.dead.rows() == 0
     }
 }
 
 #[derive(Default)]
 pub(super) struct RepairPlan {
-    /// Ascending.
+    /// The planned ranges, by partition and offset.
     pub ranges: Vec<PlannedRange>,
     /// By their indexes, the sources that may have the only copy of some rows, each with the reason.
     pub kept: BTreeMap<usize, String>,
 }
 
 /// Whether rows were written in a history that an unclean election or a restore has ended.
-fn is_of_another_history(facts: &PartitionFacts, standing: Standing, offset: i64, tally: &RowTally) -> bool {
-    if standing == Standing::Listed || tally.rows == 0 {
+fn is_of_another_history(
+    facts: &PartitionFacts,
+    standing: FileStanding,
+    offset: i64,
+    tally: &RowTally,
+) -> bool {
+    if standing == FileStanding::Listed || tally.rows == 0 {
         return false;
     }
-    let Some(leader_epoch) = facts.leader_epoch else { return standing == Standing::Doubtful };
+
+    let Some(leader_epoch) = facts.leader_epoch else { return standing == FileStanding::Doubtful };
     let is_too_old = match facts.cold.as_ref().filter(|cold| !cold.breaks.is_empty()) {
         Some(cold) => cold.breaks.iter().any(|&(epoch, from)| from <= offset && tally.epoch < epoch),
         // It is not known where the histories part.
-        None => standing == Standing::Doubtful && Some(tally.epoch) < facts.unclean_epoch,
+        None => standing == FileStanding::Doubtful && Some(tally.epoch) < facts.unclean_epoch,
     };
     is_too_old || tally.epoch > leader_epoch
 }
 
 /// The sources that cover one range, with their indexes.
-type Covering<'a> = Vec<(usize, &'a Source)>;
+type Covering<'a> = Vec<(usize, &'a RowSource)>;
 
 impl RepairPlan {
-    pub fn of(survey: &Survey) -> RepairPlan {
+    pub fn of(survey: &TableSurvey) -> RepairPlan {
         let mut covering = BTreeMap::<Position, Covering<'_>>::new();
         for (index, source) in survey.sources.iter().enumerate() {
-            source.tallies.keys().for_each(|start| covering.entry(*start).or_default().push((index, source)));
+            for start in source.tallies.keys() {
+                covering.entry(*start).or_default().push((index, source));
+            }
         }
 
         let mut plan = RepairPlan::default();
@@ -131,6 +140,7 @@ impl RepairPlan {
             let range = OffsetRange { partition: start.partition, start: start.offset, end: end.offset };
             plan.add_range(survey, range, covering.remove(start).unwrap_or_default());
         }
+
         plan.drop_former_dead_letters();
         plan.find_missing(survey);
         plan
@@ -156,7 +166,8 @@ impl RepairPlan {
         self.kept.entry(source).or_insert(why);
     }
 
-    fn add_range(&mut self, survey: &Survey, range: OffsetRange, covering: Covering<'_>) {
+    /// Chooses the sources of one range among those `covering` it, unless the table is not to have that range.
+    fn add_range(&mut self, survey: &TableSurvey, range: OffsetRange, covering: Covering<'_>) {
         let Some(facts) = survey.partitions.get(&range.partition) else { return };
         let was_never_there =
             survey.table.gaps_of_log(range.partition).any(|(start, end)| (start..end).contains(&range.start));
@@ -184,30 +195,40 @@ impl RepairPlan {
 
         let (dead, own): (Covering<'_>, Covering<'_>) =
             covering.into_iter().partition(|(_, source)| source.is_dead_letters);
-        let mut dead = self.offers(survey, facts, range, &dead);
-        dead.retain(|offer| offer.standing == Standing::Listed || range.may_be_lost_from(&survey.dead));
-        let dead = choose(&dead, false);
+        let mut dead_offers = self.offers(survey, facts, range, &dead);
+        dead_offers
+            .retain(|offer| offer.standing == FileStanding::Listed || range.may_be_lost_from(&survey.dead));
+        let dead = choose(&dead_offers, false);
 
         let mut offers = self.offers(survey, facts, range, &own);
         // After a rebuild, a file covers the gap before its rows.
-        if dead.rows() == 0
-            && offers.iter().any(|offer| offer.rows > 0 && (was_gap || offer.standing != Standing::Doubtful))
-        {
-            offers.retain(|offer| offer.rows > 0 || (offer.standing == Standing::Listed && !was_gap));
+        let has_trusted_rows = offers
+            .iter()
+            .any(|offer| offer.rows > 0 && (was_gap || offer.standing != FileStanding::Doubtful));
+        if dead.rows() == 0 && has_trusted_rows {
+            offers.retain(|offer| offer.rows > 0 || (offer.standing == FileStanding::Listed && !was_gap));
         }
-        offers.iter_mut().for_each(|offer| offer.is_complete |= offer.rows + dead.rows() == range.count());
+        // Nothing can be missing if each offset has a row or a dead letter.
+        for offer in &mut offers {
+            offer.is_complete |= offer.rows + dead.rows() == range.count();
+        }
 
-        let stays = |offer: &&Offer| {
+        let stays = |offer: &&RangeOffer| {
             survey.sources.get(offer.source).is_some_and(|source| survey.stays_arranged(source))
         };
-        let staying: Vec<Offer> = offers.iter().filter(stays).copied().collect();
-        let rows = match choose(&offers, false) {
-            _ if !staying.is_empty() => choose(&staying, false),
-            _ if !is_suspect && !must_be_covered && !is_listed_in(&own) => Choice::Nothing,
-            // Whether the others need the log shows only when all rows are counted.
-            Choice::All(_) => choose(&offers, is_in_log),
-            lacking => lacking,
+        let staying: Vec<RangeOffer> = offers.iter().filter(stays).copied().collect();
+        let rows = if !staying.is_empty() {
+            choose(&staying, false)
+        } else if !is_suspect && !must_be_covered && !is_listed_in(&own) {
+            SourceChoice::Nothing
+        } else {
+            match choose(&offers, false) {
+                // Whether the others need the log shows only when all rows are counted.
+                SourceChoice::All(_) => choose(&offers, is_in_log),
+                lacking => lacking,
+            }
         };
+
         self.keep_disagreeing(survey, range, &offers, rows);
         self.ranges.push(PlannedRange {
             range,
@@ -221,17 +242,20 @@ impl RepairPlan {
         });
     }
 
+    /// What each usable source has of a range. Sources of another history are kept, but not offered.
     fn offers(
         &mut self,
-        survey: &Survey,
+        survey: &TableSurvey,
         facts: &PartitionFacts,
         range: OffsetRange,
         covering: &Covering<'_>,
-    ) -> Vec<Offer> {
+    ) -> Vec<RangeOffer> {
         let is_for_consumers = survey.purpose != Purpose::Mend || range.start >= facts.covered_from();
         let listed_lots = covering
             .iter()
-            .filter(|(_, s)| s.shape == Shape::Lot && s.standing() == Standing::Listed)
+            .filter(|(_, source)| {
+                source.shape == SourceShape::Lot && source.standing() == FileStanding::Listed
+            })
             .count();
 
         let mut offers = Vec::new();
@@ -243,23 +267,23 @@ impl RepairPlan {
                 self.keep(index, format!("it disagrees with the topic's history at {range}"));
                 continue;
             }
-            if !source.has_values && (is_for_consumers || source.shape == Shape::LogCopy) {
+            if !source.has_values && (is_for_consumers || source.shape == SourceShape::LogCopy) {
                 continue;
             }
 
             // While a day's files get a new column, two lots share their ranges.
-            let is_all = survey.keeps_arranged(source.day())
+            let is_whole_lot = survey.keeps_arranged(source.day())
                 || (listed_lots == 1 && survey.own.is_whole_on(source.day()));
-            offers.push(Offer {
+            let is_comparable = source.has_values
+                && !source.has_dropped()
+                && (source.shape != SourceShape::Lot || listed_lots < 2);
+            offers.push(RangeOffer {
                 source: index,
                 standing,
                 shape: source.shape,
-                is_complete: source.shape != Shape::Lot || (standing == Standing::Listed && is_all),
-                sum: Some(tally.sum).filter(|_| {
-                    source.has_values
-                        && !source.has_dropped()
-                        && (source.shape != Shape::Lot || listed_lots < 2)
-                }),
+                is_complete: source.shape != SourceShape::Lot
+                    || (standing == FileStanding::Listed && is_whole_lot),
+                sum: is_comparable.then_some(tally.sum),
                 rows: tally.rows,
                 epoch: if tally.rows > 0 { tally.epoch } else { source.last_epoch(range.partition) },
             });
@@ -267,10 +291,19 @@ impl RepairPlan {
         offers
     }
 
-    fn keep_disagreeing(&mut self, survey: &Survey, range: OffsetRange, offers: &[Offer], choice: Choice) {
+    /// Keeps the sources that have other rows of a range than the chosen one, or may have more.
+    fn keep_disagreeing(
+        &mut self,
+        survey: &TableSurvey,
+        range: OffsetRange,
+        offers: &[RangeOffer],
+        choice: SourceChoice,
+    ) {
         // A rebuild turns rows into dead letters, and dead letters into rows.
         let has_dead_letters = survey.table.dead_letters.is_some();
-        let disagree = |a: &Offer, b: &Offer| a.disagrees_with(b) && (a.rows == b.rows || !has_dead_letters);
+        let disagree = |one: &RangeOffer, other: &RangeOffer| {
+            one.disagrees_with(other) && (one.rows == other.rows || !has_dead_letters)
+        };
 
         for offer in offers {
             let rival = match choice.offer() {
@@ -279,7 +312,7 @@ impl RepairPlan {
             };
             if let Some(rival) = rival.and_then(|rival| survey.sources.get(rival.source)?.entries().next()) {
                 self.keep(offer.source, format!("it disagrees with {} at {range}", rival.path));
-            } else if matches!(choice, Choice::Part(part) if part.source != offer.source) {
+            } else if matches!(choice, SourceChoice::Part(part) if part.source != offer.source) {
                 self.keep(offer.source, format!("it may have further rows of {range}"));
             }
         }
@@ -291,50 +324,57 @@ impl RepairPlan {
             |planned: &PlannedRange| planned.rows.rows() + planned.dead.rows() > planned.range.count();
         let doubled =
             self.ranges.iter().filter(|planned| has_both(planned)).filter_map(|planned| planned.dead.offer());
-        let replaced: BTreeSet<usize> =
-            doubled.filter(|offer| offer.standing != Standing::Listed).map(|offer| offer.source).collect();
+        let replaced: BTreeSet<usize> = doubled
+            .filter(|offer| offer.standing != FileStanding::Listed)
+            .map(|offer| offer.source)
+            .collect();
 
         for planned in &mut self.ranges {
             if has_both(planned) || planned.dead.offer().is_some_and(|offer| replaced.contains(&offer.source))
             {
-                planned.dead = Choice::Nothing;
+                planned.dead = SourceChoice::Nothing;
             }
         }
     }
 
     /// Takes from the log what the files lack, and counts the rest.
-    fn find_missing(&mut self, survey: &Survey) {
-        let found = |rows: fn(&PlannedRange) -> i64| {
-            Some(self.ranges.iter().filter(|p| !p.was_gap).map(rows).sum::<i64>())
-        };
-        let lacks_rows = survey.own.remains.rows() != found(|planned| planned.rows.rows());
-        let lacks_dead = survey.dead.remains.rows() != found(|planned| planned.dead.rows());
+    fn find_missing(&mut self, survey: &TableSurvey) {
+        let mut found_rows = 0;
+        let mut found_dead = 0;
+        for planned in self.ranges.iter().filter(|planned| !planned.was_gap) {
+            found_rows += planned.rows.rows();
+            found_dead += planned.dead.rows();
+        }
+        // If the metadata no longer tells how many there were, some may be lacking.
+        let lacks_rows = survey.own.remains.rows() != Some(found_rows);
+        let lacks_dead = survey.dead.remains.rows() != Some(found_dead);
 
         for planned in &mut self.ranges {
             let may_lack_rows = match planned.rows {
-                Choice::All(_) | Choice::Log => false,
-                Choice::Part(_) => lacks_rows,
-                Choice::Nothing => planned.must_be_covered || (lacks_rows && planned.is_suspect),
+                SourceChoice::All(_) | SourceChoice::Log => false,
+                SourceChoice::Part(_) => lacks_rows,
+                SourceChoice::Nothing => planned.must_be_covered || (lacks_rows && planned.is_suspect),
             };
-            let may_lack_dead =
-                lacks_dead && planned.dead == Choice::Nothing && planned.range.may_be_lost_from(&survey.dead);
+            let may_lack_dead = lacks_dead
+                && planned.dead == SourceChoice::Nothing
+                && planned.range.may_be_lost_from(&survey.dead);
             let without_row = planned.range.count() - planned.rows.rows() - planned.dead.rows();
 
             if (may_lack_rows || may_lack_dead) && without_row > 0 {
                 if planned.is_in_log {
-                    planned.rows = Choice::Log;
+                    planned.rows = SourceChoice::Log;
                 } else if !planned.was_gap {
                     planned.missing = without_row;
                 }
             }
             // The log gives the dead letters, too.
-            if planned.rows == Choice::Log {
-                planned.dead = Choice::Nothing;
+            if planned.rows == SourceChoice::Log {
+                planned.dead = SourceChoice::Nothing;
             }
         }
     }
 }
 
 fn is_listed_in(covering: &Covering<'_>) -> bool {
-    covering.iter().flat_map(|(_, source)| &source.files).any(|file| file.standing == Standing::Listed)
+    covering.iter().flat_map(|(_, source)| &source.files).any(|file| file.standing == FileStanding::Listed)
 }

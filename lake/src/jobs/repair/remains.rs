@@ -12,25 +12,29 @@ use tiering::store::{Found, Store};
 use tiering::{layout, read};
 
 #[derive(Default)]
-pub(super) struct Remains {
+pub(super) struct MetadataRemains {
     /// The newest metadata file that can be read.
     pub metadata: Option<TableMetadata>,
-    /// That is the committed version.
+    /// Whether `metadata` is the committed version.
     pub is_current: bool,
     /// By their URIs, the files of the committed version, as far as its manifests can be read.
     pub listed: BTreeMap<String, DataFile>,
-    /// All of those manifests were read.
+    /// Whether all manifests of the committed version were read.
     pub lists_all: bool,
     /// What is missing or damaged.
     pub faults: Vec<String>,
 }
 
-impl Remains {
-    /// `objects` are all that the table's folder has.
-    pub async fn read(store: &Store, table: &LakeTable, objects: &[Found]) -> Result<Remains, LakeError> {
-        let mut remains = Remains::default();
+impl MetadataRemains {
+    /// Reads the committed version, or else its copy, or else an older one. `objects` are all that the table's folder has.
+    pub async fn read(
+        store: &Store,
+        table: &LakeTable,
+        objects: &[Found],
+    ) -> Result<MetadataRemains, LakeError> {
+        let mut remains = MetadataRemains::default();
         if table.metadata.is_empty() {
-            return Ok(Remains { lists_all: table.offsets.is_empty(), ..remains });
+            return Ok(MetadataRemains { lists_all: table.offsets.is_empty(), ..remains });
         }
 
         let mut current = remains.unless_lost(record::metadata(store, table).await)?;
@@ -38,11 +42,11 @@ impl Remains {
             current = copy_of_current(store, table).await?;
         }
         let Some(current) = current else {
-            return Ok(Remains { metadata: newest_older(store, table, objects).await?, ..remains });
+            return Ok(MetadataRemains { metadata: newest_older(store, table, objects).await?, ..remains });
         };
 
         remains.read_manifests(store, &current).await?;
-        Ok(Remains { metadata: Some(current), is_current: true, ..remains })
+        Ok(MetadataRemains { metadata: Some(current), is_current: true, ..remains })
     }
 
     /// How many rows the committed version has, if that is known.
@@ -54,6 +58,7 @@ impl Remains {
         snapshot.summary.get("total-records")?.parse().ok()
     }
 
+    /// Notes damage as a fault and returns `None`. Any other error ends the repair.
     fn unless_lost<T>(&mut self, read: Result<T, LakeError>) -> Result<Option<T>, LakeError> {
         match read {
             Err(Damaged(why)) => {
@@ -73,8 +78,11 @@ impl Remains {
 
         for manifest in manifests.into_iter().flatten() {
             let entries = self.unless_lost(read::entries(store, vec![manifest.path]).await)?;
-            let live =
-                entries.unwrap_or_default().into_values().flatten().filter(|e| e.status != Status::Deleted);
+            let live = entries
+                .unwrap_or_default()
+                .into_values()
+                .flatten()
+                .filter(|entry| entry.status != Status::Deleted);
             self.listed.extend(live.map(|entry| (entry.file.path.clone(), entry.file)));
         }
         self.lists_all = self.faults.len() == faults_before;
@@ -88,22 +96,29 @@ impl Remains {
         sound: &mut BTreeSet<String>,
     ) -> Result<(), LakeError> {
         let Some(metadata) = self.metadata.as_ref().filter(|_| self.faults.is_empty()) else { return Ok(()) };
-        let read_all = async {
-            for snapshot in &metadata.snapshots {
-                if sound.contains(&snapshot.manifest_list) {
-                    continue;
-                }
-                let manifests =
-                    read::manifests(store, snapshot).await?.into_iter().map(|manifest| manifest.path);
-                let unread = manifests.filter(|uri| !sound.contains(uri)).collect();
-                sound.extend(read::entries(store, unread).await?.into_keys());
-                sound.insert(snapshot.manifest_list.clone());
-            }
-            Ok(())
-        };
-        let read = read_all.await;
-        self.unless_lost(read).map(drop)
+        let read = read_snapshots(store, metadata, sound).await;
+        self.unless_lost(read)?;
+        Ok(())
     }
+}
+
+/// Reads the manifest lists and manifests of all snapshots that are not in `sound` yet, and adds their URIs to it.
+async fn read_snapshots(
+    store: &Store,
+    metadata: &TableMetadata,
+    sound: &mut BTreeSet<String>,
+) -> Result<(), LakeError> {
+    for snapshot in &metadata.snapshots {
+        if sound.contains(&snapshot.manifest_list) {
+            continue;
+        }
+
+        let manifests = read::manifests(store, snapshot).await?.into_iter().map(|manifest| manifest.path);
+        let unread = manifests.filter(|uri| !sound.contains(uri)).collect();
+        sound.extend(read::entries(store, unread).await?.into_keys());
+        sound.insert(snapshot.manifest_list.clone());
+    }
+    Ok(())
 }
 
 /// Another metadata file of a table; `None` if it is of no use.
@@ -125,10 +140,12 @@ async fn copy_of_current(store: &Store, table: &LakeTable) -> Result<Option<Tabl
     let Some(version) = layout::parse_metadata_file(&table.metadata) else { return Ok(None) };
     let copy = other_version(store, table, &layout::metadata_copy(&table.location, version)).await?;
     Ok(copy.filter(|copy| {
-        copy.current().is_some_and(|s| layout::is_same_commit(&table.metadata, &s.manifest_list))
+        copy.current()
+            .is_some_and(|snapshot| layout::is_same_commit(&table.metadata, &snapshot.manifest_list))
     }))
 }
 
+/// The newest readable version below the committed one.
 async fn newest_older(
     store: &Store,
     table: &LakeTable,

@@ -1,9 +1,9 @@
 //! What a repair tells its operator: what it found, what is missing, and what became of it. Pure.
 
-use super::choose::{Choice, Shape};
+use super::choose::{SourceChoice, SourceShape};
 use super::folder::is_uncommitted;
 use super::plan::{OffsetRange, RepairPlan};
-use super::survey::Survey;
+use super::survey::TableSurvey;
 use super::{Purpose, RepairRequest};
 use crate::table::{columns, fill};
 use serde::{Deserialize, Serialize};
@@ -75,7 +75,7 @@ impl RepairReport {
     pub(super) fn of(
         store: &Store,
         request: &RepairRequest,
-        survey: &Survey,
+        survey: &TableSurvey,
         plan: &RepairPlan,
     ) -> RepairReport {
         let faults = survey.folders().into_iter().flat_map(|folder| &folder.remains.faults);
@@ -88,7 +88,7 @@ impl RepairReport {
             files: count_files(survey, plan),
             rows: plan.ranges.iter().map(|planned| planned.rows.rows()).sum(),
             dead_letters: plan.ranges.iter().map(|planned| planned.dead.rows()).sum(),
-            from_log: plan.ranges_where(|planned| planned.rows == Choice::Log),
+            from_log: plan.ranges_where(|planned| planned.rows == SourceChoice::Log),
             missing: missing(plan),
             missing_offsets: plan.ranges.iter().map(|planned| planned.missing).fold(0, i64::saturating_add),
             gaps: plan.ranges_where(|planned| planned.was_gap && planned.is_gap()),
@@ -101,6 +101,7 @@ impl RepairReport {
             None => notes_on_mending(&request.name, survey),
         };
 
+        // A file that must be kept calls for a repair only while sweeps could still remove it.
         let is_safe = |path: String| {
             survey.table.repair.kept.contains(&path) || path.starts_with(&layout::lost_and_found(""))
         };
@@ -120,11 +121,11 @@ impl RepairReport {
 }
 
 /// Whether a state table may have keys that its topic's table no longer has.
-fn lacks_changes(survey: &Survey) -> bool {
+fn lacks_changes(survey: &TableSurvey) -> bool {
     !survey.starts.is_empty() || !survey.table.gaps.is_empty()
 }
 
-fn count_files(survey: &Survey, plan: &RepairPlan) -> FileCounts {
+fn count_files(survey: &TableSurvey, plan: &RepairPlan) -> FileCounts {
     let taken = plan.taken();
     let mut counts = FileCounts::default();
     for (index, source) in survey.sources.iter().enumerate() {
@@ -143,25 +144,24 @@ fn count_files(survey: &Survey, plan: &RepairPlan) -> FileCounts {
     counts
 }
 
+/// The ranges that lack records, joined where they touch.
 fn missing(plan: &RepairPlan) -> Vec<MissingRange> {
     let mut all = Vec::<MissingRange>::new();
     for planned in plan.ranges.iter().filter(|planned| planned.missing > 0) {
         let range = planned.range;
-        match all
-            .last_mut()
-            .filter(|last| (last.range.partition, last.range.end) == (range.partition, range.start))
-        {
-            Some(last) => {
+        match all.last_mut() {
+            Some(last) if last.range.partition == range.partition && last.range.end == range.start => {
                 last.range.end = range.end;
                 last.offsets += planned.missing;
             }
-            None => all.push(MissingRange { range, offsets: planned.missing }),
+            _ => all.push(MissingRange { range, offsets: planned.missing }),
         }
     }
     all
 }
 
-fn kept(survey: &Survey, plan: &RepairPlan) -> Vec<KeptFile> {
+/// The files that sweeps must leave, each with the reason.
+fn kept(survey: &TableSurvey, plan: &RepairPlan) -> Vec<KeptFile> {
     let mut all: BTreeMap<String, String> =
         survey.folders().iter().flat_map(|folder| folder.unusable.clone()).collect();
     for (index, why) in &plan.kept {
@@ -169,14 +169,16 @@ fn kept(survey: &Survey, plan: &RepairPlan) -> Vec<KeptFile> {
         all.extend(files.map(|file| (file.path.clone(), why.clone())));
     }
 
-    let is_short = lacks_changes(survey) || plan.ranges.iter().any(|planned| planned.missing > 0);
-    for file in survey.lost_state.iter().filter(|_| is_short).flat_map(|state| &state.files) {
-        all.insert(file.clone(), "it may have keys that the new state table lacks".into());
+    let may_lack_keys = lacks_changes(survey) || plan.ranges.iter().any(|planned| planned.missing > 0);
+    if may_lack_keys && let Some(state) = &survey.lost_state {
+        for file in &state.files {
+            all.insert(file.clone(), "it may have keys that the new state table lacks".into());
+        }
     }
     all.into_iter().map(|(file, why)| KeptFile { file, why }).collect()
 }
 
-fn notes_on_mending(name: &str, survey: &Survey) -> Vec<String> {
+fn notes_on_mending(name: &str, survey: &TableSurvey) -> Vec<String> {
     let mut notes = Vec::new();
     if survey.own.is_broken() {
         notes.push("the table's history begins with the repair, so engines that follow its snapshots must start again".into());
@@ -199,7 +201,7 @@ fn notes_on_mending(name: &str, survey: &Survey) -> Vec<String> {
     notes
 }
 
-fn notes_on_new_topic(name: &str, survey: &Survey, plan: &RepairPlan) -> Vec<String> {
+fn notes_on_new_topic(name: &str, survey: &TableSurvey, plan: &RepairPlan) -> Vec<String> {
     let table = &survey.table;
     let mut notes =
         vec![format!("{name} is a cold topic with retention.ms=-1, and has none of the old topic's configs")];
@@ -224,9 +226,9 @@ fn notes_on_new_topic(name: &str, survey: &Survey, plan: &RepairPlan) -> Vec<Str
     if survey.purpose == Purpose::Stray {
         notes.push("a folder does not tell where consumers began, so they also get rows that DeleteRecords or retention.ms had hidden".into());
     }
-    if let Some(dead) =
-        table.dead_letters.as_ref().filter(|_| plan.ranges.iter().any(|planned| planned.dead.rows() > 0))
-    {
+
+    let has_dead_rows = plan.ranges.iter().any(|planned| planned.dead.rows() > 0);
+    if has_dead_rows && let Some(dead) = &table.dead_letters {
         notes.push(format!("consumers do not get the dead letters, which stay in table {}", dead.table));
     }
     if survey.sources.iter().any(|source| !source.has_values) {
@@ -237,20 +239,17 @@ fn notes_on_new_topic(name: &str, survey: &Survey, plan: &RepairPlan) -> Vec<Str
         .taken()
         .keys()
         .filter_map(|index| survey.sources.get(*index))
-        .filter(|s| !s.is_dead_letters)
+        .filter(|source| !source.is_dead_letters)
         .collect();
     if taken.iter().any(|source| source.has_dropped()) {
         notes.push("the records that lake.bad.records=drop has left out do not come back".into());
     }
+
     let columns = columns::of_table(table);
     let is_bare =
-        survey.purpose.has_only_files() || taken.iter().any(|source| source.shape == Shape::LogCopy);
-    if is_bare
-        || taken
-            .iter()
-            .flat_map(|source| source.entries())
-            .any(|file| !fill::lacking(&columns, file).is_empty())
-    {
+        survey.purpose.has_only_files() || taken.iter().any(|source| source.shape == SourceShape::LogCopy);
+    let mut taken_files = taken.iter().flat_map(|source| source.entries());
+    if is_bare || taken_files.any(|file| !fill::lacking(&columns, file).is_empty()) {
         notes.push(format!("some rows lack typed columns until `lipno lake rebuild {name}`"));
     }
     notes

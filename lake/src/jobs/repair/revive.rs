@@ -2,10 +2,10 @@
 //!
 //! Invariant: the files are copied, and the old table stays as it is, because the caller may only have the right to read it.
 
-use super::cover::{Coverage, by_partition};
+use super::cover::{OffsetCoverage, by_partition};
 use super::files::FileMaker;
 use super::plan::{OffsetRange, PlannedRange, RepairPlan, joined};
-use super::survey::Survey;
+use super::survey::TableSurvey;
 use super::version::FreshVersion;
 use super::{Purpose, RepairJob};
 use crate::table::job::TableJob;
@@ -23,6 +23,7 @@ pub(super) fn place(broker: &Broker, name: &str, partitions: usize) -> Result<Ve
     if name.starts_with("__") || name.starts_with("_lipno") || name == "_schemas" {
         return Err(Refused("this name is for the brokers' own topics. Choose another with --as".into()));
     }
+
     let refused = |(_, why): topic_admin::Failed| Refused(why);
     let mut allowed = limits::CREATED_PARTITIONS_MAX;
     topic_admin::check_name(name).map_err(refused)?;
@@ -46,8 +47,24 @@ fn extents(plan: &RepairPlan) -> BTreeMap<i32, OffsetRange> {
     extents
 }
 
+/// Where consumers begin in each partition: at its first file, or else at its end, but not before the `remembered` offset.
+fn first_offsets(
+    table: &LakeTable,
+    extents: &BTreeMap<i32, OffsetRange>,
+    remembered: &[i64],
+    partitions: usize,
+) -> Vec<i64> {
+    let mut offsets = Vec::with_capacity(partitions);
+    for index in 0..partitions {
+        let partition = index as i32;
+        let start = extents.get(&partition).map(|extent| &extent.start).or(table.offsets.get(&partition));
+        offsets.push(start.max(remembered.get(index)).copied().unwrap_or(0));
+    }
+    offsets
+}
+
 /// The new table's record, without its names.
-fn record_of(survey: &Survey, extents: &BTreeMap<i32, OffsetRange>) -> LakeTable {
+fn record_of(survey: &TableSurvey, extents: &BTreeMap<i32, OffsetRange>) -> LakeTable {
     let ends = extents.values().map(|extent| (extent.partition, extent.end));
     let mut table = match survey.purpose {
         Purpose::Stray => {
@@ -67,10 +84,11 @@ fn record_of(survey: &Survey, extents: &BTreeMap<i32, OffsetRange>) -> LakeTable
 }
 
 impl RepairJob<'_> {
+    /// Copies the planned rows to a new table, and creates the topic `name` for it.
     pub(super) async fn revive(
         &self,
         name: &str,
-        survey: &Survey,
+        survey: &TableSurvey,
         plan: &RepairPlan,
     ) -> Result<(), LakeError> {
         let TableJob { broker, lake, .. } = *self.job;
@@ -91,13 +109,7 @@ impl RepairJob<'_> {
         let count =
             table.offsets.keys().next_back().map_or(1, |last| *last as usize + 1).max(remembered.len());
         let assignment = place(broker, name, count)?;
-        let first = (0..count).map(|index| {
-            let start = extents
-                .get(&(index as i32))
-                .map(|extent| &extent.start)
-                .or(table.offsets.get(&(index as i32)));
-            start.max(remembered.get(index)).copied().unwrap_or(0)
-        });
+
         let epochs = plan.ranges.iter().filter_map(|planned| planned.rows.offer()).map(|offer| offer.epoch);
         let former_topics = [&survey.table.repair.former_topics[..], &[self.job.topic]].concat();
         let mut new = RevivedTopic {
@@ -105,14 +117,15 @@ impl RepairJob<'_> {
             id,
             assignment,
             leader_epoch: LeaderEpoch(epochs.max().unwrap_or(0).saturating_add(1)),
-            first: first.collect(),
+            first: first_offsets(&table, &extents, remembered, count),
             table,
             repair: LakeRepair { former_topics, ..LakeRepair::default() },
         };
 
         let folder = job.store.uri(&new.table.location);
         let copied = copy_table(&job, survey, plan, &mut new).await.and_then(|()| self.may_go_on());
-        copied.map_err(|e| e.map_text(|why| format!("{why}. No table uses the copies in {folder}")))?;
+        copied
+            .map_err(|error| error.map_text(|why| format!("{why}. No table uses the copies in {folder}")))?;
 
         let mut commands = vec![Command::ReviveTopic(Box::new(new))];
         if broker.config.default_replication_factor.is_none() && metadata::machine::may_move(&image).is_ok() {
@@ -128,7 +141,7 @@ impl RepairJob<'_> {
 /// Stores the new table's files and its first version, and enters them in `new`.
 async fn copy_table(
     job: &TableJob<'_>,
-    survey: &Survey,
+    survey: &TableSurvey,
     plan: &RepairPlan,
     new: &mut RevivedTopic,
 ) -> Result<(), LakeError> {
@@ -136,11 +149,15 @@ async fn copy_table(
     let mut files = FileMaker { job, survey, plan, location }.make(&[]).await?.own;
 
     let mut gaps = plan.ranges_where(PlannedRange::is_gap);
-    for (&partition, &committed) in new.table.offsets.iter().filter(|_| survey.purpose == Purpose::Revive) {
-        let older = survey.table.gaps_of_log(partition).filter(|(_, end)| *end <= committed);
-        gaps.extend(older.map(|(start, end)| OffsetRange { partition, start, end }));
+    if survey.purpose == Purpose::Revive {
+        for (&partition, &committed) in &new.table.offsets {
+            let older = survey.table.gaps_of_log(partition).filter(|(_, end)| *end <= committed);
+            gaps.extend(older.map(|(start, end)| OffsetRange { partition, start, end }));
+        }
     }
-    let coverage = Coverage { job, wanted: extents(plan), gaps: joined(gaps), copies_to: Some(location) };
+
+    let coverage =
+        OffsetCoverage { job, wanted: extents(plan), gaps: joined(gaps), copies_to: Some(location) };
     new.repair.gaps = by_partition(&coverage.complete(files.iter_mut()).await?);
 
     let version = FreshVersion {

@@ -47,6 +47,7 @@ pub(super) fn record(lake: &Lake, image: &Image, folder: &str) -> Result<LakeTab
     Ok(LakeTable { table: name.into(), location: location.into(), ..LakeTable::default() })
 }
 
+/// Reads where a folder's partitions began and ended, from its note of expired rows and its newest metadata.
 pub(super) async fn offsets(store: &Store, location: &str) -> Result<StrayOffsets, LakeError> {
     let mut known = StrayOffsets { starts: expired::read(store, location).await?, ..StrayOffsets::default() };
     let Some(metadata) = newest_metadata(store, location).await? else { return Ok(known) };
@@ -60,7 +61,7 @@ pub(super) async fn offsets(store: &Store, location: &str) -> Result<StrayOffset
     Ok(StrayOffsets { ends: ends.unwrap_or_default(), ..known })
 }
 
-/// Not by `record::metadata`, which refuses the files in a copy of a lake.
+/// The newest metadata file that can be parsed. `record::metadata` would refuse the files in a copy of a lake.
 async fn newest_metadata(store: &Store, location: &str) -> Result<Option<TableMetadata>, LakeError> {
     let objects = store.list_all(location).await?.into_iter();
     let versions: BTreeMap<u64, String> = objects

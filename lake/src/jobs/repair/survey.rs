@@ -2,9 +2,9 @@
 //!
 //! It changes nothing. A second survey of the same job reads only the files that the first one did not.
 
-use super::choose::{Shape, Standing};
-use super::folder::{Candidate, TableFolder};
-use super::remains::Remains;
+use super::choose::{FileStanding, SourceShape};
+use super::folder::{CandidateFile, TableFolder};
+use super::remains::MetadataRemains;
 use super::{Purpose, RepairJob, stray};
 use crate::table::files::bound;
 use crate::table::logs::{self, Log};
@@ -22,9 +22,9 @@ use tiering::schema;
 use tiering::write::shared::Span;
 
 /// An ordered file, or a lot of arranged ones.
-pub(super) struct Source {
-    pub files: Vec<Candidate>,
-    pub shape: Shape,
+pub(super) struct RowSource {
+    pub files: Vec<CandidateFile>,
+    pub shape: SourceShape,
     pub is_dead_letters: bool,
     /// Its rows have their records' values, which those of `lake.format=typed` do not.
     pub has_values: bool,
@@ -32,19 +32,25 @@ pub(super) struct Source {
     pub tallies: BTreeMap<Position, RowTally>,
 }
 
-impl Source {
+impl RowSource {
+    fn new(files: Vec<CandidateFile>, shape: SourceShape) -> RowSource {
+        let has_values = files.iter().all(|candidate| candidate.file.has_values);
+        RowSource { files, shape, is_dead_letters: false, has_values, tallies: BTreeMap::new() }
+    }
+
     pub fn entries(&self) -> impl Iterator<Item = &DataFile> {
         self.files.iter().map(|candidate| &candidate.file.entry)
     }
 
-    pub fn standing(&self) -> Standing {
-        self.files.iter().map(|candidate| candidate.standing).min().unwrap_or(Standing::Doubtful)
+    pub fn standing(&self) -> FileStanding {
+        self.files.iter().map(|candidate| candidate.standing).min().unwrap_or(FileStanding::Doubtful)
     }
 
     pub fn day(&self) -> i32 {
         self.entries().next().map_or(0, |file| file.day)
     }
 
+    /// The leader epoch of its last range that has rows of this partition.
     pub fn last_epoch(&self, partition: i32) -> i32 {
         let own =
             self.tallies.range(Position { partition, offset: 0 }..Position { partition, offset: i64::MAX });
@@ -76,7 +82,7 @@ pub(super) struct PartitionFacts {
 impl PartitionFacts {
     /// From this offset on, the files of a cold table leave no hole.
     pub fn covered_from(&self) -> i64 {
-        self.cold.as_ref().map_or(i64::MAX, |p| p.proven_from.max(p.blank_to).max(p.expired_to))
+        self.cold.as_ref().map_or(i64::MAX, |cold| cold.proven_from.max(cold.blank_to).max(cold.expired_to))
     }
 }
 
@@ -87,11 +93,15 @@ pub(super) struct LostState {
     pub files: Vec<String>,
 }
 
-pub(super) struct Survey {
+/// All that a repair's plan is made from.
+pub(super) struct TableSurvey {
     pub purpose: Purpose,
     pub table: Arc<LakeTable>,
+    /// The folder of the table itself.
     pub own: TableFolder,
+    /// The folder of `<table>_log`.
     pub copies: TableFolder,
+    /// The folder of the dead letters.
     pub dead: TableFolder,
     pub lost_state: Option<LostState>,
     /// Below these offsets, rows have expired.
@@ -101,12 +111,12 @@ pub(super) struct Survey {
     /// For `Purpose::Revive`, the offsets of the old topic that its table does not have yet.
     pub lag: i64,
     pub partitions: BTreeMap<i32, PartitionFacts>,
-    pub sources: Vec<Source>,
+    pub sources: Vec<RowSource>,
     /// Where ranges begin and end.
     pub bounds: BTreeSet<Position>,
 }
 
-impl Survey {
+impl TableSurvey {
     pub fn folders(&self) -> [&TableFolder; 3] {
         [&self.own, &self.copies, &self.dead]
     }
@@ -119,16 +129,17 @@ impl Survey {
             && self.folders().iter().all(|folder| folder.is_whole_on(day))
     }
 
-    /// Whether a source is among those files.
-    pub fn stays_arranged(&self, source: &Source) -> bool {
-        source.shape != Shape::Ordered
-            && source.standing() == Standing::Listed
+    /// Whether a source is a listed lot or copy of a day that stays arranged.
+    pub fn stays_arranged(&self, source: &RowSource) -> bool {
+        source.shape != SourceShape::Ordered
+            && source.standing() == FileStanding::Listed
             && self.keeps_arranged(source.day())
     }
 
+    /// Fills `partitions` from the cluster's record and the logs, or from the files if nothing else is known.
     fn find_partitions(&mut self, image: &Image, job: &RepairJob<'_>) {
         if self.purpose.has_only_files() {
-            for span in self.sources.iter().flat_map(Source::spans) {
+            for span in self.sources.iter().flat_map(RowSource::spans) {
                 let first = || PartitionFacts { wanted: span.base..span.end, ..PartitionFacts::default() };
                 let wanted = &mut self.partitions.entry(span.partition).or_insert_with(first).wanted;
                 *wanted = wanted.start.min(span.base)..wanted.end.max(span.end);
@@ -139,9 +150,10 @@ impl Survey {
         for (&index, committed) in &self.table.offsets {
             let state = image.topics.get(&job.job.topic).and_then(|topic| topic.partition(index));
             let log = job.logs.iter().find(|log| log.partition() == index);
+            let start = *self.starts.get(&index).unwrap_or(&0);
+            let end = *self.table.rows_end.get(&index).unwrap_or(committed);
             let facts = PartitionFacts {
-                wanted: *self.starts.get(&index).unwrap_or(&0)
-                    ..*self.table.rows_end.get(&index).unwrap_or(committed),
+                wanted: start..end,
                 in_log: log.map_or(0..0, |log| log.unbroken_from()..log.reach().end),
                 cold: image.cold.get(&job.job.topic).and_then(|cold| cold.partition(index)).cloned(),
                 leader_epoch: state.map(|state| state.leader_epoch.0),
@@ -163,56 +175,47 @@ impl Survey {
         self.starts = known.starts;
     }
 
+    /// Every offset at which a file, a log, a gap or a history begins or ends. Between two of them, one decision fits all rows.
     fn find_bounds(&self) -> BTreeSet<Position> {
         let mut bounds = BTreeSet::new();
         let mut add = |partition, offsets: &[i64]| {
             bounds.extend(offsets.iter().map(|&offset| Position { partition, offset }))
         };
 
-        for span in self.sources.iter().flat_map(Source::spans) {
+        for span in self.sources.iter().flat_map(RowSource::spans) {
             add(span.partition, &[span.base, span.end]);
         }
-        for name in self
-            .folders()
-            .iter()
-            .flat_map(|folder| &folder.lost)
-            .filter_map(|file| FileName::parse(&file.path))
-        {
+        for lost in self.folders().iter().flat_map(|folder| &folder.lost) {
+            let Some(name) = FileName::parse(&lost.path) else { continue };
             add(name.partition, &[name.base, name.end]);
         }
+
         // A range of one offset shows whether a dead letter is a row of the table, too.
         for dead in &self.dead.candidates {
-            if let Some((span, first)) =
-                dead.file.spans.first().zip(bound(&dead.file.entry.lower, schema::OFFSET))
+            if let Some(span) = dead.file.spans.first()
+                && let Some(first) = bound(&dead.file.entry.lower, schema::OFFSET)
             {
                 add(span.partition, &[first, first.saturating_add(1)]);
             }
         }
+
         for (&index, facts) in &self.partitions {
-            add(
-                index,
-                &[
-                    facts.wanted.start,
-                    facts.wanted.end,
-                    facts.in_log.start,
-                    facts.in_log.end,
-                    facts.covered_from(),
-                ],
-            );
-            facts.cold.iter().flat_map(|cold| &cold.breaks).for_each(|&(_, offset)| add(index, &[offset]));
-            self.table
-                .gaps
-                .get(&index)
-                .into_iter()
-                .flatten()
-                .for_each(|&(start, end)| add(index, &[start, end]));
+            add(index, &[facts.wanted.start, facts.wanted.end]);
+            add(index, &[facts.in_log.start, facts.in_log.end]);
+            add(index, &[facts.covered_from()]);
+            for &(_, offset) in facts.cold.iter().flat_map(|cold| &cold.breaks) {
+                add(index, &[offset]);
+            }
+            for &(start, end) in self.table.gaps.get(&index).into_iter().flatten() {
+                add(index, &[start, end]);
+            }
         }
         bounds
     }
 }
 
 impl RepairJob<'_> {
-    pub(super) async fn survey(&mut self) -> Result<Survey, LakeError> {
+    pub(super) async fn survey(&mut self) -> Result<TableSurvey, LakeError> {
         let image = self.job.broker.metadata.image();
         let table = image.lake.get(&self.job.topic).filter(|table| !table.dropped).cloned();
         let table = self.stray.clone().or(table).ok_or_else(|| Refused("the table was dropped".into()))?;
@@ -222,7 +225,7 @@ impl RepairJob<'_> {
         let dead = self.folder_beside(&table, table.dead_letters.as_ref()).await?;
         self.find_logs().await?;
 
-        let mut survey = Survey {
+        let mut survey = TableSurvey {
             purpose: self.purpose,
             lost_state: self.lost_state(&table).await?,
             starts: self.starts(&image, &table, &own.remains).await?,
@@ -236,6 +239,7 @@ impl RepairJob<'_> {
             sources: Vec::new(),
             bounds: BTreeSet::new(),
         };
+
         survey.sources = self.sources(&survey).await?;
         survey.find_partitions(&image, self);
         if self.purpose == Purpose::Revive {
@@ -244,6 +248,7 @@ impl RepairJob<'_> {
         if self.purpose == Purpose::Stray {
             survey.want_stray(stray::offsets(&self.job.store, &survey.table.location).await?);
         }
+
         survey.bounds = survey.find_bounds();
         for source in &mut survey.sources {
             source.tallies = self.tally(source, &survey.bounds).await?;
@@ -251,6 +256,7 @@ impl RepairJob<'_> {
         Ok(survey)
     }
 
+    /// Reads the folder of the dead letters or of `<table>_log`. One that the table does not have counts as whole and empty.
     async fn folder_beside(
         &mut self,
         table: &LakeTable,
@@ -259,25 +265,27 @@ impl RepairJob<'_> {
         match beside.filter(|_| !self.purpose.has_only_files()) {
             Some(beside) => self.folder(table, &record::as_table(beside)).await,
             None => Ok(TableFolder {
-                remains: Remains { lists_all: true, ..Remains::default() },
+                remains: MetadataRemains { lists_all: true, ..MetadataRemains::default() },
                 ..TableFolder::default()
             }),
         }
     }
 
-    /// Fails while a partition is offline, because its records would be taken for lost.
+    /// Finds the logs of a table to mend. Fails while a partition is offline, because its records would be taken for lost.
     async fn find_logs(&mut self) -> Result<(), LakeError> {
         let topic = self.job.broker.topics.by_id(self.job.topic);
         if let Some(topic) = topic.filter(|_| self.purpose == Purpose::Mend) {
             let found: Vec<Log> = logs::all(self.job.broker, self.job.lake, &topic).await?;
-            found.iter().zip(&self.logs).for_each(|(log, earlier)| log.learn_from(earlier));
+            for (log, earlier) in found.iter().zip(&self.logs) {
+                log.learn_from(earlier);
+            }
             self.logs = found;
         }
         Ok(())
     }
 
     /// Asks the logs of a topic that is copied where its consumers begin, so that deleted records stay away, and where they end.
-    async fn find_live_offsets(&self, image: &Image, survey: &mut Survey) -> Result<(), LakeError> {
+    async fn find_live_offsets(&self, image: &Image, survey: &mut TableSurvey) -> Result<(), LakeError> {
         let Some(topic) = self.job.broker.topics.by_id(self.job.topic) else {
             survey.first_offsets.clone_from(&survey.table.first_offsets);
             return Ok(());
@@ -296,11 +304,13 @@ impl RepairJob<'_> {
         Ok(())
     }
 
+    /// By partition, the offset below which rows have expired. If the committed metadata is lost, the note of expired rows and
+    /// the record of a cold topic stand in for it.
     async fn starts(
         &self,
         image: &Image,
         table: &LakeTable,
-        remains: &Remains,
+        remains: &MetadataRemains,
     ) -> Result<BTreeMap<i32, i64>, LakeError> {
         let mut starts = remains.metadata.as_ref().map(|metadata| metadata.starts()).unwrap_or_default();
         if remains.is_current || self.purpose.has_only_files() {
@@ -311,6 +321,7 @@ impl RepairJob<'_> {
             let start = starts.entry(partition).or_default();
             *start = noted.max(*start);
         }
+
         for (partition, cold) in
             (0..).zip(image.cold.get(&self.job.topic).iter().flat_map(|cold| &cold.partitions))
         {
@@ -324,17 +335,19 @@ impl RepairJob<'_> {
                 *start = cold.first.min(*start);
             }
         }
+
         starts.retain(|_, start| *start > 0);
         Ok(starts)
     }
 
+    /// Checks the topic's state table; `None` if it has none or that is sound.
     async fn lost_state(&mut self, table: &LakeTable) -> Result<Option<LostState>, LakeError> {
         let Some(state) = table.latest.as_ref().filter(|_| self.purpose == Purpose::Mend) else {
             return Ok(None);
         };
         let store = &self.job.store;
         let objects = store.list_all(&state.location).await?;
-        let mut remains = Remains::read(store, &record::latest_as_table(state), &objects).await?;
+        let mut remains = MetadataRemains::read(store, &record::latest_as_table(state), &objects).await?;
 
         if let Some(metadata) = remains.metadata.as_ref().filter(|_| remains.is_current) {
             match async { Saved::of(metadata)?.open_all(store, &state.location).await }.await {
@@ -342,68 +355,80 @@ impl RepairJob<'_> {
                 opened => opened?,
             }
         }
+
         let files = objects.iter().filter(|object| layout::is_latest_file(&object.path));
         let files = files.map(|object| store.uri(&object.path)).collect();
         Ok(remains.faults.into_iter().next().map(|why| LostState { why, files }))
     }
 
-    /// In the order that `Offer::source` asks for.
-    async fn sources(&self, survey: &Survey) -> Result<Vec<Source>, LakeError> {
-        let columns = columns::of_table(&survey.table);
-        let source = |files: Vec<Candidate>, shape, is_dead_letters| Source {
-            has_values: files.iter().all(|candidate| candidate.file.has_values),
-            files,
-            shape,
-            is_dead_letters,
-            tallies: BTreeMap::new(),
-        };
-
-        let (mut arranged, ordered): (Vec<_>, Vec<_>) =
-            survey.own.candidates.iter().partition(|c| c.file.entry.is_arranged());
-        let mut sources: Vec<_> =
-            ordered.into_iter().map(|c| source(vec![c.clone()], Shape::Ordered, false)).collect();
-        let ordered_of = |folder: &TableFolder| {
-            folder.candidates.clone().into_iter().filter(|c| !c.file.entry.is_arranged())
-        };
-        sources.extend(ordered_of(&survey.copies).map(|c| source(vec![c], Shape::LogCopy, false)));
-        sources.extend(ordered_of(&survey.dead).map(|c| source(vec![c], Shape::Ordered, true)));
-
-        // A lot mixes its files' rows, so those that may be of another history get lots of their own.
-        let has_gaps = !survey.table.repair.gaps.is_empty();
-        let is_apart = |c: &&Candidate| match c.standing {
-            Standing::Listed => false,
-            Standing::Unlisted => survey.own.is_whole_on(c.file.entry.day),
-            Standing::Doubtful => true,
-        };
-        arranged.retain(|c| !is_apart(c) || has_gaps || c.standing == Standing::Doubtful);
-        arranged.sort_by_key(|c| std::cmp::Reverse((c.standing, c.modified_ms)));
-        let (apart, together): (Vec<_>, Vec<_>) = arranged.into_iter().partition(is_apart);
-        for group in [apart, together] {
-            let entries: Vec<_> = group.iter().map(|c| c.file.entry.clone()).collect();
-            let by_uri: BTreeMap<_, _> = group.iter().map(|c| (&c.file.entry.path, *c)).collect();
-            for lot in repair::lots(self.job.work("", &columns), &entries).await? {
-                let files = lot.iter().filter_map(|file| by_uri.get(&file.path).copied().cloned()).collect();
-                sources.push(source(files, Shape::Lot, false));
-            }
+    /// Groups the sound files into sources. Those with more columns come later, and among equals the newer ones.
+    async fn sources(&self, survey: &TableSurvey) -> Result<Vec<RowSource>, LakeError> {
+        let is_ordered = |candidate: &&CandidateFile| !candidate.file.entry.is_arranged();
+        let mut sources = Vec::new();
+        for file in survey.own.candidates.iter().filter(is_ordered) {
+            sources.push(RowSource::new(vec![file.clone()], SourceShape::Ordered));
         }
+        for file in survey.copies.candidates.iter().filter(is_ordered) {
+            sources.push(RowSource::new(vec![file.clone()], SourceShape::LogCopy));
+        }
+        for file in survey.dead.candidates.iter().filter(is_ordered) {
+            let source = RowSource::new(vec![file.clone()], SourceShape::Ordered);
+            sources.push(RowSource { is_dead_letters: true, ..source });
+        }
+        sources.extend(self.arranged_lots(survey).await?);
 
         // A fill or a rebuild adds columns with higher ids. That order holds also in a copy of the bucket, whose times are new.
-        let age = |c: &Candidate| {
-            (c.file.entry.value_counts.keys().next_back().copied(), c.modified_ms, c.file.entry.rows)
+        let recency = |candidate: &CandidateFile| {
+            let last_column = candidate.file.entry.value_counts.keys().next_back().copied();
+            (last_column, candidate.modified_ms, candidate.file.entry.rows)
         };
-        sources.sort_by_key(|source| source.files.iter().map(age).max());
+        sources.sort_by_key(|source| source.files.iter().map(recency).max());
         Ok(sources)
     }
 
+    /// Groups the table's arranged files into lots, each of which is one source.
+    async fn arranged_lots(&self, survey: &TableSurvey) -> Result<Vec<RowSource>, LakeError> {
+        let columns = columns::of_table(&survey.table);
+        let mut arranged: Vec<_> =
+            survey.own.candidates.iter().filter(|candidate| candidate.file.entry.is_arranged()).collect();
+
+        // A lot mixes its files' rows, so those that may be of another history get lots of their own.
+        let has_gaps = !survey.table.repair.gaps.is_empty();
+        let is_apart = |candidate: &&CandidateFile| match candidate.standing {
+            FileStanding::Listed => false,
+            FileStanding::Unlisted => survey.own.is_whole_on(candidate.file.entry.day),
+            FileStanding::Doubtful => true,
+        };
+        arranged.retain(|candidate| {
+            !is_apart(candidate) || has_gaps || candidate.standing == FileStanding::Doubtful
+        });
+        arranged.sort_by_key(|candidate| std::cmp::Reverse((candidate.standing, candidate.modified_ms)));
+        let (apart, together): (Vec<_>, Vec<_>) = arranged.into_iter().partition(is_apart);
+
+        let mut sources = Vec::new();
+        for group in [apart, together] {
+            let entries: Vec<_> = group.iter().map(|candidate| candidate.file.entry.clone()).collect();
+            let by_uri: BTreeMap<_, _> =
+                group.iter().map(|candidate| (&candidate.file.entry.path, *candidate)).collect();
+            for lot in repair::lots(self.job.work("", &columns), &entries).await? {
+                let files = lot.iter().filter_map(|file| by_uri.get(&file.path).copied().cloned()).collect();
+                sources.push(RowSource::new(files, SourceShape::Lot));
+            }
+        }
+        Ok(sources)
+    }
+
+    /// Counts a source's rows in each range between `bounds`. An earlier survey's count is reused if the ranges are the same.
     async fn tally(
         &mut self,
-        source: &Source,
+        source: &RowSource,
         bounds: &BTreeSet<Position>,
     ) -> Result<BTreeMap<Position, RowTally>, LakeError> {
         let within = |&Span { partition, base, end, .. }: &Span| {
             bounds.range(Position { partition, offset: base }..Position { partition, offset: end })
         };
         let starts: BTreeSet<Position> = source.spans().flat_map(within).copied().collect();
+
         let uris: Vec<String> = source.entries().map(|file| file.path.clone()).collect();
         if let Some(known) = self.tallied.get(&uris).filter(|known| known.keys().eq(&starts)) {
             return Ok(known.clone());

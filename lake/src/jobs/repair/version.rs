@@ -13,6 +13,7 @@ use tiering::iceberg::commit::{Addition, Base};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::metadata::TableMetadata;
 
+/// The contents of a table version that begins a new history.
 pub(super) struct FreshVersion<'a> {
     pub topic_name: &'a str,
     /// The record of the topic's table, for its offsets and its version.
@@ -26,20 +27,17 @@ pub(super) struct FreshVersion<'a> {
 }
 
 impl FreshVersion<'_> {
-    /// Returns the path of the metadata file.
+    /// Stores the version, and returns the path of its metadata file.
     pub async fn store(self, job: &TableJob<'_>) -> Result<String, LakeError> {
         let now_ms = job.broker.clock.now().wall_ms;
         let location_uri = job.store.uri(self.location);
-        let new = || {
-            TableMetadata::new(
-                &uuid_text(job.broker),
-                &location_uri,
-                now_ms,
-                self.topic_name,
-                &job.topic.to_string(),
-            )
+        let former = match self.former {
+            Some(former) => former.clone(),
+            None => {
+                let uuid = uuid_text(job.broker);
+                TableMetadata::new(&uuid, &location_uri, now_ms, self.topic_name, &job.topic.to_string())
+            }
         };
-        let former = self.former.cloned().unwrap_or_else(new);
 
         let table = TableMetadata {
             // No lost version had a higher one, since each commit takes one number.
