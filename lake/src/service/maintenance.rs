@@ -20,9 +20,10 @@ use crate::table::marks::TableMarks;
 use crate::table::removal::{door, evidence};
 use crate::table::{fill, role, version_hint};
 use lipno_broker::broker::Broker;
-use metadata::LakeTable;
+use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Stopped};
@@ -31,125 +32,183 @@ use tiering::pool::StopFlag;
 use tokio::task::JoinHandle;
 
 /// Files that could not be merged are retried after this long, because an operator may have restored them.
-const APART_MS: i64 = 86_400_000;
+const UNMERGEABLE_RETRY_MS: i64 = 86_400_000;
 
 /// When a table is due again: at another version, or at `again_ms`, when its recent orphan files are old enough to remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Looked {
+struct LastVisit {
     version: u64,
     again_ms: i64,
 }
 
 /// The result of maintaining a table once.
-struct Look {
+struct MaintenanceOutcome {
     swept: Swept,
     files: Merged,
     /// Nothing failed or is left to do; otherwise the next pass visits the table again.
     is_done: bool,
     /// The time until the next object of the live table or the state table is to be deleted.
-    live_ms: Option<i64>,
+    next_delete_ms: Option<i64>,
 }
 
 /// Runs until the broker stops; it only waits while this broker does not write the lake.
 pub async fn run(broker: Arc<Broker>, service: Arc<LakeService>) {
-    if role::until_writer(&broker).await {
-        look_after_all(broker, service).await;
+    if !role::until_writer(&broker).await {
+        return;
     }
-}
 
-async fn look_after_all(broker: Arc<Broker>, service: Arc<LakeService>) {
-    let every = Duration::from_millis(broker.config.lake.upkeep_interval_ms);
-    let mut looked: BTreeMap<TopicId, Looked> = BTreeMap::new();
-    // Dropped tables are removed in tasks of their own, because a table with many objects takes long.
-    let mut removals: BTreeMap<TopicId, JoinHandle<()>> = BTreeMap::new();
-    // The same goes for adding a column to the older files of a large table.
-    let mut fillings: BTreeMap<TopicId, JoinHandle<()>> = BTreeMap::new();
-    // Files that cannot be merged, and since when. They are remembered because they would use up the attempts of every pass.
-    let mut apart: BTreeMap<TopicId, (i64, BTreeSet<String>)> = BTreeMap::new();
-    let (mut is_unfinished, mut arranger) = (false, Arranger::new(&service.arranged));
+    let interval = Duration::from_millis(broker.config.lake.upkeep_interval_ms);
+    let mut arranger = Arranger::new(&service.arranged);
+    let mut maintenance = Maintenance {
+        broker: &broker,
+        service: &service,
+        visits: BTreeMap::new(),
+        removals: BTreeMap::new(),
+        fillings: BTreeMap::new(),
+        unmergeable: BTreeMap::new(),
+        has_merges_left: false,
+    };
+
     loop {
-        let pause = if std::mem::take(&mut is_unfinished) { Duration::ZERO } else { every };
+        let pause = if maintenance.has_merges_left { Duration::ZERO } else { interval };
         if arranger.run_for(&broker, &service.shared, pause).await.is_err() {
             return;
         }
-        let image = broker.metadata.image();
-        let (term, owns) = (role::term(&broker), |id: &TopicId| role::owns(&broker, *id));
-        looked.retain(|id, _| image.lake.contains_key(id) && owns(id));
-        let oldest_ms = broker.clock.now().mono_ms.saturating_sub(APART_MS);
-        apart.retain(|_, (since_ms, files)| *since_ms > oldest_ms && !files.is_empty());
-        forget_gone(&service, &image);
-        service.live.forget_idle(broker.clock.mono_ms());
-        removals.retain(|_, r| !r.is_finished());
-        fillings.retain(|_, r| !r.is_finished());
-        let may_remove = |id| TableMarks::of(&broker, &service.shared, &image, id).allow(Work::RemoveDropped);
-        let is_due = |id: &TopicId, t: &LakeTable| t.dropped && may_remove(*id) && !removals.contains_key(id);
-        let due: Vec<_> = image.lake.iter().filter(|(id, t)| is_due(id, t) && owns(id)).collect();
-        for (id, table) in due {
-            removals.insert(
-                *id,
-                tokio::spawn(remove(broker.clone(), service.shared.clone(), *id, table.clone())),
-            );
-        }
-        for (id, table) in
-            image.lake.iter().filter(|(id, t)| !t.metadata.is_empty() && !t.dropped && owns(id))
-        {
-            let now_ms = broker.clock.now().mono_ms;
-            let expires = broker.topics.by_id(*id).is_some_and(|t| t.config.load().lake_retention_ms >= 0);
-            let is_due =
-                expires || looked.get(id).is_none_or(|l| l.version != table.version || now_ms >= l.again_ms);
-            // Even an unchanged table may need filling, because a config may now want columns that it left out before.
-            if is_due || fill::is_due(&broker, *id, table) {
-                let fill = || tokio::spawn(complete(broker.clone(), service.clone(), *id));
-                fillings.entry(*id).or_insert_with(fill);
-            }
-            if !is_due {
-                continue;
-            }
-            let (_, known) = apart.entry(*id).or_insert_with(|| (now_ms, BTreeSet::new()));
-            match look_after(&broker, &service, *id, &table.location, known.clone()).await {
-                Ok(Look { swept, files, is_done, live_ms }) => {
-                    broker.metrics.lake.merged_and_expired(files.merged, files.expired);
-                    count_swept(&broker, table, swept);
-                    is_unfinished |= files.is_unfinished;
-                    let orphan_ms = if is_done { broker.config.lake.orphan_age_ms } else { 0 };
-                    let again_ms = now_ms.saturating_add(orphan_ms.min(live_ms.unwrap_or(i64::MAX)));
-                    looked.insert(*id, Looked { version: table.version, again_ms });
-                    *known = files.apart;
-                }
-                Err(Stopped) => return,
-                Err(why) => {
-                    service.shared.lost.suspect(*id);
-                    failed(
-                        &broker,
-                        &service.shared,
-                        *id,
-                        term,
-                        &format!("maintenance of table {}: {why}", table.table),
-                    )
-                }
-            }
-        }
-        if !look_closely(&broker, &service.shared).await {
+        if maintenance.pass().await.is_break() {
             return;
         }
+    }
+}
+
+/// Files of one table that cannot be merged. They are remembered because they would use up the attempts of every pass.
+struct UnmergeableFiles {
+    since_ms: i64,
+    paths: BTreeSet<String>,
+}
+
+/// What the task remembers from one pass over the tables to the next.
+struct Maintenance<'a> {
+    broker: &'a Arc<Broker>,
+    service: &'a Arc<LakeService>,
+    visits: BTreeMap<TopicId, LastVisit>,
+    /// Dropped tables are removed in tasks of their own, because a table with many objects takes long.
+    removals: BTreeMap<TopicId, JoinHandle<()>>,
+    /// The tasks that add columns to older files, which takes long in a large table.
+    fillings: BTreeMap<TopicId, JoinHandle<()>>,
+    unmergeable: BTreeMap<TopicId, UnmergeableFiles>,
+    has_merges_left: bool,
+}
+
+impl Maintenance<'_> {
+    /// Visits each table that this broker owns, and then verifies a sample. Breaks if the broker stops.
+    async fn pass(&mut self) -> ControlFlow<()> {
+        let image = self.broker.metadata.image();
+        let term = role::term(self.broker);
+        self.has_merges_left = false;
+        self.forget_stale(&image);
+        self.start_removals(&image);
+
+        for (topic, table) in image.lake.iter() {
+            if !table.metadata.is_empty() && !table.dropped && role::owns(self.broker, *topic) {
+                self.visit(*topic, table, term).await?;
+            }
+        }
+
+        verify_sample(self.broker, &self.service.shared).await
+    }
+
+    fn forget_stale(&mut self, image: &Image) {
+        self.visits.retain(|topic, _| image.lake.contains_key(topic) && role::owns(self.broker, *topic));
+        let oldest_ms = self.broker.clock.now().mono_ms.saturating_sub(UNMERGEABLE_RETRY_MS);
+        self.unmergeable.retain(|_, files| files.since_ms > oldest_ms && !files.paths.is_empty());
+
+        forget_gone(self.service, image);
+        self.service.live.forget_idle(self.broker.clock.mono_ms());
+
+        self.removals.retain(|_, task| !task.is_finished());
+        self.fillings.retain(|_, task| !task.is_finished());
+    }
+
+    fn start_removals(&mut self, image: &Image) {
+        let lake = &self.service.shared;
+        for (&topic, table) in image.lake.iter() {
+            let is_due = table.dropped
+                && TableMarks::of(self.broker, lake, image, topic).allow(Work::RemoveDropped)
+                && !self.removals.contains_key(&topic)
+                && role::owns(self.broker, topic);
+            if is_due {
+                let removal = remove_dropped(self.broker.clone(), lake.clone(), topic, table.clone());
+                self.removals.insert(topic, tokio::spawn(removal));
+            }
+        }
+    }
+
+    /// Maintains one table if it is due. Breaks if the broker stops.
+    async fn visit(&mut self, topic: TopicId, table: &LakeTable, term: u64) -> ControlFlow<()> {
+        let broker = self.broker;
+        let service = self.service;
+        let now_ms = broker.clock.now().mono_ms;
+        let has_retention =
+            broker.topics.by_id(topic).is_some_and(|entry| entry.config.load().lake_retention_ms >= 0);
+        let is_due = has_retention
+            || self
+                .visits
+                .get(&topic)
+                .is_none_or(|last| last.version != table.version || now_ms >= last.again_ms);
+
+        // Even an unchanged table may need filling, because a config may now want columns that it left out before.
+        if is_due || fill::is_due(broker, topic, table) {
+            let fill = || tokio::spawn(fill_older_files(broker.clone(), service.clone(), topic));
+            self.fillings.entry(topic).or_insert_with(fill);
+        }
+        if !is_due {
+            return Continue(());
+        }
+
+        let unmergeable = self
+            .unmergeable
+            .entry(topic)
+            .or_insert_with(|| UnmergeableFiles { since_ms: now_ms, paths: BTreeSet::new() });
+        match maintain_on_pool(broker, service, topic, &table.location, unmergeable.paths.clone()).await {
+            Ok(MaintenanceOutcome { swept, files, is_done, next_delete_ms }) => {
+                broker.metrics.lake.merged_and_expired(files.merged, files.expired);
+                count_swept(broker, table, swept);
+                self.has_merges_left |= files.is_unfinished;
+                unmergeable.paths = files.apart;
+
+                let orphan_ms = if is_done { broker.config.lake.orphan_age_ms } else { 0 };
+                let again_ms = now_ms.saturating_add(orphan_ms.min(next_delete_ms.unwrap_or(i64::MAX)));
+                self.visits.insert(topic, LastVisit { version: table.version, again_ms });
+            }
+            Err(Stopped) => return Break(()),
+            Err(why) => {
+                service.shared.lost.suspect(topic);
+                let why = format!("maintenance of table {}: {why}", table.table);
+                report_failure(broker, &service.shared, topic, term, &why);
+            }
+        }
+        Continue(())
     }
 }
 
 /// Drops the cached state of tables that no longer exist.
-fn forget_gone(service: &LakeService, image: &metadata::Image) {
-    let beside = image.lake.values().flat_map(|t| t.beside()).map(|(_, location, _)| location);
-    let there: BTreeSet<String> = image.lake.values().map(|t| &t.location).chain(beside).cloned().collect();
-    service.shared.copies.retain(|location| there.contains(location));
-    service.sweeps.retain(|location| there.contains(location));
+fn forget_gone(service: &LakeService, image: &Image) {
+    let beside = image.lake.values().flat_map(|table| table.beside()).map(|(_, location, _)| location);
+    let locations: BTreeSet<String> =
+        image.lake.values().map(|table| &table.location).chain(beside).cloned().collect();
+
+    service.shared.copies.retain(|location| locations.contains(location));
+    service.sweeps.retain(|location| locations.contains(location));
     service.shared.schemas.retain(|id| image.lake.contains_key(id));
     service.shared.tallies.retain(|id| image.lake.contains_key(id));
 }
 
 /// Counts and logs a failure, unless the table has got another owner since the work began in `term`.
-fn failed(broker: &Broker, lake: &Lake, topic: TopicId, term: u64, why: &str) {
-    match role::is_in_charge(broker, topic, term) {
-        true => lake.report(broker, topic, why),
-        false => tracing::info!("lake: the table's next owner goes on: {why}"),
+fn report_failure(broker: &Broker, lake: &Lake, topic: TopicId, term: u64, why: &str) {
+    if role::is_in_charge(broker, topic, term) {
+        lake.report(broker, topic, why);
+    } else {
+        tracing::info!("lake: the table's next owner goes on: {why}");
     }
 }
 
@@ -165,49 +224,75 @@ fn count_swept(broker: &Broker, table: &LakeTable, swept: Swept) {
     broker.metrics.lake.swept(swept.objects, swept.bytes);
 }
 
-/// Verifies a few rows of one randomly chosen table. Returns false if the broker stops.
-async fn look_closely(broker: &Arc<Broker>, lake: &Arc<Lake>) -> bool {
-    let (rows, id) = (broker.config.lake.sample_rows, broker.fresh_uuid().0);
-    let [a, b] = [id.first_chunk(), id.last_chunk()].map(|c| u64::from_be_bytes(*c.unwrap_or(&[0; 8])));
+/// Verifies a few rows of one randomly chosen table. Breaks if the broker stops.
+async fn verify_sample(broker: &Arc<Broker>, lake: &Arc<Lake>) -> ControlFlow<()> {
+    let rows = broker.config.lake.sample_rows;
+    let random = u128::from_be_bytes(broker.fresh_uuid().0);
+    let random_for_topic = (random >> 64) as u64;
+    let random_for_rows = random as u64;
+
     let topics = broker.topics.all();
     let image = broker.metadata.image();
-    let with_rows: Vec<_> =
-        topics.iter().filter(|t| image.lake.get(&t.id).is_some_and(|l| !l.offsets.is_empty())).collect();
-    let topic = a.checked_rem(with_rows.len() as u64).and_then(|at| with_rows.get(at as usize));
-    let is_writer = metadata::lake::owners::writes(&image, broker.me);
-    let Some(topic) = topic.filter(|_| rows > 0 && is_writer).map(|t| Arc::clone(t)) else { return true };
-    let (stop, id, name) = (lake.pool.stop_flag(), topic.id, topic.name.clone());
+    let with_rows: Vec<_> = topics
+        .iter()
+        .filter(|topic| image.lake.get(&topic.id).is_some_and(|table| !table.offsets.is_empty()))
+        .collect();
+    let index = random_for_topic.checked_rem(with_rows.len() as u64);
+    let Some(topic) = index.and_then(|index| with_rows.get(index as usize)) else { return Continue(()) };
+    if rows == 0 || !metadata::lake::owners::writes(&image, broker.me) {
+        return Continue(());
+    }
+
+    let stop = lake.pool.stop_flag();
+    let id = topic.id;
+    let name = &topic.name;
     let job = {
-        let (broker, lake, stop) = (broker.clone(), lake.clone(), stop.clone());
-        async move || verify::sample(&broker, &lake, &topic, rows, b, || stop.is_set()).await
+        let broker = broker.clone();
+        let lake = lake.clone();
+        let topic = Arc::clone(topic);
+        let stop = stop.clone();
+        async move || verify::sample(&broker, &lake, &topic, rows, random_for_rows, || stop.is_set()).await
     };
-    let found = on_the_pool(lake, job).await;
-    if !found.as_ref().is_ok_and(|r| r.as_ref().is_none_or(|r| r.lost_files == 0)) {
+    let sampled = on_the_pool(lake, job).await;
+
+    let may_lack_files = match &sampled {
+        Ok(None) => false,
+        Ok(Some(report)) => report.lost_files > 0,
+        Err(_) => true,
+    };
+    if may_lack_files {
         lake.lost.suspect(id);
     }
-    match found {
+
+    match sampled {
         Ok(None) => {}
-        Ok(Some(r)) => {
-            broker.metrics.lake.sampled(r.rows, r.missing + r.duplicated + r.different + r.lost_files);
-            if !r.is_ok() {
-                let (p, what) = (r.partition, r.examples.join("; "));
+        Ok(Some(report)) => {
+            broker.metrics.lake.sampled(
+                report.rows,
+                report.missing + report.duplicated + report.different + report.lost_files,
+            );
+            if !report.is_ok() {
+                let partition = report.partition;
+                let what = report.examples.join("; ");
                 tracing::error!(
-                    "lake: the table of topic {name} differs from its log: partition {p}: {what}. Run lipno lake verify {name}"
+                    "lake: the table of topic {name} differs from its log: partition {partition}: {what}. Run lipno lake verify {name}"
                 );
             }
         }
-        Err(_) if stop.is_set() => return false,
+        Err(_) if stop.is_set() => return Break(()),
         Err(why) => {
             lake.report(broker, id, &format!("comparing rows of topic {name} with its log: {why}"));
         }
     }
-    true
+    Continue(())
 }
 
 /// Adds the missing columns to a table's files.
-async fn complete(broker: Arc<Broker>, service: Arc<LakeService>, topic: TopicId) {
-    let is_due = || broker.metadata.image().lake.get(&topic).is_some_and(|t| fill::is_due(&broker, topic, t));
+async fn fill_older_files(broker: Arc<Broker>, service: Arc<LakeService>, topic: TopicId) {
+    let is_due =
+        || broker.metadata.image().lake.get(&topic).is_some_and(|table| fill::is_due(&broker, topic, table));
     let term = role::term(&broker);
+
     let repaired = widen::repair(&broker, &service.shared, topic).await;
     let done = match repaired {
         Ok(()) if is_due() => {
@@ -215,6 +300,7 @@ async fn complete(broker: Arc<Broker>, service: Arc<LakeService>, topic: TopicId
         }
         done => done,
     };
+
     if let Err(why) = done
         && why != Stopped
         && role::is_in_charge(&broker, topic, term)
@@ -224,31 +310,35 @@ async fn complete(broker: Arc<Broker>, service: Arc<LakeService>, topic: TopicId
 }
 
 /// Removes a dropped table. A failure is reported, and the next pass tries again.
-async fn remove(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId, table: Arc<LakeTable>) {
+async fn remove_dropped(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId, table: Arc<LakeTable>) {
     let term = role::term(&broker);
     if let Err(e) = sweep::dropped(&broker, &lake, topic, &table).await {
         let why = format!("deleting table {}, which is tried again: {e}", table.table);
-        match role::is_in_charge(&broker, topic, term) && !lake.pool.stop_flag().is_set() {
-            true => broker.metrics.lake.failed(&why),
-            false => tracing::info!("lake: the next owner or start goes on: {why}"),
+        if role::is_in_charge(&broker, topic, term) && !lake.pool.stop_flag().is_set() {
+            broker.metrics.lake.failed(&why);
+        } else {
+            tracing::info!("lake: the next owner or start goes on: {why}");
         }
     }
 }
 
 /// Runs `sweep_and_merge` for one table on the pool.
-async fn look_after(
+async fn maintain_on_pool(
     broker: &Arc<Broker>,
     service: &Arc<LakeService>,
     topic: TopicId,
     location: &str,
-    apart: BTreeSet<String>,
-) -> Result<Look, LakeError> {
+    unmergeable: BTreeSet<String>,
+) -> Result<MaintenanceOutcome, LakeError> {
     let stop = service.shared.pool.stop_flag();
-    let (broker, of, location) = (broker.clone(), service.clone(), location.to_string());
-    on_the_pool(&service.shared, async move || {
-        sweep_and_merge(&broker, &of, topic, &location, apart, &stop).await
-    })
-    .await
+    let job = {
+        let broker = broker.clone();
+        let service = service.clone();
+        let location = location.to_string();
+        async move || sweep_and_merge(&broker, &service, topic, &location, unmergeable, &stop).await
+    };
+
+    on_the_pool(&service.shared, job).await
 }
 
 /// Removes a table's orphan files, then merges and expires. The sweep needs every object and snapshot, so it may fail where the
@@ -258,46 +348,38 @@ async fn sweep_and_merge(
     service: &Arc<LakeService>,
     topic: TopicId,
     location: &str,
-    apart: BTreeSet<String>,
+    unmergeable: BTreeSet<String>,
     stop: &StopFlag,
-) -> Result<Look, LakeError> {
-    let (store, term) = (service.shared.store()?, role::term(broker));
-    evidence::check_before_write(broker, &service.shared).await?;
-    door::note_fork(broker, &service.shared, topic).await?;
+) -> Result<MaintenanceOutcome, LakeError> {
+    let lake = &service.shared;
+    let store = lake.store()?;
+    let term = role::term(broker);
+    evidence::check_before_write(broker, lake).await?;
+    door::note_fork(broker, lake, topic).await?;
+
     let published =
         |location: &str, ages: &Ages| publish::kept(broker, &service.outers, (topic, location), ages);
-    let swept =
-        match sweep::table(broker, &service.shared, &service.sweeps, &published, topic, location, stop).await
-        {
-            Ok(swept) => swept,
-            Err(Stopped) => return Err(Stopped),
-            Err(why) => {
-                service.shared.lost.suspect(topic);
-                failed(
-                    broker,
-                    &service.shared,
-                    topic,
-                    term,
-                    &format!("deleting unused files of the table at {location}: {why}"),
-                );
-                None
-            }
-        };
-    let is_copied = version_hint::mend(broker, &service.shared, &store, topic).await;
-    let files = merge_and_expire(broker, &service.shared, topic, apart, stop).await?;
-    let is_done = swept.is_some() && is_copied && !files.is_unfinished;
-    let live_ms = live::expire::old_objects(broker, &service.shared, location).await;
-    let live_ms = live_ms.unwrap_or_else(|why| {
-        failed(
-            broker,
-            &service.shared,
-            topic,
-            term,
-            &format!("deleting old live files of the table at {location}: {why}"),
-        );
+    let swept = match sweep::table(broker, lake, &service.sweeps, &published, topic, location, stop).await {
+        Ok(swept) => swept,
+        Err(Stopped) => return Err(Stopped),
+        Err(why) => {
+            lake.lost.suspect(topic);
+            let why = format!("deleting unused files of the table at {location}: {why}");
+            report_failure(broker, lake, topic, term, &why);
+            None
+        }
+    };
+
+    let is_hint_current = version_hint::mend(broker, lake, &store, topic).await;
+    let files = merge_and_expire(broker, lake, topic, unmergeable, stop).await?;
+    let is_done = swept.is_some() && is_hint_current && !files.is_unfinished;
+
+    let next_delete_ms = live::expire::old_objects(broker, lake, location).await.unwrap_or_else(|why| {
+        let why = format!("deleting old live files of the table at {location}: {why}");
+        report_failure(broker, lake, topic, term, &why);
         Some(0)
     });
-    let has_latest = broker.metadata.image().lake.get(&topic).is_some_and(|t| t.latest.is_some());
-    let live_ms = live_ms.into_iter().chain(has_latest.then_some(LATEST_KEPT_MS)).min();
-    Ok(Look { swept: swept.unwrap_or_default(), files, is_done, live_ms })
+    let has_latest = broker.metadata.image().lake.get(&topic).is_some_and(|table| table.latest.is_some());
+    let next_delete_ms = next_delete_ms.into_iter().chain(has_latest.then_some(LATEST_KEPT_MS)).min();
+    Ok(MaintenanceOutcome { swept: swept.unwrap_or_default(), files, is_done, next_delete_ms })
 }

@@ -19,36 +19,37 @@ use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A question to another broker. Each variant's comment names the type of its answer.
+/// A question to another broker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+// RENAME: LakeQuestion
 pub enum Question {
-    /// `sharing::Configured`.
+    /// Answered with `sharing::SharingConfig`.
     Configured,
-    /// `agreement::Configured`.
+    /// Answered with `agreement::Configured`.
     Publishing,
-    /// `bool`: whether the asked broker finds this object in its lake.
+    /// Answered with `bool`: whether the asked broker finds this object in its lake.
     Sees { path: String },
-    /// `Holding`.
+    /// Answered with `Holding`.
     Held { topic: TopicId },
-    /// A `lags::Lag` for each entry.
-    Lags(Vec<lags::Asked>),
-    /// The type that the `logs::Question` names.
+    /// Answered with a `lags::TableLag` for each entry.
+    Lags(Vec<lags::LagRequest>),
+    /// Answered with the type that the `logs::Question` names.
     Log(TopicId, logs::Question),
-    /// `widen::Filled`, from the table's owner.
+    /// Answered with `widen::Filled`, from the table's owner.
     Fill { topic: TopicId },
-    /// `()`. Begins, renews or ends a pause of the table's commits of rows.
+    /// Answered with `()`. Begins, renews or ends a pause of the table's commits of rows.
     Pause { topic: TopicId, id: u64, is_over: bool },
-    /// `i64`: the number of records that are still not in the table.
+    /// Answered with `i64`: the number of records that are still not in the table.
     LastRows { topic: TopicId, patience_ms: u64 },
-    /// The type that the `live::writer::Question` names.
+    /// Answered with the type that the `live::writer::Question` names.
     Live(TopicId, live::writer::Question),
-    /// The type that the `cold::reads::Question` names.
-    Cold(cold::reads::Question),
-    /// The type that the `saves::gather::Question` names.
+    /// Answered with the type that the `cold::reads::ReadQuestion` names.
+    Cold(cold::reads::ReadQuestion),
+    /// Answered with the type that the `saves::gather::Question` names.
     Saves(saves::gather::Question),
-    /// `()`.
+    /// Answered with `()`.
     Stop(saves::last::StopQuestion),
-    /// A `cold::presence::Presence` for each range.
+    /// Answered with a `cold::presence::RangePresence` for each range.
     Files(TopicId, Vec<cold::presence::PartitionRange>),
 }
 
@@ -57,6 +58,7 @@ pub async fn last_rows(broker: &Broker, topic: TopicId, patience: Duration) -> V
     let question = Question::LastRows { topic, patience_ms: patience.as_millis() as u64 };
     // Wait only a quarter longer, because the whole deletion has only twice `patience`.
     let left = writers::<i64>(broker, &broker.metadata.image(), &question, patience + patience / 4).await;
+
     let trouble = |left: Result<i64, AskError>| match left {
         Ok(records) => {
             (records > 0).then(|| format!("another broker did not write {records} of them in time"))
@@ -73,7 +75,7 @@ pub async fn answer(
     question: Question,
 ) -> Result<(Value, Bytes), AskError> {
     match question {
-        Question::Configured => plain(sharing::Configured::of(broker, &service.shared)),
+        Question::Configured => plain(sharing::SharingConfig::of(broker, &service.shared)),
         Question::Publishing => plain(agreement::Configured::of(broker)),
         Question::Sees { path } => plain(sharing::sees(broker, &service.shared, &path).await?),
         Question::Held { topic } => {
@@ -95,7 +97,7 @@ pub async fn answer(
         Question::Saves(question) => saves::gather::answer(broker, question).await,
         Question::Stop(question) => plain(saves::last::answer(broker, &service.saves, question).await?),
         Question::Files(topic, ranges) => {
-            plain(cold::presence::here(broker, &service.cold, topic, &ranges).await?)
+            plain(cold::presence::check_here(broker, &service.cold, topic, &ranges).await?)
         }
         Question::Fill { topic } => plain(widen::for_another(broker, &service.widener, topic).await),
         Question::Pause { topic, id, is_over } => {
@@ -136,7 +138,7 @@ mod tests {
         assert_understood(saves::gather::GatherMessage::Saves(saves::gather::Question::Marks));
         assert_understood(saves::last::StopMessage::Stop(stop));
         assert_understood(live::writer::LiveMessage::Live(topic, live::writer::Question::Ends));
-        assert_understood(cold::reads::ReadMessage::Cold(cold::reads::Question::Suspect(
+        assert_understood(cold::reads::ReadMessage::Cold(cold::reads::ReadQuestion::Suspect(
             topic,
             "file".into(),
         )));

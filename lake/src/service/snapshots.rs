@@ -26,14 +26,19 @@ pub struct SnapshotEnd {
 }
 
 /// First and next offsets of partitions, as a snapshot has them.
-type Ends = (BTreeMap<i32, i64>, BTreeMap<i32, i64>);
+struct OffsetBounds {
+    starts: BTreeMap<i32, i64>,
+    ends: BTreeMap<i32, i64>,
+}
 
-fn ends(said: &BTreeMap<String, String>) -> Option<Ends> {
-    let starts = said.get(STARTS).and_then(|text| parse_offsets(text)).unwrap_or_default();
-    Some((starts, parse_offsets(said.get(OFFSETS)?)?))
+fn parse_bounds(properties: &BTreeMap<String, String>) -> Option<OffsetBounds> {
+    let starts = properties.get(STARTS).and_then(|text| parse_offsets(text)).unwrap_or_default();
+    let ends = parse_offsets(properties.get(OFFSETS)?)?;
+    Some(OffsetBounds { starts, ends })
 }
 
 /// A table's snapshots, with the store for reading offsets that the metadata file leaves out.
+// RENAME: SnapshotHistory
 pub struct History {
     pub metadata: TableMetadata,
     store: Option<Arc<Store>>,
@@ -42,42 +47,51 @@ pub struct History {
 /// The table's history as it is now.
 pub async fn history(broker: &Broker, lake: &Lake, topic: &TopicEntry) -> Result<History, NoAnswer> {
     let image = broker.metadata.image();
-    let table = image.lake.get(&topic.id).filter(|t| !t.metadata.is_empty());
+    let table = image.lake.get(&topic.id).filter(|table| !table.metadata.is_empty());
     let table =
         table.ok_or_else(|| NoAnswer::NotFound(format!("topic {} has no snapshot yet", topic.name)))?;
+
     let store = lake.store()?;
     let metadata = record::metadata(&store, table).await?;
     Ok(History { metadata, store: Some(store) })
 }
 
 impl History {
-    async fn ends(&self, s: &Snapshot) -> Result<Ends, NoAnswer> {
-        if let Some(ends) = ends(&s.summary) {
-            return Ok(ends);
+    /// Reads a snapshot's offsets from its summary, or else from its manifest list.
+    async fn bounds(&self, snapshot: &Snapshot) -> Result<OffsetBounds, NoAnswer> {
+        if let Some(bounds) = parse_bounds(&snapshot.summary) {
+            return Ok(bounds);
         }
-        let said = match &self.store {
-            Some(store) => read::offsets(store, s).await?,
+
+        let properties = match &self.store {
+            Some(store) => read::offsets(store, snapshot).await?,
             None => BTreeMap::new(),
         };
-        let none = || {
-            NoAnswer::NotFound(format!("snapshot {} does not say at which offsets it ends", s.snapshot_id))
+        let not_found = || {
+            NoAnswer::NotFound(format!(
+                "snapshot {} does not say at which offsets it ends",
+                snapshot.snapshot_id
+            ))
         };
-        ends(&said).ok_or_else(none)
+        parse_bounds(&properties).ok_or_else(not_found)
     }
 
-    async fn end_of(&self, s: &Snapshot) -> Result<SnapshotEnd, NoAnswer> {
-        let (_, offsets) = self.ends(s).await?;
-        let (snapshot_id, sequence_number) = (s.snapshot_id, s.sequence_number);
-        Ok(SnapshotEnd { snapshot_id, sequence_number, timestamp_ms: s.timestamp_ms, offsets })
+    async fn end_of(&self, snapshot: &Snapshot) -> Result<SnapshotEnd, NoAnswer> {
+        Ok(SnapshotEnd {
+            snapshot_id: snapshot.snapshot_id,
+            sequence_number: snapshot.sequence_number,
+            timestamp_ms: snapshot.timestamp_ms,
+            offsets: self.bounds(snapshot).await?.ends,
+        })
     }
 
     /// Where the given snapshot ends, or the current one if none is given.
-    pub async fn offsets(&self, snapshot: Option<i64>) -> Result<SnapshotEnd, NoAnswer> {
-        let found = match snapshot {
-            Some(id) => self.metadata.snapshots.iter().find(|s| s.snapshot_id == id),
+    pub async fn offsets(&self, snapshot_id: Option<i64>) -> Result<SnapshotEnd, NoAnswer> {
+        let found = match snapshot_id {
+            Some(id) => self.metadata.snapshots.iter().find(|snapshot| snapshot.snapshot_id == id),
             None => self.metadata.current(),
         };
-        let found = found.ok_or_else(|| match snapshot {
+        let found = found.ok_or_else(|| match snapshot_id {
             Some(id) => NoAnswer::NotFound(format!("the table has no snapshot {id}; it may have expired")),
             None => NoAnswer::NotFound("the table has no snapshot yet".into()),
         })?;
@@ -91,29 +105,37 @@ impl History {
         partition: i32,
         offset: i64,
     ) -> Result<SnapshotEnd, NoAnswer> {
-        let none = |why: String| {
+        let not_found = |why: String| {
             NoAnswer::NotFound(format!("no snapshot has offset {offset} of partition {partition}: {why}"))
         };
         if let Some((from, to)) = gaps.iter().find(|(from, to)| (*from..*to).contains(&offset)) {
-            return Err(none(format!(
+            return Err(not_found(format!(
                 "the log had lost offsets {from} to {} before they were written to the table",
                 to - 1
             )));
         }
+
         // A binary search works, because offsets only grow.
-        let all = &self.metadata.snapshots;
-        let (mut low, mut high) = (0, all.len());
-        while let Some(s) = all.get(low + (high - low) / 2).filter(|_| low < high) {
-            let (_, next) = self.ends(s).await?;
-            match next.get(&partition).is_some_and(|next| *next > offset) {
-                true => high = low + (high - low) / 2,
-                false => low += (high - low) / 2 + 1,
+        let snapshots = &self.metadata.snapshots;
+        let mut low = 0;
+        let mut high = snapshots.len();
+        while low < high {
+            let middle = low.midpoint(high);
+            let Some(snapshot) = snapshots.get(middle) else { break };
+            let ends = self.bounds(snapshot).await?.ends;
+            if ends.get(&partition).is_some_and(|end| *end > offset) {
+                high = middle;
+            } else {
+                low = middle + 1;
             }
         }
-        let Some(found) = all.get(low) else { return Err(none("it is not in the table yet".into())) };
+        let Some(found) = snapshots.get(low) else {
+            return Err(not_found("it is not in the table yet".into()));
+        };
+
         // Rows that `lake.retention.ms` removed are still in older snapshots, until those expire.
-        match self.ends(found).await?.0.get(&partition) {
-            Some(start) if offset < *start => Err(none(format!(
+        match self.bounds(found).await?.starts.get(&partition) {
+            Some(start) if offset < *start => Err(not_found(format!(
                 "lake.retention.ms removed rows below offset {start}, and the snapshots that had them have expired"
             ))),
             _ => self.end_of(found).await,
@@ -134,6 +156,7 @@ pub async fn offset_of_time(
     if broker.metadata.image().shared_lake.is_none() {
         topic.local(partition).ok_or_else(absent)?;
     }
+
     match logs::offset_of_time(broker, topic, partition, time_ms).await {
         // Records before the log start may also be at or after that time.
         Ok((log_start, Some(offset))) if offset == log_start && log_start > 0 => {
@@ -175,6 +198,7 @@ pub async fn seek(
         items: end.offsets.iter().map(item).collect(),
         ..CommitRequest::default()
     };
+
     let name = group.clone();
     let code = groups::commit_anywhere(broker, group, request).await;
     if code.is_ok() {
@@ -197,36 +221,38 @@ mod tests {
         Append { snapshot_id: n, now_ms: n * 10, offsets, starts, ..Append::default() }
     }
 
-    async fn found(h: &History, partition: i32, offset: i64) -> Option<i64> {
-        h.containing(&[], partition, offset).await.ok().map(|s| s.snapshot_id)
+    async fn found(history: &History, partition: i32, offset: i64) -> Option<i64> {
+        history.containing(&[], partition, offset).await.ok().map(|snapshot| snapshot.snapshot_id)
     }
 
     #[tokio::test]
     async fn snapshots_know_their_offsets() {
         let metadata =
             TableMetadata::new("0a1b2c3d-0000-4000-8000-000000000001", "file:///lake/t", 1, "t", "id");
-        let mut h = History { metadata, store: None };
-        assert!(matches!(h.offsets(None).await, Err(NoAnswer::NotFound(_))));
+        let mut history = History { metadata, store: None };
+        assert!(matches!(history.offsets(None).await, Err(NoAnswer::NotFound(_))));
+
         let keep = Retention::default();
         for n in 1..=3 {
-            h.metadata = h.metadata.append(&append(n, BTreeMap::new()), None, &keep);
+            history.metadata = history.metadata.append(&append(n, BTreeMap::new()), None, &keep);
         }
-        assert_eq!(h.offsets(Some(2)).await.unwrap().offsets, [(0, 200), (1, 2)].into());
-        assert_eq!(h.offsets(None).await.unwrap().snapshot_id, 3);
+        assert_eq!(history.offsets(Some(2)).await.unwrap().offsets, [(0, 200), (1, 2)].into());
+        assert_eq!(history.offsets(None).await.unwrap().snapshot_id, 3);
         for (offset, id) in [(0, Some(1)), (99, Some(1)), (100, Some(2)), (299, Some(3)), (300, None)] {
-            assert_eq!(found(&h, 0, offset).await, id, "{offset}");
+            assert_eq!(found(&history, 0, offset).await, id, "{offset}");
         }
-        assert!(found(&h, 7, 0).await.is_none() && h.offsets(Some(9)).await.is_err());
-        let gap = h.containing(&[(90, 110)], 0, 99).await.unwrap_err();
+        assert!(found(&history, 7, 0).await.is_none() && history.offsets(Some(9)).await.is_err());
+        let gap = history.containing(&[(90, 110)], 0, 99).await.unwrap_err();
         assert!(matches!(gap, NoAnswer::NotFound(why) if why.contains("lost offsets 90 to 109")));
+
         // Two commits on, rows below 150 are taken out, and the first snapshots are forgotten.
-        h.metadata = h.metadata.append(&append(4, [(0, 150)].into()), None, &keep);
-        h.metadata = h.metadata.append(&append(5, BTreeMap::new()), None, &keep);
-        assert_eq!(found(&h, 0, 120).await, Some(2), "an older one still has it");
-        assert_eq!(found(&h, 0, 399).await, Some(4));
-        h.metadata.snapshots.retain(|s| s.snapshot_id > 3);
-        assert_eq!(found(&h, 0, 150).await, Some(4));
-        let gone = h.containing(&[], 0, 149).await.unwrap_err();
+        history.metadata = history.metadata.append(&append(4, [(0, 150)].into()), None, &keep);
+        history.metadata = history.metadata.append(&append(5, BTreeMap::new()), None, &keep);
+        assert_eq!(found(&history, 0, 120).await, Some(2), "an older one still has it");
+        assert_eq!(found(&history, 0, 399).await, Some(4));
+        history.metadata.snapshots.retain(|snapshot| snapshot.snapshot_id > 3);
+        assert_eq!(found(&history, 0, 150).await, Some(4));
+        let gone = history.containing(&[], 0, 149).await.unwrap_err();
         assert!(matches!(gone, NoAnswer::NotFound(why) if why.contains("below offset 150")));
     }
 }

@@ -20,13 +20,14 @@ use tiering::store::StoreError;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A warning if `lake.s3.*` is set although the lake is in a folder, because those settings are ignored.
-fn without_bucket(set: &Values, folder: &Path) -> Option<String> {
-    let is_idle = |(k, v): &(&String, &String)| k.starts_with("lake.s3.") && !v.trim().is_empty();
-    let idle: Vec<&str> = set.iter().filter(is_idle).map(|(k, _)| k.as_str()).collect();
-    (!idle.is_empty()).then(|| {
+fn ignored_s3_settings_warning(set: &Values, folder: &Path) -> Option<String> {
+    let is_ignored =
+        |(key, value): &(&String, &String)| key.starts_with("lake.s3.") && !value.trim().is_empty();
+    let ignored: Vec<&str> = set.iter().filter(is_ignored).map(|(key, _)| key.as_str()).collect();
+    (!ignored.is_empty()).then(|| {
         format!(
             "ignored: {}, because lake.url does not name a bucket (s3://bucket/prefix). The lake is in the folder {}",
-            idle.join(", "),
+            ignored.join(", "),
             folder.display()
         )
     })
@@ -34,7 +35,7 @@ fn without_bucket(set: &Values, folder: &Path) -> Option<String> {
 
 /// A warning if the folder's path has `#` or `?`, where some engines end a URL's path. Escaping them is no remedy, because other
 /// engines take the paths in a table literally.
-fn odd_path(folder: &Path) -> Option<String> {
+fn odd_path_warning(folder: &Path) -> Option<String> {
     let folder = folder.display().to_string();
     folder.contains(['#', '?']).then(|| {
         format!(
@@ -49,22 +50,25 @@ fn odd_path(folder: &Path) -> Option<String> {
 pub async fn prepare(broker: &Arc<Broker>, secret: &Secret) -> Result<Arc<LakeService>, LakeError> {
     let service = LakeService::new(broker, secret)?;
 
-    match service.shared.is_drill {
+    if service.shared.is_drill {
         // Only an open store has the absolute path of a folder.
-        true => drop(service.shared.store()?),
-        false => first_look(broker, &service).await?,
+        service.shared.store()?;
+    } else {
+        check_store_and_clean(broker, &service).await?;
     }
     Ok(Arc::new(service))
 }
 
 /// Checks the store, and whose lake it is, so that an old copy of a data folder takes no record.
-async fn first_look(broker: &Broker, service: &LakeService) -> Result<(), LakeError> {
+async fn check_store_and_clean(broker: &Broker, service: &LakeService) -> Result<(), LakeError> {
     let lake = &service.shared;
     match &lake.place {
-        Location::S3(..) => ask_bucket(broker, service).await?,
+        Location::S3(..) => probe_bucket(broker, service).await?,
         Location::Folder(folder) => {
-            let remarks = [without_bucket(&broker.config.set, folder), odd_path(folder)];
-            remarks.iter().flatten().for_each(|remark| tracing::warn!("{remark}"));
+            let remarks = [ignored_s3_settings_warning(&broker.config.set, folder), odd_path_warning(folder)];
+            for remark in remarks.iter().flatten() {
+                tracing::warn!("{remark}");
+            }
         }
     }
 
@@ -76,9 +80,10 @@ async fn first_look(broker: &Broker, service: &LakeService) -> Result<(), LakeEr
     {
         return Ok(());
     }
-    let look = tokio::time::timeout(PROBE_TIMEOUT, evidence::check_before_write(broker, lake)).await;
+
+    let ownership = tokio::time::timeout(PROBE_TIMEOUT, evidence::check_before_write(broker, lake)).await;
     // With saves, cleaning waits for the first write, because it needs a save, and none is made before the broker is ready.
-    if look != Ok(Ok(())) || lake.is_in_s3() || image.saves.is_on {
+    if ownership != Ok(Ok(())) || lake.is_in_s3() || image.saves.is_on {
         return Ok(());
     }
 
@@ -125,7 +130,7 @@ pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<tokio::tas
 }
 
 /// Checks that the bucket refuses to replace an object. An error aborts startup.
-async fn ask_bucket(broker: &Broker, service: &LakeService) -> Result<(), LakeError> {
+async fn probe_bucket(broker: &Broker, service: &LakeService) -> Result<(), LakeError> {
     let lake = &service.shared;
     let store = lake.store()?;
     if let (Some(config), Some(calls)) = (&broker.config.lake.vending, store.calls()) {
@@ -135,15 +140,17 @@ async fn ask_bucket(broker: &Broker, service: &LakeService) -> Result<(), LakeEr
     if let (Some(config), Some(calls)) = (&broker.config.lake.glue, store.calls()) {
         publish::glue::endpoint(&calls, config)?;
     }
-    let asked = match tokio::time::timeout(PROBE_TIMEOUT, lake.probe(&store, &lake.namespace)).await {
+
+    let probed = match tokio::time::timeout(PROBE_TIMEOUT, lake.probe(&store, &lake.namespace)).await {
         Ok(Err(e @ (StoreError::NoConditionalPut(_) | StoreError::Url(..)))) => {
             return Err(Refused(format!("lake.url: {e}")));
         }
-        Ok(asked) => asked.map_err(|e| LakeError::at("lake.url", e)),
+        Ok(probed) => probed.map_err(|e| LakeError::at("lake.url", e)),
         Err(_) => Err(Retry("lake.url: the store does not answer".into())),
     };
+
     // An unreachable store does not keep the broker from serving; it is probed again before the first write.
-    if let Err(why) = lake.failures.asked_store(asked) {
+    if let Err(why) = lake.failures.asked_store(probed) {
         broker.metrics.lake.failed(&why.to_string());
     }
     Ok(())
@@ -155,15 +162,17 @@ mod tests {
 
     #[test]
     fn folders_that_urls_end_at_are_named() {
-        let is_odd = |path: &str| odd_path(Path::new(path)).is_some_and(|why| why.contains(path));
+        let is_odd = |path: &str| odd_path_warning(Path::new(path)).is_some_and(|why| why.contains(path));
         assert!(is_odd("/data/C#/lake") && is_odd("/data/why?/lake"));
         assert!(!is_odd("/data/a b%20ü'+&[x]/lake"));
     }
 
     #[test]
     fn settings_of_a_bucket_that_nobody_names_are_told() {
-        let set = |keys: &[(&str, &str)]| keys.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
-        let told = |values: Values| without_bucket(&values, Path::new("/data/lake"));
+        let set = |keys: &[(&str, &str)]| {
+            keys.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
+        };
+        let told = |values: Values| ignored_s3_settings_warning(&values, Path::new("/data/lake"));
         assert_eq!(told(set(&[("lake.s3.region", ""), ("node.id", "1")])), None);
         let why = told(set(&[("lake.s3.region", "eu"), ("lake.s3.endpoint", "http://a"), ("node.id", "1")]))
             .unwrap();

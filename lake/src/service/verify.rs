@@ -21,7 +21,7 @@ use lipno_broker::lake::wants;
 use lipno_broker::topics::TopicEntry;
 use metadata::{Command, DeadLetters, Image, LakeTable};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::LogError;
 use storage::read::Chunk;
@@ -35,6 +35,7 @@ use tiering::verify::{ArrangedFiles, Partition, Report, SharedFiles, Source, ver
 
 /// The verdict on a table.
 #[derive(Clone, Debug, Serialize)]
+// RENAME: TableVerdict
 pub struct Verdict {
     pub ok: bool,
     pub topic: String,
@@ -50,41 +51,46 @@ pub struct Verdict {
 }
 
 /// One version of a table, as far as a proof needs it.
-struct View {
+struct TableView {
     image: Arc<Image>,
     table: Arc<LakeTable>,
     format: Arc<Format>,
-    files: ByPartition,
+    files: FilesByPartition,
     shared: SharedFiles,
     arranged: ArrangedFiles,
-    dead: ByPartition,
+    dead: FilesByPartition,
     /// First offsets of partitions that lost older rows to `lake.retention.ms`.
     starts: BTreeMap<i32, i64>,
 }
 
-async fn view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<View, LakeError> {
+async fn load_view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<TableView, LakeError> {
     let image = broker.metadata.image();
     let table =
         image.lake.get(&topic.id).ok_or_else(|| Refused(format!("topic {} has no table", topic.name)))?;
-    let (mut starts, mut files, mut ledger) = (BTreeMap::new(), Vec::new(), None);
+
+    let mut starts = BTreeMap::new();
+    let mut files = Vec::new();
+    let mut ledger = None;
     if !table.metadata.is_empty() {
         let metadata = record::metadata(store, table).await?;
-        (starts, ledger) = (metadata.starts(), record::ledger(&metadata)?);
-        if let Some(s) = metadata.current() {
-            files = read::live_files(store, s).await?;
+        starts = metadata.starts();
+        ledger = record::ledger(&metadata)?;
+        if let Some(snapshot) = metadata.current() {
+            files = read::live_files(store, snapshot).await?;
         }
     }
     let dead = match &table.dead_letters {
-        Some(d) => dead_files(store, d).await?,
-        None => ByPartition::new(),
+        Some(dead_letters) => dead_files(store, dead_letters).await?,
+        None => FilesByPartition::new(),
     };
-    let is_shared = |f: &DataFile| {
-        store.path_of(&f.path).and_then(|path| FileName::parse(&path)).is_some_and(|n| n.is_shared())
-    };
+
+    let is_shared = |file: &DataFile| file_name(store, file).is_some_and(|name| name.is_shared());
     let arranged = files.extract_if(.., |file| file.is_arranged()).collect();
     let (shared, own) = files.into_iter().partition(is_shared);
-    let (shared, files) = (SharedFiles::new(shared), by_partition(store, own)?);
-    Ok(View {
+    let shared = SharedFiles::new(shared);
+    let files = by_partition(store, own)?;
+
+    Ok(TableView {
         image: image.clone(),
         table: table.clone(),
         format: columns::format_of(broker, topic.id),
@@ -101,7 +107,7 @@ const TRIES: usize = 5;
 
 /// Repeats a failed proof, reloading `seen`, if the table's version changed meanwhile, because files of an older version may be
 /// gone without any fault.
-async fn settled<V, R>(
+async fn prove_on_stable_version<V, R>(
     seen: &mut V,
     load: impl AsyncFn() -> Result<V, LakeError>,
     is_current: impl Fn(&V) -> bool,
@@ -118,8 +124,8 @@ async fn settled<V, R>(
     Err(Conflict(format!("the table changed during each of {TRIES} comparisons; try again later")))
 }
 
-fn is_current(broker: &Broker, topic: &TopicEntry, seen: &View) -> bool {
-    broker.metadata.image().lake.get(&topic.id).is_some_and(|t| t.version == seen.table.version)
+fn is_current(broker: &Broker, topic: &TopicEntry, seen: &TableView) -> bool {
+    broker.metadata.image().lake.get(&topic.id).is_some_and(|table| table.version == seen.table.version)
 }
 
 /// Why records of a topic are not in its table, unless they are simply not due yet.
@@ -140,48 +146,62 @@ pub async fn prove(
 ) -> Result<Verdict, LakeError> {
     if !broker.metadata.image().lake.contains_key(&topic.id) {
         let why = obstacle(broker, service, topic).await.or_else(|| service.shared.trouble());
-        why.map_or(Ok(()), |why| Err(Refused(format!("topic {} has no table: {why}", topic.name))))?;
+        if let Some(why) = why {
+            return Err(Refused(format!("topic {} has no table: {why}", topic.name)));
+        }
     }
+
     let unread =
         |why| Retry(format!("the table of topic {} cannot be compared with its log: {why}", topic.name));
     let logs = logs::all(broker, &service.shared, topic).await.map_err(unread)?;
     let store = service.shared.store()?;
     let mut seen =
-        view(broker, &store, topic).await.inspect_err(|_| service.shared.lost.suspect(topic.id))?;
+        load_view(broker, &store, topic).await.inspect_err(|_| service.shared.lost.suspect(topic.id))?;
+
     let mut reports = Vec::new();
-    let (mut rows, mut read_back) = (0, Default::default());
-    for (n, log) in logs.iter().enumerate() {
-        let at = |rows| Progress { partition: n + 1, partitions: topic.count() as usize, rows };
-        progress(at(rows));
-        let one = async |v: &View| {
+    let mut rows = 0;
+    let mut read_back = BTreeSet::new();
+    for (index, log) in logs.iter().enumerate() {
+        let progress_at = |rows| Progress { partition: index + 1, partitions: topic.count() as usize, rows };
+        progress(progress_at(rows));
+
+        let compare = async |view: &TableView| {
             let partition = log.partition();
-            let range = Offsets { first: v.starts.get(&partition).copied().unwrap_or(0), to: None };
-            let files = v.files.get(&partition).map_or(&[][..], Vec::as_slice);
-            let files = (files, &v.shared);
-            prove_partition(&store, v, log, files, range, &is_stopped, |n| progress(at(rows + n))).await
+            let scope = ProofScope {
+                files: files_of(&view.files, partition),
+                shared: &view.shared,
+                first: view.starts.get(&partition).copied().unwrap_or(0),
+                to: None,
+            };
+            let on_rows = |compared| progress(progress_at(rows + compared));
+            prove_partition(&store, view, log, scope, &is_stopped, on_rows).await
         };
-        let load = async || view(broker, &store, topic).await;
-        let report = settled(&mut seen, load, |v| is_current(broker, topic, v), Report::is_ok, one).await?;
+        let load = async || load_view(broker, &store, topic).await;
+        let is_unchanged = |view: &TableView| is_current(broker, topic, view);
+        let report = prove_on_stable_version(&mut seen, load, is_unchanged, Report::is_ok, compare).await?;
         let report =
             cold::verify::add_proven(broker, &service.cold, log.id, report, &mut read_back, &is_stopped)
                 .await?;
+
         if report.lost_files > 0 {
             service.shared.lost.suspect(topic.id);
         }
         rows += report.rows;
         reports.push(report);
     }
-    let known = |p: &&i32| topic.has(**p);
-    if let Some(other) = seen.files.keys().find(|p| !known(p)) {
+
+    if let Some(other) = seen.files.keys().find(|partition| !topic.has(**partition)) {
         return Err(Damaged(format!(
             "the table has files of partition {other}, which the topic does not have"
         )));
     }
-    let lag = |(log, r): (&Log, &Report)| {
+
+    let lag = |(log, report): (&Log, &Report)| {
         let Reach { log_start, end, .. } = log.reach();
-        (end - r.end.max(log_start)).max(0)
+        (end - report.end.max(log_start)).max(0)
     };
     let lag_offsets = logs.iter().zip(&reports).map(lag).sum();
+
     if seen.table.is_unverified && reports.iter().all(Report::is_ok) {
         door::note_fork(broker, &service.shared, topic.id).await?;
         let trusted = broker.metadata.propose(Command::TrustLakeTable { topic: topic.id }).await;
@@ -189,11 +209,12 @@ pub async fn prove(
             Retry(format!("the table equals its log, but that could not be noted: {e}. Run it again"))
         })?;
     }
+
     let latest = latest::prove(broker, &service.shared, topic.id, &service.audits.stop_flag()).await?;
     Ok(Verdict {
         lag_offsets,
         lag_reason: if lag_offsets > 0 { obstacle(broker, service, topic).await } else { None },
-        ok: reports.iter().all(Report::is_ok) && latest.as_ref().is_none_or(|r| r.different == 0),
+        ok: reports.iter().all(Report::is_ok) && latest.as_ref().is_none_or(|report| report.different == 0),
         latest,
         topic: topic.name.to_string(),
         table: seen.table.table.clone(),
@@ -215,22 +236,22 @@ pub async fn sample(
     is_stopped: impl Fn() -> bool,
 ) -> Result<Option<Report>, LakeError> {
     let store = lake.store()?;
-    let mut seen = view(broker, &store, topic).await?;
+    let mut seen = load_view(broker, &store, topic).await?;
     let logs = logs::here(broker, topic);
-    let one = async |v: &View| {
-        let chosen = choose(&store, &logs, v, rows, random).await?;
-        let Some(Chosen { log, file, shared, first, to }) = chosen else { return Ok(None) };
-        let range = Offsets { first, to: Some(to) };
-        let files = (file.map_or(&[][..], std::slice::from_ref), &shared);
-        prove_partition(&store, v, log, files, range, &is_stopped, |_| {}).await.map(Some)
+    let compare = async |view: &TableView| {
+        let chosen = choose_sample(&store, &logs, view, rows, random).await?;
+        let Some(RowSample { log, file, shared, first, to }) = chosen else { return Ok(None) };
+        let files = file.map_or(&[][..], std::slice::from_ref);
+        let scope = ProofScope { files, shared: &shared, first, to: Some(to) };
+        prove_partition(&store, view, log, scope, &is_stopped, |_| {}).await.map(Some)
     };
-    let load = async || view(broker, &store, topic).await;
-    let is_ok = |r: &Option<Report>| r.as_ref().is_none_or(Report::is_ok);
-    settled(&mut seen, load, |v| is_current(broker, topic, v), is_ok, one).await
+    let load = async || load_view(broker, &store, topic).await;
+    let is_ok = |report: &Option<Report>| report.as_ref().is_none_or(Report::is_ok);
+    prove_on_stable_version(&mut seen, load, |view| is_current(broker, topic, view), is_ok, compare).await
 }
 
 /// A sample: some offsets of a file whose records are still in the log.
-struct Chosen<'a> {
+struct RowSample<'a> {
     log: &'a Log,
     /// The partition's own file; `None` if the sample is from the file in `shared`.
     file: Option<&'a DataFile>,
@@ -239,122 +260,149 @@ struct Chosen<'a> {
     to: i64,
 }
 
-async fn choose<'a>(
+/// The offsets of one partition in one file, from which a sample may be taken.
+struct SampleCandidate<'a> {
+    log: &'a Log,
+    /// `None` for a shared file.
+    file: Option<&'a DataFile>,
+    base: i64,
+    end: i64,
+}
+
+/// Chooses a file and up to `rows` offsets in it. Each choice shifts `random` by another amount.
+async fn choose_sample<'a>(
     store: &Store,
     logs: &'a [Log],
-    seen: &'a View,
+    seen: &'a TableView,
     rows: u64,
     random: u64,
-) -> Result<Option<Chosen<'a>>, LakeError> {
+) -> Result<Option<RowSample<'a>>, LakeError> {
     let mut candidates = Vec::new();
     for log in logs {
-        let files = seen.files.get(&log.partition()).map_or(&[][..], Vec::as_slice);
-        for file in files.iter().filter(|f| f.bytes <= SAMPLED_BYTES_MAX) {
-            let name = store.path_of(&file.path).and_then(|path| FileName::parse(&path));
-            let Some(name) = name.filter(|n| n.base.max(log.whole_from()) < n.end) else { continue };
-            candidates.push((log, Some(file), name.base, name.end));
+        for file in files_of(&seen.files, log.partition()) {
+            if file.bytes <= SAMPLED_BYTES_MAX
+                && let Some(name) = file_name(store, file)
+                && name.base.max(log.whole_from()) < name.end
+            {
+                candidates.push(SampleCandidate { log, file: Some(file), base: name.base, end: name.end });
+            }
         }
     }
+
     // A shared file counts as one candidate; its ranges are read only once it is chosen.
-    let n = (candidates.len() + seen.shared.len()) as u64;
-    let Some(at) = random.checked_rem(n) else { return Ok(None) };
+    let file_count = (candidates.len() + seen.shared.len()) as u64;
+    let Some(file_index) = random.checked_rem(file_count) else { return Ok(None) };
     let mut shared = SharedFiles::default();
-    if let Some(of) = (at as usize).checked_sub(candidates.len()) {
-        shared = seen.shared.one(of);
+    if let Some(shared_index) = (file_index as usize).checked_sub(candidates.len()) {
+        shared = seen.shared.one(shared_index);
         let spans = shared.spans(store).await?;
         candidates.clear();
-        for s in spans.iter().flatten() {
-            let log = logs.iter().find(|log| log.partition() == s.partition);
-            let log = log.filter(|log| s.base.max(log.whole_from()) < s.end);
-            candidates.extend(log.map(|log| (log, None, s.base, s.end)));
+        for span in spans.iter().flatten() {
+            if let Some(log) = logs.iter().find(|log| log.partition() == span.partition)
+                && span.base.max(log.whole_from()) < span.end
+            {
+                candidates.push(SampleCandidate { log, file: None, base: span.base, end: span.end });
+            }
         }
     }
-    let Some(at) = (random >> 16).checked_rem(candidates.len() as u64) else { return Ok(None) };
-    let Some((log, file, base, end)) = candidates.get(at as usize).copied() else { return Ok(None) };
+
+    let Some(index) = (random >> 16).checked_rem(candidates.len() as u64) else { return Ok(None) };
+    let Some(&SampleCandidate { log, file, base, end }) = candidates.get(index as usize) else {
+        return Ok(None);
+    };
+
     let first = base.max(log.whole_from());
     let room = u64::try_from(end - first).unwrap_or(0).saturating_sub(rows);
     let first = first + ((random >> 32) % (room + 1)) as i64;
     let to = end.min(first.saturating_add(rows as i64));
-    Ok(Some(Chosen { log, file, shared, first, to }))
+    Ok(Some(RowSample { log, file, shared, first, to }))
 }
 
-type ByPartition = BTreeMap<i32, Vec<DataFile>>;
+type FilesByPartition = BTreeMap<i32, Vec<DataFile>>;
 
-fn by_partition(store: &Store, files: Vec<DataFile>) -> Result<ByPartition, LakeError> {
-    let mut out = ByPartition::new();
-    for f in files {
-        let name = store.path_of(&f.path).and_then(|path| FileName::parse(&path));
-        let name =
-            name.ok_or_else(|| Damaged(format!("{} is not the name of a file of this lake", f.path)))?;
-        out.entry(name.partition).or_default().push(f);
+fn files_of(files: &FilesByPartition, partition: i32) -> &[DataFile] {
+    files.get(&partition).map_or(&[], Vec::as_slice)
+}
+
+fn file_name(store: &Store, file: &DataFile) -> Option<FileName> {
+    FileName::parse(&store.path_of(&file.path)?)
+}
+
+fn by_partition(store: &Store, files: Vec<DataFile>) -> Result<FilesByPartition, LakeError> {
+    let mut grouped = FilesByPartition::new();
+    for file in files {
+        let name = file_name(store, &file)
+            .ok_or_else(|| Damaged(format!("{} is not the name of a file of this lake", file.path)))?;
+        grouped.entry(name.partition).or_default().push(file);
     }
-    Ok(out)
+    Ok(grouped)
 }
 
-async fn dead_files(store: &Store, d: &DeadLetters) -> Result<ByPartition, LakeError> {
-    let metadata = record::metadata(store, &record::as_table(d)).await?;
+async fn dead_files(store: &Store, dead_letters: &DeadLetters) -> Result<FilesByPartition, LakeError> {
+    let metadata = record::metadata(store, &record::as_table(dead_letters)).await?;
     match metadata.current() {
-        Some(s) => by_partition(store, read::live_files(store, s).await?),
-        None => Ok(ByPartition::new()),
+        Some(snapshot) => by_partition(store, read::live_files(store, snapshot).await?),
+        None => Ok(FilesByPartition::new()),
     }
 }
 
-/// Offsets to verify: from `first` or the log's start, whichever is later, up to `to` or else the committed offset.
-struct Offsets {
+/// The files and offsets of a partition that are compared with its log.
+struct ProofScope<'a> {
+    files: &'a [DataFile],
+    shared: &'a SharedFiles,
+    /// The proof begins here or at the log's start, whichever is later.
     first: i64,
+    /// Where a sample ends. A whole proof goes up to the committed offset.
     to: Option<i64>,
 }
 
 async fn prove_partition(
     store: &Store,
-    seen: &View,
+    seen: &TableView,
     log: &Log,
-    (files, shared): (&[DataFile], &SharedFiles),
-    range: Offsets,
+    scope: ProofScope<'_>,
     is_stopped: impl Fn() -> bool,
     progress: impl FnMut(u64),
 ) -> Result<Report, LakeError> {
     let partition = log.partition();
-    let (columns, format) = (columns::of_table(&seen.table), seen.format.clone());
+    let columns = columns::of_table(&seen.table);
     let gaps = gaps(&seen.table, partition, log.reach().log_start);
-    let dead = seen.dead.get(&partition).map_or(&[][..], Vec::as_slice);
+
     // Rows that `lake.retention.ms` removed are not looked for.
-    let start = log.whole_from().max(range.first);
+    let start = log.whole_from().max(scope.first);
     // The range is empty if nothing is committed, or if the log no longer has any of the table's rows.
     let committed = seen.table.offsets.get(&partition).copied().unwrap_or(start);
-    let end = range.to.map_or(committed, |to| to.min(committed)).max(start);
-    let is_part = range.to.is_some();
-    let (gaps, columns, format) = (&gaps[..], &columns, &format);
-    let (timed_from, shared_ms) =
-        (log.timed_from(&seen.image), seen.image.shared_lake.as_ref().map(|s| s.since_ms));
-    let of = Partition {
+    let end = scope.to.map_or(committed, |to| to.min(committed)).max(start);
+    let is_part = scope.to.is_some();
+
+    let expected = Partition {
         partition,
         start,
         end,
-        gaps,
-        files,
-        shared,
+        gaps: &gaps,
+        files: scope.files,
+        shared: scope.shared,
         // A sample is of one ordered file.
         arranged: (!is_part).then_some(&seen.arranged),
-        dead,
+        dead: files_of(&seen.dead, partition),
         is_part,
-        columns,
-        format,
-        timed_from,
-        shared_ms,
+        columns: &columns,
+        format: &seen.format,
+        timed_from: log.timed_from(&seen.image),
+        shared_ms: seen.image.shared_lake.as_ref().map(|lake| lake.since_ms),
     };
-    let source = Committed { log, end: committed };
-    let report = verify(store, &of, source, is_stopped, progress).await;
+    let source = CommittedLog { log, end: committed };
+    let report = verify(store, &expected, source, is_stopped, progress).await;
     report.map_err(|e| LakeError::at(format_args!("partition {partition}"), e))
 }
 
 /// The part of a log that is committed to its table.
-struct Committed<'a> {
+struct CommittedLog<'a> {
     log: &'a Log,
     end: i64,
 }
 
-impl Source for Committed<'_> {
+impl Source for CommittedLog<'_> {
     fn start(&self) -> i64 {
         self.log.whole_from()
     }
@@ -376,27 +424,30 @@ mod tests {
         let is_current = |seen: &u64| *seen == current.get();
         // Version 1 is replaced during its proof, which finds a file gone; version 2 is whole.
         let mut seen = 1;
-        let prove = async |v: &u64| {
+        let prove = async |version: &u64| {
             current.set(2);
-            Ok(*v == 2)
+            Ok(*version == 2)
         };
-        assert_eq!(settled(&mut seen, load, is_current, |ok| *ok, prove).await, Ok(true));
+        assert_eq!(prove_on_stable_version(&mut seen, load, is_current, |ok| *ok, prove).await, Ok(true));
         assert_eq!(seen, 2);
+
         // A result for the current version is final, good or bad.
-        let stands = settled(&mut seen, load, is_current, |ok| *ok, async |_: &u64| Ok(false)).await;
+        let stands =
+            prove_on_stable_version(&mut seen, load, is_current, |ok| *ok, async |_: &u64| Ok(false)).await;
         assert_eq!(stands, Ok(false));
         let prove = async |_: &u64| Err(Retry("the store is away".into()));
         assert_eq!(
-            settled(&mut seen, load, is_current, |ok: &bool| *ok, prove).await,
+            prove_on_stable_version(&mut seen, load, is_current, |ok: &bool| *ok, prove).await,
             Err(Retry("the store is away".into()))
         );
+
         // A table that keeps changing gets no verdict.
-        let prove = async |v: &u64| {
-            current.set(v + 1);
+        let prove = async |version: &u64| {
+            current.set(version + 1);
             Ok(false)
         };
         assert!(
-            settled(&mut seen, load, is_current, |ok| *ok, prove)
+            prove_on_stable_version(&mut seen, load, is_current, |ok| *ok, prove)
                 .await
                 .unwrap_err()
                 .to_string()

@@ -10,30 +10,34 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 
 #[derive(Default)]
-struct Spare {
+struct SpareBuffers {
     all: Vec<Vec<u8>>,
     /// So many at the beginning of `all` were not needed since the last call of `unused`.
     unneeded: usize,
 }
 
 #[derive(Clone, Default)]
-pub(super) struct Buffers(Arc<Mutex<Spare>>);
+pub(super) struct WindowBuffers(Arc<Mutex<SpareBuffers>>);
 
-struct Lent(Vec<u8>, Buffers);
+/// A buffer that returns to its pool when it is dropped.
+struct LentBuffer {
+    buffer: Vec<u8>,
+    pool: WindowBuffers,
+}
 
-impl AsRef<[u8]> for Lent {
+impl AsRef<[u8]> for LentBuffer {
     fn as_ref(&self) -> &[u8] {
-        &self.0
+        &self.buffer
     }
 }
 
-impl Drop for Lent {
+impl Drop for LentBuffer {
     fn drop(&mut self) {
-        self.1.0.lock().all.push(std::mem::take(&mut self.0));
+        self.pool.0.lock().all.push(std::mem::take(&mut self.buffer));
     }
 }
 
-impl Buffers {
+impl WindowBuffers {
     fn pop(&self) -> Option<Vec<u8>> {
         let mut spare = self.0.lock();
         spare.unneeded = spare.unneeded.min(spare.all.len().saturating_sub(1));
@@ -42,12 +46,17 @@ impl Buffers {
 
     /// An empty buffer with room for at least `bytes`.
     pub fn take(&self, bytes: usize) -> Vec<u8> {
-        let (mut largest, mut replaced) = (Vec::new(), 0);
+        let mut largest = Vec::new();
+        let mut replaced = 0;
+
         // A window seldom fills its buffer, and gives the rest back.
-        while let Some(spare) = (replaced < bytes / 4 * 3).then(|| self.pop()).flatten() {
+        while replaced < bytes / 4 * 3
+            && let Some(spare) = self.pop()
+        {
             replaced += spare.capacity();
             largest = std::cmp::max_by_key(largest, spare, Vec::capacity);
         }
+
         largest.clear();
         largest.reserve_exact(bytes);
         largest
@@ -55,13 +64,13 @@ impl Buffers {
 
     /// The buffer comes back when the last slice of the result is dropped.
     pub fn lend(&self, buffer: Vec<u8>) -> Bytes {
-        Bytes::from_owner(Lent(buffer, self.clone()))
+        Bytes::from_owner(LentBuffer { buffer, pool: self.clone() })
     }
 
     /// Gives up the spare buffers that were not needed since the last call.
     pub fn unused(&self) -> Vec<Vec<u8>> {
         let mut spare = self.0.lock();
-        let Spare { all, unneeded } = &mut *spare;
+        let SpareBuffers { all, unneeded } = &mut *spare;
         let unused = all.drain(..*unneeded).collect();
         *unneeded = all.len();
         unused
@@ -74,7 +83,7 @@ mod tests {
 
     #[test]
     fn a_buffer_comes_back_after_its_last_slice_and_is_given_up_when_reads_pause() {
-        let buffers = Buffers::default();
+        let buffers = WindowBuffers::default();
         let slice = buffers.lend(vec![7; 100]).slice(10..20);
         assert!(buffers.unused().is_empty());
         drop(slice);
@@ -87,8 +96,10 @@ mod tests {
 
     #[test]
     fn one_slow_reader_keeps_one_buffer() {
-        let buffers = Buffers::default();
-        (0..10).for_each(|_| drop(buffers.lend(vec![0; 10])));
+        let buffers = WindowBuffers::default();
+        for _ in 0..10 {
+            drop(buffers.lend(vec![0; 10]));
+        }
         assert!(buffers.unused().is_empty());
         drop(buffers.lend(buffers.take(10)));
         assert_eq!(buffers.unused().len(), 9);
@@ -96,8 +107,10 @@ mod tests {
 
     #[test]
     fn a_large_buffer_replaces_small_ones() {
-        let buffers = Buffers::default();
-        (0..10).for_each(|_| drop(buffers.lend(vec![0; 10])));
+        let buffers = WindowBuffers::default();
+        for _ in 0..10 {
+            drop(buffers.lend(vec![0; 10]));
+        }
         assert_eq!(buffers.take(80).capacity(), 80);
         assert_eq!(buffers.0.lock().all.len(), 4);
     }

@@ -3,7 +3,7 @@
 //! A folder is scanned as often as the logs are, and at their pace. A bucket checks its objects itself, so there only the files
 //! that a read has failed on are looked at.
 
-use super::ColdTables;
+use super::{ColdTables, random_for_file_name};
 use crate::table::checks::Fresh;
 use crate::table::files::data_files;
 use crate::table::job::{Change, TableJob};
@@ -13,7 +13,7 @@ use crate::table::state::lost::Harm;
 use crate::table::{columns, logs};
 use lipno_broker::topics::TopicEntry;
 use metadata::Checked;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Stopped};
 use tiering::cold::{Entry, File};
@@ -23,20 +23,22 @@ use tiering::write::convert::{Range, convert};
 
 /// Reads a file against its checksums, at most `rate` bytes a second.
 async fn scan(job: &TableJob<'_>, entry: &Entry, rate: Option<u64>) -> Result<(), LakeError> {
-    let (file, mut at) = (File::open(&job.store, entry).await?, 0);
-    while let Some(next) = file.scan(&job.store, at).await? {
+    let file = File::open(&job.store, entry).await?;
+    let mut position = 0;
+
+    while let Some(next) = file.scan(&job.store, position).await? {
         if job.stop.is_set() {
             return Err(Stopped);
         }
-        tokio::time::sleep(Duration::from_millis(rate.map_or(0, |rate| (next - at) * 1000 / rate.max(1))))
-            .await;
-        at = next;
+        let pause_ms = rate.map_or(0, |rate| (next - position) * 1000 / rate.max(1));
+        tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        position = next;
     }
     Ok(())
 }
 
 /// Checks the files with these paths, or all of them, newest first.
-pub(super) async fn look(
+pub(super) async fn check_files(
     job: &TableJob<'_>,
     tables: &ColdTables,
     topic: &TopicEntry,
@@ -44,22 +46,26 @@ pub(super) async fn look(
 ) -> Result<(), LakeError> {
     let Some(table) = job.broker.metadata.image().lake.get(&job.topic).cloned() else { return Ok(()) };
     let files = data_files(&job.store, &table).await?;
-    let mut all: Vec<(Entry, &DataFile)> =
-        files.iter().filter_map(|f| Some((Entry::of(&job.store, f, None)?, f))).collect();
-    tables
-        .trouble(job.topic, |t| t.damaged.retain(|path, _| all.iter().any(|(entry, _)| entry.path == *path)));
-    all.retain(|(entry, _)| paths.as_ref().is_none_or(|paths| paths.contains(&entry.path)));
-    all.sort_by_key(|(entry, _)| std::cmp::Reverse((entry.name.day, entry.name.base)));
+    let mut entries: Vec<(Entry, &DataFile)> =
+        files.iter().filter_map(|file| Some((Entry::of(&job.store, file, None)?, file))).collect();
+    tables.with_troubles(job.topic, |troubles| {
+        troubles.damaged.retain(|path, _| entries.iter().any(|(entry, _)| entry.path == *path))
+    });
+
+    entries.retain(|(entry, _)| paths.as_ref().is_none_or(|paths| paths.contains(&entry.path)));
+    entries.sort_by_key(|(entry, _)| std::cmp::Reverse((entry.name.day, entry.name.base)));
+
     let rate = paths.is_none().then_some(job.broker.config.cluster.scan_bytes_per_second);
-    for (entry, file) in all {
+    for (entry, file) in entries {
         let why = match scan(job, &entry, rate).await {
             Err(Damaged(why)) => why,
-            sound => {
-                sound?;
-                tables.trouble(job.topic, |t| t.damaged.remove(&entry.path));
+            Err(error) => return Err(error),
+            Ok(()) => {
+                tables.with_troubles(job.topic, |troubles| troubles.damaged.remove(&entry.path));
                 continue;
             }
         };
+
         match rewrite(job, topic, &entry, file).await {
             Ok(()) => {
                 tracing::warn!("lake: table {}: {why}; the file was written again from the log", table.table)
@@ -72,7 +78,9 @@ pub(super) async fn look(
                 let text = with_advice(&job.broker.metadata.image(), job.topic, &text);
                 let is_given_up = loss::is_given_up(&job.broker.metadata.image(), job.topic, file);
                 let harm = Harm { why: text.clone(), is_given_up };
-                if tables.trouble(job.topic, |t| t.damaged.insert(entry.path.clone(), harm)).is_none() {
+                let before = tables
+                    .with_troubles(job.topic, |troubles| troubles.damaged.insert(entry.path.clone(), harm));
+                if before.is_none() {
                     job.broker.metrics.lake.failed(&format!("table {}: {text}", table.table));
                 }
             }
@@ -81,11 +89,18 @@ pub(super) async fn look(
     Ok(())
 }
 
-fn check_has(log: &logs::Log, from: i64) -> Result<(), LakeError> {
+fn check_log_has(log: &logs::Log, from: i64) -> Result<(), LakeError> {
     const LACKS: &str = "the log no longer has its records. Put it back from a backup or an earlier version";
     if log.unbroken_from() <= from { Ok(()) } else { Err(Refused(LACKS.into())) }
 }
 
+/// The append time among a file's lower or upper column bounds.
+fn append_time_ms(bounds: &BTreeMap<i32, Vec<u8>>) -> Option<i64> {
+    let micros = bounds.get(&id_by_name(tiering::schema::APPEND_TIME))?.first_chunk()?;
+    Some(i64::from_le_bytes(*micros).div_euclid(1000))
+}
+
+/// Converts a damaged file's records from the log again, proves the new files, and commits them in its place.
 async fn rewrite(
     job: &TableJob<'_>,
     topic: &TopicEntry,
@@ -93,25 +108,25 @@ async fn rewrite(
     file: &DataFile,
 ) -> Result<(), LakeError> {
     let table = job.broker.metadata.image().lake.get(&job.topic).cloned().unwrap_or_default();
-    if data_files(&job.store, &table).await?.iter().all(|f| f.path != file.path) {
+    if data_files(&job.store, &table).await?.iter().all(|listed| listed.path != file.path) {
         return Err(Conflict("the table no longer has it".into()));
     }
-    let (name, logs) = (entry.name, logs::all(job.broker, job.lake, topic).await?);
+
+    let name = entry.name;
+    let logs = logs::all(job.broker, job.lake, topic).await?;
     let Some(log) = logs.iter().find(|log| log.partition() == name.partition) else {
         return Err(Refused(format!(
             "it has rows of several partitions. Run `lipno lake repair {}`",
             topic.name
         )));
     };
-    check_has(log, name.base)?;
+    check_log_has(log, name.base)?;
+
     // The rows keep within the append times that they had, because their neighbours' stay.
-    let ms = |bounds: &std::collections::BTreeMap<i32, Vec<u8>>| {
-        let us = bounds.get(&id_by_name(tiering::schema::APPEND_TIME))?.first_chunk()?;
-        Some(i64::from_le_bytes(*us).div_euclid(1000))
-    };
-    let (append_floor_ms, last_ms) = (ms(&file.lower).unwrap_or(0), ms(&file.upper).unwrap_or(i64::MAX));
-    let random = u32::from_be_bytes(*job.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
-    let range = Range {
+    let append_floor_ms = append_time_ms(&file.lower).unwrap_or(0);
+    let last_ms = append_time_ms(&file.upper).unwrap_or(i64::MAX);
+    let random = random_for_file_name(job.broker);
+    let mut range = Range {
         location: table.location.clone(),
         id: log.id,
         base: name.base,
@@ -122,15 +137,21 @@ async fn rewrite(
     };
     let read = |from| log.chunk_at(from, name.end).map(|chunk| chunk.map(|chunk| chunk.appended_by(last_ms)));
     let source = TableColumns { broker: job.broker.clone(), lake: job.lake.clone(), topic: job.topic };
-    let (format, mut change, mut range) =
-        (columns::format_of(job.broker, job.topic), Change::default(), range);
+    let format = columns::format_of(job.broker, job.topic);
+    let mut change = Change::default();
+
     job.lake.schemas.search_again(job.topic);
     while range.start < name.end {
         let shaper = source.clone().shaper_of_old_rows(format.clone(), job.stop);
-        let done = convert(&range, shaper, &read, &job.store, &job.attempts, job.stop).await;
-        let done = check_has(log, name.base).map(|()| done)??;
-        (range.base, range.start, range.append_floor_ms) = (done.covers.end, done.end, done.append_floor_ms);
-        change.add.extend(done.data);
+        let converted = convert(&range, shaper, &read, &job.store, &job.attempts, job.stop).await;
+        // If the log has lost the records meanwhile, that is the error to report.
+        check_log_has(log, name.base)?;
+        let converted = converted?;
+
+        range.base = converted.covers.end;
+        range.start = converted.end;
+        range.append_floor_ms = converted.append_floor_ms;
+        change.add.extend(converted.data);
     }
     if range.base != name.end {
         return Err(Refused(format!(
@@ -138,17 +159,19 @@ async fn rewrite(
             topic.name
         )));
     }
-    let (location, columns) = (
-        job.log_location(&table),
-        job.broker.metadata.image().lake.get(&job.topic).map(|t| columns::of_table(t)),
-    );
+
+    let location = job.log_location(&table);
+    let columns = job.broker.metadata.image().lake.get(&job.topic).map(|table| columns::of_table(table));
     if tiering::layout::location_of(&entry.path) == location {
         change.add =
             tiering::arrange::copy_bare(job.work(&location, &columns.unwrap_or_default()), &change.add)
                 .await?;
     }
+
     Fresh::new(&job.store, &change.add).prove(name.partition, name.base..name.end, &read, job.stop).await?;
     change.remove.insert(file.path.clone());
-    let is_in = job.commit_checked(change, Some(Checked::default())).await?;
-    is_in.then_some(()).ok_or_else(|| Refused("other commits were faster each time".into()))
+    if !job.commit_checked(change, Some(Checked::default())).await? {
+        return Err(Refused("other commits were faster each time".into()));
+    }
+    Ok(())
 }

@@ -20,6 +20,7 @@ pub(crate) mod verify;
 use crate::table::files::{data_files, index_of};
 use crate::table::lake::Lake;
 use crate::table::state::lost::Harm;
+use lipno_broker::broker::Broker;
 use metadata::{ColdTopic, Image, LakeTable};
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
@@ -35,17 +36,30 @@ use tokio::runtime::Runtime;
 const INDEX_KEPT_MS: i64 = 60_000;
 
 /// The files of one version of a table.
-pub(crate) struct Known {
+pub(crate) struct IndexedTable {
     pub table: Arc<LakeTable>,
     pub cold: Option<Arc<ColdTopic>>,
     pub index: Index,
 }
 
+#[derive(Default)]
+struct CachedIndex {
+    /// The monotonic time of the last use.
+    used_ms: i64,
+    /// The lock makes readers share one load of the manifests.
+    slot: Arc<tokio::sync::Mutex<Option<Arc<IndexedTable>>>>,
+}
+
+struct ReadFailure {
+    why: String,
+    mono_ms: i64,
+}
+
 /// What goes wrong with a table on this broker.
 #[derive(Default)]
-struct Troubles {
-    /// The last failure of a read, and its monotonic time.
-    read: Option<(String, i64)>,
+struct TableTroubles {
+    /// The last failure of a read.
+    read: Option<ReadFailure>,
     /// Why the owner's work stands still.
     work: Option<String>,
     /// Why this broker keeps records that are due for release.
@@ -63,11 +77,10 @@ pub struct ColdTables {
     pub(crate) proofs: Pool,
     /// Scans files for damage, one table at a time.
     pub(crate) scans: Pool,
-    /// With the monotonic time of their last use. The inner lock makes readers share one load of the manifests.
-    indexes: Mutex<BTreeMap<TopicId, (i64, Arc<tokio::sync::Mutex<Option<Arc<Known>>>>)>>,
+    indexes: Mutex<BTreeMap<TopicId, CachedIndex>>,
     pub(crate) files: Files,
-    troubles: Mutex<BTreeMap<TopicId, Troubles>>,
-    buffers: buffers::Buffers,
+    troubles: Mutex<BTreeMap<TopicId, TableTroubles>>,
+    buffers: buffers::WindowBuffers,
     /// The logs that are set aside on this broker, as of the last look.
     pub set_aside: Mutex<Vec<storage::set_aside::KeptLog>>,
     /// The threads `lake-read`, started by the first read.
@@ -77,7 +90,9 @@ pub struct ColdTables {
 impl Drop for ColdTables {
     fn drop(&mut self) {
         // A runtime must not wait for its threads inside another one.
-        self.readers.take().into_iter().flatten().for_each(Runtime::shutdown_background);
+        if let Some(Ok(runtime)) = self.readers.take() {
+            runtime.shutdown_background();
+        }
     }
 }
 
@@ -90,40 +105,58 @@ impl ColdTables {
             indexes: Mutex::default(),
             files: Files::default(),
             troubles: Mutex::default(),
-            buffers: buffers::Buffers::default(),
+            buffers: buffers::WindowBuffers::default(),
             set_aside: Mutex::default(),
             readers: OnceLock::new(),
         }
     }
 
-    /// The index that was made last, if it is of the image's version or `is_enough`; else a new one.
-    pub(crate) async fn index(
+    /// An index of the table's files that is at least as new as `image`.
+    pub(crate) async fn current_index(
         &self,
         store: &Store,
-        (image, topic): (&Image, TopicId),
+        image: &Image,
+        topic: TopicId,
         now_ms: i64,
-        is_enough: impl Fn(&Known) -> bool,
-    ) -> Result<Arc<Known>, LakeError> {
+    ) -> Result<Arc<IndexedTable>, LakeError> {
+        self.index(store, image, topic, now_ms, |_| false).await
+    }
+
+    /// The cached index, if it is as new as `image` or `is_enough` accepts it; else a new one.
+    async fn index(
+        &self,
+        store: &Store,
+        image: &Image,
+        topic: TopicId,
+        now_ms: i64,
+        is_enough: impl Fn(&IndexedTable) -> bool,
+    ) -> Result<Arc<IndexedTable>, LakeError> {
         let table =
             image.lake.get(&topic).ok_or_else(|| LakeError::Retry("the topic has no table".into()))?;
-        let cell = {
-            let mut all = self.indexes.lock();
-            let (used_ms, cell) = all.entry(topic).or_default();
-            *used_ms = now_ms;
-            cell.clone()
+        let slot = {
+            let mut indexes = self.indexes.lock();
+            let cached = indexes.entry(topic).or_default();
+            cached.used_ms = now_ms;
+            cached.slot.clone()
         };
-        let mut known = cell.lock().await;
-        let fits = |k: &&Arc<Known>| {
-            k.table.generation == table.generation && (k.table.version >= table.version || is_enough(k))
-        };
-        if let Some(known) = known.as_ref().filter(fits) {
-            return Ok(known.clone());
+
+        let mut slot = slot.lock().await;
+        if let Some(cached) = slot.as_ref()
+            && cached.table.generation == table.generation
+            && (cached.table.version >= table.version || is_enough(cached))
+        {
+            return Ok(cached.clone());
         }
-        let index =
-            index_of(store, table, &data_files(store, table).await?, known.as_ref().map(|k| &k.index));
-        Ok(known
-            .insert(Arc::new(Known { table: table.clone(), cold: image.cold.get(&topic).cloned(), index }))
-            .clone())
+
+        let files = data_files(store, table).await?;
+        let previous = slot.as_ref().map(|cached| &cached.index);
+        let indexed = Arc::new(IndexedTable {
+            table: table.clone(),
+            cold: image.cold.get(&topic).cloned(),
+            index: index_of(store, table, &files, previous),
+        });
+        *slot = Some(indexed.clone());
+        Ok(indexed)
     }
 
     /// Forgets what was wrong with a table, because it was repaired.
@@ -132,15 +165,21 @@ impl ColdTables {
     }
 
     fn forget_idle(&self, image: &Image, now_ms: i64) {
-        self.indexes.lock().retain(|_, (used_ms, _)| now_ms - *used_ms < INDEX_KEPT_MS);
+        self.indexes.lock().retain(|_, cached| now_ms - cached.used_ms < INDEX_KEPT_MS);
         self.troubles.lock().retain(|topic, _| image.topics.contains_key(topic));
     }
 
-    fn trouble<T>(&self, topic: TopicId, change: impl FnOnce(&mut Troubles) -> T) -> T {
+    fn with_troubles<T>(&self, topic: TopicId, change: impl FnOnce(&mut TableTroubles) -> T) -> T {
         change(self.troubles.lock().entry(topic).or_default())
     }
 }
 
+/// The random part of a new data file's name.
+fn random_for_file_name(broker: &Broker) -> u32 {
+    u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]))
+}
+
+/// Whether a file is older than `retention_ms`. A negative retention keeps everything.
 fn is_expired(entry: &Entry, retention_ms: i64, now_ms: i64) -> bool {
     retention_ms >= 0 && now_ms.saturating_sub(entry.age_ms) > retention_ms
 }

@@ -40,7 +40,7 @@ pub struct PartitionRange {
 
 /// How much of a range the lake has.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Presence {
+pub struct RangePresence {
     /// From the range's start up to this offset.
     pub end: i64,
     /// What is wrong at `end`; `None` if it is the range's end, or the table is not that far yet.
@@ -48,15 +48,15 @@ pub struct Presence {
 }
 
 /// Looks for ranges of one topic. A broker that does not reach the lake asks one that does.
-pub(super) async fn of(
+pub(super) async fn check(
     broker: &Arc<Broker>,
     tables: &ColdTables,
     topic: TopicId,
     ranges: &[PartitionRange],
-) -> Result<Vec<Presence>, LakeError> {
+) -> Result<Vec<RangePresence>, LakeError> {
     let image = broker.metadata.image();
     if owners::term(&image, broker.me).is_some() {
-        let found = tokio::time::timeout(PATIENCE, here(broker, tables, topic, ranges)).await;
+        let found = tokio::time::timeout(PATIENCE, check_here(broker, tables, topic, ranges)).await;
         return found.map_err(|_| Retry("the lake's store does not answer".into()))?;
     }
 
@@ -69,14 +69,15 @@ pub(super) async fn of(
     Ok(asked.await.map_err(|_| LakeError::Stopped)??)
 }
 
-pub(crate) async fn here(
+/// Looks for ranges of one topic through this broker's own store.
+pub(crate) async fn check_here(
     broker: &Arc<Broker>,
     tables: &ColdTables,
     topic: TopicId,
     ranges: &[PartitionRange],
-) -> Result<Vec<Presence>, LakeError> {
+) -> Result<Vec<RangePresence>, LakeError> {
     if wrong::is(wrong::Rule::ReleaseWithoutFiles) {
-        return Ok(ranges.iter().map(|range| Presence { end: range.offsets.end, lack: None }).collect());
+        return Ok(ranges.iter().map(|range| RangePresence { end: range.offsets.end, lack: None }).collect());
     }
     evidence::recent(broker, &tables.lake).await?;
 
@@ -88,11 +89,11 @@ pub(crate) async fn here(
     let search =
         FileSearch { broker, tables, store: &store, image: &image, index, footers: Files::default() };
 
-    let mut all = Vec::new();
+    let mut presences = Vec::new();
     for range in ranges {
-        all.push(search.presence(range).await?);
+        presences.push(search.presence(range).await?);
     }
-    Ok(all)
+    Ok(presences)
 }
 
 struct FileSearch<'a> {
@@ -106,7 +107,11 @@ struct FileSearch<'a> {
 
 impl FileSearch<'_> {
     /// How far the table names files for a range. Adds those of them that were not opened on the way to `unseen`.
-    async fn named(&self, range: &PartitionRange, unseen: &mut Vec<Piece>) -> Result<Presence, LakeError> {
+    async fn listed_in_table(
+        &self,
+        range: &PartitionRange,
+        unseen: &mut Vec<Piece>,
+    ) -> Result<RangePresence, LakeError> {
         let mut end = range.offsets.start;
         let is_proven = self.image.open_cold(range.id).is_some_and(|cold| cold.proven_from <= end);
 
@@ -118,26 +123,32 @@ impl FileSearch<'_> {
                     match self.index.find(self.store, &self.footers, range.id.partition.0, end).await {
                         Ok(Some(piece)) => {
                             end = piece.span.end;
-                            unseen.extend(Some(piece).filter(|piece| !piece.entry.name.is_shared()));
+                            if !piece.entry.name.is_shared() {
+                                unseen.push(piece);
+                            }
                         }
                         Ok(None) => {
-                            return Ok(Presence { end, lack: Some("no file of the table covers it".into()) });
+                            return Ok(RangePresence {
+                                end,
+                                lack: Some("no file of the table covers it".into()),
+                            });
                         }
                         Err(Damaged(why)) => {
                             self.tables.lake.lost.suspect(range.id.topic);
-                            return Ok(Presence { end, lack: Some(why) });
+                            return Ok(RangePresence { end, lack: Some(why) });
                         }
                         Err(why) => return Err(why),
                     }
                 }
             }
         }
-        Ok(Presence { end, lack: None })
+        Ok(RangePresence { end, lack: None })
     }
 
-    async fn presence(&self, range: &PartitionRange) -> Result<Presence, LakeError> {
+    /// How far the files that the table names for a range can be read.
+    async fn presence(&self, range: &PartitionRange) -> Result<RangePresence, LakeError> {
         let mut pieces = Vec::new();
-        let named = self.named(range, &mut pieces).await?;
+        let listed_in_table = self.listed_in_table(range, &mut pieces).await?;
 
         let requests = Vec::from_iter(pieces.iter().map(|piece| {
             self.store.get_range(&piece.entry.path, piece.entry.bytes.saturating_sub(1)..piece.entry.bytes)
@@ -150,8 +161,8 @@ impl FileSearch<'_> {
                 None => format!("{} is missing", entry.path),
             };
             reads::suspect(self.broker, self.tables, range.id.topic, entry);
-            return Ok(Presence { end: span.base.max(range.offsets.start), lack: Some(lack) });
+            return Ok(RangePresence { end: span.base.max(range.offsets.start), lack: Some(lack) });
         }
-        Ok(named)
+        Ok(listed_in_table)
     }
 }

@@ -5,7 +5,7 @@
 //! - Reads run on threads of their own, at a lower priority, so that no produce or hot fetch waits for one.
 //! - A broker that does not reach the lake asks one that does.
 
-use super::{ColdTables, Known};
+use super::{ColdTables, IndexedTable, ReadFailure};
 use crate::table::loss::with_advice;
 use crate::table::names::name_of;
 use bytes::Bytes;
@@ -29,56 +29,62 @@ use tiering::cold::{self, Batches, Entry, Piece};
 use tiering::store::Store;
 
 /// How long a read may take, and how long it waits for an image in which the table has its offset.
-const READ: Duration = Duration::from_secs(25);
+const READ_TIMEOUT: Duration = Duration::from_secs(25);
 const IMAGE_WAIT: Duration = Duration::from_secs(5);
 /// A window goes on into the next file once for each so many of its bytes, because each file costs a request.
-const BYTES_A_FILE: usize = 128 << 10;
+const BYTES_PER_FILE: usize = 128 << 10;
 /// The size of a window that another broker reads.
 const REMOTE_BYTES: usize = 1 << 20;
 
 /// What is sent to another broker, which reads it as a `service::questions::Question`.
 #[derive(Serialize)]
 pub(crate) enum ReadMessage {
-    Cold(Question),
+    Cold(ReadQuestion),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Question {
-    /// `i64`: where the batches end that come with the answer.
+pub enum ReadQuestion {
+    /// Answered with an `i64`: where the batches end that come with the answer.
     Window(TopicPartition, i64),
-    /// `Option<Timed>`.
+    /// Searches these offsets for a time, or else for the highest timestamp. Answered with an `Option<Timed>`.
     Search(TopicPartition, Range<i64>, Option<i64>),
-    /// `()`. Tells a table's owner of a file that could not be read.
+    /// Tells a table's owner of a file that could not be read. The answer is ignored.
     Suspect(TopicId, String),
 }
 
 #[derive(Clone)]
-struct Reader {
+struct TableReader {
     broker: Arc<Broker>,
     tables: Arc<ColdTables>,
 }
 
-struct Hook(Weak<Broker>, Weak<ColdTables>);
+/// The broker's way to read tables. Its references are weak, because the broker owns it.
+struct ReadHook {
+    broker: Weak<Broker>,
+    tables: Weak<ColdTables>,
+}
 
 /// Lets the broker's handlers read tables.
 pub(crate) fn listen(broker: &Arc<Broker>, tables: &Arc<ColdTables>) {
-    broker.cold.read_with(Box::new(Hook(Arc::downgrade(broker), Arc::downgrade(tables))));
+    let hook = ReadHook { broker: Arc::downgrade(broker), tables: Arc::downgrade(tables) };
+    broker.cold.read_with(Box::new(hook));
 }
 
-impl Hook {
-    fn reader(&self) -> Option<Reader> {
-        Some(Reader { broker: self.0.upgrade()?, tables: self.1.upgrade()? })
+impl ReadHook {
+    fn reader(&self) -> Option<TableReader> {
+        Some(TableReader { broker: self.broker.upgrade()?, tables: self.tables.upgrade()? })
     }
 }
 
-impl Tables for Hook {
+impl Tables for ReadHook {
     fn load(&self, load: Load) {
         let Some(reader) = self.reader() else { return };
         let runtime = reader.tables.lake.runtime.clone();
         let work = reader.spawn(Box::pin(reader.clone().window(load)));
+
         // The result passes another task, so that a read which panics ends its load, too.
         reader.tables.readers().map_or(runtime, |own| own.clone()).spawn(async move {
-            let result = work.await.map_err(|why| reader.failed(load.id, load.offset, &why));
+            let result = work.await.map_err(|why| reader.note_failure(load.id, load.offset, &why));
             reader.broker.cold.loaded(&reader.broker, load, result);
         });
     }
@@ -91,9 +97,14 @@ impl Tables for Hook {
     ) -> BoxFuture<'static, Result<Option<Timed>, LakeError>> {
         let reader = self.reader();
         Box::pin(async move {
-            let (reader, from) = (reader.ok_or(Stopped)?, offsets.start);
+            let reader = reader.ok_or(Stopped)?;
+            let from = offsets.start;
+
             let found = reader.spawn(Box::pin(reader.clone().search(id, offsets, since_ms))).await;
-            found.inspect_err(|why| _ = reader.failed(id, from, why))
+            if let Err(why) = &found {
+                reader.note_failure(id, from, why);
+            }
+            found
         })
     }
 }
@@ -111,76 +122,91 @@ impl ColdTables {
 pub async fn answer(
     broker: &Arc<Broker>,
     tables: &Arc<ColdTables>,
-    question: Question,
+    question: ReadQuestion,
 ) -> Result<(Value, Bytes), AskError> {
-    let reader = Reader { broker: broker.clone(), tables: tables.clone() };
-    if !reader.is_near() {
+    let reader = TableReader { broker: broker.clone(), tables: tables.clone() };
+    if !reader.reaches_lake() {
         return Err(AskError::refused("it does not reach the lake"));
     }
+
     match question {
-        Question::Window(id, offset) => {
+        ReadQuestion::Window(id, offset) => {
             let load = Load { id, offset, bytes: REMOTE_BYTES };
             let window = reader.spawn(Box::pin(reader.clone().window(load))).await;
-            let (bytes, end) = window.inspect_err(|why| _ = reader.failed(id, offset, why))?;
+            if let Err(why) = &window {
+                reader.note_failure(id, offset, why);
+            }
+
+            let (bytes, end) = window?;
             Ok((end.into(), bytes))
         }
-        Question::Search(id, offsets, since_ms) => {
+        ReadQuestion::Search(id, offsets, since_ms) => {
             plain(reader.spawn(Box::pin(reader.clone().search(id, offsets, since_ms))).await?)
         }
-        Question::Suspect(topic, path) => plain(tables.trouble(topic, |t| t.suspects.insert(path))),
+        ReadQuestion::Suspect(topic, path) => {
+            plain(tables.with_troubles(topic, |troubles| troubles.suspects.insert(path)))
+        }
     }
 }
 
-impl Reader {
+impl TableReader {
+    /// Starts `work` on the threads that read tables, with a timeout.
     fn spawn<T: Send + 'static>(
         &self,
         work: BoxFuture<'static, Result<T, LakeError>>,
     ) -> BoxFuture<'static, Result<T, LakeError>> {
         let timed = async {
-            tokio::time::timeout(READ, work)
+            tokio::time::timeout(READ_TIMEOUT, work)
                 .await
                 .unwrap_or_else(|_| Err(Retry("the lake's store does not answer".into())))
         };
+
         let task = self.tables.readers().map(|readers| readers.spawn(timed));
         Box::pin(async { task?.await.map_err(|e| Damaged(format!("the read ended badly: {e}")))? })
     }
 
-    fn is_near(&self) -> bool {
+    fn reaches_lake(&self) -> bool {
         owners::term(&self.broker.metadata.image(), self.broker.me).is_some()
     }
 
     /// Keeps a failure for the status, and logs it unless it is the same as before.
-    fn failed(&self, id: TopicPartition, offset: i64, why: &LakeError) -> Failure {
+    fn note_failure(&self, id: TopicPartition, offset: i64, why: &LakeError) -> Failure {
         let mut text = format!("partition {} cannot be read from offset {offset} on: {why}", id.partition.0);
         if matches!(why, Damaged(_)) {
             self.tables.lake.lost.suspect(id.topic);
             text = with_advice(&self.broker.metadata.image(), id.topic, &text);
         }
-        let before =
-            self.tables.trouble(id.topic, |t| t.read.replace((text.clone(), self.broker.clock.mono_ms())));
-        if before.is_none_or(|(before, _)| before != text) {
+
+        let failure = ReadFailure { why: text.clone(), mono_ms: self.broker.clock.mono_ms() };
+        let before = self.tables.with_troubles(id.topic, |troubles| troubles.read.replace(failure));
+        if before.is_none_or(|before| before.why != text) {
             tracing::warn!("lake: table of {}: {text}", name_of(&self.broker.metadata.image(), id.topic));
         }
+
         if matches!(why, Damaged(_)) { Failure::Damaged } else { Failure::Passing }
     }
 
     async fn ask_a_writer<T: DeserializeOwned + Send + 'static>(
         &self,
-        question: Question,
+        question: ReadQuestion,
     ) -> Result<(T, Bytes), LakeError> {
         let writer = owners::writers(&self.broker.metadata.image()).next();
-        let (writer, broker) =
-            (writer.ok_or_else(|| Retry("no live broker reaches the lake".into()))?, self.broker.clone());
-        let asked = async move { ask::with_bytes(&broker, writer, &ReadMessage::Cold(question), READ).await };
+        let writer = writer.ok_or_else(|| Retry("no live broker reaches the lake".into()))?;
+
+        let broker = self.broker.clone();
+        let asked =
+            async move { ask::with_bytes(&broker, writer, &ReadMessage::Cold(question), READ_TIMEOUT).await };
         Ok(self.tables.lake.runtime.spawn(asked).await.map_err(|_| Stopped)??)
     }
 
     /// An image in which the table has `offset`. A replica may have heard of a commit before this one has.
     async fn image_with(&self, id: TopicPartition, offset: i64) -> Result<Arc<Image>, LakeError> {
-        let (image, mut images) = (self.broker.metadata.image(), self.broker.metadata.images());
+        let image = self.broker.metadata.image();
+        let mut images = self.broker.metadata.images();
         if place::of(&image, id, offset) != Place::Later {
             return Ok(image);
         }
+
         let found = async {
             images
                 .wait_for(|image| place::of(image, id, offset) != Place::Later)
@@ -196,104 +222,126 @@ impl Reader {
         &self,
         id: TopicPartition,
         wanted: Range<i64>,
-        mut read: impl FnMut(Arc<Store>, Arc<Known>) -> F,
+        mut read: impl FnMut(Arc<Store>, Arc<IndexedTable>) -> F,
     ) -> Result<T, LakeError> {
-        let (store, now_ms, partition) =
-            (self.tables.lake.store()?, self.broker.clock.mono_ms(), id.partition.0);
-        let has_it = |k: &Known| {
-            let is_proven = k
-                .cold
-                .as_ref()
-                .and_then(|c| c.partition(partition))
-                .is_some_and(|p| p.proven_from <= wanted.start);
+        let store = self.tables.lake.store()?;
+        let now_ms = self.broker.clock.mono_ms();
+        let partition = id.partition.0;
+
+        let has_offsets = |cached: &IndexedTable| {
+            let cold = cached.cold.as_ref().and_then(|topic| topic.partition(partition));
+            let is_proven = cold.is_some_and(|cold| cold.proven_from <= wanted.start);
             // A repair may have found the file of a gap.
             is_proven
-                && k.table.repair.gaps.is_empty()
-                && k.table.offsets.get(&partition).is_some_and(|end| wanted.end <= *end)
+                && cached.table.repair.gaps.is_empty()
+                && cached.table.offsets.get(&partition).is_some_and(|end| wanted.end <= *end)
         };
-        let known =
-            self.tables.index(&store, (&self.broker.metadata.image(), id.topic), now_ms, has_it).await?;
-        let result = read(store.clone(), known.clone()).await;
+        let indexed =
+            self.tables.index(&store, &self.broker.metadata.image(), id.topic, now_ms, has_offsets).await?;
+        let result = read(store.clone(), indexed.clone()).await;
+
         let image = self.broker.metadata.image();
-        if !matches!(result, Err(Damaged(_)))
-            || image.lake.get(&id.topic).is_none_or(|t| t.version == known.table.version)
-        {
-            return result;
+        let has_changed =
+            image.lake.get(&id.topic).is_some_and(|table| table.version != indexed.table.version);
+        if matches!(result, Err(Damaged(_))) && has_changed {
+            let newest = self.tables.current_index(&store, &image, id.topic, now_ms).await?;
+            return read(store, newest).await;
         }
-        read(store.clone(), self.tables.index(&store, (&image, id.topic), now_ms, |_| false).await?).await
+        result
     }
 
+    /// Reads about `bytes` of record batches from `offset` on. Returns them and the offset after them.
     async fn window(self, Load { id, offset, bytes }: Load) -> Result<(Bytes, i64), LakeError> {
-        if !self.is_near() {
-            return self.ask_a_writer(Question::Window(id, offset)).await.map(|(end, bytes)| (bytes, end));
+        if !self.reaches_lake() {
+            let (end, batches) = self.ask_a_writer(ReadQuestion::Window(id, offset)).await?;
+            return Ok((batches, end));
         }
+
         let image = self.image_with(id, offset).await?;
-        let out =
-            tokio::sync::Mutex::new(Batches::within(offset, self.tables.buffers.take(bytes + bytes / 4)));
-        let (mut at, mut len) = (offset, 0);
-        for _ in 0..bytes.div_ceil(BYTES_A_FILE) {
-            match place::of(&image, id, at) {
-                _ if len >= bytes / 2 => break,
-                Place::Later => break,
-                Place::Blank { to } => out.lock().await.cover(to),
-                Place::File => match self
-                    .with_index(id, at..at + 1, |store, known| self.add_piece(store, known, id, bytes, &out))
-                    .await
-                {
-                    // The consumer gets what there is, and the next window fails.
-                    Err(_) if at > offset => break,
-                    done => done?,
-                },
+        let buffer = self.tables.buffers.take(bytes + bytes / 4);
+        let batches = tokio::sync::Mutex::new(Batches::within(offset, buffer));
+        let mut next_offset = offset;
+        let mut bytes_read = 0;
+
+        for _ in 0..bytes.div_ceil(BYTES_PER_FILE) {
+            if bytes_read >= bytes / 2 {
+                break;
             }
-            let out = out.lock().await;
-            (at, len) = (out.end(), out.len());
+
+            match place::of(&image, id, next_offset) {
+                Place::Later => break,
+                Place::Blank { to } => batches.lock().await.cover(to),
+                Place::File => {
+                    let add_piece = |store, indexed| self.add_piece(store, indexed, id, bytes, &batches);
+                    match self.with_index(id, next_offset..next_offset + 1, add_piece).await {
+                        // The consumer gets what there is, and the next window fails.
+                        Err(_) if next_offset > offset => break,
+                        added => added?,
+                    }
+                }
+            }
+
+            let batches = batches.lock().await;
+            next_offset = batches.end();
+            bytes_read = batches.len();
         }
-        let out = out.into_inner();
-        if out.damaged() > 0 && !image.cold.contains_key(&id.topic) {
+
+        let batches = batches.into_inner();
+        if batches.damaged() > 0 && !image.cold.contains_key(&id.topic) {
             return Err(Damaged("the batch was damaged before it became a row".into()));
         }
-        let end = out.end();
-        Ok((self.tables.buffers.lend(out.into_buffer()), end))
+        let end = batches.end();
+        Ok((self.tables.buffers.lend(batches.into_buffer()), end))
     }
 
+    /// Continues `batches` from the file that has their next offset.
     async fn add_piece(
         &self,
         store: Arc<Store>,
-        known: Arc<Known>,
+        indexed: Arc<IndexedTable>,
         id: TopicPartition,
         bytes: usize,
-        out: &tokio::sync::Mutex<Batches>,
+        batches: &tokio::sync::Mutex<Batches>,
     ) -> Result<(), LakeError> {
-        let (mut out, files) = (out.lock().await, &self.tables.files);
-        let at = out.end();
-        let Some(piece) = known.index.find(&store, files, id.partition.0, at).await? else {
-            let next = place::past_hole(at)
-                .ok_or_else(|| Damaged(format!("no file of the table covers offset {at}")))?;
-            out.cover(next);
+        let mut batches = batches.lock().await;
+        let files = &self.tables.files;
+        let next_offset = batches.end();
+
+        let Some(piece) = indexed.index.find(&store, files, id.partition.0, next_offset).await? else {
+            let next = place::past_hole(next_offset)
+                .ok_or_else(|| Damaged(format!("no file of the table covers offset {next_offset}")))?;
+            batches.cover(next);
             return Ok(());
         };
-        cold::read(&store, files, &piece, bytes, &mut out).await.map_err(|why| self.of_piece(id, &piece, why))
+
+        cold::read(&store, files, &piece, bytes, &mut batches)
+            .await
+            .map_err(|why| self.piece_failed(id, &piece, why))
     }
 
-    fn of_piece(&self, id: TopicPartition, piece: &Piece, why: LakeError) -> LakeError {
+    /// Adds the piece's offsets to an error. A damaged file is also reported to the table's owner.
+    fn piece_failed(&self, id: TopicPartition, piece: &Piece, why: LakeError) -> LakeError {
         if matches!(why, Damaged(_)) {
             suspect(&self.broker, &self.tables, id.topic, &piece.entry);
         }
         why.map_text(|why| format!("{why} (offsets {} to {})", piece.span.base, piece.span.end - 1))
     }
 
+    /// Finds the first record of `offsets` at or after `since_ms`, or without it the one with the highest timestamp.
     async fn search(
         self,
         id: TopicPartition,
         offsets: Range<i64>,
         since_ms: Option<i64>,
     ) -> Result<Option<Timed>, LakeError> {
-        if !self.is_near() {
-            return self.ask_a_writer(Question::Search(id, offsets, since_ms)).await.map(|(found, _)| found);
+        if !self.reaches_lake() {
+            let (found, _) = self.ask_a_writer(ReadQuestion::Search(id, offsets, since_ms)).await?;
+            return Ok(found);
         }
+
         self.image_with(id, offsets.end - 1).await?;
-        self.with_index(id, offsets.clone(), |store, known| {
-            self.search_in(store, known, id, offsets.clone(), since_ms)
+        self.with_index(id, offsets.clone(), |store, indexed| {
+            self.search_in(store, indexed, id, offsets.clone(), since_ms)
         })
         .await
     }
@@ -301,64 +349,81 @@ impl Reader {
     async fn search_in(
         &self,
         store: Arc<Store>,
-        known: Arc<Known>,
+        indexed: Arc<IndexedTable>,
         id: TopicPartition,
         offsets: Range<i64>,
         since_ms: Option<i64>,
     ) -> Result<Option<Timed>, LakeError> {
-        let (files, mut best) = (&self.tables.files, None::<Timed>);
+        let files = &self.tables.files;
         let may_have = |entry: &Entry| entry.newest_ms >= since_ms.unwrap_or(0);
-        let (mut pieces, lost) = match known.index.pieces(&store, files, id.partition.0, &may_have).await {
+        let (mut pieces, lost) = match indexed.index.pieces(&store, files, id.partition.0, &may_have).await {
             // A lost shared file does not matter if the record comes before its offsets.
             Err(Damaged(_)) if since_ms.is_some() => {
-                self.pieces_before_loss(&store, &known, id, &offsets).await?
+                self.pieces_before_loss(&store, &indexed, id, &offsets).await?
             }
             pieces => (pieces?, None),
         };
+
         pieces.retain(|piece| may_have(&piece.entry));
-        pieces.retain(|p| p.span.rows > 0 && p.span.base < offsets.end && offsets.start < p.span.end);
+        pieces.retain(|piece| {
+            piece.span.rows > 0 && piece.span.base < offsets.end && offsets.start < piece.span.end
+        });
         if since_ms.is_none() {
             pieces.sort_by_key(|piece| std::cmp::Reverse(piece.entry.newest_ms));
         }
+
+        let mut best: Option<Timed> = None;
         for piece in &pieces {
             if best.is_some_and(|best| since_ms.is_some() || piece.entry.newest_ms < best.timestamp) {
                 break;
             }
-            let mut each = |offset, timestamp, epoch| {
-                let is_better = best.is_none_or(|b| (timestamp, b.offset) > (b.timestamp, offset));
+
+            // Returns whether to read on. Among equal timestamps, the lowest offset wins.
+            let mut visit_record = |offset, timestamp, epoch| {
+                let is_better = best.is_none_or(|best| {
+                    timestamp > best.timestamp || (timestamp == best.timestamp && offset < best.offset)
+                });
                 if timestamp >= since_ms.unwrap_or(0) && is_better {
                     best = Some(Timed { offset, timestamp, epoch });
                 }
                 best.is_none() || since_ms.is_none()
             };
-            cold::times(&store, files, piece, offsets.clone(), &mut each)
+            cold::times(&store, files, piece, offsets.clone(), &mut visit_record)
                 .await
-                .map_err(|why| self.of_piece(id, piece, why))?;
+                .map_err(|why| self.piece_failed(id, piece, why))?;
         }
-        lost.filter(|_| best.is_none()).map_or(Ok(best), Err)
+
+        match lost {
+            Some(why) if best.is_none() => Err(why),
+            _ => Ok(best),
+        }
     }
 
     /// The pieces of `offsets` up to the first offset whose file is lost, and the error of that one.
     async fn pieces_before_loss(
         &self,
         store: &Store,
-        known: &Known,
+        indexed: &IndexedTable,
         id: TopicPartition,
         offsets: &Range<i64>,
     ) -> Result<(Vec<Piece>, Option<LakeError>), LakeError> {
         let image = self.broker.metadata.image();
         let mut pieces = Vec::new();
-        let mut at = offsets.start;
-        while at < offsets.end {
-            if let Place::Blank { to } = place::of(&image, id, at) {
-                at = to;
+        let mut next_offset = offsets.start;
+
+        while next_offset < offsets.end {
+            if let Place::Blank { to } = place::of(&image, id, next_offset) {
+                next_offset = to;
                 continue;
             }
-            let piece = match known.index.find(store, &self.tables.files, id.partition.0, at).await {
+
+            let piece = match indexed.index.find(store, &self.tables.files, id.partition.0, next_offset).await
+            {
                 Err(lost @ Damaged(_)) => return Ok((pieces, Some(lost))),
-                found => found?.ok_or_else(|| Damaged(format!("no file of the table covers offset {at}")))?,
+                found => found?
+                    .ok_or_else(|| Damaged(format!("no file of the table covers offset {next_offset}")))?,
             };
-            at = piece.span.end;
+            next_offset = piece.span.end;
             pieces.push(piece);
         }
         Ok((pieces, None))
@@ -370,11 +435,12 @@ pub(super) fn suspect(broker: &Arc<Broker>, tables: &ColdTables, topic: TopicId,
     tables.lake.lost.suspect(topic);
     let broker = broker.clone();
     let path = entry.path.clone();
+
     match owners::owner(&broker.metadata.image(), topic).filter(|owner| *owner != broker.me) {
-        None => tables.trouble(topic, |t| t.suspects.extend([path])),
+        None => tables.with_troubles(topic, |troubles| troubles.suspects.extend([path])),
         // The next failed read asks again.
         Some(owner) => drop(tables.lake.runtime.spawn(async move {
-            let question = ReadMessage::Cold(Question::Suspect(topic, path));
+            let question = ReadMessage::Cold(ReadQuestion::Suspect(topic, path));
             drop(ask::one::<()>(&broker, owner, &question, ask::SOON).await);
         })),
     }

@@ -7,7 +7,7 @@
 //! Spawned by `service::start`, on every broker.
 
 use super::ColdTables;
-use super::presence::{self, PartitionRange, Presence};
+use super::presence::{self, PartitionRange, RangePresence};
 use crate::table::loss::with_advice;
 use crate::table::names::name_of;
 use crate::table::removal::evidence;
@@ -36,37 +36,43 @@ const LOOK_WAIT: Duration = Duration::from_secs(30);
 const HEAL_WAIT: Duration = Duration::from_secs(5);
 
 /// What has the records that are due.
-enum Holder {
-    Log { replica: Arc<Replica>, is_full: bool },
+enum RecordHolder {
+    Log { replica: Arc<Replica>, is_disk_full: bool },
     SetAside { dir: Arc<Dir>, log: KeptLog },
 }
 
 struct DueRecords {
     range: PartitionRange,
-    holder: Holder,
+    holder: RecordHolder,
 }
 
 /// Runs until the broker stops.
 pub(crate) async fn run(broker: Arc<Broker>, tables: Arc<ColdTables>) {
     let interval = Duration::from_millis(broker.config.log_retention_check_ms);
     let mut last_round = Instant::now();
-    let mut listed = None;
+    let mut seen_changes = None;
 
     loop {
-        let has_news = listed.replace(set_aside::changes()) != listed;
+        let changes = Some(set_aside::changes());
+        let set_aside_changed = changes != seen_changes;
+        seen_changes = changes;
+
         let has_failed = tables.troubles.lock().values().any(|troubles| troubles.release.is_some());
-        let is_time = last_round.elapsed() >= if has_failed { interval.min(RETRY) } else { interval };
+        let pause = if has_failed { interval.min(RETRY) } else { interval };
+        let is_round_due = last_round.elapsed() >= pause;
         let mut due = Vec::new();
 
         // An operator may also have removed a folder by hand.
-        if has_news || (is_time && !tables.set_aside.lock().is_empty()) {
+        if set_aside_changed || (is_round_due && !tables.set_aside.lock().is_empty()) {
             due = due_set_aside(&broker, &tables).await;
         }
-        if is_time {
+        if is_round_due {
             last_round = Instant::now();
             due.extend(due_segments(&broker));
             for (topic, troubles) in tables.troubles.lock().iter_mut() {
-                troubles.release.take_if(|_| due.iter().all(|due| due.range.id.topic != *topic));
+                if due.iter().all(|due| due.range.id.topic != *topic) {
+                    troubles.release = None;
+                }
             }
         }
 
@@ -81,15 +87,16 @@ pub(crate) async fn run(broker: Arc<Broker>, tables: Arc<ColdTables>) {
 fn due_segments(broker: &Broker) -> Vec<DueRecords> {
     let image = broker.metadata.image();
     let now_ms = broker.agreed_now().wall_ms;
-    let is_full = |dir: &&Arc<Dir>| {
+    let is_disk_full = |dir: &&Arc<Dir>| {
         !image.cold.is_empty() && space::must_let_go(&dir.path, broker.config.lake.hold_free_percent)
     };
-    let full_dirs = Vec::from_iter(broker.replicas.dirs().iter().filter(is_full));
+    let full_dirs = Vec::from_iter(broker.replicas.dirs().iter().filter(is_disk_full));
 
     let due = |replica: Arc<Replica>| {
-        let is_full = full_dirs.iter().any(|dir| dir.path == replica.dir().path);
-        let range = PartitionRange { id: replica.id, offsets: replica.due_for_release(now_ms, is_full)? };
-        Some(DueRecords { range, holder: Holder::Log { replica, is_full } })
+        let is_disk_full = full_dirs.iter().any(|dir| dir.path == replica.dir().path);
+        let range =
+            PartitionRange { id: replica.id, offsets: replica.due_for_release(now_ms, is_disk_full)? };
+        Some(DueRecords { range, holder: RecordHolder::Log { replica, is_disk_full } })
     };
     image.cold.keys().flat_map(|topic| broker.replicas.set().of_topic(*topic)).filter_map(due).collect()
 }
@@ -115,7 +122,7 @@ async fn due_set_aside(broker: &Broker, tables: &ColdTables) -> Vec<DueRecords> 
             match wanted.filter(|offsets| !offsets.is_empty()) {
                 Some(offsets) => due.push(DueRecords {
                     range: PartitionRange { id: log.id, offsets },
-                    holder: Holder::SetAside { dir: dir.clone(), log },
+                    holder: RecordHolder::SetAside { dir: dir.clone(), log },
                 }),
                 None if image.deleted.contains(&log.id.topic)
                     || (image.open_cold(log.id).is_some() && has_no_gap(&image, &log)) =>
@@ -142,7 +149,7 @@ fn has_no_gap(image: &metadata::Image, log: &KeptLog) -> bool {
         .all(|(start, end)| *end <= log.offsets.start.max(first) || log.offsets.end <= *start)
 }
 
-/// On the dir's thread, which is also the one that sets logs aside.
+/// Deletes a log that was set aside, on the dir's thread, which is also the one that sets logs aside.
 fn discard(dir: &Arc<Dir>, log: KeptLog) {
     let remove = move |dir: &Dir| {
         if let Err(e) = log.discard(&*dir.disk) {
@@ -153,27 +160,33 @@ fn discard(dir: &Arc<Dir>, log: KeptLog) {
     dir.submit(remove, |_| {});
 }
 
+/// Checks that the lake is still this cluster's, and then releases the records whose files it has.
 async fn round(broker: Arc<Broker>, tables: Arc<ColdTables>, due: Vec<DueRecords>) {
     let mut by_topic = BTreeMap::<TopicId, Vec<DueRecords>>::new();
-    due.into_iter().for_each(|due| by_topic.entry(due.range.id.topic).or_default().push(due));
+    for records in due {
+        by_topic.entry(records.range.id.topic).or_default().push(records);
+    }
 
     let is_writer = owners::term(&broker.metadata.image(), broker.me).is_some();
     if is_writer && !wrong::is(wrong::Rule::ReleaseWithoutFiles) {
         let evidence = timeout(LOOK_WAIT, evidence::fresh(&broker, &tables.lake)).await;
         if let Err(why) = evidence.unwrap_or_else(|_| Err(Retry("the lake's store does not answer".into()))) {
-            return by_topic.into_keys().for_each(|topic| note(&broker, &tables, topic, Some(&why)));
+            for topic in by_topic.into_keys() {
+                note_outcome(&broker, &tables, topic, Some(&why));
+            }
+            return;
         }
     }
 
-    let each =
+    let releases =
         Vec::from_iter(by_topic.into_iter().map(|(topic, due)| release_topic(&broker, &tables, topic, due)));
-    futures::stream::iter(each).buffer_unordered(TABLES_AT_ONCE).collect::<()>().await;
+    futures::stream::iter(releases).buffer_unordered(TABLES_AT_ONCE).collect::<()>().await;
 }
 
 /// Whether the table is known to lack files, or to have damaged ones, whose length may be right.
 fn is_harmed(tables: &ColdTables, topic: TopicId) -> bool {
     let is_damaged =
-        tables.trouble(topic, |troubles| troubles.damaged.values().any(|harm| !harm.is_given_up));
+        tables.with_troubles(topic, |troubles| troubles.damaged.values().any(|harm| !harm.is_given_up));
     is_damaged || tables.lake.lost.holds_logs(topic)
 }
 
@@ -183,34 +196,39 @@ async fn release_topic(broker: &Arc<Broker>, tables: &ColdTables, topic: TopicId
     }
 
     let ranges = Vec::from_iter(due.iter().map(|due| due.range.clone()));
-    let mut found = presence::of(broker, tables, topic, &ranges).await;
-    if found
-        .as_ref()
-        .map_or_else(|why| matches!(why, Damaged(_)), |all| all.iter().any(|one| one.lack.is_some()))
-    {
+    let mut found = presence::check(broker, tables, topic, &ranges).await;
+    let lacks_files = match &found {
+        Ok(presences) => presences.iter().any(|presence| presence.lack.is_some()),
+        Err(why) => matches!(why, Damaged(_)),
+    };
+    if lacks_files {
         // A merge may have replaced the file during the look.
-        found = presence::of(broker, tables, topic, &ranges).await;
+        found = presence::check(broker, tables, topic, &ranges).await;
     }
 
     let mut failure = found.as_ref().err().cloned();
-    for (DueRecords { range, holder }, Presence { end, lack }) in
+    for (DueRecords { range, holder }, RangePresence { end, lack }) in
         due.into_iter().zip(found.unwrap_or_default())
     {
-        failure = failure
-            .or(lack.map(|why| Damaged(format!("partition {}, offset {end}: {why}", range.id.partition.0))));
+        if failure.is_none()
+            && let Some(why) = lack
+        {
+            failure = Some(Damaged(format!("partition {}, offset {end}: {why}", range.id.partition.0)));
+        }
+
         match holder {
-            Holder::Log { replica, is_full } => {
-                release_segments(broker, replica, is_full, range.offsets.start..end)
+            RecordHolder::Log { replica, is_disk_full } => {
+                release_segments(broker, replica, is_disk_full, range.offsets.start..end)
             }
-            Holder::SetAside { dir, log }
+            RecordHolder::SetAside { dir, log }
                 if end >= range.offsets.end && has_no_gap(&broker.metadata.image(), &log) =>
             {
                 discard(&dir, log)
             }
-            Holder::SetAside { .. } => {}
+            RecordHolder::SetAside { .. } => {}
         }
     }
-    note(broker, tables, topic, failure.as_ref());
+    note_outcome(broker, tables, topic, failure.as_ref());
 }
 
 /// The parts of `offsets` that a repair has given up. It has asked only one replica, so this one may have their last copy.
@@ -223,21 +241,18 @@ fn accepted_gaps(broker: &Broker, replica: &Replica, offsets: &Range<i64>) -> Ve
         .collect()
 }
 
-fn release_segments(broker: &Broker, replica: Arc<Replica>, is_full: bool, seen: Range<i64>) {
+/// Deletes the due segments among the offsets `seen` in the lake, after setting aside the records of gaps.
+fn release_segments(broker: &Broker, replica: Arc<Replica>, is_disk_full: bool, seen: Range<i64>) {
     let now_ms = broker.agreed_now().wall_ms;
-    let below = if is_full { i64::MAX } else { replica.ends().high_watermark };
+    let below = if is_disk_full { i64::MAX } else { replica.ends().high_watermark };
     let dir = replica.dir().clone();
 
     let gaps = accepted_gaps(broker, &replica, &seen);
 
     let release = move |dir: &Dir| {
         for Range { start, end } in gaps {
-            if let Err(e) = set_aside::keep(
-                &*dir.disk,
-                &dir.path,
-                replica.id,
-                KeptOffsets { start, cut_from: start, end },
-            ) {
+            let offsets = KeptOffsets { start, cut_from: start, end };
+            if let Err(e) = set_aside::keep(&*dir.disk, &dir.path, replica.id, offsets) {
                 tracing::warn!(
                     "{}: nothing is released, because records cannot be set aside: {e}",
                     named(&replica)
@@ -257,14 +272,15 @@ fn release_segments(broker: &Broker, replica: Arc<Replica>, is_full: bool, seen:
 }
 
 /// Keeps the reason for the status, and logs it unless it is the same as before.
-fn note(broker: &Broker, tables: &ColdTables, topic: TopicId, why: Option<&LakeError>) {
+fn note_outcome(broker: &Broker, tables: &ColdTables, topic: TopicId, why: Option<&LakeError>) {
     let cause = why.map(|why| match why {
         Damaged(lack) => with_advice(&broker.metadata.image(), topic, lack),
         why => why.to_string(),
     });
     let text =
         cause.map(|cause| format!("records stay on the disk, because their files were not seen: {cause}"));
-    let before = tables.trouble(topic, |troubles| std::mem::replace(&mut troubles.release, text.clone()));
+    let before =
+        tables.with_troubles(topic, |troubles| std::mem::replace(&mut troubles.release, text.clone()));
     let Some(text) = text.filter(|text| before.as_ref() != Some(text)) else { return };
 
     let text = format!("table of {}: {text}", name_of(&broker.metadata.image(), topic));
@@ -291,7 +307,7 @@ pub async fn early(broker: &Arc<Broker>, tables: &ColdTables, replica: &Replica,
 
     let ranges = [PartitionRange { id, offsets: start..offset }];
     // Without an answer, the log is mended from other replicas instead.
-    let Ok(Ok(found)) = timeout(HEAL_WAIT, presence::of(broker, tables, id.topic, &ranges)).await else {
+    let Ok(Ok(found)) = timeout(HEAL_WAIT, presence::check(broker, tables, id.topic, &ranges)).await else {
         return false;
     };
     found.first().is_some_and(|presence| replica.release_to(offset, &FilesSeen::attest(start..presence.end)))

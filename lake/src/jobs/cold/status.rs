@@ -14,7 +14,7 @@ const SHOWN_MS: i64 = 30_000;
 
 /// Sums over some replicas of cold partitions.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub struct Share {
+pub struct ColdUsage {
     /// Offsets that consumers get from the table.
     pub cold_offsets: i64,
     pub disk_offsets: i64,
@@ -24,23 +24,26 @@ pub struct Share {
     pub unsaved_bytes: u64,
 }
 
-impl Share {
-    /// Zeros for a partition that is not cold. It may read an index from disk.
-    pub fn of(p: &Replica) -> Share {
-        let (Some(cold), ends) = (p.cold(), p.ends()) else { return Share::default() };
-        let (start, end) = (ends.log_start.max(cold.first), ends.high_watermark);
-        let unsaved = cold.saved.max(start).min(end);
-        Share {
+impl ColdUsage {
+    /// Measures one replica; all is 0 unless it is cold. It may read an index from disk.
+    pub fn of(replica: &Replica) -> ColdUsage {
+        let Some(cold) = replica.cold() else { return ColdUsage::default() };
+        let ends = replica.ends();
+        let start = ends.log_start.max(cold.first);
+        let end = ends.high_watermark;
+        let unsaved_from = cold.saved.max(start).min(end);
+
+        ColdUsage {
             cold_offsets: start - cold.first,
             disk_offsets: (end - start).max(0),
-            disk_bytes: p.reader().size(),
-            unsaved_offsets: end - unsaved,
-            unsaved_bytes: p.reader().available(unsaved, end, u64::MAX).unwrap_or(0),
+            disk_bytes: replica.reader().size(),
+            unsaved_offsets: end - unsaved_from,
+            unsaved_bytes: replica.reader().available(unsaved_from, end, u64::MAX).unwrap_or(0),
         }
     }
 
-    pub fn and(self, other: Share) -> Share {
-        Share {
+    pub fn plus(self, other: ColdUsage) -> ColdUsage {
+        ColdUsage {
             cold_offsets: self.cold_offsets + other.cold_offsets,
             disk_offsets: self.disk_offsets + other.disk_offsets,
             disk_bytes: self.disk_bytes + other.disk_bytes,
@@ -52,47 +55,58 @@ impl Share {
 
 /// A cold topic. The numbers are those of one replica of each partition.
 #[derive(Clone, Debug, Serialize)]
-pub struct Status {
+pub struct ColdStatus {
     /// `cold`; `proving` while older files are checked, `history` while `first` moves back, or `held` while nothing is released,
     /// because the lake is a folder of one broker of several, or the cluster was replaced.
     pub state: &'static str,
     /// The log start that clients see, by partition; null while a partition is not open.
     pub first: Vec<Option<i64>>,
     #[serde(flatten)]
-    pub share: Share,
+    pub share: ColdUsage,
 }
 
-pub(crate) fn of(image: &Image, topic: TopicId, share: Share) -> Option<Status> {
+pub(crate) fn of(image: &Image, topic: TopicId, share: ColdUsage) -> Option<ColdStatus> {
     let cold = image.cold.get(&topic)?;
-    let state = match () {
-        () if !cold.is_proven() => "proving",
-        () if cold.wants_history => "history",
-        () if !image.is_lake_a_safe_place() => "held",
-        () => "cold",
+    let state = if !cold.is_proven() {
+        "proving"
+    } else if cold.wants_history {
+        "history"
+    } else if !image.is_lake_a_safe_place() {
+        "held"
+    } else {
+        "cold"
     };
-    Some(Status {
+
+    Some(ColdStatus {
         state,
-        first: cold.partitions.iter().map(|p| p.is_open.then_some(p.first)).collect(),
+        first: cold.partitions.iter().map(|partition| partition.is_open.then_some(partition.first)).collect(),
         share,
     })
 }
 
 /// What this broker finds wrong with a table as the cold part of its log.
 pub(crate) fn error(broker: &Broker, tables: &ColdTables, topic: TopicId) -> Option<String> {
-    let (all, image) = (tables.troubles.lock(), broker.metadata.image());
-    let t = all.get(&topic)?;
-    let read = t.read.as_ref().filter(|(_, ms)| broker.clock.mono_ms() - ms < SHOWN_MS).map(|(why, _)| why);
+    let by_topic = tables.troubles.lock();
+    let image = broker.metadata.image();
+    let troubles = by_topic.get(&topic)?;
+
     let is_owner =
         image.cold.contains_key(&topic) && metadata::lake::owners::owner(&image, topic) == Some(broker.me);
-    t.damaged
-        .values()
-        .next()
-        .map(|harm| &harm.why)
-        .or(t.work.as_ref())
-        .filter(|_| is_owner)
-        .or(read)
-        .or(t.release.as_ref())
-        .cloned()
+    if is_owner {
+        if let Some(harm) = troubles.damaged.values().next() {
+            return Some(harm.why.clone());
+        }
+        if let Some(why) = &troubles.work {
+            return Some(why.clone());
+        }
+    }
+
+    if let Some(failure) = &troubles.read
+        && broker.clock.mono_ms() - failure.mono_ms < SHOWN_MS
+    {
+        return Some(failure.why.clone());
+    }
+    troubles.release.clone()
 }
 
 /// The names of the topics for which `error` says something.
@@ -110,6 +124,7 @@ pub async fn open_history(broker: &Broker, topic: &TopicEntry) -> Result<(), NoA
     if !broker.metadata.image().supports(metadata::COLD_LEVEL) {
         return Err(not_cold());
     }
+
     match broker.metadata.propose(Command::Cold { topic: topic.id, change: ColdChange::WantHistory }).await {
         Ok(Outcome::Refused(_)) => Err(not_cold()),
         Ok(_) => Ok(()),

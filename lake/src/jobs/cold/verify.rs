@@ -21,34 +21,54 @@ pub(crate) async fn add_proven(
     sound: &mut BTreeSet<String>,
     is_stopped: &impl Fn() -> bool,
 ) -> Result<Report, LakeError> {
-    let (image, store) = (broker.metadata.image(), tables.lake.store()?);
-    let Some(p) = image.open_cold(id).filter(|_| report.before_log > 0 && report.is_ok()) else {
+    let image = broker.metadata.image();
+    let store = tables.lake.store()?;
+    let Some(partition) = image.open_cold(id) else { return Ok(report) };
+    if report.before_log == 0 || !report.is_ok() {
         return Ok(report);
-    };
-    let known = tables.index(&store, (&image, id.topic), broker.clock.mono_ms(), |_| false).await?;
-    let (mut at, mut unproven) = (p.proven_from.max(p.blank_to).max(p.expired_to), 0);
-    for Piece { entry, span } in known.index.pieces(&store, &tables.files, id.partition.0, &|_| true).await? {
-        if span.end <= at || span.base >= report.start {
-            unproven += if span.end <= at { span.rows } else { 0 };
+    }
+
+    let indexed = tables.current_index(&store, &image, id.topic, broker.clock.mono_ms()).await?;
+    let pieces = indexed.index.pieces(&store, &tables.files, id.partition.0, &|_| true).await?;
+    let mut offset = partition.proven_from.max(partition.blank_to).max(partition.expired_to);
+    let mut unproven = 0;
+
+    for Piece { entry, span } in pieces {
+        if span.end <= offset {
+            unproven += span.rows;
             continue;
         }
-        let checked = match span.base > known.table.repair.past_gaps(id.partition.0, at) {
-            _ if is_stopped() => return Err(Stopped),
-            true => Err(Damaged(format!("no file covers offset {at}"))),
-            false if sound.contains(&entry.path) => Ok(()),
-            false => cold::check_sums(&store, &entry, &StopFlag::default()).await,
+        if span.base >= report.start {
+            continue;
+        }
+        if is_stopped() {
+            return Err(Stopped);
+        }
+
+        let checked = if span.base > indexed.table.repair.past_gaps(id.partition.0, offset) {
+            Err(Damaged(format!("no file covers offset {offset}")))
+        } else if sound.contains(&entry.path) {
+            Ok(())
+        } else {
+            cold::check_sums(&store, &entry, &StopFlag::default()).await
         };
         match checked {
-            Ok(()) => sound.extend([entry.path.clone()]),
-            Err(Damaged(why)) => {
-                tables.trouble(id.topic, |t| t.suspects.insert(entry.path.clone()));
-                (report.lost_files, unproven) = (report.lost_files + 1, unproven + span.rows);
-                report.examples.extend((report.lost_files <= EXAMPLES_MAX).then_some(why));
+            Ok(()) => {
+                sound.insert(entry.path.clone());
             }
-            Err(e) => return Err(e),
+            Err(Damaged(why)) => {
+                tables.with_troubles(id.topic, |troubles| troubles.suspects.insert(entry.path.clone()));
+                report.lost_files += 1;
+                unproven += span.rows;
+                if report.lost_files <= EXAMPLES_MAX {
+                    report.examples.push(why);
+                }
+            }
+            Err(error) => return Err(error),
         }
-        at = span.end;
+        offset = span.end;
     }
+
     report.proven = report.before_log.saturating_sub(unproven);
     report.before_log -= report.proven;
     Ok(report)

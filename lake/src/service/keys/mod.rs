@@ -31,6 +31,7 @@ const WAIT: Duration = Duration::from_secs(10);
 const FAILED_MS: i64 = 1_000;
 
 /// A key for one table.
+// RENAME: TableAccessKey
 pub struct Key {
     pub key: SessionKey,
     /// In milliseconds since 1970.
@@ -39,6 +40,7 @@ pub struct Key {
 
 /// Who gets a key for which table. The topic is part of it, because a dropped table's folder may go to another one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+// RENAME: KeyRecipient
 pub struct Reader {
     pub principal: Arc<str>,
     pub topic: TopicId,
@@ -46,45 +48,72 @@ pub struct Reader {
     pub location: String,
 }
 
+struct CachedKey {
+    /// The monotonic time until which the key is given out.
+    until_ms: i64,
+    /// Loads that come at once share one call of STS.
+    slot: Arc<OnceCell<Arc<Key>>>,
+}
+
+struct KeyFailure {
+    why: LakeError,
+    mono_ms: i64,
+}
+
+/// Makes and caches keys that read one table.
+// RENAME: KeyVendor
 pub struct Vendor {
     sts: Sts,
     calls: Arc<Calls>,
-    /// Each with the time on the monotonic clock until which it is given out. Loads that come at once share one call.
-    keys: Mutex<BTreeMap<Reader, (i64, Arc<OnceCell<Arc<Key>>>)>>,
+    keys: Mutex<BTreeMap<Reader, CachedKey>>,
+    /// Set once the store was seen to enforce a key's policy.
     is_checked: OnceCell<()>,
     /// Why the last key could not be made, and when.
-    failure: Mutex<Option<(LakeError, i64)>>,
+    failure: Mutex<Option<KeyFailure>>,
 }
 
 impl Vendor {
     pub(crate) fn new(config: &VendingConfig, calls: Arc<Calls>) -> Result<Vendor, LakeError> {
-        let (keys, is_checked, failure) = Default::default();
-        Ok(Vendor { sts: Sts::new(config, &calls)?, calls, keys, is_checked, failure })
+        Ok(Vendor {
+            sts: Sts::new(config, &calls)?,
+            calls,
+            keys: Mutex::default(),
+            is_checked: OnceCell::new(),
+            failure: Mutex::default(),
+        })
     }
 
     /// Why this broker's last attempt to make a key has failed, if it has.
     pub fn error(&self) -> Option<String> {
-        self.failure.lock().as_ref().map(|(why, _)| why.to_string())
+        self.failure.lock().as_ref().map(|failure| failure.why.to_string())
     }
 
+    /// The cache's slot for a reader's key. It is empty if a new key has to be made.
     fn slot(&self, reader: &Reader, now_ms: i64) -> Arc<OnceCell<Arc<Key>>> {
         let mut keys = self.keys.lock();
-        if let Some((_, slot)) = keys.get(reader).filter(|(until_ms, _)| now_ms < *until_ms) {
-            return slot.clone();
+        if let Some(cached) = keys.get(reader)
+            && now_ms < cached.until_ms
+        {
+            return cached.slot.clone();
         }
-        keys.retain(|_, (until_ms, _)| now_ms < *until_ms);
+
+        keys.retain(|_, cached| now_ms < cached.until_ms);
         if keys.len() >= KEYS_MAX {
             let oldest =
-                keys.iter().min_by_key(|(_, (until_ms, _))| *until_ms).map(|(reader, _)| reader.clone());
-            oldest.and_then(|reader| keys.remove(&reader));
+                keys.iter().min_by_key(|(_, cached)| cached.until_ms).map(|(reader, _)| reader.clone());
+            if let Some(oldest) = oldest {
+                keys.remove(&oldest);
+            }
         }
-        keys.entry(reader.clone())
-            .or_insert((now_ms + self.sts.seconds * 1_000 / 4, Arc::default()))
-            .1
-            .clone()
+
+        let until_ms = now_ms + self.sts.seconds * 1_000 / 4;
+        let slot = Arc::new(OnceCell::new());
+        keys.insert(reader.clone(), CachedKey { until_ms, slot: slot.clone() });
+        slot
     }
 
-    /// The reader's key. `file` is the path of an object of its table. `record` is called with each new one, which is given out only if that succeeds.
+    /// The reader's key. `file` is the path of an object of its table. `record` is called with each new key, which is given
+    /// out only if that succeeds.
     pub async fn key(
         &self,
         broker: &Broker,
@@ -99,12 +128,14 @@ impl Vendor {
         self.slot(reader, broker.clock.mono_ms()).get_or_try_init(make).await.cloned()
     }
 
+    /// Asks STS for a key. It is tried on `file`, unless an earlier key has passed that check.
     async fn make(&self, broker: &Broker, reader: &Reader, file: Option<&str>) -> Result<Key, LakeError> {
-        if let Some((why, _)) =
-            self.failure.lock().as_ref().filter(|(_, ms)| broker.clock.mono_ms() - ms < FAILED_MS)
+        if let Some(failure) = self.failure.lock().as_ref()
+            && broker.clock.mono_ms() - failure.mono_ms < FAILED_MS
         {
-            return Err(why.clone());
+            return Err(failure.why.clone());
         }
+
         let work = async {
             let key = self.sts.assume_role(&self.calls, &reader.principal, &reader.location).await?;
             if let Some(file) = file {
@@ -115,8 +146,13 @@ impl Vendor {
         let late = |_| Err(Retry("STS or the store does not answer in time".into()));
         let made = tokio::time::timeout(WAIT, work).await.unwrap_or_else(late);
         broker.metrics.lake.made_key(made.is_ok());
-        let failure = made.as_ref().err().map(|why| (why.clone(), broker.clock.mono_ms()));
-        if let (Err(why), None) = (&made, std::mem::replace(&mut *self.failure.lock(), failure)) {
+
+        let failure =
+            made.as_ref().err().map(|why| KeyFailure { why: why.clone(), mono_ms: broker.clock.mono_ms() });
+        let previous_failure = std::mem::replace(&mut *self.failure.lock(), failure);
+        if let Err(why) = &made
+            && previous_failure.is_none()
+        {
             tracing::warn!("lake: keys for single tables cannot be made: {why}");
         }
         made
@@ -130,6 +166,7 @@ impl Vendor {
                 .await
                 .map_err(|e| LakeError::at("checking that a key reads only its table", e))
         };
+
         let marker = claim::marker(layout::namespace(file));
         if may_read(&marker).await? {
             return Err(Refused(format!(
@@ -137,9 +174,10 @@ impl Vendor {
                  lake.catalog.client.config=settings, and give engines keys of their own"
             )));
         }
+
         let why = "a key cannot read its table: the role needs s3:GetObject on the lake. If the bucket has a KMS key, it also needs \
                    kms:Decrypt, and the broker AWS_SSE_KMS_KEY_ID";
-        may_read(file).await?.then_some(()).ok_or_else(|| Refused(why.into()))
+        if may_read(file).await? { Ok(()) } else { Err(Refused(why.into())) }
     }
 }
 
@@ -148,6 +186,7 @@ pub(crate) async fn try_out(broker: Arc<Broker>, lake: Arc<Lake>, vendor: Arc<Ve
     // No table has this folder, because theirs have no `-`.
     let location = layout::location(&lake.namespace, "check-of-rights");
     let reader = Reader { principal: "broker".into(), topic: TopicId::default(), location };
+
     let mut failures = 0_u32;
     loop {
         if vendor.make(&broker, &reader, None).await.is_ok() {

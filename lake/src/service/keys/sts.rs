@@ -15,7 +15,7 @@ const SESSION_MAX: usize = 64;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Response {
+struct AssumeRoleResponse {
     assume_role_result: AssumeRoleResult,
 }
 
@@ -37,12 +37,12 @@ struct Credentials {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct ErrorResponse {
-    error: Error,
+    error: StsError,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Error {
+struct StsError {
     code: String,
     message: String,
 }
@@ -60,11 +60,12 @@ fn session_name(principal: &str) -> String {
     "lipno-".chars().chain(user.chars().map(allowed)).take(SESSION_MAX).collect()
 }
 
-/// `partition` is `aws`, or that of China or GovCloud.
+/// The session policy that allows reading below `location`. `partition` is `aws`, or that of China or GovCloud.
 fn policy(partition: &str, bucket: &Bucket, location: &str, kms_key: Option<&str>) -> String {
     let folder = [&*bucket.name, &*bucket.prefix, location].into_iter().filter(|part| !part.is_empty());
     let objects = format!("arn:{partition}:s3:::{}/*", folder.collect::<Vec<_>>().join("/"));
     let read = json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": objects });
+
     // Only a key's own ARN can be a resource. An id or an alias is left to the role's policy.
     let is_arn = |key: &&str| key.starts_with("arn:") && key.contains(":key/");
     let decrypt = kms_key.map(|key| {
@@ -72,27 +73,37 @@ fn policy(partition: &str, bucket: &Bucket, location: &str, kms_key: Option<&str
         let through_s3 = json!({ "StringLike": { "kms:ViaService": "s3.*.amazonaws.com*" } });
         json!({ "Effect": "Allow", "Action": "kms:Decrypt", "Resource": resource, "Condition": through_s3 })
     });
+
     let statements: Vec<_> = std::iter::once(read).chain(decrypt).collect();
     let text = json!({ "Version": "2012-10-17", "Statement": statements });
-    // STS takes no characters beyond Latin-1, so they are escaped.
-    let ascii = |unit: u16| {
-        u8::try_from(unit)
-            .ok()
-            .filter(u8::is_ascii)
-            .map_or_else(|| format!("\\u{unit:04x}"), |b| char::from(b).into())
-    };
-    text.to_string().encode_utf16().map(ascii).collect()
+    escape_non_ascii(&text.to_string())
 }
 
-fn key_of(body: &str) -> Option<Key> {
-    let c = quick_xml::de::from_str::<Response>(body).ok()?.assume_role_result.credentials;
-    let expires_ms = chrono::DateTime::parse_from_rfc3339(c.expiration.trim()).ok()?.timestamp_millis();
-    let [id, secret, token] =
-        [c.access_key_id, c.secret_access_key, c.session_token].map(|part| part.trim().to_string());
+/// Escapes JSON, because STS takes no characters beyond Latin-1.
+fn escape_non_ascii(json: &str) -> String {
+    let mut escaped = String::new();
+    for unit in json.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => escaped.push(char::from(byte)),
+            _ => escaped.push_str(&format!("\\u{unit:04x}")),
+        }
+    }
+    escaped
+}
+
+fn parse_key(body: &str) -> Option<Key> {
+    let credentials =
+        quick_xml::de::from_str::<AssumeRoleResponse>(body).ok()?.assume_role_result.credentials;
+    let expires_ms =
+        chrono::DateTime::parse_from_rfc3339(credentials.expiration.trim()).ok()?.timestamp_millis();
+    let id = credentials.access_key_id.trim().to_string();
+    let secret = credentials.secret_access_key.trim().to_string();
+    let token = credentials.session_token.trim().to_string();
+
     // The client that checks the key would panic on what no header can carry.
     let fits = [&id, &secret, &token]
         .iter()
-        .all(|part| !part.is_empty() && part.bytes().all(|b| b.is_ascii_graphic()));
+        .all(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_graphic()));
     fits.then_some(Key { key: SessionKey { id, secret, token }, expires_ms })
 }
 
@@ -119,8 +130,10 @@ impl Sts {
         location: &str,
     ) -> Result<Key, LakeError> {
         let role = self.role_arn.as_deref();
-        let partition =
-            role.and_then(|arn| arn.split(':').nth(1)).filter(|p| p.starts_with("aws")).unwrap_or("aws");
+        let partition = role
+            .and_then(|arn| arn.split(':').nth(1))
+            .filter(|partition| partition.starts_with("aws"))
+            .unwrap_or("aws");
         let body = form_urlencoded::Serializer::new(String::new())
             .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15")])
             .extend_pairs(role.map(|arn| ("RoleArn", arn)))
@@ -128,16 +141,20 @@ impl Sts {
             .append_pair("DurationSeconds", &self.seconds.to_string())
             .append_pair("Policy", &policy(partition, &calls.bucket, location, calls.kms_key()))
             .finish();
+
         let headers = vec![("content-type", "application/x-www-form-urlencoded".into())];
         let signed_for = Some(("sts", calls.region.as_str()));
         let reply = calls.send(Call { method: "POST", url: &self.url, headers, body, signed_for }).await?;
+
         let body = String::from_utf8_lossy(&reply.body);
         if reply.status == 200 {
-            return key_of(&body)
+            return parse_key(&body)
                 .ok_or_else(|| Retry(format!("the answer of {} has no key: is it an STS?", self.url)));
         }
-        let Error { code, message } =
-            quick_xml::de::from_str::<ErrorResponse>(&body).map(|r| r.error).unwrap_or_default();
+
+        let StsError { code, message } = quick_xml::de::from_str::<ErrorResponse>(&body)
+            .map(|response| response.error)
+            .unwrap_or_default();
         let said = words(&if code.is_empty() {
             format!("status {}: {body}", reply.status)
         } else {
@@ -163,18 +180,21 @@ mod tests {
 
     #[test]
     fn a_policy_names_one_folder_in_ascii() {
-        let of = |prefix: &str, kms| {
+        let policy_for = |prefix: &str, kms| {
             policy("aws-cn", &Bucket { name: "b".into(), prefix: prefix.into() }, "lipno/orders", kms)
         };
         let read = |text: String| serde_json::from_str::<Value>(&text).unwrap()["Statement"].clone();
         assert_eq!(
-            read(of("", None)),
+            read(policy_for("", None)),
             json!([{ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws-cn:s3:::b/lipno/orders/*" }])
         );
-        assert!(of("城\"市😀", None).is_ascii());
-        assert_eq!(read(of("城\"市😀", None))[0]["Resource"], "arn:aws-cn:s3:::b/城\"市😀/lipno/orders/*");
-        let resources =
-            ["arn:aws:kms:r:1:key/k", "alias/lake"].map(|key| read(of("", Some(key)))[1]["Resource"].clone());
+        assert!(policy_for("城\"市😀", None).is_ascii());
+        assert_eq!(
+            read(policy_for("城\"市😀", None))[0]["Resource"],
+            "arn:aws-cn:s3:::b/城\"市😀/lipno/orders/*"
+        );
+        let resources = ["arn:aws:kms:r:1:key/k", "alias/lake"]
+            .map(|key| read(policy_for("", Some(key)))[1]["Resource"].clone());
         assert_eq!(resources, ["arn:aws:kms:r:1:key/k", "*"]);
     }
 
@@ -196,9 +216,9 @@ mod tests {
             )
         };
         assert_eq!(
-            key_of(&body("\n t+/= \n")).map(|k| (k.key.token, k.expires_ms)),
+            parse_key(&body("\n t+/= \n")).map(|key| (key.key.token, key.expires_ms)),
             Some(("t+/=".into(), 1_798_761_600_000))
         );
-        assert!(key_of(&body("")).or(key_of(&body("a\nb"))).or(key_of("<html/>")).is_none());
+        assert!(parse_key(&body("")).or(parse_key(&body("a\nb"))).or(parse_key("<html/>")).is_none());
     }
 }

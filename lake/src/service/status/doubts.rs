@@ -6,35 +6,40 @@ use serde::Serialize;
 use tiering::columns::{Columns, Doubt, Format, Repair, ValueFormat};
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Doubtful {
+pub struct DoubtfulColumn {
     pub column: String,
     pub why: String,
     /// What to do if the guess is wrong.
     pub repair: String,
 }
 
-/// The commands that set a config and apply it to the rows, which matters if no record follows. Kafka's tool needs the brackets around a value with commas.
-fn set(topic: &str, config: &str, value: &str) -> String {
+/// The commands that set a config and apply it to the rows, which matters if no record follows. Kafka's tool needs the
+/// brackets around a value with commas.
+fn repair_command(topic: &str, config: &str, value: &str) -> String {
     let change = format!("{config}=[{value}]").replace('\'', r"'\''");
     let alter = format!("kafka-configs --bootstrap-server HOST:PORT --alter --topic {topic}");
     format!("{alter} --add-config '{change}' && lipno lake rebuild {topic}")
 }
 
-pub fn of(topic: &str, format: &Format, columns: &Columns) -> Vec<Doubtful> {
-    let has_mark = matches!(&format.value, ValueFormat::Csv(csv) if csv.decimal.is_some());
-    let one = |Doubt { column, mut text, repair }| {
+/// The doubtful columns of a topic's table.
+pub fn of(topic: &str, format: &Format, columns: &Columns) -> Vec<DoubtfulColumn> {
+    let has_decimal_mark = matches!(&format.value, ValueFormat::Csv(csv) if csv.decimal.is_some());
+    let with_repair = |Doubt { column, mut text, repair }| {
         let repair = match repair {
-            Repair::Type(id, other) => set(topic, "lake.columns", &format.naming(columns, id, &other)?),
-            Repair::Decimal(_) if has_mark => return None,
+            Repair::Type(id, other) => {
+                repair_command(topic, "lake.columns", &format.naming(columns, id, &other)?)
+            }
+            Repair::Decimal(_) if has_decimal_mark => return None,
             Repair::Decimal(mark) => {
                 text.push_str(
                     ". If it is right, do nothing, because lake.csv.decimal holds for every column",
                 );
-                set(topic, "lake.csv.decimal", &mark.to_string())
+                repair_command(topic, "lake.csv.decimal", &mark.to_string())
             }
             Repair::Name => "compare its name in lake.columns with the keys of the records".into(),
         };
-        Some(Doubtful { column, why: text, repair })
+        Some(DoubtfulColumn { column, why: text, repair })
     };
-    format.marked(columns).doubts().into_iter().filter_map(one).collect()
+
+    format.marked(columns).doubts().into_iter().filter_map(with_repair).collect()
 }

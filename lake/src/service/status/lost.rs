@@ -8,7 +8,7 @@
 //! Spawned by `service::start`. Code that fails to read a table calls `suspect`.
 
 use crate::table::lake::Lake;
-use crate::table::loss::{self, Loss, of, with_advice};
+use crate::table::loss::{self, Loss, with_advice};
 use crate::table::role;
 use crate::table::state::lost::Harm;
 use lipno_broker::broker::Broker;
@@ -25,38 +25,49 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// Small, because a finding holds releases back until the next check, also if its file is back.
 const SLOWNESS: u32 = 5;
 /// In a folder, each check looks for the metadata files of this many tables, in rotation.
-const GLANCES: usize = 8;
+const PROBES_PER_CHECK: usize = 8;
 
-fn table(broker: &Broker, topic: TopicId) -> Option<Arc<LakeTable>> {
-    broker.topics.by_id(topic).filter(|t| wants(t))?;
-    broker.metadata.image().lake.get(&topic).filter(|t| !t.metadata.is_empty()).cloned()
+/// A topic's table, if it has a version and still gets rows.
+fn active_table(broker: &Broker, topic: TopicId) -> Option<Arc<LakeTable>> {
+    broker.topics.by_id(topic).filter(|entry| wants(entry))?;
+    broker.metadata.image().lake.get(&topic).filter(|table| !table.metadata.is_empty()).cloned()
 }
 
 /// Suspects the next few tables after `last` if their metadata file is gone; returns the last of them.
-async fn glance(broker: &Broker, lake: &Lake, store: &Store, last: Option<TopicId>) -> Option<TopicId> {
+async fn probe_metadata_files(
+    broker: &Broker,
+    lake: &Lake,
+    store: &Store,
+    last: Option<TopicId>,
+) -> Option<TopicId> {
     let image = broker.metadata.image();
-    let next: Vec<TopicId> = image.lake.keys().copied().filter(|id| Some(*id) > last).take(GLANCES).collect();
+    let next: Vec<TopicId> =
+        image.lake.keys().copied().filter(|id| Some(*id) > last).take(PROBES_PER_CHECK).collect();
     drop(image);
-    for (id, table) in next.iter().filter_map(|id| Some((*id, table(broker, *id)?))) {
+
+    for (id, table) in next.iter().filter_map(|id| Some((*id, active_table(broker, *id)?))) {
         if role::owns(broker, id) && store.is_gone(&table.metadata).await.unwrap_or(true) {
             lake.lost.suspect(id);
         }
     }
-    next.get(GLANCES - 1).copied()
+    next.get(PROBES_PER_CHECK - 1).copied()
 }
 
+/// Looks for a suspect table's files, and confirms or clears the suspicion.
 async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
-    let Some(seen) = table(broker, topic) else { return lake.lost.forget(topic) };
+    let Some(seen) = active_table(broker, topic) else { return lake.lost.forget(topic) };
     // An unreachable store is a separate problem, so the table's entry stays as it was.
-    let Ok(loss) = of(store, &seen).await else { return };
+    let Ok(loss) = loss::of(store, &seen).await else { return };
+
     match loss {
         None => lake.lost.forget(topic),
         Some(Loss { why, files, .. })
-            if table(broker, topic).is_some_and(|now| now.version == seen.version) =>
+            if active_table(broker, topic).is_some_and(|now| now.version == seen.version) =>
         {
             let image = broker.metadata.image();
             let why = with_advice(&image, topic, &why);
-            let is_given_up = !files.is_empty() && files.iter().all(|f| loss::is_given_up(&image, topic, f));
+            let is_given_up =
+                !files.is_empty() && files.iter().all(|file| loss::is_given_up(&image, topic, file));
             if lake.lost.confirm(topic, Harm { why: why.clone(), is_given_up }) {
                 tracing::warn!("lake: table {} lacks files: {why}", seen.table);
             }
@@ -68,7 +79,8 @@ async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
 /// Sleeps for `pause`, or until a table that lacks files is repaired, which another broker may do.
 async fn rest(broker: &Broker, lake: &Lake, pause: Duration) {
     let harmed = lake.lost.topics();
-    let repairs = || Vec::from_iter(harmed.iter().map(|topic| Some(table(broker, *topic)?.repair.clone())));
+    let repairs =
+        || Vec::from_iter(harmed.iter().map(|topic| Some(active_table(broker, *topic)?.repair.clone())));
     let before = repairs();
 
     let mut left = pause;
@@ -76,6 +88,18 @@ async fn rest(broker: &Broker, lake: &Lake, pause: Duration) {
         tokio::time::sleep(left.min(PAUSE)).await;
         left = left.saturating_sub(PAUSE);
     }
+}
+
+/// Examines all suspects. In a folder, it first probes the tables after `last`, and returns where to go on next time.
+async fn check_tables(broker: Arc<Broker>, lake: Arc<Lake>, last: Option<TopicId>) -> Option<TopicId> {
+    let store = lake.store().ok()?;
+    let last =
+        if store.is_folder() { probe_metadata_files(&broker, &lake, &store, last).await } else { None };
+
+    for topic in lake.lost.suspects() {
+        examine(&broker, &lake, &store, topic).await;
+    }
+    last
 }
 
 /// Runs until the broker stops.
@@ -88,22 +112,18 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
         lake.lost.suspect(*topic);
     }
 
-    let (mut last, mut pause) = (None, PAUSE);
+    let mut last = None;
+    let mut pause = PAUSE;
     while role::until_writer(&broker).await {
         rest(&broker, &lake, pause).await;
-        let (b, l, began_ms) = (broker.clone(), lake.clone(), broker.clock.mono_ms());
-        let look = async move {
-            let store = l.store().ok()?;
-            let last = if store.is_folder() { glance(&b, &l, &store, last).await } else { None };
-            for topic in l.lost.suspects() {
-                examine(&b, &l, &store, topic).await;
-            }
-            last
-        };
+
+        let began_ms = broker.clock.mono_ms();
         // A broker without tables opens no store and starts no thread.
         if !broker.metadata.image().lake.is_empty() {
-            last = lake.tasks.handle().spawn(look).await.unwrap_or_default();
+            let check = check_tables(broker.clone(), lake.clone(), last);
+            last = lake.tasks.handle().spawn(check).await.unwrap_or_default();
         }
+
         let took_ms = u64::try_from(broker.clock.mono_ms() - began_ms).unwrap_or(0);
         pause = (SLOWNESS * Duration::from_millis(took_ms)).clamp(PAUSE, 150 * PAUSE);
     }

@@ -18,7 +18,7 @@ use crate::service::state::LakeService;
 use crate::table::lake::Lake;
 use crate::table::loss::with_advice;
 use crate::table::{columns, record};
-use lags::Lag;
+use lags::TableLag;
 use lipno_broker::broker::Broker;
 use lipno_broker::config::topic::LakeMode;
 use lipno_broker::lake::wants;
@@ -33,7 +33,9 @@ use tiering::LakeError::{self, Retry};
 use tiering::columns::{COLUMNS_MAX, Column, Columns, Format, Kind, Nesting, Role, ValueFormat};
 use tiering::iceberg::metadata::TableMetadata;
 
+/// One table in `lipno lake status`.
 #[derive(Clone, Debug, Default, Serialize)]
+// RENAME: TableStatus
 pub struct Status {
     /// None for a table whose topic is gone.
     pub topic: Option<String>,
@@ -63,7 +65,7 @@ pub struct Status {
     /// Columns that lack some values of their path, each with an explanation.
     pub columns_incomplete: BTreeMap<String, String>,
     /// Guesses, and columns that look wrong.
-    pub columns_doubtful: Vec<doubts::Doubtful>,
+    pub columns_doubtful: Vec<doubts::DoubtfulColumn>,
     /// The most keys in one batch since the start that got no column because of the column limit; 0 once there is room.
     pub keys_without_column: usize,
     /// A setting that has no effect, and why.
@@ -75,7 +77,7 @@ pub struct Status {
     pub latest: Option<latest::Status>,
     /// Only for a cold topic.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub cold: Option<cold::status::Status>,
+    pub cold: Option<cold::status::ColdStatus>,
     /// Only for a table that is or was to be partitioned or sorted, and once its owner has looked at it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub arranged: Option<arrange::status::Status>,
@@ -102,6 +104,7 @@ impl Status {
 
 /// The status of the requested tables, and what applies to all of them.
 #[derive(Clone, Debug, Serialize)]
+// RENAME: LakeOverview
 pub struct Overview {
     pub tables: Vec<Status>,
     /// The live brokers that write the lake.
@@ -118,15 +121,17 @@ pub struct Overview {
 
 /// Whether more columns may be added to a table automatically.
 fn has_room(columns: &Columns, columns_max: usize) -> bool {
-    columns.outer().filter(|c| !c.path.is_empty() && c.role != Role::List).count()
+    columns.outer().filter(|column| !column.path.is_empty() && column.role != Role::List).count()
         < columns_max.min(COLUMNS_MAX)
 }
 
 /// How many keys got no column because of the column limit, if the table is still at that limit.
-pub fn crowded(lake: &Lake, t: &TopicEntry, columns: &Columns) -> usize {
-    match has_room(columns, t.config.load().lake_format.columns_max) {
-        true => 0,
-        false => lake.tallies.crowded(t.id, columns.len()),
+// RENAME: keys_without_column
+pub fn crowded(lake: &Lake, topic: &TopicEntry, columns: &Columns) -> usize {
+    if has_room(columns, topic.config.load().lake_format.columns_max) {
+        0
+    } else {
+        lake.tallies.crowded(topic.id, columns.len())
     }
 }
 
@@ -136,54 +141,71 @@ const UNVERIFIED: &str =
 const HELD_BACK: &str = "some of its types or configs need metadata level 5 and have no effect yet: upgrade all brokers, and \
                          remove level.max";
 
-fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
-    let mut s = Status { topic_id: id.to_string(), mode: "off", ..Status::default() };
-    let table = image.lake.get(&id);
-    let columns = table.map(|t| columns::of_table(t)).unwrap_or_default();
-    if let Some(t) = table {
-        s.table.clone_from(&t.table);
-        s.location.clone_from(&t.location);
-        (s.version, s.columns) = (t.version, columns.outer().count());
-        s.columns_incomplete = incomplete(&columns);
-        s.gaps = t.gaps.values().map(Vec::len).sum();
-    }
-    s.owner = metadata::lake::owners::owner(image, id).map(|id| id.0);
-    (s.error, s.published) = (lag.why, lag.published);
-    s.arranged = lag.arranged.map(|found| found.without_ended_rebuild(table.map(|t| &**t)));
-    lag.latest_error.into_iter().chain(lag.cold_error).for_each(|why| s.add_error(why));
-    s.cold = cold::status::of(image, id, lag.cold);
-    // Use the same image as for the rows, because the topic may be gone in a newer one.
-    s.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
-    let Some(entry) = broker.topics.by_id(id) else { return s };
-    (s.lag_offsets, s.lag_ms, s.lag_bytes) = (lag.offsets, lag.ms, lag.bytes);
-    s.keys_without_column = lag.keys_without_column;
-    if table.is_some() {
-        s.gaps += lag.new_gaps;
-    }
-    let format = entry.config.load().lake_format.clone();
-    s.columns_max = format.columns_max;
-    let is_held_back = || {
-        let usable = Format {
-            nesting: format.nesting.filter(|n| *n == Nesting::Flat),
-            is_held_back: false,
-            ..format.held_back()
-        };
-        (usable != *format).then_some(HELD_BACK)
+/// Whether a format has settings that take effect only from `metadata::TYPES_LEVEL` on.
+fn needs_types_level(format: &Format) -> bool {
+    let usable = Format {
+        nesting: format.nesting.filter(|nesting| *nesting == Nesting::Flat),
+        is_held_back: false,
+        ..format.held_back()
     };
-    s.warning = table.filter(|t| t.is_unverified).map(|_| UNVERIFIED);
-    s.warning = s.warning.or_else(|| is_held_back().filter(|_| !image.supports(metadata::TYPES_LEVEL)));
-    s.warning = s.warning.or_else(|| warning(&format, &columns));
-    s.columns_doubtful = doubts::of(&entry.name, &format, &columns);
-    s.topic = Some(entry.name.to_string()).filter(|_| !entry.is_closed);
-    s.partitions = entry.count() as usize;
-    if entry.config.load().lake_mode == LakeMode::Copy {
-        s.mode = "copy";
+    usable != *format
+}
+
+/// The part of a table's status that is known without the store.
+fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: TableLag) -> Status {
+    let mut status = Status { topic_id: id.to_string(), mode: "off", ..Status::default() };
+    let table = image.lake.get(&id);
+    let columns = table.map(|table| columns::of_table(table)).unwrap_or_default();
+    if let Some(table) = table {
+        status.table.clone_from(&table.table);
+        status.location.clone_from(&table.location);
+        status.version = table.version;
+        status.columns = columns.outer().count();
+        status.columns_incomplete = incomplete(&columns);
+        status.gaps = table.gaps.values().map(Vec::len).sum();
     }
-    s
+
+    status.owner = metadata::lake::owners::owner(image, id).map(|id| id.0);
+    status.error = lag.why;
+    status.published = lag.published;
+    status.arranged = lag.arranged.map(|found| found.without_ended_rebuild(table.map(|table| &**table)));
+    for why in [lag.latest_error, lag.cold_error].into_iter().flatten() {
+        status.add_error(why);
+    }
+    status.cold = cold::status::of(image, id, lag.cold);
+    // Use the same image as for the rows, because the topic may be gone in a newer one.
+    status.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
+
+    let Some(entry) = broker.topics.by_id(id) else { return status };
+    status.lag_offsets = lag.offsets;
+    status.lag_ms = lag.ms;
+    status.lag_bytes = lag.bytes;
+    status.keys_without_column = lag.keys_without_column;
+    if table.is_some() {
+        status.gaps += lag.new_gaps;
+    }
+
+    let format = entry.config.load().lake_format.clone();
+    status.columns_max = format.columns_max;
+    status.warning = if table.is_some_and(|table| table.is_unverified) {
+        Some(UNVERIFIED)
+    } else if needs_types_level(&format) && !image.supports(metadata::TYPES_LEVEL) {
+        Some(HELD_BACK)
+    } else {
+        format_warning(&format, &columns)
+    };
+    status.columns_doubtful = doubts::of(&entry.name, &format, &columns);
+
+    status.topic = Some(entry.name.to_string()).filter(|_| !entry.is_closed);
+    status.partitions = entry.count() as usize;
+    if entry.config.load().lake_mode == LakeMode::Copy {
+        status.mode = "copy";
+    }
+    status
 }
 
 /// Applies only to a table with rows, which `status` checks once it has the metadata.
-const BARE: &str = "no typed columns, because most values are not JSON objects. For CSV, set lake.value.format=csv and \
+const NO_TYPED_COLUMNS: &str = "no typed columns, because most values are not JSON objects. For CSV, set lake.value.format=csv and \
                     lake.csv.header; for Avro or Protobuf without the subject TOPIC-value, lake.value.format=registry or \
                     lake.value.schema; with lake.value.format=json, kafka_error has the reason for each row";
 const ENVELOPE: &str = "the values look like Kafka Connect's JSON with schemas: lake.value.format=connect gives their payloads typed columns";
@@ -194,40 +216,48 @@ const WRONG_STATE: &str =
 const REPLACED: &str = "the schema registry has another schema under an id than it had before, so older records may be misread in a rebuild";
 
 /// Warns of a config that has no effect, or of a table that has no typed columns because a config is missing.
-fn warning(format: &Format, columns: &Columns) -> Option<&'static str> {
-    let is_bare = format.typed && !columns.living().any(|c| !c.path.is_empty() && !c.is_key());
-    let has = |start: &[&str]| columns.outer().any(|c| c.path.iter().take(start.len()).eq(start));
+fn format_warning(format: &Format, columns: &Columns) -> Option<&'static str> {
+    let is_bare = format.typed && !columns.living().any(|column| !column.path.is_empty() && !column.is_key());
+    let has_path =
+        |start: &[&str]| columns.outer().any(|column| column.path.iter().take(start.len()).eq(start));
+
     match &format.value {
         ValueFormat::Csv(csv) if csv.header.is_empty() => {
             Some("lake.value.format=csv has no effect without lake.csv.header")
         }
-        ValueFormat::Auto if is_bare => Some(BARE),
-        ValueFormat::Auto if has(&["schema", "fields"]) && has(&["payload"]) => Some(ENVELOPE),
+        ValueFormat::Auto if is_bare => Some(NO_TYPED_COLUMNS),
+        ValueFormat::Auto if has_path(&["schema", "fields"]) && has_path(&["payload"]) => Some(ENVELOPE),
         _ => None,
     }
 }
 
 /// Columns that lack some values under their plain name, each with an explanation.
 pub fn incomplete(columns: &Columns) -> BTreeMap<String, String> {
-    let has_text = |c: &Column| columns.living().any(|t| t.role == Role::Text && t.path == c.path);
-    let is_one = |c: &&Column| c.is_open || (c.role == Role::Plain && c.kind != Kind::String && has_text(c));
+    let has_text =
+        |column: &Column| columns.living().any(|other| other.role == Role::Text && other.path == column.path);
+    let is_incomplete = |column: &&Column| {
+        column.is_open || (column.role == Role::Plain && column.kind != Kind::String && has_text(column))
+    };
+
     let notes = columns.notes();
     columns
         .living()
-        .filter(is_one)
-        .filter_map(|c| Some((columns.full_name(c), notes.get(&c.id)?.clone())))
+        .filter(is_incomplete)
+        .filter_map(|column| Some((columns.full_name(column), notes.get(&column.id)?.clone())))
         .collect()
 }
 
-fn total(m: &TableMetadata, key: &str) -> i64 {
-    m.current().and_then(|s| s.summary.get(key)?.parse().ok()).unwrap_or(0)
+/// A number from the summary of the current snapshot, or 0 without one.
+fn summary_total(metadata: &TableMetadata, key: &str) -> i64 {
+    metadata.current().and_then(|snapshot| snapshot.summary.get(key)?.parse().ok()).unwrap_or(0)
 }
 
-fn add_metadata(s: &mut Status, m: &TableMetadata) {
-    s.rows = total(m, "total-records");
-    (s.files, s.bytes) = (total(m, "total-data-files"), total(m, "total-files-size"));
-    s.snapshots = m.snapshots.len();
-    s.last_commit_ms = m.current().map(|s| s.timestamp_ms);
+fn add_metadata(status: &mut Status, metadata: &TableMetadata) {
+    status.rows = summary_total(metadata, "total-records");
+    status.files = summary_total(metadata, "total-data-files");
+    status.bytes = summary_total(metadata, "total-files-size");
+    status.snapshots = metadata.snapshots.len();
+    status.last_commit_ms = metadata.current().map(|snapshot| snapshot.timestamp_ms);
 }
 
 /// How long a status waits for a table's metadata. It is short because the lag, which is known without the store, matters most
@@ -238,15 +268,15 @@ const NO_DELETES: &str = "files cannot be removed, because the bucket denies del
                           unused and expired files stay. Give the broker the right s3:DeleteObject";
 const AWAY: &str = "the lake's store does not answer";
 
-/// Awaits the store for up to `METADATA_WAIT`. A timeout sets `is_away`, and later calls then fail at once.
-async fn soon<T>(
+/// Awaits the store for up to `METADATA_WAIT`. A timeout sets `is_store_away`, and later calls then fail at once.
+async fn await_store<T>(
     answer: impl Future<Output = Result<T, LakeError>>,
-    is_away: &mut bool,
+    is_store_away: &mut bool,
 ) -> Result<T, LakeError> {
-    if !*is_away && let Ok(answer) = tokio::time::timeout(METADATA_WAIT, answer).await {
+    if !*is_store_away && let Ok(answer) = tokio::time::timeout(METADATA_WAIT, answer).await {
         return answer;
     }
-    *is_away = true;
+    *is_store_away = true;
     Err(Retry(AWAY.into()))
 }
 
@@ -254,41 +284,61 @@ async fn soon<T>(
 async fn add_size(
     broker: &Broker,
     lake: &Lake,
-    (id, t): (TopicId, &LakeTable),
-    s: &mut Status,
-    is_away: &mut bool,
+    id: TopicId,
+    table: &LakeTable,
+    status: &mut Status,
+    is_store_away: &mut bool,
 ) {
-    let read = async |t: &LakeTable| record::metadata(&*lake.store()?, t).await;
-    let explained = |e: LakeError| match e {
+    let read = async |table: &LakeTable| record::metadata(&*lake.store()?, table).await;
+    let explained = |error: LakeError| match error {
         LakeError::Damaged(why) => with_advice(&broker.metadata.image(), id, &why),
-        e => e.to_string(),
+        error => error.to_string(),
     };
-    s.metadata = Some(format!("{}/{}", lake.uri(), t.metadata));
-    match soon(read(t), is_away).await {
-        Ok(m) => add_metadata(s, &m),
-        Err(e) => {
-            s.size_unknown = true;
-            s.add_error(explained(e));
+
+    status.metadata = Some(format!("{}/{}", lake.uri(), table.metadata));
+    match await_store(read(table), is_store_away).await {
+        Ok(metadata) => add_metadata(status, &metadata),
+        Err(error) => {
+            status.size_unknown = true;
+            status.add_error(explained(error));
         }
     }
-    if let Some(latest) = &t.latest {
-        let status = async { latest::status(broker, &*lake.store()?, (id, t), latest).await };
-        match soon(status, is_away).await {
-            Ok(status) => s.latest = Some(status),
-            Err(e) => s.add_error(explained(e)),
+
+    if let Some(latest) = &table.latest {
+        let read_latest = async { latest::status(broker, &*lake.store()?, (id, table), latest).await };
+        match await_store(read_latest, is_store_away).await {
+            Ok(latest) => status.latest = Some(latest),
+            Err(error) => status.add_error(explained(error)),
         }
     }
-    if let Some(d) = &t.dead_letters {
-        match soon(read(&record::as_table(d)), is_away).await {
-            Ok(m) => s.dead_letters = total(&m, "total-records"),
-            Err(e) => s.add_error(explained(e)),
+
+    if let Some(dead_letters) = &table.dead_letters {
+        match await_store(read(&record::as_table(dead_letters)), is_store_away).await {
+            Ok(metadata) => status.dead_letters = summary_total(&metadata, "total-records"),
+            Err(error) => status.add_error(explained(error)),
         }
     }
 }
 
+/// The one warning that a table shows, once its size and state table are in `status`.
+fn gravest_warning(broker: &Broker, lake: &Lake, id: TopicId, status: &Status) -> Option<&'static str> {
+    if status.latest.as_ref().is_some_and(|latest| status.gaps > 0 || latest.has_gaps) {
+        return Some(WRONG_STATE);
+    }
+    if columns::has_given_up_schemas(broker, id) {
+        return Some(GIVEN_UP);
+    }
+    if let Some(warning) = status.warning
+        && (warning != NO_TYPED_COLUMNS || status.rows > 0)
+    {
+        return Some(warning);
+    }
+    lake.schemas.has_replaced(id).then_some(REPLACED)
+}
+
 /// Whether a topic has a table or wants one.
 pub fn is_listed(broker: &Broker, image: &Image, id: TopicId) -> bool {
-    image.lake.contains_key(&id) || broker.topics.by_id(id).is_some_and(|t| wants(&t))
+    image.lake.contains_key(&id) || broker.topics.by_id(id).is_some_and(|topic| wants(&topic))
 }
 
 /// The status of the tables that `is_wanted` selects, including those of deleted topics.
@@ -300,35 +350,30 @@ pub async fn status(
     let image = broker.metadata.image();
     let topics = image.topics.keys().chain(image.lake.keys()).copied();
     let ids = Vec::from_iter(topics.filter(|id| is_wanted(&image, *id)).collect::<BTreeSet<_>>());
-    let (mut tables, mut is_away) = (Vec::with_capacity(ids.len()), false);
+
+    let mut tables = Vec::with_capacity(ids.len());
+    let mut is_store_away = false;
     for (id, lag) in lags::all(broker, service, &image, &ids).await {
-        let mut s = of_topic(broker, &image, id, lag);
-        if let Some(t) = image.lake.get(&id).filter(|t| !t.metadata.is_empty()) {
-            add_size(broker, &service.shared, (id, t), &mut s, &mut is_away).await;
-            if s.size_unknown && !is_away && metadata::lake::owners::writes(&image, broker.me) {
+        let mut status = of_topic(broker, &image, id, lag);
+        if let Some(table) = image.lake.get(&id).filter(|table| !table.metadata.is_empty()) {
+            add_size(broker, &service.shared, id, table, &mut status, &mut is_store_away).await;
+            if status.size_unknown && !is_store_away && metadata::lake::owners::writes(&image, broker.me) {
                 service.shared.lost.suspect(id);
             }
         }
-        s.live_error = service.live.error(id);
-        add_missing(broker, &service.outers, (&image, id), &mut s.published);
-        s.warning = s.warning.filter(|text| *text != BARE || s.rows > 0);
-        if columns::has_given_up_schemas(broker, id) {
-            s.warning = Some(GIVEN_UP);
-        }
-        s.warning = s
-            .latest
-            .as_ref()
-            .filter(|latest| s.gaps > 0 || latest.has_gaps)
-            .map(|_| WRONG_STATE)
-            .or(s.warning);
-        s.warning = s.warning.or_else(|| service.shared.schemas.has_replaced(id).then_some(REPLACED));
-        tables.push(s);
+
+        status.live_error = service.live.error(id);
+        add_missing(broker, &service.outers, (&image, id), &mut status.published);
+        status.warning = gravest_warning(broker, &service.shared, id, &status);
+        tables.push(status);
     }
     tables.sort_by(|a, b| (&a.topic, &a.table).cmp(&(&b.topic, &b.table)));
-    let store_error = service.shared.trouble().or_else(|| is_away.then(|| AWAY.to_string()));
+
+    let store_error = service.shared.trouble().or_else(|| is_store_away.then(|| AWAY.to_string()));
     let store_error = store_error.or_else(|| sharing::troubles(&image));
     let denies_deletes = service.shared.denies_deletes();
     let store_error = store_error.or_else(|| denies_deletes.then(|| NO_DELETES.to_string()));
+
     let writers = metadata::lake::owners::writers(&image).map(|id| id.0).collect();
     let keys_error = service.vendor.get().and_then(|vendor| vendor.error());
     Overview {
@@ -354,10 +399,10 @@ mod tests {
 
     #[test]
     fn errors_are_told_once() {
-        let mut s = Status::default();
+        let mut status = Status::default();
         for why in ["no key", "no key", "v1 is missing"] {
-            s.add_error(why.into());
+            status.add_error(why.into());
         }
-        assert_eq!(s.error.as_deref(), Some("no key; v1 is missing"));
+        assert_eq!(status.error.as_deref(), Some("no key; v1 is missing"));
     }
 }

@@ -11,28 +11,31 @@ use tiering::columns::{BadRecords, Columns, Format, ShapeError, ValueFormat};
 use tiering::write::rows::RowBuilder;
 
 /// Why records of a partition cannot be in its table yet, if a transaction is open among them.
-pub fn transaction(p: &Replica) -> Option<String> {
-    let ends = p.ends();
+pub fn transaction(replica: &Replica) -> Option<String> {
+    let ends = replica.ends();
     (ends.last_stable < ends.high_watermark).then(|| {
-        let (partition, from) = (p.id.partition.0, ends.last_stable);
+let partition = replica.id.partition.0;
+let from = ends.last_stable;
         format!("partition {partition}: later records wait, because the transaction that began at offset {from} is still open")
     })
 }
 
 /// The most chunks that are searched for the record that suspends a partition, so that a status does not wait for the whole log.
-const LOOKED_AT: usize = 16;
+const SEARCHED_CHUNKS_MAX: usize = 16;
 
 /// The record that a partition waits for because of `lake.bad.records=suspend`, if it is among the next ones.
-pub fn suspended(t: &TopicEntry, table: &LakeTable, p: &Replica) -> Option<String> {
-    let format = t.config.load().lake_format.clone();
+pub fn suspended(topic: &TopicEntry, table: &LakeTable, replica: &Replica) -> Option<String> {
+    let format = topic.config.load().lake_format.clone();
     if format.bad != BadRecords::Suspend {
         return None;
     }
-    let (columns, partition) = (format.active(&columns::of_table(table)), p.id.partition.0);
-    let (mut from, end) = behind(p, table.offsets.get(&partition).copied());
-    for _ in 0..LOOKED_AT {
-        let chunk = chunk_at(p, from, end).ok()??;
-        match first_bad(&format, &columns, &chunk, from)? {
+
+    let columns = format.active(&columns::of_table(table));
+    let partition = replica.id.partition.0;
+    let (mut from, end) = behind(replica, table.offsets.get(&partition).copied());
+    for _ in 0..SEARCHED_CHUNKS_MAX {
+        let chunk = chunk_at(replica, from, end).ok()??;
+        match first_bad_record(&format, &columns, &chunk, from)? {
             Ok(next) => from = next,
             Err(why) => return Some(format!("partition {partition}: {why}")),
         }
@@ -41,33 +44,44 @@ pub fn suspended(t: &TopicEntry, table: &LakeTable, p: &Replica) -> Option<Strin
 }
 
 /// The error that would suspend the chunk's conversion, or else the offset after the chunk. `None` if the chunk is empty.
-fn first_bad(
+fn first_bad_record(
     format: &Format,
     columns: &Columns,
     chunk: &Chunk,
     from: i64,
 ) -> Option<Result<i64, ShapeError>> {
-    let (mut rows, mut rest, mut next) = (RowBuilder::new(0, from), &chunk.bytes[..], from);
-    while let Some(h) = BatchHeader::read(rest) {
-        let Some((batch, behind)) = h.total_len().and_then(|n| rest.split_at_checked(n)) else { break };
-        if !chunk.is_aborted(&h) {
-            rows.push(&h, batch, 0);
+    let mut rows = RowBuilder::new(0, from);
+    let mut rest = &chunk.bytes[..];
+    let mut next = from;
+    while let Some(header) = BatchHeader::read(rest) {
+        let Some((batch, behind)) = header.total_len().and_then(|length| rest.split_at_checked(length))
+        else {
+            break;
+        };
+        if !chunk.is_aborted(&header) {
+            rows.push(&header, batch, 0);
         }
-        (rest, next) = (behind, h.next_offset());
+        rest = behind;
+        next = header.next_offset();
     }
+
     if rows.rows() > 0 {
-        let (rows, mut decoder) = (rows.take().ok()?, format.decoder(columns)?);
+        let rows = rows.take().ok()?;
+        let mut decoder = format.decoder(columns)?;
         // Whether a value fits its schema is known only to the conversion.
         let has_schemas = columns.has_declared() || !format.value_schema.schemas.is_empty();
         decoder.decode(rows.values(), |row| rows.is_record(row) && !has_schemas);
-        let found = decoder.finish().ok()?;
+        let decoded = decoder.finish().ok()?;
+
         // With `auto`, values that are not objects count as bad only once most values are objects.
-        let is_open = format.value == ValueFormat::Auto && format.pinned.is_none() && !columns.has_values();
-        let is_judged = !is_open || found.objects > found.problems.len() as u64;
-        if let Some((row, why)) = found.problems.into_iter().next().filter(|_| is_judged) {
+        let is_format_undecided =
+            format.value == ValueFormat::Auto && format.pinned.is_none() && !columns.has_values();
+        let is_judged = !is_format_undecided || decoded.objects > decoded.problems.len() as u64;
+        if let Some((row, why)) = decoded.problems.into_iter().next().filter(|_| is_judged) {
             return Some(Err(ShapeError::Suspended(rows.offset(row)?, why)));
         }
     }
+
     (next > from).then_some(Ok(next))
 }
 
@@ -77,11 +91,11 @@ mod tests {
     use protocol::records::{BatchBuilder, Codec, NewRecord};
 
     fn chunk(base: i64, values: &[&str]) -> Chunk {
-        let mut b = BatchBuilder::new(Codec::None).placed(base, 0);
-        for v in values {
-            b.push(NewRecord { value: Some(v.as_bytes()), ..NewRecord::default() });
+        let mut builder = BatchBuilder::new(Codec::None).placed(base, 0);
+        for value in values {
+            builder.push(NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() });
         }
-        Chunk::new(b.finish().unwrap(), vec![(0, 0)])
+        Chunk::new(builder.finish().unwrap(), vec![(0, 0)])
     }
 
     #[test]
@@ -89,8 +103,8 @@ mod tests {
         let bad = Format { bad: BadRecords::Suspend, ..Format::default() };
         let json = Format { value: ValueFormat::Json, ..bad.clone() };
         let look = |format: &Format, values: &[&str], from| {
-            first_bad(format, &Columns::default(), &chunk(10, values), from)
-                .map(|r| r.map_err(|e| e.to_string()))
+            first_bad_record(format, &Columns::default(), &chunk(10, values), from)
+                .map(|result| result.map_err(|e| e.to_string()))
         };
         let why = look(&json, &["{}", "bad", "{}"], 10).unwrap().unwrap_err();
         assert!(why.starts_with("offset 11: ") && why.contains("lake.bad.records=suspend"), "{why}");
