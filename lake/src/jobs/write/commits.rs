@@ -1,6 +1,6 @@
 //! The write task's commits of rows: the files behind the ranges of a table's commit machine, and what a commit waits for.
 
-use super::machine::commit::{CommitMachine, Piece, Record};
+use super::machine::commit::{CommitMachine, CommitPiece, TableRecord};
 use crate::table::commit::answer::Answer;
 use crate::table::commit::propose::Beside;
 use crate::table::commit::{Known, Stored, Write, write};
@@ -23,11 +23,11 @@ use tokio::sync::{RwLock, Semaphore};
 pub const BEGUN: &str = "the table has begun again";
 
 /// Commits that a broker loses in a row before it asks the others to wait.
-const LOST_MAX: u32 = 3;
+const CONFLICTS_MAX: u32 = 3;
 
 /// What a commit carries for a range besides its offsets.
 #[derive(Clone, Debug, Default)]
-pub struct Origin {
+pub struct RangeOrigin {
     /// The leader epoch and the writer term in which the range was cut.
     pub epoch: Option<LeaderEpoch>,
     pub term: u64,
@@ -38,10 +38,35 @@ pub struct Origin {
     pub rows: Option<LakeRows>,
 }
 
+/// The files that one range was converted into.
+#[derive(Clone, Default)]
+pub struct RangeFiles {
+    pub data: Vec<DataFile>,
+    pub dead_letters: Vec<DataFile>,
+}
+
+/// The metadata files of a committed version, to be copied for readers without a catalog.
+pub struct CommittedMetadata {
+    pub bytes: bytes::Bytes,
+    pub dead_letters: Option<(DeadLetters, bytes::Bytes)>,
+}
+
+/// What decides whether a version with rows may still be stored, and who waits for whom.
+pub struct CommitStanding {
+    /// Other brokers have won so often that they must pause for this version.
+    pub is_starved: bool,
+    /// The table's generation that the rows were converted for.
+    pub generation: Option<u32>,
+}
+
 /// What the Raft record says of a table, for its machine.
-pub fn record(image: &Image, topic: TopicId) -> Option<Record> {
-    let t = image.lake.get(&topic)?;
-    Some(Record { version: t.version, metadata: t.metadata.clone(), offsets: t.offsets.clone() })
+pub fn record(image: &Image, topic: TopicId) -> Option<TableRecord> {
+    let table = image.lake.get(&topic)?;
+    Some(TableRecord {
+        version: table.version,
+        metadata: table.metadata.clone(),
+        offsets: table.offsets.clone(),
+    })
 }
 
 /// One table's commit machine, with the files and metadata behind the machine's ranges and versions.
@@ -53,15 +78,17 @@ pub struct TableCommits {
     pub busy_ms: i64,
     /// At least one range was added.
     pub had_rows: bool,
+    /// The last version that this broker committed.
     known: Option<Known>,
+    /// The version that is stored but not known to be committed.
     stored: Option<Stored>,
     /// Data files of each partition's range, and of its dead letters.
-    files: BTreeMap<i32, (Vec<DataFile>, Vec<DataFile>)>,
-    origins: BTreeMap<i32, Origin>,
+    files: BTreeMap<i32, RangeFiles>,
+    origins: BTreeMap<i32, RangeOrigin>,
     /// The writer term in which the oldest file of the pending version was stored.
     pub term: u64,
     /// Consecutive commits that ended in a conflict.
-    lost: u32,
+    conflicts: u32,
 }
 
 impl TableCommits {
@@ -76,17 +103,18 @@ impl TableCommits {
             files: BTreeMap::new(),
             origins: BTreeMap::new(),
             term: 0,
-            lost: 0,
+            conflicts: 0,
         }
     }
 
     /// Takes the files of a range that is about to be added.
-    pub fn hold(&mut self, partition: i32, origin: Origin, files: Vec<DataFile>, dead: Vec<DataFile>) {
-        self.files.insert(partition, (files, dead));
+    pub fn hold(&mut self, partition: i32, origin: RangeOrigin, files: RangeFiles) {
+        self.files.insert(partition, files);
         self.origins.insert(partition, origin);
         self.had_rows = true;
     }
 
+    /// Forgets a partition's range once its outcome is known.
     pub fn release(&mut self, partition: i32) {
         self.files.remove(&partition);
         self.origins.remove(&partition);
@@ -95,48 +123,55 @@ impl TableCommits {
 
     /// Ends the pause that the last version asked other brokers for.
     pub fn let_others_go_on(&mut self) {
-        self.stored.iter_mut().for_each(|s| s.pause = None);
+        if let Some(stored) = &mut self.stored {
+            stored.pause = None;
+        }
     }
 
     /// Notes the result of a proposal.
     pub fn answered(&mut self, answer: Answer) {
-        self.lost = if answer == Answer::Conflict { self.lost.saturating_add(1) } else { 0 };
+        self.conflicts = if answer == Answer::Conflict { self.conflicts.saturating_add(1) } else { 0 };
     }
 
     /// Whether other brokers have won so often that they must pause for this broker's next version.
     pub fn is_starved(&self) -> bool {
-        self.lost >= LOST_MAX
+        self.conflicts >= CONFLICTS_MAX
     }
 
     /// The oldest generation of the table that a held range was converted for.
     pub fn generation(&self) -> Option<u32> {
-        self.origins.values().map(|o| o.generation).min()
+        self.origins.values().map(|origin| origin.generation).min()
     }
 
     /// Ranges that are held, as a commit names them.
-    pub fn moves(&self, pieces: &[Piece]) -> Vec<LakeMove> {
-        let one = |&Piece { partition, from, start, to, .. }: &Piece| {
-            let Origin { epoch, append_ms, rows, .. } =
+    pub fn moves(&self, pieces: &[CommitPiece]) -> Vec<LakeMove> {
+        let to_move = |&CommitPiece { partition, from, start, to, .. }: &CommitPiece| {
+            let RangeOrigin { epoch, append_ms, rows, .. } =
                 self.origins.get(&partition).cloned().unwrap_or_default();
             LakeMove { partition, from, start, to, leader_epoch: epoch, append_ms, rows }
         };
-        pieces.iter().map(one).collect()
+        pieces.iter().map(to_move).collect()
     }
 
-    pub fn write(
+    /// Describes the version that adds these ranges, and notes the oldest writer term among them.
+    pub fn prepare_write(
         &mut self,
         broker: &Arc<Broker>,
         store: Arc<Store>,
         attempts: Attempts,
         topic: TopicId,
-        pieces: Vec<Piece>,
+        pieces: Vec<CommitPiece>,
     ) -> Write {
-        let terms = pieces.iter().filter_map(|p| self.origins.get(&p.partition)).map(|o| o.term);
+        let terms =
+            pieces.iter().filter_map(|piece| self.origins.get(&piece.partition)).map(|origin| origin.term);
         self.term = terms.min().unwrap_or_else(|| role::term(broker));
-        let held = || pieces.iter().filter_map(|p| self.files.get(&p.partition));
-        let files = held().flat_map(|(files, _)| files).cloned().collect();
-        let dead = held().flat_map(|(_, dead)| dead).cloned().collect();
-        let (name, known) = (self.name.clone(), self.known.clone());
+
+        let held = || pieces.iter().filter_map(|piece| self.files.get(&piece.partition));
+        let files = held().flat_map(|files| &files.data).cloned().collect();
+        let dead = held().flat_map(|files| &files.dead_letters).cloned().collect();
+        let name = self.name.clone();
+        let known = self.known.clone();
+
         Write {
             broker: broker.clone(),
             store,
@@ -156,8 +191,13 @@ impl TableCommits {
         }
     }
 
+    /// What the proposal of the stored version carries besides the path `metadata` and the offsets.
     pub fn beside(&self, metadata: &str) -> Beside {
-        self.stored.as_ref().filter(|s| s.metadata == metadata).map(Stored::beside).unwrap_or_default()
+        self.stored
+            .as_ref()
+            .filter(|stored| stored.metadata == metadata)
+            .map(Stored::beside)
+            .unwrap_or_default()
     }
 
     pub fn stored(&mut self, stored: Stored) {
@@ -166,47 +206,49 @@ impl TableCommits {
 
     /// If the Raft record names the stored version, makes it the base of the next one. Returns its metadata bytes and those of
     /// the dead letters, for `version_hint`.
-    pub fn committed(
-        &mut self,
-        metadata: &str,
-    ) -> Option<(bytes::Bytes, Option<(DeadLetters, bytes::Bytes)>)> {
-        let stored = self.stored.take_if(|s| s.metadata == metadata)?;
+    pub fn take_committed(&mut self, metadata: &str) -> Option<CommittedMetadata> {
+        let stored = self.stored.take_if(|stored| stored.metadata == metadata)?;
         self.known = Some(Known { metadata: stored.metadata, base: Arc::new(stored.next) });
-        Some((stored.bytes, stored.dead_letters))
+        Some(CommittedMetadata { bytes: stored.bytes, dead_letters: stored.dead_letters })
     }
 }
 
-/// Stores a version with new rows, once the older files have the columns that these need. `generation` is the table's generation
-/// that the rows were converted for.
+/// Stores a version with new rows, once the older files have the columns that these need.
 pub async fn write_rows(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
     fill_older_files: &FillOlderFiles,
     turn: &RwLock<()>,
     writes: &Semaphore,
-    (is_starved, generation): (bool, Option<u32>),
-    mut w: Write,
+    CommitStanding { is_starved, generation }: CommitStanding,
+    mut version: Write,
 ) -> Result<Stored, LakeError> {
-    let topic = w.topic;
-    let check = || match record::is_past(&broker.metadata.image(), topic, generation) {
-        true => Err(Conflict(BEGUN.into())),
-        false => Ok(()),
+    let topic = version.topic;
+    let check_generation = || {
+        if record::is_past(&broker.metadata.image(), topic, generation) {
+            return Err(Conflict(BEGUN.into()));
+        }
+        Ok(())
     };
-    check()?;
-    w.shows_open = fill_older_files(w.topic).await?;
+    check_generation()?;
+    version.shows_open = fill_older_files(version.topic).await?;
+
     if !is_starved {
-        lake.pauses.wait(broker, w.topic).await;
+        lake.pauses.wait(broker, topic).await;
     }
+    // A job that has lost its commit to appends holds the turn while it tries again.
     drop(turn.read().await);
-    let pause = if is_starved { pauses::ask_for(broker, lake, w.topic).await } else { None };
+    let pause = if is_starved { pauses::ask_for(broker, lake, topic).await } else { None };
+
     // The semaphore is never closed.
-    let _one = writes.acquire().await;
-    let attempts = w.attempts.clone();
-    let stored = write(lake, w).await;
+    let _permit = writes.acquire().await;
+    let attempts = version.attempts.clone();
+    let stored = write(lake, version).await;
     if stored.is_err() {
         unproposed::remove(broker, lake, topic, attempts.lock().clone());
     }
+
     // Check again, because `write` read the record anew and the table may have begun again in between.
-    check()?;
+    check_generation()?;
     Ok(Stored { pause, ..stored? })
 }

@@ -32,7 +32,7 @@ use tiering::write::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN, convert_many};
 use tokio::sync::mpsc;
 
 /// The result of background work, sent to the lake write task.
-pub enum Report {
+pub enum WriteReport {
     Event(TopicPartition, upload::Event),
     /// A conversion succeeded; the result includes the append time that it reached.
     Converted(TopicPartition, Converted),
@@ -45,7 +45,7 @@ pub enum Report {
     Commit(TopicId, Answer),
 }
 
-pub async fn send(to: &mpsc::Sender<Report>, report: Report) {
+pub async fn send(to: &mpsc::Sender<WriteReport>, report: WriteReport) {
     // Fails only when the broker stops; the next start cleans up.
     if to.send(report).await.is_err() {
         tracing::debug!("a report of the lake came after its end");
@@ -60,26 +60,29 @@ pub async fn discard(
     lake: Arc<Lake>,
     id: TopicPartition,
     files: Vec<String>,
-    reports: mpsc::Sender<Report>,
+    reports: mpsc::Sender<WriteReport>,
 ) {
     let image = broker.metadata.image();
     let is_alone = metadata::lake::owners::may_remove_files(&image, broker.me);
     // The remaining files of a lost table are never removed.
-    let is_current = |file: &str| image.lake.get(&id.topic).is_none_or(|t| file.starts_with(&t.location));
+    let is_current =
+        |file: &str| image.lake.get(&id.topic).is_none_or(|table| file.starts_with(&table.location));
+
     let mut gone = true;
     for file in files.iter().filter(|file| is_alone && !lake.is_in_s3() && is_current(file)) {
-        let removed = async {
-            lake.store()?
-                .delete(&evidence::recent(&broker, &lake).await?, file)
-                .await
-                .map_err(LakeError::from)
-        };
-        if let Err(e) = removed.await {
-            broker.metrics.lake.failed(&format!("removing {file}, which was not committed: {e}"));
+        if let Err(error) = delete_file(&broker, &lake, file).await {
+            broker.metrics.lake.failed(&format!("removing {file}, which was not committed: {error}"));
             gone = false;
         }
     }
-    send(&reports, Report::Event(id, upload::Event::Discarded(gone))).await;
+
+    send(&reports, WriteReport::Event(id, upload::Event::Discarded(gone))).await;
+}
+
+async fn delete_file(broker: &Broker, lake: &Lake, path: &str) -> Result<(), LakeError> {
+    let store = lake.store()?;
+    let evidence = evidence::recent(broker, lake).await?;
+    Ok(store.delete(&evidence, path).await?)
 }
 
 /// The most log bytes in a job that has several ranges.
@@ -90,9 +93,9 @@ const JOB_RANGES_MAX: usize = 1_024;
 const AT_ONCE: usize = 256;
 
 /// A range that is due.
-pub struct Order {
+pub struct ConversionOrder {
     pub replica: Arc<Replica>,
-    /// See `Range::base`.
+    /// The first offset that the files cover. It is below `start` if they close a hole after the committed files.
     pub base: i64,
     pub start: i64,
     pub to: i64,
@@ -104,7 +107,7 @@ pub struct Order {
     pub location: String,
 }
 
-impl Order {
+impl ConversionOrder {
     /// Whether the range is small enough to share a file with others.
     fn is_small(&self) -> bool {
         let bytes = self.replica.reader().available(self.start, self.to, RANGE_BYTES_MAX);
@@ -116,7 +119,7 @@ impl Order {
         // Append times continue from the previous row, even across a restart.
         let append_floor_ms =
             self.append_floor_ms.unwrap_or_else(|| append_ms_before(&self.replica, self.start));
-        let Order { base, start, to, .. } = *self;
+        let ConversionOrder { base, start, to, .. } = *self;
         Range { location: self.location.clone(), id: report.id, base, start, to, append_floor_ms, random }
     }
 
@@ -124,16 +127,17 @@ impl Order {
     async fn proven(
         &self,
         files: &Fresh<'_>,
-        mut done: Converted,
+        mut converted: Converted,
         stop: &StopFlag,
     ) -> Result<Converted, LakeError> {
         if self.needs_proof {
             let read = |from| chunk_at(&self.replica, from, self.to);
-            done.proof =
-                Some(files.prove(self.replica.id.partition.0, done.start..done.end, &read, stop).await?);
+            converted.proof = Some(
+                files.prove(self.replica.id.partition.0, converted.start..converted.end, &read, stop).await?,
+            );
             tiering::crash_points::reached(tiering::crash_points::PROVEN);
         }
-        Ok(done)
+        Ok(converted)
     }
 
     /// The range's bytes in the log, counted up to `JOB_BYTES_MAX`.
@@ -145,18 +149,18 @@ impl Order {
 
 /// The ranges of one job: one large or many small ones.
 #[derive(Default)]
-pub struct Job {
-    orders: Vec<Order>,
+pub struct ConversionJob {
+    orders: Vec<ConversionOrder>,
     bytes: u64,
 }
 
-impl Job {
+impl ConversionJob {
     pub fn is_empty(&self) -> bool {
         self.orders.is_empty()
     }
 
     /// Takes a range, or gives it back if it does not fit.
-    pub fn add(&mut self, order: Order) -> Result<(), Order> {
+    pub fn add(&mut self, order: ConversionOrder) -> Result<(), ConversionOrder> {
         let bytes = order.bytes();
         let is_full = self.bytes + bytes > JOB_BYTES_MAX || self.orders.len() >= JOB_RANGES_MAX;
         if is_full && !self.is_empty() {
@@ -168,35 +172,41 @@ impl Job {
     }
 
     /// Converts the ranges on a thread of the pool.
-    pub fn run(self, slot: Slot, broker: &Arc<Broker>, lake: &Arc<Lake>, reports: &mpsc::Sender<Report>) {
+    pub fn run(
+        self,
+        slot: Slot,
+        broker: &Arc<Broker>,
+        lake: &Arc<Lake>,
+        reports: &mpsc::Sender<WriteReport>,
+    ) {
         // On a full disk only conversions make room for a cold topic.
-        let makes_room = |order: &Order| order.needs_proof && is_disk_full(broker, &order.replica);
+        let makes_room = |order: &ConversionOrder| order.needs_proof && is_disk_full(broker, &order.replica);
         if self.orders.iter().any(|order| broker.hurry.has(order.replica.id.topic))
             || self.orders.first().is_some_and(makes_room)
         {
             slot.hurry();
         }
-        let reported = |order: Order| {
+
+        let mut orders = Vec::with_capacity(self.orders.len());
+        for order in self.orders {
             let id = order.replica.id;
-            let (broker, attempts, reports) = (broker.clone(), lake.held.range(id), reports.clone());
-            (order, ConversionReport { id, broker, lake: lake.clone(), attempts, reports, is_sent: false })
-        };
-        let orders: Vec<_> = self.orders.into_iter().map(reported).collect();
-        let (of, stop) = (lake.clone(), lake.pool.stop_flag_of(&slot));
-        let job = move || async move {
-            let (lake, stop) = (&of, &stop);
-            let one = |(order, report): (Order, ConversionReport)| async move {
-                let result = run(&report, lake, order, stop).await;
-                report.send(result).await;
+            let report = ConversionReport {
+                id,
+                broker: broker.clone(),
+                lake: lake.clone(),
+                attempts: lake.held.range(id),
+                reports: reports.clone(),
+                is_sent: false,
             };
-            let alone = share(lake, orders, stop).await;
-            // A panic fails only its own range, whose report is sent on drop.
-            let apart = |order| AssertUnwindSafe(one(order)).catch_unwind().map(drop);
-            futures::stream::iter(alone).for_each_concurrent(AT_ONCE, apart).await;
-        };
+            orders.push(PendingRange { order, report });
+        }
+
+        let job_lake = lake.clone();
+        let stop = lake.pool.stop_flag_of(&slot);
+        let job = move || async move { convert_all(&job_lake, orders, &stop).await };
         // If no thread can be started, the job is dropped, and dropping its reports sends the failures.
-        if let Err(e) = lake.pool.run(slot, job) {
-            broker.metrics.lake.failed(&format!("a thread to write tables could not be started: {e}"));
+        if let Err(error) = lake.pool.run(slot, job) {
+            broker.metrics.lake.failed(&format!("a thread to write tables could not be started: {error}"));
         }
     }
 }
@@ -206,23 +216,43 @@ pub fn is_disk_full(broker: &Broker, replica: &Replica) -> bool {
     lipno_broker::lake::space::must_let_go(&replica.dir().path, broker.config.lake.hold_free_percent)
 }
 
-type Reported = (Order, ConversionReport);
+/// A range to convert, with the report that is owed for it.
+struct PendingRange {
+    order: ConversionOrder,
+    report: ConversionReport,
+}
+
+/// Converts and reports all ranges of a job: first those that can share files, then each of the others alone.
+async fn convert_all(lake: &Arc<Lake>, orders: Vec<PendingRange>, stop: &StopFlag) {
+    let alone = convert_shared(lake, orders, stop).await;
+
+    let convert_and_report = |PendingRange { order, report }| async move {
+        let result = convert_alone(&report, lake, order, stop).await;
+        report.send(result).await;
+    };
+    // A panic fails only its own range, whose report is sent on drop.
+    let isolated = |pending| AssertUnwindSafe(convert_and_report(pending)).catch_unwind().map(drop);
+    futures::stream::iter(alone).for_each_concurrent(AT_ONCE, isolated).await;
+}
 
 /// Converts small ranges into shared files where a table has enough of them; returns the other ranges.
-async fn share(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> Vec<Reported> {
-    let mut tables: BTreeMap<TopicId, Vec<Reported>> = BTreeMap::new();
+async fn convert_shared(lake: &Arc<Lake>, orders: Vec<PendingRange>, stop: &StopFlag) -> Vec<PendingRange> {
+    let mut tables: BTreeMap<TopicId, Vec<PendingRange>> = BTreeMap::new();
     let mut alone = Vec::new();
-    for (order, report) in orders {
-        match order.is_small() && may_share(&report.broker, report.id.topic) {
-            true => tables.entry(report.id.topic).or_default().push((order, report)),
-            false => alone.push((order, report)),
+    for pending in orders {
+        let topic = pending.report.id.topic;
+        if pending.order.is_small() && may_share(&pending.report.broker, topic) {
+            tables.entry(topic).or_default().push(pending);
+        } else {
+            alone.push(pending);
         }
     }
+
     for mut small in tables.into_values() {
-        small.sort_by_key(|(_, report)| report.id);
+        small.sort_by_key(|pending| pending.report.id);
         while small.len() >= RANGES_MIN && !stop.is_set() {
             let before = small.len();
-            small = share_one(lake, small, stop).await;
+            small = fill_shared_file(lake, small, stop).await;
             if small.len() == before {
                 break;
             }
@@ -233,43 +263,61 @@ async fn share(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> Vec<
 }
 
 /// Converts as many of these ranges into one file as fit; returns the others.
-async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> Vec<Reported> {
-    let Some((_, first)) = orders.first() else { return orders };
-    let (broker, topic) = (first.broker.clone(), first.id.topic);
+async fn fill_shared_file(lake: &Arc<Lake>, orders: Vec<PendingRange>, stop: &StopFlag) -> Vec<PendingRange> {
+    let Some(first) = orders.first() else { return orders };
+    let broker = first.report.broker.clone();
+    let topic = first.report.id.topic;
     let Ok(store) = lake.store() else { return orders };
-    let ranges: Vec<Range> = orders.iter().map(|(order, report)| order.range(report)).collect();
-    let attempts: Vec<Attempts> = orders.iter().map(|(_, report)| report.attempts.clone()).collect();
-    let read = |n: usize, from| match orders.get(n) {
-        Some((order, _)) => chunk_at(&order.replica, from, order.to),
+
+    let ranges: Vec<Range> =
+        orders.iter().map(|PendingRange { order, report }| order.range(report)).collect();
+    let attempts: Vec<Attempts> = orders.iter().map(|pending| pending.report.attempts.clone()).collect();
+    let read = |index: usize, from| match orders.get(index) {
+        Some(PendingRange { order, .. }) => chunk_at(&order.replica, from, order.to),
         None => Ok(None),
     };
-    let (shaper, now_ms) = (shaper(&broker, lake, topic), broker.clock.now().wall_ms);
-    let done = convert_many(&ranges, shaper, &read, &store, &attempts, stop, now_ms);
+    let shaper = shaper(&broker, lake, topic);
+    let now_ms = broker.clock.now().wall_ms;
+    let converted = convert_many(&ranges, shaper, &read, &store, &attempts, stop, now_ms);
+
     // After a panic or an error the ranges are converted one by one, which finds the range at fault.
-    let parts = match AssertUnwindSafe(done).catch_unwind().await {
+    let parts = match AssertUnwindSafe(converted).catch_unwind().await {
         Ok(Ok(Many { parts })) => all_proven(&store, &orders, parts, stop).await,
         _ => None,
     };
     let Some(parts) = parts else {
-        orders.iter().for_each(|(_, report)| report.remove_files());
+        for pending in &orders {
+            pending.report.remove_files();
+        }
         return orders;
     };
-    let (mut told, mut left, mut reports) = (Vec::new(), Vec::new(), Vec::new());
-    for ((order, report), part) in orders.into_iter().zip(parts) {
+
+    report_shared(orders, parts).await
+}
+
+/// Sends one report for all ranges that have a part in a shared file; returns the ranges that have none.
+async fn report_shared(orders: Vec<PendingRange>, parts: Vec<Option<Converted>>) -> Vec<PendingRange> {
+    let mut converted = Vec::new();
+    let mut left = Vec::new();
+    let mut reports = Vec::new();
+    for (PendingRange { order, report }, part) in orders.into_iter().zip(parts) {
         match part {
             Some(part) => {
-                told.push((report.id, part));
+                converted.push((report.id, part));
                 reports.push(report);
             }
-            None => left.push((order, report)),
+            None => left.push(PendingRange { order, report }),
         }
     }
+
     // The range that holds the file comes first.
-    told.sort_by_key(|(_, part)| part.files.is_empty());
+    converted.sort_by_key(|(_, part)| part.files.is_empty());
     if let Some(first) = reports.first() {
         let to = first.reports.clone();
-        reports.iter_mut().for_each(|r| r.is_sent = true);
-        send(&to, Report::Shared(told)).await;
+        for report in &mut reports {
+            report.is_sent = true;
+        }
+        send(&to, WriteReport::Shared(converted)).await;
     }
     left
 }
@@ -277,31 +325,34 @@ async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> 
 /// The parts of a shared file with their proofs; `None` if one fails.
 async fn all_proven(
     store: &Store,
-    orders: &[Reported],
+    orders: &[PendingRange],
     parts: Vec<Option<Converted>>,
     stop: &StopFlag,
 ) -> Option<Vec<Option<Converted>>> {
     let data: Vec<_> = parts.iter().flatten().flat_map(|part| part.data.clone()).collect();
-    let (files, mut all) = (Fresh::new(store, &data), Vec::with_capacity(parts.len()));
-    for ((order, _), part) in orders.iter().zip(parts) {
-        all.push(match part {
+    let files = Fresh::new(store, &data);
+
+    let mut proven = Vec::with_capacity(parts.len());
+    for (PendingRange { order, .. }, part) in orders.iter().zip(parts) {
+        proven.push(match part {
             Some(part) => Some(order.proven(&files, part, stop).await.ok()?),
             None => None,
         });
     }
-    Some(all)
+    Some(proven)
 }
 
+/// The shaper that maps the topic's records to its table's columns.
 fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Shaper<AnyColumns> {
     let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
     source.shaper(columns::format_of(broker, topic), std::convert::identity)
 }
 
 /// Converts one range.
-async fn run(
+async fn convert_alone(
     report: &ConversionReport,
     lake: &Arc<Lake>,
-    order: Order,
+    order: ConversionOrder,
     stop: &StopFlag,
 ) -> Result<Converted, LakeError> {
     if stop.is_set() {
@@ -309,10 +360,12 @@ async fn run(
     }
     let store = lake.store()?;
     let shaper = shaper(&report.broker, lake, report.id.topic);
-    let (range, to) = (order.range(report), order.to);
+    let range = order.range(report);
+    let to = order.to;
     let read = |from| chunk_at(&order.replica, from, to);
-    let done = convert(&range, shaper, &read, &store, &report.attempts, stop).await?;
-    order.proven(&Fresh::new(&store, &done.data), done, stop).await
+
+    let converted = convert(&range, shaper, &read, &store, &report.attempts, stop).await?;
+    order.proven(&Fresh::new(&store, &converted.data), converted, stop).await
 }
 
 /// Reports how a conversion ended, even if its thread dies.
@@ -321,40 +374,41 @@ struct ConversionReport {
     broker: Arc<Broker>,
     lake: Arc<Lake>,
     attempts: Attempts,
-    reports: mpsc::Sender<Report>,
+    reports: mpsc::Sender<WriteReport>,
     is_sent: bool,
 }
 
 impl ConversionReport {
-    fn named(&self, why: &str) -> String {
+    fn with_partition(&self, why: &str) -> String {
         format!("partition {}: {why}", self.id.partition.0)
     }
 
-    fn tell(&self, why: &str) {
-        self.lake.failed(&self.broker, self.id.topic, &self.named(why));
+    fn note_failure(&self, why: &str) {
+        self.lake.failed(&self.broker, self.id.topic, &self.with_partition(why));
     }
 
     fn remove_files(&self) {
         unproposed::remove(&self.broker, &self.lake, self.id.topic, self.attempts.lock().clone());
     }
 
-    fn failed(&self) -> Report {
+    /// Has the attempted files removed, and returns the report of the failure.
+    fn failed(&self) -> WriteReport {
         // `discard` follows, but acts only in a folder that is not shared.
         self.remove_files();
-        Report::Event(self.id, upload::Event::ConvertFailed { leftovers: self.attempts.lock().clone() })
+        WriteReport::Event(self.id, upload::Event::ConvertFailed { leftovers: self.attempts.lock().clone() })
     }
 
     async fn send(mut self, result: Result<Converted, LakeError>) {
         self.is_sent = true;
         let report = match result {
-            Ok(c) => Report::Converted(self.id, c),
+            Ok(converted) => WriteReport::Converted(self.id, converted),
             Err(why) => {
                 match why {
                     Stopped => {}
                     LakeError::Suspended(why) => {
-                        self.lake.suspended(&self.broker, self.id.topic, &self.named(&why))
+                        self.lake.suspended(&self.broker, self.id.topic, &self.with_partition(&why))
                     }
-                    why => self.tell(&why.to_string()),
+                    why => self.note_failure(&why.to_string()),
                 }
                 self.failed()
             }
@@ -366,7 +420,7 @@ impl ConversionReport {
 impl Drop for ConversionReport {
     fn drop(&mut self) {
         if !self.is_sent {
-            self.tell("writing its new records was interrupted; it is tried again");
+            self.note_failure("writing its new records was interrupted; it is tried again");
             if self.reports.try_send(self.failed()).is_err() {
                 tracing::error!("{}: its lake conversion ended without a report", self.id);
             }

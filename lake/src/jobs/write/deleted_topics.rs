@@ -21,81 +21,112 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Bounds of the poll interval. It grows with the time since the latest deletion, because most topics finish within a moment.
-const LOOK_MS: (i64, i64) = (10, 1_000);
+const POLL_MS_MIN: i64 = 10;
+const POLL_MS_MAX: i64 = 1_000;
 /// How long a deleted topic may go on filling its table before a low disk ends that, because the disk may have been low before.
 const SPACE_MS: i64 = 10_000;
 
+/// Polls the deleted topics whose tables still lack records, and sleeps while there are none.
 pub async fn run(broker: Arc<Broker>) {
-    let (mut images, mut ages) = (broker.metadata.images(), Stalls::<TopicId>::default());
+    let mut images = broker.metadata.images();
+    let mut ages = Stalls::<TopicId>::default();
+
     while images.wait_for(|image| !image.closed.is_empty()).await.is_ok() {
         let image = broker.metadata.image();
-        let shown = image.closed.keys().filter_map(|id| broker.topics.by_id(*id)).filter(|t| t.is_closed);
-        let topics = ages.look(broker.clock.mono_ms(), shown.map(|t| (t.id, 0, t)));
-        let youngest_ms = topics.iter().map(|(_, ms)| *ms).min().unwrap_or(0);
+        let shown =
+            image.closed.keys().filter_map(|id| broker.topics.by_id(*id)).filter(|topic| topic.is_closed);
+        let topics = ages.look(broker.clock.mono_ms(), shown.map(|topic| (topic.id, 0, topic)));
+        let youngest_ms = topics.iter().map(|(_, age_ms)| *age_ms).min().unwrap_or(0);
         if youngest_ms == 0 {
             broker.hurry.wake();
         }
-        join_all(topics.iter().map(|(t, age_ms)| look(&broker, &image, t, *age_ms))).await;
-        tokio::time::sleep(Duration::from_millis(youngest_ms.clamp(LOOK_MS.0, LOOK_MS.1) as u64)).await;
+
+        join_all(topics.iter().map(|(topic, age_ms)| finish_topic(&broker, &image, topic, *age_ms))).await;
+        tokio::time::sleep(Duration::from_millis(youngest_ms.clamp(POLL_MS_MIN, POLL_MS_MAX) as u64)).await;
     }
 }
 
-async fn look(broker: &Arc<Broker>, image: &Image, t: &TopicEntry, age_ms: i64) {
-    let Some(closed) = image.closed.get(&t.id) else { return };
-    abort_all(broker, t, &closed.name).await;
-    let ends = t.locals().filter_map(|p| {
-        let ((leader_epoch, ends), partition) = (p.final_ends()?, p.id.partition.0);
-        let (start, end) = (ends.log_start, ends.log_end);
-        (closed.ends.get(&partition) != Some(&(start, end))).then_some(ClosedEnd {
-            partition,
-            leader_epoch,
-            start,
-            end,
-        })
-    });
-    let ends: Vec<ClosedEnd> = ends.collect();
-    if !ends.is_empty() {
-        propose(broker, Command::EndClosedTopic { id: t.id, ends }).await;
+/// Aborts a deleted topic's transactions and reports the ends of its logs that the metadata lacks.
+async fn finish_topic(broker: &Arc<Broker>, image: &Image, topic: &TopicEntry, age_ms: i64) {
+    let Some(closed) = image.closed.get(&topic.id) else { return };
+    abort_transactions(broker, topic, &closed.name).await;
+
+    let mut ends = Vec::new();
+    for replica in topic.locals() {
+        let Some((leader_epoch, log_ends)) = replica.final_ends() else { continue };
+        let partition = replica.id.partition.0;
+        let start = log_ends.log_start;
+        let end = log_ends.log_end;
+        if closed.ends.get(&partition) != Some(&(start, end)) {
+            ends.push(ClosedEnd { partition, leader_epoch, start, end });
+        }
     }
-    let hold = broker.config.lake.hold_free_percent;
-    let mut dirs = broker.replicas.dirs().iter().filter(|d| t.locals().any(|p| Arc::ptr_eq(p.dir(), d)));
-    if age_ms >= SPACE_MS
-        && let Some(dir) = dirs.find(|d| space::must_let_go(&d.path, hold))
-        && propose(broker, Command::GiveUpTopic { id: t.id }).await
-    {
-        let (name, dir) = (&closed.name, dir.path.display());
+    if !ends.is_empty() {
+        propose(broker, Command::EndClosedTopic { id: topic.id, ends }).await;
+    }
+
+    if age_ms >= SPACE_MS {
+        give_up_if_disk_is_low(broker, topic, &closed.name).await;
+    }
+}
+
+/// Stops waiting for a deleted topic's last rows if one of its logs is on a disk that is nearly full.
+async fn give_up_if_disk_is_low(broker: &Broker, topic: &TopicEntry, name: &str) {
+    let percent = broker.config.lake.hold_free_percent;
+    let mut dirs = broker
+        .replicas
+        .dirs()
+        .iter()
+        .filter(|dir| topic.locals().any(|replica| Arc::ptr_eq(replica.dir(), dir)));
+    let Some(dir) = dirs.find(|dir| space::must_let_go(&dir.path, percent)) else { return };
+
+    if propose(broker, Command::GiveUpTopic { id: topic.id }).await {
+        let dir = dir.path.display();
         tracing::warn!(
-            "the table of deleted topic {name} lacks its last records, because less than {hold} % of {dir} is free"
+            "the table of deleted topic {name} lacks its last records, because less than {percent} % of {dir} is free"
         );
     }
 }
 
 /// Aborts a topic's open transactions, except those that were committed before the deletion and still await their markers. `name`
 /// is the topic name that their coordinators know. Failures are retried at the next poll.
-async fn abort_all(broker: &Arc<Broker>, t: &TopicEntry, name: &str) {
-    let open = t.locals().flat_map(|p| {
-        let (_, producers) = p.open_transactions().unwrap_or_default();
-        producers.into_iter().map(|seen| (seen, p.id.partition.0))
+async fn abort_transactions(broker: &Arc<Broker>, topic: &TopicEntry, name: &str) {
+    let open = topic.locals().flat_map(|replica| {
+        let (_, producers) = replica.open_transactions().unwrap_or_default();
+        producers.into_iter().map(|producer| (producer, replica.id.partition.0))
     });
     let open: Vec<_> = open.take(ASKED_MAX).collect();
     if open.is_empty() {
         return;
     }
-    let asked =
-        open.iter().map(|(seen, partition)| (seen.producer_id, (name.to_string(), *partition))).collect();
+
+    let asked = open
+        .iter()
+        .map(|(producer, partition)| (producer.producer_id, (name.to_string(), *partition)))
+        .collect();
     let Some(are_committing) = hanging::are_committing(broker, asked).await else { return };
-    let left = open.into_iter().zip(are_committing).filter(|(_, is_committing)| !is_committing);
-    let written = join_all(left.map(|((seen, partition), _)| {
-        markers::write_unasked(broker, Verdict::Abort.marker(&seen), seen, (t.name.to_string(), partition))
+
+    let to_abort = open.into_iter().zip(are_committing).filter(|(_, is_committing)| !is_committing);
+    let written = join_all(to_abort.map(|((producer, partition), _)| {
+        markers::write_unasked(
+            broker,
+            Verdict::Abort.marker(&producer),
+            producer,
+            (topic.name.to_string(), partition),
+        )
     }));
     for code in written.await.into_iter().filter_map(Result::err) {
-        tracing::debug!("{}: a transaction is not aborted yet: {code}", t.name);
+        tracing::debug!("{}: a transaction is not aborted yet: {code}", topic.name);
     }
 }
 
+/// Returns whether the command was committed and accepted.
 async fn propose(broker: &Broker, command: Command) -> bool {
-    let outcome = broker.metadata.propose(command).await;
-    outcome
-        .inspect_err(|e| tracing::debug!("a deleted topic waits for the metadata: {e}"))
-        .is_ok_and(|o| o.refusal().is_none())
+    match broker.metadata.propose(command).await {
+        Ok(outcome) => outcome.refusal().is_none(),
+        Err(error) => {
+            tracing::debug!("a deleted topic waits for the metadata: {error}");
+            false
+        }
+    }
 }

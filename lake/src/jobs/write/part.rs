@@ -1,8 +1,8 @@
 //! The lake write task's state for a partition that has new records for its table.
 
-use super::commits::Origin;
-use super::conversions::Order;
-use super::machine::upload::{UploadMachine, View};
+use super::commits::{RangeFiles, RangeOrigin};
+use super::conversions::ConversionOrder;
+use super::machine::upload::{PartitionView, UploadMachine};
 use crate::table::progress::committed;
 use lipno_broker::broker::Broker;
 use lipno_broker::replicas::Replica;
@@ -13,13 +13,12 @@ use protocol::ids::{BrokerId, LeaderEpoch, TopicId};
 use std::sync::Arc;
 use std::time::Instant;
 use tiering::columns::BadRecords;
-use tiering::iceberg::manifest::DataFile;
 use tiering::write::convert::Converted;
 
 /// The longest wait for a table's first rows, because a user may be looking for them.
 const FIRST_MS: i64 = 5_000;
 
-pub struct Part {
+pub struct PartitionUpload {
     pub machine: UploadMachine,
     pub replica: Arc<Replica>,
     /// The leader epoch in which the machine cuts its ranges; none while this broker is not to convert the partition.
@@ -30,16 +29,19 @@ pub struct Part {
     generation: u32,
     /// Append time of the last row, once one was converted.
     pub append_floor_ms: Option<i64>,
+    /// When the last range was cut.
     pub began: Instant,
-    /// Where the converted range starts, its files, and those of its dead letters.
-    pub converted: (i64, Vec<DataFile>, Vec<DataFile>),
+    /// The first offset of the last converted range.
+    pub converted_start: i64,
+    pub converted_files: RangeFiles,
+    /// The offsets that the converted files cover, with their proof; only where files leave no holes.
     rows: Option<LakeRows>,
 }
 
-impl Part {
-    pub fn new(replica: Arc<Replica>, committed: Option<i64>, began: Instant) -> Part {
+impl PartitionUpload {
+    pub fn new(replica: Arc<Replica>, committed: Option<i64>, began: Instant) -> PartitionUpload {
         let machine = UploadMachine::new(committed);
-        Part {
+        PartitionUpload {
             machine,
             replica,
             epoch: None,
@@ -47,7 +49,8 @@ impl Part {
             generation: 0,
             append_floor_ms: None,
             began,
-            converted: (0, vec![], vec![]),
+            converted_start: 0,
+            converted_files: RangeFiles::default(),
             rows: None,
         }
     }
@@ -58,34 +61,55 @@ impl Part {
         closed.map_or_else(|| self.replica.topic.clone(), |closed| closed.name.as_str().into())
     }
 
-    /// Whether files are to leave no hole. They do where records get no row on purpose, because each file counts its own.
-    fn tiles(&self, broker: &Broker, image: &Image) -> bool {
-        let bad = broker.topics.by_id(self.replica.id.topic).map(|t| t.config.load().lake_format.bad);
+    /// Whether files are to leave no hole. Holes remain where records get no row on purpose: each file counts its own.
+    fn leaves_no_holes(&self, broker: &Broker, image: &Image) -> bool {
+        let bad = broker.topics.by_id(self.replica.id.topic).map(|topic| topic.config.load().lake_format.bad);
         image.level >= COLD_LEVEL && matches!(bad, Some(BadRecords::Raw | BadRecords::Suspend))
     }
 
     /// The conversion of the offsets [start, to).
-    pub fn order(&self, broker: &Broker, image: &Image, table: &LakeTable, start: i64, to: i64) -> Order {
-        let (replica, id) = (self.replica.clone(), self.replica.id);
-        let follows = table.offsets.get(&id.partition.0) == Some(&start) && self.tiles(broker, image);
+    pub fn order(
+        &self,
+        broker: &Broker,
+        image: &Image,
+        table: &LakeTable,
+        start: i64,
+        to: i64,
+    ) -> ConversionOrder {
+        let replica = self.replica.clone();
+        let id = replica.id;
+
+        // To leave no hole, the files cover the offsets from where the committed files end.
+        let follows =
+            table.offsets.get(&id.partition.0) == Some(&start) && self.leaves_no_holes(broker, image);
         let base = table.rows_end.get(&id.partition.0).copied().filter(|_| follows).unwrap_or(start);
+
         let append_floor_ms = owners::last_append_ms(image, id).or(self.append_floor_ms);
-        let (location, needs_proof) = (table.location.clone(), image.cold.contains_key(&id.topic));
-        Order { replica, base, start, to, needs_proof, append_floor_ms, location }
+        let location = table.location.clone();
+        let needs_proof = image.cold.contains_key(&id.topic);
+        ConversionOrder { replica, base, start, to, needs_proof, append_floor_ms, location }
     }
 
-    /// Takes the files and the proof out of the result of that conversion.
-    pub fn take(&mut self, broker: &Broker, c: &mut Converted) {
-        let rows = LakeRows { base: c.covers.start, end: c.covers.end, proof: c.proof.take() };
-        self.rows = Some(rows).filter(|_| self.tiles(broker, &broker.metadata.image()));
-        self.append_floor_ms = Some(c.append_floor_ms);
-        self.converted = (c.start, std::mem::take(&mut c.data), std::mem::take(&mut c.dead));
+    /// Takes the files and the proof out of the result of a conversion.
+    pub fn take_result(&mut self, broker: &Broker, converted: &mut Converted) {
+        let rows = LakeRows {
+            base: converted.covers.start,
+            end: converted.covers.end,
+            proof: converted.proof.take(),
+        };
+        self.rows = Some(rows).filter(|_| self.leaves_no_holes(broker, &broker.metadata.image()));
+        self.append_floor_ms = Some(converted.append_floor_ms);
+        self.converted_start = converted.start;
+        self.converted_files = RangeFiles {
+            data: std::mem::take(&mut converted.data),
+            dead_letters: std::mem::take(&mut converted.dead),
+        };
     }
 
     /// What the commit of the converted range carries besides its offsets.
-    pub fn origin(&self, image: &Image) -> Origin {
+    pub fn origin(&self, image: &Image) -> RangeOrigin {
         let append_ms = self.append_floor_ms.filter(|_| image.shared_lake.is_some());
-        Origin {
+        RangeOrigin {
             epoch: self.epoch,
             term: self.term,
             generation: self.generation,
@@ -104,31 +128,37 @@ impl Part {
             let Some(replica) = topic.local(self.replica.id.partition.0) else { return false };
             self.replica = replica.clone();
         }
+
         let epoch = owners::converts(image, me, self.replica.id);
         // The replica applies an image a moment later, and may be truncating its log until then.
-        let epoch = epoch.filter(|e| self.replica.confirmed_epoch() == Some(e.0));
+        let epoch = epoch.filter(|epoch| self.replica.confirmed_epoch() == Some(epoch.0));
+
         let committed = committed(image, self.replica.id);
-        let generation = image.lake.get(&self.replica.id.topic).map_or(0, |t| t.generation);
+        let generation = image.lake.get(&self.replica.id.topic).map_or(0, |table| table.generation);
         let is_new_table = std::mem::replace(&mut self.generation, generation) != generation;
         if is_new_table {
             self.append_floor_ms = None;
         }
+
         if is_new_table || epoch != self.epoch || committed > self.machine.committed() {
-            (self.machine, self.epoch) = (UploadMachine::new(committed), epoch);
+            self.machine = UploadMachine::new(committed);
+            self.epoch = epoch;
         }
         true
     }
 }
 
 /// The partition epoch of a cold partition that gets a new replica. That begins at the table's end, so the table should catch up.
-pub fn move_of(image: &Image, id: protocol::ids::TopicPartition) -> Option<i32> {
-    image.open_cold(id).and(image.partition(id)).filter(|p| !p.adding.is_empty()).map(|p| p.partition_epoch)
+pub fn cold_move_epoch(image: &Image, id: protocol::ids::TopicPartition) -> Option<i32> {
+    image
+        .open_cold(id)
+        .and(image.partition(id))
+        .filter(|partition| !partition.adding.is_empty())
+        .map(|partition| partition.partition_epoch)
 }
 
 /// How long a topic's records may wait for more before they are converted.
-pub fn wait_ms(image: &Image, topic: TopicId, view: &View) -> i64 {
-    match image.lake.get(&topic).is_none_or(|l| l.offsets.is_empty()) {
-        true => view.interval_ms.min(FIRST_MS),
-        false => view.interval_ms,
-    }
+pub fn wait_ms(image: &Image, topic: TopicId, view: &PartitionView) -> i64 {
+    let has_no_rows = image.lake.get(&topic).is_none_or(|table| table.offsets.is_empty());
+    if has_no_rows { view.interval_ms.min(FIRST_MS) } else { view.interval_ms }
 }

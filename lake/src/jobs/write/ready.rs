@@ -18,15 +18,20 @@ use tiering::layout;
 
 /// Creates a topic's table, or cleans the existing one, so that it may be written. An error names the topic.
 pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
-    let Err(why) = make_or_clean(broker, lake, topic).await else {
-        lake.failures.forget(topic);
+    if let Err(why) = make_or_clean(broker, lake, topic).await {
         let image = broker.metadata.image();
-        image.lake.get(&topic).filter(|_| image.shared_lake.is_some()).inspect(|t| lake.copies.forget(t));
-        return Ok(());
-    };
+        lake.failures.keep(&image, topic, &why.to_string());
+        return Err(LakeError::at(name_of(&image, topic), why));
+    }
+
+    lake.failures.forget(topic);
     let image = broker.metadata.image();
-    lake.failures.keep(&image, topic, &why.to_string());
-    Err(LakeError::at(name_of(&image, topic), why))
+    if image.shared_lake.is_some()
+        && let Some(table) = image.lake.get(&topic)
+    {
+        lake.copies.forget(table);
+    }
+    Ok(())
 }
 
 async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
@@ -39,19 +44,22 @@ async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(
     if let Some(table) = image.lake.get(&topic) {
         return clean(broker, lake, &image, topic, table).await;
     }
+
     let Some(state) = image.topics.get(&topic) else { return Err(Refused("the topic was deleted".into())) };
     let closed = image.closed.get(&topic);
-    let table = layout::table_name(closed.map_or(&state.name, |c| &c.name));
+    let table = layout::table_name(closed.map_or(&state.name, |closed| &closed.name));
     let mut location = layout::location(&lake.namespace, &table);
+
     // If the location has files that belong to no known table, use another one so that they are never mixed in.
     let store = lake.store_of(&image, &lake.namespace).await?;
-    let found = store.list(&location).await?;
+    let listing = store.list(&location).await?;
     if closed.is_some()
-        || !found.folders.is_empty()
-        || found.objects.iter().any(|path| *path != layout::restore_note(&location))
+        || !listing.folders.is_empty()
+        || listing.objects.iter().any(|path| *path != layout::restore_note(&location))
     {
         location = layout::location_apart(&location, &topic.to_string());
     }
+
     record::accepted(broker.metadata.propose(Command::CreateLakeTable { topic, table, location }).await)
 }
 
@@ -71,27 +79,31 @@ pub(crate) async fn clean(
         return Ok(());
     }
     let Some(_alone) = role::alone(broker, lake).await else { return Ok(()) };
-    let mut beyond = Vec::new();
+
+    let mut uncommitted = Vec::new();
     for day in store.list(&layout::data_prefix(&table.location)).await?.folders {
         for folder in store.list(&day).await?.folders {
-            // With saves they may be those of a cluster that has taken over. The sweep removes them by their age.
+            // With saves, staged files may be those of a cluster that has taken over. The sweep removes them by their age.
             if !image.saves.is_on {
                 store.sweep_staging(&folder).await?;
             }
             for object in store.list_all(&folder).await? {
-                beyond.extend(is_beyond(&store, table, &object.path).await.then_some(object));
+                if is_beyond(&store, table, &object.path).await {
+                    uncommitted.push(object);
+                }
             }
         }
     }
-    if beyond.is_empty() {
+    if uncommitted.is_empty() {
         return Ok(());
     }
 
-    let Some(removal) = TableRemoval::ask(broker, lake, topic, false).await? else {
+    let has_replaced_rows = false;
+    let Some(removal) = TableRemoval::ask(broker, lake, topic, has_replaced_rows).await? else {
         return Ok(());
     };
-    beyond
-        .iter()
-        .for_each(|object| tracing::info!("lake: removing {}, which was never committed", object.path));
-    removal.remove(beyond, &Default::default()).await
+    for object in &uncommitted {
+        tracing::info!("lake: removing {}, which was never committed", object.path);
+    }
+    removal.remove(uncommitted, &Default::default()).await
 }

@@ -11,88 +11,117 @@
 use lipno_broker::lake::wants;
 use lipno_broker::replicas::Replica;
 use lipno_broker::topics::{TopicEntry, Topics};
-use metadata::{Image, LakeTable};
+use metadata::Image;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-struct Watched {
+struct WatchedPartition {
     topic: TopicId,
     replica: Arc<Replica>,
     /// The readable end offset at the last report.
-    told: i64,
+    reported_end: i64,
 }
 
 /// A topic that is to have a table.
-struct Wanted {
+struct WatchedTopic {
     entry: Arc<TopicEntry>,
     interval_ms: i64,
 }
 
 #[derive(Default)]
-pub struct Watch {
+pub struct PartitionWatch {
+    /// The image that the replicas had applied at the last poll.
     shown: Arc<Image>,
     /// The newest image at the last poll.
     newest: Arc<Image>,
-    topics: BTreeMap<TopicId, Wanted>,
-    partitions: Vec<Watched>,
+    topics: BTreeMap<TopicId, WatchedTopic>,
+    partitions: Vec<WatchedPartition>,
     /// Topics whose table has no version yet.
     missing: BTreeSet<TopicId>,
     /// The smallest `lake.commit.interval.ms` of all topics.
     interval_ms: Option<i64>,
 }
 
-fn readable_end(p: &Replica) -> i64 {
-    let ends = p.ends();
+fn readable_end(replica: &Replica) -> i64 {
+    let ends = replica.ends();
     ends.high_watermark.min(ends.last_stable)
 }
 
-impl Watch {
-    /// Applies the changes since the last call; returns true if topics came, went or changed. `now` is the newest image.
-    pub fn follow(&mut self, now: &Arc<Image>, topics: &Topics) -> bool {
-        self.missing.retain(|id| now.lake.get(id).is_none_or(|t| t.metadata.is_empty()));
+/// The topics that were created, deleted or changed between two images.
+fn changed_topics(old: &Image, new: &Image) -> BTreeSet<TopicId> {
+    let mut changed = BTreeSet::new();
+    for (id, topic) in new.topics.unshared(&old.topics).chain(old.topics.unshared(&new.topics)) {
+        let is_same_in = |image: &Image| image.topics.get(id).is_some_and(|other| Arc::ptr_eq(other, topic));
+        if !is_same_in(old) || !is_same_in(new) {
+            changed.insert(*id);
+        }
+    }
+    changed
+}
+
+/// The topics whose configs differ between two images.
+fn reconfigured_topics(old: &Image, new: &Image) -> Vec<TopicId> {
+    let candidates = new.configs.unshared(&old.configs).chain(old.configs.unshared(&new.configs));
+    candidates
+        .filter(|(resource, _)| new.configs.get(resource) != old.configs.get(resource))
+        .filter_map(|(resource, _)| new.names.get(resource.topic()?).copied())
+        .collect()
+}
+
+impl PartitionWatch {
+    /// Applies the changes since the last call; returns true if topics came, went or changed. `newest` is the newest image.
+    pub fn follow(&mut self, newest: &Arc<Image>, topics: &Topics) -> bool {
+        self.missing.retain(|id| newest.lake.get(id).is_none_or(|table| table.metadata.is_empty()));
+
         // Not the newest image, because its topics and configs may not have reached the replicas yet.
         let shown = topics.shown();
         let Some(image) = &shown else { return false };
+
         let old = std::mem::replace(&mut self.shown, image.clone());
-        let both = image.topics.unshared(&old.topics).chain(old.topics.unshared(&image.topics));
-        let moved = both.filter(|(id, t)| {
-            let is_same = |i: &Image| i.topics.get(id).is_some_and(|o| Arc::ptr_eq(o, t));
-            !is_same(&old) || !is_same(image)
-        });
-        let mut changed: BTreeSet<TopicId> = moved.map(|(id, _)| *id).collect();
+        let mut changed = changed_topics(&old, image);
         let topics_moved = !changed.is_empty();
-        let both = image.configs.unshared(&old.configs).chain(old.configs.unshared(&image.configs));
-        let names =
-            both.filter(|(r, _)| image.configs.get(r) != old.configs.get(r)).filter_map(|(r, _)| r.topic());
-        changed.extend(names.filter_map(|name| image.names.get(name)));
-        let before = std::mem::replace(&mut self.newest, now.clone());
-        let is_begun_again = |(id, t): &(&TopicId, &Arc<LakeTable>)| {
-            t.generation > 0 && before.lake.get(id).is_none_or(|old| old.generation != t.generation)
-        };
-        changed.extend(now.lake.unshared(&before.lake).filter(is_begun_again).map(|(id, _)| *id));
+        changed.extend(reconfigured_topics(&old, image));
+
+        let before = std::mem::replace(&mut self.newest, newest.clone());
+        for (id, table) in newest.lake.unshared(&before.lake) {
+            let is_begun_again = table.generation > 0
+                && before.lake.get(id).is_none_or(|old| old.generation != table.generation);
+            if is_begun_again {
+                changed.insert(*id);
+            }
+        }
+
         if !changed.is_empty() {
-            self.renew(now, topics, &changed);
+            self.renew(newest, topics, &changed);
         }
         topics_moved
     }
 
-    fn renew(&mut self, now: &Image, topics: &Topics, changed: &BTreeSet<TopicId>) {
-        self.partitions.retain(|w| !changed.contains(&w.topic));
+    /// Watches the changed topics anew, so that each of their partitions is reported again.
+    fn renew(&mut self, newest: &Image, topics: &Topics, changed: &BTreeSet<TopicId>) {
+        self.partitions.retain(|watched| !changed.contains(&watched.topic));
         for id in changed {
             self.topics.remove(id);
             self.missing.remove(id);
-            let Some(entry) = topics.by_id(*id).filter(|t| wants(t)) else { continue };
-            let one = |p: &Arc<Replica>| Watched { topic: *id, replica: p.clone(), told: i64::MIN };
-            self.partitions.extend(entry.locals().map(one));
+            let Some(entry) = topics.by_id(*id).filter(|topic| wants(topic)) else { continue };
+
+            let unreported = |replica: &Arc<Replica>| WatchedPartition {
+                topic: *id,
+                replica: replica.clone(),
+                reported_end: i64::MIN,
+            };
+            self.partitions.extend(entry.locals().map(unreported));
             // A topic that is deleted before it had any record gets no table.
-            if !entry.is_closed && now.lake.get(id).is_none_or(|t| t.metadata.is_empty()) {
+            if !entry.is_closed && newest.lake.get(id).is_none_or(|table| table.metadata.is_empty()) {
                 self.missing.insert(*id);
             }
+
             let interval_ms = entry.config.load().lake_commit_interval_ms;
-            self.topics.insert(*id, Wanted { entry, interval_ms });
+            self.topics.insert(*id, WatchedTopic { entry, interval_ms });
         }
-        self.interval_ms = self.topics.values().map(|t| t.interval_ms).min();
+
+        self.interval_ms = self.topics.values().map(|topic| topic.interval_ms).min();
     }
 
     pub fn interval_ms(&self) -> Option<i64> {
@@ -101,7 +130,7 @@ impl Watch {
 
     /// A topic that is to have a table.
     pub fn topic(&self, id: TopicId) -> Option<&Arc<TopicEntry>> {
-        self.topics.get(&id).map(|t| &t.entry)
+        self.topics.get(&id).map(|topic| &topic.entry)
     }
 
     pub fn missing(&self) -> impl Iterator<Item = &Arc<TopicEntry>> {
@@ -110,14 +139,14 @@ impl Watch {
 
     /// The partitions whose readable end has changed since their last report.
     pub fn news(&mut self) -> Vec<Arc<Replica>> {
-        let mut out = Vec::new();
-        for w in &mut self.partitions {
-            let end = readable_end(&w.replica);
-            if end != w.told {
-                w.told = end;
-                out.push(w.replica.clone());
+        let mut advanced = Vec::new();
+        for watched in &mut self.partitions {
+            let end = readable_end(&watched.replica);
+            if end != watched.reported_end {
+                watched.reported_end = end;
+                advanced.push(watched.replica.clone());
             }
         }
-        out
+        advanced
     }
 }

@@ -8,9 +8,9 @@
 //! - Each range is answered once, and with `Done` only after the record has it.
 //! - The objects of a version that lost are left to the removal of orphan files.
 //!
-//! Times are in milliseconds. Driven by the committer of the crate `lake`; one instance per table that has work to do.
+//! Times are in milliseconds. Driven by the lake write task; one instance per table that has work to do.
 
-use super::upload::Proposal;
+use super::upload::ProposalOutcome;
 use crate::table::commit::answer::Answer;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ const RETRY_MS_MAX: i64 = 60_000;
 
 /// A range of one partition whose files are in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Piece {
+pub struct CommitPiece {
     pub partition: i32,
     /// The offset that was committed last, as the range's owner knows it.
     pub from: Option<i64>,
@@ -28,12 +28,12 @@ pub struct Piece {
     pub start: i64,
     pub to: i64,
     /// The partition that holds the range's file. Ranges with the same value share a file and commit together or not at all.
-    pub with: i32,
+    pub file_holder: i32,
 }
 
 /// The Raft record of the table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Record {
+pub struct TableRecord {
     pub version: u64,
     pub metadata: String,
     pub offsets: BTreeMap<i32, i64>,
@@ -44,7 +44,7 @@ pub enum Event {
     /// The table has no version yet: it gets one without rows, so that readers find it.
     Create,
     /// Ranges that came together.
-    Add(Vec<Piece>),
+    Add(Vec<CommitPiece>),
     /// Everything that the version needs is stored; its metadata file is here.
     Written {
         base: u64,
@@ -53,7 +53,7 @@ pub enum Event {
     WriteFailed,
     Proposed(Answer),
     /// `None`: the table does not exist.
-    Record(Option<Record>),
+    Record(Option<TableRecord>),
     /// Some time has passed.
     Tick,
     /// The table was restarted after some of the ranges were converted, so no version with them can be stored.
@@ -63,21 +63,21 @@ pub enum Event {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Build and store a version with these ranges, on top of the record as it is now.
-    Write(Vec<Piece>),
+    Write(Vec<CommitPiece>),
     Propose {
         base: u64,
         metadata: String,
-        pieces: Vec<Piece>,
+        pieces: Vec<CommitPiece>,
     },
     ReadRecord,
     Answer {
-        piece: Piece,
-        outcome: Proposal,
+        piece: CommitPiece,
+        outcome: ProposalOutcome,
     },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Version {
+struct StoredVersion {
     base: u64,
     metadata: String,
 }
@@ -90,14 +90,14 @@ enum State {
     Waiting {
         again_ms: i64,
     },
-    Proposed(Version),
+    Proposed(StoredVersion),
     /// The outcome is unknown; the record is read at this time.
     Unsure {
-        version: Version,
+        version: StoredVersion,
         again_ms: i64,
     },
     /// Waits for the record. `None`: the last proposal was refused for sure, or never made.
-    Reading(Option<Version>),
+    Reading(Option<StoredVersion>),
 }
 
 /// The commit state of one table. The module doc has its invariants.
@@ -105,9 +105,9 @@ enum State {
 pub struct CommitMachine {
     state: State,
     /// Ranges of the version that is under way.
-    pieces: Vec<Piece>,
+    pieces: Vec<CommitPiece>,
     /// Ranges that came meanwhile.
-    queue: Vec<Piece>,
+    queue: Vec<CommitPiece>,
     /// A proposal of `pieces` had an unknown outcome, so it may be committed even though later proposals were refused.
     is_unsure: bool,
     failures: u32,
@@ -131,42 +131,44 @@ impl CommitMachine {
         self.state == State::Idle && self.queue.is_empty()
     }
 
+    /// Counts a failure and returns when to try again. The wait doubles with each failure in a row.
     fn retry_ms(&mut self, now_ms: i64) -> i64 {
-        let wait = RETRY_MS_MIN.saturating_mul(1i64 << self.failures.min(20)).min(RETRY_MS_MAX);
+        let wait_ms = RETRY_MS_MIN.saturating_mul(1i64 << self.failures.min(20)).min(RETRY_MS_MAX);
         self.failures = self.failures.saturating_add(1);
-        now_ms.saturating_add(wait)
+        now_ms.saturating_add(wait_ms)
     }
 
-    pub fn on(&mut self, now_ms: i64, event: Event, out: &mut Vec<Action>) {
+    /// Applies an event, and appends what the caller must do to `actions`.
+    pub fn on(&mut self, now_ms: i64, event: Event, actions: &mut Vec<Action>) {
         let state = std::mem::replace(&mut self.state, State::Idle);
         self.state = match (state, event) {
             (state, Event::Add(pieces)) => {
                 self.queue.extend(pieces);
-                if state == State::Idle { self.begin(out) } else { state }
+                if state == State::Idle { self.begin(actions) } else { state }
             }
-            (State::Idle, Event::Create) => self.write(out),
+            (State::Idle, Event::Create) => self.write(actions),
             (State::Writing, Event::Written { base, metadata }) => {
-                self.propose(Version { base, metadata }, out)
+                self.propose(StoredVersion { base, metadata }, actions)
             }
             (State::Writing, Event::WriteFailed) => State::Waiting { again_ms: self.retry_ms(now_ms) },
             (State::Waiting { again_ms }, Event::Tick) if now_ms >= again_ms => {
                 // The table may be gone.
-                out.push(Action::ReadRecord);
+                actions.push(Action::ReadRecord);
                 State::Reading(None)
             }
             (State::Waiting { .. }, Event::Replaced) => {
                 self.failures = 0;
                 self.pieces.append(&mut self.queue);
-                self.answer_all(Proposal::Refused, out);
-                self.begin(out)
+                self.answer_all(ProposalOutcome::Refused, actions);
+                self.begin(actions)
             }
-            (State::Proposed(_), Event::Proposed(Answer::Done)) => self.done(out),
+            (State::Proposed(_), Event::Proposed(Answer::Done)) => self.done(actions),
             (State::Proposed(_), Event::Proposed(Answer::Refused)) => {
-                self.answer_all(Proposal::Refused, out);
-                self.begin(out)
+                self.answer_all(ProposalOutcome::Refused, actions);
+                self.begin(actions)
             }
             (State::Proposed(_), Event::Proposed(Answer::Conflict)) => {
-                out.push(Action::ReadRecord);
+                actions.push(Action::ReadRecord);
                 State::Reading(None)
             }
             (State::Proposed(version), Event::Proposed(Answer::Unknown)) => {
@@ -174,71 +176,90 @@ impl CommitMachine {
                 State::Unsure { version, again_ms: self.retry_ms(now_ms) }
             }
             (State::Unsure { version, again_ms }, Event::Tick) if now_ms >= again_ms => {
-                out.push(Action::ReadRecord);
+                actions.push(Action::ReadRecord);
                 State::Reading(Some(version))
             }
-            (State::Reading(version), Event::Record(record)) => self.compare(version, record, out),
+            (State::Reading(version), Event::Record(record)) => self.compare(version, record, actions),
             // Ignore ticks while busy, `Create` while a version is under way, and answers to abandoned actions.
             (state, _) => state,
         };
     }
 
-    fn begin(&mut self, out: &mut Vec<Action>) -> State {
-        self.is_unsure &= !self.pieces.is_empty();
+    /// Starts the next version with the unanswered and the queued ranges, if there are any.
+    fn begin(&mut self, actions: &mut Vec<Action>) -> State {
+        if self.pieces.is_empty() {
+            self.is_unsure = false;
+        }
+
         self.pieces.append(&mut self.queue);
-        if self.pieces.is_empty() { State::Idle } else { self.write(out) }
+        if self.pieces.is_empty() { State::Idle } else { self.write(actions) }
     }
 
-    fn write(&mut self, out: &mut Vec<Action>) -> State {
+    fn write(&mut self, actions: &mut Vec<Action>) -> State {
         self.pieces.append(&mut self.queue);
-        out.push(Action::Write(self.pieces.clone()));
+        actions.push(Action::Write(self.pieces.clone()));
         State::Writing
     }
 
-    fn propose(&mut self, version: Version, out: &mut Vec<Action>) -> State {
-        let Version { base, metadata } = version.clone();
-        out.push(Action::Propose { base, metadata, pieces: self.pieces.clone() });
+    fn propose(&mut self, version: StoredVersion, actions: &mut Vec<Action>) -> State {
+        let StoredVersion { base, metadata } = version.clone();
+        actions.push(Action::Propose { base, metadata, pieces: self.pieces.clone() });
         State::Proposed(version)
     }
 
-    fn done(&mut self, out: &mut Vec<Action>) -> State {
+    fn done(&mut self, actions: &mut Vec<Action>) -> State {
         self.failures = 0;
-        self.answer_all(Proposal::Done, out);
-        self.begin(out)
+        self.answer_all(ProposalOutcome::Done, actions);
+        self.begin(actions)
     }
 
-    fn answer_all(&mut self, outcome: Proposal, out: &mut Vec<Action>) {
-        out.extend(
-            std::mem::take(&mut self.pieces).into_iter().map(|piece| Action::Answer { piece, outcome }),
-        );
+    fn answer_all(&mut self, outcome: ProposalOutcome, actions: &mut Vec<Action>) {
+        for piece in std::mem::take(&mut self.pieces) {
+            actions.push(Action::Answer { piece, outcome });
+        }
     }
 
-    fn compare(&mut self, version: Option<Version>, record: Option<Record>, out: &mut Vec<Action>) -> State {
+    /// Decides by the Raft record how to go on. `version` is the proposal whose outcome is unknown, if there is one.
+    fn compare(
+        &mut self,
+        version: Option<StoredVersion>,
+        record: Option<TableRecord>,
+        actions: &mut Vec<Action>,
+    ) -> State {
         let Some(record) = record else {
-            self.answer_all(Proposal::Refused, out);
-            return self.begin(out);
+            self.answer_all(ProposalOutcome::Refused, actions);
+            return self.begin(actions);
         };
+
         match version {
-            Some(v) if v.metadata == record.metadata => self.done(out),
-            Some(v) if v.base == record.version => self.propose(v, out),
+            Some(version) if version.metadata == record.metadata => self.done(actions),
+            Some(version) if version.base == record.version => self.propose(version, actions),
             _ => {
-                // Answer the ranges whose offset in the record has moved, and build the rest again.
-                let at = |p: &Piece| record.offsets.get(&p.partition).copied();
-                let pieces = std::mem::take(&mut self.pieces);
-                let moved: BTreeSet<i32> =
-                    pieces.iter().filter(|p| at(p) != p.from).map(|p| p.with).collect();
-                for piece in pieces {
-                    let committed = at(&piece);
-                    if !moved.contains(&piece.with) {
-                        self.pieces.push(piece);
-                    } else if self.is_unsure && committed == Some(piece.to) {
-                        // The proposal was committed, and another version has followed it since.
-                        out.push(Action::Answer { piece, outcome: Proposal::Done });
-                    } else {
-                        out.push(Action::Answer { piece, outcome: Proposal::Conflict(committed) });
-                    }
-                }
-                self.begin(out)
+                self.answer_moved(&record, actions);
+                self.begin(actions)
+            }
+        }
+    }
+
+    /// Answers the ranges whose offset in the record has moved, with all that share a file with them, and keeps the rest.
+    fn answer_moved(&mut self, record: &TableRecord, actions: &mut Vec<Action>) {
+        let recorded_offset = |piece: &CommitPiece| record.offsets.get(&piece.partition).copied();
+        let pieces = std::mem::take(&mut self.pieces);
+        let moved: BTreeSet<i32> = pieces
+            .iter()
+            .filter(|piece| recorded_offset(piece) != piece.from)
+            .map(|piece| piece.file_holder)
+            .collect();
+
+        for piece in pieces {
+            let committed = recorded_offset(&piece);
+            if !moved.contains(&piece.file_holder) {
+                self.pieces.push(piece);
+            } else if self.is_unsure && committed == Some(piece.to) {
+                // The proposal was committed, and another version has followed it since.
+                actions.push(Action::Answer { piece, outcome: ProposalOutcome::Done });
+            } else {
+                actions.push(Action::Answer { piece, outcome: ProposalOutcome::Conflict(committed) });
             }
         }
     }

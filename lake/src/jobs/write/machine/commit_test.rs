@@ -1,23 +1,23 @@
 //! The commit machine against a store and a record that fail in every way they can.
 
 use super::commit::*;
-use super::upload::Proposal;
+use super::upload::ProposalOutcome;
 use crate::table::commit::answer::Answer;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
 /// The world around one machine: the record, a proposal whose outcome its proposer never learnt, another committer.
 struct World {
-    m: CommitMachine,
+    machine: CommitMachine,
     now_ms: i64,
-    record: Record,
+    record: TableRecord,
     /// Which pieces each metadata file has.
-    written: BTreeMap<String, (u64, Vec<Piece>)>,
+    written: BTreeMap<String, (u64, Vec<CommitPiece>)>,
     /// Proposals that may still be applied.
-    late: Vec<(u64, String, Vec<Piece>)>,
+    late: Vec<(u64, String, Vec<CommitPiece>)>,
     /// Committed ranges of each partition, in the order of their commits.
     rows: BTreeMap<i32, Vec<(i64, i64)>>,
-    answered: Vec<(Piece, Proposal)>,
+    answered: Vec<(CommitPiece, ProposalOutcome)>,
     names: u64,
     /// Answers wrongly: what the tests must find.
     wrong: Option<Wrong>,
@@ -34,9 +34,9 @@ enum Wrong {
 impl World {
     fn new(wrong: Option<Wrong>) -> World {
         World {
-            m: CommitMachine::default(),
+            machine: CommitMachine::default(),
             now_ms: 0,
-            record: Record::default(),
+            record: TableRecord::default(),
             written: BTreeMap::new(),
             late: Vec::new(),
             rows: BTreeMap::new(),
@@ -46,17 +46,17 @@ impl World {
         }
     }
 
-    fn apply(&mut self, base: u64, metadata: &str, pieces: &[Piece]) -> Answer {
+    fn apply(&mut self, base: u64, metadata: &str, pieces: &[CommitPiece]) -> Answer {
         let checks_offsets = self.wrong != Some(Wrong::BlindRetry);
-        let moved = |p: &Piece| self.record.offsets.get(&p.partition).copied() != p.from;
+        let moved = |piece: &CommitPiece| self.record.offsets.get(&piece.partition).copied() != piece.from;
         if self.record.version != base || (checks_offsets && pieces.iter().any(moved)) {
             return Answer::Conflict;
         }
         self.record.version += 1;
         self.record.metadata = metadata.to_string();
-        for p in pieces {
-            self.record.offsets.insert(p.partition, p.to);
-            self.rows.entry(p.partition).or_default().push((p.start, p.to));
+        for piece in pieces {
+            self.record.offsets.insert(piece.partition, piece.to);
+            self.rows.entry(piece.partition).or_default().push((piece.start, piece.to));
         }
         Answer::Done
     }
@@ -65,9 +65,9 @@ impl World {
     fn run(&mut self, event: Event, choices: &mut impl Iterator<Item = u8>) {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
-            let mut out = Vec::new();
-            self.m.on(self.now_ms, event, &mut out);
-            for action in out {
+            let mut actions = Vec::new();
+            self.machine.on(self.now_ms, event, &mut actions);
+            for action in actions {
                 let next = choices.next().unwrap_or(0);
                 events.extend(self.act(action, next));
             }
@@ -140,7 +140,7 @@ impl World {
         for _ in 0..200 {
             self.now_ms += 60_000;
             self.run(Event::Tick, &mut std::iter::empty());
-            if self.m.is_idle() {
+            if self.machine.is_idle() {
                 return;
             }
         }
@@ -150,37 +150,41 @@ impl World {
 
 /// Runs one schedule; an error names the promise that was broken.
 fn check(wrong: Option<Wrong>, ranges: &[(i32, i64)], choices: &[u8]) -> Result<(), String> {
-    let mut w = World::new(wrong);
+    let mut world = World::new(wrong);
     let mut given: BTreeMap<i32, i64> = BTreeMap::new();
     let mut choices = choices.iter().copied();
     for (partition, len) in ranges {
         // An owner has one range under way, as the upload machine sees to.
-        w.settle();
+        world.settle();
         let from = given.get(partition).copied();
         let start = from.unwrap_or(0);
-        let piece = Piece { partition: *partition, from, start, to: start + len, with: *partition };
+        let piece =
+            CommitPiece { partition: *partition, from, start, to: start + len, file_holder: *partition };
         given.insert(*partition, start + len);
-        w.run(Event::Add(vec![piece]), &mut choices);
-        if choices.next().is_some_and(|c| c % 2 == 0) {
-            w.deliver_late();
+        world.run(Event::Add(vec![piece]), &mut choices);
+        if choices.next().is_some_and(|choice| choice % 2 == 0) {
+            world.deliver_late();
         }
-        w.now_ms += 1_000;
-        w.run(Event::Tick, &mut choices);
+        world.now_ms += 1_000;
+        world.run(Event::Tick, &mut choices);
     }
-    w.settle();
-    w.deliver_late();
-    if w.answered.len() != ranges.len() || w.answered.iter().any(|(_, o)| *o != Proposal::Done) {
-        return Err(format!("answers: {:?}", w.answered));
+    world.settle();
+    world.deliver_late();
+
+    if world.answered.len() != ranges.len()
+        || world.answered.iter().any(|(_, outcome)| *outcome != ProposalOutcome::Done)
+    {
+        return Err(format!("answers: {:?}", world.answered));
     }
     for (partition, end) in &given {
         let mut at = 0;
-        for (start, to) in w.rows.get(partition).into_iter().flatten() {
+        for (start, to) in world.rows.get(partition).into_iter().flatten() {
             if *start != at {
                 return Err(format!("partition {partition}: rows from {start} after {at}"));
             }
             at = *to;
         }
-        if at != *end || w.record.offsets.get(partition) != Some(end) {
+        if at != *end || world.record.offsets.get(partition) != Some(end) {
             return Err(format!("partition {partition} ends at {at}, not {end}"));
         }
     }
@@ -210,88 +214,93 @@ fn wrong_rules_are_found() {
 
 #[test]
 fn ranges_that_come_together_are_one_commit() {
-    let mut m = CommitMachine::default();
-    let piece = |partition| Piece { partition, from: None, start: 0, to: 5, with: partition };
-    let mut out = Vec::new();
-    m.on(0, Event::Add(vec![piece(0)]), &mut out);
-    m.on(0, Event::Add(vec![piece(1)]), &mut out);
-    m.on(0, Event::Add(vec![piece(2)]), &mut out);
-    assert_eq!(out, [Action::Write(vec![piece(0)])]);
-    out.clear();
-    m.on(0, Event::Written { base: 0, metadata: "a".into() }, &mut out);
-    m.on(0, Event::Proposed(Answer::Done), &mut out);
-    assert_eq!(out.last(), Some(&Action::Write(vec![piece(1), piece(2)])));
+    let mut machine = CommitMachine::default();
+    let piece = |partition| CommitPiece { partition, from: None, start: 0, to: 5, file_holder: partition };
+    let mut actions = Vec::new();
+    machine.on(0, Event::Add(vec![piece(0)]), &mut actions);
+    machine.on(0, Event::Add(vec![piece(1)]), &mut actions);
+    machine.on(0, Event::Add(vec![piece(2)]), &mut actions);
+    assert_eq!(actions, [Action::Write(vec![piece(0)])]);
+    actions.clear();
+    machine.on(0, Event::Written { base: 0, metadata: "a".into() }, &mut actions);
+    machine.on(0, Event::Proposed(Answer::Done), &mut actions);
+    assert_eq!(actions.last(), Some(&Action::Write(vec![piece(1), piece(2)])));
+
     // The topic went: both are told.
-    out.clear();
-    m.on(0, Event::Written { base: 1, metadata: "b".into() }, &mut out);
-    m.on(0, Event::Proposed(Answer::Refused), &mut out);
-    let told = |p| Action::Answer { piece: piece(p), outcome: Proposal::Refused };
-    assert_eq!(out[1..], [told(1), told(2)]);
-    assert!(m.is_idle());
+    actions.clear();
+    machine.on(0, Event::Written { base: 1, metadata: "b".into() }, &mut actions);
+    machine.on(0, Event::Proposed(Answer::Refused), &mut actions);
+    let told = |partition| Action::Answer { piece: piece(partition), outcome: ProposalOutcome::Refused };
+    assert_eq!(actions[1..], [told(1), told(2)]);
+    assert!(machine.is_idle());
 }
 
 #[test]
 fn a_table_that_is_gone_is_not_waited_for() {
-    let piece = Piece { partition: 0, from: None, start: 0, to: 10, with: 0 };
-    let mut m = CommitMachine::default();
-    let mut out = Vec::new();
-    m.on(0, Event::Add(vec![piece]), &mut out);
-    m.on(0, Event::WriteFailed, &mut out);
-    m.on(100_000, Event::Tick, &mut out);
-    assert_eq!(out.pop(), Some(Action::ReadRecord));
-    m.on(100_000, Event::Record(None), &mut out);
-    assert_eq!(out.pop(), Some(Action::Answer { piece, outcome: Proposal::Refused }));
-    assert!(m.is_idle());
+    let piece = CommitPiece { partition: 0, from: None, start: 0, to: 10, file_holder: 0 };
+    let mut machine = CommitMachine::default();
+    let mut actions = Vec::new();
+    machine.on(0, Event::Add(vec![piece]), &mut actions);
+    machine.on(0, Event::WriteFailed, &mut actions);
+    machine.on(100_000, Event::Tick, &mut actions);
+    assert_eq!(actions.pop(), Some(Action::ReadRecord));
+    machine.on(100_000, Event::Record(None), &mut actions);
+    assert_eq!(actions.pop(), Some(Action::Answer { piece, outcome: ProposalOutcome::Refused }));
+    assert!(machine.is_idle());
 }
 
 #[test]
 fn a_proposal_that_counted_is_done_although_a_later_one_of_it_is_refused() {
-    let piece = Piece { partition: 0, from: None, start: 0, to: 10, with: 0 };
-    let mut m = CommitMachine::default();
+    let piece = CommitPiece { partition: 0, from: None, start: 0, to: 10, file_holder: 0 };
+    let mut machine = CommitMachine::default();
     let mut step = |now_ms, event| {
-        let mut out = Vec::new();
-        m.on(now_ms, event, &mut out);
-        out
+        let mut actions = Vec::new();
+        machine.on(now_ms, event, &mut actions);
+        actions
     };
     let record = |version, metadata: &str, offsets: &[(i32, i64)]| {
         let offsets = offsets.iter().copied().collect();
-        Event::Record(Some(Record { version, metadata: metadata.into(), offsets }))
+        Event::Record(Some(TableRecord { version, metadata: metadata.into(), offsets }))
     };
     step(0, Event::Add(vec![piece]));
     step(0, Event::Written { base: 0, metadata: "m1".into() });
     step(0, Event::Proposed(Answer::Unknown));
     assert_eq!(step(1_000, Event::Tick), [Action::ReadRecord]);
+
     // Not applied yet: the same is proposed again. Meanwhile the first one is applied, and somebody's upkeep follows.
     assert!(matches!(step(1_000, record(0, "", &[]))[..], [Action::Propose { base: 0, .. }]));
     assert_eq!(step(1_000, Event::Proposed(Answer::Conflict)), [Action::ReadRecord]);
-    let out = step(1_000, record(2, "merged", &[(0, 10)]));
-    assert_eq!(out, [Action::Answer { piece, outcome: Proposal::Done }]);
+    let actions = step(1_000, record(2, "merged", &[(0, 10)]));
+    assert_eq!(actions, [Action::Answer { piece, outcome: ProposalOutcome::Done }]);
+
     // A range whose proposals were all refused for sure did lose.
-    let next = Piece { from: Some(10), start: 10, to: 20, ..piece };
+    let next = CommitPiece { from: Some(10), start: 10, to: 20, ..piece };
     step(1_000, Event::Add(vec![next]));
     step(1_000, Event::Written { base: 2, metadata: "m2".into() });
     step(1_000, Event::Proposed(Answer::Conflict));
-    let out = step(1_000, record(3, "other", &[(0, 20)]));
-    assert_eq!(out, [Action::Answer { piece: next, outcome: Proposal::Conflict(Some(20)) }]);
+    let actions = step(1_000, record(3, "other", &[(0, 20)]));
+    assert_eq!(actions, [Action::Answer { piece: next, outcome: ProposalOutcome::Conflict(Some(20)) }]);
 }
 
 /// `compare` that looks at each range alone: no test has ranges with a common file, whose rows would be committed twice.
 #[test]
 fn ranges_with_a_common_file_count_together_or_not_at_all() {
-    let piece = |partition, with| Piece { partition, from: None, start: 0, to: 5, with };
-    let (first, second, own) = (piece(0, 0), piece(1, 0), piece(2, 2));
-    let mut m = CommitMachine::default();
+    let piece = |partition, file_holder| CommitPiece { partition, from: None, start: 0, to: 5, file_holder };
+    let first = piece(0, 0);
+    let second = piece(1, 0);
+    let own = piece(2, 2);
+    let mut machine = CommitMachine::default();
     let mut step = |event| {
-        let mut out = Vec::new();
-        m.on(0, event, &mut out);
-        out
+        let mut actions = Vec::new();
+        machine.on(0, event, &mut actions);
+        actions
     };
     step(Event::Add(vec![first, second, own]));
     step(Event::Written { base: 0, metadata: "a".into() });
     assert_eq!(step(Event::Proposed(Answer::Conflict)), [Action::ReadRecord]);
     // The record has moved for one of the two.
-    let record = Record { version: 1, metadata: "other".into(), offsets: [(1, 5)].into() };
-    let told = |piece, at| Action::Answer { piece, outcome: Proposal::Conflict(at) };
+    let record = TableRecord { version: 1, metadata: "other".into(), offsets: [(1, 5)].into() };
+    let told = |piece, at| Action::Answer { piece, outcome: ProposalOutcome::Conflict(at) };
     assert_eq!(
         step(Event::Record(Some(record))),
         [told(first, None), told(second, Some(5)), Action::Write(vec![own])]

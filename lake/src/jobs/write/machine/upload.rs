@@ -15,7 +15,7 @@ const RETRY_MS_MAX: i64 = 60_000;
 
 /// Where a partition stands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct View {
+pub struct PartitionView {
     /// `lake.mode=copy`, and the topic exists.
     pub is_enabled: bool,
     pub log_start: i64,
@@ -34,7 +34,7 @@ pub struct View {
 
 /// A range whose files are in the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Uploaded {
+pub struct UploadedRange {
     pub start: i64,
     pub end: i64,
     pub files: Vec<String>,
@@ -43,7 +43,7 @@ pub struct Uploaded {
 
 /// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proposal {
+pub enum ProposalOutcome {
     Done,
     /// The record had this offset, not the one that the proposal expected.
     Conflict(Option<i64>),
@@ -60,13 +60,13 @@ pub enum Proposal {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// Some time has passed, or something has changed.
-    Observe(View),
-    Converted(Uploaded),
+    Observe(PartitionView),
+    Converted(UploadedRange),
     /// These names may exist in the store.
     ConvertFailed {
         leftovers: Vec<String>,
     },
-    Proposed(Proposal),
+    Proposed(ProposalOutcome),
     /// The partition's entry of the Raft record.
     Record(Option<i64>),
     /// Whether the files are gone for sure.
@@ -102,25 +102,26 @@ enum State {
     Syncing {
         to: i64,
     },
-    /// Being converted.
+    /// The range is being converted.
     Pending,
     /// A proposal is on its way. `is_first`: none before it for this range had an unknown outcome.
     Uploaded {
-        range: Uploaded,
+        range: UploadedRange,
         is_first: bool,
     },
     /// The outcome of the proposal is unknown; the record is read at this time.
     Unsure {
-        range: Uploaded,
+        range: UploadedRange,
         again_ms: i64,
     },
     /// Waits for the record.
     Reading {
-        range: Uploaded,
+        range: UploadedRange,
     },
     Discarding {
         files: Vec<String>,
     },
+    /// Removing the files failed; it is tried again at this time.
     Undiscarded {
         files: Vec<String>,
         again_ms: i64,
@@ -167,37 +168,43 @@ impl UploadMachine {
         self.committed.unwrap_or(log_start).max(log_start)
     }
 
+    /// Counts a failure and returns when to try again. The wait doubles with each failure in a row.
     fn retry_ms(&mut self, now_ms: i64) -> i64 {
-        let wait = RETRY_MS_MIN.saturating_mul(1i64 << self.failures.min(20)).min(RETRY_MS_MAX);
+        let wait_ms = RETRY_MS_MIN.saturating_mul(1i64 << self.failures.min(20)).min(RETRY_MS_MAX);
         self.failures = self.failures.saturating_add(1);
-        now_ms.saturating_add(wait)
+        now_ms.saturating_add(wait_ms)
     }
 
-    pub fn on(&mut self, now_ms: i64, event: Event, out: &mut Vec<Action>) {
+    /// Applies an event, and appends what the caller must do to `actions`.
+    pub fn on(&mut self, now_ms: i64, event: Event, actions: &mut Vec<Action>) {
         let state = std::mem::replace(&mut self.state, State::Idle);
         self.state = match (state, event) {
-            (State::Idle, Event::Observe(v)) => self.cut(now_ms, &v, out),
-            (State::Syncing { to }, Event::Observe(v)) => self.synced(to, &v, out),
+            (State::Idle, Event::Observe(view)) => self.cut(now_ms, &view, actions),
+            (State::Syncing { to }, Event::Observe(view)) => self.synced(to, &view, actions),
             (State::Unsure { range, again_ms }, Event::Observe(_)) if now_ms >= again_ms => {
-                out.push(Action::ReadRecord);
+                actions.push(Action::ReadRecord);
                 State::Reading { range }
             }
             (State::Undiscarded { files, again_ms }, Event::Observe(_)) if now_ms >= again_ms => {
-                self.discard(files, out)
+                self.discard(files, actions)
             }
-            (State::Pending, Event::Converted(range)) => self.propose(range, true, out),
+            (State::Pending, Event::Converted(range)) => self.propose(range, true, actions),
             (State::Pending, Event::ConvertFailed { leftovers }) => {
                 self.not_before_ms = self.retry_ms(now_ms);
-                self.discard(leftovers, out)
+                self.discard(leftovers, actions)
             }
-            (State::Uploaded { range, is_first }, Event::Proposed(p)) => {
-                self.proposed(now_ms, range, is_first, p, out)
+            (State::Uploaded { range, is_first }, Event::Proposed(outcome)) => {
+                self.proposed(now_ms, range, is_first, outcome, actions)
             }
-            (State::Reading { range }, Event::Record(c)) if c == Some(range.end) => self.commit(range, out),
-            (State::Reading { range }, Event::Record(c)) if c == self.committed => {
-                self.propose(range, false, out)
+            (State::Reading { range }, Event::Record(recorded)) if recorded == Some(range.end) => {
+                self.commit(range, actions)
             }
-            (State::Reading { range }, Event::Record(c)) => self.lost(now_ms, range, c, out),
+            (State::Reading { range }, Event::Record(recorded)) if recorded == self.committed => {
+                self.propose(range, false, actions)
+            }
+            (State::Reading { range }, Event::Record(recorded)) => {
+                self.lost(now_ms, range, recorded, actions)
+            }
             (State::Discarding { .. }, Event::Discarded(true)) => State::Idle,
             (State::Discarding { files }, Event::Discarded(false)) => {
                 State::Undiscarded { files, again_ms: self.retry_ms(now_ms) }
@@ -208,93 +215,108 @@ impl UploadMachine {
     }
 
     /// Decides whether a range is due.
-    fn cut(&mut self, now_ms: i64, v: &View, out: &mut Vec<Action>) -> State {
-        let from = self.next(v.log_start);
-        if !v.is_enabled || v.readable_end <= from {
+    fn cut(&mut self, now_ms: i64, view: &PartitionView, actions: &mut Vec<Action>) -> State {
+        let from = self.next(view.log_start);
+        if !view.is_enabled || view.readable_end <= from {
             self.pending_since_ms = None;
             self.goal = i64::MIN;
             return State::Idle;
         }
-        let since = *self.pending_since_ms.get_or_insert(now_ms);
+
+        let since_ms = *self.pending_since_ms.get_or_insert(now_ms);
         if now_ms < self.not_before_ms {
             return State::Idle;
         }
+
+        // The rest of a range that was cut before comes first. Sealed segments are due whatever their size and age.
         let to = if self.goal > from {
-            self.goal.min(v.readable_end)
-        } else if v.pending_bytes >= v.commit_bytes || now_ms.saturating_sub(since) >= v.interval_ms {
-            v.readable_end
-        } else if v.sealed_end > from {
-            v.sealed_end.min(v.readable_end)
+            self.goal.min(view.readable_end)
+        } else if view.pending_bytes >= view.commit_bytes
+            || now_ms.saturating_sub(since_ms) >= view.interval_ms
+        {
+            view.readable_end
+        } else if view.sealed_end > from {
+            view.sealed_end.min(view.readable_end)
         } else {
             return State::Idle;
         };
+
         self.goal = to;
-        if v.durable_end < to {
-            out.push(Action::Sync);
+        if view.durable_end < to {
+            actions.push(Action::Sync);
             return State::Syncing { to };
         }
-        out.push(Action::Convert { start: from, to });
+        actions.push(Action::Convert { start: from, to });
         State::Pending
     }
 
-    fn synced(&mut self, to: i64, v: &View, out: &mut Vec<Action>) -> State {
-        let from = self.next(v.log_start);
-        if !v.is_enabled || to <= from {
+    /// Starts the conversion of a cut range once the log is durable up to `to`.
+    fn synced(&mut self, to: i64, view: &PartitionView, actions: &mut Vec<Action>) -> State {
+        let from = self.next(view.log_start);
+        if !view.is_enabled || to <= from {
             return State::Idle;
         }
-        if v.durable_end < to {
+        if view.durable_end < to {
             return State::Syncing { to };
         }
-        out.push(Action::Convert { start: from, to });
+        actions.push(Action::Convert { start: from, to });
         State::Pending
     }
 
-    fn propose(&mut self, range: Uploaded, is_first: bool, out: &mut Vec<Action>) -> State {
-        out.push(Action::Propose { from: self.committed, to: range.end });
+    fn propose(&mut self, range: UploadedRange, is_first: bool, actions: &mut Vec<Action>) -> State {
+        actions.push(Action::Propose { from: self.committed, to: range.end });
         State::Uploaded { range, is_first }
     }
 
     fn proposed(
         &mut self,
         now_ms: i64,
-        range: Uploaded,
+        range: UploadedRange,
         is_first: bool,
-        p: Proposal,
-        out: &mut Vec<Action>,
+        outcome: ProposalOutcome,
+        actions: &mut Vec<Action>,
     ) -> State {
-        match p {
-            Proposal::Done => self.commit(range, out),
+        match outcome {
+            ProposalOutcome::Done => self.commit(range, actions),
             // An earlier proposal of this range was committed after all: nobody else commits for this partition.
-            Proposal::Conflict(c) if !is_first && c == Some(range.end) => self.commit(range, out),
-            Proposal::Conflict(c) => self.lost(now_ms, range, c, out),
-            Proposal::Refused => {
-                self.not_before_ms = self.retry_ms(now_ms);
-                self.discard(range.files, out)
+            ProposalOutcome::Conflict(recorded) if !is_first && recorded == Some(range.end) => {
+                self.commit(range, actions)
             }
-            Proposal::Unknown => State::Unsure { range, again_ms: self.retry_ms(now_ms) },
+            ProposalOutcome::Conflict(recorded) => self.lost(now_ms, range, recorded, actions),
+            ProposalOutcome::Refused => {
+                self.not_before_ms = self.retry_ms(now_ms);
+                self.discard(range.files, actions)
+            }
+            ProposalOutcome::Unknown => State::Unsure { range, again_ms: self.retry_ms(now_ms) },
         }
     }
 
-    fn commit(&mut self, range: Uploaded, out: &mut Vec<Action>) -> State {
+    fn commit(&mut self, range: UploadedRange, actions: &mut Vec<Action>) -> State {
         self.committed = Some(range.end);
         self.failures = 0;
         self.pending_since_ms = None;
-        out.push(Action::Committed { rows: range.rows, files: range.files.len() });
+        actions.push(Action::Committed { rows: range.rows, files: range.files.len() });
         State::Idle
     }
 
     /// The record moved to another offset, so these files will never be committed.
-    fn lost(&mut self, now_ms: i64, range: Uploaded, now_at: Option<i64>, out: &mut Vec<Action>) -> State {
-        self.committed = now_at;
+    fn lost(
+        &mut self,
+        now_ms: i64,
+        range: UploadedRange,
+        recorded: Option<i64>,
+        actions: &mut Vec<Action>,
+    ) -> State {
+        self.committed = recorded;
         self.not_before_ms = self.retry_ms(now_ms);
-        self.discard(range.files, out)
+        self.discard(range.files, actions)
     }
 
-    fn discard(&mut self, files: Vec<String>, out: &mut Vec<Action>) -> State {
+    fn discard(&mut self, files: Vec<String>, actions: &mut Vec<Action>) -> State {
         if files.is_empty() {
             return State::Idle;
         }
-        out.push(Action::Discard(files.clone()));
+        actions.push(Action::Discard(files.clone()));
         State::Discarding { files }
     }
 }

@@ -4,8 +4,8 @@
 //! A seed is a schedule. Whatever happens in it, in the end the table has each committed offset once, nothing that was
 //! aborted or lost, and every object that it names. Rules that are wrong on purpose must each break that.
 
-use super::commit::{self, CommitMachine, Piece, Record};
-use super::upload::{self, UploadMachine, Uploaded, View};
+use super::commit::{self, CommitMachine, CommitPiece, TableRecord};
+use super::upload::{self, PartitionView, UploadMachine, UploadedRange};
 use crate::table::commit::answer::Answer;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,7 +83,7 @@ struct Proposed {
     topic: u64,
     base: u64,
     metadata: String,
-    pieces: Vec<Piece>,
+    pieces: Vec<CommitPiece>,
     is_merge: bool,
 }
 
@@ -91,7 +91,7 @@ struct Proposed {
 enum Effect {
     Sync(usize),
     Convert(usize, i64, i64),
-    Write(Vec<Piece>),
+    Write(Vec<CommitPiece>),
     Propose(Proposed),
     Discard(usize, Vec<String>),
 }
@@ -118,7 +118,7 @@ struct World {
     commits: CommitMachine,
     effects: Vec<Effect>,
     late: Vec<Proposed>,
-    records: BTreeMap<u64, Record>,
+    records: BTreeMap<u64, TableRecord>,
     /// Each version by its metadata file.
     versions: BTreeMap<String, Base>,
     objects: BTreeMap<String, (i64, Bytes)>,
@@ -138,7 +138,7 @@ fn uri(path: &str) -> String {
 
 impl World {
     fn new(seed: u64, wrong: Option<Wrong>) -> World {
-        let mut w = World {
+        let mut world = World {
             rng: rng::Rng::new(seed),
             wrong,
             faults: true,
@@ -159,9 +159,9 @@ impl World {
             names: 0,
             violation: None,
         };
-        w.records.insert(1, Record::default());
-        w.start();
-        w
+        world.records.insert(1, TableRecord::default());
+        world.start();
+        world
     }
 
     fn is_wrong(&self, wrong: Wrong) -> bool {
@@ -188,21 +188,26 @@ impl World {
         let mut offsets = self.records[&self.topic].offsets.clone();
         if self.is_wrong(Wrong::OffsetsFromStore) {
             let newest = self.versions.iter().filter(|(path, _)| path.starts_with(&location(self.topic)));
-            let newest = newest.max_by_key(|(_, b)| b.table.last_sequence_number);
-            offsets = newest.and_then(|(_, b)| b.table.offsets()).unwrap_or_default();
+            let newest = newest.max_by_key(|(_, base)| base.table.last_sequence_number);
+            offsets = newest.and_then(|(_, base)| base.table.offsets()).unwrap_or_default();
         }
-        self.uploads = (0..PARTITIONS as i32).map(|p| UploadMachine::new(offsets.get(&p).copied())).collect();
-        (self.commits, self.effects) = (CommitMachine::default(), Vec::new());
-        (self.converted, self.files, self.sweep) = (BTreeMap::new(), BTreeMap::new(), None);
+        self.uploads = (0..PARTITIONS as i32)
+            .map(|partition| UploadMachine::new(offsets.get(&partition).copied()))
+            .collect();
+        self.commits = CommitMachine::default();
+        self.effects.clear();
+        self.converted.clear();
+        self.files.clear();
+        self.sweep = None;
         self.held.clear();
     }
 
-    fn view(&self, p: usize) -> View {
-        let log = &self.logs[p];
+    fn view(&self, partition: usize) -> PartitionView {
+        let log = &self.logs[partition];
         let past_stable = self.is_wrong(Wrong::PastLastStable);
         let readable_end = if past_stable { log.durable } else { log.durable.min(log.stable) };
         let past_durable = self.is_wrong(Wrong::PastDurable);
-        View {
+        PartitionView {
             is_enabled: true,
             log_start: log.start,
             readable_end: if past_durable { log.end.min(log.stable) } else { readable_end },
@@ -214,27 +219,29 @@ impl World {
         }
     }
 
-    fn upload(&mut self, p: usize, event: upload::Event) {
+    fn upload(&mut self, index: usize, event: upload::Event) {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
-            let mut out = Vec::new();
-            self.uploads[p].on(self.now_ms, event, &mut out);
-            for action in out {
+            let mut actions = Vec::new();
+            self.uploads[index].on(self.now_ms, event, &mut actions);
+            for action in actions {
                 match action {
-                    upload::Action::Sync => self.effects.push(Effect::Sync(p)),
-                    upload::Action::Convert { start, to } => self.effects.push(Effect::Convert(p, start, to)),
+                    upload::Action::Sync => self.effects.push(Effect::Sync(index)),
+                    upload::Action::Convert { start, to } => {
+                        self.effects.push(Effect::Convert(index, start, to))
+                    }
                     upload::Action::Propose { from, to } => {
-                        let (start, files) = self.converted[&(p as i32)].clone();
-                        self.files.insert(p as i32, files);
-                        let partition = p as i32;
-                        let piece = Piece { partition, from, start, to, with: partition };
+                        let (start, files) = self.converted[&(index as i32)].clone();
+                        self.files.insert(index as i32, files);
+                        let partition = index as i32;
+                        let piece = CommitPiece { partition, from, start, to, file_holder: partition };
                         self.commit(commit::Event::Add(vec![piece]));
                     }
                     upload::Action::ReadRecord => {
-                        let at = self.records[&self.topic].offsets.get(&(p as i32)).copied();
+                        let at = self.records[&self.topic].offsets.get(&(index as i32)).copied();
                         events.push(upload::Event::Record(at));
                     }
-                    upload::Action::Discard(files) => self.effects.push(Effect::Discard(p, files)),
+                    upload::Action::Discard(files) => self.effects.push(Effect::Discard(index, files)),
                     upload::Action::Committed { .. } => {}
                 }
             }
@@ -244,15 +251,15 @@ impl World {
     fn commit(&mut self, event: commit::Event) {
         let mut events = vec![event];
         while let Some(event) = events.pop() {
-            let mut out = Vec::new();
-            self.commits.on(self.now_ms, event, &mut out);
-            for action in out {
+            let mut actions = Vec::new();
+            self.commits.on(self.now_ms, event, &mut actions);
+            for action in actions {
                 match action {
                     commit::Action::Write(pieces) => self.effects.push(Effect::Write(pieces)),
                     commit::Action::Propose { base, metadata, pieces } => {
                         let topic = self.topic;
-                        let p = Proposed { topic, base, metadata, pieces, is_merge: false };
-                        self.effects.push(Effect::Propose(p));
+                        let proposal = Proposed { topic, base, metadata, pieces, is_merge: false };
+                        self.effects.push(Effect::Propose(proposal));
                     }
                     commit::Action::ReadRecord => {
                         events.push(commit::Event::Record(Some(self.records[&self.topic].clone())));
@@ -272,9 +279,9 @@ impl World {
     }
 
     /// A data file whose name says what is in it.
-    fn data_file(&mut self, p: i32, base: i64, end: i64) -> (String, DataFile) {
+    fn data_file(&mut self, partition: i32, base: i64, end: i64) -> (String, DataFile) {
         let random = self.name() as u32;
-        let name = FileName { day: Day(1), partition: p, base, end, leader_epoch: 0, random };
+        let name = FileName { day: Day(1), partition, base, end, leader_epoch: 0, random };
         let path = name.path(&location(self.topic));
         let file = DataFile { path: uri(&path), rows: end - base, bytes: 1, ..DataFile::default() };
         (path, file)
@@ -296,17 +303,19 @@ impl World {
         holder: Holder,
         files: Vec<DataFile>,
         removed: BTreeSet<String>,
-        pieces: &[Piece],
+        pieces: &[CommitPiece],
     ) -> (u64, String) {
         let (version, base) = self.base_of(self.topic);
         let mut offsets = self.records[&self.topic].offsets.clone();
-        offsets.extend(pieces.iter().map(|p| (p.partition, p.to)));
-        let names = |m: &manifest::ManifestFile| {
-            let entries = self.entries(&m.path)?;
-            let has = entries.iter().any(|e| removed.contains(&e.file.path));
-            (has || to_merge(&base.manifests).contains(&m.path)).then_some((m.path.clone(), entries))
+        offsets.extend(pieces.iter().map(|piece| (piece.partition, piece.to)));
+        let names = |listed: &manifest::ManifestFile| {
+            let entries = self.entries(&listed.path)?;
+            let has = entries.iter().any(|entry| removed.contains(&entry.file.path));
+            (has || to_merge(&base.manifests).contains(&listed.path))
+                .then_some((listed.path.clone(), entries))
         };
         let merged = base.manifests.iter().filter_map(names).collect();
+
         let id = self.name();
         let addition = Addition {
             location: location(self.topic),
@@ -322,9 +331,10 @@ impl World {
             merged,
             ..Addition::default()
         };
+
         let built = append(&base, &addition).unwrap();
-        for o in built.objects.iter().chain([&built.metadata]) {
-            self.put(holder, o.path.clone(), o.bytes.clone());
+        for object in built.objects.iter().chain([&built.metadata]) {
+            self.put(holder, object.path.clone(), object.bytes.clone());
         }
         self.versions.insert(built.metadata.path.clone(), built.next);
         (version, built.metadata.path)
@@ -335,20 +345,22 @@ impl World {
         manifest::read(bytes).ok()
     }
 
-    fn apply(&mut self, p: &Proposed) -> Answer {
+    fn apply(&mut self, proposal: &Proposed) -> Answer {
         let is_other = self.is_wrong(Wrong::OtherTopic);
-        let topic = if is_other { *self.records.keys().next().unwrap() } else { p.topic };
+        let topic = if is_other { *self.records.keys().next().unwrap() } else { proposal.topic };
         let checks = !self.is_wrong(Wrong::RetryBlindly);
-        let ignores_base = (p.is_merge && self.is_wrong(Wrong::MergeBlindly)) || is_other;
+        let ignores_base = (proposal.is_merge && self.is_wrong(Wrong::MergeBlindly)) || is_other;
         let record = self.records.get_mut(&topic).unwrap();
-        let moved = |piece: &Piece| record.offsets.get(&piece.partition).copied() != piece.from;
-        if (record.version != p.base && !ignores_base) || (checks && !is_other && p.pieces.iter().any(moved))
+        let moved = |piece: &CommitPiece| record.offsets.get(&piece.partition).copied() != piece.from;
+        if (record.version != proposal.base && !ignores_base)
+            || (checks && !is_other && proposal.pieces.iter().any(moved))
         {
             return Answer::Conflict;
         }
+
         record.version += 1;
-        record.metadata.clone_from(&p.metadata);
-        for piece in &p.pieces {
+        record.metadata.clone_from(&proposal.metadata);
+        for piece in &proposal.pieces {
             record.offsets.insert(piece.partition, piece.to);
         }
         Answer::Done
@@ -356,21 +368,21 @@ impl World {
 
     fn run(&mut self, effect: Effect) {
         match effect {
-            Effect::Sync(p) => self.logs[p].durable = self.logs[p].end,
-            Effect::Convert(p, start, to) => self.convert(p, start, to),
+            Effect::Sync(partition) => self.logs[partition].durable = self.logs[partition].end,
+            Effect::Convert(partition, start, to) => self.convert(partition, start, to),
             Effect::Write(pieces) => {
                 if self.chance(6) {
                     return self.commit(commit::Event::WriteFailed);
                 }
                 // One attempt of a table at a time: the names of the last are let go.
                 self.held.remove(&(self.topic, TABLE));
-                let files = pieces.iter().flat_map(|p| self.files[&p.partition].clone()).collect();
+                let files = pieces.iter().flat_map(|piece| self.files[&piece.partition].clone()).collect();
                 let (base, metadata) = self.write((self.topic, TABLE), files, BTreeSet::new(), &pieces);
                 self.commit(commit::Event::Written { base, metadata });
             }
-            Effect::Propose(p) => {
-                let is_merge = p.is_merge;
-                let answer = self.propose(p.clone());
+            Effect::Propose(proposal) => {
+                let is_merge = proposal.is_merge;
+                let answer = self.propose(proposal.clone());
                 if is_merge {
                     // Whatever came of it, the next look begins anew.
                     self.held.remove(&(self.topic, UPKEEP));
@@ -380,8 +392,10 @@ impl World {
                     (Answer::Unknown, Some(Wrong::RetryBlindly)) => Answer::Conflict,
                     (Answer::Unknown, Some(Wrong::TrustBlindly)) => Answer::Done,
                     (Answer::Unknown, Some(Wrong::DeleteOnUnknown)) => {
-                        for f in p.pieces.iter().flat_map(|p| self.files[&p.partition].clone()) {
-                            self.objects.remove(f.path.strip_prefix(ROOT).unwrap_or_default());
+                        for file in
+                            proposal.pieces.iter().flat_map(|piece| self.files[&piece.partition].clone())
+                        {
+                            self.objects.remove(file.path.strip_prefix(ROOT).unwrap_or_default());
                         }
                         Answer::Unknown
                     }
@@ -389,49 +403,57 @@ impl World {
                 };
                 self.commit(commit::Event::Proposed(told));
             }
-            Effect::Discard(p, files) => {
+            Effect::Discard(partition, files) => {
                 let fails = self.chance(4);
                 if !fails || self.chance(2) {
-                    files.iter().for_each(|f| drop(self.objects.remove(f)));
+                    for file in &files {
+                        self.objects.remove(file);
+                    }
                 }
-                self.upload(p, upload::Event::Discarded(!fails));
+                self.upload(partition, upload::Event::Discarded(!fails));
             }
         }
     }
 
-    fn propose(&mut self, p: Proposed) -> Answer {
+    fn propose(&mut self, proposal: Proposed) -> Answer {
         if self.chance(5) {
             if self.chance(2) {
-                self.apply(&p);
+                self.apply(&proposal);
             } else if self.chance(2) {
-                self.late.push(p);
+                self.late.push(proposal);
             }
             return Answer::Unknown;
         }
-        self.apply(&p)
+        self.apply(&proposal)
     }
 
-    fn convert(&mut self, p: usize, start: i64, to: i64) {
-        let log = &self.logs[p];
+    fn convert(&mut self, partition: usize, start: i64, to: i64) {
+        let log = &self.logs[partition];
         if to > log.durable.min(log.stable) {
-            let text =
-                format!("{start}..{to} of {p} is converted; durable {} stable {}", log.durable, log.stable);
+            let text = format!(
+                "{start}..{to} of {partition} is converted; durable {} stable {}",
+                log.durable, log.stable
+            );
             self.break_promise(|| text);
         }
+
         let end = if self.chance(4) && to - start > 1 { start + (to - start) / 2 } else { to };
-        let (path, file) = self.data_file(p as i32, start, end);
-        let holder = (self.topic, p as i32);
+        let (path, file) = self.data_file(partition as i32, start, end);
+        let holder = (self.topic, partition as i32);
         self.held.insert(holder, BTreeSet::from([path.clone()]));
         let fails = self.chance(5);
         if !fails || self.chance(2) {
             self.put(holder, path.clone(), Bytes::new());
         }
         if fails {
-            return self.upload(p, upload::Event::ConvertFailed { leftovers: vec![path] });
+            return self.upload(partition, upload::Event::ConvertFailed { leftovers: vec![path] });
         }
-        self.converted.insert(p as i32, (start, vec![file]));
+        self.converted.insert(partition as i32, (start, vec![file]));
         let files = vec![path];
-        self.upload(p, upload::Event::Converted(Uploaded { start, end, files, rows: (end - start) as u64 }));
+        self.upload(
+            partition,
+            upload::Event::Converted(UploadedRange { start, end, files, rows: (end - start) as u64 }),
+        );
     }
 
     /// Merges two neighbours, if there are some; its proposal is under way then.
@@ -440,15 +462,18 @@ impl World {
             return;
         }
         let mut files = self.live(self.topic);
-        files.sort_by_key(|(n, _)| (n.partition, n.base));
-        let Some(pair) =
-            files.windows(2).find(|w| w[0].0.partition == w[1].0.partition && w[0].0.end == w[1].0.base)
+        files.sort_by_key(|(name, _)| (name.partition, name.base));
+        let Some(pair) = files
+            .windows(2)
+            .find(|pair| pair[0].0.partition == pair[1].0.partition && pair[0].0.end == pair[1].0.base)
         else {
             return;
         };
-        let (p, base, end) = (pair[0].0.partition, pair[0].0.base, pair[1].0.end);
-        let removed = pair.iter().map(|(_, f)| f.path.clone()).collect();
-        let (path, file) = self.data_file(p, base, end);
+        let partition = pair[0].0.partition;
+        let base = pair[0].0.base;
+        let end = pair[1].0.end;
+        let removed = pair.iter().map(|(_, file)| file.path.clone()).collect();
+        let (path, file) = self.data_file(partition, base, end);
         let holder = (self.topic, UPKEEP);
         self.put(holder, path, Bytes::new());
         let (base, metadata) = self.write(holder, vec![file], removed, &[]);
@@ -465,27 +490,29 @@ impl World {
     /// The data files that the record's version names.
     fn live(&self, topic: u64) -> Vec<(FileName, DataFile)> {
         let Some(base) = self.versions.get(&self.records[&topic].metadata) else { return Vec::new() };
-        let entries = base.manifests.iter().filter_map(|m| self.entries(&m.path)).flatten();
-        let live = entries.filter(|e| e.status != Status::Deleted).map(|e| e.file);
-        live.filter_map(|f| Some((FileName::parse(&f.path)?, f))).collect()
+        let entries = base.manifests.iter().filter_map(|listed| self.entries(&listed.path)).flatten();
+        let live = entries.filter(|entry| entry.status != Status::Deleted).map(|entry| entry.file);
+        live.filter_map(|file| Some((FileName::parse(&file.path)?, file))).collect()
     }
 
     /// Everything that the record's version and its snapshots name.
     fn referenced(&self, topic: u64) -> BTreeSet<String> {
         let record = &self.records[&topic];
-        let mut out = BTreeSet::from([uri(&record.metadata)]);
-        let Some(base) = self.versions.get(&record.metadata) else { return out };
-        out.extend(base.table.metadata_log.iter().map(|m| m.metadata_file.clone()));
-        for s in &base.table.snapshots {
-            out.insert(s.manifest_list.clone());
-            let list = s.manifest_list.strip_prefix(ROOT).and_then(|p| self.objects.get(p));
-            for m in list.and_then(|(_, b)| manifest::read_list(b).ok()).into_iter().flatten() {
-                let entries = self.entries(&m.path).into_iter().flatten();
-                out.extend(entries.filter(|e| e.status != Status::Deleted).map(|e| e.file.path));
-                out.insert(m.path);
+        let mut uris = BTreeSet::from([uri(&record.metadata)]);
+        let Some(base) = self.versions.get(&record.metadata) else { return uris };
+        uris.extend(base.table.metadata_log.iter().map(|listed| listed.metadata_file.clone()));
+        for snapshot in &base.table.snapshots {
+            uris.insert(snapshot.manifest_list.clone());
+            let list = snapshot.manifest_list.strip_prefix(ROOT).and_then(|path| self.objects.get(path));
+            for listed in list.and_then(|(_, bytes)| manifest::read_list(bytes).ok()).into_iter().flatten() {
+                let entries = self.entries(&listed.path).into_iter().flatten();
+                uris.extend(
+                    entries.filter(|entry| entry.status != Status::Deleted).map(|entry| entry.file.path),
+                );
+                uris.insert(listed.path);
             }
         }
-        out
+        uris
     }
 
     fn all(&self) -> Vec<(String, i64)> {
@@ -507,12 +534,14 @@ impl World {
                 Some(Sweep::Asked(found, held))
             }
             Some(Sweep::Asked(found, held)) => {
-                let (version, live) = (self.records[&self.topic].version, self.referenced(self.topic));
+                let version = self.records[&self.topic].version;
+                let live = self.referenced(self.topic);
                 self.remove(found, &held, version, &live);
                 None
             }
             Some(Sweep::Read(version, live)) => {
-                let (found, held) = (self.all(), held());
+                let found = self.all();
+                let held = held();
                 self.remove(found, &held, version, &live);
                 None
             }
@@ -547,43 +576,50 @@ impl World {
                 continue;
             }
             match effect {
-                Effect::Convert(p, start, to) => {
-                    let (path, _) = self.data_file(p as i32, start, to);
+                Effect::Convert(partition, start, to) => {
+                    let (path, _) = self.data_file(partition as i32, start, to);
                     self.objects.insert(path, (self.now_ms, Bytes::new()));
                 }
                 Effect::Write(pieces) => {
-                    let files = pieces.iter().flat_map(|p| self.files[&p.partition].clone()).collect();
+                    let files =
+                        pieces.iter().flat_map(|piece| self.files[&piece.partition].clone()).collect();
                     self.write((self.topic, TABLE), files, BTreeSet::new(), &pieces);
                 }
-                Effect::Propose(p) => drop(self.apply(&p)),
+                Effect::Propose(proposal) => drop(self.apply(&proposal)),
                 Effect::Sync(_) | Effect::Discard(..) => {}
             }
         }
         self.resolve_late();
-        for p in 0..PARTITIONS {
-            let log = &mut self.logs[p];
+        for partition in 0..PARTITIONS {
+            let log = &mut self.logs[partition];
             log.end = log.durable;
             log.stable = log.stable.min(log.end);
-            let (end, committed) = (log.end, self.records[&self.topic].offsets.get(&(p as i32)).copied());
-            if committed.is_some_and(|c| c > end) {
-                self.break_promise(|| format!("{committed:?} of {p} is committed, the log ends at {end}"));
+            let end = log.end;
+            let committed = self.records[&self.topic].offsets.get(&(partition as i32)).copied();
+            if committed.is_some_and(|committed| committed > end) {
+                self.break_promise(|| {
+                    format!("{committed:?} of {partition} is committed, the log ends at {end}")
+                });
             }
         }
         self.start();
+
         // As in a folder: what was never committed goes before anything is written.
         let offsets = self.records[&self.topic].offsets.clone();
         let here = location(self.topic) + "/";
         self.objects.retain(|path, _| match FileName::parse(path) {
-            Some(n) if path.starts_with(&here) => offsets.get(&n.partition).is_some_and(|c| n.end <= *c),
+            Some(name) if path.starts_with(&here) => {
+                offsets.get(&name.partition).is_some_and(|committed| name.end <= *committed)
+            }
             _ => true,
         });
     }
 
     /// Proposals that are late are in the record's log by now, or never will be.
     fn resolve_late(&mut self) {
-        for p in std::mem::take(&mut self.late) {
+        for proposal in std::mem::take(&mut self.late) {
             if self.rng.below(2) == 0 {
-                self.apply(&p);
+                self.apply(&proposal);
             }
         }
     }
@@ -593,26 +629,26 @@ impl World {
         self.effects.clear();
         self.late.clear();
         self.topic += 1;
-        self.records.insert(self.topic, Record::default());
+        self.records.insert(self.topic, TableRecord::default());
         self.logs = vec![Log::default(); PARTITIONS];
         self.start();
     }
 
     fn step(&mut self) {
         self.now_ms += self.rng.below(700) as i64;
-        let p = self.rng.below(PARTITIONS as u64) as usize;
+        let partition = self.rng.below(PARTITIONS as u64) as usize;
         match self.rng.below(20) {
             0..3 => {
-                let n = 1 + self.rng.below(9) as i64;
+                let count = 1 + self.rng.below(9) as i64;
                 let opens = self.rng.below(3) == 0;
-                let log = &mut self.logs[p];
+                let log = &mut self.logs[partition];
                 let is_open = log.stable < log.end || opens;
-                log.end += n;
+                log.end += count;
                 log.stable = if is_open { log.stable } else { log.end };
             }
-            3 => self.logs[p].durable = self.logs[p].end,
+            3 => self.logs[partition].durable = self.logs[partition].end,
             // The transaction ends.
-            4 => self.logs[p].stable = self.logs[p].end,
+            4 => self.logs[partition].stable = self.logs[partition].end,
             5..9 => self.observe(),
             9..15 if !self.effects.is_empty() => {
                 let at = self.rng.below(self.effects.len() as u64) as usize;
@@ -620,12 +656,15 @@ impl World {
                 self.run(effect);
             }
             15 => {
-                if let Some(p) = self.late.pop() {
-                    self.apply(&p);
+                if let Some(proposal) = self.late.pop() {
+                    self.apply(&proposal);
                 }
             }
             16 => self.merge(),
-            17 => (0..2).for_each(|_| self.sweep_on()),
+            17 => {
+                self.sweep_on();
+                self.sweep_on();
+            }
             18 => self.sweep_on(),
             19 if self.rng.below(8) == 0 => self.kill(),
             19 if self.rng.below(40) == 0 => self.recreate(),
@@ -639,7 +678,9 @@ impl World {
     }
 
     fn observe(&mut self) {
-        (0..PARTITIONS).for_each(|p| self.upload(p, upload::Event::Observe(self.view(p))));
+        for partition in 0..PARTITIONS {
+            self.upload(partition, upload::Event::Observe(self.view(partition)));
+        }
         self.commit(commit::Event::Tick);
     }
 
@@ -647,7 +688,8 @@ impl World {
     fn settle(&mut self) {
         self.faults = false;
         for log in &mut self.logs {
-            (log.durable, log.stable) = (log.end, log.end);
+            log.durable = log.end;
+            log.stable = log.end;
         }
         for _ in 0..400 {
             self.now_ms += 1_000;
@@ -656,14 +698,17 @@ impl World {
                 self.run(effect);
             }
         }
-        while let Some(p) = self.late.pop() {
-            self.apply(&p);
+        while let Some(proposal) = self.late.pop() {
+            self.apply(&proposal);
         }
+
         // Nothing holds anything any more, and all is old.
         self.now_ms += 10 * ORPHAN_MS;
         self.held.clear();
         self.sweep = None;
-        (0..3).for_each(|_| self.sweep_on());
+        for _ in 0..3 {
+            self.sweep_on();
+        }
     }
 
     fn check(&self) -> Result<(), String> {
@@ -679,31 +724,32 @@ impl World {
                     return Err(format!("table {topic} names {path}, which is gone"));
                 }
             }
-            let foreign = |(_, f): &(FileName, DataFile)| !f.path.contains(&location(*topic));
+            let foreign = |(_, file): &(FileName, DataFile)| !file.path.contains(&location(*topic));
             if self.live(*topic).iter().any(foreign) {
                 return Err(format!("table {topic} has rows of another topic"));
             }
         }
         let record = &self.records[&self.topic];
         let base = self.versions.get(&record.metadata);
-        let in_table = base.and_then(|b| b.table.offsets()).unwrap_or_default();
-        let summary = base.and_then(|b| parse_offsets(&b.table.current()?.summary["lipno.offsets"]));
-        if in_table != record.offsets || summary.is_some_and(|s| s != record.offsets) {
+        let in_table = base.and_then(|base| base.table.offsets()).unwrap_or_default();
+        let summary = base.and_then(|base| parse_offsets(&base.table.current()?.summary["lipno.offsets"]));
+        if in_table != record.offsets || summary.is_some_and(|summary| summary != record.offsets) {
             return Err(format!("the table says {in_table:?}, the record {:?}", record.offsets));
         }
-        for (p, log) in self.logs.iter().enumerate() {
+
+        for (partition, log) in self.logs.iter().enumerate() {
             let mut files = self.live(self.topic);
-            files.retain(|(n, _)| n.partition == p as i32);
-            files.sort_by_key(|(n, _)| n.base);
+            files.retain(|(name, _)| name.partition == partition as i32);
+            files.sort_by_key(|(name, _)| name.base);
             let mut at = 0;
-            for (n, _) in files {
-                if n.base != at {
-                    return Err(format!("partition {p}: rows from {} after {at}", n.base));
+            for (name, _) in files {
+                if name.base != at {
+                    return Err(format!("partition {partition}: rows from {} after {at}", name.base));
                 }
-                at = n.end;
+                at = name.end;
             }
             if at != log.end {
-                return Err(format!("partition {p}: rows up to {at} of {}", log.end));
+                return Err(format!("partition {partition}: rows up to {at} of {}", log.end));
             }
         }
         Ok(())
@@ -711,16 +757,16 @@ impl World {
 }
 
 fn run(seed: u64, wrong: Option<Wrong>) -> Result<(), String> {
-    let mut w = World::new(seed, wrong);
+    let mut world = World::new(seed, wrong);
     for _ in 0..150 + seed % 150 {
-        w.step();
+        world.step();
         // A broken promise may break the models, too.
-        if w.violation.is_some() {
+        if world.violation.is_some() {
             break;
         }
     }
-    w.settle();
-    w.check()
+    world.settle();
+    world.check()
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! The part of the lake write task that creates or cleans a topic's table before its first rows.
 
-use super::{Cut, TableState, WriteTask};
+use super::{DueRange, TableState, WriteTask};
 use crate::jobs::write::commits::TableCommits;
-use crate::jobs::write::conversions::{Report, send};
+use crate::jobs::write::conversions::{WriteReport, send};
 use crate::jobs::write::machine::commit;
 use crate::jobs::write::machine::upload::Event;
 use crate::jobs::write::ready::ready_table;
@@ -26,19 +26,20 @@ const MISSING_FEW: usize = 16;
 impl WriteTask {
     /// Chooses which of the topics without a table version get an empty one.
     pub(super) fn find_missing(&mut self, image: &Image) {
-        let mut missing: Vec<(Arc<TopicEntry>, bool)> =
-            self.watch.missing().map(|t| (t.clone(), image.lake.contains_key(&t.id))).collect();
+        let mut missing: Vec<Arc<TopicEntry>> = self.watch.missing().cloned().collect();
         if missing.len() > MISSING_FEW {
-            missing.retain(|(t, _)| !self.has_rows(t.id));
+            missing.retain(|topic| !self.has_rows(topic.id));
         }
+
         // If several topics map to one table name, the topic with exactly that name goes first, then the oldest. The others wait.
-        let is_other = |t: &TopicEntry| table_name(&t.name) != *t.name;
-        let number = |t: &TopicEntry| image.topics.get(&t.id).map_or(u64::MAX, |t| t.number);
-        missing.sort_by_cached_key(|(t, _)| (is_other(t), number(t), t.name.clone()));
+        let is_renamed = |topic: &TopicEntry| table_name(&topic.name) != *topic.name;
+        let number = |topic: &TopicEntry| image.topics.get(&topic.id).map_or(u64::MAX, |topic| topic.number);
+        missing.sort_by_cached_key(|topic| (is_renamed(topic), number(topic), topic.name.clone()));
         let mut names = BTreeSet::new();
-        missing.retain(|(t, is_known)| *is_known || names.insert(table_name(&t.name)));
-        missing.retain(|(t, _)| owners::owner(image, t.id) == Some(self.broker.me));
-        self.missing = missing.into_iter().map(|(t, _)| t).collect();
+        missing.retain(|topic| image.lake.contains_key(&topic.id) || names.insert(table_name(&topic.name)));
+
+        missing.retain(|topic| owners::owner(image, topic.id) == Some(self.broker.me));
+        self.missing = missing.into();
     }
 
     /// Whether rows of the topic are being converted, or soon will be.
@@ -52,24 +53,27 @@ impl WriteTask {
         if self.missing.is_empty() || self.lake.must_pause() {
             return;
         }
+
         let room = TABLES_AT_ONCE.saturating_sub(self.asked).min(self.writes.available_permits());
         let image = self.broker.metadata.image();
         for _ in 0..room {
-            let Some(t) = self.missing.pop_front() else { return };
+            let Some(topic) = self.missing.pop_front() else { return };
             // Skip a table that was created meanwhile, is switched off, or has another owner.
-            let is_made = image.lake.get(&t.id).is_some_and(|l| !l.metadata.is_empty());
-            if !wants(&t) || is_made || owners::owner(&image, t.id) != Some(self.broker.me) {
+            let is_made = image.lake.get(&topic.id).is_some_and(|table| !table.metadata.is_empty());
+            if !wants(&topic) || is_made || owners::owner(&image, topic.id) != Some(self.broker.me) {
                 continue;
             }
-            if matches!(self.tables.get(&t.id), Some(TableState::Ready)) {
-                self.commits.entry(t.id).or_insert_with(|| TableCommits::new(t.name.clone()));
-                self.on_commit(t.id, commit::Event::Create);
+
+            if matches!(self.tables.get(&topic.id), Some(TableState::Ready)) {
+                self.commits.entry(topic.id).or_insert_with(|| TableCommits::new(topic.name.clone()));
+                self.on_commit(topic.id, commit::Event::Create);
             } else {
-                self.ask_for_table(t.id);
+                self.ask_for_table(topic.id);
             }
         }
     }
 
+    /// Takes the result of creating or cleaning a table. On success, the ranges that waited for it go on to the pool.
     pub(super) fn take_table(&mut self, topic: TopicId, result: Result<(), LakeError>) {
         match result {
             Ok(()) => {
@@ -83,22 +87,23 @@ impl WriteTask {
             Err(_) if !self.broker.metadata.image().topics.contains_key(&topic) => {
                 self.tables.remove(&topic);
             }
-            Err(e) => {
+            Err(error) => {
                 // The error already names the topic.
-                self.broker.metrics.lake.failed(&e.to_string());
-                let again = self.broker.clock.now().mono_ms + TABLE_RETRY_MS;
-                self.tables.insert(topic, TableState::RetryAt(again));
+                self.broker.metrics.lake.failed(&error.to_string());
+                let retry_ms = self.broker.clock.now().mono_ms + TABLE_RETRY_MS;
+                self.tables.insert(topic, TableState::RetryAt(retry_ms));
             }
         }
     }
 
     /// Queues a range for the pool, or for its table if that is not ready.
-    pub(super) fn line_up(&mut self, cut: Cut) {
+    pub(super) fn line_up(&mut self, cut: DueRange) {
         let topic = cut.id.topic;
         let is_ready = matches!(self.tables.get(&topic), Some(TableState::Ready));
         if is_ready && self.broker.metadata.image().lake.contains_key(&topic) {
             return self.waiting.push_back(cut);
         }
+
         self.tableless.entry(topic).or_default().push(cut);
         self.ask_for_table(topic);
     }
@@ -113,7 +118,7 @@ impl WriteTask {
             }
             self.tables.remove(&topic);
             for cut in self.tableless.remove(&topic).into_iter().flatten() {
-                self.on(cut.id, Event::ConvertFailed { leftovers: vec![] });
+                self.on_upload(cut.id, Event::ConvertFailed { leftovers: vec![] });
             }
         }
     }
@@ -123,15 +128,19 @@ impl WriteTask {
         let now_ms = self.broker.clock.now().mono_ms;
         match self.tables.get(&topic) {
             Some(TableState::Asked | TableState::Ready) => return,
-            Some(TableState::RetryAt(t)) if now_ms < *t => return,
+            Some(TableState::RetryAt(retry_ms)) if now_ms < *retry_ms => return,
             _ => {}
         }
+
         self.tables.insert(topic, TableState::Asked);
         self.asked += 1;
-        let (broker, lake, reports) = (self.broker.clone(), self.lake.clone(), self.reports.clone());
+
+        let broker = self.broker.clone();
+        let lake = self.lake.clone();
+        let reports = self.reports.clone();
         let ready = async move {
             let result = ready_table(&broker, &lake, topic).await;
-            send(&reports, Report::Table(topic, result)).await;
+            send(&reports, WriteReport::Table(topic, result)).await;
         };
         self.effects.spawn_on(ready, &self.lake.tasks.handle());
     }
