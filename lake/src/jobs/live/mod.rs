@@ -21,7 +21,7 @@ use lipno_broker::broker::Broker;
 use machine::REUSE_MS;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
-use round::{Round, Table};
+use round::{CachedTable, LoadRound};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,18 +30,21 @@ use tiering::pool::Pool;
 use tokio::time::Instant;
 
 /// The first and the longest wait before a load tries again.
-const AGAIN: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+const RETRY_MIN: Duration = Duration::from_millis(10);
+const RETRY_MAX: Duration = Duration::from_millis(500);
 /// The most tables whose state is kept between loads.
 const TABLES_MAX: usize = 256;
 
 /// One of a topic's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+// RENAME: TopicTableKind
 pub enum Rows {
     Records,
-    /// These get no live files, so a load commits what is new.
+    /// Dead letters get no live files, so a load commits what is new.
     DeadLetters,
-    /// These two have no live table.
+    /// The state table, which has no live table.
     Latest,
+    /// `<table>_log`, which has no live table.
     Log,
 }
 
@@ -51,17 +54,18 @@ impl Rows {
     }
 }
 
-struct Entry {
+struct CacheEntry {
     used_ms: i64,
-    table: Arc<tokio::sync::Mutex<Table>>,
+    table: Arc<tokio::sync::Mutex<CachedTable>>,
     /// Why the last load failed, if it did.
     error: Option<String>,
 }
 
 /// The live tables that this broker was asked for.
+// RENAME: LiveTables
 pub struct Live {
     lake: Arc<Lake>,
-    tables: Mutex<BTreeMap<(TopicId, Rows), Entry>>,
+    tables: Mutex<BTreeMap<(TopicId, Rows), CacheEntry>>,
     pub(crate) pool: Arc<Pool>,
 }
 
@@ -70,21 +74,26 @@ impl Live {
         Live { lake: lake.clone(), tables: Mutex::default(), pool: Arc::new(Pool::awaited(cores as u32 / 2)) }
     }
 
-    fn table(&self, id: (TopicId, Rows), now_ms: i64) -> Arc<tokio::sync::Mutex<Table>> {
-        let mut all = self.tables.lock();
-        if all.len() >= TABLES_MAX && !all.contains_key(&id) {
-            let idle = all.iter().filter(|(_, e)| Arc::strong_count(&e.table) == 1);
-            let oldest = idle.min_by_key(|(_, e)| e.used_ms).map(|(id, _)| *id);
-            oldest.and_then(|id| all.remove(&id));
+    /// The cached state of a table. In a full cache, a new one evicts the least recently used that no load holds.
+    fn table(&self, id: (TopicId, Rows), now_ms: i64) -> Arc<tokio::sync::Mutex<CachedTable>> {
+        let mut tables = self.tables.lock();
+        if tables.len() >= TABLES_MAX && !tables.contains_key(&id) {
+            let idle = tables.iter().filter(|(_, entry)| Arc::strong_count(&entry.table) == 1);
+            let oldest = idle.min_by_key(|(_, entry)| entry.used_ms).map(|(id, _)| *id);
+            if let Some(oldest) = oldest {
+                tables.remove(&oldest);
+            }
         }
-        let entry = all.entry(id).or_insert_with(|| Entry { used_ms: 0, table: Arc::default(), error: None });
+
+        let entry =
+            tables.entry(id).or_insert_with(|| CacheEntry { used_ms: 0, table: Arc::default(), error: None });
         entry.used_ms = now_ms;
         entry.table.clone()
     }
 
     /// Drops the state of tables that nobody has asked for lately.
     pub(crate) fn forget_idle(&self, now_ms: i64) {
-        self.tables.lock().retain(|_, e| now_ms - e.used_ms < REUSE_MS);
+        self.tables.lock().retain(|_, entry| now_ms - entry.used_ms < REUSE_MS);
     }
 
     /// Why this broker's last load of a topic's live table failed, if it did.
@@ -100,11 +109,12 @@ pub fn namespace(namespace: &str) -> String {
 
 /// The live table of a topic as it is now. Waits for `lake.live.wait.ms` at most; an error says what it waited for.
 pub async fn load(broker: &Arc<Broker>, live: &Live, topic: TopicId, rows: Rows) -> Result<State, LakeError> {
-    let (began, wait_ms) = (Instant::now(), broker.config.lake.live_wait_ms);
+    let began = Instant::now();
+    let wait_ms = broker.config.lake.live_wait_ms;
     let until = began + Duration::from_millis(wait_ms);
     let table = live.table((topic, rows), broker.clock.mono_ms());
     let awaited = Arc::new(Mutex::new(String::new()));
-    let round = Round {
+    let round = LoadRound {
         broker: broker.clone(),
         lake: live.lake.clone(),
         pool: live.pool.clone(),
@@ -113,14 +123,25 @@ pub async fn load(broker: &Arc<Broker>, live: &Live, topic: TopicId, rows: Rows)
         until,
         awaited: awaited.clone(),
     };
+
     // In a task of its own, so that other loads get its files even if this client leaves.
     let work = tokio::spawn(tokio::time::timeout_at(until, keep_trying(round, table)));
-    let late = |_| Err(Retry(format!("waited {wait_ms} ms (lake.live.wait.ms): {}", awaited.lock())));
-    let loaded = work.await.map_or(Err(LakeError::Stopped), |in_time| in_time.unwrap_or_else(late));
+    let loaded = match work.await {
+        Ok(Ok(loaded)) => loaded,
+        Ok(Err(_elapsed)) => {
+            Err(Retry(format!("waited {wait_ms} ms (lake.live.wait.ms): {}", awaited.lock())))
+        }
+        Err(_) => Err(LakeError::Stopped),
+    };
     broker.metrics.lake.loaded_live(loaded.is_ok(), began.elapsed());
+
+    // Only the first failure in a row is logged.
     let error = loaded.as_ref().err().map(LakeError::to_string);
-    let before = live.tables.lock().get_mut(&(topic, rows)).map(|e| std::mem::replace(&mut e.error, error));
-    if let (Err(why), Some(None)) = (&loaded, before) {
+    let was_healthy = match live.tables.lock().get_mut(&(topic, rows)) {
+        Some(entry) => std::mem::replace(&mut entry.error, error).is_none(),
+        None => false,
+    };
+    if was_healthy && let Err(why) = &loaded {
         tracing::warn!(
             "lake: the live table of {} cannot be loaded: {why}",
             name_of(&broker.metadata.image(), topic)
@@ -129,14 +150,18 @@ pub async fn load(broker: &Arc<Broker>, live: &Live, topic: TopicId, rows: Rows)
     loaded
 }
 
-async fn keep_trying(round: Round, table: Arc<tokio::sync::Mutex<Table>>) -> Result<State, LakeError> {
-    let mut pause = AGAIN.0;
+/// Runs rounds, with a growing pause between them, until one succeeds or fails for good.
+async fn keep_trying(
+    round: LoadRound,
+    table: Arc<tokio::sync::Mutex<CachedTable>>,
+) -> Result<State, LakeError> {
+    let mut pause = RETRY_MIN;
     loop {
         match round.run(&table).await {
-            Err(Retry(why) | Conflict(why)) => round.fails(why),
+            Err(Retry(why) | Conflict(why)) => round.note_failure(why),
             done => return done,
         }
         tokio::time::sleep(pause).await;
-        pause = (2 * pause).min(AGAIN.1);
+        pause = (2 * pause).min(RETRY_MAX);
     }
 }

@@ -8,8 +8,8 @@
 //!
 //! Called by `load`, which tries again after `Retry` and `Conflict`.
 
-use super::machine::{LiveMachine, Plan, REUSE_MS, Readable, Version};
-use super::writer::{self, LiveMessage, Made, Question};
+use super::machine::{CommittedVersion, LiveMachine, LoadPlan, REUSE_MS, ReadableRange};
+use super::writer::{self, ConversionOutcome, LiveMessage, Question, UnstoredObject};
 use super::{Rows, State};
 use crate::table::commit::objects;
 use crate::table::lake::Lake;
@@ -20,7 +20,7 @@ use lipno_broker::broker::Broker;
 use lipno_broker::lake::wants;
 use lipno_broker::peer::ask::{self, SOON};
 use metadata::lake::owners;
-use metadata::{Image, LakeTable, MOVES_LEVEL, Partition};
+use metadata::{DeadLetters, Image, LakeTable, MOVES_LEVEL, Partition};
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, TopicId};
 use serde::de::DeserializeOwned;
@@ -39,37 +39,61 @@ use tiering::store::Store;
 use tiering::write::live::Span;
 use tokio::time::Instant;
 
-type Ends = BTreeMap<i32, Readable>;
+/// The reason that a load gives if its time runs out in a request to the store.
+const STORE_IS_SILENT: &str = "the lake's store does not answer";
+
+/// What consumers can read of each partition.
+type PartitionEnds = BTreeMap<i32, ReadableRange>;
 
 /// What a broker keeps of a live table between loads.
 #[derive(Default)]
-pub(super) struct Table {
+pub(super) struct CachedTable {
     machine: LiveMachine<DataFile>,
-    /// The table's location and the topic's format for which the live files were made.
-    made_for: (String, Arc<Format>),
+    made_for: FileSettings,
     /// The newest committed version that was read, without its history.
     base: Option<Arc<Base>>,
     /// The last state that was given out.
-    given: Option<Given>,
+    served: Option<ServedSnapshot>,
     /// The version after which an ordinary commit was asked for.
-    hurried: Option<u64>,
+    hurried_version: Option<u64>,
 }
 
-struct Given {
+/// The table's location and the topic's format. Live files that were made for other settings do not count.
+#[derive(Default, PartialEq)]
+struct FileSettings {
+    location: String,
+    format: Arc<Format>,
+}
+
+/// A state that was given out, and is given out again while it is young and its content is current.
+struct ServedSnapshot {
     made_ms: i64,
-    /// The URIs of the committed metadata file and of the live files, and the offsets.
-    of: (Vec<String>, BTreeMap<i32, i64>),
+    content: SnapshotContent,
     state: State,
 }
 
+#[derive(PartialEq)]
+struct SnapshotContent {
+    /// The URIs of the committed metadata file and of the live files.
+    uris: Vec<String>,
+    /// The next offset of each partition.
+    offsets: BTreeMap<i32, i64>,
+}
+
+/// A plan, with the record that it was made for.
+struct PlannedLoad {
+    record: TableRecord,
+    plan: LoadPlan<DataFile>,
+}
+
 /// A table's Raft record with its columns and its topic's format, at one moment.
-struct Record {
+struct TableRecord {
     table: Arc<LakeTable>,
     columns: Columns,
     format: Arc<Format>,
 }
 
-pub(super) struct Round {
+pub(super) struct LoadRound {
     pub broker: Arc<Broker>,
     pub lake: Arc<Lake>,
     /// Converts the new records.
@@ -84,12 +108,12 @@ pub(super) struct Round {
 /// The partitions of a topic that consumers can read; none once it is deleted.
 fn partitions(image: &Image, topic: TopicId) -> impl Iterator<Item = (i32, &Partition)> {
     let topic = image.topics.get(&topic).filter(|_| !image.closed.contains_key(&topic));
-    (0..).zip(topic.into_iter().flat_map(|t| &t.partitions))
+    (0..).zip(topic.into_iter().flat_map(|topic| &topic.partitions))
 }
 
-impl Round {
+impl LoadRound {
     /// Notes why an attempt failed, which says more than any step of a later one.
-    pub fn fails(&self, why: String) {
+    pub fn note_failure(&self, why: String) {
         *self.awaited.lock() = why;
     }
 
@@ -101,29 +125,35 @@ impl Round {
         done
     }
 
-    pub async fn run(&self, table: &tokio::sync::Mutex<Table>) -> Result<State, LakeError> {
-        let (mut ends, mut read_ms) = (self.ends().await?, self.broker.clock.mono_ms());
+    /// Makes one attempt to load the table with all records that consumers can read now.
+    pub async fn run(&self, table: &tokio::sync::Mutex<CachedTable>) -> Result<State, LakeError> {
+        let mut ends = self.ends().await?;
+        let read_ms = self.broker.clock.mono_ms();
         let table = &mut *self.step("an earlier load of the table has not ended", table.lock()).await;
         // Hold the table before reading its record, so that a dropped one is not emptied while objects are stored.
         let _held = self.lake.held.job(self.topic);
-        let mut plan = self.plan(table, &ends, read_ms).await?;
-        if !plan.1.missing.is_empty() {
+
+        let mut planned = self.plan(table, &ends, read_ms).await?;
+        if !planned.plan.missing.is_empty() {
             let usual_ms = if self.lake.is_in_s3() { 1_000 } else { 100 };
             let interval_ms = self.broker.config.lake.live_interval_ms.unwrap_or(usual_ms);
             let pause_ms = table.machine.pause_ms(self.broker.clock.mono_ms(), interval_ms);
             if pause_ms > 0 {
                 let pause = tokio::time::sleep(Duration::from_millis(pause_ms as u64));
                 self.step("lake.live.interval.ms has not passed since the last conversion", pause).await;
+
                 // Read the ends again, so that the loads that came meanwhile share this conversion.
-                (ends, read_ms) = (self.ends().await?, self.broker.clock.mono_ms());
-                plan = self.plan(table, &ends, read_ms).await?;
+                ends = self.ends().await?;
+                planned = self.plan(table, &ends, self.broker.clock.mono_ms()).await?;
             }
         }
-        let (record, plan) = plan;
+
+        let PlannedLoad { record, plan } = planned;
         if plan.missing.is_empty() {
             return self.answer(table, &record, plan, Vec::new()).await;
         }
-        let done = self.catch_up(table, (record, plan), &ends).await;
+
+        let done = self.catch_up(table, record, plan, &ends).await;
         table.machine.converted(self.broker.clock.mono_ms());
         done
     }
@@ -143,7 +173,7 @@ impl Round {
     }
 
     /// What a consumer can read now, according to each partition's leader.
-    async fn ends(&self) -> Result<Ends, LakeError> {
+    async fn ends(&self) -> Result<PartitionEnds, LakeError> {
         if let Some(arriving) = self.broker.metadata.arriving() {
             // A topic may have just got more partitions. The entries may also never be committed, so the wait is bounded.
             drop(tokio::time::timeout(Duration::from_millis(100), arriving).await);
@@ -153,154 +183,190 @@ impl Round {
                 "this broker does not reach the controller, so it may not know all partitions".into(),
             ));
         }
+
         let image = self.broker.metadata.image();
-        let leader = |(n, p): (i32, &Partition)| {
-            p.led_by().ok_or_else(|| Retry(format!("partition {n} has no leader")))
+        let mut leaders = BTreeSet::new();
+        for (index, partition) in partitions(&image, self.topic) {
+            let leader =
+                partition.led_by().ok_or_else(|| Retry(format!("partition {index} has no leader")))?;
+            leaders.insert(leader);
+        }
+
+        let ends_on = async |leader: BrokerId| {
+            if leader == self.broker.me {
+                Ok(writer::ends(&self.broker, self.topic).await)
+            } else {
+                self.ask::<PartitionEnds>(leader, Question::Ends, SOON).await
+            }
         };
-        let leaders = partitions(&image, self.topic).map(leader).collect::<Result<BTreeSet<_>, _>>()?;
-        let one = async |id: BrokerId| match id == self.broker.me {
-            true => Ok(writer::ends(&self.broker, self.topic).await),
-            false => self.ask::<Ends>(id, Question::Ends, SOON).await,
-        };
-        let all =
-            self.step("a leader of a partition does not answer", try_join_all(leaders.into_iter().map(one)));
-        let ends = all.await?.into_iter().flatten().collect();
-        self.check_leaders(&ends).map(|()| ends)
+        let asked = try_join_all(leaders.into_iter().map(ends_on));
+        let answers = self.step("a leader of a partition does not answer", asked).await?;
+
+        let ends = answers.into_iter().flatten().collect();
+        self.check_leaders(&ends)?;
+        Ok(ends)
     }
 
-    fn check_leaders(&self, ends: &Ends) -> Result<(), LakeError> {
+    /// Fails unless each partition's end was read in its current leader epoch.
+    fn check_leaders(&self, ends: &PartitionEnds) -> Result<(), LakeError> {
         let image = self.broker.metadata.image();
-        let is_known = |(n, p): &(i32, &Partition)| ends.get(n).is_some_and(|r| r.epoch == p.leader_epoch.0);
-        let unknown = partitions(&image, self.topic).find(|p| !is_known(p));
-        unknown.map_or(Ok(()), |(n, _)| {
-            Err(Retry(format!("the leader of partition {n} does not know where it ends yet")))
-        })
+        for (index, partition) in partitions(&image, self.topic) {
+            if ends.get(&index).is_none_or(|readable| readable.epoch != partition.leader_epoch.0) {
+                return Err(Retry(format!(
+                    "the leader of partition {index} does not know where it ends yet"
+                )));
+            }
+        }
+        Ok(())
     }
 
-    fn record(&self) -> Result<Record, LakeError> {
+    /// The table's current record. Fails if the table is deleted or has no version yet.
+    fn record(&self) -> Result<TableRecord, LakeError> {
         let image = self.broker.metadata.image();
         let table = image.lake.get(&self.topic).cloned();
-        if table.as_ref().map_or(!image.topics.contains_key(&self.topic), |t| t.dropped) {
+        if table.as_ref().map_or(!image.topics.contains_key(&self.topic), |table| table.dropped) {
             return Err(Refused("the table was deleted".into()));
         }
-        let Some(table) = table.filter(|t| !t.metadata.is_empty()) else {
+
+        let Some(table) = table.filter(|table| !table.metadata.is_empty()) else {
             self.broker.hurry.wake();
             let why = self.lake.failures.last(self.topic).or_else(|| self.lake.trouble());
             return Err(Retry(why.unwrap_or_else(|| "the table has no first version yet".into())));
         };
-        Ok(Record {
+
+        Ok(TableRecord {
             columns: columns::of_table(&table),
             table,
             format: columns::format_of(&self.broker, self.topic),
         })
     }
 
+    /// Finds which live files still fit the committed version, and which records must be converted to reach `ends`.
     async fn plan(
         &self,
-        table: &mut Table,
-        ends: &Ends,
+        table: &mut CachedTable,
+        ends: &PartitionEnds,
         read_ms: i64,
-    ) -> Result<(Record, Plan<DataFile>), LakeError> {
+    ) -> Result<PlannedLoad, LakeError> {
         let record = self.record()?;
-        let made_for = (record.table.location.clone(), record.format.clone());
-        if std::mem::replace(&mut table.made_for, made_for) != table.made_for
-            || self.has_lost_objects(table).await?
-        {
+        let settings =
+            FileSettings { location: record.table.location.clone(), format: record.format.clone() };
+        let have_settings_changed = settings != table.made_for;
+        table.made_for = settings;
+        if have_settings_changed || self.has_lost_objects(table).await? {
             table.machine.forget();
-            table.given = None;
+            table.served = None;
         }
-        let version = Version { offsets: &record.table.offsets, columns: &record.columns };
+
+        let version = CommittedVersion { offsets: &record.table.offsets, columns: &record.columns };
         let plan = table.machine.plan(version, ends, read_ms);
-        Ok((record, plan))
+        Ok(PlannedLoad { record, plan })
     }
 
     /// Whether somebody has deleted objects of the last state from a folder.
-    async fn has_lost_objects(&self, table: &Table) -> Result<bool, LakeError> {
-        let (Some(given), store) = (&table.given, self.lake.store()?) else { return Ok(false) };
-        let uris = given.of.0.iter().chain([&given.state.location]);
+    async fn has_lost_objects(&self, table: &CachedTable) -> Result<bool, LakeError> {
+        let store = self.lake.store()?;
+        let Some(served) = &table.served else { return Ok(false) };
+
+        let uris = served.content.uris.iter().chain([&served.state.location]);
         let paths = uris.filter_map(|uri| store.local_path(&store.path_of(uri)?));
         let paths: Vec<_> = paths.collect();
-        let look = tokio::task::spawn_blocking(move || paths.iter().any(|path| !path.exists()));
-        Ok(self.step(STORE, look).await.unwrap_or(true))
+        let any_missing = tokio::task::spawn_blocking(move || paths.iter().any(|path| !path.exists()));
+        Ok(self.step(STORE_IS_SILENT, any_missing).await.unwrap_or(true))
     }
 
     /// Converts what the plan lacks, or has it committed.
     async fn catch_up(
         &self,
-        table: &mut Table,
-        (record, mut plan): (Record, Plan<DataFile>),
-        ends: &Ends,
+        table: &mut CachedTable,
+        record: TableRecord,
+        mut plan: LoadPlan<DataFile>,
+        ends: &PartitionEnds,
     ) -> Result<State, LakeError> {
         if self.lake.is_drill {
             return Err(Refused(
                 "the topic has records that were written in this drill, and a drill writes no table".into(),
             ));
         }
-        if self.broker.topics.by_id(self.topic).is_some_and(|t| !wants(&t)) {
+        if self.broker.topics.by_id(self.topic).is_some_and(|topic| !wants(&topic)) {
             return Err(Refused("the table gets no new records, because lake.mode is off".into()));
         }
+
+        // Live files may have only the columns that the committed version shows.
         let base = self.base(table, &record).await?;
         let shown: BTreeSet<i64> = base.table.current_schema().map(ids_in).into_iter().flatten().collect();
-        let is_shown =
-            record.format.active(&record.columns).list().iter().all(|c| shown.contains(&c.id.into()));
-        let objects = match is_shown && self.rows == Rows::Records {
-            true => self.convert(&mut plan).await?,
-            false => None,
-        };
+        let active = record.format.active(&record.columns);
+        let is_shown = active.list().iter().all(|column| shown.contains(&column.id.into()));
+        let objects =
+            if is_shown && self.rows == Rows::Records { self.convert(&mut plan).await? } else { None };
         self.check_leaders(ends)?;
+
         if let Some(objects) = objects {
-            let now = self.record()?;
-            let is_same = now.columns == record.columns && now.format == record.format;
-            if !is_same || now.table.location != record.table.location || !plan.missing.is_empty() {
+            let current = self.record()?;
+            let is_same = current.columns == record.columns && current.format == record.format;
+            if !is_same || current.table.location != record.table.location || !plan.missing.is_empty() {
                 return Err(Conflict("the table's columns changed during each attempt".into()));
             }
-            if plan.wants_commit() && table.hurried.replace(record.table.version) != table.hurried {
+
+            // Ask only once for each committed version.
+            if plan.wants_commit() && table.hurried_version != Some(record.table.version) {
+                table.hurried_version = Some(record.table.version);
                 self.ask_for_commit(&plan.offsets)?;
             }
             return self.answer(table, &record, plan, objects).await;
         }
+
+        // Live files cannot hold these records, so an ordinary commit must.
         self.commit(&plan.offsets, ends).await?;
         table.machine.forget();
-        let (record, plan) = self.plan(table, ends, self.broker.clock.mono_ms()).await?;
+        let PlannedLoad { record, plan } = self.plan(table, ends, self.broker.clock.mono_ms()).await?;
         if !plan.missing.is_empty() {
             return Err(Conflict("the table was lost and has begun again".into()));
         }
         self.answer(table, &record, plan, Vec::new()).await
     }
 
-    /// The broker that converts each of these partitions.
+    /// Groups items, each given with its partition, by the broker that converts that partition.
     fn by_writer<T>(
         &self,
-        all: impl Iterator<Item = (i32, T)>,
+        items: impl Iterator<Item = (i32, T)>,
     ) -> Result<BTreeMap<BrokerId, Vec<T>>, LakeError> {
-        let (image, mut out) = (self.broker.metadata.image(), BTreeMap::<BrokerId, Vec<T>>::new());
-        let unread =
-            || Retry(role::unread(&image, self.topic).unwrap_or_else(|| "no broker writes the lake".into()));
-        for (n, one) in all {
-            let partition = image.topics.get(&self.topic).and_then(|t| t.partition(n));
-            out.entry(partition.and_then(|p| owners::converter(&image, p)).ok_or_else(unread)?)
-                .or_default()
-                .push(one);
+        let image = self.broker.metadata.image();
+        let mut grouped = BTreeMap::<BrokerId, Vec<T>>::new();
+        for (index, item) in items {
+            let partition = image.topics.get(&self.topic).and_then(|topic| topic.partition(index));
+            let Some(writer) = partition.and_then(|partition| owners::converter(&image, partition)) else {
+                let why = role::unread(&image, self.topic);
+                return Err(Retry(why.unwrap_or_else(|| "no broker writes the lake".into())));
+            };
+            grouped.entry(writer).or_default().push(item);
         }
-        Ok(out)
+        Ok(grouped)
     }
 
     /// Adds live files to the plan, and returns those that this broker has yet to store. `None` if a commit must come first.
-    async fn convert(&self, plan: &mut Plan<DataFile>) -> Result<Option<writer::Unstored>, LakeError> {
-        let (began_ms, wait) = (self.broker.clock.mono_ms(), self.until - Instant::now());
-        let one = async |(id, spans): (BrokerId, Vec<Span>)| match id == self.broker.me {
-            true => writer::convert(&self.broker, &self.lake, &self.pool, self.topic, spans).await,
-            false => Ok((self.ask(id, Question::Convert(spans), wait).await?, Vec::new())),
+    async fn convert(&self, plan: &mut LoadPlan<DataFile>) -> Result<Option<Vec<UnstoredObject>>, LakeError> {
+        let began_ms = self.broker.clock.mono_ms();
+        let wait = self.until - Instant::now();
+        let convert_on = async |(id, spans): (BrokerId, Vec<Span>)| {
+            if id == self.broker.me {
+                return writer::convert(&self.broker, &self.lake, &self.pool, self.topic, spans).await;
+            }
+            // Another broker stores its files before it answers.
+            let outcome = self.ask(id, Question::Convert(spans), wait).await?;
+            Ok((outcome, Vec::new()))
         };
-        let writers = self.by_writer(plan.missing.iter().map(|s| (s.partition, *s)))?;
-        let all = self
-            .step("the new records are still being converted", try_join_all(writers.into_iter().map(one)));
+
+        let writers = self.by_writer(plan.missing.iter().map(|span| (span.partition, *span)))?;
+        let conversions = try_join_all(writers.into_iter().map(convert_on));
+        let results = self.step("the new records are still being converted", conversions).await?;
+
         let mut objects = Vec::new();
-        for (made, unstored) in all.await? {
-            match made {
-                Made::Files(part) => plan.add(began_ms, part),
-                Made::NeedsCommit => return Ok(None),
-                Made::Refused(why) => return Err(Refused(why)),
+        for (outcome, unstored) in results {
+            match outcome {
+                ConversionOutcome::Files(part) => plan.add(began_ms, part),
+                ConversionOutcome::NeedsCommit => return Ok(None),
+                ConversionOutcome::Refused(why) => return Err(Refused(why)),
             }
             objects.extend(unstored);
         }
@@ -310,9 +376,14 @@ impl Round {
     /// Asks the writers to commit up to these offsets now, and does not wait for them.
     fn ask_for_commit(&self, offsets: &BTreeMap<i32, i64>) -> Result<(), LakeError> {
         let committed = self.record()?.table;
-        let behind = offsets.iter().filter(|(p, to)| committed.offsets.get(p).is_none_or(|at| at < to));
-        for (id, to) in self.by_writer(behind.map(|(p, to)| (*p, (*p, *to))))? {
-            let (broker, topic) = (self.broker.clone(), self.topic);
+        let behind = offsets
+            .iter()
+            .filter(|(partition, to)| committed.offsets.get(partition).is_none_or(|reached| reached < to));
+        let writers = self.by_writer(behind.map(|(&partition, &to)| (partition, (partition, to))))?;
+
+        for (id, to) in writers {
+            let broker = self.broker.clone();
+            let topic = self.topic;
             tokio::spawn(async move {
                 if id == broker.me {
                     return writer::commit(&broker, topic, &to).await;
@@ -327,26 +398,19 @@ impl Round {
     }
 
     /// Returns once the table has these offsets. Fails if a leader changes first, because its successor must be asked.
-    async fn commit(&self, offsets: &BTreeMap<i32, i64>, ends: &Ends) -> Result<(), LakeError> {
-        let (mut images, mut again) = (self.broker.metadata.images(), Instant::now());
-        while !record::has_offsets(
-            &images.borrow_and_update(),
-            self.topic,
-            offsets.iter().map(|(p, to)| (*p, *to)),
-        ) {
+    async fn commit(&self, offsets: &BTreeMap<i32, i64>, ends: &PartitionEnds) -> Result<(), LakeError> {
+        let mut images = self.broker.metadata.images();
+        let mut ask_again_at = Instant::now();
+        let wanted = || offsets.iter().map(|(partition, to)| (*partition, *to));
+
+        while !record::has_offsets(&images.borrow_and_update(), self.topic, wanted()) {
             self.check_leaders(ends)?;
-            if Instant::now() >= again {
+            if Instant::now() >= ask_again_at {
                 self.ask_for_commit(offsets)?;
-                again = Instant::now() + SOON;
+                ask_again_at = Instant::now() + SOON;
             }
-            let failure = self.lake.failures.last(self.topic).or_else(|| self.lake.trouble());
-            let is_filled = |t: &Arc<LakeTable>| fill::is_due(&self.broker, self.topic, t);
-            let why = failure.unwrap_or_else(|| {
-                match self.broker.metadata.image().lake.get(&self.topic).is_some_and(is_filled) {
-                    true => "that waits until the older rows have a new column".into(),
-                    false => "it has not ended".into(),
-                }
-            });
+
+            let why = self.why_commit_is_late();
             let why = format!("the new records need an ordinary commit first, and {why}");
             // Wake up now and then for the newest reason.
             if let Ok(Err(_)) = self.step(why, tokio::time::timeout(SOON / 10, images.changed())).await {
@@ -356,25 +420,45 @@ impl Round {
         Ok(())
     }
 
-    async fn store(&self, record: &Record) -> Result<Arc<Store>, LakeError> {
+    /// The best known reason why a commit has not come yet, as the end of a sentence.
+    fn why_commit_is_late(&self) -> String {
+        if let Some(failure) = self.lake.failures.last(self.topic).or_else(|| self.lake.trouble()) {
+            return failure;
+        }
+
         let image = self.broker.metadata.image();
-        self.step(STORE, self.lake.store_of(&image, layout::namespace(&record.table.location))).await
+        if image.lake.get(&self.topic).is_some_and(|table| fill::is_due(&self.broker, self.topic, table)) {
+            "that waits until the older rows have a new column".into()
+        } else {
+            "it has not ended".into()
+        }
+    }
+
+    /// The record of the table's dead letters, if it has any and this load is for them.
+    fn dead_letters<'a>(&self, record: &'a TableRecord) -> Option<&'a DeadLetters> {
+        record.table.dead_letters.as_ref().filter(|_| self.rows == Rows::DeadLetters)
+    }
+
+    async fn store(&self, record: &TableRecord) -> Result<Arc<Store>, LakeError> {
+        let image = self.broker.metadata.image();
+        self.step(STORE_IS_SILENT, self.lake.store_of(&image, layout::namespace(&record.table.location)))
+            .await
     }
 
     /// The committed version that the record names.
-    async fn base(&self, table: &mut Table, record: &Record) -> Result<Arc<Base>, LakeError> {
-        let dead = record
-            .table
-            .dead_letters
-            .as_ref()
-            .filter(|_| self.rows == Rows::DeadLetters)
-            .map(record::as_table);
-        let (t, store) = (dead.as_ref().unwrap_or(&record.table), self.store(record).await?);
-        let is_current = |base: &&Arc<Base>| base.at == Some(store.uri(&t.metadata));
-        if let Some(base) = table.base.as_ref().filter(is_current).filter(|_| table.given.is_some()) {
+    async fn base(&self, table: &mut CachedTable, record: &TableRecord) -> Result<Arc<Base>, LakeError> {
+        let dead_letters = self.dead_letters(record).map(record::as_table);
+        let committed = dead_letters.as_ref().unwrap_or(&record.table);
+        let store = self.store(record).await?;
+        if let Some(base) = &table.base
+            && base.at == Some(store.uri(&committed.metadata))
+            && table.served.is_some()
+        {
             return Ok(base.clone());
         }
-        let mut base = self.step(STORE, objects::load(&store, &self.broker, self.topic, &t.table, t)).await?;
+
+        let load = objects::load(&store, &self.broker, self.topic, &committed.table, committed);
+        let mut base = self.step(STORE_IS_SILENT, load).await?;
         live::without_history(&mut base.table);
         Ok(table.base.insert(Arc::new(base)).clone())
     }
@@ -382,47 +466,56 @@ impl Round {
     /// The state of a plan that lacks nothing. Stores it together with `files`, unless it was given out before.
     async fn answer(
         &self,
-        table: &mut Table,
-        record: &Record,
-        plan: Plan<DataFile>,
-        files: writer::Unstored,
+        table: &mut CachedTable,
+        record: &TableRecord,
+        plan: LoadPlan<DataFile>,
+        files: Vec<UnstoredObject>,
     ) -> Result<State, LakeError> {
-        let (base, now) = (self.base(table, record).await?, self.broker.clock.now());
-        if let Some(location) =
-            base.at.clone().filter(|_| self.lake.is_drill && base.table.current().is_none())
+        let base = self.base(table, record).await?;
+        let now = self.broker.clock.now();
+        if self.lake.is_drill
+            && base.table.current().is_none()
+            && let Some(location) = base.at.clone()
         {
             // A snapshot would need a manifest list, which a drill cannot store.
-            let metadata = serde_json::to_vec(&base.table).map_err(|e| Damaged(e.to_string()))?.into();
+            let metadata =
+                serde_json::to_vec(&base.table).map_err(|error| Damaged(error.to_string()))?.into();
             return Ok(State { location, metadata, objects: Vec::new() });
         }
+
         let offsets = match self.rows {
             Rows::Records if !self.lake.is_drill => plan.offsets.clone(),
             _ => base.table.offsets().unwrap_or_default(),
         };
-        let of = (base.at.iter().chain(plan.files().map(|f| &f.path)).cloned().collect(), offsets.clone());
-        if let Some(given) = table.given.as_ref().filter(|g| g.of == of && now.mono_ms - g.made_ms < REUSE_MS)
+        let uris = base.at.iter().chain(plan.files().map(|file| &file.path)).cloned().collect();
+        let content = SnapshotContent { uris, offsets: offsets.clone() };
+        if let Some(served) = &table.served
+            && served.content == content
+            && now.mono_ms - served.made_ms < REUSE_MS
         {
-            return Ok(given.state.clone());
+            return Ok(served.state.clone());
         }
-        let name =
-            record.table.dead_letters.as_ref().filter(|_| self.rows == Rows::DeadLetters).map(|d| &d.table);
+
+        let name = self.dead_letters(record).map_or(&record.table.table, |dead| &dead.table);
         let addition = Addition {
             location: record.table.location.clone(),
-            committed_name: format!("{}.{}", self.lake.namespace, name.unwrap_or(&record.table.table)),
+            committed_name: format!("{}.{}", self.lake.namespace, name),
             uuid: uuid_text(&self.broker),
             snapshot_id: snapshot_id(&self.broker),
             now_ms: now.wall_ms,
             files: plan.files().cloned().collect(),
             offsets,
         };
-        let mut state = live::state(&base, &addition).map_err(|e| Damaged(e.to_string()))?;
-        let objects = std::mem::take(&mut state.objects).into_iter().map(|o| (o.path, vec![o.bytes]));
+        let mut state = live::state(&base, &addition).map_err(|error| Damaged(error.to_string()))?;
+
+        let objects = std::mem::take(&mut state.objects)
+            .into_iter()
+            .map(|object| UnstoredObject { path: object.path, parts: vec![object.bytes] });
         let all = files.into_iter().chain(objects).collect();
-        self.step(STORE, writer::store(&self.broker, &self.lake, all)).await?;
+        self.step(STORE_IS_SILENT, writer::store(&self.broker, &self.lake, all)).await?;
+
         table.machine.keep(plan, &record.columns);
-        table.given = Some(Given { made_ms: now.mono_ms, of, state: state.clone() });
+        table.served = Some(ServedSnapshot { made_ms: now.mono_ms, content, state: state.clone() });
         Ok(state)
     }
 }
-
-const STORE: &str = "the lake's store does not answer";

@@ -7,7 +7,7 @@
 //!
 //! Called by `round`, on this broker or through `service::questions`.
 
-use super::machine::{Part, Readable};
+use super::machine::{LivePart, ReadableRange};
 use crate::table::columns::format_of;
 use crate::table::lake::{FULL, Lake};
 use crate::table::names::uuid_text;
@@ -38,8 +38,10 @@ use tiering::write::convert::ConvertError;
 use tiering::write::live::{BYTES_MAX, Encoded, Span};
 use tokio::time::Instant;
 
-/// How often a follower's high watermark, and the progress of a commit, are checked.
-const LOOK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(20));
+/// How often a follower's high watermark is checked.
+const WATERMARK_POLL: Duration = Duration::from_millis(1);
+/// How often the progress of a commit is checked.
+const COMMIT_POLL: Duration = Duration::from_millis(20);
 
 /// What is sent to another broker, which reads it as a `service::questions::Question`.
 #[derive(Serialize)]
@@ -47,15 +49,20 @@ pub(crate) enum LiveMessage {
     Live(TopicId, Question),
 }
 
-/// Objects that are to be stored, each with its path below the lake's root.
-pub type Unstored = Vec<(String, Vec<Bytes>)>;
+/// An object that is still to be stored.
+pub struct UnstoredObject {
+    /// The path below the lake's root.
+    pub path: String,
+    pub parts: Vec<Bytes>,
+}
 
 /// A question for a live table. Each variant's comment names the type of its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+// RENAME: LiveQuestion
 pub enum Question {
-    /// The `Readable` of each partition that the broker is sure to lead.
+    /// The `ReadableRange` of each partition that the broker is sure to lead.
     Ends,
-    /// `Made`, once the files are stored.
+    /// `ConversionOutcome`, once the files are stored.
     Convert(Vec<Span>),
     /// `()`, once the table has these offsets of these partitions, or after some seconds.
     Commit(Vec<(i32, i64)>),
@@ -63,14 +70,15 @@ pub enum Question {
 
 /// The result of a conversion.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum Made {
-    Files(Part<DataFile>),
+pub enum ConversionOutcome {
+    Files(LivePart<DataFile>),
     /// The records need other columns, or they are too many.
     NeedsCommit,
     /// Trying again does not help.
     Refused(String),
 }
 
+/// Answers the question of another broker, which is loading a live table.
 pub async fn answer(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
@@ -82,13 +90,13 @@ pub async fn answer(
         Question::Ends => plain(ends(broker, topic).await),
         Question::Convert(spans) => {
             let _held = lake.held.job(topic);
-            let (made, files) = convert(broker, lake, pool, topic, spans).await?;
+            let (outcome, files) = convert(broker, lake, pool, topic, spans).await?;
             let stored = tokio::time::timeout(2 * SOON, store(broker, lake, files)).await;
             stored.map_err(|_| AskError::refused("the lake's store does not answer"))??;
-            plain(made)
+            plain(outcome)
         }
-        Question::Commit(to) => {
-            commit(broker, topic, &to).await;
+        Question::Commit(offsets) => {
+            commit(broker, topic, &offsets).await;
             plain(())
         }
     }
@@ -97,54 +105,64 @@ pub async fn answer(
 /// The first offset of the replica's partition that the table lacks, as far as this broker knows.
 fn committed(broker: &Broker, replica: &Replica) -> i64 {
     let image = broker.metadata.image();
-    image.lake.get(&replica.id.topic).and_then(|t| t.offsets.get(&replica.id.partition.0)).map_or(0, |at| *at)
+    image
+        .lake
+        .get(&replica.id.topic)
+        .and_then(|table| table.offsets.get(&replica.id.partition.0))
+        .copied()
+        .unwrap_or(0)
 }
 
-pub async fn ends(broker: &Broker, topic: TopicId) -> BTreeMap<i32, Readable> {
+/// What consumers can read of each partition that this broker is sure to lead.
+pub async fn ends(broker: &Broker, topic: TopicId) -> BTreeMap<i32, ReadableRange> {
     let Some(entry) = broker.topics.by_id(topic) else { return BTreeMap::new() };
-    let one = async |replica: &Arc<Replica>| {
+    let readable_of = async |replica: &Arc<Replica>| {
         let leading = latest(broker, replica).await?;
-        let e = leading.ends;
-        let readable = Readable::new(leading.epoch, e.log_start, e.high_watermark, e.last_stable);
-        Some((replica.id.partition.0, readable.beside(committed(broker, replica))))
+        let ends = leading.ends;
+        let readable =
+            ReadableRange::new(leading.epoch, ends.log_start, ends.high_watermark, ends.last_stable);
+        Some((replica.id.partition.0, readable.given_committed(committed(broker, replica))))
     };
-    join_all(entry.locals().map(one)).await.into_iter().flatten().collect()
+    join_all(entry.locals().map(readable_of)).await.into_iter().flatten().collect()
 }
 
 /// Commits without waiting for `lake.commit.interval.ms`, until the table has these offsets.
-pub async fn commit(broker: &Broker, topic: TopicId, to: &[(i32, i64)]) {
-    let (_hurry, until) =
-        (broker.hurry.begin(topic), Instant::now() + Duration::from_millis(LAST_ROWS_MS_MAX));
+pub async fn commit(broker: &Broker, topic: TopicId, offsets: &[(i32, i64)]) {
+    let _hurry = broker.hurry.begin(topic);
+    let until = Instant::now() + Duration::from_millis(LAST_ROWS_MS_MAX);
     let mut images = broker.metadata.images();
-    while !has_offsets(&images.borrow_and_update(), topic, to.iter().copied()) && Instant::now() < until {
+
+    while !has_offsets(&images.borrow_and_update(), topic, offsets.iter().copied()) && Instant::now() < until
+    {
         // The write task may be waiting for a sync, which it notices only when it polls.
         broker.hurry.wake();
-        if let Ok(Err(_)) = tokio::time::timeout(LOOK.1, images.changed()).await {
+        if let Ok(Err(_)) = tokio::time::timeout(COMMIT_POLL, images.changed()).await {
             return;
         }
     }
 }
 
 /// Stores objects at once. They are not synced, because no broker gives them out after a crash.
-pub async fn store(broker: &Broker, lake: &Lake, objects: Unstored) -> Result<(), LakeError> {
+pub async fn store(broker: &Broker, lake: &Lake, objects: Vec<UnstoredObject>) -> Result<(), LakeError> {
     if !objects.is_empty() && lake.must_pause() {
         return Err(Refused(FULL.into()));
     }
+
     let store = lake.store()?;
-    let one = async |(path, parts): (String, Vec<Bytes>)| {
+    let store_object = async |UnstoredObject { path, parts }: UnstoredObject| {
         broker.metrics.lake.stored_live(parts.iter().map(Bytes::len).sum());
-        store.write(&path, parts).await.map_err(|e| LakeError::at(format_args!("storing {path}"), e))
+        store.write(&path, parts).await.map_err(|error| LakeError::at(format_args!("storing {path}"), error))
     };
-    try_join_all(objects.into_iter().map(one)).await.map(drop)
+    try_join_all(objects.into_iter().map(store_object)).await.map(drop)
 }
 
 /// The replica to read a span from, if this broker still converts its partition in the span's epoch.
-fn replica(broker: &Broker, topic: TopicId, span: &Span) -> Result<Arc<Replica>, LakeError> {
-    let replica = broker.topics.by_id(topic).and_then(|t| t.local(span.partition).cloned());
+fn converting_replica(broker: &Broker, topic: TopicId, span: &Span) -> Result<Arc<Replica>, LakeError> {
+    let replica = broker.topics.by_id(topic).and_then(|entry| entry.local(span.partition).cloned());
     let image = broker.metadata.image();
-    let is_mine = |r: &Arc<Replica>| {
-        let epoch = owners::converts(&image, broker.me, r.id).map(|e| e.0);
-        epoch == Some(span.epoch) && r.confirmed_epoch() == epoch
+    let is_mine = |replica: &Arc<Replica>| {
+        let epoch = owners::converts(&image, broker.me, replica.id).map(|epoch| epoch.0);
+        epoch == Some(span.epoch) && replica.confirmed_epoch() == epoch
     };
     replica
         .filter(is_mine)
@@ -152,10 +170,12 @@ fn replica(broker: &Broker, topic: TopicId, span: &Span) -> Result<Arc<Replica>,
 }
 
 /// Waits until a follower has learned that the span's records are committed. Only then does it know which were aborted.
-async fn reach(replica: &Replica, span: &Span, until: Instant) -> Result<(), LakeError> {
+async fn wait_until_readable(replica: &Replica, span: &Span, until: Instant) -> Result<(), LakeError> {
     loop {
-        let e = replica.ends();
-        if Readable::new(span.epoch, e.log_start, e.high_watermark, e.last_stable).end >= span.end {
+        let ends = replica.ends();
+        if ReadableRange::new(span.epoch, ends.log_start, ends.high_watermark, ends.last_stable).end
+            >= span.end
+        {
             return Ok(());
         }
         if Instant::now() >= until {
@@ -164,7 +184,7 @@ async fn reach(replica: &Replica, span: &Span, until: Instant) -> Result<(), Lak
                 span.partition
             )));
         }
-        tokio::time::sleep(LOOK.0).await;
+        tokio::time::sleep(WATERMARK_POLL).await;
     }
 }
 
@@ -175,48 +195,64 @@ pub async fn convert(
     pool: &Pool,
     topic: TopicId,
     mut spans: Vec<Span>,
-) -> Result<(Made, Unstored), LakeError> {
+) -> Result<(ConversionOutcome, Vec<UnstoredObject>), LakeError> {
     let image = broker.metadata.image();
     let table = image
         .lake
         .get(&topic)
-        .filter(|t| !t.dropped)
+        .filter(|table| !table.dropped)
         .ok_or_else(|| Refused("the table was deleted".into()))?;
     let store = lake.store_of(&image, layout::namespace(&table.location)).await?;
-    let replicas = spans.iter().map(|s| replica(broker, topic, s)).collect::<Result<Vec<_>, _>>()?;
+
+    let replicas =
+        spans.iter().map(|span| converting_replica(broker, topic, span)).collect::<Result<Vec<_>, _>>()?;
     let until = Instant::now() + SOON;
     for (replica, span) in replicas.iter().zip(&mut spans) {
-        reach(replica, span, until).await?;
+        wait_until_readable(replica, span, until).await?;
         span.append_ms = span.append_ms.or_else(|| owners::last_append_ms(&image, replica.id));
     }
+
     let slot = pool.next_slot().await.ok_or(Stopped)?;
     let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
     let read: Vec<(Arc<Replica>, Span)> = replicas.iter().cloned().zip(spans.iter().copied()).collect();
     let stop = pool.stop_flag();
     let job = async move || encode(source, &replicas, &mut spans, &stop).await.map(|files| (spans, files));
     let done = pool.result_of(slot, job).await;
-    let is_overtaken = |(r, span): &(Arc<Replica>, Span)| {
-        let (log_start, is_compacted) = (r.ends().log_start, r.config.load().clean.is_some());
-        span.is_overtaken(committed(broker, r), log_start, is_compacted)
-    };
-    let (spans, files) = match done {
-        _ if read.iter().any(is_overtaken) => return Ok((Made::NeedsCommit, Vec::new())),
+
+    // The table or the log may have moved on while the spans were read.
+    if read.iter().any(|(replica, span)| is_overtaken(broker, replica, span)) {
+        return Ok((ConversionOutcome::NeedsCommit, Vec::new()));
+    }
+    let (spans, encoded) = match done {
         Ok((spans, Some(files))) => (spans, files),
-        Ok((_, None)) => return Ok((Made::NeedsCommit, Vec::new())),
-        Err(LakeError::Suspended(why)) => return Ok((Made::Refused(why), Vec::new())),
-        Err(e) => return Err(e),
+        Ok((_, None)) => return Ok((ConversionOutcome::NeedsCommit, Vec::new())),
+        Err(LakeError::Suspended(why)) => return Ok((ConversionOutcome::Refused(why), Vec::new())),
+        Err(error) => return Err(error),
     };
+
     // A follower may have truncated its log for a new leader while it was read.
-    spans.iter().try_for_each(|s| replica(broker, topic, s).map(drop))?;
-    let name = |Encoded { file, parts }: Encoded| {
+    for span in &spans {
+        converting_replica(broker, topic, span)?;
+    }
+
+    let mut files = Vec::with_capacity(encoded.len());
+    let mut unstored = Vec::with_capacity(encoded.len());
+    for Encoded { file, parts } in encoded {
         let path = layout::live_object(&table.location, &uuid_text(broker), ".parquet");
-        (DataFile { path: store.uri(&path), ..file }, (path, parts))
-    };
-    let (files, unstored) = files.into_iter().map(name).unzip();
-    Ok((Made::Files(Part { spans, files }), unstored))
+        files.push(DataFile { path: store.uri(&path), ..file });
+        unstored.push(UnstoredObject { path, parts });
+    }
+    Ok((ConversionOutcome::Files(LivePart { spans, files }), unstored))
 }
 
-/// `None` if the spans need an ordinary commit.
+/// Whether the log may no longer have records of the span that the table has got meanwhile.
+fn is_overtaken(broker: &Broker, replica: &Replica, span: &Span) -> bool {
+    let log_start = replica.ends().log_start;
+    let is_compacted = replica.config.load().clean.is_some();
+    span.is_overtaken(committed(broker, replica), log_start, is_compacted)
+}
+
+/// Encodes the spans as Parquet, each from the replica at its index. Returns `None` if they need an ordinary commit.
 async fn encode(
     table: TableColumns,
     replicas: &[Arc<Replica>],
@@ -232,13 +268,21 @@ async fn encode(
     if bytes > BYTES_MAX {
         return Ok(None);
     }
-    let ends: Vec<i64> = spans.iter().map(|s| s.end).collect();
-    let read =
-        |n: usize, from| replicas.get(n).zip(ends.get(n)).map_or(Ok(None), |(r, to)| chunk_at(r, from, *to));
+
+    let ends: Vec<i64> = spans.iter().map(|span| span.end).collect();
+    let read = |index: usize, from| match (replicas.get(index), ends.get(index)) {
+        (Some(replica), Some(to)) => chunk_at(replica, from, *to),
+        _ => Ok(None),
+    };
+
     let topic = table.topic;
-    let (format, tally) =
-        (format_of(&table.broker, topic), Arc::new(Mutex::new(table.tally().lock().clone())));
-    let shaper = table.shaper(format, |table| Frozen { columns: table.columns(), tally, table });
+    let format = format_of(&table.broker, topic);
+    let tally = Arc::new(Mutex::new(table.tally().lock().clone()));
+    let shaper = table.shaper(format, |table| {
+        let (columns, passed) = table.columns();
+        FrozenColumns { table, columns, passed, tally }
+    });
+
     match tiering::write::live::encode(topic, spans, shaper, &read, stop).await {
         Err(ConvertError::Shape(ShapeError::Columns(Conflict(_)))) => Ok(None),
         done => Ok(done?),
@@ -246,16 +290,18 @@ async fn encode(
 }
 
 /// A table's columns as they are, for a conversion that must not change them.
-struct Frozen {
+struct FrozenColumns {
     table: TableColumns,
-    columns: (Columns, Passed),
+    columns: Columns,
+    /// The paths that have got no column.
+    passed: Passed,
     /// A copy, because the commit of these rows counts them again.
     tally: Arc<Mutex<Tally>>,
 }
 
-impl ColumnSource for Frozen {
+impl ColumnSource for FrozenColumns {
     fn columns(&self) -> (Columns, Passed) {
-        self.columns.clone()
+        (self.columns.clone(), self.passed.clone())
     }
 
     fn tally(&self) -> Arc<Mutex<Tally>> {
@@ -276,10 +322,13 @@ impl ColumnSource for Frozen {
         change: Change,
         passed: &Passed,
     ) -> Result<(Columns, Passed), LakeError> {
+        let is_unchanged = change.new.is_empty() && change.left_out.is_empty() && change.sorts.is_empty();
+        if !is_unchanged {
+            return Err(Conflict("the records need other columns".into()));
+        }
+
         // Paths without a column need no record, because live files are never filled.
-        let is_none = change.new.is_empty() && change.left_out.is_empty() && change.sorts.is_empty();
-        let same = || (self.columns.0.clone(), self.columns.1.with(passed));
-        is_none.then(same).ok_or_else(|| Conflict("the records need other columns".into()))
+        Ok((self.columns.clone(), self.passed.with(passed)))
     }
 
     async fn upgrade(&self) -> Result<(), LakeError> {

@@ -32,13 +32,14 @@ impl Log {
     }
 
     /// The rows of a span that the log still has.
-    fn read(&self, s: &Span) -> impl Iterator<Item = (i32, i64, u64)> {
-        self.rows(s.partition, s.start.max(self.start), s.end).filter(|row| !self.cleaned.contains(&row.1))
+    fn read(&self, span: &Span) -> impl Iterator<Item = (i32, i64, u64)> {
+        self.rows(span.partition, span.start.max(self.start), span.end)
+            .filter(|row| !self.cleaned.contains(&row.1))
     }
 }
 
 struct Load {
-    ends: BTreeMap<i32, Readable>,
+    ends: BTreeMap<i32, ReadableRange>,
     at_ms: i64,
     /// The epoch and the true end of each partition at the arrival.
     owed: Vec<(i32, i64)>,
@@ -57,7 +58,7 @@ struct World {
     machine: LiveMachine<File>,
     waiting: VecDeque<Load>,
     /// The load that has the table's lock, with its plan, and the version and the column's id that the plan was made for.
-    converting: Option<(Load, Plan<File>, BTreeMap<i32, i64>, i32)>,
+    converting: Option<(Load, LoadPlan<File>, BTreeMap<i32, i64>, i32)>,
     reused: usize,
 }
 
@@ -66,45 +67,62 @@ fn columns(id: i32) -> Columns {
 }
 
 impl World {
-    fn below(&mut self, n: usize) -> usize {
+    fn below(&mut self, bound: usize) -> usize {
         self.random =
             self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) as usize % n
+        (self.random >> 33) as usize % bound
     }
 
-    fn ends(&self) -> BTreeMap<i32, Readable> {
-        let readable = |l: &Log| Readable::new(l.epoch, l.start, l.records.len() as i64, l.stable());
-        (0..).zip(&self.logs).map(|(p, l)| (p, readable(l).beside(self.committed(p)))).collect()
+    fn ends(&self) -> BTreeMap<i32, ReadableRange> {
+        let readable =
+            |log: &Log| ReadableRange::new(log.epoch, log.start, log.records.len() as i64, log.stable());
+        (0..)
+            .zip(&self.logs)
+            .map(|(partition, log)| (partition, readable(log).given_committed(self.committed(partition))))
+            .collect()
     }
 
     fn committed(&self, partition: i32) -> i64 {
         self.committed.get(&partition).copied().unwrap_or(0)
     }
 
-    fn plan(&self, ends: &BTreeMap<i32, Readable>, at_ms: i64) -> Plan<File> {
-        self.machine.plan(Version { offsets: &self.known, columns: &columns(self.column) }, ends, at_ms)
+    fn plan(&self, ends: &BTreeMap<i32, ReadableRange>, at_ms: i64) -> LoadPlan<File> {
+        self.machine.plan(
+            CommittedVersion { offsets: &self.known, columns: &columns(self.column) },
+            ends,
+            at_ms,
+        )
     }
 
     fn step(&mut self) -> Result<(), String> {
         self.now_ms += 1;
-        let (what, p, cut, value) = (self.below(100), self.below(PARTITIONS), self.below(4), self.random);
-        let (committed, log) = (self.committed(p as i32), &mut self.logs[p]);
-        match what {
+        let choice = self.below(100);
+        let partition = self.below(PARTITIONS);
+        let cut = self.below(4);
+        let value = self.random;
+        let committed = self.committed(partition as i32);
+        let log = &mut self.logs[partition];
+
+        match choice {
             0..35 => log.records.push(Some(value)),
             35..39 => log.open_from = log.open_from.or(Some(log.records.len())),
             39..43 => log.open_from = None,
-            43..47 => log.open_from.take().into_iter().for_each(|from| log.records[from..].fill(None)),
-            47..53 => drop(self.committed.insert(p as i32, committed.max(log.stable() - cut as i64))),
+            43..47 => {
+                if let Some(from) = log.open_from.take() {
+                    log.records[from..].fill(None);
+                }
+            }
+            47..53 => drop(self.committed.insert(partition as i32, committed.max(log.stable() - cut as i64))),
             // An unclean election. A conversion that it interrupts is given up.
             53 => {
                 log.records.truncate(log.records.len().saturating_sub(cut).max(committed as usize));
-                (log.epoch, log.open_from) =
-                    (log.epoch + 1, log.open_from.filter(|at| *at < log.records.len()));
+                log.epoch += 1;
+                log.open_from = log.open_from.filter(|at| *at < log.records.len());
                 self.waiting.extend(self.converting.take().map(|(load, ..)| load));
             }
             54 => self.column += 1,
             55..70 if self.waiting.len() < 3 => {
-                let owed = self.logs.iter().map(|l| (l.epoch, l.stable())).collect();
+                let owed = self.logs.iter().map(|log| (log.epoch, log.stable())).collect();
                 self.waiting.push_back(Load { ends: self.ends(), at_ms: self.now_ms, owed });
             }
             70..74 => self.known = self.committed.clone(),
@@ -128,8 +146,10 @@ impl World {
             self.machine.keep(plan.clone(), &columns(column));
             return self.judge(&load, &plan, &version, column);
         }
+
         let Some(load) = self.waiting.pop_front() else { return Ok(()) };
-        let is_current = load.ends.values().zip(&self.logs).all(|(r, l)| r.epoch == l.epoch);
+        let is_current =
+            load.ends.values().zip(&self.logs).all(|(readable, log)| readable.epoch == log.epoch);
         let plan = self.plan(&load.ends, load.at_ms);
         if is_current && plan.missing.is_empty() {
             return self.judge(&load, &plan, &self.known, self.column);
@@ -141,20 +161,22 @@ impl World {
     }
 
     /// Adds the files that a plan lacks. Returns false if a commit has overtaken it.
-    fn convert(&self, plan: &mut Plan<File>, column: i32) -> bool {
-        let log = |s: &Span| &self.logs[s.partition as usize];
-        let is_overtaken =
-            |s: &Span| s.is_overtaken(self.committed(s.partition), log(s).start, self.is_compacted);
+    fn convert(&self, plan: &mut LoadPlan<File>, column: i32) -> bool {
+        let log = |span: &Span| &self.logs[span.partition as usize];
+        let is_overtaken = |span: &Span| {
+            span.is_overtaken(self.committed(span.partition), log(span).start, self.is_compacted)
+        };
         if plan.missing.iter().any(is_overtaken) {
             return false;
         }
+
         // Two writers share the partitions.
         for writer in 0..2 {
             let spans: Vec<Span> =
-                plan.missing.iter().filter(|s| s.partition % 2 == writer).copied().collect();
-            let files = vec![(column, spans.iter().flat_map(|s| log(s).read(s)).collect())];
+                plan.missing.iter().filter(|span| span.partition % 2 == writer).copied().collect();
+            let files = vec![(column, spans.iter().flat_map(|span| log(span).read(span)).collect())];
             if !spans.is_empty() {
-                plan.add(self.now_ms, Part { spans, files });
+                plan.add(self.now_ms, LivePart { spans, files });
             }
         }
         assert!(plan.missing.is_empty());
@@ -165,22 +187,27 @@ impl World {
     fn judge(
         &self,
         load: &Load,
-        plan: &Plan<File>,
+        plan: &LoadPlan<File>,
         committed: &BTreeMap<i32, i64>,
         column: i32,
     ) -> Result<(), String> {
         if plan.files().any(|(id, _)| *id != column) {
             return Err("a file lacks the column".into());
         }
-        for ((p, log), (epoch, owed)) in (0..).zip(&self.logs).zip(&load.owed) {
-            let end = plan.offsets.get(&p).copied().unwrap_or(0);
+
+        for ((partition, log), (epoch, owed)) in (0..).zip(&self.logs).zip(&load.owed) {
+            let end = plan.offsets.get(&partition).copied().unwrap_or(0);
             if end > log.stable() || (*epoch == log.epoch && end < *owed) {
-                return Err(format!("partition {p} ends at {end}, not between {owed} and {}", log.stable()));
+                return Err(format!(
+                    "partition {partition} ends at {end}, not between {owed} and {}",
+                    log.stable()
+                ));
             }
-            let mut rows: Vec<_> = log.rows(p, 0, committed.get(&p).copied().unwrap_or(0)).collect();
-            rows.extend(plan.files().flat_map(|(_, rows)| rows).filter(|row| row.0 == p));
-            if !rows.iter().copied().eq(log.rows(p, 0, end)) {
-                return Err(format!("partition {p} has other rows than its log"));
+            let mut rows: Vec<_> =
+                log.rows(partition, 0, committed.get(&partition).copied().unwrap_or(0)).collect();
+            rows.extend(plan.files().flat_map(|(_, rows)| rows).filter(|row| row.0 == partition));
+            if !rows.iter().copied().eq(log.rows(partition, 0, end)) {
+                return Err(format!("partition {partition} has other rows than its log"));
             }
         }
         Ok(())
@@ -210,17 +237,17 @@ fn the_model_finds_each_planted_bug() {
     }
 }
 
-/// A machine with `n` files of one record each, made at the time 0.
-fn with_files(n: i64) -> (LiveMachine<i64>, impl Fn(&LiveMachine<i64>, i64, i64, i64) -> Plan<i64>) {
-    let plan = |m: &LiveMachine<i64>, start, end, now_ms| {
-        let version = Version { offsets: &BTreeMap::new(), columns: &Columns::default() };
-        m.plan(version, &[(0, Readable::new(0, start, end, end))].into(), now_ms)
+/// A machine with `count` files of one record each, made at the time 0.
+fn with_files(count: i64) -> (LiveMachine<i64>, impl Fn(&LiveMachine<i64>, i64, i64, i64) -> LoadPlan<i64>) {
+    let plan = |machine: &LiveMachine<i64>, start, end, now_ms| {
+        let version = CommittedVersion { offsets: &BTreeMap::new(), columns: &Columns::default() };
+        machine.plan(version, &[(0, ReadableRange::new(0, start, end, end))].into(), now_ms)
     };
     let mut machine = LiveMachine::default();
-    for end in 1..=n {
+    for end in 1..=count {
         let mut next = plan(&machine, 0, end, 0);
-        let spans = next.missing.iter().map(|s| Span { append_ms: Some(end), ..*s }).collect();
-        next.add(0, Part { spans, files: vec![end] });
+        let spans = next.missing.iter().map(|span| Span { append_ms: Some(end), ..*span }).collect();
+        next.add(0, LivePart { spans, files: vec![end] });
         machine.keep(next, &Columns::default());
     }
     (machine, plan)
@@ -247,9 +274,14 @@ fn deleted_records_leave_as_they_would_from_a_commit() {
 
 #[test]
 fn records_that_left_the_log_after_a_newer_commit_come_from_that_commit() {
-    let (offsets, columns) = ([(0, 3)].into(), columns(100));
-    let ends = [(0, Readable::new(0, 6, 9, 9).beside(7))].into();
-    let plan = LiveMachine::<()>::default().plan(Version { offsets: &offsets, columns: &columns }, &ends, 0);
+    let offsets = [(0, 3)].into();
+    let columns = columns(100);
+    let ends = [(0, ReadableRange::new(0, 6, 9, 9).given_committed(7))].into();
+    let plan = LiveMachine::<()>::default().plan(
+        CommittedVersion { offsets: &offsets, columns: &columns },
+        &ends,
+        0,
+    );
     let span = Span { start: 3, end: 9, ..Span::default() };
     assert_eq!(plan.missing, [span]);
     assert!(span.is_overtaken(7, 6, false) && span.is_overtaken(7, 0, true));

@@ -25,36 +25,43 @@ const FILES_MAX: usize = 4 * FILES_USUAL;
 
 /// The offsets [start, end) that a `read_committed` consumer can read from a partition's leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Readable {
+pub struct ReadableRange {
     pub epoch: i32,
     pub start: i64,
     pub end: i64,
 }
 
-impl Readable {
-    pub fn new(epoch: i32, log_start: i64, high_watermark: i64, last_stable: i64) -> Readable {
+impl ReadableRange {
+    pub fn new(epoch: i32, log_start: i64, high_watermark: i64, last_stable: i64) -> ReadableRange {
         let is_wrong = wrong::is(Rule::LiveToHighWatermark);
         let end = if is_wrong { high_watermark } else { high_watermark.min(last_stable) };
-        Readable { epoch, start: log_start, end }
+        ReadableRange { epoch, start: log_start, end }
     }
 
-    /// Without a start if the table has all records before it, because a load that has an older version must not skip them.
-    pub fn beside(self, committed: i64) -> Readable {
+    /// Clears the start if the table has all records before it, because a load that has an older version must not skip them.
+    pub fn given_committed(self, committed: i64) -> ReadableRange {
         let is_lost = self.start > committed || wrong::is(Rule::LiveSkipsDeletedRecords);
-        Readable { start: if is_lost { self.start } else { 0 }, ..self }
+        ReadableRange { start: if is_lost { self.start } else { 0 }, ..self }
     }
 }
 
 /// What one writer made in one conversion: a file for each day of append time, or none if the spans have no rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Part<F> {
+pub struct LivePart<F> {
     pub spans: Vec<Span>,
     pub files: Vec<F>,
 }
 
+/// A part with the time at which its conversion began.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct DatedPart<F> {
+    made_ms: i64,
+    part: LivePart<F>,
+}
+
 /// A committed version of a table.
 #[derive(Clone, Copy, Debug)]
-pub struct Version<'a> {
+pub struct CommittedVersion<'a> {
     /// The next offset of each partition that has rows.
     pub offsets: &'a BTreeMap<i32, i64>,
     pub columns: &'a Columns,
@@ -62,28 +69,32 @@ pub struct Version<'a> {
 
 /// How to answer a load.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Plan<F> {
+pub struct LoadPlan<F> {
     /// The parts that count, each with the time when it was made.
-    parts: Vec<(i64, Part<F>)>,
+    parts: Vec<DatedPart<F>>,
     /// What is still to be converted, by ascending partition.
     pub missing: Vec<Span>,
     /// The next offset of each partition that has rows, once nothing is missing.
     pub offsets: BTreeMap<i32, i64>,
 }
 
-impl<F> Plan<F> {
+impl<F> LoadPlan<F> {
     /// Takes the result of a conversion of missing spans that began at `began_ms`.
-    pub fn add(&mut self, began_ms: i64, part: Part<F>) {
-        let done: BTreeMap<i32, &Span> = part.spans.iter().map(|s| (s.partition, s)).collect();
-        let is_done = |m: &Span| done.get(&m.partition).is_some_and(|s| (s.start, s.end) == (m.start, m.end));
-        self.missing.retain(|m| !is_done(m));
-        self.parts.push((began_ms, part));
+    pub fn add(&mut self, began_ms: i64, part: LivePart<F>) {
+        let done: BTreeMap<i32, &Span> = part.spans.iter().map(|span| (span.partition, span)).collect();
+        let is_done = |missing: &Span| {
+            done.get(&missing.partition)
+                .is_some_and(|span| (span.start, span.end) == (missing.start, missing.end))
+        };
+        self.missing.retain(|missing| !is_done(missing));
+        self.parts.push(DatedPart { made_ms: began_ms, part });
     }
 
     pub fn files(&self) -> impl Iterator<Item = &F> {
-        self.parts.iter().flat_map(|(_, part)| &part.files)
+        self.parts.iter().flat_map(|dated| &dated.part.files)
     }
 
+    /// Whether there are so many live files that an ordinary commit should replace them.
     pub fn wants_commit(&self) -> bool {
         self.files().count() > FILES_USUAL
     }
@@ -92,7 +103,7 @@ impl<F> Plan<F> {
 /// The live files of one table. `F` describes a file.
 #[derive(Clone, Debug)]
 pub struct LiveMachine<F> {
-    parts: Vec<(i64, Part<F>)>,
+    parts: Vec<DatedPart<F>>,
     /// The table's columns when the parts were made.
     columns: Columns,
     /// When the last conversion ended.
@@ -106,53 +117,70 @@ impl<F> Default for LiveMachine<F> {
 }
 
 /// A column that became wider has a new id under its old name, so names do not show that files are outdated.
-fn are_alike(a: &Columns, b: &Columns) -> bool {
-    match wrong::is(Rule::LiveColumnsByName) {
-        true => a.living().map(|c| &c.name).eq(b.living().map(|c| &c.name)),
-        false => a == b,
+fn are_alike(old: &Columns, new: &Columns) -> bool {
+    if wrong::is(Rule::LiveColumnsByName) {
+        return old.living().map(|column| &column.name).eq(new.living().map(|column| &column.name));
     }
+    old == new
+}
+
+/// Whether a converted span begins exactly where its partition's uncovered records do, and in the same leader epoch.
+fn continues(span: &Span, uncovered: &BTreeMap<i32, Span>) -> bool {
+    let Some(rest) = uncovered.get(&span.partition).filter(|rest| rest.epoch == span.epoch) else {
+        return false;
+    };
+
+    span.start == rest.start
+        || (span.start < rest.start && span.end > rest.start && wrong::is(Rule::LiveOverlapsCommit))
+        || (span.start > rest.start && wrong::is(Rule::LiveGapIgnored))
 }
 
 impl<F: Clone> LiveMachine<F> {
     /// The plan for a load that read the partitions' `ends` at `read_ms`.
-    pub fn plan(&self, version: Version<'_>, ends: &BTreeMap<i32, Readable>, read_ms: i64) -> Plan<F> {
-        // As in an ordinary commit, records that the log has lost are skipped.
-        let first = |p: &i32, r: &Readable| version.offsets.get(p).map_or(r.start, |c| r.start.max(*c));
-        let empty = |(p, r): (&i32, &Readable)| {
-            let start = first(p, r);
-            (*p, Span { partition: *p, epoch: r.epoch, start, end: r.end, append_ms: None })
-        };
-        let mut rest: BTreeMap<i32, Span> = ends.iter().map(empty).collect();
-        let mut plan = Plan { parts: Vec::new(), missing: Vec::new(), offsets: version.offsets.clone() };
+    pub fn plan(
+        &self,
+        version: CommittedVersion<'_>,
+        ends: &BTreeMap<i32, ReadableRange>,
+        read_ms: i64,
+    ) -> LoadPlan<F> {
+        let mut uncovered = BTreeMap::new();
+        for (&partition, readable) in ends {
+            // As in an ordinary commit, records that the log has lost are skipped.
+            let committed = version.offsets.get(&partition).copied().unwrap_or(readable.start);
+            let start = committed.max(readable.start);
+            let span = Span { partition, epoch: readable.epoch, start, end: readable.end, append_ms: None };
+            uncovered.insert(partition, span);
+        }
+
+        let mut plan = LoadPlan { parts: Vec::new(), missing: Vec::new(), offsets: version.offsets.clone() };
         let is_usable = are_alike(&self.columns, version.columns) && self.parts.len() <= FILES_MAX;
-        for (made_ms, part) in self.parts.iter().filter(|(ms, _)| is_usable && read_ms - ms < REUSE_MS) {
-            let follows = |s: &Span| {
-                rest.get(&s.partition).filter(|r| r.epoch == s.epoch).is_some_and(|r| {
-                    s.start == r.start
-                        || (s.start < r.start && s.end > r.start && wrong::is(Rule::LiveOverlapsCommit))
-                        || (s.start > r.start && wrong::is(Rule::LiveGapIgnored))
-                })
-            };
-            if !part.spans.iter().all(follows) {
+        for dated in self.parts.iter().filter(|dated| is_usable && read_ms - dated.made_ms < REUSE_MS) {
+            // The spans of a part share its files, so it counts only as a whole.
+            if !dated.part.spans.iter().all(|span| continues(span, &uncovered)) {
                 continue;
             }
-            for s in &part.spans {
-                rest.entry(s.partition).and_modify(|r| (r.start, r.append_ms) = (s.end, s.append_ms));
-                plan.offsets.insert(s.partition, s.end);
+
+            for span in &dated.part.spans {
+                if let Some(rest) = uncovered.get_mut(&span.partition) {
+                    rest.start = span.end;
+                    rest.append_ms = span.append_ms;
+                }
+                plan.offsets.insert(span.partition, span.end);
             }
-            plan.parts.push((*made_ms, part.clone()));
+            plan.parts.push(dated.clone());
         }
+
         if wrong::is(Rule::LiveJoinsEarlierConversion) && self.converted_ms > Some(read_ms) {
             return plan;
         }
-        plan.missing = rest.into_values().filter(|s| s.start < s.end).collect();
-        plan.offsets.extend(plan.missing.iter().map(|s| (s.partition, s.end)));
+        plan.missing = uncovered.into_values().filter(|span| span.start < span.end).collect();
+        plan.offsets.extend(plan.missing.iter().map(|span| (span.partition, span.end)));
         plan
     }
 
     /// How long the next conversion must wait, so that `interval_ms` lie between two.
     pub fn pause_ms(&self, now_ms: i64, interval_ms: i64) -> i64 {
-        self.converted_ms.map_or(0, |ms| (ms.saturating_add(interval_ms) - now_ms).max(0))
+        self.converted_ms.map_or(0, |converted_ms| (converted_ms.saturating_add(interval_ms) - now_ms).max(0))
     }
 
     /// A conversion has ended, with or without success.
@@ -161,8 +189,9 @@ impl<F: Clone> LiveMachine<F> {
     }
 
     /// Keeps the files of a plan that was made for these columns. All of them must be in the store.
-    pub fn keep(&mut self, plan: Plan<F>, columns: &Columns) {
-        (self.parts, self.columns) = (plan.parts, columns.clone());
+    pub fn keep(&mut self, plan: LoadPlan<F>, columns: &Columns) {
+        self.parts = plan.parts;
+        self.columns = columns.clone();
     }
 
     /// Drops all files, for example because the topic's format has changed.
