@@ -9,31 +9,32 @@ use tiering::store::Store;
 
 /// All files of a version of the table, and of its dead letters.
 #[derive(Default)]
-pub(super) struct Files {
-    /// The ordered ones, with those of `<table>_log`.
+pub(super) struct VersionFiles {
+    /// The files whose rows are in offset order, with those of `<table>_log`.
     pub table: Vec<Named>,
+    /// The files of the dead letters.
     pub dead: Vec<Named>,
     pub arranged: Vec<DataFile>,
 }
 
-impl Files {
+impl VersionFiles {
     /// Whether all files that the change removes are still there.
-    pub fn have(&self, change: &Change) -> bool {
-        let all = |files: &[Named], gone: &BTreeSet<String>| {
-            files.iter().filter(|(_, f)| gone.contains(&f.path)).count() == gone.len()
+    pub fn has_inputs_of(&self, change: &Change) -> bool {
+        let has_all = |files: &[Named], removed: &BTreeSet<String>| {
+            files.iter().filter(|(_, file)| removed.contains(&file.path)).count() == removed.len()
         };
-        all(&self.table, &change.remove) && all(&self.dead, &change.dead_remove)
+        has_all(&self.table, &change.remove) && has_all(&self.dead, &change.dead_remove)
     }
 
     /// The files as they will be once the change is committed.
-    pub fn after(mut self, change: &Change, store: &Store) -> Files {
-        let both = [
+    pub fn after(mut self, change: &Change, store: &Store) -> VersionFiles {
+        let kinds = [
             (&mut self.table, &change.add, &change.remove),
             (&mut self.dead, &change.dead_add, &change.dead_remove),
         ];
-        for (files, add, remove) in both {
-            files.retain(|(_, f)| !remove.contains(&f.path));
-            files.extend(add.iter().filter_map(|f| named_one(store, f.clone())));
+        for (files, add, remove) in kinds {
+            files.retain(|(_, file)| !remove.contains(&file.path));
+            files.extend(add.iter().filter_map(|file| named_one(store, file.clone())));
         }
         self
     }

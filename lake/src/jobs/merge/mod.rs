@@ -18,8 +18,8 @@ use crate::table::machine::exclusion::Work;
 use crate::table::marks::TableMarks;
 use crate::table::removal::unproposed::JobFiles;
 use crate::table::{columns, record, role};
-use expiry::{is_older, oldest_day, too_old, unread_before};
-use files::Files;
+use expiry::{DayFiles, is_older, may_be_read, oldest_day, too_old, unread_before};
+use files::VersionFiles;
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
 use metadata::LakeTable;
@@ -32,17 +32,22 @@ use tiering::layout::{Day, location_of};
 use tiering::pool::StopFlag;
 use tiering::rewrite::compact::{CompactError, Named, merge, plan, plan_dead};
 use tiering::write::shared;
+
 /// The most changes to one table in one pass, so that other tables get their turn.
 const CHANGES_MAX: usize = 16;
 
 /// What was done to a table.
 #[derive(Clone, Debug, Default)]
+// RENAME: MergeOutcome
 pub struct Merged {
+    /// How many files were merged into others.
     pub merged: u64,
+    /// How many files the retention removed.
     pub expired: u64,
     /// There is more to do.
     pub is_unfinished: bool,
     /// URIs of files that cannot be merged with their neighbours. The next pass skips them.
+    // RENAME: unmergeable
     pub apart: BTreeSet<String>,
 }
 
@@ -58,7 +63,8 @@ pub async fn merge_and_expire(
     apart: BTreeSet<String>,
     stop: &StopFlag,
 ) -> Result<Merged, LakeError> {
-    let (store, held) = (lake.store()?, JobFiles::new(broker, lake, topic));
+    let store = lake.store()?;
+    let held = JobFiles::new(broker, lake, topic);
     let job = TableJob {
         broker,
         lake,
@@ -72,51 +78,61 @@ pub async fn merge_and_expire(
     Merger { job }.run(apart).await
 }
 
+/// The files that one merge turns into a single file.
+struct MergeInputs {
+    files: Vec<Named>,
+    are_dead_letters: bool,
+}
+
 /// One pass of merges and expiry over a table.
 struct Merger<'a> {
     job: TableJob<'a>,
 }
 
 impl Merger<'_> {
+    /// Each step commits an expiry or does one merge. Merges are collected, and committed once they reach `COMMIT_BYTES`.
     async fn run(&self, apart: BTreeSet<String>) -> Result<Merged, LakeError> {
-        let known = apart.len();
-        let (mut done, mut merges) = (Merged { apart, ..Merged::default() }, Change::default());
+        let apart_before = apart.len();
+        let mut done = Merged { apart, ..Merged::default() };
+        let mut merges = Change::default();
+
         for _ in 0..CHANGES_MAX {
             let image = self.job.broker.metadata.image();
-            let Some(table) = image.lake.get(&self.job.topic).filter(|t| !t.metadata.is_empty()) else {
+            let Some(table) = image.lake.get(&self.job.topic).filter(|table| !table.metadata.is_empty())
+            else {
                 return Ok(done);
             };
             self.job.check_charge()?;
+
             let now_ms = self.job.broker.clock.now().wall_ms;
             let files = self.files(table).await?;
-            if !files.have(&merges) {
+            if !files.has_inputs_of(&merges) {
                 // A rebuild has replaced what was merged.
                 merges = Change::default();
             }
+
             let marks = TableMarks::of(self.job.broker, self.job.lake, &image, self.job.topic);
             let may_expire = merges.is_empty() && marks.allow(Work::ExpireRows);
             let expired = match self.retention_ms().filter(|_| may_expire) {
                 Some(ms) => self.expired(&files, now_ms.saturating_sub(ms).saturating_mul(1000)).await?,
                 None => Change::default(),
             };
-            let gone = (expired.remove.len() + expired.dead_remove.len()) as u64;
-            // A state table must have read the rows first.
-            let read = |p| table.latest.as_ref().and_then(|l| l.offsets.get(p).filter(|_| !l.is_stale));
-            let is_read = !configs::wants_latest(self.job.broker, self.job.topic)
-                || expired.starts.iter().all(|(p, end)| read(p) >= Some(end));
-            if gone > 0 && is_read {
+            let expired_count = (expired.remove.len() + expired.dead_remove.len()) as u64;
+            if expired_count > 0 && self.state_table_has_read(table, &expired) {
                 if !self.job.commit(expired).await? {
                     return Ok(done);
                 }
-                done.expired += gone;
+                done.expired += expired_count;
                 continue;
             }
+
             let files = files.after(&merges, &self.job.store);
-            let Some((inputs, is_dead)) = self.next(table, &marks, &files, Day::of_ms(now_ms), &done.apart)
+            let Some(inputs) = self.next_inputs(table, &marks, &files, Day::of_ms(now_ms), &done.apart)
             else {
-                return self.commit_merges(merges).await.map(|_| done);
+                self.commit_merges(merges).await?;
+                return Ok(done);
             };
-            match self.merge(table, &inputs, is_dead).await {
+            match self.merge(table, &inputs).await {
                 Ok(change) => {
                     done.merged += (change.remove.len() + change.dead_remove.len()) as u64;
                     merges.and(change);
@@ -127,58 +143,68 @@ impl Merger<'_> {
                     }
                 }
                 Err(CompactError::Stopped) => return Err(Stopped),
-                Err(e) => match e.input().map(|path| self.job.store.uri(path)) {
+                Err(error) => {
                     // The bad file stays as it is, and the others are merged around it.
-                    Some(uri) if inputs.iter().any(|(_, f)| f.path == uri) => {
-                        self.said_of_input(&table.table, &e);
-                        done.apart.insert(uri);
-                    }
-                    _ => return Err(e.into()),
-                },
+                    done.apart.insert(self.blame_input(&table.table, &inputs, error)?);
+                }
             }
         }
-        let has_moved = done.merged + done.expired > 0 || done.apart.len() > known;
-        done.is_unfinished = self.commit_merges(merges).await? && has_moved;
+
+        let has_progressed = done.merged + done.expired > 0 || done.apart.len() > apart_before;
+        done.is_unfinished = self.commit_merges(merges).await? && has_progressed;
         Ok(done)
     }
 
+    /// Whether the topic's state table, if it is to have one, has read all rows that are about to expire.
+    fn state_table_has_read(&self, table: &LakeTable, expired: &Change) -> bool {
+        if !configs::wants_latest(self.job.broker, self.job.topic) {
+            return true;
+        }
+
+        let latest = table.latest.as_ref().filter(|latest| !latest.is_stale);
+        expired.starts.iter().all(|(partition, end)| {
+            let read_to = latest.and_then(|latest| latest.offsets.get(partition));
+            read_to.is_some_and(|read_to| read_to >= end)
+        })
+    }
+
     /// The change that removes the files past the retention.
-    async fn expired(&self, files: &Files, before_us: i64) -> Result<Change, LakeError> {
+    async fn expired(&self, files: &VersionFiles, before_us: i64) -> Result<Change, LakeError> {
         if !files.arranged.is_empty() {
             return self.expired_day(files, before_us).await;
         }
+
         let mut spans = BTreeMap::new();
-        for (_, f) in files.table.iter().filter(|(n, f)| n.is_shared() && is_older(f, before_us)) {
-            let path = self.job.store.path_of(&f.path).unwrap_or_default();
-            let found = shared::spans(&self.job.store, &path).await?;
-            spans.insert(f.path.clone(), found);
+        for (_, file) in
+            files.table.iter().filter(|(name, file)| name.is_shared() && is_older(file, before_us))
+        {
+            let path = self.job.store.path_of(&file.path).unwrap_or_default();
+            let file_spans = shared::spans(&self.job.store, &path).await?;
+            spans.insert(file.path.clone(), file_spans);
         }
+
         let cold = self.job.broker.metadata.image().cold.get(&self.job.topic).cloned();
-        Ok(too_old(
-            files,
-            cold.map_or(before_us, |cold| unread_before(files, before_us, &spans, &cold)),
-            &spans,
-        ))
+        let cutoff_us = cold.map_or(before_us, |cold| unread_before(files, before_us, &spans, &cold));
+        Ok(too_old(files, cutoff_us, &spans))
     }
 
-    /// The same for an arranged table, which loses whole days, because its files share their offsets.
-    async fn expired_day(&self, files: &Files, before_us: i64) -> Result<Change, LakeError> {
-        let Some((own, dead)) = oldest_day(files, before_us) else { return Ok(Change::default()) };
-        let ranges = tiering::arrange::ranges(&self.job.store, &[&own[..], &dead].concat()).await?;
-        let cold = self.job.broker.metadata.image().cold.get(&self.job.topic).cloned();
-        let is_read = |s: &shared::Span| {
-            cold.as_ref()
-                .is_some_and(|c| c.partition(s.partition).is_none_or(|p| !p.is_open || s.end > p.first))
+    /// The change that removes an arranged table's oldest day. It loses whole days, because its files share their offsets.
+    async fn expired_day(&self, files: &VersionFiles, before_us: i64) -> Result<Change, LakeError> {
+        let Some(DayFiles { rows, dead }) = oldest_day(files, before_us) else {
+            return Ok(Change::default());
         };
-        if ranges.iter().any(is_read) {
+        let ranges = tiering::arrange::ranges(&self.job.store, &[&rows[..], &dead].concat()).await?;
+        let cold = self.job.broker.metadata.image().cold.get(&self.job.topic).cloned();
+        if let Some(cold) = cold
+            && ranges.iter().any(|span| may_be_read(&cold, span.partition, span.end))
+        {
             return Ok(Change::default());
         }
-        let [remove, dead_remove] =
-            [own, dead].map(|files| files.into_iter().map(|file| file.path).collect());
+
         Ok(Change {
-            remove,
-            dead_remove,
-            starts: ranges.iter().map(|s| (s.partition, s.end)).collect(),
+            remove: rows.into_iter().map(|file| file.path).collect(),
+            dead_remove: dead.into_iter().map(|file| file.path).collect(),
+            starts: ranges.iter().map(|span| (span.partition, span.end)).collect(),
             ..Change::default()
         })
     }
@@ -188,13 +214,14 @@ impl Merger<'_> {
         if merges.is_empty() {
             return Ok(true);
         }
+
         let result = self.job.commit(merges.clone()).await;
         if let Err(why) = &result
             && *why != LakeError::Stopped
         {
             let image = self.job.broker.metadata.image();
             let Some(table) = image.lake.get(&self.job.topic) else { return Ok(false) };
-            if !self.files(table).await?.have(&merges) {
+            if !self.files(table).await?.has_inputs_of(&merges) {
                 tracing::debug!("lake: table {}: merged files were replaced: {why}", table.table);
                 return Ok(false);
             }
@@ -202,15 +229,15 @@ impl Merger<'_> {
         result
     }
 
-    /// The files to merge next, and whether they are dead letters.
-    fn next(
+    /// The files to merge next: first the table's own, then those in other locations, then its dead letters.
+    fn next_inputs(
         &self,
         table: &LakeTable,
         marks: &TableMarks<'_>,
-        files: &Files,
+        files: &VersionFiles,
         today: Day,
         apart: &BTreeSet<String>,
-    ) -> Option<(Vec<Named>, bool)> {
+    ) -> Option<MergeInputs> {
         // A merge needs disk space for both its inputs and its output, until the inputs may be deleted.
         if self.job.lake.must_pause() {
             return None;
@@ -218,75 +245,98 @@ impl Merger<'_> {
         if !marks.allow(Work::Merge) {
             return None;
         }
-        let is_own = |(_, f): &Named| location_of(&f.path) == self.job.store.uri(&table.location);
+
+        let is_own = |(_, file): &Named| location_of(&file.path) == self.job.store.uri(&table.location);
         let (own, copies): (Vec<_>, Vec<_>) = files.table.iter().cloned().partition(is_own);
-        let of = |files: &[Named]| {
+        let choose_from = |files: &[Named]| {
             shared::plan(files, today, apart, may_share(self.job.broker, self.job.topic))
                 .or_else(|| plan(files, today, apart))
         };
         let may_merge_beside = marks.allow(Work::MergeBeside);
-        if let Some(inputs) = of(&own).or_else(|| of(&copies).filter(|_| may_merge_beside)) {
-            return Some((inputs, false));
+        if let Some(files) = choose_from(&own) {
+            return Some(MergeInputs { files, are_dead_letters: false });
         }
-        may_merge_beside
-            .then(|| plan_dead(&files.dead, &files.table, today, apart))?
-            .map(|inputs| (inputs, true))
+
+        if !may_merge_beside {
+            return None;
+        }
+        if let Some(files) = choose_from(&copies) {
+            return Some(MergeInputs { files, are_dead_letters: false });
+        }
+        let files = plan_dead(&files.dead, &files.table, today, apart)?;
+        Some(MergeInputs { files, are_dead_letters: true })
     }
 
-    async fn files(&self, table: &LakeTable) -> Result<Files, LakeError> {
+    /// Lists the files of the table's current version.
+    async fn files(&self, table: &LakeTable) -> Result<VersionFiles, LakeError> {
         let dead = match &table.dead_letters {
-            Some(d) => named(&self.job.store, &record::as_table(d)).await?,
+            Some(dead_letters) => named(&self.job.store, &record::as_table(dead_letters)).await?,
             None => Vec::new(),
         };
+
         let all = by_kind(&self.job.store, table).await?;
-        let table =
-            all.ordered.into_iter().chain(all.log).filter_map(|f| named_one(&self.job.store, f)).collect();
-        Ok(Files { table, dead, arranged: all.arranged })
+        let table = all
+            .ordered
+            .into_iter()
+            .chain(all.log)
+            .filter_map(|file| named_one(&self.job.store, file))
+            .collect();
+        Ok(VersionFiles { table, dead, arranged: all.arranged })
     }
 
     /// Merges the inputs into one stored file.
-    async fn merge(
-        &self,
-        table: &LakeTable,
-        inputs: &[Named],
-        is_dead: bool,
-    ) -> Result<Change, CompactError> {
-        let random = u32::from_be_bytes(*self.job.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
-        let (columns, store) =
-            (if is_dead { Columns::default() } else { columns::of_table(table) }, &self.job.store);
-        let path = inputs.first().and_then(|(_, f)| store.path_of(&f.path)).unwrap_or_default();
+    async fn merge(&self, table: &LakeTable, inputs: &MergeInputs) -> Result<Change, CompactError> {
+        let TableJob { broker, topic, stop, .. } = self.job;
+        let TableJob { store, attempts, .. } = &self.job;
+        let files = &inputs.files;
+        let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+        let columns = if inputs.are_dead_letters { Columns::default() } else { columns::of_table(table) };
+        let path = files.first().and_then(|(_, file)| store.path_of(&file.path)).unwrap_or_default();
         let location = location_of(&path);
-        let (topic, attempts, stop) = (self.job.topic, &self.job.attempts, self.job.stop);
-        let first = inputs.first().map(|(n, _)| n.partition);
-        let is_one = inputs.iter().all(|(n, _)| Some(n.partition) == first && !n.is_shared());
-        let all = || inputs.iter().map(|(_, f)| f.path.clone()).collect();
-        let (merged, remove) = match is_one {
-            true => (merge(store, topic, location, inputs, &columns, random, attempts, stop).await?, all()),
-            false => shared::merge(store, topic, location, inputs, &columns, random, attempts, stop).await?,
+
+        let partition = files.first().map(|(name, _)| name.partition);
+        let is_one_partition =
+            files.iter().all(|(name, _)| Some(name.partition) == partition && !name.is_shared());
+        let (merged, remove) = if is_one_partition {
+            let merged = merge(store, topic, location, files, &columns, random, attempts, stop).await?;
+            (merged, files.iter().map(|(_, file)| file.path.clone()).collect())
+        } else {
+            shared::merge(store, topic, location, files, &columns, random, attempts, stop).await?
         };
+
         let add = vec![merged];
-        Ok(match is_dead {
-            true => Change { dead_add: add, dead_remove: remove, ..Change::default() },
-            false => Change { add, remove, ..Change::default() },
-        })
+        if inputs.are_dead_letters {
+            Ok(Change { dead_add: add, dead_remove: remove, ..Change::default() })
+        } else {
+            Ok(Change { add, remove, ..Change::default() })
+        }
     }
 
-    /// `None` if rows stay for good.
+    /// The topic's `lake.retention.ms`, or `None` if rows stay for good.
     fn retention_ms(&self) -> Option<i64> {
         let entry: Arc<TopicEntry> = self.job.broker.topics.by_id(self.job.topic)?;
         Some(entry.config.load().lake_retention_ms).filter(|ms| *ms >= 0)
     }
 
-    fn said_of_input(&self, table: &str, e: &CompactError) {
-        match e {
-            CompactError::Mixed(_) => tracing::debug!("lake: table {table}: {e}"),
-            e => self
-                .job
-                .broker
-                .metrics
-                .lake
-                .failed(&format!("table {table}: a file cannot be merged and stays as it is: {e}")),
+    /// Reports the input that made a merge fail, and returns its URI. Fails with the error if that names no input.
+    fn blame_input(
+        &self,
+        table: &str,
+        inputs: &MergeInputs,
+        error: CompactError,
+    ) -> Result<String, LakeError> {
+        let uri = error.input().map(|path| self.job.store.uri(path));
+        let Some(uri) = uri.filter(|uri| inputs.files.iter().any(|(_, file)| file.path == *uri)) else {
+            return Err(error.into());
+        };
+
+        if matches!(error, CompactError::Mixed(_)) {
+            tracing::debug!("lake: table {table}: {error}");
+        } else {
+            let why = format!("table {table}: a file cannot be merged and stays as it is: {error}");
+            self.job.broker.metrics.lake.failed(&why);
         }
+        Ok(uri)
     }
 }
 
@@ -307,7 +357,7 @@ mod tests {
         };
         let table =
             vec![file(0, 0, 100), file(0, 10, 200), file(0, 20, 150), file(1, 0, 300), file(2, 5, 10)];
-        let files = Files { table, dead: Vec::new(), ..Files::default() };
+        let files = VersionFiles { table, dead: Vec::new(), ..VersionFiles::default() };
         let change = too_old(&files, 180, &BTreeMap::new());
         assert_eq!(change.starts, [(0, 10), (2, 15)].into(), "not behind one that stays");
         assert_eq!(change.remove.len(), 2);
@@ -324,7 +374,7 @@ mod tests {
         };
         let gone = |table: &[Named], dead: &[Named]| {
             let change = too_old(
-                &Files { table: table.to_vec(), dead: dead.to_vec(), ..Files::default() },
+                &VersionFiles { table: table.to_vec(), dead: dead.to_vec(), ..VersionFiles::default() },
                 100,
                 &BTreeMap::new(),
             );
@@ -367,13 +417,18 @@ mod tests {
         let file = |partition, base: i64, oldest: i64, youngest: i64| {
             let name = FileName { day: Day(0), partition, base, end: base + 10, leader_epoch: 0, random: 0 };
             let bound = |us: i64| [(append_time, us.to_le_bytes().to_vec())].into();
-            let (lower, upper) = (bound(oldest), bound(youngest));
+            let lower = bound(oldest);
+            let upper = bound(youngest);
             (name, DataFile { path: name.path("ns/t"), lower, upper, ..DataFile::default() })
         };
         // Offsets 10 to 20 of partition 0 are in a file with rows of another partition, which came later.
         let shared = file(tiering::layout::SHARED, 1_000, 100, 300);
         let table = vec![file(0, 0, 10, 90), shared, file(0, 20, 150, 160), file(0, 30, 170, 400)];
-        let change = too_old(&Files { table, dead: Vec::new(), ..Files::default() }, 200, &BTreeMap::new());
+        let change = too_old(
+            &VersionFiles { table, dead: Vec::new(), ..VersionFiles::default() },
+            200,
+            &BTreeMap::new(),
+        );
         assert_eq!(change.starts, [(0, 10)].into());
         assert_eq!(change.remove.len(), 1);
     }
