@@ -17,9 +17,10 @@ use crate::table::lake::Lake;
 use crate::table::removal::unproposed::JobFiles;
 use crate::table::{record, role, schemas, shaper};
 use futures::StreamExt;
+use futures::stream::BoxStream;
 use lipno_broker::broker::Broker;
 use lipno_broker::peer::ask::{self, SOON};
-use metadata::LakeTable;
+use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -35,14 +36,14 @@ pub const WAIT_BYTES: i64 = 4 << 30;
 /// Bytes of files that one commit replaces.
 const COMMIT_BYTES: i64 = 1 << 30;
 /// The most retries after files were merged while they were being filled.
-const TRIES: usize = 8;
+const RETRIES_MAX: usize = 8;
 
 /// The threads that fill older files, each for one table at a time.
 pub(crate) struct Widener {
     lake: Arc<Lake>,
-    /// For tables whose new rows wait.
+    /// Fills the tables whose new rows wait.
     pub awaited: Pool,
-    /// For the others.
+    /// Fills the tables that no rows wait for.
     pub background: Pool,
 }
 
@@ -66,28 +67,16 @@ pub async fn before_rows(
     topic: TopicId,
 ) -> Result<bool, LakeError> {
     let record = || broker.metadata.image().lake.get(&topic).cloned();
-    let is_due = |t: &Arc<LakeTable>| is_due(broker, topic, t);
+    let is_due = |table: &Arc<LakeTable>| is_due(broker, topic, table);
     let Some(table) = record().filter(is_due) else { return Ok(false) };
     let metadata = record::metadata(&*widener.lake.store()?, &table).await?;
     if metadata.bytes() > WAIT_BYTES {
         return Ok(true);
     }
+
     loop {
-        let filled = match metadata::lake::owners::owner(&broker.metadata.image(), topic) {
-            Some(owner) if owner == broker.me => {
-                // Start from the main runtime, because a thread gets no higher priority than its parent, and that of commits is
-                // low.
-                let (b, l) = (broker.clone(), widener.clone());
-                let filled = widener.lake.runtime.spawn(async move { fill_here(&b, &l, topic).await });
-                filled.await.unwrap_or(Filled::Elsewhere)
-            }
-            Some(owner) => ask::one(broker, owner, &FillMessage::Fill { topic }, 3 * SOON)
-                .await
-                .unwrap_or(Filled::Elsewhere),
-            None => Filled::Elsewhere,
-        };
-        match filled {
-            Filled::Done => return Ok(record().is_some_and(|t| is_due(&t))),
+        match fill_on_owner(broker, widener, topic).await {
+            Filled::Done => return Ok(record().is_some_and(|table| is_due(&table))),
             Filled::Busy => {}
             Filled::Elsewhere => return Err(Conflict(WIDER.into())),
             Filled::Failed(why) => return Err(Retry(why)),
@@ -95,8 +84,27 @@ pub async fn before_rows(
     }
 }
 
+/// Has the table's owner fill its older files, whether that is this broker or another.
+async fn fill_on_owner(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: TopicId) -> Filled {
+    let Some(owner) = metadata::lake::owners::owner(&broker.metadata.image(), topic) else {
+        return Filled::Elsewhere;
+    };
+    if owner != broker.me {
+        let answer = ask::one(broker, owner, &FillMessage::Fill { topic }, 3 * SOON).await;
+        return answer.unwrap_or(Filled::Elsewhere);
+    }
+
+    // Start from the main runtime, because a thread gets no higher priority than its parent, and that of commits is low.
+    let runtime = &widener.lake.runtime;
+    let broker = broker.clone();
+    let widener = widener.clone();
+    let filled = runtime.spawn(async move { fill_here(&broker, &widener, topic).await });
+    filled.await.unwrap_or(Filled::Elsewhere)
+}
+
 /// The owner's progress in filling a table's older files.
 #[derive(Debug, Serialize, Deserialize)]
+// RENAME: FillAnswer
 pub enum Filled {
     Done,
     /// Ask again.
@@ -106,6 +114,7 @@ pub enum Filled {
     Failed(String),
 }
 
+/// Fills a table whose rows wait. An error counts as a failure only while this broker is still in charge of the table.
 async fn fill_here(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: TopicId) -> Filled {
     let term = role::term(broker);
     match on_a_thread(broker, &widener.lake, &widener.awaited, topic).await {
@@ -118,6 +127,7 @@ async fn fill_here(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: TopicId)
 }
 
 /// Fills a table's files because another broker's rows wait for that. The fill continues after the answer `Busy`.
+// RENAME: fill_for_peer
 pub async fn for_another(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: TopicId) -> Filled {
     if !role::owns(broker, topic) {
         return Filled::Elsewhere;
@@ -127,6 +137,7 @@ pub async fn for_another(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: To
 }
 
 /// Fills a table's files on a thread of `pool`; returns how many were replaced. Fails with `Stopped` if the broker stops.
+// RENAME: fill_on_pool
 pub async fn on_a_thread(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
@@ -134,26 +145,31 @@ pub async fn on_a_thread(
     topic: TopicId,
 ) -> Result<usize, LakeError> {
     let slot = pool.upkeep_slot().await.ok_or(Stopped)?;
-    let (b, l, stop) = (broker.clone(), lake.clone(), pool.stop_flag());
-    pool.result_of(slot, async move || widen(&b, &l, topic, &stop).await).await
+    let broker = broker.clone();
+    let lake = lake.clone();
+    let stop = pool.stop_flag();
+
+    pool.result_of(slot, async move || widen(&broker, &lake, topic, &stop).await).await
 }
 
 /// Adds the columns that a table of format version 1 needs to be complete. Each is proposed only once.
 pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<(), LakeError> {
     let source = shaper::TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
-    let (all, passed) = source.columns();
-    let mut exact = BTreeSet::new();
-    if overdue(&all, |_| false).is_empty() && overdue(&all, |_| true).is_empty() {
+    let (columns, passed) = source.columns();
+    if overdue(&columns, |_| false).is_empty() && overdue(&columns, |_| true).is_empty() {
         return Ok(());
     }
-    for c in all.living() {
-        if source.is_exact(c.id).await? {
-            exact.insert(c.id);
+
+    let mut exact = BTreeSet::new();
+    for column in columns.living() {
+        if source.is_exact(column.id).await? {
+            exact.insert(column.id);
         }
     }
-    let new = overdue(&all, |id| exact.contains(&id));
+
+    let new = overdue(&columns, |id| exact.contains(&id));
     if !new.is_empty() {
-        source.add(all.len(), new.into(), &passed).await?;
+        source.add(columns.len(), new.into(), &passed).await?;
     }
     Ok(())
 }
@@ -164,8 +180,9 @@ async fn widen(
     topic: TopicId,
     stop: &StopFlag,
 ) -> Result<usize, LakeError> {
-    let (store, held) = (lake.store()?, JobFiles::new(broker, lake, topic));
-    run(&TableJob {
+    let store = lake.store()?;
+    let held = JobFiles::new(broker, lake, topic);
+    let job = TableJob {
         broker,
         lake,
         store,
@@ -173,70 +190,84 @@ async fn widen(
         term: role::term(broker),
         attempts: held.names().clone(),
         stop,
-    })
-    .await
+    };
+
+    fill_table(&job).await
 }
 
-async fn run(t: &TableJob<'_>) -> Result<usize, LakeError> {
-    // `apart` has the files that cannot be read; the others are filled without them.
-    let (mut apart, mut replaced, mut tries) = (BTreeSet::new(), 0, 0);
+/// The setbacks of a fill so far.
+#[derive(Default)]
+struct FillSetbacks {
+    /// The URIs of the files that cannot be read. The others are filled without them.
+    unreadable: BTreeSet<String>,
+    retries: usize,
+}
+
+/// An older file, with its replacement and the values that did not fit, or with why it got none.
+type FileResult<'a> = (&'a DataFile, Result<(DataFile, Observed), FillError>);
+
+/// The filled files of one commit.
+#[derive(Default)]
+struct FilledBatch {
+    change: Change,
+    /// The older values that do not fit their columns.
+    unfit: Observed,
+}
+
+/// Fills and commits batches of files until no readable file lacks a column; returns how many were replaced.
+async fn fill_table(job: &TableJob<'_>) -> Result<usize, LakeError> {
+    let mut setbacks = FillSetbacks::default();
+    let mut replaced = 0;
+
     loop {
-        let image = t.broker.metadata.image();
-        let is_due = |table: &&Arc<LakeTable>| is_due(t.broker, t.topic, table);
-        let Some(table) = image.lake.get(&t.topic).filter(is_due) else {
+        let image = job.broker.metadata.image();
+        let is_due = |table: &&Arc<LakeTable>| is_due(job.broker, job.topic, table);
+        let Some(table) = image.lake.get(&job.topic).filter(is_due) else {
             // An empty commit lets new incremental readers start from the filled files, even if no more rows come.
             if replaced > 0 {
-                t.commit(Change::default()).await?;
+                job.commit(Change::default()).await?;
             }
             return Ok(replaced);
         };
-        t.check_charge()?;
-        let format = format_of(t.broker, t.topic);
-        let all = format.marked(&columns::of_table(table));
-        let files = record::files(&t.store, table).await?.into_iter().filter(is_ours);
-        let is_lacking = |f: &DataFile| !apart.contains(&f.path) && !to_fill(&format, &all, f).is_empty();
-        let some = for_one_commit(files.filter(is_lacking));
-        columns::upgrade_for(t.broker, &format).await?;
-        let (mut change, mut unfit) = (Change::default(), Observed::default());
-        let registry = schemas::of_table(t.broker, t.lake, t.topic);
-        let filler =
-            Filler { broker: t.broker, registry, store: &t.store, attempts: &t.attempts, stop: t.stop };
-        let mut filled = filler.fill(&some, &all, &format);
-        while let Some((file, done)) = filled.next().await {
-            match done {
-                Ok((new, more)) => {
-                    unfit.add(more);
-                    change.add.push(new);
-                    change.remove.insert(file.path.clone());
-                }
-                Err(FillError::Stopped) => return Err(Stopped),
-                // The file was merged meanwhile or is really gone; the next attempt shows which.
-                Err(FillError::Gone(_)) if tries < TRIES => tries += 1,
-                Err(e @ (FillError::Gone(_) | FillError::Parquet(..) | FillError::Arrow(..))) => {
-                    let why =
-                        format!("table {}: a file cannot get the columns that it lacks: {e}", table.table);
-                    t.broker.metrics.lake.failed(&why);
-                    t.lake.failures.keep(&image, t.topic, &why);
-                    apart.insert(file.path.clone());
-                }
-                Err(e) => return Err(e.into()),
-            }
-        }
+        job.check_charge()?;
+
+        let format = format_of(job.broker, job.topic);
+        let all_columns = format.marked(&columns::of_table(table));
+        let files = record::files(&job.store, table).await?.into_iter().filter(is_ours);
+        let is_lacking = |file: &DataFile| {
+            !setbacks.unreadable.contains(&file.path) && !to_fill(&format, &all_columns, file).is_empty()
+        };
+        let batch = for_one_commit(files.filter(is_lacking));
+        columns::upgrade_for(job.broker, &format).await?;
+
+        let registry = schemas::of_table(job.broker, job.lake, job.topic);
+        let filler = Filler {
+            broker: job.broker,
+            registry,
+            store: &job.store,
+            attempts: &job.attempts,
+            stop: job.stop,
+        };
+        let results = filler.fill(&batch, &all_columns, &format);
+        let FilledBatch { change, unfit } =
+            collect_filled(job, &image, table, results, &mut setbacks).await?;
+
         // If older values do not fit, add a wider column and fill again, so that no reader sees a column without them.
-        if columns::widen(t.broker, &t.store, t.topic, (&all, &unfit)).await? {
+        if columns::widen(job.broker, &job.store, job.topic, (&all_columns, &unfit)).await? {
             continue;
         }
-        let n = change.add.len();
+
+        let filled_count = change.add.len();
         // Commit even without files, because columns may be waiting for a commit to get their names.
-        let is_last = some.is_empty();
-        if n > 0 || (is_last && apart.is_empty()) {
-            match t.commit(change).await {
-                Ok(true) => replaced += n,
-                Ok(false) if tries < TRIES => tries += 1,
+        let is_last = batch.is_empty();
+        if filled_count > 0 || (is_last && setbacks.unreadable.is_empty()) {
+            match job.commit(change).await {
+                Ok(true) => replaced += filled_count,
+                Ok(false) if setbacks.retries < RETRIES_MAX => setbacks.retries += 1,
                 Ok(false) => return Err(Conflict("the table changed during each attempt".into())),
                 // A merge may have removed the files that were to be replaced.
-                Err(e) if e != Stopped && tries < TRIES => tries += 1,
-                Err(e) => return Err(e),
+                Err(error) if error != Stopped && setbacks.retries < RETRIES_MAX => setbacks.retries += 1,
+                Err(error) => return Err(error),
             }
         }
         if is_last {
@@ -245,13 +276,49 @@ async fn run(t: &TableJob<'_>) -> Result<usize, LakeError> {
     }
 }
 
+/// Collects the result for each file of a batch. A file that cannot be read is reported and left as it is.
+async fn collect_filled(
+    job: &TableJob<'_>,
+    image: &Image,
+    table: &LakeTable,
+    mut results: BoxStream<'_, FileResult<'_>>,
+    setbacks: &mut FillSetbacks,
+) -> Result<FilledBatch, LakeError> {
+    let mut batch = FilledBatch::default();
+    while let Some((file, result)) = results.next().await {
+        match result {
+            Ok((replacement, unfit)) => {
+                batch.unfit.add(unfit);
+                batch.change.add.push(replacement);
+                batch.change.remove.insert(file.path.clone());
+            }
+            Err(FillError::Stopped) => return Err(Stopped),
+            // The file was merged meanwhile or is really gone; the next attempt shows which.
+            Err(FillError::Gone(_)) if setbacks.retries < RETRIES_MAX => setbacks.retries += 1,
+            Err(error @ (FillError::Gone(_) | FillError::Parquet(..) | FillError::Arrow(..))) => {
+                let why =
+                    format!("table {}: a file cannot get the columns that it lacks: {error}", table.table);
+                job.broker.metrics.lake.failed(&why);
+                job.lake.failures.keep(image, job.topic, &why);
+                setbacks.unreadable.insert(file.path.clone());
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(batch)
+}
+
 /// The first of these files, as many as one commit replaces.
 fn for_one_commit(files: impl Iterator<Item = DataFile>) -> Vec<DataFile> {
+    let mut batch = Vec::new();
     let mut bytes = 0;
-    let some = files.take_while(|f| {
-        let is_first = bytes == 0;
-        bytes += f.bytes;
-        is_first || bytes <= COMMIT_BYTES
-    });
-    some.collect()
+    for file in files {
+        // The first file is taken whatever its size.
+        if bytes != 0 && bytes + file.bytes > COMMIT_BYTES {
+            break;
+        }
+        bytes += file.bytes;
+        batch.push(file);
+    }
+    batch
 }
