@@ -14,10 +14,11 @@ use tiering::pool::StopFlag;
 use tiering::store::Store;
 
 /// Files that no table has yet.
+// RENAME: UncommittedFiles
 pub(crate) struct Fresh<'a> {
     store: &'a Store,
     index: Index,
-    /// Not the consumers' cache, because all must come from the store.
+    /// A cache apart from the consumers', because the proof must read everything from the store.
     files: Files,
 }
 
@@ -26,6 +27,7 @@ impl<'a> Fresh<'a> {
         Fresh { store, index: Index::of(store, files, None, None), files: Files::default() }
     }
 
+    /// The parts of the files that have a partition's rows.
     pub async fn pieces(&self, partition: i32) -> Result<Vec<Piece>, LakeError> {
         self.index.pieces(self.store, &self.files, partition, &|_| true).await
     }
@@ -38,7 +40,8 @@ impl<'a> Fresh<'a> {
         read: ReadLog<'_>,
         stop: &StopFlag,
     ) -> Result<Vec<(i32, i64)>, LakeError> {
-        let (pieces, log) = (self.pieces(partition).await?, Compared { offsets, read, has_lost: false });
+        let pieces = self.pieces(partition).await?;
+        let log = Compared { offsets, read, has_lost: false };
         cold::prove(self.store, &self.files, &pieces, log, stop)
             .await
             .map_err(|e| LakeError::at("reading its new files back", e))
@@ -55,9 +58,11 @@ pub(crate) async fn replacement(
 ) -> Result<(), LakeError> {
     let mut before = data_files(store, table).await?;
     before.retain(|file| removed.contains(&file.path));
-    if before.len() < removed.iter().filter(|uri| ArrangedName::parse(uri).is_none()).count() {
+    let ordered_count = removed.iter().filter(|uri| ArrangedName::parse(uri).is_none()).count();
+    if before.len() < ordered_count {
         return Err(Conflict("the files to replace are no longer in the table".into()));
     }
+
     let added = Vec::from_iter(added.iter().filter(|file| !file.is_arranged()).cloned());
     cold::check_replacement(store, &before, &added, stop).await
 }
@@ -68,13 +73,16 @@ pub(crate) async fn successors(
     before: &[DataFile],
     after: &[DataFile],
 ) -> Result<(), LakeError> {
-    let (before, after): (Vec<_>, Vec<_>) = before
-        .iter()
-        .cloned()
-        .zip(after.iter().cloned())
-        .filter(|(a, b)| a.path != b.path && !a.is_arranged())
-        .unzip();
-    cold::check_replacement(store, &before, &after, &StopFlag::default()).await
+    let mut replaced = Vec::new();
+    let mut replacements = Vec::new();
+    for (old, new) in before.iter().zip(after) {
+        if old.path != new.path && !old.is_arranged() {
+            replaced.push(old.clone());
+            replacements.push(new.clone());
+        }
+    }
+
+    cold::check_replacement(store, &replaced, &replacements, &StopFlag::default()).await
 }
 
 /// Where each partition's last file would end if the table had these files; `None` if they leave a hole in its proven offsets.
@@ -84,19 +92,21 @@ pub(crate) async fn rows_end(
     cold: &ColdTopic,
     files: &[DataFile],
 ) -> Result<Option<Vec<(i32, i64)>>, LakeError> {
-    let (index, open, mut ends) = (index_of(store, table, files, None), Files::default(), Vec::new());
-    for (partition, p) in (0..).zip(&cold.partitions) {
+    let index = index_of(store, table, files, None);
+    let open_files = Files::default();
+
+    let mut ends = Vec::new();
+    for (partition, state) in (0..).zip(&cold.partitions) {
         let Some(before) = table.rows_end.get(&partition) else { continue };
-        let from = p.proven_from.max(p.blank_to).max(p.expired_to);
+        let from = state.proven_from.max(state.blank_to).max(state.expired_to);
+        let pieces = index.pieces(store, &open_files, partition, &|_| true).await?;
+
         let mut end = None;
-        for piece in index
-            .pieces(store, &open, partition, &|_| true)
-            .await?
-            .iter()
-            .filter(|piece| piece.span.end > from)
-        {
-            let due = table.repair.past_gaps(partition, end.unwrap_or(from));
-            if piece.span.base > due || Some(piece.span.base) < end {
+        for piece in pieces.iter().filter(|piece| piece.span.end > from) {
+            let next_offset = table.repair.past_gaps(partition, end.unwrap_or(from));
+            let leaves_hole = piece.span.base > next_offset;
+            let overlaps = end.is_some_and(|end| piece.span.base < end);
+            if leaves_hole || overlaps {
                 return Ok(None);
             }
             end = Some(piece.span.end);

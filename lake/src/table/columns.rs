@@ -30,82 +30,108 @@ const EXACT_MAX: i64 = 1 << 53;
 const TRIES: usize = 32;
 
 /// The typed columns that the record of a table has, retired ones included. The metadata level ensures that all names are known.
-pub fn of_table(t: &LakeTable) -> Columns {
-    let (mut paths, mut all) = (BTreeSet::new(), Vec::<Column>::new());
-    for c in &t.columns {
-        let Some(kind) = Kind::from_name(&c.kind) else {
-            tracing::error!("lake: column {} of table {} has the unknown type {}", c.name, t.table, c.kind);
+pub fn of_table(table: &LakeTable) -> Columns {
+    let mut paths = BTreeSet::new();
+    let mut all = Vec::<Column>::new();
+    for column in &table.columns {
+        let Some(kind) = Kind::from_name(&column.kind) else {
+            tracing::error!(
+                "lake: column {} of table {} has the unknown type {}",
+                column.name,
+                table.table,
+                column.kind
+            );
             continue;
         };
-        let (d, is_first) = (&c.details, paths.insert(&c.path));
-        let parent = d.parent.and_then(|id| all.iter().rfind(|p| p.id == id)).zip(c.path.last());
+
+        let details = &column.details;
+        let is_first_of_path = paths.insert(&column.path);
+        // The record has only the last key of a nested column's path.
+        let parent = details.parent.and_then(|id| all.iter().rfind(|earlier| earlier.id == id));
+        let path = match (parent, column.path.last()) {
+            (Some(parent), Some(key)) => parent.path_of(key),
+            _ => column.path.clone(),
+        };
+
         all.push(Column {
-            id: c.id,
-            parent: d.parent,
+            id: column.id,
+            parent: details.parent,
             // Earlier brokers could record such a name, with which no file can be written.
-            name: if d.parent.is_none() { tiering::columns::apart_from_key(&c.name) } else { c.name.clone() },
-            path: parent.map_or_else(|| c.path.clone(), |(parent, key)| parent.path_of(key)),
+            name: if details.parent.is_none() {
+                tiering::columns::apart_from_key(&column.name)
+            } else {
+                column.name.clone()
+            },
+            path,
             kind,
-            role: match c.role {
+            role: match column.role {
                 Some(LakeRole::Plain) => Role::Plain,
                 Some(LakeRole::Text) => Role::Text,
                 Some(LakeRole::List) => Role::List,
-                None if is_first => Role::Plain,
+                None if is_first_of_path => Role::Plain,
                 Some(LakeRole::Extra) | None => Role::Extra,
             },
-            after: c.after,
-            takes_name: c.takes_name,
-            is_late: c.late,
-            is_open: c.open,
-            is_retired: c.retired,
+            after: column.after,
+            takes_name: column.takes_name,
+            is_late: column.late,
+            is_open: column.open,
+            is_retired: column.retired,
             reading: Reading {
-                unit: Unit::from_name(&d.unit),
-                is_guess: d.guessed,
-                mark: Mark::from_name(&d.mark),
+                unit: Unit::from_name(&details.unit),
+                is_guess: details.guessed,
+                mark: Mark::from_name(&details.mark),
             },
-            sorts: Sorts(d.sorts),
-            nesting: Nesting::from_name(&d.nesting),
-            is_declared: d.declared,
-            had_rows: d.had_rows,
-            keeps_type: t.keeps_type(c.id),
+            sorts: Sorts(details.sorts),
+            nesting: Nesting::from_name(&details.nesting),
+            is_declared: details.declared,
+            had_rows: details.had_rows,
+            keeps_type: table.keeps_type(column.id),
             ..Column::default()
         });
     }
     Columns::new(all)
 }
 
-fn new_column(c: &Column) -> NewLakeColumn {
-    let role = match c.role {
+/// A column in the form in which it is proposed to Raft.
+fn new_column(column: &Column) -> NewLakeColumn {
+    let role = match column.role {
         Role::Plain => LakeRole::Plain,
         Role::Text => LakeRole::Text,
         Role::Extra => LakeRole::Extra,
         Role::List => LakeRole::List,
     };
+
     NewLakeColumn {
-        name: c.name.clone(),
-        path: if c.parent.is_some() { c.path.last().cloned().into_iter().collect() } else { c.path.clone() },
-        kind: c.kind.to_string(),
+        name: column.name.clone(),
+        path: if column.parent.is_some() {
+            column.path.last().cloned().into_iter().collect()
+        } else {
+            column.path.clone()
+        },
+        kind: column.kind.to_string(),
         role: Some(role),
-        after: c.after,
-        takes_name: c.takes_name,
-        late: c.is_late,
+        after: column.after,
+        takes_name: column.takes_name,
+        late: column.is_late,
         details: LakeDetails {
-            parent: c.parent,
-            unit: c.reading.unit.map_or("", Unit::name).into(),
-            guessed: c.reading.is_guess,
-            mark: c.reading.mark.map_or("", Mark::name).into(),
-            nesting: c.nesting.map_or("", Nesting::name).into(),
-            declared: c.is_declared,
-            had_rows: c.had_rows,
-            sorts: c.sorts.0,
+            parent: column.parent,
+            unit: column.reading.unit.map_or("", Unit::name).into(),
+            guessed: column.reading.is_guess,
+            mark: column.reading.mark.map_or("", Mark::name).into(),
+            nesting: column.nesting.map_or("", Nesting::name).into(),
+            declared: column.is_declared,
+            had_rows: column.had_rows,
+            sorts: column.sorts.0,
         },
     }
 }
 
 /// The topic's current format, as far as all brokers support it.
 pub fn format_of(broker: &Broker, topic: TopicId) -> Arc<Format> {
-    let format = broker.topics.by_id(topic).map(|t| t.config.load().lake_format.clone()).unwrap_or_default();
+    let format =
+        broker.topics.by_id(topic).map(|topic| topic.config.load().lake_format.clone()).unwrap_or_default();
     let image = broker.metadata.image();
+
     // The columns are left out, and so are filled in later.
     if has_given_up_schemas(broker, topic) || (format.names_schemas() && !image.supports(SCHEMAS_LEVEL)) {
         return Arc::new(Format { is_held_back: !image.supports(TYPES_LEVEL), ..Format::raw() });
@@ -123,10 +149,12 @@ pub(super) async fn upgrade(broker: &Broker) -> Result<(), LakeError> {
     raise(broker, TYPES_LEVEL).await
 }
 
+/// Raises the cluster's metadata level to `level`, unless it is there already.
 pub(crate) async fn raise(broker: &Broker, level: u32) -> Result<(), LakeError> {
     if broker.metadata.image().level >= level {
         return Ok(());
     }
+
     match broker.metadata.propose(Command::RaiseLevel { level }).await {
         // An older broker has just joined, so the next attempt gets another format.
         Ok(Outcome::Refused(e)) => Err(Conflict(e.to_string())),
@@ -148,17 +176,29 @@ pub(super) async fn is_exact(
     id: i32,
 ) -> Result<bool, LakeError> {
     // Columns in lists and maps have no bounds. If one has larger integers, its fill finds them and adds a text column.
-    let all = broker.metadata.image().lake.get(&topic).map(|t| of_table(t)).unwrap_or_default();
-    if all.by_id(id).is_some_and(|c| all.upwards(c).any(|c| matches!(c.kind, Kind::List | Kind::Map))) {
+    let all = broker.metadata.image().lake.get(&topic).map(|table| of_table(table)).unwrap_or_default();
+    if all
+        .by_id(id)
+        .is_some_and(|column| all.upwards(column).any(|column| matches!(column.kind, Kind::List | Kind::Map)))
+    {
         return Ok(true);
     }
+
     let files = files(broker, store, topic).await?;
-    let bound = |b: Option<&Vec<u8>>| b.and_then(|b| b.first_chunk()).map(|b| i64::from_le_bytes(*b));
-    Ok(files.iter().filter(|f| f.value_counts.contains_key(&id)).all(|f| {
-        let has_rows = f.value_counts.get(&id) != f.null_counts.get(&id);
-        let within = |v: Option<i64>| v.is_some_and(|v| (-EXACT_MAX..=EXACT_MAX).contains(&v));
-        !has_rows || (within(bound(f.lower.get(&id))) && within(bound(f.upper.get(&id))))
-    }))
+    Ok(files.iter().all(|file| is_exact_in(file, id)))
+}
+
+/// Whether a file has no values in a column, or its bounds show that all are exact as doubles.
+fn is_exact_in(file: &DataFile, id: i32) -> bool {
+    let Some(values) = file.value_counts.get(&id) else { return true };
+    if file.null_counts.get(&id) == Some(values) {
+        return true;
+    }
+
+    [&file.lower, &file.upper].into_iter().all(|bounds| {
+        let bound = bounds.get(&id).and_then(|bytes| bytes.first_chunk());
+        bound.is_some_and(|bytes| (-EXACT_MAX..=EXACT_MAX).contains(&i64::from_le_bytes(*bytes)))
+    })
 }
 
 /// Proposes columns, paths that got none, and columns that are left out, if the table still has as many columns as the
@@ -175,19 +215,29 @@ pub(super) async fn add(
     if table.columns.len() != have {
         return Ok(());
     }
+
     // The command is refused unless the table has exactly these columns, so the ids of the new ones are known.
-    let first = table.columns.last().map_or(COLUMN_ID_FIRST, |c| c.id + 1);
-    let all = of_table(table).with(&change.new, first);
-    let new = || all.list().iter().filter(|c| c.id >= first);
+    let first_new_id = table.columns.last().map_or(COLUMN_ID_FIRST, |column| column.id + 1);
+    let all = of_table(table).with(&change.new, first_new_id);
+    let new = || all.list().iter().filter(|column| column.id >= first_new_id);
     if new().any(Column::is_new) || !change.sorts.is_empty() {
         upgrade(broker).await?;
     }
-    let names: Vec<String> =
-        new().filter(|c| c.parent.is_none_or(|id| id < first)).map(|c| all.full_name(c)).collect();
-    let (columns, passed, left_out) =
-        (new().map(new_column).collect(), passed.words().to_vec(), change.left_out);
-    let sorts = change.sorts.iter().map(|s| (s.id, s.from.0, s.to.0)).collect();
-    let add = Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed: true, sorts };
+
+    let names: Vec<String> = new()
+        .filter(|column| column.parent.is_none_or(|id| id < first_new_id))
+        .map(|column| all.full_name(column))
+        .collect();
+    let add = Command::AddLakeColumns {
+        topic,
+        have,
+        columns: new().map(new_column).collect(),
+        passed: passed.words().to_vec(),
+        left_out: change.left_out,
+        knows_passed: true,
+        sorts: change.sorts.iter().map(|sorts| (sorts.id, sorts.from.0, sorts.to.0)).collect(),
+    };
+
     match broker.metadata.propose(add).await {
         // Another writer was faster; the caller reads that writer's columns.
         Ok(Outcome::Refused(
@@ -212,33 +262,67 @@ async fn declare(
     had: &Columns,
     unfit: &Observed,
 ) -> Result<bool, LakeError> {
-    let (image, format) = (broker.metadata.image(), format_of(broker, topic));
-    let Some(table) = image.lake.get(&topic).filter(|_| !unfit.used.is_empty()) else { return Ok(false) };
-    let (all, mut passed) = (of_table(table), Passed::of(&table.passed));
-    let of = |all| {
-        declared(
-            Table {
-                format: &format,
-                all,
-                passed: &passed,
-                has_rows: true,
-                is_filling: true,
-                keeps_json: false,
-            },
-            &unfit.used,
-        )
-    };
-    let (then, now) = (of(had), of(&all));
-    if then.new.is_empty() {
+    if unfit.used.is_empty() {
         return Ok(false);
     }
+
+    let image = broker.metadata.image();
+    let format = format_of(broker, topic);
+    let Some(table) = image.lake.get(&topic) else { return Ok(false) };
+    let all = of_table(table);
+    let mut passed = Passed::of(&table.passed);
+
+    let needed_beside = |all| {
+        let table = Table {
+            format: &format,
+            all,
+            passed: &passed,
+            has_rows: true,
+            is_filling: true,
+            keeps_json: false,
+        };
+        declared(table, &unfit.used)
+    };
+    let needed_before = needed_beside(had);
+    let needed_now = needed_beside(&all);
+    if needed_before.new.is_empty() {
+        return Ok(false);
+    }
+
     // Another writer may have added some of them meanwhile, without knowing that older rows have values for them.
-    let left_out =
-        all.list().iter().skip(had.len()).filter(|c| c.is_declared && !c.is_late).map(|c| c.id).collect();
-    now.passed.iter().for_each(|path| passed.add(path));
-    add(broker, topic, all.len(), Change { new: now.new, left_out, sorts: Vec::new() }, &passed)
-        .await
-        .map(|()| true)
+    let left_out = all
+        .list()
+        .iter()
+        .skip(had.len())
+        .filter(|column| column.is_declared && !column.is_late)
+        .map(|column| column.id)
+        .collect();
+    for path in &needed_now.passed {
+        passed.add(path);
+    }
+
+    let change = Change { new: needed_now.new, left_out, sorts: Vec::new() };
+    add(broker, topic, all.len(), change, &passed).await?;
+    Ok(true)
+}
+
+/// The ids of the integer columns that have met unfit values, and whose own values are all exact as doubles.
+async fn exact_integer_columns(
+    broker: &Broker,
+    store: &Store,
+    topic: TopicId,
+    columns: &Columns,
+    unfit: &Observed,
+) -> Result<BTreeSet<i32>, LakeError> {
+    let mut exact = BTreeSet::new();
+    for column in columns.living() {
+        let is_candidate =
+            column.kind == Kind::Long && unfit.seen.iter().any(|seen| seen.path == column.path);
+        if is_candidate && is_exact(broker, store, topic, column.id).await? {
+            exact.insert(column.id);
+        }
+    }
+    Ok(exact)
 }
 
 /// Adds columns for older values that did not fit the columns `had`. Returns false if none is needed.
@@ -254,31 +338,37 @@ pub async fn widen(
     if unfit.seen.is_empty() && unfit.taken.is_empty() {
         return Ok(false);
     }
+
     for _ in 0..TRIES {
         let image = broker.metadata.image();
         let Some(table) = image.lake.get(&topic) else { return Ok(false) };
         let format = format_of(broker, topic);
         let all = format.marked(&of_table(table));
-        let is_met = |c: &&Column| c.kind == Kind::Long && unfit.seen.iter().any(|s| s.path == c.path);
-        let mut exact = BTreeSet::new();
-        for c in all.living().filter(is_met) {
-            if is_exact(broker, store, topic, c.id).await? {
-                exact.insert(c.id);
-            }
-        }
+        let exact = exact_integer_columns(broker, store, topic, &all, unfit).await?;
+
         // Without inference only the readings of named columns change.
         let named = Observed { taken: unfit.taken.clone(), ..Observed::default() };
         let unfit = if format.infers() { unfit } else { &named };
-        let found = widened(&all, unfit, format.options(&all), |id| exact.contains(&id));
-        let (had, mut passed) = (Passed::of(&table.passed), Passed::of(&table.passed));
-        found.passed.iter().for_each(|path| passed.add(path));
-        let change = Change { new: found.new, left_out: found.left_out, sorts: found.sorts };
+        let widening = widened(&all, unfit, format.options(&all), |id| exact.contains(&id));
+
+        let passed_before = Passed::of(&table.passed);
+        let mut passed = Passed::of(&table.passed);
+        for path in &widening.passed {
+            passed.add(path);
+        }
+
+        let change = Change { new: widening.new, left_out: widening.left_out, sorts: widening.sorts };
         let has_new = !change.new.is_empty();
-        if !has_new && change.left_out.is_empty() && change.sorts.is_empty() && had.covers(&passed) {
+        if !has_new && change.left_out.is_empty() && change.sorts.is_empty() && passed_before.covers(&passed)
+        {
             return Ok(false);
         }
+
+        // `add` also succeeds if another writer was faster, so only the record tells whether the table has grown.
         add(broker, topic, all.len(), change, &passed).await?;
-        if has_new && broker.metadata.image().lake.get(&topic).is_some_and(|t| t.columns.len() > all.len()) {
+        if has_new
+            && broker.metadata.image().lake.get(&topic).is_some_and(|table| table.columns.len() > all.len())
+        {
             return Ok(true);
         }
     }
@@ -287,5 +377,5 @@ pub async fn widen(
 
 /// Whether a topic's rows are written without typed columns, because they have waited too long for a registry.
 pub fn has_given_up_schemas(broker: &Broker, topic: TopicId) -> bool {
-    broker.registry.outages.lock().get(&topic).is_some_and(|o| o.is_given_up)
+    broker.registry.outages.lock().get(&topic).is_some_and(|outage| outage.is_given_up)
 }

@@ -6,34 +6,36 @@ use protocol::ids::TopicId;
 use tiering::columns::{BadRecords, Columns};
 use tiering::iceberg::ledger::Layout;
 
-/// Replaced files and older versions stay for this long, because each version may be a copy of the whole table.
+/// A state table's replaced files and older versions stay for this long, because each version may be a copy of the whole table.
 pub(crate) const LATEST_KEPT_MS: i64 = 3_600_000;
 
+/// Whether a topic is to have a state table, with the latest row of each key.
 pub(crate) fn wants_latest(broker: &Broker, topic: TopicId) -> bool {
-    broker.topics.by_id(topic).is_some_and(|t| t.config.load().lake_latest.is_some())
+    broker.topics.by_id(topic).is_some_and(|entry| entry.config.load().lake_latest.is_some())
 }
 
 /// Whether a topic's partitions may share files. They may not if bad records are dropped or become dead letters, because those
 /// are counted per file of a partition.
 pub fn may_share(broker: &Broker, topic: TopicId) -> bool {
     let entry = broker.topics.by_id(topic);
-    entry.is_some_and(|t| t.config.load().lake_format.bad == BadRecords::Raw)
+    entry.is_some_and(|entry| entry.config.load().lake_format.bad == BadRecords::Raw)
 }
 
 /// The layout that a topic's configs ask of a table with these columns; `None` if the topic is gone. The error says why there is
 /// none yet.
 pub(crate) fn layout(broker: &Broker, topic: TopicId, columns: &Columns) -> Option<Result<Layout, String>> {
     let config = broker.topics.by_id(topic)?.config.load_full();
-    let wish = &config.lake_layout;
-    Some(match wish.is_empty() || broker.metadata.image().supports(ARRANGE_LEVEL) {
-        true if config.lake_format.typed => wish.layout(columns),
-        true => wish
-            .layout(columns)
-            .map_err(|why| format!("{why}. With lake.format=raw, it gets no typed columns")),
-        false => {
-            Err(format!("it needs metadata level {ARRANGE_LEVEL}: upgrade all brokers, and remove level.max"))
-        }
-    })
+    if !config.lake_layout.is_empty() && !broker.metadata.image().supports(ARRANGE_LEVEL) {
+        let why =
+            format!("it needs metadata level {ARRANGE_LEVEL}: upgrade all brokers, and remove level.max");
+        return Some(Err(why));
+    }
+
+    let layout = config.lake_layout.layout(columns);
+    if config.lake_format.typed {
+        return Some(layout);
+    }
+    Some(layout.map_err(|why| format!("{why}. With lake.format=raw, it gets no typed columns")))
 }
 
 /// The layout that a commit makes the default; `None` if that stays.

@@ -9,6 +9,7 @@ use tiering::read::METADATA_BYTES_MAX;
 use tiering::store::Store;
 use tiering::{LakeError, layout};
 
+/// Notes the first offset of each partition that has not expired.
 pub(crate) async fn write(
     store: &Store,
     location: &str,

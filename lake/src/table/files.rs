@@ -19,19 +19,23 @@ pub async fn by_kind(store: &Store, table: &LakeTable) -> Result<Files, LakeErro
 /// A file's lower or upper bound of a column that every table has, and that is a whole number or a time.
 pub(crate) fn bound(bounds: &std::collections::BTreeMap<i32, Vec<u8>>, column: &str) -> Option<i64> {
     let bytes = bounds.get(&id_by_name(column))?;
-    bytes
-        .first_chunk()
-        .map(|b| i64::from_le_bytes(*b))
-        .or_else(|| Some(i32::from_le_bytes(*bytes.first_chunk()?).into()))
+    if let Some(long) = bytes.first_chunk() {
+        return Some(i64::from_le_bytes(*long));
+    }
+
+    let int = bytes.first_chunk()?;
+    Some(i32::from_le_bytes(*int).into())
 }
 
 /// A table's ordered files with their parsed names. A file whose name does not parse is left out, and so is never touched.
 pub(crate) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<Named>, LakeError> {
-    Ok(record::files(store, table).await?.into_iter().filter_map(|f| named_one(store, f)).collect())
+    Ok(record::files(store, table).await?.into_iter().filter_map(|file| named_one(store, file)).collect())
 }
 
-pub(crate) fn named_one(store: &Store, f: DataFile) -> Option<Named> {
-    Some((FileName::parse(&store.path_of(&f.path)?)?, f))
+/// A file with its parsed name; `None` if that does not parse.
+pub(crate) fn named_one(store: &Store, file: DataFile) -> Option<Named> {
+    let path = store.path_of(&file.path)?;
+    Some((FileName::parse(&path)?, file))
 }
 
 /// The ordered files of the version that the record names, with those of its `<table>_log`.
@@ -40,6 +44,8 @@ pub async fn data_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile
     Ok([files.ordered, files.log].concat())
 }
 
+/// The index that finds offsets in these files of a table.
 pub fn index_of(store: &Store, table: &LakeTable, files: &[DataFile], before: Option<&Index>) -> Index {
-    Index::of(store, files, columns::of_table(table).rest().map(|(_, rest)| rest.id), before)
+    let rest_column = columns::of_table(table).rest().map(|(_, rest)| rest.id);
+    Index::of(store, files, rest_column, before)
 }

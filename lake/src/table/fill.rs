@@ -23,10 +23,14 @@ use tiering::pool::StopFlag;
 use tiering::rewrite::fill::{FillError, Wanted, fill};
 use tiering::store::Store;
 use tiering::write::convert::Attempts;
-/// The most files that are filled at once, and their bytes. A small file costs little more than the wait for the store.
-const AT_ONCE: (usize, i64) = (16, 16 << 20);
+
+/// The most files that are filled at once. A small file costs little more than the wait for the store.
+const GROUP_FILES_MAX: usize = 16;
+/// The most bytes that are filled at once, unless one file alone has more.
+const GROUP_BYTES_MAX: i64 = 16 << 20;
 
 /// Why a version was not stored if the table's older files need another column first. It is retried and is no failure.
+// RENAME: COLUMN_WIDENED
 pub(crate) const WIDER: &str = "a column has just got a wider type";
 
 /// Has the owner fill a small table's older files, and tells whether some still lack a column. It is handed to the jobs that
@@ -35,35 +39,39 @@ pub(crate) type FillOlderFiles =
     Arc<dyn Fn(TopicId) -> BoxFuture<'static, Result<bool, LakeError>> + Send + Sync>;
 
 /// The table's columns that a file lacks.
-pub fn lacking(all: &Columns, f: &DataFile) -> Vec<Column> {
-    all.lacking(|id| f.value_counts.contains_key(&id)).into_iter().cloned().collect()
+pub fn lacking(columns: &Columns, file: &DataFile) -> Vec<Column> {
+    columns.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect()
 }
 
 /// Like `lacking`, but only the columns that the topic's format fills.
-pub(crate) fn to_fill(format: &Format, all: &Columns, f: &DataFile) -> Vec<Column> {
-    let mut lacks = lacking(all, f);
+pub(crate) fn to_fill(format: &Format, columns: &Columns, file: &DataFile) -> Vec<Column> {
+    let mut lacks = lacking(columns, file);
     if !lacks.is_empty() {
-        let left_out = format.leaves_out(all);
-        lacks.retain(|c| !left_out.contains(&c.id));
+        let left_out = format.leaves_out(columns);
+        lacks.retain(|column| !left_out.contains(&column.id));
     }
     lacks
 }
 
 /// Whether some files may lack a column that they should have. The table of a deleted topic stays as it is, because its format is
 /// no longer known.
-pub fn is_due(broker: &Broker, topic: TopicId, t: &LakeTable) -> bool {
+pub fn is_due(broker: &Broker, topic: TopicId, table: &LakeTable) -> bool {
     if broker.topics.by_id(topic).is_none() {
         return false;
     }
-    if t.metadata.is_empty() || t.dropped || !t.columns.iter().any(|c| c.open && !c.retired) {
+    if table.metadata.is_empty()
+        || table.dropped
+        || !table.columns.iter().any(|column| column.open && !column.retired)
+    {
         return false;
     }
-    let all = columns::of_table(t);
-    let left_out = format_of(broker, topic).leaves_out(&all);
-    all.living().any(|c| c.is_open && !left_out.contains(&c.id))
+
+    let columns = columns::of_table(table);
+    let left_out = format_of(broker, topic).leaves_out(&columns);
+    columns.living().any(|column| column.is_open && !left_out.contains(&column.id))
 }
 
-/// A file with another name is never touched.
+/// Whether a file has a name that a broker gives. No other file is filled.
 pub(crate) fn is_ours(file: &DataFile) -> bool {
     layout::successor(&file.path, 0).is_some()
 }
@@ -72,15 +80,16 @@ pub(crate) fn is_ours(file: &DataFile) -> bool {
 fn groups(mut files: &[DataFile]) -> impl Iterator<Item = &[DataFile]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
-        let small = files.iter().take(AT_ONCE.0).take_while(|f| {
-            bytes += f.bytes;
-            bytes <= AT_ONCE.1
+        let small = files.iter().take(GROUP_FILES_MAX).take_while(|file| {
+            bytes += file.bytes;
+            bytes <= GROUP_BYTES_MAX
         });
         files.split_off(..small.count().max(1))
     })
 }
 
 /// What storing filled files takes.
+// RENAME: ColumnFiller
 pub(crate) struct Filler<'a> {
     pub broker: &'a Broker,
     pub registry: Option<Arc<dyn Registry>>,
@@ -94,23 +103,34 @@ impl Filler<'_> {
     pub fn fill<'a>(
         &'a self,
         files: &'a [DataFile],
-        all: &'a Columns,
+        columns: &'a Columns,
         format: &'a Format,
     ) -> BoxStream<'a, (&'a DataFile, Result<(DataFile, Observed), FillError>)> {
-        let one = move |file: &'a DataFile| async move {
-            let path =
-                self.store.path_of(&file.path).and_then(|path| layout::successor(&path, random(self.broker)));
-            let path = path.unwrap_or_default();
-            let wanted = Wanted {
-                table: all,
-                lacking: to_fill(format, all, file),
-                format,
-                registry: self.registry.clone(),
-            };
-            (file, fill(file, &path, &wanted, self.store, self.attempts, self.stop).await)
-        };
-        let groups: Vec<_> = groups(files).map(|group| join_all(group.iter().map(one))).collect();
+        let fill_one =
+            move |file: &'a DataFile| async move { (file, self.fill_file(file, columns, format).await) };
+
+        // The files of a group are filled concurrently, and the groups one after the other.
+        let groups: Vec<_> = groups(files).map(|group| join_all(group.iter().map(fill_one))).collect();
         stream::iter(groups).then(std::convert::identity).flat_map(stream::iter).boxed()
+    }
+
+    async fn fill_file(
+        &self,
+        file: &DataFile,
+        columns: &Columns,
+        format: &Format,
+    ) -> Result<(DataFile, Observed), FillError> {
+        let old_path = self.store.path_of(&file.path);
+        let new_path =
+            old_path.and_then(|path| layout::successor(&path, random(self.broker))).unwrap_or_default();
+
+        let wanted = Wanted {
+            table: columns,
+            lacking: to_fill(format, columns, file),
+            format,
+            registry: self.registry.clone(),
+        };
+        fill(file, &new_path, &wanted, self.store, self.attempts, self.stop).await
     }
 }
 
@@ -126,14 +146,17 @@ pub async fn complete(
     if broker.topics.by_id(topic).is_none() {
         return Ok(files);
     }
+
     let format = format_of(broker, topic);
-    let all = format.marked(&columns::of_table(table));
-    let is_lacking = |f: &&DataFile| !to_fill(&format, &all, f).is_empty();
-    let due: Vec<DataFile> = files.iter().filter(is_lacking).filter(|f| is_ours(f)).cloned().collect();
+    let columns = format.marked(&columns::of_table(table));
+    let is_lacking = |file: &&DataFile| !to_fill(&format, &columns, file).is_empty();
+    let due: Vec<DataFile> = files.iter().filter(is_lacking).filter(|file| is_ours(file)).cloned().collect();
     if !due.is_empty() {
         columns::upgrade_for(broker, &format).await?;
     }
-    let (mut successors, mut unfit) = (BTreeMap::new(), Observed::default());
+
+    let mut successors = BTreeMap::new();
+    let mut unfit = Observed::default();
     let filler = Filler {
         broker,
         registry: schemas::of_table(broker, lake, topic),
@@ -141,14 +164,15 @@ pub async fn complete(
         attempts,
         stop: &StopFlag::default(),
     };
-    let mut filled = filler.fill(&due, &all, &format);
-    while let Some((file, done)) = filled.next().await {
-        let (new, more) = done.map_err(|e| Retry(e.to_string()))?;
-        unfit.add(more);
-        successors.insert(&file.path, new);
+    let mut filled = filler.fill(&due, &columns, &format);
+    while let Some((file, result)) = filled.next().await {
+        let (successor, unfit_values) = result.map_err(|e| Retry(e.to_string()))?;
+        unfit.add(unfit_values);
+        successors.insert(&file.path, successor);
     }
-    if columns::widen(broker, store, topic, (&all, &unfit)).await? {
+
+    if columns::widen(broker, store, topic, (&columns, &unfit)).await? {
         return Err(Conflict(WIDER.into()));
     }
-    Ok(files.into_iter().map(|f| successors.remove(&f.path).unwrap_or(f)).collect())
+    Ok(files.into_iter().map(|file| successors.remove(&file.path).unwrap_or(file)).collect())
 }

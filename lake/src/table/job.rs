@@ -24,11 +24,14 @@ const TRIES: usize = 5;
 
 /// The files that merges or retention remove from a table, and the files that replace them.
 #[derive(Clone, Debug, Default, PartialEq)]
+// RENAME: FileReplacement
 pub(crate) struct Change {
     pub(crate) add: Vec<DataFile>,
     pub(crate) remove: BTreeSet<String>,
+    /// The files to add to the table of dead letters.
     pub(crate) dead_add: Vec<DataFile>,
     pub(crate) dead_remove: BTreeSet<String>,
+    /// The new first offset of each partition whose rows expire.
     pub(crate) starts: BTreeMap<i32, i64>,
 }
 
@@ -42,23 +45,35 @@ impl Change {
     }
 
     pub(crate) fn bytes(&self) -> i64 {
-        self.add.iter().chain(&self.dead_add).map(|f| f.bytes).sum()
+        self.add.iter().chain(&self.dead_add).map(|file| file.bytes).sum()
     }
 
     /// Adds a later merge. If its input includes an earlier merge's output, that file never becomes part of the table.
+    // RENAME: add_merge
     pub(crate) fn and(&mut self, later: Change) {
-        let both = [
-            (&mut self.add, &mut self.remove, later.add, later.remove),
-            (&mut self.dead_add, &mut self.dead_remove, later.dead_add, later.dead_remove),
-        ];
-        for (add, remove, more, gone) in both {
-            remove.extend(gone.iter().filter(|uri| add.iter().all(|f| f.path != **uri)).cloned());
-            add.retain(|f| !gone.contains(&f.path));
-            add.extend(more);
-        }
+        fold_merge(&mut self.add, &mut self.remove, later.add, &later.remove);
+        fold_merge(&mut self.dead_add, &mut self.dead_remove, later.dead_add, &later.dead_remove);
     }
 }
 
+/// Adds a merge to the files to `add` and `remove`. An input that was yet to be added ends up in neither.
+fn fold_merge(
+    add: &mut Vec<DataFile>,
+    remove: &mut BTreeSet<String>,
+    outputs: Vec<DataFile>,
+    inputs: &BTreeSet<String>,
+) {
+    for uri in inputs {
+        if add.iter().all(|file| file.path != *uri) {
+            remove.insert(uri.clone());
+        }
+    }
+
+    add.retain(|file| !inputs.contains(&file.path));
+    add.extend(outputs);
+}
+
+/// One run of a job that replaces files of a table which this broker owns.
 pub(crate) struct TableJob<'a> {
     pub(crate) broker: &'a Arc<Broker>,
     pub(crate) lake: &'a Arc<Lake>,
@@ -73,8 +88,10 @@ pub(crate) struct TableJob<'a> {
 impl TableJob<'_> {
     /// Fails if this work can no longer commit, because the table's owner or the writer term has changed.
     pub(crate) fn check_charge(&self) -> Result<(), LakeError> {
-        let is_in_charge = role::is_in_charge(self.broker, self.topic, self.term);
-        is_in_charge.then_some(()).ok_or_else(|| Refused("the table has got another owner".into()))
+        if !role::is_in_charge(self.broker, self.topic, self.term) {
+            return Err(Refused("the table has got another owner".into()));
+        }
+        Ok(())
     }
 
     /// Commits the change as the table's next version. Returns false if appends won each time; the next pass tries again.
@@ -83,14 +100,37 @@ impl TableJob<'_> {
         let Some(table) = image.lake.get(&self.topic).filter(|_| image.cold.contains_key(&self.topic)) else {
             return self.commit_checked(change, None).await;
         };
+
         if change.starts.is_empty() && !change.remove.is_empty() {
             checks::replacement(&self.store, table, &change.remove, &change.add, self.stop).await?;
         }
+
         let expired = change.starts.iter().map(|(partition, below)| (*partition, *below)).collect();
         self.commit_checked(change, Some(Checked { expired, ..Checked::default() })).await
     }
 
-    /// The same, once the files of a cold table were read back.
+    /// The input for a version that makes this change and appends no rows.
+    fn version_input(&self, change: &Change, checked: Option<Checked>) -> Write {
+        Write {
+            broker: self.broker.clone(),
+            store: self.store.clone(),
+            attempts: self.attempts.clone(),
+            topic: self.topic,
+            name: "".into(),
+            known: None,
+            ends: BTreeMap::new(),
+            files: change.add.clone(),
+            dead: change.dead_add.clone(),
+            removed: change.remove.clone(),
+            dead_removed: change.dead_remove.clone(),
+            starts: change.starts.clone(),
+            shows_open: false,
+            is_overwrite: false,
+            checked,
+        }
+    }
+
+    /// Like `commit`, but reads no files back. For a cold table the caller has done that, and gives `checked`.
     pub(crate) async fn commit_checked(
         &self,
         change: Change,
@@ -99,40 +139,35 @@ impl TableJob<'_> {
         let turn = self.lake.turn(self.topic);
         // Whoever makes appends wait must not lose to this commit either.
         drop(turn.read().await);
-        let mut held = None;
+
+        let mut append_guards = None;
         for attempt in 0..TRIES {
             if self.stop.is_set() {
                 return Err(Stopped);
             }
-            if attempt > 0 && held.is_none() {
-                held = Some((turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic).await));
+            if attempt > 0 && append_guards.is_none() {
+                let local_guard = turn.write().await;
+                let remote_pause = pauses::ask_for(self.broker, self.lake, self.topic).await;
+                append_guards = Some((local_guard, remote_pause));
             }
-            let stored = commit::write(
-                self.lake,
-                Write {
-                    broker: self.broker.clone(),
-                    store: self.store.clone(),
-                    attempts: self.attempts.clone(),
-                    topic: self.topic,
-                    name: "".into(),
-                    known: None,
-                    ends: BTreeMap::new(),
-                    files: change.add.clone(),
-                    dead: change.dead_add.clone(),
-                    removed: change.remove.clone(),
-                    dead_removed: change.dead_remove.clone(),
-                    starts: change.starts.clone(),
-                    shows_open: false,
-                    is_overwrite: false,
-                    checked: checked.clone(),
-                },
-            );
-            let stored = stored.await?;
-            let (beside, Stored { base, metadata, bytes, dead_letters, next, .. }) =
-                (stored.beside(), stored);
-            let (at, by) = (metadata.clone(), (self.topic, self.term));
+
+            let stored = commit::write(self.lake, self.version_input(&change, checked.clone())).await?;
+            let beside = stored.beside();
+            let Stored { base, metadata, bytes, dead_letters, next, .. } = stored;
+
             self.lake.held.mark_proposed(&self.attempts);
-            let answer = propose(self.broker, self.lake, by, base, at, Vec::new(), beside, None).await;
+            let answer = propose(
+                self.broker,
+                self.lake,
+                (self.topic, self.term),
+                base,
+                metadata.clone(),
+                Vec::new(),
+                beside,
+                None,
+            )
+            .await;
+
             let image = self.broker.metadata.image();
             let record = image.lake.get(&self.topic);
             match answer {
@@ -140,20 +175,24 @@ impl TableJob<'_> {
                 Answer::Refused => return Err(Refused("the commit was refused".into())),
                 Answer::Done => {}
                 // The Raft record shows the outcome, unless it has already moved on. Then the next pass starts over.
-                Answer::Unknown if record.is_none_or(|r| r.metadata != metadata) => {
+                Answer::Unknown if record.is_none_or(|record| record.metadata != metadata) => {
                     return Err(Retry("it is unknown whether the commit succeeded".into()));
                 }
                 Answer::Unknown => {}
             }
-            if let Some(record) = record.filter(|r| r.metadata == metadata) {
+
+            if let Some(record) = record.filter(|record| record.metadata == metadata) {
                 let table = (self.topic, &**record);
                 version_hint::publish(self.broker, self.lake, &self.store, table, bytes, dead_letters).await;
             }
-            if let Some(record) = record.filter(|_| !change.starts.is_empty()) {
+            if let Some(record) = record
+                && !change.starts.is_empty()
+            {
                 expired::write(&self.store, &record.location, &next.table.starts()).await?;
             }
             return Ok(true);
         }
+
         tracing::debug!("lake: {} was committed to all the time, {:?}", self.topic, self.lake.namespace);
         Ok(false)
     }
@@ -161,6 +200,7 @@ impl TableJob<'_> {
 
 /// The progress of a proof or a rebuild.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
+// RENAME: JobProgress
 pub struct Progress {
     pub partition: usize,
     pub partitions: usize,

@@ -26,20 +26,23 @@ use tiering::pool::{Pool, Tasks};
 use tiering::store::{Bucket, S3Config, Store, StoreError, bucket_of, folder_of};
 use tokio::sync::RwLock;
 
+/// What the status says while `Lake::must_pause` holds.
+// RENAME: DISK_FULL
 pub(crate) const FULL: &str =
     "no more rows are written, because the disk of the lake's folder is nearly full";
 
 /// Where the lake is.
+// RENAME: LakeLocation
 pub(crate) enum Location {
     Folder(PathBuf),
     S3(Bucket, S3Config),
 }
 
 impl Location {
-    fn of(c: &BrokerConfig) -> Result<Location, LakeError> {
-        let Some(url) = &c.lake.url else { return Ok(Location::Folder(c.data_dir.join("lake"))) };
+    fn of(config: &BrokerConfig) -> Result<Location, LakeError> {
+        let Some(url) = &config.lake.url else { return Ok(Location::Folder(config.data_dir.join("lake"))) };
         match bucket_of(url) {
-            Some(bucket) => Ok(Location::S3(bucket?, c.lake.s3.clone())),
+            Some(bucket) => Ok(Location::S3(bucket?, config.lake.s3.clone())),
             None => Ok(Location::Folder(folder_of(url)?)),
         }
     }
@@ -158,9 +161,10 @@ impl Lake {
 
     /// The store. The first call opens it and creates its folder.
     pub fn store(&self) -> Result<Arc<Store>, LakeError> {
-        if let Some(s) = self.store.get() {
-            return Ok(s.clone());
+        if let Some(store) = self.store.get() {
+            return Ok(store.clone());
         }
+
         let opened = self.place.open().map_err(|e| LakeError::at("lake.url", e))?;
         let opened = if self.is_drill { opened.read_only() } else { opened };
         Ok(self.store.get_or_init(|| Arc::new(opened)).clone())
@@ -171,16 +175,19 @@ impl Lake {
         if self.is_drill || self.claimed.lock().contains(namespace) {
             return self.store();
         }
+
         let store = self.failures.asked_store(self.claim(image, namespace).await)?;
         self.claimed.lock().insert(namespace.to_string());
         Ok(store)
     }
 
+    /// Claims a namespace for this cluster. One that a predecessor had claimed is taken over, if no table has rows there.
     pub(crate) async fn claim(&self, image: &Image, namespace: &str) -> Result<Arc<Store>, LakeError> {
         let store = self.store()?;
         self.probe(&store, namespace).await.map_err(|e| LakeError::at("lake.url", e))?;
-        let is_here = |t: &&Arc<LakeTable>| layout::namespace(&t.location) == namespace;
-        let has_rows = image.lake.values().filter(is_here).any(|t| !t.offsets.is_empty());
+
+        let is_here = |table: &&Arc<LakeTable>| layout::namespace(&table.location) == namespace;
+        let has_rows = image.lake.values().filter(is_here).any(|table| !table.offsets.is_empty());
         // A takeover knows only the namespaces that have tables or saves.
         let former = &image.saves.former_clusters;
         let may_inherit = !former.is_empty() && !has_rows && !image.is_replaced();
@@ -189,6 +196,7 @@ impl Lake {
         {
             tiering::claim::take_over(&store, namespace, &image.cluster_id).await?;
         }
+
         let claimed = claim(&store, namespace, &image.cluster_id, has_rows).await;
         claimed.map(|()| store).map_err(|e| LakeError::at("lake.url", e))
     }
@@ -196,10 +204,12 @@ impl Lake {
     /// Counts and logs that work on a table failed, unless nothing is wrong: the table was dropped, or the broker stops.
     pub(crate) fn report(&self, broker: &Broker, topic: TopicId, why: &str) {
         let image = broker.metadata.image();
-        let is_dropped = image.lake.get(&topic).map_or(!image.topics.contains_key(&topic), |t| t.dropped);
-        match is_dropped || self.pool.stop_flag().is_set() {
-            true => tracing::info!("lake: work that is no longer wanted has ended: {why}"),
-            false => broker.metrics.lake.failed(why),
+        let is_dropped =
+            image.lake.get(&topic).map_or(!image.topics.contains_key(&topic), |table| table.dropped);
+        if is_dropped || self.pool.stop_flag().is_set() {
+            tracing::info!("lake: work that is no longer wanted has ended: {why}");
+        } else {
+            broker.metrics.lake.failed(why);
         }
     }
 
@@ -234,6 +244,7 @@ impl Lake {
 
     /// A table's commit lock. An append briefly takes it for reading before it begins, and so waits for maintenance that holds
     /// it.
+    // RENAME: commit_lock
     pub(crate) fn turn(&self, topic: TopicId) -> Arc<RwLock<()>> {
         let mut turns = self.turns.lock();
         turns.retain(|id, turn| *id == topic || Arc::strong_count(turn) > 1);
@@ -247,6 +258,6 @@ pub(crate) async fn on_the_pool<T: Send + 'static>(
     job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
 ) -> Result<T, LakeError> {
     let slot = lake.pool.upkeep_slot().await.ok_or(Stopped)?;
-    let ordinary = lake.runtime.clone();
-    lake.pool.result_of(slot, async move || lipno_broker::freed::after(job(), &ordinary).await).await
+    let main_runtime = lake.runtime.clone();
+    lake.pool.result_of(slot, async move || lipno_broker::freed::after(job(), &main_runtime).await).await
 }

@@ -44,6 +44,7 @@ pub(crate) enum LogMessage {
 
 /// Which offsets a replica has.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+// RENAME: LogReach
 pub struct Reach {
     pub log_start: i64,
     /// From this offset on, neither retention nor compaction has deleted a record.
@@ -61,6 +62,7 @@ impl Reach {
 
 /// The append time before a range, and whether the range is small.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+// RENAME: RangeSummary
 pub struct Glance {
     pub append_ms_before: i64,
     /// The range is small enough to share a file with other partitions.
@@ -79,8 +81,20 @@ impl Glance {
 /// offset.
 type ChunkHead = (Vec<(usize, i64)>, Vec<[i64; 4]>);
 
+/// The offsets that a replica has after a read, and the read's result. Brokers exchange these tuples as JSON arrays.
+type ChunkAnswer = (Reach, Result<Option<ChunkHead>, String>);
+
+fn encode_aborted(txn: &AbortedTxn) -> [i64; 4] {
+    [txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable]
+}
+
+fn decode_aborted([producer_id, first_offset, last_offset, last_stable]: [i64; 4]) -> AbortedTxn {
+    AbortedTxn { producer_id, first_offset, last_offset, last_stable }
+}
+
 /// A question about another broker's log. Each variant's comment names the type of its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+// RENAME: LogQuestion
 pub enum Question {
     /// `Reach` of each of these partitions.
     Reach(Vec<i32>),
@@ -92,37 +106,44 @@ pub enum Question {
     Time { partition: i32, ms: i64 },
 }
 
-struct Remote {
+/// A log that is read from its leader.
+struct RemoteLog {
     broker: Arc<Broker>,
     runtime: Handle,
-    at: BrokerId,
+    leader: BrokerId,
     /// As of the last answer.
     reach: Mutex<Reach>,
 }
 
-impl Remote {
+impl RemoteLog {
+    /// Asks the leader on the main runtime, and blocks this thread until the answer is there.
     fn ask<T: DeserializeOwned + Send + 'static>(
         &self,
         topic: TopicId,
         question: Question,
     ) -> Result<(T, Bytes), AskError> {
-        let (broker, at, (tell, told)) = (self.broker.clone(), self.at, std::sync::mpsc::sync_channel(1));
+        let broker = self.broker.clone();
+        let leader = self.leader;
+        let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+
         self.runtime.spawn(async move {
-            let answer = ask::with_bytes(&broker, at, &LogMessage::Log(topic, question), READ_WAIT).await;
-            drop(tell.send(answer));
+            let answer = ask::with_bytes(&broker, leader, &LogMessage::Log(topic, question), READ_WAIT).await;
+            drop(sender.send(answer));
         });
-        told.recv().unwrap_or_else(|_| Err(AskError::NoAnswer("the broker is stopping".into())))
+        receiver.recv().unwrap_or_else(|_| Err(AskError::NoAnswer("the broker is stopping".into())))
     }
 }
 
-enum Source {
-    Here(Arc<Replica>),
-    There(Remote),
+enum LogSource {
+    Local(Arc<Replica>),
+    Remote(RemoteLog),
 }
 
+/// A partition's log, on this broker or on another.
+// RENAME: SourceLog
 pub struct Log {
     pub id: TopicPartition,
-    place: Source,
+    source: LogSource,
     /// The end of the last offsets that a read has found without records, although they are not deleted.
     holes_end: AtomicI64,
 }
@@ -130,16 +151,18 @@ pub struct Log {
 /// Where the last batch without records ends.
 fn holes_end(mut batches: &[u8]) -> Option<i64> {
     let mut end = None;
-    while let Some(h) = BatchHeader::read(batches) {
-        end = if h.records_count == 0 { Some(h.next_offset()) } else { end };
-        batches = h.total_len().and_then(|len| batches.get(len..)).unwrap_or_default();
+    while let Some(header) = BatchHeader::read(batches) {
+        if header.records_count == 0 {
+            end = Some(header.next_offset());
+        }
+        batches = header.total_len().and_then(|len| batches.get(len..)).unwrap_or_default();
     }
     end
 }
 
 impl Log {
-    fn new(id: TopicPartition, place: Source) -> Log {
-        Log { id, place, holes_end: AtomicI64::new(0) }
+    fn new(id: TopicPartition, source: LogSource) -> Log {
+        Log { id, source, holes_end: AtomicI64::new(0) }
     }
 
     pub fn partition(&self) -> i32 {
@@ -148,17 +171,17 @@ impl Log {
 
     /// The offsets that the log has. For another broker's log, they are as of the last read.
     pub fn reach(&self) -> Reach {
-        match &self.place {
-            Source::Here(replica) => Reach::of(replica),
-            Source::There(remote) => *remote.reach.lock(),
+        match &self.source {
+            LogSource::Local(replica) => Reach::of(replica),
+            LogSource::Remote(remote) => *remote.reach.lock(),
         }
     }
 
     /// The `whole_from` of `reach`, cheap enough to call for each row.
     pub fn whole_from(&self) -> i64 {
-        match &self.place {
-            Source::Here(replica) => replica.whole_from(),
-            Source::There(remote) => remote.reach.lock().whole_from,
+        match &self.source {
+            LogSource::Local(replica) => replica.whole_from(),
+            LogSource::Remote(remote) => remote.reach.lock().whole_from,
         }
     }
 
@@ -181,23 +204,20 @@ impl Log {
     /// The offset from which on this log is sure to have the append times that the table's rows got. Each replica has times of
     /// its own, and compaction moves them, so that is never the case for a partition with other replicas or with compaction.
     pub fn timed_from(&self, image: &Image) -> i64 {
-        let is_alone = |p: &metadata::Partition| p.replicas.len() == 1 && p.removed_in.is_none();
-        match &self.place {
-            Source::Here(r)
-                if image.partition(self.id).is_some_and(is_alone) && r.config.load().clean.is_none() =>
-            {
-                r.opened_end
-            }
-            _ => i64::MAX,
-        }
+        let LogSource::Local(replica) = &self.source else { return i64::MAX };
+
+        let is_alone = image
+            .partition(self.id)
+            .is_some_and(|state| state.replicas.len() == 1 && state.removed_in.is_none());
+        if is_alone && replica.config.load().clean.is_none() { replica.opened_end } else { i64::MAX }
     }
 
-    /// The `Glance` of the offsets [start, to).
+    /// The append time before the offsets [start, to), and whether they may share a file.
     pub fn glance(&self, start: i64, to: i64) -> Result<Glance, LakeError> {
         let question = Question::Glance { partition: self.partition(), start, to };
-        match &self.place {
-            Source::Here(replica) => Ok(Glance::of(replica, start, to)),
-            Source::There(remote) => Ok(remote.ask(self.id.topic, question)?.0),
+        match &self.source {
+            LogSource::Local(replica) => Ok(Glance::of(replica, start, to)),
+            LogSource::Remote(remote) => Ok(remote.ask(self.id.topic, question)?.0),
         }
     }
 
@@ -213,81 +233,96 @@ impl Log {
     }
 
     fn read(&self, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
-        let remote = match &self.place {
-            Source::Here(replica) => return sound_chunk_at(replica, from, to),
-            Source::There(remote) => remote,
+        let remote = match &self.source {
+            LogSource::Local(replica) => return sound_chunk_at(replica, from, to),
+            LogSource::Remote(remote) => remote,
         };
+
         let failed = |why: String| LogError::Io(std::io::Error::other(why));
         let question = Question::Chunk { partition: self.partition(), from, to };
-        let ((reach, head), bytes): ((Reach, Result<Option<ChunkHead>, String>), _) =
-            remote.ask(self.id.topic, question).map_err(|e| failed(e.to_string()))?;
+        let (answer, bytes) =
+            remote.ask::<ChunkAnswer>(self.id.topic, question).map_err(|e| failed(e.to_string()))?;
+        let (reach, head) = answer;
         *remote.reach.lock() = reach;
-        let txn = |[producer_id, first_offset, last_offset, last_stable]: [i64; 4]| AbortedTxn {
-            producer_id,
-            first_offset,
-            last_offset,
-            last_stable,
-        };
-        let whole = |(appended, aborted): ChunkHead| {
-            Chunk::new(bytes, appended).with_aborted(aborted.into_iter().map(txn).collect())
-        };
-        Ok(head.map_err(failed)?.map(whole))
+
+        let Some((appended, aborted)) = head.map_err(failed)? else { return Ok(None) };
+        let aborted = aborted.into_iter().map(decode_aborted).collect();
+        Ok(Some(Chunk::new(bytes, appended).with_aborted(aborted)))
     }
 }
 
+/// This broker's replica of a partition, if it is in the ISR.
 fn in_sync<'a>(
     image: &Image,
     me: BrokerId,
     topic: &'a TopicEntry,
     partition: i32,
 ) -> Option<&'a Arc<Replica>> {
-    topic.local(partition).filter(|r| image.partition(r.id).is_some_and(|p| p.isr.contains(&me)))
+    topic
+        .local(partition)
+        .filter(|replica| image.partition(replica.id).is_some_and(|state| state.isr.contains(&me)))
 }
 
 /// The leader to read a partition from when this broker has no in-sync replica of it.
 fn leader(image: &Image, topic: &TopicEntry, partition: i32) -> Result<BrokerId, LakeError> {
-    let p = image.topics.get(&topic.id).and_then(|t| t.partition(partition));
-    p.and_then(metadata::Partition::led_by)
+    let state = image.topics.get(&topic.id).and_then(|topic| topic.partition(partition));
+    state
+        .and_then(metadata::Partition::led_by)
         .ok_or_else(|| Retry(format!("partition {partition} has no leader")))
 }
 
 /// The logs of a topic that are here and in sync, by ascending partition.
 pub fn here(broker: &Broker, topic: &TopicEntry) -> Vec<Log> {
     let image = broker.metadata.image();
-    let replicas = topic.locals().filter_map(|r| in_sync(&image, broker.me, topic, r.id.partition.0));
-    replicas.map(|r| Log::new(r.id, Source::Here(r.clone()))).collect()
+    let replicas =
+        topic.locals().filter_map(|replica| in_sync(&image, broker.me, topic, replica.id.partition.0));
+    replicas.map(|replica| Log::new(replica.id, LogSource::Local(replica.clone()))).collect()
 }
 
 /// The logs of all partitions, in their order. An error says which cannot be read.
 pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<Vec<Log>, LakeError> {
     let image = broker.metadata.image();
     if image.shared_lake.is_none() {
-        role::unread(&image, topic.id).map(Retry).map_or(Ok(()), Err)?;
-        return Ok(topic.locals().map(|r| Log::new(r.id, Source::Here(r.clone()))).collect());
+        if let Some(why) = role::unread(&image, topic.id) {
+            return Err(Retry(why));
+        }
+        return Ok(topic
+            .locals()
+            .map(|replica| Log::new(replica.id, LogSource::Local(replica.clone())))
+            .collect());
     }
-    let (mut logs, mut elsewhere) = (Vec::new(), BTreeMap::<BrokerId, Vec<i32>>::new());
+
+    let mut logs = Vec::new();
+    let mut by_leader = BTreeMap::<BrokerId, Vec<i32>>::new();
     for partition in 0..topic.count() {
         match in_sync(&image, broker.me, topic, partition) {
-            Some(r) => logs.push(Log::new(r.id, Source::Here(r.clone()))),
-            None => elsewhere.entry(leader(&image, topic, partition)?).or_default().push(partition),
+            Some(replica) => logs.push(Log::new(replica.id, LogSource::Local(replica.clone()))),
+            None => by_leader.entry(leader(&image, topic, partition)?).or_default().push(partition),
         }
     }
-    for (at, partitions) in elsewhere {
+
+    for (leader, partitions) in by_leader {
         let question = LogMessage::Log(topic.id, Question::Reach(partitions.clone()));
-        let reaches: Vec<Reach> = ask::one(broker, at, &question, SOON).await?;
+        let reaches: Vec<Reach> = ask::one(broker, leader, &question, SOON).await?;
         if reaches.len() != partitions.len() {
             return Err(Retry(format!(
                 "broker {} answered for other partitions than it was asked for",
-                at.0
+                leader.0
             )));
         }
+
         for (partition, reach) in partitions.into_iter().zip(reaches) {
-            let remote =
-                Remote { broker: broker.clone(), runtime: lake.runtime.clone(), at, reach: reach.into() };
+            let remote = RemoteLog {
+                broker: broker.clone(),
+                runtime: lake.runtime.clone(),
+                leader,
+                reach: reach.into(),
+            };
             let id = TopicPartition { topic: topic.id, partition: PartitionIndex(partition) };
-            logs.push(Log::new(id, Source::There(remote)));
+            logs.push(Log::new(id, LogSource::Remote(remote)));
         }
     }
+
     logs.sort_by_key(|log| log.id);
     Ok(logs)
 }
@@ -300,10 +335,15 @@ pub async fn offset_of_time(
     ms: i64,
 ) -> Result<(i64, Option<i64>), LakeError> {
     let image = broker.metadata.image();
-    let own = in_sync(&image, broker.me, topic, partition);
-    if let Some(replica) = own.or(topic.local(partition).filter(|_| image.shared_lake.is_none())) {
+    let local = if image.shared_lake.is_some() {
+        in_sync(&image, broker.me, topic, partition)
+    } else {
+        topic.local(partition)
+    };
+    if let Some(replica) = local {
         return time_here(replica, ms).await;
     }
+
     let question = LogMessage::Log(topic.id, Question::Time { partition, ms });
     Ok(ask::one(broker, leader(&image, topic, partition)?, &question, 2 * SOON).await?)
 }
@@ -314,33 +354,37 @@ async fn time_here(replica: &Arc<Replica>, ms: i64) -> Result<(i64, Option<i64>)
     Ok((log_start, found.map_err(|e| Retry(format!("Kafka error code {}", e.0)))?))
 }
 
+/// Reads batches for another broker. Returns a `ChunkAnswer` as JSON, and the bytes.
 fn read_chunk(replica: &Replica, from: i64, to: i64) -> Result<(Value, Bytes), AskError> {
     let (head, bytes) = match sound_chunk_at(replica, from, to).map(|chunk| chunk.map(Chunk::into_parts)) {
         Ok(Some((bytes, appended, aborted))) => {
-            let txn = |a: &AbortedTxn| [a.producer_id, a.first_offset, a.last_offset, a.last_stable];
-            (Ok::<Option<ChunkHead>, String>(Some((appended, aborted.iter().map(txn).collect()))), bytes)
+            let aborted = aborted.iter().map(encode_aborted).collect();
+            (Ok(Some((appended, aborted))), bytes)
         }
         Ok(None) => (Ok(None), Bytes::new()),
         Err(e) => (Err(e.to_string()), Bytes::new()),
     };
-    Ok((plain((Reach::of(replica), head))?.0, bytes))
+
+    let answer: ChunkAnswer = (Reach::of(replica), head);
+    let (json, _) = plain(answer)?;
+    Ok((json, bytes))
 }
 
 /// Answers another broker.
 pub async fn answer(broker: &Broker, topic: TopicId, question: Question) -> Result<(Value, Bytes), AskError> {
-    let (image, entry) = (
-        broker.metadata.image(),
-        broker.topics.by_id(topic).ok_or_else(|| AskError::refused("the topic was deleted"))?,
-    );
+    let image = broker.metadata.image();
+    let entry = broker.topics.by_id(topic).ok_or_else(|| AskError::refused("the topic was deleted"))?;
     let replica = |partition: i32| {
         let found = in_sync(&image, broker.me, &entry, partition).cloned();
         found.ok_or_else(|| {
             AskError::Refused(format!("it no longer has an in-sync replica of partition {partition}"))
         })
     };
+
     let read = match question {
         Question::Reach(all) => {
-            let reaches = all.into_iter().map(|partition| replica(partition).map(|r| Reach::of(&r)));
+            let reaches =
+                all.into_iter().map(|partition| replica(partition).map(|replica| Reach::of(&replica)));
             return plain(reaches.collect::<Result<Vec<_>, _>>()?);
         }
         Question::Time { partition, ms } => return plain(time_here(&replica(partition)?, ms).await?),

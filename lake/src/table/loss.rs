@@ -8,12 +8,12 @@ use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use tiering::LakeError::{self, Retry};
 use tiering::iceberg::manifest::DataFile;
-use tiering::read;
 use tiering::schema::{OFFSET, PARTITION};
 use tiering::store::Store;
 
 /// What is wrong with a table.
 #[derive(Debug, PartialEq, Eq)]
+// RENAME: TableLoss
 pub struct Loss {
     /// The first problem that was found.
     pub why: String,
@@ -24,52 +24,72 @@ pub struct Loss {
 }
 
 /// What a table, its dead letters or its `<table>_log` lack. An error says that the store did not answer.
+// RENAME: find_loss
 pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, LakeError> {
-    let dead = Vec::from_iter(table.dead_letters.iter().chain(table.log()).map(record::as_table));
-    let (mut first, mut intact_rows, mut lacking) = (None, 0, Vec::new());
-    for t in [table].into_iter().chain(&dead).filter(|t| !t.metadata.is_empty()) {
-        let files = async {
-            match record::metadata(store, t).await?.current() {
-                Some(snapshot) => read::live_files(store, snapshot).await,
-                None => Ok(Vec::new()),
-            }
-        };
-        let files = files.await;
-        let there = store.list_all(&t.location).await?;
-        let there: BTreeMap<String, u64> =
-            there.iter().map(|found| (store.uri(&found.path), found.bytes)).collect();
-        let lack = |f: &DataFile| match there.get(&f.path) {
-            None => Some(format!("{} is missing", f.path)),
-            Some(bytes) if *bytes < f.bytes.unsigned_abs() => {
-                Some(format!("{} has only {bytes} of {} bytes", f.path, f.bytes))
-            }
-            Some(_) => None,
-        };
+    let side_tables = Vec::from_iter(table.dead_letters.iter().chain(table.log()).map(record::as_table));
+    let mut first_problem = None;
+    let mut intact_rows = 0;
+    let mut lacking = Vec::new();
+
+    for table in [table].into_iter().chain(&side_tables) {
+        if table.metadata.is_empty() {
+            continue;
+        }
+
+        // Unreadable metadata counts as a loss only if the store answers the listing.
+        let files = record::files(store, table).await;
+        let objects = store.list_all(&table.location).await?;
         let files = match files {
             Ok(files) => files,
             Err(e @ Retry(_)) => return Err(e),
             Err(e) => return Ok(Some(Loss { why: e.to_string(), intact_rows: None, files: Vec::new() })),
         };
-        first = first.or_else(|| files.iter().find_map(lack));
-        intact_rows += files.iter().filter(|f| lack(f).is_none()).map(|f| f.rows).sum::<i64>();
-        lacking.extend(files.into_iter().filter(|f| lack(f).is_some()));
+
+        let sizes = objects.iter().map(|object| (store.uri(&object.path), object.bytes)).collect();
+        for file in files {
+            if let Some(problem) = problem_of(&file, &sizes) {
+                first_problem.get_or_insert(problem);
+                lacking.push(file);
+            } else {
+                intact_rows += file.rows;
+            }
+        }
     }
-    Ok(first.map(|why| Loss { why, intact_rows: Some(intact_rows), files: lacking }))
+
+    Ok(first_problem.map(|why| Loss { why, intact_rows: Some(intact_rows), files: lacking }))
+}
+
+/// Says that a file is missing or too short, if it is. `sizes` has the bytes of the stored objects, by URI.
+fn problem_of(file: &DataFile, sizes: &BTreeMap<String, u64>) -> Option<String> {
+    match sizes.get(&file.path) {
+        None => Some(format!("{} is missing", file.path)),
+        Some(bytes) if *bytes < file.bytes.unsigned_abs() => {
+            Some(format!("{} has only {bytes} of {} bytes", file.path, file.bytes))
+        }
+        Some(_) => None,
+    }
 }
 
 /// Whether all rows of a file lie before the first offsets of a cold topic.
 pub(crate) fn is_given_up(image: &Image, topic: TopicId, file: &DataFile) -> bool {
-    let bounds = [(&file.lower, PARTITION), (&file.upper, PARTITION), (&file.upper, OFFSET)];
-    let [Some(from), Some(to), Some(last)] = bounds.map(|(all, name)| bound(all, name)) else { return false };
+    let Some(first_partition) = bound(&file.lower, PARTITION) else { return false };
+    let Some(last_partition) = bound(&file.upper, PARTITION) else { return false };
+    let Some(last_offset) = bound(&file.upper, OFFSET) else { return false };
+
     // `lake history` moves the first offsets back.
     let cold = image.cold.get(&topic).filter(|cold| !cold.wants_history);
     let is_deleted = |index: i32| {
         // A quiet partition may end before the file's highest offset.
         let end = image.lake.get(&topic)?.offsets.get(&index).copied().unwrap_or(0);
-        cold?.partition(index).map(|p| p.is_open && (last < p.first || end <= p.first))
+        cold?
+            .partition(index)
+            .map(|partition| partition.is_open && (last_offset < partition.first || end <= partition.first))
     };
+
     // Bounds of a damaged manifest may be reversed.
-    from <= to && (from..=to).all(|index| i32::try_from(index).ok().and_then(is_deleted) == Some(true))
+    first_partition <= last_partition
+        && (first_partition..=last_partition)
+            .all(|index| i32::try_from(index).ok().and_then(is_deleted) == Some(true))
 }
 
 /// The first file that a table lacks, unless its records were deleted from a cold topic anyway.

@@ -12,9 +12,14 @@ pub(crate) fn random(broker: &Broker) -> u64 {
 
 /// The name for messages: that of the topic, or of its table if the topic was deleted.
 pub(crate) fn name_of(image: &Image, topic: TopicId) -> String {
-    let table = || image.lake.get(&topic).map(|t| format!("deleted topic {}", t.table));
-    let name = image.topics.get(&topic).map(|t| format!("topic {}", t.name));
-    name.or_else(table).unwrap_or_else(|| format!("topic {topic}"))
+    if let Some(topic) = image.topics.get(&topic) {
+        return format!("topic {}", topic.name);
+    }
+
+    match image.lake.get(&topic) {
+        Some(table) => format!("deleted topic {}", table.table),
+        None => format!("topic {topic}"),
+    }
 }
 
 pub(crate) fn uuid_text(broker: &Broker) -> String {
@@ -23,7 +28,8 @@ pub(crate) fn uuid_text(broker: &Broker) -> String {
 
 /// A random, positive snapshot id.
 pub(crate) fn snapshot_id(broker: &Broker) -> i64 {
-    (i64::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 8])) & i64::MAX).max(1)
+    let high_half = (u128::from_be_bytes(broker.fresh_uuid().0) >> 64) as i64;
+    (high_half & i64::MAX).max(1)
 }
 
 /// A text as one part of a path, or as a value in a query.

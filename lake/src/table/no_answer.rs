@@ -4,6 +4,7 @@ use tiering::LakeError;
 
 /// Why a request has no result, and whether a different or later request could have one.
 #[derive(Debug)]
+// RENAME: TableRequestError
 pub enum NoAnswer {
     NotFound(String),
     Refused(String),

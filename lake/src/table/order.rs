@@ -11,6 +11,7 @@ use tiering::columns::Columns;
 use tiering::layout;
 
 impl TableJob<'_> {
+    /// The context in which `tiering::arrange` writes files for the table at `location`.
     pub(crate) fn work<'a>(&'a self, location: &'a str, columns: &'a Columns) -> Work<'a> {
         Work {
             store: &self.store,
@@ -25,6 +26,7 @@ impl TableJob<'_> {
         }
     }
 
+    /// The folder of the table's `<table>_log`.
     pub(crate) fn log_location(&self, table: &LakeTable) -> String {
         layout::log_table(&table.location, &self.topic.to_string())
     }
@@ -36,29 +38,43 @@ impl TableJob<'_> {
         files: &Files,
         day: i32,
     ) -> Result<(), LakeError> {
-        let (columns, arranged) = (columns::of_table(table), files.arranged_on(day));
+        let columns = columns::of_table(table);
+        let arranged = files.arranged_on(day);
         let add = arrange::restore_order(self.work(&table.location, &columns), &arranged).await?;
-        let (copies, mut after): (Vec<_>, Vec<_>) =
+
+        let (copies, mut files_after): (Vec<_>, Vec<_>) =
             files.log.iter().cloned().partition(|file| file.day == day);
-        after.extend(files.ordered.iter().chain(&add).cloned());
+        files_after.extend(files.ordered.iter().chain(&add).cloned());
+
         let cold = self.broker.metadata.image().cold.get(&self.topic).cloned();
-        if let Some(cold) = cold.as_ref().filter(|_| !copies.is_empty()) {
-            let before = [&files.ordered[..], &files.log].concat();
-            let before = checks::rows_end(&self.store, table, cold, &before).await?;
-            let after = checks::rows_end(&self.store, table, cold, &after).await?;
+        if let Some(cold) = &cold
+            && !copies.is_empty()
+        {
+            let files_before = [&files.ordered[..], &files.log].concat();
+            let old_ends = checks::rows_end(&self.store, table, cold, &files_before).await?;
+            let new_ends = checks::rows_end(&self.store, table, cold, &files_after).await?;
+
             // Offsets that are missing at a partition's end would be a hole before its next file.
-            let is_whole = |before: &[(i32, i64)]| {
-                after.as_ref().is_some_and(|after| after.iter().zip(before).all(|(new, old)| new >= old))
+            let loses_offsets = match (old_ends, new_ends) {
+                (None, _) => false,
+                (Some(_), None) => true,
+                (Some(old_ends), Some(new_ends)) => {
+                    new_ends.iter().zip(&old_ends).any(|(new, old)| new < old)
+                }
             };
-            if before.is_some_and(|before| !is_whole(&before)) {
+            if loses_offsets {
                 return Err(Damaged(format!(
                     "the arranged files of {} do not cover all of its offsets",
                     layout::Day(day)
                 )));
             }
         }
+
         let remove = arranged.into_iter().chain(copies).map(|file| file.path).collect();
-        let is_in = self.commit_checked(Change::of(add, remove), cold.map(|_| Checked::default())).await?;
-        is_in.then_some(()).ok_or_else(|| Conflict("other commits were faster each time".into()))
+        let checked = cold.map(|_| Checked::default());
+        if !self.commit_checked(Change::of(add, remove), checked).await? {
+            return Err(Conflict("other commits were faster each time".into()));
+        }
+        Ok(())
     }
 }

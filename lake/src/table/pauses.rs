@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-const RENEW: Duration = Duration::from_secs(1);
+const RENEW_EVERY: Duration = Duration::from_secs(1);
 /// Limits a pause to about this many seconds, whatever the commit waits for.
 const RENEWALS_MAX: usize = 60;
 
@@ -26,6 +26,7 @@ pub(crate) enum PauseMessage {
 }
 
 /// The other writers wait until this is dropped.
+// RENAME: CommitPause
 pub struct Pause {
     _keep: oneshot::Sender<()>,
 }
@@ -33,23 +34,27 @@ pub struct Pause {
 /// Asks the other writers for a pause; `None` if the lake is not shared.
 pub async fn ask_for(broker: &Arc<Broker>, lake: &Lake, topic: TopicId) -> Option<Pause> {
     broker.metadata.image().shared_lake.as_ref()?;
-    let id = u64::from_be_bytes(*broker.fresh_uuid().0.last_chunk().unwrap_or(&[0; 8]));
-    tell(broker, PauseMessage::Pause { topic, id, is_over: false }).await;
-    let (broker, (_keep, mut kept)) = (broker.clone(), oneshot::channel());
+
+    let id = u128::from_be_bytes(broker.fresh_uuid().0) as u64;
+    tell_writers(broker, PauseMessage::Pause { topic, id, is_over: false }).await;
+
+    // Nothing is ever sent: dropping the sender wakes the task, which then ends the pause.
+    let (sender, mut dropped) = oneshot::channel();
+    let broker = broker.clone();
     lake.runtime.spawn(async move {
         for _ in 0..RENEWALS_MAX {
-            let is_over = tokio::time::timeout(RENEW, &mut kept).await.is_ok();
-            tell(&broker, PauseMessage::Pause { topic, id, is_over }).await;
+            let is_over = tokio::time::timeout(RENEW_EVERY, &mut dropped).await.is_ok();
+            tell_writers(&broker, PauseMessage::Pause { topic, id, is_over }).await;
             if is_over {
                 return;
             }
         }
     });
-    Some(Pause { _keep })
+    Some(Pause { _keep: sender })
 }
 
-async fn tell(broker: &Broker, question: PauseMessage) {
-    let answers = peers::writers::<()>(broker, &broker.metadata.image(), &question, RENEW).await;
+async fn tell_writers(broker: &Broker, question: PauseMessage) {
+    let answers = peers::writers::<()>(broker, &broker.metadata.image(), &question, RENEW_EVERY).await;
     for why in answers.into_iter().filter_map(Result::err) {
         tracing::debug!("lake: a broker may go on committing: {why}");
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 /// What a broker is about to commit to a table.
 #[derive(Debug, Default, Serialize, Deserialize)]
+// RENAME: PeerHeldFiles
 pub struct Holding {
     pub paths: BTreeSet<String>,
     /// The broker may still store more files.
@@ -25,7 +26,10 @@ pub async fn writers<T: DeserializeOwned>(
     question: &impl Serialize,
     wait: Duration,
 ) -> Vec<Result<T, AskError>> {
-    let others: Vec<BrokerId> =
-        owners::writers(image).filter(|id| image.shared_lake.is_some() && *id != broker.me).collect();
+    if image.shared_lake.is_none() {
+        return Vec::new();
+    }
+
+    let others: Vec<BrokerId> = owners::writers(image).filter(|id| *id != broker.me).collect();
     join_all(others.into_iter().map(|id| one(broker, id, question, wait))).await
 }

@@ -7,13 +7,16 @@ use metadata::Image;
 use protocol::ids::TopicPartition;
 
 /// Records between what the lake has and the high watermark; `None` if the partition is not in the lake.
-pub fn lag(image: &Image, t: &TopicEntry, p: &Replica) -> Option<i64> {
-    let committed = image.lake.get(&t.id).and_then(|l| l.offsets.get(&p.id.partition.0).copied());
-    if committed.is_none() && !wants(t) {
+pub fn lag(image: &Image, topic: &TopicEntry, replica: &Replica) -> Option<i64> {
+    let committed =
+        image.lake.get(&topic.id).and_then(|table| table.offsets.get(&replica.id.partition.0).copied());
+    if committed.is_none() && !wants(topic) {
         return None;
     }
-    let ends = p.ends();
-    Some((ends.high_watermark - committed.unwrap_or(ends.log_start).max(ends.log_start)).max(0))
+
+    let ends = replica.ends();
+    let from = committed.unwrap_or(ends.log_start).max(ends.log_start);
+    Some((ends.high_watermark - from).max(0))
 }
 
 /// The partition's next offset in its table; `None` before its first rows.
@@ -27,18 +30,18 @@ pub fn append_ms_before(replica: &Replica, start: i64) -> i64 {
         return 0;
     }
     let before = replica.reader().batch_at(start - 1, start);
-    before.ok().flatten().map_or(0, |b| b.append_ms)
+    before.ok().flatten().map_or(0, |batch| batch.append_ms)
 }
 
 /// Offsets [from, end) that could be in the table and are not.
-pub fn behind(p: &Replica, committed: Option<i64>) -> (i64, i64) {
-    let ends = p.ends();
+pub fn behind(replica: &Replica, committed: Option<i64>) -> (i64, i64) {
+    let ends = replica.ends();
     let from = committed.unwrap_or(ends.log_start).max(ends.log_start);
     (from, ends.high_watermark.min(ends.last_stable).max(from))
 }
 
 /// Like `behind`, but includes the records that wait for a transaction to end.
-pub fn lacking(p: &Replica, committed: Option<i64>) -> (i64, i64) {
-    let (from, end) = behind(p, committed);
-    (from, end.max(acknowledged(p)))
+pub fn lacking(replica: &Replica, committed: Option<i64>) -> (i64, i64) {
+    let (from, end) = behind(replica, committed);
+    (from, end.max(acknowledged(replica)))
 }

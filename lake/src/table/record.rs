@@ -11,17 +11,18 @@ use tiering::read::{fetch, live_files};
 use tiering::store::Store;
 
 /// Dead letters, or `<table>_log`, as a table of their own.
-pub fn as_table(d: &DeadLetters) -> LakeTable {
-    LakeTable { location: d.location.clone(), metadata: d.metadata.clone(), ..LakeTable::default() }
+pub fn as_table(record: &DeadLetters) -> LakeTable {
+    LakeTable { location: record.location.clone(), metadata: record.metadata.clone(), ..LakeTable::default() }
 }
 
 /// Reads the Iceberg metadata file that the table's record names.
-pub async fn metadata(store: &Store, t: &LakeTable) -> Result<TableMetadata, LakeError> {
-    let at = store.uri(&t.metadata);
+pub async fn metadata(store: &Store, record: &LakeTable) -> Result<TableMetadata, LakeError> {
+    let at = store.uri(&record.metadata);
     let bytes = fetch(store, &at).await?;
     let table: TableMetadata = serde_json::from_slice(&bytes).map_err(|e| Damaged(format!("{at}: {e}")))?;
-    let root = table.location.strip_suffix(&t.location).and_then(|root| root.strip_suffix('/'));
-    if table.location != store.uri(&t.location) && !root.is_some_and(|root| store.stand_in_for(root)) {
+
+    let root = table.location.strip_suffix(&record.location).and_then(|root| root.strip_suffix('/'));
+    if table.location != store.uri(&record.location) && !root.is_some_and(|root| store.stand_in_for(root)) {
         return Err(Refused(format!(
             "{at} says that its table is at {}: the lake was moved. Put it back there, or set lake.url to that place",
             table.location
@@ -41,7 +42,7 @@ pub async fn files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, La
     }
 }
 
-/// The same of its `<table>_log`.
+/// The data files of a table's `<table>_log`.
 pub async fn log_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, LakeError> {
     files(store, &table.log().map(as_table).unwrap_or_default()).await
 }
@@ -75,20 +76,25 @@ pub(crate) fn gaps(table: &LakeTable, partition: i32, log_start: i64) -> Vec<(i6
 
 /// Whether the topic's table has begun again since `generation`.
 pub fn is_past(image: &Image, topic: TopicId, generation: Option<u32>) -> bool {
-    image.lake.get(&topic).zip(generation).is_some_and(|(t, generation)| t.generation != generation)
+    image.lake.get(&topic).zip(generation).is_some_and(|(record, generation)| record.generation != generation)
 }
 
+/// A topic's state table as a table of its own.
 pub fn latest_as_table(latest: &LakeLatest) -> LakeTable {
     LakeTable { location: latest.location.clone(), metadata: latest.metadata.clone(), ..LakeTable::default() }
 }
 
 /// A rebuild as a table of its own.
-pub fn rebuild_as_table(r: &LakeRebuild) -> LakeTable {
-    LakeTable { location: r.location.clone(), metadata: r.metadata.clone(), ..LakeTable::default() }
+pub fn rebuild_as_table(rebuild: &LakeRebuild) -> LakeTable {
+    LakeTable {
+        location: rebuild.location.clone(),
+        metadata: rebuild.metadata.clone(),
+        ..LakeTable::default()
+    }
 }
 
 /// Whether the table has reached these offsets of these partitions.
-pub fn has_offsets(image: &Image, topic: TopicId, mut to: impl Iterator<Item = (i32, i64)>) -> bool {
-    let committed = |p: i32| image.lake.get(&topic)?.offsets.get(&p).copied();
-    to.all(|(p, to)| committed(p) >= Some(to))
+pub fn has_offsets(image: &Image, topic: TopicId, mut ends: impl Iterator<Item = (i32, i64)>) -> bool {
+    let committed = |partition: i32| image.lake.get(&topic)?.offsets.get(&partition).copied();
+    ends.all(|(partition, end)| committed(partition) >= Some(end))
 }

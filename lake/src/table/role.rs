@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::sync::RwLockReadGuard;
 
 /// The wait before a command with an unknown outcome is sent again.
-const AGAIN: Duration = Duration::from_millis(200);
+const RESEND_PAUSE: Duration = Duration::from_millis(200);
 
 /// The writer term for work that begins now. Without a term it is 0, which `apply` refuses.
 pub fn term(broker: &Broker) -> u64 {
@@ -46,6 +46,7 @@ pub async fn alone<'a>(broker: &Broker, lake: &'a Lake) -> Option<RwLockReadGuar
 }
 
 /// The answer to the last copy of a command.
+// RENAME: ProposalAnswer
 pub struct Answered {
     pub outcome: Outcome,
     /// The command was sent more than once, so an earlier copy may have been accepted even if this one was refused.
@@ -62,12 +63,15 @@ pub async fn propose(
     term: u64,
     command: Command,
 ) -> Result<Answered, MetadataError> {
-    let (id, epoch) = (broker.me, broker.epoch);
+    let id = broker.me;
+    let epoch = broker.epoch;
     let answered = until_answered(broker, lake, owners::signed(id, epoch, term, command)).await?;
+
     let is_deposed = matches!(answered.outcome, Outcome::Refused(Refusal::NotLakeOwner(_)));
     // Join again, because an earlier copy could arrive once this broker owns the table again, and a new term voids it.
-    if let Some(shared) =
-        broker.metadata.image().shared_lake.as_ref().filter(|_| is_deposed && answered.is_repeated)
+    if is_deposed
+        && answered.is_repeated
+        && let Some(shared) = &broker.metadata.image().shared_lake
     {
         let join = Command::ShareLake { id, epoch, uri: shared.uri.clone(), change: LakeSharing::Join };
         until_answered(broker, lake, join).await?;
@@ -94,13 +98,14 @@ async fn repeat<F: Future<Output = Result<Outcome, MetadataError>>>(
         match send().await {
             Ok(outcome) => return Ok(Answered { outcome, is_repeated }),
             Err(e @ (MetadataError::NotLeader | MetadataError::Unknown(_))) if !is_stopped() => {
-                if !std::mem::replace(&mut is_repeated, true) {
+                if !is_repeated {
+                    is_repeated = true;
                     tracing::info!("lake: a commit waits for the cluster's metadata: {e}");
                 }
             }
             Err(e) => return Err(e),
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RESEND_PAUSE).await;
     }
 }
 

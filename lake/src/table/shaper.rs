@@ -40,7 +40,11 @@ impl TableColumns {
 impl ColumnSource for TableColumns {
     fn columns(&self) -> (Columns, Passed) {
         let image = self.broker.metadata.image();
-        image.lake.get(&self.topic).map(|t| (of_table(t), Passed::of(&t.passed))).unwrap_or_default()
+        image
+            .lake
+            .get(&self.topic)
+            .map(|table| (of_table(table), Passed::of(&table.passed)))
+            .unwrap_or_default()
     }
 
     fn tally(&self) -> Arc<Mutex<Tally>> {
@@ -48,12 +52,11 @@ impl ColumnSource for TableColumns {
     }
 
     fn has_rows(&self) -> bool {
-        self.broker
-            .metadata
-            .image()
+        let image = self.broker.metadata.image();
+        image
             .lake
             .get(&self.topic)
-            .is_some_and(|t| t.offsets.values().any(|to| *to > 0))
+            .is_some_and(|table| table.offsets.values().any(|next_offset| *next_offset > 0))
     }
 
     async fn is_exact(&self, id: i32) -> Result<bool, LakeError> {
@@ -75,9 +78,11 @@ impl ColumnSource for TableColumns {
     }
 
     fn crowded(&self, keys: usize) {
-        let columns = self.columns().0.len();
-        if self.lake.tallies.note_crowded(self.topic, keys, columns) {
-            let name = self.broker.topics.by_id(self.topic).map(|t| t.name.to_string()).unwrap_or_default();
+        let (columns, _) = self.columns();
+        let is_first_time = self.lake.tallies.note_crowded(self.topic, keys, columns.len());
+        if is_first_time {
+            let topic = self.broker.topics.by_id(self.topic);
+            let name = topic.map(|topic| topic.name.to_string()).unwrap_or_default();
             tracing::warn!(
                 "lake: topic {name}: {keys} fields of one batch have no column, because the table has as many columns as \
                  lake.columns.max allows. Raise lake.columns.max, or name the columns that you need in lake.columns"

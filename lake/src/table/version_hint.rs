@@ -14,6 +14,7 @@ use metadata::{DeadLetters, LakeTable};
 use protocol::ids::TopicId;
 use tiering::store::Store;
 use tiering::{layout, read};
+
 /// The most attempts of `mend`. A table that gets a commit during each of them will get a new hint soon anyway.
 const MENDS_MAX: usize = 3;
 
@@ -30,20 +31,22 @@ pub async fn publish(
     if broker.metadata.image().saves.is_on {
         return;
     }
-    let dead = dead.map(|(d, bytes)| (d.location, bytes));
+
+    let dead = dead.map(|(dead_letters, bytes)| (dead_letters.location, bytes));
     for (location, bytes) in dead.into_iter().chain([(record.location.clone(), bytes)]) {
-        if let Err(e) =
-            lake.copies.copy(store, &location, record.version, bytes, evidence::recent(broker, lake)).await
-        {
+        let evidence = evidence::recent(broker, lake);
+        if let Err(e) = lake.copies.copy(store, &location, record.version, bytes, evidence).await {
             let table = &record.table;
-            broker
-                .metrics
-                .lake
-                .failed(&format!("table {table}: copying its metadata for readers without a catalog: {e}"));
+            let why = format!("table {table}: copying its metadata for readers without a catalog: {e}");
+            broker.metrics.lake.failed(&why);
         }
     }
+
+    // This hint may have replaced that of another broker's later commit.
     let image = broker.metadata.image();
-    if image.shared_lake.is_some() && image.lake.get(&topic).is_some_and(|t| t.version > record.version) {
+    if image.shared_lake.is_some()
+        && image.lake.get(&topic).is_some_and(|table| table.version > record.version)
+    {
         mend(broker, lake, store, topic).await;
     }
 }
@@ -51,9 +54,14 @@ pub async fn publish(
 /// Repairs copies that failed, were interrupted by a kill, or whose hint a slower broker has replaced, because readers without a
 /// catalog would otherwise lag until the next commit. Returns false on a failure, which is counted.
 pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -> bool {
-    let record =
-        || broker.metadata.image().published_table(topic).filter(|t| !t.metadata.is_empty() && !t.dropped);
-    let one = async |location: &str, metadata: &str, version: u64| {
+    let record = || {
+        broker
+            .metadata
+            .image()
+            .published_table(topic)
+            .filter(|table| !table.metadata.is_empty() && !table.dropped)
+    };
+    let catch_up = async |location: &str, metadata: &str, version: u64| {
         let uri = store.uri(metadata);
         let bytes = async || read::fetch(store, &uri).await;
         let copied =
@@ -63,14 +71,16 @@ pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -
         }
         copied.is_ok()
     };
+
     for _ in 0..MENDS_MAX {
         let Some(table) = record() else { return true };
-        let mut is_copied = one(&table.location, &table.metadata, table.version).await;
+        let mut is_copied = catch_up(&table.location, &table.metadata, table.version).await;
         for (_, location, metadata) in table.beside() {
             // Use its own version: most commits leave it unchanged, so with the table's each pass would copy it.
             let version = layout::parse_metadata_file(metadata).unwrap_or(table.version);
-            is_copied &= one(location, metadata, version).await;
+            is_copied &= catch_up(location, metadata, version).await;
         }
+
         let is_overtaken = record().is_some_and(|now| now.version != table.version);
         if !is_copied || !is_overtaken || broker.metadata.image().shared_lake.is_none() {
             return is_copied;

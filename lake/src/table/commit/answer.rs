@@ -2,6 +2,7 @@
 
 /// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: CommitOutcome
 pub enum Answer {
     Done,
     /// Refused: the record is not what the proposal was built on.

@@ -18,9 +18,9 @@ use crate::table::pauses::Pause;
 use crate::table::removal::{door, evidence};
 use crate::table::{checks, columns, configs, fill};
 use lipno_broker::broker::Broker;
-use metadata::{Checked, DeadLetters, LakeArranged};
+use metadata::{Checked, DeadLetters, LakeArranged, LakeTable};
 use objects::{find_removed, load, store_all};
-use others::Others;
+use others::{SideChange, SideTables};
 use propose::Beside;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,12 +41,14 @@ pub(crate) const FILES_GONE: &str = "its new data files are not in the lake";
 
 /// A table's state as of a version.
 #[derive(Clone)]
+// RENAME: CachedVersion
 pub struct Known {
     pub metadata: String,
     pub base: Arc<Base>,
 }
 
 /// The input for storing a new version of a table.
+// RENAME: VersionInput
 pub struct Write {
     pub broker: Arc<Broker>,
     pub store: Arc<Store>,
@@ -58,7 +60,7 @@ pub struct Write {
     pub known: Option<Known>,
     /// The next offset of each partition that gets new rows.
     pub ends: BTreeMap<i32, i64>,
-    /// Those in the folder of `<table>_log` go into that table. The same holds for `removed`.
+    /// The data files to add. Those in the folder of `<table>_log` go into that table. The same holds for `removed`.
     pub files: Vec<DataFile>,
     /// Files for the table of dead letters.
     pub dead: Vec<DataFile>,
@@ -76,7 +78,9 @@ pub struct Write {
 }
 
 /// A version that is stored and can be proposed.
+// RENAME: StoredTableVersion
 pub struct Stored {
+    /// The number of the version that this one was built on.
     pub base: u64,
     pub metadata: String,
     pub next: Base,
@@ -93,8 +97,9 @@ pub struct Stored {
 }
 
 impl Stored {
+    /// What is proposed with this version besides its rows.
     pub fn beside(&self) -> Beside {
-        let dead_letters = self.dead_letters.as_ref().map(|(d, _)| d.clone());
+        let dead_letters = self.dead_letters.as_ref().map(|(record, _)| record.clone());
         Beside {
             dead_letters,
             settled: self.settled.clone(),
@@ -105,24 +110,24 @@ impl Stored {
 }
 
 /// Builds and stores a version on top of the record as it is now.
-pub async fn write(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
-    let broker = w.broker.clone();
+pub async fn write(lake: &Arc<Lake>, input: Write) -> Result<Stored, LakeError> {
+    let broker = input.broker.clone();
     // A rebuild may be what ends a doubt.
-    let is_guarded = !w.is_overwrite;
+    let is_guarded = !input.is_overwrite;
     if is_guarded {
         evidence::check_before_write(&broker, lake).await?;
     }
-    door::note_fork_once(&broker, lake, w.topic).await?;
+    door::note_fork_once(&broker, lake, input.topic).await?;
 
     if !lake.is_in_s3() || lake.findings.has_doubted() {
-        for path in
-            Vec::from_iter(w.files.iter().chain(&w.dead).filter_map(|file| w.store.path_of(&file.path)))
-        {
-            w.store.size_of(&path).await?.ok_or_else(|| Conflict(FILES_GONE.into()))?;
+        let new_files = input.files.iter().chain(&input.dead);
+        let paths: Vec<_> = new_files.filter_map(|file| input.store.path_of(&file.path)).collect();
+        for path in paths {
+            input.store.size_of(&path).await?.ok_or_else(|| Conflict(FILES_GONE.into()))?;
         }
     }
 
-    let stored = store_version(lake, w).await?;
+    let stored = store_version(lake, input).await?;
     // A folder that was unmounted meanwhile takes the objects all the same.
     if is_guarded && !lake.is_in_s3() {
         evidence::check_before_write(&broker, lake).await?;
@@ -130,67 +135,94 @@ pub async fn write(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
     Ok(stored)
 }
 
-async fn store_version(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
-    let image = w.broker.metadata.image();
-    let table = image.lake.get(&w.topic).ok_or_else(|| Refused("the table was deleted".into()))?;
-    let base = match w.known {
-        // Check that the metadata file still exists, or retention would delete records whose rows are in an unreadable table.
-        Some(k) if k.metadata == table.metadata && !w.store.is_gone(&k.metadata).await.unwrap_or(true) => {
-            k.base
-        }
-        _ => Arc::new(load(&w.store, &w.broker, w.topic, &w.name, table).await?),
+/// The state of the version that the record names: the cached one if it is still that, else from the store.
+async fn current_base(input: &Write, table: &LakeTable) -> Result<Arc<Base>, LakeError> {
+    // Check that the metadata file still exists, or retention would delete records whose rows are in an unreadable table.
+    if let Some(known) = &input.known
+        && known.metadata == table.metadata
+        && !input.store.is_gone(&known.metadata).await.unwrap_or(true)
+    {
+        return Ok(known.base.clone());
+    }
+
+    Ok(Arc::new(load(&input.store, &input.broker, input.topic, &input.name, table).await?))
+}
+
+/// Stores the next version of the table, and of its dead letters and `<table>_log` if they change.
+async fn store_version(lake: &Arc<Lake>, input: Write) -> Result<Stored, LakeError> {
+    let image = input.broker.metadata.image();
+    let table = image.lake.get(&input.topic).ok_or_else(|| Refused("the table was deleted".into()))?;
+    let base = current_base(&input, table).await?;
+
+    let side_tables = SideTables {
+        broker: &input.broker,
+        store: &input.store,
+        attempts: &input.attempts,
+        topic: input.topic,
+        table,
     };
-    let tables = Others { broker: &w.broker, store: &w.store, attempts: &w.attempts, topic: w.topic, table };
-    let (mut files, mut removed) = (w.files, w.removed);
-    let copies = tables.take_copies(&mut files, &mut removed);
+    let mut files = input.files;
+    let mut removed = input.removed;
+    let copies = side_tables.take_copies(&mut files, &mut removed);
+
+    // A table with offsets but no metadata has committed files that no manifest names yet.
     if table.metadata.is_empty() && !table.offsets.is_empty() {
-        let before = committed_files(&w.store, &table.location, &table.offsets).await;
+        let before = committed_files(&input.store, &table.location, &table.offsets).await;
         files.extend(before.map_err(|e| LakeError::at("reading the table's older files", e))?);
     }
-    let checked = w.checked.filter(|_| image.cold.contains_key(&w.topic));
-    let unfilled = checked.as_ref().map(|_| files.clone()).unwrap_or_default();
-    let files = fill::complete((&w.broker, lake), &w.store, w.topic, table, files, &w.attempts).await?;
-    checks::successors(&w.store, &unfilled, &files).await?;
-    let mut merged = read::entries(&w.store, to_merge(&base.manifests)).await?;
-    find_removed(&w.store, &base, &removed, &mut merged).await?;
-    let all = columns::of_table(table);
-    let mut full = settled(&w.store, &base, &all, &removed, &files).await?;
+
+    // The caller has proven the files as they were, so those that filling replaces are checked against them.
+    let checked = input.checked.filter(|_| image.cold.contains_key(&input.topic));
+    let unfilled = if checked.is_some() { files.clone() } else { Vec::new() };
+    let files =
+        fill::complete((&input.broker, lake), &input.store, input.topic, table, files, &input.attempts)
+            .await?;
+    checks::successors(&input.store, &unfilled, &files).await?;
+
+    let mut merged = read::entries(&input.store, to_merge(&base.manifests)).await?;
+    find_removed(&input.store, &base, &removed, &mut merged).await?;
+
+    let columns = columns::of_table(table);
+    let mut complete_ids = settled(&input.store, &base, &columns, &removed, &files).await?;
     // These columns stay open, because future rows will lack them.
-    let left_out = columns::format_of(&w.broker, w.topic).leaves_out(&all);
-    full.retain(|id| !left_out.contains(id));
-    let settled = all.in_turn(&full);
+    let left_out = columns::format_of(&input.broker, input.topic).leaves_out(&columns);
+    complete_ids.retain(|id| !left_out.contains(id));
+    let settled = columns.in_turn(&complete_ids);
+
     let mut offsets = table.offsets.clone();
-    offsets.extend(w.ends);
-    let keep = w.broker.topics.by_id(w.topic).map(|t| t.config.load().lake_snapshots);
+    offsets.extend(input.ends);
+    let keep = input.broker.topics.by_id(input.topic).map(|topic| topic.config.load().lake_snapshots);
     let addition = Addition {
         location: table.location.clone(),
-        location_uri: w.store.uri(&table.location),
+        location_uri: input.store.uri(&table.location),
         version: table.version + 1,
-        uuid: uuid_text(&w.broker),
-        snapshot_id: snapshot_id(&w.broker),
-        now_ms: w.broker.clock.now().wall_ms,
+        uuid: uuid_text(&input.broker),
+        snapshot_id: snapshot_id(&input.broker),
+        now_ms: input.broker.clock.now().wall_ms,
         files,
         removed,
-        starts: w.starts,
+        starts: input.starts,
         offsets,
-        columns: shown(&all.settled(&settled), &base.table, w.shows_open),
+        columns: shown(&columns.settled(&settled), &base.table, input.shows_open),
         keep: keep.unwrap_or_default().of_one(image.lake.len()),
         merged,
-        is_overwrite: w.is_overwrite,
-        completes: !base.manifests.is_empty() && (w.is_overwrite || !settled.is_empty()),
-        layout: configs::layout_to_commit(&w.broker, w.topic, &all.settled(&settled)),
+        is_overwrite: input.is_overwrite,
+        completes: !base.manifests.is_empty() && (input.is_overwrite || !settled.is_empty()),
+        layout: configs::layout_to_commit(&input.broker, input.topic, &columns.settled(&settled)),
         root: None,
     };
-    let dead_letters = tables.dead_letters((w.dead, w.dead_removed), &addition).await?;
-    let log = tables.log(copies, &addition).await?;
-    let (metadata, next) = store_all(&w.store, &w.attempts, base, addition).await?;
-    let arranged = tables.arranged(&next.table, log).await?;
-    let (base, bytes) = (table.version, metadata.bytes);
+
+    let dead_change = SideChange { files: input.dead, removed: input.dead_removed };
+    let dead_letters = side_tables.dead_letters(dead_change, &addition).await?;
+    let log = side_tables.log(copies, &addition).await?;
+    let (metadata, next) = store_all(&input.store, &input.attempts, base, addition).await?;
+    let arranged = side_tables.arranged(&next.table, log).await?;
+
     Ok(Stored {
-        base,
+        base: table.version,
         metadata: metadata.path,
         next,
-        bytes,
+        bytes: metadata.bytes,
         dead_letters,
         settled,
         pause: None,
@@ -200,34 +232,49 @@ async fn store_version(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> 
 }
 
 /// The columns in the table's schema. A column that some files lack is included only if it was before, or with `shows_open`.
-pub(crate) fn shown(all: &Columns, before: &TableMetadata, shows_open: bool) -> Columns {
-    let had: BTreeSet<i64> = before.current_schema().map(ids_in).into_iter().flatten().collect();
-    all.only(|c| !c.is_retired && (!c.is_open || shows_open || had.contains(&c.id.into())))
+pub(crate) fn shown(columns: &Columns, before: &TableMetadata, shows_open: bool) -> Columns {
+    let shown_before: BTreeSet<i64> = before.current_schema().map(ids_in).into_iter().flatten().collect();
+    columns.only(|column| {
+        !column.is_retired && (!column.is_open || shows_open || shown_before.contains(&column.id.into()))
+    })
 }
 
 /// The columns that no file lacks once `removed` are gone and `added` are there.
 async fn settled(
     store: &Store,
     base: &Base,
-    all: &Columns,
+    columns: &Columns,
     removed: &BTreeSet<String>,
     added: &[DataFile],
 ) -> Result<Vec<i32>, LakeError> {
-    let mut open: Vec<i32> = all.living().filter(|c| c.is_open).map(|c| c.id).collect();
-    let mut keep = |f: &DataFile| {
-        let lacks = fill::lacking(all, f);
-        open.retain(|id| lacks.iter().all(|c| c.id != *id));
-        !open.is_empty()
-    };
-    if !added.iter().all(&mut keep) || base.manifests.is_empty() {
-        return Ok(open);
+    let mut open: Vec<i32> =
+        columns.living().filter(|column| column.is_open).map(|column| column.id).collect();
+    for file in added {
+        drop_lacking(&mut open, columns, file);
+        if open.is_empty() {
+            return Ok(open);
+        }
     }
-    for m in &base.manifests {
-        let entries = read::entries(store, vec![m.path.clone()]).await?;
-        let live = entries.values().flatten().filter(|e| e.status != Status::Deleted);
-        if !live.filter(|e| !removed.contains(&e.file.path)).all(|e| keep(&e.file)) {
-            break;
+
+    // One manifest at a time, so that no more are read once each column is lacking somewhere.
+    for manifest in &base.manifests {
+        let entries = read::entries(store, vec![manifest.path.clone()]).await?;
+        for entry in entries.values().flatten() {
+            if entry.status == Status::Deleted || removed.contains(&entry.file.path) {
+                continue;
+            }
+
+            drop_lacking(&mut open, columns, &entry.file);
+            if open.is_empty() {
+                return Ok(open);
+            }
         }
     }
     Ok(open)
+}
+
+/// Takes the columns that a file lacks out of `ids`.
+fn drop_lacking(ids: &mut Vec<i32>, columns: &Columns, file: &DataFile) {
+    let lacking = fill::lacking(columns, file);
+    ids.retain(|id| lacking.iter().all(|column| column.id != *id));
 }

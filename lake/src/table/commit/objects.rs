@@ -21,21 +21,22 @@ pub(crate) async fn load(
     broker: &Broker,
     topic: TopicId,
     name: &str,
-    t: &LakeTable,
+    record: &LakeTable,
 ) -> Result<Base, LakeError> {
-    let location = store.uri(&t.location);
-    if t.metadata.is_empty() {
+    let location = store.uri(&record.location);
+    if record.metadata.is_empty() {
         let uuid = uuid_text(broker);
         let now_ms = broker.clock.now().wall_ms;
         let table = TableMetadata::new(&uuid, &location, now_ms, name, &topic.to_string());
         return Ok(Base { table, at: None, manifests: Vec::new() });
     }
-    let table = record::metadata(store, t).await?;
+
+    let table = record::metadata(store, record).await?;
     let manifests = match table.current() {
-        Some(s) => read::manifests(store, s).await?,
+        Some(snapshot) => read::manifests(store, snapshot).await?,
         None => Vec::new(),
     };
-    Ok(Base { table, at: Some(store.uri(&t.metadata)), manifests })
+    Ok(Base { table, at: Some(store.uri(&record.metadata)), manifests })
 }
 
 /// Builds on a blocking thread, because a table with many snapshots takes milliseconds and clients should not wait for that.
@@ -44,7 +45,7 @@ async fn build(base: Arc<Base>, addition: Arc<Addition>) -> Result<Prepared, Lak
     built.map_err(|e| Retry(e.to_string()))?.map_err(|e| Damaged(e.to_string()))
 }
 
-/// Builds a version and stores its objects, each after those that it names.
+/// Builds a version and stores its objects, each after those that it names. Returns its metadata file and its state.
 pub(crate) async fn store_all(
     store: &Arc<Store>,
     attempts: &Attempts,
@@ -57,15 +58,17 @@ pub(crate) async fn store_all(
         let root = Some(read::root(store, &base.table, cut).await);
         built = build(base, Arc::new(Addition { root, ..Arc::unwrap_or_clone(addition) })).await?;
     }
+
     let Prepared { objects, metadata, next, .. } = built;
     let mut paths = Vec::with_capacity(objects.len() + 1);
-    for o in objects.into_iter().chain([metadata.clone()]) {
-        attempts.lock().push(o.path.clone());
-        let written = store.write(&o.path, vec![o.bytes]).await;
-        written.map_err(|e| LakeError::at(format_args!("storing {}", o.path), e))?;
-        crash_points::reached(step_of(&o.path));
-        paths.push(o.path);
+    for object in objects.into_iter().chain([metadata.clone()]) {
+        attempts.lock().push(object.path.clone());
+        let written = store.write(&object.path, vec![object.bytes]).await;
+        written.map_err(|e| LakeError::at(format_args!("storing {}", object.path), e))?;
+        crash_points::reached(step_of(&object.path));
+        paths.push(object.path);
     }
+
     // In a folder the objects are synced together, before the version is proposed.
     let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
     store.settle(&paths).await.map_err(|e| LakeError::at(format_args!("storing {}", metadata.path), e))?;
@@ -79,24 +82,30 @@ pub(super) async fn find_removed(
     removed: &BTreeSet<String>,
     merged: &mut BTreeMap<String, Vec<Entry>>,
 ) -> Result<(), LakeError> {
-    let is_removed = |e: &&Entry| e.status != Status::Deleted && removed.contains(&e.file.path);
-    let mut left = removed.len();
-    for m in base.manifests.iter().filter(|_| !removed.is_empty()) {
-        let entries = match merged.get(&m.path) {
+    if removed.is_empty() {
+        return Ok(());
+    }
+
+    let is_removed = |entry: &&Entry| entry.status != Status::Deleted && removed.contains(&entry.file.path);
+    let mut missing = removed.len();
+    for manifest in &base.manifests {
+        let entries = match merged.get(&manifest.path) {
             Some(entries) => entries.clone(),
             None => {
-                let bytes = read::fetch(store, &m.path).await?;
-                manifest::read(&bytes).map_err(|e| Damaged(format!("{}: {e}", m.path)))?
+                let bytes = read::fetch(store, &manifest.path).await?;
+                manifest::read(&bytes).map_err(|e| Damaged(format!("{}: {e}", manifest.path)))?
             }
         };
+
         let found = entries.iter().filter(is_removed).count();
-        left = left.saturating_sub(found);
+        missing = missing.saturating_sub(found);
         if found > 0 {
-            merged.insert(m.path.clone(), entries);
+            merged.insert(manifest.path.clone(), entries);
         }
     }
-    if left > 0 {
-        Err(Conflict(format!("{left} of the files to replace are no longer in the table")))
+
+    if missing > 0 {
+        Err(Conflict(format!("{missing} of the files to replace are no longer in the table")))
     } else {
         Ok(())
     }

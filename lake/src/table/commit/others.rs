@@ -17,10 +17,15 @@ use tiering::store::Store;
 use tiering::write::convert::Attempts;
 use tiering::{LakeError, layout, read};
 
-/// The files to add, and the URIs of those to remove.
-type Change = (Vec<DataFile>, BTreeSet<String>);
+/// What a commit changes in a side table.
+pub(super) struct SideChange {
+    pub files: Vec<DataFile>,
+    /// The URIs of the files to remove.
+    pub removed: BTreeSet<String>,
+}
 
-pub(super) struct Others<'a> {
+/// The tables beside a topic's own. The record of `<table>_log` has the same type as that of the dead letters.
+pub(super) struct SideTables<'a> {
     pub broker: &'a Broker,
     pub store: &'a Arc<Store>,
     pub attempts: &'a Attempts,
@@ -28,36 +33,39 @@ pub(super) struct Others<'a> {
     pub table: &'a LakeTable,
 }
 
-impl Others<'_> {
+impl SideTables<'_> {
     fn log_location(&self) -> String {
         layout::log_table(&self.table.location, &self.topic.to_string())
     }
 
     /// Takes the files of `<table>_log` out of a commit's.
-    pub fn take_copies(&self, files: &mut Vec<DataFile>, removed: &mut BTreeSet<String>) -> Change {
+    pub fn take_copies(&self, files: &mut Vec<DataFile>, removed: &mut BTreeSet<String>) -> SideChange {
         let folder = self.store.uri(&self.log_location());
         let is_copy = |uri: &String| layout::location_of(uri) == folder;
-        (
-            files.extract_if(.., |file| is_copy(&file.path)).collect(),
-            removed.extract_if(.., is_copy).collect(),
-        )
+        SideChange {
+            files: files.extract_if(.., |file| is_copy(&file.path)).collect(),
+            removed: removed.extract_if(.., is_copy).collect(),
+        }
     }
 
-    /// The new record, and the bytes of its metadata file; `None` if nothing changes. `addition` is that of the topic's table.
+    /// Stores the next version of the dead letters, as `write` does.
     pub async fn dead_letters(
         &self,
-        change: Change,
+        change: SideChange,
         addition: &Addition,
     ) -> Result<Option<(DeadLetters, Bytes)>, LakeError> {
         let location = || layout::dead_letters(&self.table.location, &self.topic.to_string());
-        self.write(self.table.dead_letters.as_ref(), ("dlq", location), change, addition).await
+        self.write(self.table.dead_letters.as_ref(), "dlq", location, change, addition).await
     }
 
-    pub async fn log(&self, change: Change, addition: &Addition) -> Result<Option<DeadLetters>, LakeError> {
-        Ok(self
-            .write(self.table.log(), ("log", || self.log_location()), change, addition)
-            .await?
-            .map(|(log, _)| log))
+    /// Stores the next version of `<table>_log`, and returns its new record; `None` if nothing changes.
+    pub async fn log(
+        &self,
+        change: SideChange,
+        addition: &Addition,
+    ) -> Result<Option<DeadLetters>, LakeError> {
+        let written = self.write(self.table.log(), "log", || self.log_location(), change, addition).await?;
+        Ok(written.map(|(record, _)| record))
     }
 
     /// What Raft must know of a version with this metadata.
@@ -73,29 +81,35 @@ impl Others<'_> {
         Ok(Some(LakeArranged { partition_columns, log }))
     }
 
+    /// Stores a side table's next version. Returns its record and the bytes of its metadata file; `None` if nothing changes.
+    /// `suffix` and `location` are for a table that is new, and `addition` is that of the topic's table.
     async fn write(
         &self,
         old: Option<&DeadLetters>,
-        (suffix, location): (&str, impl FnOnce() -> String),
-        (files, removed): Change,
+        suffix: &str,
+        location: impl FnOnce() -> String,
+        SideChange { files, removed }: SideChange,
         addition: &Addition,
     ) -> Result<Option<(DeadLetters, Bytes)>, LakeError> {
         if files.is_empty() && removed.is_empty() {
             return Ok(None);
         }
-        let Others { broker, store, attempts, topic, table } = *self;
+
+        let SideTables { broker, store, attempts, topic, table } = *self;
         let new = || DeadLetters {
             table: format!("{}_{suffix}", table.table),
             location: location(),
             metadata: String::new(),
         };
-        let mut own = old.cloned().unwrap_or_else(new);
-        let base = load(store, broker, topic, &own.table, &record::as_table(&own)).await?;
+        let mut side_table = old.cloned().unwrap_or_else(new);
+
+        let base = load(store, broker, topic, &side_table.table, &record::as_table(&side_table)).await?;
         let mut merged = read::entries(store, to_merge(&base.manifests)).await?;
         find_removed(store, &base, &removed, &mut merged).await?;
+
         let addition = Addition {
-            location: own.location.clone(),
-            location_uri: store.uri(&own.location),
+            location: side_table.location.clone(),
+            location_uri: store.uri(&side_table.location),
             uuid: uuid_text(broker),
             snapshot_id: snapshot_id(broker),
             files,
@@ -107,8 +121,9 @@ impl Others<'_> {
             completes: addition.is_overwrite && !base.manifests.is_empty(),
             ..addition.clone()
         };
+
         let (metadata, _) = store_all(store, attempts, Arc::new(base), addition).await?;
-        own.metadata = metadata.path;
-        Ok(Some((own, metadata.bytes)))
+        side_table.metadata = metadata.path;
+        Ok(Some((side_table, metadata.bytes)))
     }
 }

@@ -8,10 +8,12 @@ use lipno_broker::broker::Broker;
 use metadata::lake::owners::{Fate, fate};
 use metadata::{Checked, Command, DeadLetters, LakeArranged, LakeMove, Outcome, Refusal};
 use protocol::ids::TopicId;
+use raft::MetadataError;
 use tiering::columns::ALL;
 use tiering::crash_points;
 
 /// The rebuild that a version completes.
+// RENAME: CompletedRebuild
 pub struct Ended {
     pub location: String,
     /// The rebuild has read every key of every row.
@@ -31,8 +33,8 @@ pub async fn propose(
     rebuild: Option<Ended>,
 ) -> Answer {
     crash_points::reached(crash_points::PROPOSED);
-    let passed_to = rebuild.as_ref().and_then(|r| r.saw_all.then_some(ALL));
-    let rebuild = rebuild.map(|r| r.location);
+    let passed_to = rebuild.as_ref().and_then(|rebuild| rebuild.saw_all.then_some(ALL));
+    let rebuild = rebuild.map(|rebuild| rebuild.location);
     let file = metadata.clone();
     let commit = Command::CommitLakeTable {
         topic,
@@ -46,9 +48,11 @@ pub async fn propose(
         checked,
         arranged,
     };
+
     let answer = role::propose(broker, lake, term, commit).await;
     crash_points::reached(crash_points::APPLIED);
-    let name = || name_of(&broker.metadata.image(), topic);
+
+    // An earlier copy may have been accepted, whatever the answer to the last one is.
     if let Ok(role::Answered { outcome, is_repeated: true }) = &answer {
         match fate(&broker.metadata.image(), topic, base, &file, Some(outcome)) {
             Fate::Committed => return Answer::Done,
@@ -56,7 +60,14 @@ pub async fn propose(
             Fate::Lost => {}
         }
     }
-    match answer.map(|a| a.outcome) {
+
+    classify(broker, topic, answer.map(|answer| answer.outcome))
+}
+
+/// Tells what Raft's answer means for a commit, and logs why it did not succeed.
+fn classify(broker: &Broker, topic: TopicId, outcome: Result<Outcome, MetadataError>) -> Answer {
+    let name = || name_of(&broker.metadata.image(), topic);
+    match outcome {
         Ok(Outcome::Refused(
             e @ (Refusal::LakeVersion { .. } | Refusal::LakeConflict { .. } | Refusal::LakePartitionColumn),
         )) => {
@@ -93,6 +104,7 @@ pub async fn propose(
 
 /// What is proposed with a version besides its rows.
 #[derive(Default)]
+// RENAME: CommitExtras
 pub struct Beside {
     pub dead_letters: Option<DeadLetters>,
     /// Columns that no file lacks any more.

@@ -6,6 +6,7 @@
 
 /// What a job shows on a table, in the cluster's metadata or in this broker's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: TableMark
 pub enum Mark {
     /// The table's record has a rebuild, which runs or was interrupted.
     RebuildBegun,
@@ -27,6 +28,7 @@ pub enum Mark {
 
 /// What a job wants to do to a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// RENAME: TableWork
 pub enum Work {
     Merge,
     /// Merge the files of its dead letters, or of its `<table>_log`.
@@ -43,7 +45,7 @@ pub enum Work {
 }
 
 impl Work {
-    /// The rules. The order of marks decides which one the status names.
+    /// The marks that keep this work from running. Their order decides which one the status names.
     fn waits_for(self) -> &'static [Mark] {
         match self {
             // A file of rebuilt rows and newer ones cannot be replaced, so on a busy table the rebuild would never end.

@@ -44,7 +44,7 @@ pub(crate) async fn note_fork(broker: &Broker, lake: &Lake, topic: TopicId) -> R
         }
 
         let marker = mark_fork(&store, &table.location).await?;
-        lake.findings.kept_files.lock().insert(topic, forked(&store, &table.table, &marker));
+        lake.findings.kept_files.lock().insert(topic, fork_message(&store, &table.table, &marker));
     }
 
     lake.findings.checked_tables.lock().insert(topic);
@@ -57,7 +57,7 @@ pub(crate) async fn note_fork_once(broker: &Broker, lake: &Lake, topic: TopicId)
     if is_checked { Ok(()) } else { note_fork(broker, lake, topic).await }
 }
 
-fn forked(store: &Store, table: &str, marker: &str) -> String {
+fn fork_message(store: &Store, table: &str, marker: &str) -> String {
     format!(
         "two copies of this cluster have written table {table}, as after a start from a backup, a recovery or a restore. Once only \
          one runs, and you do not need the other's rows, delete {}",
@@ -65,7 +65,7 @@ fn forked(store: &Store, table: &str, marker: &str) -> String {
     )
 }
 
-/// `None` unless the cluster was restored, and the table is still wanted.
+/// What tells which files a restore has abandoned; `None` unless the cluster was restored, and the table is still wanted.
 pub(crate) async fn restored_history(
     image: &Image,
     store: &Store,
@@ -92,8 +92,8 @@ pub(crate) struct TableRemoval<'a> {
 }
 
 impl<'a> TableRemoval<'a> {
-    /// `None` if the table's files must stay, which the status then says. `has_replaced_rows`: some of the files were replaced by
-    /// others, and are the last copy of their rows if those are lost.
+    /// Asks for the leave; `None` if the table's files must stay, which the status then says. `has_replaced_rows`: some of the
+    /// files were replaced by others, and are the last copy of their rows if those are lost.
     pub async fn ask(
         broker: &'a Broker,
         lake: &'a Lake,
@@ -106,15 +106,11 @@ impl<'a> TableRemoval<'a> {
         note_fork(broker, lake, topic).await?;
 
         let store = lake.store()?;
-        let table = broker
-            .metadata
-            .image()
-            .lake
-            .get(&topic)
-            .cloned()
-            .ok_or_else(|| Refused("the table was deleted".into()))?;
+        let table = broker.metadata.image().lake.get(&topic).cloned();
+        let table = table.ok_or_else(|| Refused("the table was deleted".into()))?;
+
         let marker = layout::fork_marker(&table.location);
-        let mut why_kept = store.size_of(&marker).await?.map(|_| forked(&store, &table.table, &marker));
+        let mut why_kept = store.size_of(&marker).await?.map(|_| fork_message(&store, &table.table, &marker));
         if has_replaced_rows && let Some(why) = lack(broker, &store, topic).await? {
             lake.lost.suspect(topic);
             why_kept = Some(format!(
@@ -158,6 +154,7 @@ impl<'a> TableRemoval<'a> {
         denial.map_or(Ok(()), Err)
     }
 
+    /// Whether an object may have rows that a restore has abandoned, and is not in `lost+found/` in full yet.
     async fn is_last_copy(&self, store: &Store, object: &Found) -> Result<bool, LakeError> {
         let Some(history) = &self.history else { return Ok(false) };
 

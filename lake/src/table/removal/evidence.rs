@@ -53,10 +53,14 @@ async fn look_now(broker: &Broker, lake: &Lake) -> Result<LastLook, LakeError> {
 /// Evidence from a look that begins now. It takes two or three requests.
 pub(crate) async fn fresh(broker: &Broker, lake: &Lake) -> Result<Evidence, LakeError> {
     let look = look_now(broker, lake).await?;
-    look.evidence.ok_or_else(|| match look.standing {
-        LakeStanding::InDoubt(why) => Refused(why),
-        _ => Retry("the lake has lost the last save, and the next one is not stored yet".into()),
-    })
+    if let Some(evidence) = look.evidence {
+        return Ok(evidence);
+    }
+
+    match look.standing {
+        LakeStanding::InDoubt(why) => Err(Refused(why)),
+        _ => Err(Retry("the lake has lost the last save, and the next one is not stored yet".into())),
+    }
 }
 
 /// Evidence of the last seconds, for objects that have no record's only copy, and to go on with long work.
@@ -69,7 +73,7 @@ pub(crate) async fn recent(broker: &Broker, lake: &Lake) -> Result<Evidence, Lak
 }
 
 /// The line of saves, if the lake was this cluster's and one request shows that it was not swapped since.
-async fn glance(broker: &Broker, lake: &Lake) -> Result<Option<String>, LakeError> {
+async fn confirm_own_line(broker: &Broker, lake: &Lake) -> Result<Option<String>, LakeError> {
     let Some(line) = lake.findings.own_line() else { return Ok(None) };
     let store = lake.store()?;
 
@@ -82,12 +86,12 @@ async fn glance(broker: &Broker, lake: &Lake) -> Result<Option<String>, LakeErro
 
 /// The standing for a write, which usually takes one request at most.
 pub(crate) async fn standing(broker: &Broker, lake: &Lake) -> Result<LakeStanding, LakeError> {
-    if let Some(line) = glance(broker, lake).await? {
+    if let Some(line) = confirm_own_line(broker, lake).await? {
         return Ok(LakeStanding::Own { line });
     }
 
     let _only_one = lake.findings.looking.lock().await;
-    match glance(broker, lake).await? {
+    match confirm_own_line(broker, lake).await? {
         Some(line) => Ok(LakeStanding::Own { line }),
         None => Ok(look_now(broker, lake).await?.standing),
     }

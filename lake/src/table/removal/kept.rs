@@ -30,24 +30,30 @@ pub(crate) async fn for_repair(store: &Store, table: &LakeTable) -> Result<BTree
 
 /// The paths of all files that a rebuild still needs. They must not be removed as orphan files.
 pub async fn for_rebuild(store: &Store, table: &LakeTable) -> Result<BTreeSet<String>, LakeError> {
-    let Some(r) = &table.rebuild else { return Ok(BTreeSet::new()) };
-    let own = store.list_all(&r.location).await?;
-    let mut out: BTreeSet<String> = own.into_iter().map(|f| f.path).collect();
-    if !r.metadata.is_empty() {
-        let files = named(store, &rebuild_as_table(r)).await?;
-        out.extend(files.into_iter().filter_map(|(_, f)| store.path_of(&f.path)));
+    let Some(rebuild) = &table.rebuild else { return Ok(BTreeSet::new()) };
+    let objects = store.list_all(&rebuild.location).await?;
+    let mut paths: BTreeSet<String> = objects.into_iter().map(|file| file.path).collect();
+
+    if !rebuild.metadata.is_empty() {
+        let files = named(store, &rebuild_as_table(rebuild)).await?;
+        paths.extend(files.into_iter().filter_map(|(_, file)| store.path_of(&file.path)));
     }
-    Ok(out)
+    Ok(paths)
 }
 
 /// Whether an object is a data file that reaches past a committed offset. One whose ranges cannot be read is not.
 pub async fn is_beyond(store: &Store, table: &LakeTable, object: &str) -> bool {
-    let is_above = |partition: i32, end: i64| table.offsets.get(&partition).is_none_or(|c| end > *c);
-    match FileName::parse(object) {
-        _ if is_kept(table, object) => false,
-        Some(name) if name.is_shared() => shared::spans(store, object)
-            .await
-            .is_ok_and(|spans| spans.iter().any(|s| is_above(s.partition, s.end))),
-        name => name.is_some_and(|name| is_above(name.partition, name.end)),
+    if is_kept(table, object) {
+        return false;
     }
+    let Some(name) = FileName::parse(object) else { return false };
+
+    let is_above =
+        |partition: i32, end: i64| table.offsets.get(&partition).is_none_or(|committed| end > *committed);
+    if !name.is_shared() {
+        return is_above(name.partition, name.end);
+    }
+
+    let Ok(spans) = shared::spans(store, object).await else { return false };
+    spans.iter().any(|span| is_above(span.partition, span.end))
 }

@@ -27,6 +27,7 @@ pub struct SaveLine {
     pub seen: SavesSeen,
 }
 
+/// Lists a namespace's saves, and reads the newest that is intact.
 async fn read_line(store: &Store, namespace: &str) -> Result<SaveLine, LakeError> {
     let mut seen = SavesSeen { numbers: format::numbers(store, namespace).await?, ..SavesSeen::default() };
     seen.numbers.sort_unstable();
@@ -101,6 +102,7 @@ pub(super) async fn other_place(
     Ok(None)
 }
 
+/// Reads the lake, and judges whether it is the one that this cluster remembers.
 pub(super) async fn standing(
     broker: &Broker,
     lake: &Lake,
@@ -125,11 +127,11 @@ pub(super) async fn standing(
         )));
     }
 
-    let SaveLine { namespace: line, seen } =
-        match lake.findings.own_line().filter(|_| before.saves.number > 0) {
-            Some(line) => read_line(store, &line).await?,
-            None => find_line(store, &before, usual).await?,
-        };
+    let SaveLine { namespace: line, seen } = match lake.findings.own_line() {
+        Some(line) if before.saves.number > 0 => read_line(store, &line).await?,
+        _ => find_line(store, &before, usual).await?,
+    };
+
     let mut verdict = seen.judge(&before, &broker.metadata.image());
     if !matches!(verdict, SavesVerdict::Remembered | SavesVerdict::NeverSaved) {
         // This broker may not have heard of its own cluster's newest saves yet.

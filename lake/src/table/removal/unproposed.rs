@@ -15,7 +15,7 @@ use std::sync::Arc;
 use tiering::LakeError;
 use tiering::write::convert::Attempts;
 
-/// Removes them in the background, because the store may be the reason why the job has failed.
+/// Removes unproposed files in the background, because the store may be the reason why the job has failed.
 pub(crate) fn remove(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId, paths: Vec<String>) {
     if paths.is_empty() {
         return;
@@ -26,10 +26,9 @@ pub(crate) fn remove(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId, pat
 
     runtime.spawn(async move {
         let removal = async {
-            lake.store()?
-                .delete_all(&evidence::recent(&broker, &lake).await?, paths)
-                .await
-                .map_err(LakeError::from)
+            let store = lake.store()?;
+            let evidence = evidence::recent(&broker, &lake).await?;
+            store.delete_all(&evidence, paths).await.map_err(LakeError::from)
         };
         if let Err(why) = removal.await {
             let table = name_of(&broker.metadata.image(), topic);

@@ -29,6 +29,7 @@ pub const BYTES_MAX: usize = 512 << 20;
 
 /// What a save has besides the image.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+// RENAME: SaveNotes
 pub struct Notes {
     /// The names of the parts with group offsets, oldest first.
     pub offsets: Vec<String>,
@@ -45,7 +46,7 @@ pub struct Notes {
     /// It is the last save of a clean stop of the last broker.
     #[serde(default)]
     pub is_stopped: bool,
-    /// `None` in the saves of earlier releases.
+    /// The saving broker's configs; `None` in the saves of earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settings: Option<BrokerSettings>,
     /// The last restore in this cluster's past.
@@ -77,8 +78,9 @@ impl BrokerSettings {
 /// What a restore has chosen, so that the next one can correct it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct RestoreNote {
-    /// The number of the save that the restore stored, and of the one that it was made from.
+    /// The number of the save that the restore stored.
     pub takeover: u64,
+    /// The number of the save that the restore was made from.
     pub source: u64,
     pub skipped_offsets: i64,
     /// The save whose users and ACLs could not be decrypted.
@@ -87,6 +89,7 @@ pub struct RestoreNote {
 
 /// Committed offsets of groups, and the partitions' log starts and high watermarks as they were read after these.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+// RENAME: GroupOffsetsPart
 pub struct Offsets {
     pub at_ms: i64,
     pub groups: Vec<GroupOffset>,
@@ -96,6 +99,7 @@ pub struct Offsets {
 /// Group, topic, partition, offset, leader epoch and metadata.
 pub type GroupOffset = (String, String, i32, i64, i32, String);
 
+/// A save as it was read from the store, with its secrets still encrypted.
 #[derive(Clone)]
 pub struct Save {
     pub head: SaveHead,
@@ -108,23 +112,28 @@ pub fn path(namespace: &str, number: u64) -> String {
     format!("{}/{number:020}", layout::saves(namespace))
 }
 
+/// The folder with the parts of a namespace's saves.
 pub fn parts(namespace: &str) -> String {
     format!("{}/parts", layout::saves(namespace))
 }
 
 /// The numbers of a namespace's saves, in any order.
 pub async fn numbers(store: &Store, namespace: &str) -> Result<Vec<u64>, LakeError> {
-    let found = store.list(&layout::saves(namespace)).await?.objects;
-    Ok(found
-        .iter()
-        .filter_map(|path| path.rsplit('/').next().filter(|name| name.len() == 20)?.parse().ok())
-        .collect())
+    let paths = store.list(&layout::saves(namespace)).await?.objects;
+    Ok(paths.iter().filter_map(|path| number_in(path)).collect())
 }
 
-fn unfit(e: impl ToString) -> LakeError {
+/// The number of the save at `path`; `None` if that is no save's.
+fn number_in(path: &str) -> Option<u64> {
+    let name = path.rsplit('/').next()?;
+    if name.len() == 20 { name.parse().ok() } else { None }
+}
+
+fn refused(e: impl ToString) -> LakeError {
     Refused(e.to_string())
 }
 
+/// Makes a compressed object with a checksum of these sections.
 pub fn pack(sections: &[&[u8]]) -> Result<Bytes, LakeError> {
     let mut plain = Vec::new();
     for section in sections {
@@ -134,20 +143,24 @@ pub fn pack(sections: &[&[u8]]) -> Result<Bytes, LakeError> {
     if plain.len() > BYTES_MAX {
         return Err(Refused(format!("a save has at most {} MiB", BYTES_MAX >> 20)));
     }
-    let packed = Codec::Zstd.compress(&plain).map_err(unfit)?;
+
+    let packed = Codec::Zstd.compress(&plain).map_err(refused)?;
     Ok([MAGIC.as_slice(), &crc32c::crc32c(&packed).to_be_bytes(), &packed].concat().into())
 }
 
-/// `None` if the object is torn or damaged.
+/// The sections of an object; `None` if it is torn or damaged.
 fn unpack(object: &[u8]) -> Option<Vec<Bytes>> {
-    let (_, packed) = object
-        .strip_prefix(MAGIC)?
-        .split_first_chunk()
-        .filter(|(crc, rest)| u32::from_be_bytes(**crc) == crc32c::crc32c(rest))?;
-    let (mut rest, mut sections) = (Bytes::from(Codec::Zstd.decompress(packed, BYTES_MAX).ok()?), Vec::new());
-    while let Some(len) = rest.first_chunk().map(|len| u32::from_be_bytes(*len) as usize) {
-        sections.push(rest.get(4..4 + len).map(|section| rest.slice_ref(section))?);
-        rest = rest.slice(4 + len..);
+    let (crc, packed) = object.strip_prefix(MAGIC)?.split_first_chunk()?;
+    if u32::from_be_bytes(*crc) != crc32c::crc32c(packed) {
+        return None;
+    }
+
+    let mut rest = Bytes::from(Codec::Zstd.decompress(packed, BYTES_MAX).ok()?);
+    let mut sections = Vec::new();
+    while let Some(length) = rest.first_chunk() {
+        let end = 4 + u32::from_be_bytes(*length) as usize;
+        sections.push(rest.slice_ref(rest.get(4..end)?));
+        rest = rest.slice(end..);
     }
     Some(sections)
 }
@@ -173,16 +186,14 @@ fn encrypt(secret: &Secret, mut plain: Vec<u8>) -> Option<Vec<u8>> {
     Some([nonce.as_slice(), &plain].concat())
 }
 
-/// `None` if the secret is not the one that they were encrypted with.
+/// Decrypts a save's users and ACLs; `None` if `secret` is not the one that they were encrypted with.
 pub fn decrypt(secret: &Secret, secrets: &[u8]) -> Option<Vec<u8>> {
-    let (nonce, rest) = secrets.split_first_chunk()?;
-    let mut bytes = rest.to_vec();
-    Some(
-        key(secret)?
-            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), &mut bytes)
-            .ok()?
-            .to_vec(),
-    )
+    let (nonce, encrypted) = secrets.split_first_chunk()?;
+    let nonce = Nonce::assume_unique_for_key(*nonce);
+
+    let mut bytes = encrypted.to_vec();
+    let plain = key(secret)?.open_in_place(nonce, Aad::empty(), &mut bytes).ok()?;
+    Some(plain.to_vec())
 }
 
 impl Save {
@@ -194,27 +205,33 @@ impl Save {
         before: Option<&Image>,
         secret: &Secret,
     ) -> Result<Bytes, LakeError> {
-        let changes = saved::public(image, before.unwrap_or(&Image::default())).map_err(unfit)?;
-        let secrets = match before.is_some_and(|before| saved::have_same_secrets(image, before)) {
-            true => Vec::new(),
-            false => encrypt(secret, saved::secret(image).map_err(unfit)?)
-                .ok_or_else(|| unfit("users and ACLs could not be encrypted"))?,
+        let changes = saved::public(image, before.unwrap_or(&Image::default())).map_err(refused)?;
+        let secrets = if before.is_some_and(|before| saved::have_same_secrets(image, before)) {
+            Vec::new()
+        } else {
+            let plain = saved::secret(image).map_err(refused)?;
+            encrypt(secret, plain).ok_or_else(|| refused("users and ACLs could not be encrypted"))?
         };
-        pack(&[&serde_json::to_vec(&(head, notes)).map_err(unfit)?, &changes, &secrets])
+
+        let head_and_notes = serde_json::to_vec(&(head, notes)).map_err(refused)?;
+        pack(&[&head_and_notes, &changes, &secrets])
     }
 
-    /// `Ok(None)` if the save is torn or damaged, and `Conflict` if it is gone.
+    /// Reads a save. Gives `Ok(None)` if it is torn or damaged, and `Conflict` if it is gone.
     pub async fn load(store: &Store, namespace: &str, number: u64) -> Result<Option<Save>, LakeError> {
         let object = store.get(&path(namespace, number), BYTES_MAX as u64).await?;
         let object = object
             .ok_or_else(|| LakeError::Conflict(format!("save {number} was deleted while it was read")))?;
+
         // Taking it for torn would let this cluster write over the lake of one that a later release has restored.
         if object.starts_with(b"LIPNOSV")
             && object.get(MAGIC.len() - 1).is_some_and(|version| (b'2'..=b'9').contains(version))
         {
             return Err(Refused(format!("save {number} is of a later release")));
         }
-        let Some([head, changes, secrets]) = unpack(&object).and_then(|all| <[Bytes; 3]>::try_from(all).ok())
+
+        let Some([head, changes, secrets]) =
+            unpack(&object).and_then(|sections| <[Bytes; 3]>::try_from(sections).ok())
         else {
             return Ok(None);
         };

@@ -25,16 +25,21 @@ pub(crate) async fn fence(broker: &Broker) -> Result<(), LakeError> {
     if !broker.metadata.image().saves.is_on {
         return Ok(());
     }
+
     accepted(broker.metadata.propose(Command::Save(SaveChange::Ask)).await)?;
-    let (asked, mut images) = (broker.metadata.image().saves.asked, broker.metadata.images());
+    let asked = broker.metadata.image().saves.asked;
+
+    let mut images = broker.metadata.images();
     let answered = async {
-        images.wait_for(|i| i.saves.answered >= asked || i.is_replaced()).await.map(|i| i.saves.clone())
+        let image = images.wait_for(|image| image.saves.answered >= asked || image.is_replaced()).await;
+        image.map(|image| image.saves.clone())
     };
-    match tokio::time::timeout(FENCE_WAIT, answered).await {
-        Ok(Ok(saves)) => saves
-            .replaced_by
-            .as_ref()
-            .map_or(Ok(()), |by| Err(Refused(format!("cluster {by} has taken the lake over")))),
-        _ => Err(Retry("no file is removed before the next save, which takes long".into())),
+    let Ok(Ok(saves)) = tokio::time::timeout(FENCE_WAIT, answered).await else {
+        return Err(Retry("no file is removed before the next save, which takes long".into()));
+    };
+
+    match &saves.replaced_by {
+        Some(by) => Err(Refused(format!("cluster {by} has taken the lake over"))),
+        None => Ok(()),
     }
 }

@@ -8,28 +8,33 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use tiering::store::{Bucket, Call, Calls, Store};
 
-/// A lake in a folder has no client that signs, so it gets one for a bucket that is never called.
-fn calls(broker: &Broker, lake: &Lake) -> Result<Arc<Calls>, String> {
-    let of_lake = lake.store().ok().and_then(|store| store.calls());
-    if of_lake.is_none() && lake.schemas.glue.get().is_none() {
+/// The client that signs requests to AWS. A lake in a folder has none, so it gets one for a bucket that is never called.
+fn signing_client(broker: &Broker, lake: &Lake) -> Result<Arc<Calls>, String> {
+    if let Some(calls) = lake.store().ok().and_then(|store| store.calls()) {
+        return Ok(calls);
+    }
+
+    if lake.schemas.glue.get().is_none() {
         let store = Store::open_s3(&Bucket::unused(), &broker.config.lake.s3).map_err(|e| e.to_string())?;
         lake.schemas.glue.get_or_init(|| Arc::new(store));
     }
-    of_lake.or_else(|| lake.schemas.glue.get()?.calls()).ok_or_else(|| "there is no key for Glue".into())
+    lake.schemas.glue.get().and_then(|store| store.calls()).ok_or_else(|| "there is no key for Glue".into())
 }
 
-/// `None` if Glue has no such version, or is not to be asked.
+/// Fetches the schema version with this UUID; `None` if Glue has no such version, or is not to be asked.
 pub async fn source(broker: &Broker, lake: &Lake, id: [u8; 16]) -> Result<Option<Source>, String> {
     let config = &broker.config.schemas;
     if !config.uses_glue {
         return Ok(None);
     }
-    let calls = calls(broker, lake)?;
+
+    let calls = signing_client(broker, lake)?;
     let region = config.glue_region.as_ref().unwrap_or(&calls.region);
     let url = calls
         .endpoint(("lake.glue.endpoint", config.glue_endpoint.as_deref()), "glue")
         .map_err(|e| e.to_string())?;
     let url = url.unwrap_or_else(|| calls.at_aws("glue", region)) + "/";
+
     let headers = vec![
         ("content-type", "application/x-amz-json-1.1".into()),
         ("x-amz-target", "AWSGlue.GetSchemaVersion".into()),
@@ -39,6 +44,7 @@ pub async fn source(broker: &Broker, lake: &Lake, id: [u8; 16]) -> Result<Option
         .send(Call { method: "POST", url: &url, headers, body, signed_for: Some(("glue", region)) })
         .await
         .map_err(|e| e.to_string())?;
+
     let answer: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
     let text = |key: &str| answer.get(key).and_then(Value::as_str);
     let code = reply.error_type.as_deref().or_else(|| text("__type")).unwrap_or_default();

@@ -10,7 +10,7 @@ mod outside;
 
 use crate::table::files::bound;
 use crate::table::lake::Lake;
-use crate::table::state::schemas::{Extent, SchemaCache};
+use crate::table::state::schemas::{SchemaCache, SearchExtent};
 use crate::table::{columns, record};
 use futures::future::BoxFuture;
 use lipno_broker::broker::Broker;
@@ -46,33 +46,35 @@ const LISTINGS_MAX: usize = 4;
 
 /// What began an outage. Only an answer to this ends it, because other rows may get theirs from the cache.
 #[derive(Clone)]
-enum Awaited {
+enum OutageCause {
     Schema(Name),
     Subject(Side),
 }
 
 /// Asks until the registry answers, and then ends the topic's outage.
-fn probe(lookup: &Lookup, awaited: Awaited) -> impl Future<Output = Option<()>> + use<> {
-    let (broker, lake, topic) = (Arc::downgrade(&lookup.broker), Arc::downgrade(&lookup.lake), lookup.topic);
+fn probe(lookup: &SchemaLookup, cause: OutageCause) -> impl Future<Output = ()> + use<> {
+    // Weak, so that an outage does not keep a stopped broker alive.
+    let broker = Arc::downgrade(&lookup.broker);
+    let lake = Arc::downgrade(&lookup.lake);
+    let topic = lookup.topic;
+
     async move {
         loop {
             tokio::time::sleep(PROBE_EVERY).await;
-            let l = Lookup {
-                broker: broker.upgrade()?,
-                lake: lake.upgrade()?,
-                topic,
-                is_for_rows: false,
-                rewrite: None,
-            };
-            if l.is_over(&awaited).await {
-                return l.broker.registry.outages.lock().remove(&topic).map(drop);
+            let Some(broker) = broker.upgrade() else { return };
+            let Some(lake) = lake.upgrade() else { return };
+
+            let lookup = SchemaLookup { broker, lake, topic, is_for_rows: false, rewrite: None };
+            if lookup.is_outage_over(&cause).await {
+                lookup.broker.registry.outages.lock().remove(&topic);
+                return;
             }
         }
     }
 }
 
 #[derive(Clone)]
-struct Lookup {
+struct SchemaLookup {
     broker: Arc<Broker>,
     lake: Arc<Lake>,
     topic: TopicId,
@@ -87,23 +89,30 @@ pub fn of_table(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Optio
     of_rows(broker, lake, topic, None)
 }
 
-/// The same; with `rewrite`, for the job that it stops, which makes rows of the table again from the log.
+/// Like `of_table`. A job that makes rows of the table again from the log gives its stop flag as `rewrite`.
 pub(crate) fn of_rows(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
     topic: TopicId,
     rewrite: Option<StopFlag>,
 ) -> Option<Arc<dyn Registry>> {
-    let lookup = Lookup { broker: broker.clone(), lake: lake.clone(), topic, is_for_rows: true, rewrite };
+    let lookup =
+        SchemaLookup { broker: broker.clone(), lake: lake.clone(), topic, is_for_rows: true, rewrite };
     broker.metadata.image().supports(SCHEMAS_LEVEL).then(|| Arc::new(lookup) as _)
 }
 
-/// The same for somebody who only looks at a topic's records.
+/// Where somebody gets schemas who only looks at a topic's records. Failures begin no outage.
 pub fn of_topic(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Arc<dyn Registry> {
-    Arc::new(Lookup { broker: broker.clone(), lake: lake.clone(), topic, is_for_rows: false, rewrite: None })
+    Arc::new(SchemaLookup {
+        broker: broker.clone(),
+        lake: lake.clone(),
+        topic,
+        is_for_rows: false,
+        rewrite: None,
+    })
 }
 
-impl Lookup {
+impl SchemaLookup {
     fn has_outside(&self) -> bool {
         !self.broker.config.schemas.urls.is_empty()
     }
@@ -116,7 +125,7 @@ impl Lookup {
         self.lake.runtime.spawn(work).await.unwrap_or_else(|e| Err(e.to_string()))
     }
 
-    /// `None` if there is no such thing.
+    /// Asks the brokers' own registry; `None` if it has no such thing.
     async fn ask_own(self, call: Call) -> Result<Option<Answer>, String> {
         match own::ask(&self.broker, &call).await {
             Err(e) if e.is_missing() => Ok(None),
@@ -128,7 +137,7 @@ impl Lookup {
         let call = match name {
             Name::Tag(Tag::Glue(id)) => return glue::source(&self.broker, &self.lake, id).await,
             _ if self.has_outside() => {
-                return outside::Outside::of(&self.broker, &self.lake.schemas)?.source(&name).await;
+                return outside::OutsideRegistry::of(&self.broker, &self.lake.schemas)?.source(&name).await;
             }
             Name::Tag(Tag::Id(id)) => Call::Source(SchemaId::Number(id.cast_signed(), ".".into())),
             Name::Tag(tag) => Call::Source(SchemaId::Guid(tag.to_string())),
@@ -136,33 +145,44 @@ impl Lookup {
                 Call::SourceOf(subject, version.map_or(VersionSelector::Latest, VersionSelector::Number))
             }
         };
-        Ok(if let Some(Answer::Source(source)) = self.ask_own(call).await? { Some(source) } else { None })
-    }
 
-    async fn fetch_subject(self, subject: String) -> Result<bool, String> {
-        match self.has_outside() {
-            true => outside::Outside::of(&self.broker, &self.lake.schemas)?.has_subject(&subject).await,
-            false => {
-                self.ask_own(Call::Versions(subject, VersionFilter::All)).await.map(|found| found.is_some())
-            }
+        match self.ask_own(call).await? {
+            Some(Answer::Source(source)) => Ok(Some(source)),
+            _ => Ok(None),
         }
     }
 
+    /// Asks the registry whether it has a subject.
+    async fn fetch_subject(self, subject: String) -> Result<bool, String> {
+        if self.has_outside() {
+            return outside::OutsideRegistry::of(&self.broker, &self.lake.schemas)?
+                .has_subject(&subject)
+                .await;
+        }
+
+        let versions = self.ask_own(Call::Versions(subject, VersionFilter::All)).await?;
+        Ok(versions.is_some())
+    }
+
     /// Puts the schemas of some of the table's files into the cache.
-    async fn recall(&self) -> Result<(), LakeError> {
+    async fn cache_sampled_files(&self) -> Result<(), LakeError> {
         let store = self.lake.store()?;
         let mut files = columns::files(&self.broker, &store, self.topic).await?;
         files.sort_by_key(|file| std::cmp::Reverse(bound(&file.upper, tiering::schema::APPEND_TIME)));
+
         let (newest, older) = files.split_at(files.len().min(NEWEST_FILES));
-        for file in newest.iter().chain(older.iter().rev().step_by(older.len() / OLDER_FILES + 1)) {
+        let older_sample = older.iter().rev().step_by(older.len() / OLDER_FILES + 1);
+        for file in newest.iter().chain(older_sample) {
             self.lake.schemas.add_all(self.topic, &framing_of(&store, file).await?);
         }
         Ok(())
     }
 
     /// Puts the schemas of all files into the cache.
-    async fn recall_all(&self, stop: &StopFlag) -> Result<(), LakeError> {
-        let (store, mut read) = (self.lake.store()?, BTreeSet::new());
+    async fn cache_all_files(&self, stop: &StopFlag) -> Result<(), LakeError> {
+        let store = self.lake.store()?;
+        let mut read = BTreeSet::new();
+
         for _ in 0..LISTINGS_MAX {
             let table = self.broker.metadata.image().lake.get(&self.topic).cloned().unwrap_or_default();
             let mut files = record::files(&store, &table).await?;
@@ -172,6 +192,7 @@ impl Lookup {
             if files.is_empty() {
                 break;
             }
+
             for file in &files {
                 if stop.is_set() {
                     return Err(LakeError::Stopped);
@@ -182,15 +203,18 @@ impl Lookup {
         Ok(())
     }
 
-    /// Recalls once, if the table has used schemas, because its rows must keep those that were deleted in the registry.
-    async fn search(&self) -> Result<(), LakeError> {
-        let (image, searched) = (self.broker.metadata.image(), &self.lake.schemas.searched);
-        let has_used = image.lake.get(&self.topic).is_some_and(|t| columns::of_table(t).has_declared());
-        let extent = if self.rewrite.is_some() { Extent::All } else { Extent::Sample };
+    /// Searches the files once, if the table has used schemas, because its rows must keep those that the registry has deleted.
+    async fn search_files(&self) -> Result<(), LakeError> {
+        let image = self.broker.metadata.image();
+        let searched = &self.lake.schemas.searched;
+        let has_used =
+            image.lake.get(&self.topic).is_some_and(|table| columns::of_table(table).has_declared());
+        let extent = if self.rewrite.is_some() { SearchExtent::All } else { SearchExtent::Sample };
+
         if has_used && searched.lock().get(&self.topic) < Some(&extent) {
             let recalled = match &self.rewrite {
-                Some(stop) => self.recall_all(stop).await,
-                None => self.recall().await,
+                Some(stop) => self.cache_all_files(stop).await,
+                None => self.cache_sampled_files().await,
             };
             match recalled {
                 // A rebuild of a damaged table must go on.
@@ -201,31 +225,38 @@ impl Lookup {
         Ok(())
     }
 
-    /// What `known` has, at once or from the table's files; or else the error for which rows wait.
-    async fn without<T>(
+    /// Stands in for a registry that is away: what `known` finds in the cache, if need be after a sample of files was read.
+    /// The error makes rows wait.
+    async fn fall_back_on_files<T>(
         &self,
-        (awaited, why): (Awaited, String),
+        cause: OutageCause,
+        why: String,
         known: impl Fn(&SchemaCache) -> Option<T>,
     ) -> Result<T, LakeError> {
-        let is_news = !self.broker.registry.outages.lock().contains_key(&self.topic);
-        if known(&self.lake.schemas).is_none() && is_news && self.is_for_rows {
+        let is_new_outage = !self.broker.registry.outages.lock().contains_key(&self.topic);
+        if known(&self.lake.schemas).is_none() && is_new_outage && self.is_for_rows {
             // If the files cannot be read either, the rows wait for the registry.
-            drop(self.recall().await);
+            drop(self.cache_sampled_files().await);
         }
-        known(&self.lake.schemas).ok_or_else(|| self.waits(awaited, why))
+        known(&self.lake.schemas).ok_or_else(|| self.note_outage(cause, why))
     }
 
-    fn waits(&self, awaited: Awaited, why: String) -> LakeError {
-        let (broker, now_ms) = (&self.broker, self.broker.clock.mono_ms());
+    /// Begins or continues the topic's outage, and returns the error with which its rows wait. The wait is given up once it
+    /// is too long, or a disk is nearly full.
+    fn note_outage(&self, cause: OutageCause, why: String) -> LakeError {
+        let broker = &self.broker;
+        let now_ms = broker.clock.mono_ms();
+
         if self.is_for_rows {
             let is_full = broker
                 .replicas
                 .dirs()
                 .iter()
-                .any(|d| space::must_let_go(&d.path, broker.config.lake.hold_free_percent));
-            let mut all = broker.registry.outages.lock();
-            let outage = all.entry(self.topic).or_insert_with(|| {
-                self.lake.runtime.spawn(probe(self, awaited));
+                .any(|dir| space::must_let_go(&dir.path, broker.config.lake.hold_free_percent));
+
+            let mut outages = broker.registry.outages.lock();
+            let outage = outages.entry(self.topic).or_insert_with(|| {
+                self.lake.runtime.spawn(probe(self, cause));
                 Outage { since_ms: now_ms, is_given_up: false }
             });
             outage.is_given_up |= is_full || now_ms - outage.since_ms >= broker.config.schemas.wait_ms;
@@ -234,48 +265,61 @@ impl Lookup {
     }
 
     /// Whether the registry answers, or the topic no longer needs it.
-    fn is_over<'a>(&'a self, awaited: &'a Awaited) -> BoxFuture<'a, bool> {
+    fn is_outage_over<'a>(&'a self, cause: &'a OutageCause) -> BoxFuture<'a, bool> {
         Box::pin(async move {
             let Some(topic) = self.broker.topics.by_id(self.topic) else { return true };
             let format = topic.config.load().lake_format.clone();
             let is_named = |name| {
-                Side::BOTH.iter().any(|side| format.plain(*side).schemas.iter().any(|(n, _)| n == name))
+                Side::BOTH
+                    .iter()
+                    .any(|side| format.plain(*side).schemas.iter().any(|(named, _)| named == name))
             };
-            match awaited {
-                Awaited::Schema(name @ Name::Subject(..)) if !is_named(name) => true,
-                Awaited::Schema(name) => self.find(name, Need::default()).await.is_ok(),
-                Awaited::Subject(side) => self.has_subject(*side).await.is_ok(),
+
+            match cause {
+                OutageCause::Schema(name @ Name::Subject(..)) if !is_named(name) => true,
+                OutageCause::Schema(name) => self.find(name, Need::default()).await.is_ok(),
+                OutageCause::Subject(side) => self.has_subject(*side).await.is_ok(),
             }
         })
     }
 
     fn has_key_columns(&self) -> bool {
         let image = self.broker.metadata.image();
-        image.lake.get(&self.topic).is_some_and(|t| columns::of_table(t).living().any(|c| c.is_key()))
+        image
+            .lake
+            .get(&self.topic)
+            .is_some_and(|table| columns::of_table(table).living().any(|column| column.is_key()))
     }
 
+    /// Gets a schema from the cache, the registry or the table's files, in this order; `None` if it does not exist.
     async fn find(&self, name: &Name, need: Need) -> Result<Option<Arc<Known>>, LakeError> {
-        let (cache, now) = (&self.lake.schemas, self.broker.clock.now());
-        let (is_latest, cached) =
-            (matches!(name, Name::Subject(_, None)), cache.schemas.lock().get(name).cloned());
+        let cache = &self.lake.schemas;
+        let now = self.broker.clock.now();
+        let is_latest = matches!(name, Name::Subject(_, None));
+
+        let mut cached = cache.get(name);
         let fresh_ms = if is_latest || need.is_doubted { LATEST_FRESH_MS } else { FRESH_MS };
-        if let Some((schema, _)) = cached.as_ref().filter(|(_, at_ms)| now.mono_ms - at_ms < fresh_ms) {
-            return Ok(Some(schema.clone()));
+        if let Some(cached) = &cached
+            && now.mono_ms - cached.asked_ms < fresh_ms
+        {
+            return Ok(Some(cached.schema.clone()));
         }
+
         let may_lag = need.has_binary
             && now.wall_ms - need.newest_ms < LAG_MS
-            && self.broker.metadata.image().own_schemas().is_none_or(|_| self.has_outside());
-        let awaited = || Awaited::Schema(name.clone());
-        let (fetched, mut cached) = (self.on_main(self.clone().fetch(name.clone())).await, cached);
-        if matches!((&fetched, &cached), (Ok(None), None)) {
-            self.search().await?;
-            cached = cache.schemas.lock().get(name).cloned();
+            && (self.broker.metadata.image().own_schemas().is_none() || self.has_outside());
+        let fetched = self.on_main(self.clone().fetch(name.clone())).await;
+        if matches!(fetched, Ok(None)) && cached.is_none() {
+            self.search_files().await?;
+            cached = cache.get(name);
         }
-        let found = match (fetched, cached) {
-            (Ok(Some(source)), Some((schema, _))) if source == schema.source => schema,
+
+        let cause = || OutageCause::Schema(name.clone());
+        let found = match (fetched, cached.map(|cached| cached.schema)) {
+            (Ok(Some(source)), Some(schema)) if source == schema.source => schema,
             (Ok(Some(source)), _) if is_latest && source.format == Format::Avro => {
-                return Err(self.waits(
-                    awaited(),
+                return Err(self.note_outage(
+                    cause(),
                     format!("a version of {name}, because only the one that wrote plain Avro can read it"),
                 ));
             }
@@ -288,11 +332,10 @@ impl Lookup {
                 }
                 Known::new(source)
             }
-            (Ok(None) | Err(_), Some((schema, _))) => schema,
+            (Ok(None) | Err(_), Some(schema)) => schema,
             (Ok(None), None) if matches!(name, Name::Subject(..)) => {
-                return Err(
-                    self.waits(awaited(), format!("{name}, which does not exist: see `lipno schema add`"))
-                );
+                return Err(self
+                    .note_outage(cause(), format!("{name}, which does not exist: see `lipno schema add`")));
             }
             (Ok(None), None) if may_lag && !matches!(name, Name::Tag(Tag::Glue(_))) => {
                 return Err(Retry(format!(
@@ -302,58 +345,68 @@ impl Lookup {
             (Ok(None), None) => return Ok(None),
             (Err(_), None) if wrong::is(Rule::OutageIsNoSchema) => return Ok(None),
             (Err(why), None) => {
-                self.without((awaited(), format!("schema {name}: {why}")), |cache| {
-                    Some(cache.schemas.lock().get(name)?.0.clone())
-                })
-                .await?
+                let known = |cache: &SchemaCache| cache.get(name).map(|cached| cached.schema);
+                self.fall_back_on_files(cause(), format!("schema {name}: {why}"), known).await?
             }
         };
+
         cache.keep(name, &found, now.mono_ms);
         Ok(Some(found))
     }
+
+    /// Whether the topic's keys or values have a subject, or once had one.
+    async fn find_subject(&self, side: Side) -> Result<bool, LakeError> {
+        let image = self.broker.metadata.image();
+        let cache = &self.lake.schemas;
+        let name = match image.closed.get(&self.topic) {
+            Some(closed) => Some(&closed.name),
+            None => image.topics.get(&self.topic).map(|topic| &topic.name),
+        };
+
+        let has_registry = self.has_outside() || image.topic(own::TOPIC).is_some();
+        let Some(name) = name.filter(|_| has_registry) else {
+            if self.rewrite.is_none() {
+                return Ok(false);
+            }
+            // The cluster may have had a registry when these rows were first written.
+            self.search_files().await?;
+            return Ok(cache.knows_subject(self.topic, side));
+        };
+        if cache.knows_subject(self.topic, side) {
+            return Ok(true);
+        }
+
+        let subject = format!("{name}-{}", side.name());
+        match self.on_main(self.clone().fetch_subject(subject.clone())).await {
+            Ok(exists) => {
+                if !exists {
+                    self.search_files().await?;
+                }
+
+                let mut subjects = cache.subjects.lock();
+                let has_existed = subjects.entry((self.topic, side)).or_insert(false);
+                *has_existed |= exists;
+                Ok(*has_existed)
+            }
+            Err(_) if wrong::is(Rule::OutageIsNoSchema) => Ok(false),
+            // Keys that are numbers look like ids. A table's first key columns are filled in for all older rows.
+            Err(_) if side == Side::Key && !self.has_key_columns() => Ok(false),
+            Err(why) => {
+                let known = |cache: &SchemaCache| cache.knows_subject(self.topic, side).then_some(true);
+                self.fall_back_on_files(
+                    OutageCause::Subject(side),
+                    format!("subject {subject}: {why}"),
+                    known,
+                )
+                .await
+            }
+        }
+    }
 }
 
-impl Registry for Lookup {
+impl Registry for SchemaLookup {
     fn has_subject(&self, side: Side) -> BoxFuture<'_, Result<bool, LakeError>> {
-        Box::pin(async move {
-            let (image, known) = (self.broker.metadata.image(), |cache: &SchemaCache| {
-                cache.subjects.lock().get(&(self.topic, side)).copied()
-            });
-            let name = image
-                .closed
-                .get(&self.topic)
-                .map(|closed| &closed.name)
-                .or(image.topics.get(&self.topic).map(|t| &t.name));
-            let Some(name) = name.filter(|_| self.has_outside() || image.topic(own::TOPIC).is_some()) else {
-                // The cluster may have had a registry when these rows were first written.
-                if self.rewrite.is_some() {
-                    self.search().await?;
-                }
-                return Ok(self.rewrite.is_some() && known(&self.lake.schemas) == Some(true));
-            };
-            if known(&self.lake.schemas) == Some(true) {
-                return Ok(true);
-            }
-            let subject = format!("{name}-{}", side.name());
-            match self.on_main(self.clone().fetch_subject(subject.clone())).await {
-                Ok(has) => {
-                    if !has {
-                        self.search().await?;
-                    }
-                    let mut all = self.lake.schemas.subjects.lock();
-                    Ok(*all.entry((self.topic, side)).and_modify(|had| *had |= has).or_insert(has))
-                }
-                Err(_) if wrong::is(Rule::OutageIsNoSchema) => Ok(false),
-                // Keys that are numbers look like ids. A table's first key columns are filled in for all older rows.
-                Err(_) if side == Side::Key && !self.has_key_columns() => Ok(false),
-                Err(why) => {
-                    self.without((Awaited::Subject(side), format!("subject {subject}: {why}")), |cache| {
-                        known(cache).filter(|has| *has)
-                    })
-                    .await
-                }
-            }
-        })
+        Box::pin(self.find_subject(side))
     }
 
     fn schema<'a>(

@@ -21,7 +21,8 @@ use tiering::columns::Name;
 const GUIDS: &str = "schemas/guids/";
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-pub struct Outside<'a> {
+/// The client of the registry that the broker's config names.
+pub struct OutsideRegistry<'a> {
     config: &'a SchemasConfig,
     client: &'a Client,
 }
@@ -30,32 +31,34 @@ fn client(config: &SchemasConfig) -> Result<Client, String> {
     let has_tls = config.urls.iter().any(|url| url.starts_with("https"));
     let mut builder = Client::builder().timeout(TIMEOUT).redirect(Policy::none()).no_proxy();
     builder = builder.tls_built_in_root_certs(has_tls && config.ca_file.is_none());
+
     if let Some(file) = &config.ca_file {
-        let wrong = |why: String| format!("lake.schema.registry.ca.file {}: {why}", file.display());
-        let pem = std::fs::read(file).map_err(|e| wrong(e.to_string()))?;
-        let all = Certificate::from_pem_bundle(&pem).ok().filter(|all| !all.is_empty());
-        builder = all
-            .ok_or_else(|| wrong("it has no certificate in PEM".into()))?
-            .into_iter()
-            .fold(builder, |b, one| b.add_root_certificate(one));
+        let invalid = |why: String| format!("lake.schema.registry.ca.file {}: {why}", file.display());
+        let pem = std::fs::read(file).map_err(|e| invalid(e.to_string()))?;
+        let certificates = Certificate::from_pem_bundle(&pem).unwrap_or_default();
+        if certificates.is_empty() {
+            return Err(invalid("it has no certificate in PEM".into()));
+        }
+
+        for certificate in certificates {
+            builder = builder.add_root_certificate(certificate);
+        }
     }
     builder.build().map_err(|e| e.to_string())
 }
 
-fn with_causes(e: &dyn std::error::Error) -> String {
-    e.source().map_or_else(|| e.to_string(), with_causes)
+fn root_cause(e: &dyn std::error::Error) -> String {
+    e.source().map_or_else(|| e.to_string(), root_cause)
 }
 
-impl<'a> Outside<'a> {
-    pub fn of(broker: &'a Broker, cache: &'a SchemaCache) -> Result<Outside<'a>, String> {
+impl<'a> OutsideRegistry<'a> {
+    pub fn of(broker: &'a Broker, cache: &'a SchemaCache) -> Result<OutsideRegistry<'a>, String> {
         let config = &broker.config.schemas;
-        Ok(Outside {
-            config,
-            client: cache.outside.get_or_init(|| client(config)).as_ref().map_err(String::clone)?,
-        })
+        let client = cache.outside.get_or_init(|| client(config)).as_ref().map_err(String::clone)?;
+        Ok(OutsideRegistry { config, client })
     }
 
-    /// The status and the body.
+    /// Sends a GET to one node, and returns the HTTP status and the body.
     async fn fetch(&self, url: &str, path: &str) -> Result<(u16, Vec<u8>), String> {
         let mut request = self
             .client
@@ -65,9 +68,12 @@ impl<'a> Outside<'a> {
             let (user, password) = login.split_once(':').unwrap_or((login, ""));
             request = request.basic_auth(user, Some(password));
         }
-        let away = |e: reqwest::Error| format!("no answer from {url}: {}", with_causes(&e));
-        let (mut answer, mut body) = (request.send().await.map_err(away)?, Vec::new());
-        while let Some(piece) = answer.chunk().await.map_err(away)? {
+
+        let no_answer = |e: reqwest::Error| format!("no answer from {url}: {}", root_cause(&e));
+        let mut answer = request.send().await.map_err(no_answer)?;
+
+        let mut body = Vec::new();
+        while let Some(piece) = answer.chunk().await.map_err(no_answer)? {
             body.extend_from_slice(&piece);
             if body.len() > SOURCE_BYTES_MAX {
                 return Err(format!("the answer of {url} has more than {SOURCE_BYTES_MAX} bytes"));
@@ -76,9 +82,11 @@ impl<'a> Outside<'a> {
         Ok((answer.status().as_u16(), body))
     }
 
+    /// The answer of the node at `url`; `None` only if a registry says that there is no such thing.
     async fn get_at<T: DeserializeOwned>(&self, url: &str, path: &str) -> Result<Option<T>, String> {
         let (status, body) = self.fetch(url, path).await?;
         let is_missing = serde_json::from_slice::<Failure>(&body).is_ok_and(|failure| failure.is_missing());
+
         // An older registry has no path for GUIDs. Another of its paths tells it from a proxy's page.
         if status == 404 && !is_missing && path.starts_with(GUIDS) {
             let (status, types) = self.fetch(url, "schemas/types").await?;
@@ -86,6 +94,7 @@ impl<'a> Outside<'a> {
                 return Ok(None);
             }
         }
+
         match status {
             200 => serde_json::from_slice(&body)
                 .map(Some)
@@ -108,7 +117,7 @@ impl<'a> Outside<'a> {
         last
     }
 
-    /// Its subject is empty if neither the name nor the answer has one.
+    /// Fetches a schema without its imports. Its subject is empty if neither the name nor the answer has one.
     async fn version(&self, name: &Name) -> Result<Option<Version>, String> {
         let path = match name {
             Name::Tag(Tag::Id(id)) if i32::try_from(*id).is_err() => return Ok(None),
@@ -119,9 +128,14 @@ impl<'a> Outside<'a> {
             }
             Name::Subject(subject, None) => format!("subjects/{}/versions/latest", escaped(subject)),
         };
+
         match (self.get::<Version>(&path).await?, name) {
-            (Some(v), _) if v.content.schema.is_empty() => Err("the answer is not a registry's".into()),
-            (Some(v), Name::Subject(subject, _)) => Ok(Some(Version { subject: subject.clone(), ..v })),
+            (Some(found), _) if found.content.schema.is_empty() => {
+                Err("the answer is not a registry's".into())
+            }
+            (Some(found), Name::Subject(subject, _)) => {
+                Ok(Some(Version { subject: subject.clone(), ..found }))
+            }
             (found, _) => Ok(found),
         }
     }
@@ -132,35 +146,51 @@ impl<'a> Outside<'a> {
             .map(|found| found.is_some())
     }
 
+    /// Fetches a schema with all that it imports.
     pub async fn source(&self, name: &Name) -> Result<Option<Source>, String> {
         let Some(root) = self.version(name).await? else { return Ok(None) };
-        let (mut source, mut seen) =
-            (Source::new(root.content.schema_type, &root.content.schema), BTreeSet::new());
-        // Each schema with the references that were not followed yet. It is added after all of them.
-        let mut open = vec![(String::new(), root)];
-        while let Some((own, mut v)) = open.pop() {
-            if v.content.references.is_empty() {
-                source.imports.extend((!open.is_empty()).then_some((own, v.content.schema)));
+        let mut source = Source::new(root.content.schema_type, &root.content.schema);
+
+        // Depth first, so that each import is added after those that it refers to.
+        let mut seen = BTreeSet::new();
+        let mut stack = vec![PendingSchema { import_name: String::new(), version: root }];
+        while let Some(mut pending) = stack.pop() {
+            if pending.version.content.references.is_empty() {
+                let is_root = stack.is_empty();
+                if !is_root {
+                    source.imports.push((pending.import_name, pending.version.content.schema));
+                }
                 continue;
             }
-            let r = v.content.references.remove(0);
-            let subject = qualified(&r.subject, &v.subject);
-            open.push((own, v));
+
+            let reference = pending.version.content.references.remove(0);
+            let subject = qualified(&reference.subject, &pending.version.subject);
+            stack.push(pending);
+
             // Parsing refuses a source that is too large, and says so in the rows.
-            if seen.len() <= IMPORTS_MAX
-                && source.bytes() + open.iter().map(|(_, v)| v.content.schema.len()).sum::<usize>()
-                    <= 2 * SOURCE_BYTES_MAX
-                && seen.insert(r.name.clone())
-            {
-                let name = Name::Subject(subject, Some(r.version).filter(|version| *version > 0));
-                open.push((
-                    r.name,
-                    self.version(&name)
-                        .await?
-                        .ok_or_else(|| format!("it refers to {name}, which does not exist"))?,
-                ));
+            if seen.len() > IMPORTS_MAX {
+                continue;
+            }
+            let pending_bytes: usize = stack.iter().map(|pending| pending.version.content.schema.len()).sum();
+            if source.bytes() + pending_bytes > 2 * SOURCE_BYTES_MAX {
+                continue;
+            }
+
+            if seen.insert(reference.name.clone()) {
+                let name = Name::Subject(subject, (reference.version > 0).then_some(reference.version));
+                let Some(version) = self.version(&name).await? else {
+                    return Err(format!("it refers to {name}, which does not exist"));
+                };
+                stack.push(PendingSchema { import_name: reference.name, version });
             }
         }
         Ok(Some(source))
     }
+}
+
+/// A schema whose imports are being fetched.
+struct PendingSchema {
+    import_name: String,
+    /// The schema, with only the references that were not followed yet.
+    version: Version,
 }

@@ -10,23 +10,26 @@ use tiering::{LakeError, crash_points, layout, read};
 use tokio::sync::Mutex;
 
 /// Copies kept for readers that still hold an older hint.
-const KEPT: u64 = 20;
+const COPIES_KEPT: u64 = 20;
 /// The size limit of a version hint, which is only a number.
 const HINT_BYTES_MAX: u64 = 64;
 /// Old copies are removed once per this many versions.
-const REMOVED: u64 = 16;
+const REMOVE_EVERY: u64 = 16;
 
 /// The version that was copied last, by the table's location.
 #[derive(Default)]
+// RENAME: VersionCopies
 pub struct Copies(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<u64>>>>);
 
 impl Copies {
     /// Forgets a table's last copied version, because another broker may have removed the table, and a new one at the same
     /// location begins at version 1.
     pub fn forget(&self, table: &LakeTable) {
-        let mut all = self.0.lock();
-        all.remove(&table.location);
-        table.beside().for_each(|(_, location, _)| drop(all.remove(location)));
+        let mut tables = self.0.lock();
+        tables.remove(&table.location);
+        for (_, location, _) in table.beside() {
+            tables.remove(location);
+        }
     }
 
     /// Copies a version, unless a later one has been. If it fails, the next commit or `catch_up` does it again. `evidence` is
@@ -39,29 +42,34 @@ impl Copies {
         bytes: bytes::Bytes,
         evidence: impl Future<Output = Result<Evidence, LakeError>>,
     ) -> Result<(), LakeError> {
-        let of_table = self.0.lock().entry(location.to_string()).or_default().clone();
-        let mut last = of_table.lock().await;
-        if version <= *last {
+        let table_lock = self.0.lock().entry(location.to_string()).or_default().clone();
+        let mut last_copied = table_lock.lock().await;
+        if version <= *last_copied {
             return Ok(());
         }
+
         store.put_over(&layout::metadata_copy(location, version), bytes).await?;
         crash_points::reached(crash_points::COPY);
         store.put_over(&layout::version_hint(location), version.to_string().into()).await?;
+
         // Not every version is copied: a commit may leave the table of dead letters as it was.
-        let former = std::mem::replace(&mut *last, version);
+        let former = std::mem::replace(&mut *last_copied, version);
         let former = if former == 0 { version.saturating_sub(1) } else { former };
-        if former / REMOVED == version / REMOVED {
+        if former / REMOVE_EVERY == version / REMOVE_EVERY {
             return Ok(());
         }
+
         // Delete many at once, because that takes only one request.
-        let first = (former / REMOVED * REMOVED).saturating_sub(KEPT) + 1;
-        let old = version.saturating_sub(KEPT).min(former);
-        let copies: Vec<String> = (first..=old).map(|v| layout::metadata_copy(location, v)).collect();
+        let first = (former / REMOVE_EVERY * REMOVE_EVERY).saturating_sub(COPIES_KEPT) + 1;
+        let last_old = version.saturating_sub(COPIES_KEPT).min(former);
+        let copies: Vec<String> =
+            (first..=last_old).map(|old| layout::metadata_copy(location, old)).collect();
         if copies.is_empty() {
-            Ok(())
-        } else {
-            store.unless_denied(store.delete_all(&evidence.await?, copies).await).map_err(LakeError::from)
+            return Ok(());
         }
+
+        let deleted = store.delete_all(&evidence.await?, copies).await;
+        Ok(store.unless_denied(deleted)?)
     }
 
     /// Copies a table's current version if the hint is behind, because a copy may have failed or been interrupted by a kill.
@@ -73,21 +81,23 @@ impl Copies {
         bytes: impl AsyncFnOnce() -> Result<bytes::Bytes, LakeError>,
         evidence: impl Future<Output = Result<Evidence, LakeError>>,
     ) -> Result<(), LakeError> {
-        let of_table = self.0.lock().entry(location.to_string()).or_default().clone();
-        let mut last = of_table.lock().await;
-        let copied = read_hint(store, location).await?;
-        let copied = match copied {
-            Some(v) if v == version && *last == 0 && is_torn(store, location, v).await => None,
-            copied => copied,
-        };
+        let table_lock = self.0.lock().entry(location.to_string()).or_default().clone();
+        let mut last_copied = table_lock.lock().await;
+
+        let mut copied = read_hint(store, location).await?;
+        if copied == Some(version) && *last_copied == 0 && is_torn(store, location, version).await {
+            copied = None;
+        }
+
         // If there is no hint, the remembered version belongs to a dropped table at the same location.
-        if copied.is_some_and(|v| v == version || (v > version && *last >= version)) {
-            *last = version.max(*last);
+        if copied.is_some_and(|hint| hint == version || (hint > version && *last_copied >= version)) {
+            *last_copied = version.max(*last_copied);
             return Ok(());
         }
+
         // Continue from the hint, so that the copies of an earlier run are removed with the next batch.
-        *last = copied.filter(|v| *v < version).unwrap_or_default();
-        drop(last);
+        *last_copied = copied.filter(|hint| *hint < version).unwrap_or_default();
+        drop(last_copied);
         self.copy(store, location, version, bytes().await?, evidence).await
     }
 
@@ -134,14 +144,16 @@ mod tests {
         for version in 4..=100 {
             copies.copy(&store, "ns/t", version, "{}".into(), seen(&store)).await.unwrap();
         }
-        let there = |v: u64| dir.path().join(layout::metadata_copy("ns/t", v)).exists();
-        let oldest = (1..=100).find(|v| there(*v)).unwrap();
+        let there = |version: u64| dir.path().join(layout::metadata_copy("ns/t", version)).exists();
+        let oldest = (1..=100).find(|version| there(*version)).unwrap();
         assert!((65..=80).contains(&oldest) && (oldest..=100).all(there), "{oldest}");
+
         // After a restart: a kill interrupted the copy of version 101.
         let again = Copies::default();
         let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
         again.catch_up(&store, "ns/t", 101, bytes, seen(&store)).await.unwrap();
         assert_eq!((hint().as_str(), there(101)), ("101", true));
+
         let never = async || Err(LakeError::Refused("it is copied already".into()));
         Copies::default().catch_up(&store, "ns/t", 101, never, seen(&store)).await.unwrap();
         copies.copy(&store, "ns/t", 102, "{}".into(), seen(&store)).await.unwrap();
@@ -154,7 +166,8 @@ mod tests {
     #[tokio::test]
     async fn a_hint_that_is_behind_or_gone_is_mended_at_any_look() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, copies) = (Store::open(dir.path()).unwrap(), Copies::default());
+        let store = Store::open(dir.path()).unwrap();
+        let copies = Copies::default();
         let path = dir.path().join(layout::version_hint("ns/t"));
         let hint = || std::fs::read_to_string(&path).unwrap();
         let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
@@ -176,13 +189,15 @@ mod tests {
     #[tokio::test]
     async fn copies_of_versions_that_come_now_and_then_go_as_well() {
         let dir = tempfile::tempdir().unwrap();
-        let (store, copies) = (Store::open(dir.path()).unwrap(), Copies::default());
+        let store = Store::open(dir.path()).unwrap();
+        let copies = Copies::default();
         // The versions of dead letters have gaps, because only some commits of a table add any.
         for version in (1..400).step_by(2) {
             copies.copy(&store, "ns/t__dlq", version, "{}".into(), seen(&store)).await.unwrap();
         }
-        let there =
-            (1..400).filter(|v| dir.path().join(layout::metadata_copy("ns/t__dlq", *v)).exists()).count();
-        assert!((10..=(KEPT + REMOVED) as usize).contains(&there), "{there}");
+        let there = (1..400)
+            .filter(|version| dir.path().join(layout::metadata_copy("ns/t__dlq", *version)).exists())
+            .count();
+        assert!((10..=(COPIES_KEPT + REMOVE_EVERY) as usize).contains(&there), "{there}");
     }
 }

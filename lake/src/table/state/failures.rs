@@ -12,7 +12,7 @@ use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use tiering::LakeError;
 
-struct Failure {
+struct TableFailure {
     why: String,
     /// It was a `LakeError::Suspended`.
     is_suspended: bool,
@@ -21,16 +21,18 @@ struct Failure {
 }
 
 #[derive(Default)]
+// RENAME: LakeFailures
 pub struct Failures {
-    tables: Mutex<BTreeMap<TopicId, Failure>>,
+    tables: Mutex<BTreeMap<TopicId, TableFailure>>,
     store: Mutex<Option<String>>,
 }
 
 fn version(image: &Image, topic: TopicId) -> u64 {
-    image.lake.get(&topic).map_or(0, |t| t.version)
+    image.lake.get(&topic).map_or(0, |table| table.version)
 }
 
 impl Failures {
+    /// Keeps a table's failure for the status, in place of its earlier one.
     pub fn keep(&self, image: &Image, topic: TopicId, why: &str) {
         self.insert(image, topic, why, false);
     }
@@ -42,7 +44,10 @@ impl Failures {
 
     fn insert(&self, image: &Image, topic: TopicId, why: &str, is_suspended: bool) {
         let mut tables = self.tables.lock();
-        tables.insert(topic, Failure { why: why.to_string(), is_suspended, version: version(image, topic) });
+        tables.insert(
+            topic,
+            TableFailure { why: why.to_string(), is_suspended, version: version(image, topic) },
+        );
         if tables.len() > image.topics.len() + image.lake.len() {
             tables.retain(|id, _| image.topics.contains_key(id) || image.lake.contains_key(id));
         }
@@ -56,17 +61,20 @@ impl Failures {
     /// The last failure of a topic's table, if nothing was committed to it since.
     pub fn of(&self, image: &Image, topic: TopicId) -> Option<String> {
         let tables = self.tables.lock();
-        tables.get(&topic).filter(|f| f.version == version(image, topic)).map(|f| f.why.clone())
+        tables
+            .get(&topic)
+            .filter(|failure| failure.version == version(image, topic))
+            .map(|failure| failure.why.clone())
     }
 
     /// The last failure of a topic's table, whatever was committed to it since.
     pub fn last(&self, topic: TopicId) -> Option<String> {
-        self.tables.lock().get(&topic).map(|f| f.why.clone())
+        self.tables.lock().get(&topic).map(|failure| failure.why.clone())
     }
 
-    /// Whether that failure was a record that suspends its partition.
+    /// Whether a table's last failure was a record that suspends its partition.
     pub fn is_suspended(&self, topic: TopicId) -> bool {
-        self.tables.lock().get(&topic).is_some_and(|f| f.is_suspended)
+        self.tables.lock().get(&topic).is_some_and(|failure| failure.is_suspended)
     }
 
     /// Notes the result of a store request that all tables depend on, and returns it.
@@ -75,6 +83,7 @@ impl Failures {
         answer
     }
 
+    /// Why the last request failed that `asked_store` has noted, if it did.
     pub fn of_store(&self) -> Option<String> {
         self.store.lock().clone()
     }
@@ -97,7 +106,8 @@ mod tests {
 
     #[test]
     fn a_failure_is_told_until_a_commit() {
-        let (failures, [a, b]) = (Failures::default(), [1, 2].map(|n| TopicId(Uuid([n; 16]))));
+        let failures = Failures::default();
+        let [a, b] = [1, 2].map(|n| TopicId(Uuid([n; 16])));
         failures.keep(&image(&[(a, 3)]), a, "no bucket");
         assert_eq!(failures.of(&image(&[(a, 3)]), a).as_deref(), Some("no bucket"));
         assert_eq!(failures.of(&image(&[(a, 4)]), a), None);

@@ -27,6 +27,7 @@ pub(crate) enum LakeStanding {
 pub(crate) struct LastLook {
     pub standing: LakeStanding,
     pub evidence: Option<Evidence>,
+    /// Until then a doubt stands without another look.
     pub doubt_ends: Instant,
 }
 
@@ -59,15 +60,15 @@ impl LakeFindings {
     /// Why unused files stay, for the tables that this broker owns.
     pub fn kept_files(&self, broker: &Broker) -> Vec<String> {
         let image = broker.metadata.image();
-        let mut kept = self.kept_files.lock();
-        kept.retain(|topic, _| {
+        let is_owned = |topic: &TopicId| {
             image.lake.contains_key(topic) && owners::owner(&image, *topic) == Some(broker.me)
-        });
+        };
+
+        let mut kept = self.kept_files.lock();
+        kept.retain(|topic, _| is_owned(topic));
 
         let mut late = self.late_files.lock();
-        late.retain(|topic| {
-            image.lake.contains_key(topic) && owners::owner(&image, *topic) == Some(broker.me)
-        });
+        late.retain(is_owned);
         let late = late.iter().filter_map(|topic| image.lake.get(topic)).map(|table| {
             format!(
                 "files of table {0} that a restore left out are now in lost+found/. `lipno lake repair {0} --lost-and-found --as \
@@ -83,6 +84,7 @@ impl LakeFindings {
         self.has_doubted.load(Ordering::Relaxed)
     }
 
+    /// The namespace with the saves, if the last look has found the lake to be this cluster's.
     pub(in crate::table) fn own_line(&self) -> Option<String> {
         match &self.last.lock().as_ref()?.standing {
             LakeStanding::Own { line } => Some(line.clone()),

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tiering::write::convert::Attempts;
 
 /// The partition index under which a commit holds the table's metadata objects.
+// RENAME: METADATA_PARTITION
 pub(crate) const TABLE: PartitionIndex = PartitionIndex(-1);
 
 struct JobNames {
@@ -22,7 +23,7 @@ struct JobNames {
 }
 
 #[derive(Default)]
-struct Names {
+struct HeldNames {
     /// Names stored by conversions of ranges and by their commits.
     ranges: BTreeMap<TopicPartition, Attempts>,
     /// Names stored by merges, rebuilds and other jobs that replace files.
@@ -32,9 +33,11 @@ struct Names {
 }
 
 #[derive(Default)]
-pub(crate) struct Held(parking_lot::Mutex<Names>);
+// RENAME: HeldFiles
+pub(crate) struct Held(parking_lot::Mutex<HeldNames>);
 
 /// The names of one job, held until this is dropped.
+// RENAME: HeldJobFiles
 pub(crate) struct Job<'a> {
     held: &'a Held,
     rebuilds: Option<TopicId>,
@@ -45,8 +48,10 @@ impl Job<'_> {
     /// The names that came after the last `Held::mark_proposed`.
     pub fn unproposed(&self) -> Vec<String> {
         let all = self.held.0.lock();
-        let own = all.jobs.iter().find(|job| Arc::ptr_eq(&job.names, &self.names));
-        own.map(|job| job.names.lock().iter().skip(job.proposed).cloned().collect()).unwrap_or_default()
+        let Some(job) = all.jobs.iter().find(|job| Arc::ptr_eq(&job.names, &self.names)) else {
+            return Vec::new();
+        };
+        job.names.lock().iter().skip(job.proposed).cloned().collect()
     }
 }
 
@@ -93,13 +98,16 @@ impl Held {
     }
 
     /// Whether a rebuild of the table is running. A stopped rebuild that waits to be resumed does not count.
+    // RENAME: is_being_rebuilt
     pub fn is_rebuilt(&self, topic: TopicId) -> bool {
         self.0.lock().rebuilt.contains_key(&topic)
     }
 
     /// Notes whether the table's running rebuild has been through all rows once, and only catches up with new ones.
-    pub fn set_catching_up(&self, topic: TopicId, is_so: bool) {
-        self.0.lock().rebuilt.entry(topic).and_modify(|flag| *flag = is_so);
+    pub fn set_catching_up(&self, topic: TopicId, is_catching_up: bool) {
+        if let Some(flag) = self.0.lock().rebuilt.get_mut(&topic) {
+            *flag = is_catching_up;
+        }
     }
 
     pub fn is_catching_up(&self, topic: TopicId) -> bool {
@@ -145,8 +153,10 @@ mod tests {
 
     #[test]
     fn a_job_that_ends_leaves_the_names_of_others() {
-        let (held, topic) = (Held::default(), TopicId(Uuid([1; 16])));
-        let (first, second) = (held.job(topic), held.rebuild(topic));
+        let held = Held::default();
+        let topic = TopicId(Uuid([1; 16]));
+        let first = held.job(topic);
+        let second = held.rebuild(topic);
         assert!(held.is_rebuilt(topic) && !held.is_catching_up(topic));
         held.set_catching_up(topic, true);
         assert!(held.is_catching_up(topic));

@@ -5,6 +5,7 @@ use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Files that are missing or damaged.
+// RENAME: TableDamage
 pub(crate) struct Harm {
     pub why: String,
     /// They have only records that no consumer may read any more, so keeping a log cannot help.
@@ -13,6 +14,7 @@ pub(crate) struct Harm {
 
 /// The tables that are suspected, each with what it lacks once that is known.
 #[derive(Default)]
+// RENAME: DamagedTables
 pub struct Lost(Mutex<BTreeMap<TopicId, Option<Harm>>>);
 
 impl Lost {
@@ -38,9 +40,10 @@ impl Lost {
 
     /// The topics whose tables are known to lack files.
     pub fn topics(&self) -> BTreeSet<TopicId> {
-        self.0.lock().iter().filter(|(_, why)| why.is_some()).map(|(id, _)| *id).collect()
+        self.0.lock().iter().filter(|(_, harm)| harm.is_some()).map(|(topic, _)| *topic).collect()
     }
 
+    /// What a topic's table is known to lack.
     pub fn why(&self, topic: TopicId) -> Option<String> {
         self.0.lock().get(&topic)?.as_ref().map(|harm| harm.why.clone())
     }

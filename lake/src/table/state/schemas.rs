@@ -6,11 +6,24 @@ use schemas::frame::Tag;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use tiering::columns::{Framing, Known, Name, Side};
+
+/// The cache is emptied once it is larger than this.
 const CACHED_BYTES_MAX: usize = 32 << 20;
+/// What a cached schema counts for besides its text.
+const ENTRY_BYTES: usize = 1_000;
+/// A time that is never recent, and can be subtracted from the present without overflow.
+const LONG_AGO_MS: i64 = i64::MIN / 2;
+
+#[derive(Clone)]
+pub(in crate::table) struct CachedSchema {
+    pub schema: Arc<Known>,
+    /// When the registry was last asked for the schema.
+    pub asked_ms: i64,
+}
 
 /// Which of a table's files are searched for schemas.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Extent {
+pub(crate) enum SearchExtent {
     Sample,
     All,
 }
@@ -18,11 +31,11 @@ pub(crate) enum Extent {
 /// What the broker has got from registries. Times are monotonic milliseconds.
 #[derive(Default)]
 pub struct SchemaCache {
-    /// Each with when it was last asked for.
-    pub(in crate::table) schemas: Mutex<BTreeMap<Name, (Arc<Known>, i64)>>,
+    schemas: Mutex<BTreeMap<Name, CachedSchema>>,
+    /// Whether the registry has, or has had, a subject for a topic's keys or values.
     pub(in crate::table) subjects: Mutex<BTreeMap<(TopicId, Side), bool>>,
     /// The topics whose files were searched for schemas that their registry lacks.
-    pub(in crate::table) searched: Mutex<BTreeMap<TopicId, Extent>>,
+    pub(in crate::table) searched: Mutex<BTreeMap<TopicId, SearchExtent>>,
     /// The topics whose registry has had another schema under a known id.
     pub(in crate::table) replaced: Mutex<BTreeMap<TopicId, Name>>,
     pub(in crate::table) outside: OnceLock<Result<reqwest::Client, String>>,
@@ -30,6 +43,15 @@ pub struct SchemaCache {
 }
 
 impl SchemaCache {
+    pub(in crate::table) fn get(&self, name: &Name) -> Option<CachedSchema> {
+        self.schemas.lock().get(name).cloned()
+    }
+
+    /// Whether a topic's keys or values are known to have had a subject.
+    pub(in crate::table) fn knows_subject(&self, topic: TopicId, side: Side) -> bool {
+        self.subjects.lock().get(&(topic, side)) == Some(&true)
+    }
+
     pub fn has_replaced(&self, topic: TopicId) -> bool {
         self.replaced.lock().contains_key(&topic)
     }
@@ -43,7 +65,7 @@ impl SchemaCache {
 
     /// Lets the next old rows search all files again, because other brokers may have written some since the last search.
     pub(crate) fn search_again(&self, topic: TopicId) {
-        self.searched.lock().entry(topic).and_modify(|extent| *extent = Extent::Sample);
+        self.searched.lock().entry(topic).and_modify(|extent| *extent = SearchExtent::Sample);
     }
 
     /// Adds the schemas of a file. They count as old, so that the registry is asked first.
@@ -53,19 +75,26 @@ impl SchemaCache {
                 if matches!(name, Name::Tag(Tag::Id(_) | Tag::Guid(_))) {
                     self.subjects.lock().insert((topic, side), true);
                 }
-                self.schemas.lock().entry(name.clone()).or_insert_with(|| (schema.clone(), i64::MIN / 2));
+                self.schemas
+                    .lock()
+                    .entry(name.clone())
+                    .or_insert_with(|| CachedSchema { schema: schema.clone(), asked_ms: LONG_AGO_MS });
             }
         }
     }
 
     pub(in crate::table) fn keep(&self, name: &Name, schema: &Arc<Known>, now_ms: i64) {
-        let mut all = self.schemas.lock();
-        if !all.contains_key(name)
-            && all.values().map(|(known, _)| known.source.bytes() + 1_000).sum::<usize>() > CACHED_BYTES_MAX
-        {
-            all.clear();
-            self.searched.lock().clear();
+        let mut schemas = self.schemas.lock();
+        if !schemas.contains_key(name) {
+            let bytes: usize =
+                schemas.values().map(|cached| cached.schema.source.bytes() + ENTRY_BYTES).sum();
+            if bytes > CACHED_BYTES_MAX {
+                schemas.clear();
+                // What the searches of files have found is gone too.
+                self.searched.lock().clear();
+            }
         }
-        all.insert(name.clone(), (schema.clone(), now_ms));
+
+        schemas.insert(name.clone(), CachedSchema { schema: schema.clone(), asked_ms: now_ms });
     }
 }

@@ -8,15 +8,18 @@ use tiering::columns::Tally;
 
 /// Statistics on one table's values that had no column, since the broker started.
 #[derive(Clone, Default)]
-struct Seen {
+struct TableTally {
     tally: Arc<Mutex<Tally>>,
-    /// The most keys in one batch that got no column because of the column limit, and the number of columns at that time.
-    crowded: (usize, usize),
+    /// The most keys in one batch that got no column because of the column limit.
+    crowded_keys: usize,
+    /// How many columns the table had at that batch.
+    columns_then: usize,
 }
 
-/// The `Seen` of every table.
+/// The tallies of all tables.
 #[derive(Default)]
-pub struct Tallies(Mutex<BTreeMap<TopicId, Seen>>);
+// RENAME: ColumnTallies
+pub struct Tallies(Mutex<BTreeMap<TopicId, TableTally>>);
 
 impl Tallies {
     pub(crate) fn of(&self, topic: TopicId) -> Arc<Mutex<Tally>> {
@@ -25,21 +28,25 @@ impl Tallies {
 
     /// How many keys of one batch got no column because of the column limit. `columns` is the table's current count.
     pub fn crowded(&self, topic: TopicId, columns: usize) -> usize {
-        let (keys, then) = self.0.lock().get(&topic).map_or((0, 0), |seen| seen.crowded);
+        let tables = self.0.lock();
+        let Some(table) = tables.get(&topic) else { return 0 };
+
         // Assume that the columns added since then were for those keys.
-        keys.saturating_sub(columns.saturating_sub(then))
+        let added = columns.saturating_sub(table.columns_then);
+        table.crowded_keys.saturating_sub(added)
     }
 
     /// Notes that `keys` keys of a batch got no column while the table had `columns`. Returns whether they are the first.
     pub(crate) fn note_crowded(&self, topic: TopicId, keys: usize, columns: usize) -> bool {
-        let mut all = self.0.lock();
-        let seen = all.entry(topic).or_default();
-        let is_news = seen.crowded.0 == 0;
+        let mut tables = self.0.lock();
+        let table = tables.entry(topic).or_default();
+        let is_first = table.crowded_keys == 0;
 
-        if keys >= seen.crowded.0 {
-            seen.crowded = (keys, columns);
+        if keys >= table.crowded_keys {
+            table.crowded_keys = keys;
+            table.columns_then = columns;
         }
-        is_news
+        is_first
     }
 
     /// Forgets tables that no longer exist.
