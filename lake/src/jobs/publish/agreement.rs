@@ -20,9 +20,11 @@ pub(crate) enum PublishMessage {
 
 /// What a broker's configs say about publishing.
 #[derive(Debug, Serialize, Deserialize)]
+// RENAME: PublishSettings
 pub struct Configured {
+    /// The broker's outer catalogs, by their names in messages.
     places: Vec<String>,
-    /// Its `lake.publish`.
+    /// The broker's `lake.publish`.
     by_default: bool,
 }
 
@@ -35,33 +37,38 @@ impl Configured {
 
 /// The other writers that disagree.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Disagreement {
-    /// They do not have the catalog.
+pub(super) struct ConfigDisagreement {
+    /// The writers that do not have the catalog.
     pub lacking: Vec<BrokerId>,
-    /// They have it, with another `lake.publish`.
+    /// The writers that have the catalog, but another `lake.publish`.
     pub other_default: Vec<BrokerId>,
-    /// One has not answered. The cluster's status names such a broker anyway.
+    /// Some writer has not answered. The cluster's status names such a broker anyway.
     pub is_incomplete: bool,
 }
 
-impl Disagreement {
-    pub async fn find(broker: &Broker, outer: &Outer) -> Disagreement {
+impl ConfigDisagreement {
+    /// Asks all other writers for their configs, and compares them with this broker's.
+    pub async fn find(broker: &Broker, outer: &Outer) -> ConfigDisagreement {
         let others: Vec<BrokerId> =
             owners::writers(&broker.metadata.image()).filter(|id| *id != broker.me).collect();
         let ask =
             async |id| (id, ask::one::<Configured>(broker, id, &PublishMessage::Publishing, SOON).await);
-        let mut found = Disagreement::default();
+
+        let mut disagreement = ConfigDisagreement::default();
         for (id, theirs) in join_all(others.into_iter().map(ask)).await {
             match theirs {
-                Ok(theirs) if !theirs.places.contains(&outer.place) => found.lacking.push(id),
-                Ok(theirs) if theirs.by_default != names::by_default(broker) => found.other_default.push(id),
+                Ok(theirs) if !theirs.places.contains(&outer.place) => disagreement.lacking.push(id),
+                Ok(theirs) if theirs.by_default != names::by_default(broker) => {
+                    disagreement.other_default.push(id)
+                }
                 Ok(_) => {}
-                Err(_) => found.is_incomplete = true,
+                Err(_) => disagreement.is_incomplete = true,
             }
         }
-        found
+        disagreement
     }
 
+    /// A sentence for the operator on each writer that disagrees about the catalog `place`.
     pub fn sentences(&self, place: &str) -> impl Iterator<Item = String> {
         let lacks = move |id: &BrokerId| format!("broker {} does not publish its tables in {place}", id.0);
         let differs = move |id: &BrokerId| {

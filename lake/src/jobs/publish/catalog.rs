@@ -3,7 +3,7 @@
 //! An error says what to do next: after `Conflict`, read the entry again; after `Retry`, let all tables wait, because the catalog
 //! is away or throttles; after `Refused`, let only this table wait.
 
-use super::machine::{Entry, Pace};
+use super::machine::{CallPace, CatalogEntry};
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -20,8 +20,8 @@ const WORDS_MAX: usize = 600;
 pub const PAGES_MAX: usize = 10_000;
 
 /// An entry, with all that the catalog has said about it.
-pub struct Found {
-    pub entry: Entry,
+pub struct LoadedEntry {
+    pub entry: CatalogEntry,
     pub body: Value,
     /// The URI of the metadata file that the catalog itself reads, which differs from the entry's if the catalog has written it.
     pub location: String,
@@ -30,31 +30,36 @@ pub struct Found {
 }
 
 /// The version of a table that an entry is to show.
-pub struct Target {
+pub struct TargetVersion {
     /// The URI of its metadata file.
     pub file: String,
     pub table: TableMetadata,
 }
 
-/// An entry's name, with an error if it could not be read, so that it is unknown whose it is.
-pub type Stray = (String, Result<(), LakeError>);
+/// An entry that no published table accounts for.
+pub struct StrayEntry {
+    pub name: String,
+    /// Why the entry could not be read. It is then unknown whose it is.
+    pub read_error: Option<LakeError>,
+}
 
+/// The client of one outer catalog.
 pub trait Catalog {
     /// Creates the database or namespace if it is missing, and tries the broker's rights without changing a table.
     async fn check(&self) -> Result<(), LakeError>;
-    async fn read(&self, name: &str) -> Result<Option<Found>, LakeError>;
+    async fn read(&self, name: &str) -> Result<Option<LoadedEntry>, LakeError>;
     /// Fails with `Conflict` if the name is taken.
-    async fn create(&self, name: &str, target: &Target) -> Result<(), LakeError>;
+    async fn create(&self, name: &str, target: &TargetVersion) -> Result<(), LakeError>;
     /// Fails with `Conflict` if the entry is no longer `found`, as far as the catalog can tell.
-    async fn update(&self, name: &str, found: &Found, target: &Target) -> Result<(), LakeError>;
+    async fn update(&self, name: &str, found: &LoadedEntry, target: &TargetVersion) -> Result<(), LakeError>;
     /// Removes only the entry, never a file. One that is missing is removed already.
     async fn delete(&self, name: &str) -> Result<(), LakeError>;
     /// The names of the entries that this cluster has made or may have made, but for those that are `wanted`.
-    async fn strays(&self, wanted: &BTreeSet<String>) -> Result<Vec<Stray>, LakeError>;
+    async fn strays(&self, wanted: &BTreeSet<String>) -> Result<Vec<StrayEntry>, LakeError>;
 }
 
-/// One broker's way to one catalog.
-pub struct Line {
+/// One broker's rate-limited connection to one catalog, with what tells this cluster's entries from others'.
+pub struct CatalogConnection {
     pub store: Arc<Store>,
     pub calls: Arc<Calls>,
     pub cluster_id: String,
@@ -64,14 +69,14 @@ pub struct Line {
     pub namespaces: RefCell<BTreeSet<String>>,
     /// The database or namespace was missing for a table, so the other tables' entries are gone too.
     pub was_emptied: Cell<bool>,
-    pace: RefCell<Pace>,
+    pace: RefCell<CallPace>,
     /// The zero of the pace's clock.
     began: Instant,
 }
 
-impl Line {
-    pub fn new(store: Arc<Store>, calls: Arc<Calls>, image: &metadata::Image) -> Line {
-        Line {
+impl CatalogConnection {
+    pub fn new(store: Arc<Store>, calls: Arc<Calls>, image: &metadata::Image) -> CatalogConnection {
+        CatalogConnection {
             store,
             calls,
             cluster_id: image.cluster_id.clone(),
@@ -100,6 +105,7 @@ impl Line {
 }
 
 /// A catalog's message as one line of bounded length.
+// RENAME: one_line_message
 pub fn words(text: &str) -> String {
     // After this, AWS repeats the signed request, which has the broker's session token.
     let text = text.split("The Canonical String").next().unwrap_or_default();

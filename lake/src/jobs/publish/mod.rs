@@ -22,7 +22,7 @@ pub(crate) mod task;
 
 use lipno_broker::broker::Broker;
 use lipno_broker::config::lake::LakeConfig;
-use machine::Schedule;
+use machine::PublishSchedule;
 use metadata::LakeTable;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
@@ -30,15 +30,17 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tiering::orphans::sweep::Ages;
 
+/// The protocol of an outer catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+// RENAME: CatalogKind
 pub enum Kind {
     Glue,
     Rest,
 }
 
 impl Kind {
-    /// Its name in metrics.
+    /// The catalog's name in metrics.
     pub fn word(self) -> &'static str {
         match self {
             Kind::Glue => "glue",
@@ -47,32 +49,40 @@ impl Kind {
     }
 
     /// The outer catalogs that these configs name, each with the words for it in messages.
-    fn all(c: &LakeConfig) -> impl Iterator<Item = (Kind, String)> {
-        let glue = c.glue.as_ref().map(|g| (Kind::Glue, format!("Glue database {}", g.database)));
-        let rest = c
+    fn all(config: &LakeConfig) -> impl Iterator<Item = (Kind, String)> {
+        let glue = config.glue.as_ref().map(|glue| (Kind::Glue, format!("Glue database {}", glue.database)));
+        let rest = config
             .rest
             .as_ref()
-            .map(|r| (Kind::Rest, format!("namespace {} of {}", r.namespace.join("."), r.url)));
+            .map(|rest| (Kind::Rest, format!("namespace {} of {}", rest.namespace.join("."), rest.url)));
         glue.into_iter().chain(rest)
     }
 }
 
+/// Why the check of the broker's rights, or the removal of entries, is failing.
+#[derive(Clone)]
+struct CatalogFailure {
+    why: String,
+    /// When the first of the failures in a row happened, on the monotonic clock.
+    since_ms: i64,
+}
+
 /// What this broker knows of one outer catalog.
+// RENAME: OuterCatalog
 pub struct Outer {
     kind: Kind,
-    /// Such as "Glue database shop".
+    /// The catalog's name in messages, such as "Glue database shop".
     place: String,
-    /// Of the tables that this broker owns.
-    schedule: Mutex<Schedule>,
-    /// Why the check of the broker's rights, or the removal of entries, has failed, and since when on the monotonic clock.
-    failure: Mutex<Option<(String, i64)>>,
-    disagreement: Mutex<agreement::Disagreement>,
+    /// When the tables that this broker owns are published.
+    schedule: Mutex<PublishSchedule>,
+    failure: Mutex<Option<CatalogFailure>>,
+    disagreement: Mutex<agreement::ConfigDisagreement>,
 }
 
 impl Outer {
-    pub(crate) fn all(c: &LakeConfig) -> Vec<Outer> {
-        let schedule = || Mutex::new(Schedule::new(c.publish_interval_ms));
-        Kind::all(c)
+    pub(crate) fn all(config: &LakeConfig) -> Vec<Outer> {
+        let schedule = || Mutex::new(PublishSchedule::new(config.publish_interval_ms));
+        Kind::all(config)
             .map(|(kind, place)| Outer {
                 kind,
                 place,
@@ -85,6 +95,7 @@ impl Outer {
 }
 
 /// The URIs of the metadata files that a sweep of the table at `location` must keep. `None` if the sweep must be put off.
+// RENAME: files_to_keep
 pub(crate) fn kept(
     broker: &Broker,
     outers: &[Outer],
@@ -93,15 +104,22 @@ pub(crate) fn kept(
 ) -> Option<Vec<String>> {
     let image = broker.metadata.image();
     let entries = if outers.is_empty() { Vec::new() } else { names::of_topic(broker, &image, topic) };
-    let Some(entry) = entries.iter().find(|e| e.location == location) else { return Some(Vec::new()) };
+    let Some(entry) = entries.iter().find(|entry| entry.location == location) else {
+        return Some(Vec::new());
+    };
+
     // Dead letters have no entry if a topic's table has their name.
-    let is_taken = |(id, t): (&TopicId, &Arc<LakeTable>)| {
-        *id != topic && t.table == entry.name && !names::of_topic(broker, &image, *id).is_empty()
+    let is_taken = |(id, table): (&TopicId, &Arc<LakeTable>)| {
+        *id != topic && table.table == entry.name && !names::of_topic(broker, &image, *id).is_empty()
     };
     if image.lake.iter().any(is_taken) {
         return Some(Vec::new());
     }
+
     let now_ms = broker.clock.mono_ms();
-    let all = outers.iter().map(|outer| outer.schedule.lock().kept(&entry.name, now_ms, ages));
-    all.collect::<Option<Vec<_>>>().map(|all| all.concat())
+    let mut files = Vec::new();
+    for outer in outers {
+        files.extend(outer.schedule.lock().kept(&entry.name, now_ms, ages)?);
+    }
+    Some(files)
 }

@@ -4,7 +4,7 @@
 //!
 //! Called by `lipno lake status`, `lipno cluster status` and the metrics.
 
-use super::machine::Progress;
+use super::machine::{EntryFailure, EntryProgress};
 use super::{Kind, Outer, names};
 use lipno_broker::broker::Broker;
 use metadata::Image;
@@ -18,6 +18,7 @@ const BEHIND_MS: i64 = 900_000;
 
 /// The entry of a table, or of its dead letters, in one outer catalog.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+// RENAME: CatalogEntryStatus
 pub struct Published {
     pub catalog: Kind,
     pub name: String,
@@ -33,26 +34,32 @@ pub struct Published {
 #[derive(Clone, Debug, Serialize)]
 pub struct CatalogStatus {
     pub catalog: Kind,
-    /// Such as "Glue database shop".
+    /// The catalog's name in messages, such as "Glue database shop".
     pub place: String,
     /// A wrong key, region or right, or why old entries cannot be removed.
     pub error: Option<String>,
 }
 
 pub fn catalogs(outers: &[Outer]) -> Vec<CatalogStatus> {
-    let error = |o: &Outer| {
-        let failure = o.failure.lock().clone().map(|(why, _)| why);
-        failure.or_else(|| o.disagreement.lock().sentences(&o.place).next())
+    let error = |outer: &Outer| {
+        let failure = outer.failure.lock().clone().map(|failure| failure.why);
+        failure.or_else(|| outer.disagreement.lock().sentences(&outer.place).next())
     };
     outers
         .iter()
-        .map(|o| CatalogStatus { catalog: o.kind, place: o.place.clone(), error: error(o) })
+        .map(|outer| CatalogStatus { catalog: outer.kind, place: outer.place.clone(), error: error(outer) })
         .collect()
 }
 
-fn published(outer: &Outer, name: &str, p: Progress) -> Published {
-    let error = p.failure.map(|(why, _)| why);
-    Published { catalog: outer.kind, name: name.into(), metadata: p.file, lag_ms: p.lag_ms, error }
+fn entry_status(outer: &Outer, name: &str, progress: EntryProgress) -> Published {
+    let error = progress.failure.map(|failure| failure.why);
+    Published {
+        catalog: outer.kind,
+        name: name.into(),
+        metadata: progress.file,
+        lag_ms: progress.lag_ms,
+        error,
+    }
 }
 
 /// The entries of a topic's tables, if this broker owns them.
@@ -60,15 +67,21 @@ pub(crate) fn of_topic(broker: &Broker, outers: &[Outer], image: &Image, topic: 
     if outers.is_empty() || metadata::lake::owners::owner(image, topic) != Some(broker.me) {
         return Vec::new();
     }
-    let (all, now_ms) = (names::of_topic(broker, image, topic), broker.clock.mono_ms());
-    let one = |(outer, wanted): (&Outer, &names::Wanted)| {
-        let progress = outer.schedule.lock().progress(&wanted.name, now_ms).unwrap_or_default();
-        // The loop may not have seen the newest commit yet.
-        let is_behind =
-            wanted.is_unsaved || progress.file.as_ref().is_none_or(|file| !file.ends_with(&wanted.metadata));
-        published(outer, &wanted.name, Progress { lag_ms: progress.lag_ms.max(is_behind.into()), ..progress })
-    };
-    outers.iter().flat_map(|outer| all.iter().map(move |wanted| (outer, wanted))).map(one).collect()
+
+    let tables = names::of_topic(broker, image, topic);
+    let now_ms = broker.clock.mono_ms();
+    let mut entries = Vec::new();
+    for outer in outers {
+        for table in &tables {
+            let mut progress = outer.schedule.lock().progress(&table.name, now_ms).unwrap_or_default();
+            // The loop may not have seen the newest commit yet.
+            let is_behind = table.is_unsaved
+                || progress.file.as_ref().is_none_or(|file| !file.ends_with(&table.metadata));
+            progress.lag_ms = progress.lag_ms.max(i64::from(is_behind));
+            entries.push(entry_status(outer, &table.name, progress));
+        }
+    }
+    entries
 }
 
 /// Adds the entries that this broker's configs call for, but of which the table's owner has said nothing.
@@ -76,65 +89,92 @@ pub(crate) fn add_missing(
     broker: &Broker,
     outers: &[Outer],
     (image, topic): (&Image, TopicId),
-    all: &mut Vec<Published>,
+    entries: &mut Vec<Published>,
 ) {
     for outer in outers {
-        if all.iter().all(|p| p.catalog != outer.kind) {
-            let why = "its owner does not answer, or has no such catalog in its configs";
-            let silent = || Progress { failure: Some((why.into(), 0)), ..Progress::default() };
-            all.extend(
-                names::of_topic(broker, image, topic).iter().map(|w| published(outer, &w.name, silent())),
-            );
+        if entries.iter().any(|entry| entry.catalog == outer.kind) {
+            continue;
+        }
+
+        let why = "its owner does not answer, or has no such catalog in its configs";
+        for table in names::of_topic(broker, image, topic) {
+            let failure = Some(EntryFailure { why: why.into(), age_ms: 0 });
+            entries.push(entry_status(
+                outer,
+                &table.name,
+                EntryProgress { failure, ..EntryProgress::default() },
+            ));
         }
     }
 }
 
-/// Calls `each` with the entries of the tables that this broker owns.
-fn owned<T>(broker: &Broker, outers: &[Outer], each: impl Fn(&Outer, &str, Progress) -> Option<T>) -> Vec<T> {
-    let (now_ms, mut all) = (broker.clock.mono_ms(), Vec::new());
+/// Collects what `pick` returns for the entry of each table that this broker owns, in each catalog.
+fn filter_map_entries<T>(
+    broker: &Broker,
+    outers: &[Outer],
+    pick: impl Fn(&Outer, &str, EntryProgress) -> Option<T>,
+) -> Vec<T> {
+    let now_ms = broker.clock.mono_ms();
+    let mut picked = Vec::new();
     for outer in outers {
         let schedule = outer.schedule.lock();
-        all.extend(schedule.names().filter_map(|name| each(outer, name, schedule.progress(name, now_ms)?)));
+        picked
+            .extend(schedule.names().filter_map(|name| pick(outer, name, schedule.progress(name, now_ms)?)));
     }
-    all
+    picked
 }
 
 /// The largest lag in one catalog among the tables that this broker owns.
 pub fn lag_ms(broker: &Broker, outers: &[Outer], kind: Kind) -> i64 {
-    owned(broker, outers, |outer, _, progress| (outer.kind == kind).then_some(progress.lag_ms))
-        .into_iter()
-        .max()
-        .unwrap_or(0)
+    let lags = filter_map_entries(broker, outers, |outer, _, progress| {
+        (outer.kind == kind).then_some(progress.lag_ms)
+    });
+    lags.into_iter().max().unwrap_or(0)
 }
 
 /// A sentence for each entry or catalog that needs an operator.
 pub fn troubles(broker: &Broker, outers: &[Outer]) -> Vec<String> {
-    let slow = match broker.metadata.image().saves.is_on {
-        true => "its commits are not saved, or the broker has too many busy tables",
-        false => "the broker has too many busy tables",
+    let why_slow = if broker.metadata.image().saves.is_on {
+        "its commits are not saved, or the broker has too many busy tables"
+    } else {
+        "the broker has too many busy tables"
     };
-    let mut all = owned(broker, outers, |outer, name, Progress { lag_ms, failure, .. }| {
-        let why = failure.filter(|(_, ms)| *ms >= FAILING_MS).map(|(why, _)| why);
-        let why = why.or_else(|| (lag_ms >= BEHIND_MS).then(|| slow.into()))?;
-        Some(format!("{name} is {} s behind in {}: {why}", lag_ms / 1_000, outer.place))
+    let mut troubles = filter_map_entries(broker, outers, |outer, name, progress| {
+        let why = match &progress.failure {
+            Some(failure) if failure.age_ms >= FAILING_MS => failure.why.as_str(),
+            _ if progress.lag_ms >= BEHIND_MS => why_slow,
+            _ => return None,
+        };
+        Some(format!("{name} is {} s behind in {}: {why}", progress.lag_ms / 1_000, outer.place))
     });
+
     for outer in outers {
-        let failure =
-            outer.failure.lock().clone().filter(|(_, ms)| broker.clock.mono_ms() - ms >= FAILING_MS);
-        all.extend(failure.map(|(why, _)| format!("{}: {why}", outer.place)));
+        let failure = outer.failure.lock().clone();
+        if let Some(failure) = failure
+            && broker.clock.mono_ms() - failure.since_ms >= FAILING_MS
+        {
+            troubles.push(format!("{}: {}", outer.place, failure.why));
+        }
     }
-    all
+    troubles
 }
 
 /// A sentence for each other broker whose configs differ.
 pub fn disagreements(outers: &[Outer]) -> Vec<String> {
-    outers.iter().flat_map(|o| Vec::from_iter(o.disagreement.lock().sentences(&o.place))).collect()
+    outers
+        .iter()
+        .flat_map(|outer| Vec::from_iter(outer.disagreement.lock().sentences(&outer.place)))
+        .collect()
 }
 
 /// Says how many tables this broker's configs have published, and where.
 pub fn note(broker: &Broker, image: &Image) -> Option<String> {
     let places: Vec<String> = Kind::all(&broker.config.lake).map(|(_, place)| place).collect();
-    let count = (!places.is_empty()).then(|| names::all(broker, image).len())?;
+    if places.is_empty() {
+        return None;
+    }
+
+    let count = names::all(broker, image).len();
     let tables = if count == 1 { "1 table goes".into() } else { format!("{count} tables go") };
     Some(format!("{tables} to {}; lipno lake status says how far each is behind", places.join(" and to ")))
 }

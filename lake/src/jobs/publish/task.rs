@@ -6,13 +6,15 @@
 //!
 //! Spawned by `service::start`.
 
-use super::agreement::Disagreement;
-use super::catalog::{self, Catalog, Found, Line, Target};
-use super::glue::Glue;
-use super::machine::{Failure, IDLE_MS, Origin, Outcome, Pass, Record, Step};
-use super::names::{self, Wanted};
-use super::rest::Rest;
-use super::{Kind, Outer, strays};
+use super::agreement::ConfigDisagreement;
+use super::catalog::{self, Catalog, CatalogConnection, LoadedEntry, TargetVersion};
+use super::glue::GlueCatalog;
+use super::machine::{
+    EntryChange, EntryOrigin, IDLE_MS, PassFailure, PassOutcome, PassStep, PublishPass, RaftRecord,
+};
+use super::names::{self, PublishedTable};
+use super::rest::RestCatalog;
+use super::{CatalogFailure, Kind, Outer, strays};
 use crate::table::lake::Lake;
 use futures::StreamExt;
 use futures::future::join_all;
@@ -32,9 +34,11 @@ use tokio::sync::{Notify, oneshot};
 /// The most tables that are published at once. So the calls keep their pace while the catalog or the store takes up to 3 s
 /// to answer.
 const AT_ONCE: usize = 16;
-/// The least time between two looks at all tables, and what 1,000 tables add to it.
-const FOLLOW: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(500));
-const COMPARE: Duration = Duration::from_secs(5);
+/// The least time between two looks at all tables.
+const FOLLOW_PAUSE_MIN: Duration = Duration::from_millis(100);
+const FOLLOW_PAUSE_PER_1000_TABLES: Duration = Duration::from_millis(500);
+const FOLLOW_PAUSE_MAX: Duration = Duration::from_secs(5);
+const COMPARE_EVERY: Duration = Duration::from_secs(5);
 /// How often a pass begins again at once after a conflict.
 const CONFLICTS_MAX: usize = 3;
 const TAKEN: &str =
@@ -45,56 +49,77 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, outers: Arc<[Outer]>) {
     if outers.is_empty() {
         return;
     }
+
     // Aborting this task drops the sender, which ends the thread.
     let (_running, aborted) = oneshot::channel::<()>();
-    let b = broker.clone();
-    let served = outers.clone();
+    let thread_broker = broker.clone();
+    let thread_outers = outers.clone();
     let work = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
-            let all = join_all(served.iter().map(|outer| serve(&b, &lake, outer)));
+            let all = join_all(thread_outers.iter().map(|outer| serve(&thread_broker, &lake, outer)));
             drop(runtime.block_on(futures::future::select(all, aborted)));
         }
-        Err(e) => cannot_start(&b, &served, &e),
+        Err(e) => cannot_start(&thread_broker, &thread_outers, &e),
     };
+
     match std::thread::Builder::new().name("lake-publish".into()).spawn(work) {
         Ok(_) => std::future::pending().await,
         Err(e) => cannot_start(&broker, &outers, &e),
     }
 }
 
-fn cannot_start(broker: &Broker, outers: &[Outer], e: &std::io::Error) {
-    outers.iter().for_each(|outer| outer.fail(broker, &Refused(format!("its thread cannot start: {e}"))));
+fn cannot_start(broker: &Broker, outers: &[Outer], error: &std::io::Error) {
+    for outer in outers {
+        outer.fail(broker, &Refused(format!("its thread cannot start: {error}")));
+    }
 }
 
 async fn serve(broker: &Broker, lake: &Lake, outer: &Outer) {
-    let work = async {
-        let (store, config) = (lake.store()?, &broker.config.lake);
-        let calls = store.calls().ok_or_else(|| Refused("the lake is not in S3".into()))?;
-        let line = Line::new(store, calls, &broker.metadata.image());
-        line.namespaces.borrow_mut().insert(lake.namespace.clone());
-        match (outer.kind, &config.glue, &config.rest) {
-            (Kind::Glue, Some(glue), _) => {
-                Publisher::run(broker, outer, &line, Glue::new(&line, glue)?).await
-            }
-            (Kind::Rest, _, Some(rest)) => {
-                Publisher::run(broker, outer, &line, Rest::new(broker, lake, &line, rest)).await
-            }
-            _ => {}
+    if let Err(why) = connect_and_publish(broker, lake, outer).await {
+        outer.fail(broker, &why);
+    }
+}
+
+/// Makes the client of one catalog, and runs its loop until the metadata stops.
+async fn connect_and_publish(broker: &Broker, lake: &Lake, outer: &Outer) -> Result<(), LakeError> {
+    let store = lake.store()?;
+    let config = &broker.config.lake;
+    let calls = store.calls().ok_or_else(|| Refused("the lake is not in S3".into()))?;
+    let connection = CatalogConnection::new(store, calls, &broker.metadata.image());
+    connection.namespaces.borrow_mut().insert(lake.namespace.clone());
+
+    match (outer.kind, &config.glue, &config.rest) {
+        (Kind::Glue, Some(glue), _) => {
+            Publisher::run(broker, outer, &connection, GlueCatalog::new(&connection, glue)?).await
         }
-        Ok(())
-    };
-    work.await.unwrap_or_else(|why| outer.fail(broker, &why));
+        (Kind::Rest, _, Some(rest)) => {
+            Publisher::run(broker, outer, &connection, RestCatalog::new(broker, lake, &connection, rest))
+                .await
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 impl Outer {
     /// Keeps a failure that is not one table's for the status, and logs it unless it is the same as before.
     pub(super) fn fail(&self, broker: &Broker, why: &LakeError) {
-        let (why, mut failure) = (why.to_string(), self.failure.lock());
-        if failure.as_ref().is_none_or(|(before, _)| *before != why) {
+        let why = why.to_string();
+        let mut failure = self.failure.lock();
+        if failure.as_ref().is_none_or(|before| before.why != why) {
             tracing::warn!("lake: tables cannot be published in {}: {why}", self.place);
         }
-        *failure = Some((why, failure.take().map_or(broker.clock.mono_ms(), |(_, since_ms)| since_ms)));
+
+        let since_ms = failure.take().map_or(broker.clock.mono_ms(), |before| before.since_ms);
+        *failure = Some(CatalogFailure { why, since_ms });
     }
+}
+
+/// An entry after a pass that has succeeded.
+struct SyncedEntry {
+    /// The URI of the metadata file that the entry names.
+    file: String,
+    change: EntryChange,
 }
 
 /// The loop of one catalog.
@@ -102,7 +127,7 @@ pub(super) struct Publisher<'a, C> {
     pub broker: &'a Broker,
     pub outer: &'a Outer,
     pub catalog: C,
-    line: &'a Line,
+    connection: &'a CatalogConnection,
     /// The topics of all published tables of the cluster, by their entries' names, as of the last look.
     topics: RefCell<BTreeMap<String, TopicId>>,
     /// A table may have become due.
@@ -116,15 +141,22 @@ pub(super) fn random(broker: &Broker) -> u64 {
 }
 
 impl<'a, C: Catalog> Publisher<'a, C> {
-    async fn run(broker: &'a Broker, outer: &'a Outer, line: &'a Line, catalog: C) {
-        let (topics, followed, has_strays) = Default::default();
-        let p = Publisher { broker, outer, catalog, line, topics, followed, has_strays };
+    async fn run(broker: &'a Broker, outer: &'a Outer, connection: &'a CatalogConnection, catalog: C) {
+        let publisher = Publisher {
+            broker,
+            outer,
+            catalog,
+            connection,
+            topics: RefCell::default(),
+            followed: Notify::new(),
+            has_strays: Notify::new(),
+        };
         tokio::select! {
             biased;
-            () = p.follow() => {}
-            () = p.compare() => {}
-            () = strays::run(&p) => {}
-            () = p.publish() => {}
+            () = publisher.follow() => {}
+            () = publisher.compare_configs() => {}
+            () = strays::run(&publisher) => {}
+            () = publisher.publish() => {}
         }
     }
 
@@ -133,54 +165,66 @@ impl<'a, C: Catalog> Publisher<'a, C> {
     }
 
     /// Whether this broker removes the entries that have no table: it is the first writer of those that have the catalog.
-    pub(super) fn is_first(&self, image: &Image) -> bool {
+    pub(super) fn removes_strays(&self, image: &Image) -> bool {
         let lacking = &self.outer.disagreement.lock().lacking;
         owners::writers(image).find(|id| !lacking.contains(id)) == Some(self.broker.me)
     }
 
     /// Compares the brokers' configs now and then.
-    async fn compare(&self) {
+    async fn compare_configs(&self) {
         loop {
-            let found = Disagreement::find(self.broker, self.outer).await;
-            if std::mem::replace(&mut *self.outer.disagreement.lock(), found.clone()) != found {
+            let current = ConfigDisagreement::find(self.broker, self.outer).await;
+            let before = std::mem::replace(&mut *self.outer.disagreement.lock(), current.clone());
+            if before != current {
                 self.has_strays.notify_one();
             }
-            tokio::time::sleep(COMPARE).await;
+            tokio::time::sleep(COMPARE_EVERY).await;
         }
     }
 
-    fn is_mine(&self, image: &Image, wanted: &Wanted) -> bool {
+    fn is_mine(&self, image: &Image, wanted: &PublishedTable) -> bool {
         let me = self.broker.me;
         owners::owner(image, wanted.topic) == Some(me) && image.gives_roles(me, self.broker.incarnation)
     }
 
+    /// Gives the schedule those of the published tables that this broker owns.
+    fn schedule_own(&self, image: &Image, tables: &BTreeMap<String, PublishedTable>) {
+        let own = tables.values().filter(|table| self.is_mine(image, table));
+        let files =
+            own.map(|table| (table.name.clone(), self.connection.store.uri(&table.metadata))).collect();
+
+        let mut schedule = self.outer.schedule.lock();
+        let now_ms = self.now_ms();
+        schedule.follow(now_ms, files);
+        schedule.await_saves(now_ms, |name| tables.get(name).is_some_and(|table| table.is_unsaved));
+    }
+
     /// Tells the schedule of each new image. Returns when the metadata has stopped.
     async fn follow(&self) {
-        let (mut images, mut was_first) = (self.broker.metadata.images(), false);
+        let mut images = self.broker.metadata.images();
+        let mut was_remover = false;
         loop {
             let image = images.borrow_and_update().clone();
-            let all = names::all(self.broker, &image);
-            let namespaces = image.lake.values().map(|t| layout::namespace(&t.location).to_string());
-            self.line.namespaces.borrow_mut().extend(namespaces);
-            let mine = all.values().filter(|wanted| self.is_mine(&image, wanted));
-            let mine =
-                mine.map(|wanted| (wanted.name.clone(), self.line.store.uri(&wanted.metadata))).collect();
-            {
-                let (mut schedule, now_ms) = (self.outer.schedule.lock(), self.now_ms());
-                schedule.follow(now_ms, mine);
-                schedule.await_saves(now_ms, |name| all.get(name).is_some_and(|wanted| wanted.is_unsaved));
-            }
-            let is_first = self.is_first(&image);
-            let is_any_gone = self.topics.borrow().keys().any(|name| !all.contains_key(name));
-            if is_first && (is_any_gone || !was_first) {
+            let tables = names::all(self.broker, &image);
+            let namespaces = image.lake.values().map(|table| layout::namespace(&table.location).to_string());
+            self.connection.namespaces.borrow_mut().extend(namespaces);
+
+            self.schedule_own(&image, &tables);
+
+            let removes_strays = self.removes_strays(&image);
+            let is_any_gone = self.topics.borrow().keys().any(|name| !tables.contains_key(name));
+            if removes_strays && (is_any_gone || !was_remover) {
                 self.has_strays.notify_one();
             }
-            let pause = FOLLOW.0 + FOLLOW.1 * u32::try_from(all.len()).unwrap_or(u32::MAX) / 1_000;
-            self.topics.replace(all.into_iter().map(|(name, wanted)| (name, wanted.topic)).collect());
+
+            let table_count = u32::try_from(tables.len()).unwrap_or(u32::MAX);
+            self.topics.replace(tables.into_iter().map(|(name, wanted)| (name, wanted.topic)).collect());
             self.followed.notify_one();
-            was_first = is_first;
+            was_remover = removes_strays;
+
             drop(image);
-            tokio::time::sleep(pause.min(10 * FOLLOW.1)).await;
+            let pause = FOLLOW_PAUSE_MIN + FOLLOW_PAUSE_PER_1000_TABLES * table_count / 1_000;
+            tokio::time::sleep(pause.min(FOLLOW_PAUSE_MAX)).await;
             if images.changed().await.is_err() {
                 return;
             }
@@ -195,12 +239,13 @@ impl<'a, C: Catalog> Publisher<'a, C> {
             let wait_ms = match next.filter(|_| running.len() < AT_ONCE) {
                 Some((name, due_ms)) if due_ms <= self.now_ms() => {
                     self.outer.schedule.lock().begin(&name, self.now_ms());
-                    running.push(self.one(name));
+                    running.push(self.publish_table(name));
                     continue;
                 }
                 Some((_, due_ms)) => (due_ms - self.now_ms()).max(0).unsigned_abs(),
                 None => IDLE_MS.unsigned_abs(),
             };
+
             tokio::select! {
                 Some(()) = running.next() => {}
                 () = self.followed.notified() => {}
@@ -210,78 +255,91 @@ impl<'a, C: Catalog> Publisher<'a, C> {
     }
 
     /// Publishes one table, and tells the schedule how that ended.
-    async fn one(&self, name: String) {
-        let mut done = self.pass(&name).await;
+    async fn publish_table(&self, name: String) {
+        let mut result = self.pass(&name).await;
         for _ in 0..CONFLICTS_MAX {
-            if let Err(Conflict(_)) = done {
-                done = self.pass(&name).await;
+            if let Err(Conflict(_)) = result {
+                result = self.pass(&name).await;
             }
         }
-        let (mut schedule, now_ms) = (self.outer.schedule.lock(), self.now_ms());
-        let before = schedule.progress(&name, now_ms).and_then(|p| p.failure);
-        match done {
-            Ok(Some((file, is_written))) => {
-                schedule.succeeded(&name, now_ms, &file, is_written);
-                before.inspect(|_| {
-                    tracing::info!("lake: table {name} is current in {} again", self.outer.place)
-                });
+
+        let mut schedule = self.outer.schedule.lock();
+        let now_ms = self.now_ms();
+        let was_failing = schedule.progress(&name, now_ms).is_some_and(|progress| progress.failure.is_some());
+        match result {
+            Ok(Some(entry)) => {
+                schedule.succeeded(&name, now_ms, &entry.file, entry.change);
+                if was_failing {
+                    tracing::info!("lake: table {name} is current in {} again", self.outer.place);
+                }
             }
             Ok(None) => schedule.left(&name),
             Err(why) => {
-                let failure = Failure { is_general: matches!(why, Retry(_)), why: why.to_string() };
-                if before.is_none() {
+                let failure = PassFailure { is_general: matches!(why, Retry(_)), why: why.to_string() };
+                if !was_failing {
                     tracing::warn!("lake: table {name} cannot be published in {}: {why}", self.outer.place);
                 }
                 schedule.failed(&name, now_ms, &failure, random(self.broker));
             }
         }
-        self.line.was_emptied.take().then(|| schedule.doubt_all(now_ms));
+
+        if self.connection.was_emptied.take() {
+            schedule.doubt_all(now_ms);
+        }
     }
 
-    /// Returns the file that the entry names afterwards, and whether it was written. `None` if the table is not this broker's.
-    async fn pass(&self, name: &str) -> Result<Option<(String, bool)>, LakeError> {
-        let (mut pass, mut found) = (Pass::default(), None::<Found>);
+    /// Tells the schedule which of this lake's files an entry names, so that sweeps keep them.
+    fn note_entry(&self, name: &str, found: Option<&LoadedEntry>) {
+        let ours = found.filter(|found| found.entry.origin != EntryOrigin::Other);
+        let file = ours.map(|found| found.entry.file.as_str());
+        self.outer.schedule.lock().answered(name, self.now_ms(), file);
+
+        if let Some(found) = ours
+            && found.location != found.entry.file
+        {
+            self.outer.schedule.lock().also_names(name, self.now_ms(), &found.location);
+        }
+    }
+
+    /// Brings one entry in line with its table. `None` if the table is not this broker's.
+    async fn pass(&self, name: &str) -> Result<Option<SyncedEntry>, LakeError> {
+        let mut pass = PublishPass::default();
+        let mut found: Option<LoadedEntry> = None;
         loop {
             match (pass.step(), &found) {
-                (Step::ReadEntry, _) => {
+                (PassStep::ReadEntry, _) => {
                     found = self.catalog.read(name).await?;
-                    let entry = found.as_ref().map(|found| found.entry.clone());
-                    let file = entry.as_ref().filter(|e| e.origin != Origin::Other).map(|e| e.file.as_str());
-                    self.outer.schedule.lock().answered(name, self.now_ms(), file);
-                    if let Some(own) = found
-                        .as_ref()
-                        .map(|found| &found.location)
-                        .filter(|own| file.is_some_and(|f| f != *own))
-                    {
-                        self.outer.schedule.lock().also_names(name, self.now_ms(), own);
-                    }
-                    pass.read_entry(entry);
+                    self.note_entry(name, found.as_ref());
+                    pass.read_entry(found.as_ref().map(|found| found.entry.clone()));
                 }
-                (Step::ReadRecord { is_current }, _) => {
+                (PassStep::ReadRecord { is_current }, _) => {
                     if is_current {
                         self.catch_up().await?;
                     }
                     pass.read_record(self.record(name), is_current);
                 }
-                (Step::Create { file }, _) => {
+                (PassStep::Create { file }, _) => {
                     self.catalog.create(name, &self.target(&file).await?).await?;
-                    return Ok(Some((file, true)));
+                    return Ok(Some(SyncedEntry { file, change: EntryChange::Written }));
                 }
-                (Step::Update { file, is_foreign, .. }, Some(found)) => {
+                (PassStep::Update { file, is_foreign, .. }, Some(found)) => {
                     self.catalog.update(name, found, &self.target(&file).await?).await?;
-                    is_foreign.then(|| self.undid(name, found));
-                    return Ok(Some((file, true)));
+                    if is_foreign {
+                        self.report_undone_commit(name, found);
+                    }
+                    return Ok(Some(SyncedEntry { file, change: EntryChange::Written }));
                 }
-                (Step::Done(Outcome::InSync), Some(found)) => {
-                    return Ok(Some((found.entry.file.clone(), false)));
+                (PassStep::Done(PassOutcome::InSync), Some(found)) => {
+                    let file = found.entry.file.clone();
+                    return Ok(Some(SyncedEntry { file, change: EntryChange::Unchanged }));
                 }
-                (Step::Done(Outcome::Taken), _) => return Err(Refused(TAKEN.into())),
-                (Step::Done(_) | Step::Delete | Step::Update { .. }, _) => return Ok(None),
+                (PassStep::Done(PassOutcome::Taken), _) => return Err(Refused(TAKEN.into())),
+                (PassStep::Done(_) | PassStep::Delete | PassStep::Update { .. }, _) => return Ok(None),
             }
         }
     }
 
-    fn undid(&self, name: &str, found: &Found) {
+    fn report_undone_commit(&self, name: &str, found: &LoadedEntry) {
         self.broker.metrics.lake.undid_foreign_commit();
         let path = catalog::words(&found.location);
         tracing::warn!(
@@ -294,25 +352,30 @@ impl<'a, C: Catalog> Publisher<'a, C> {
     /// Returns once the image has all that was committed before the call.
     pub(super) async fn catch_up(&self) -> Result<(), LakeError> {
         // This command changes nothing, and even a refusal is answered only after it has reached the image.
-        let done = self.broker.metadata.propose(Command::RaiseLevel { level: 0 }).await;
-        done.map(drop).map_err(|e| Retry(format!("the cluster's metadata is not known to be current: {e}")))
+        let result = self.broker.metadata.propose(Command::RaiseLevel { level: 0 }).await;
+        result.map(drop).map_err(|e| Retry(format!("the cluster's metadata is not known to be current: {e}")))
     }
 
-    fn record(&self, name: &str) -> Record {
+    /// Reads from the image which file the entry is to name, and notes it for sweeps to keep.
+    fn record(&self, name: &str) -> RaftRecord {
+        // The lock is taken first, so that no sweep asks between reading the file and noting it.
         let mut schedule = self.outer.schedule.lock();
-        let (image, topic) = (self.broker.metadata.image(), self.topics.borrow().get(name).copied());
-        let all = topic.into_iter().flat_map(|topic| names::of_topic(self.broker, &image, topic));
-        let wanted = all.into_iter().find(|wanted| wanted.name == name && self.is_mine(&image, wanted));
-        let Some(file) = wanted.map(|wanted| self.line.store.uri(&wanted.metadata)) else {
-            return Record::NotInCharge;
+        let image = self.broker.metadata.image();
+        let Some(topic) = self.topics.borrow().get(name).copied() else { return RaftRecord::NotInCharge };
+        let tables = names::of_topic(self.broker, &image, topic);
+        let Some(table) = tables.iter().find(|table| table.name == name && self.is_mine(&image, table))
+        else {
+            return RaftRecord::NotInCharge;
         };
+
+        let file = self.connection.store.uri(&table.metadata);
         schedule.may_send(name, self.now_ms(), &file);
-        Record::File(file)
+        RaftRecord::File(file)
     }
 
-    async fn target(&self, file: &str) -> Result<Target, LakeError> {
-        let bytes = tiering::read::fetch(&self.line.store, file).await?;
+    async fn target(&self, file: &str) -> Result<TargetVersion, LakeError> {
+        let bytes = tiering::read::fetch(&self.connection.store, file).await?;
         let table = serde_json::from_slice(&bytes).map_err(|e| Damaged(format!("{file}: {e}")))?;
-        Ok(Target { file: file.into(), table })
+        Ok(TargetVersion { file: file.into(), table })
     }
 }

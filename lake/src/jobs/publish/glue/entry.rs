@@ -4,8 +4,8 @@
 //! - An update replaces the whole entry, so what others have added is copied: descriptions, comments and parameters.
 //! - Names, types and comments keep to Glue's limits. Engines read the schema from the metadata file, so nothing is lost by that.
 
-use crate::jobs::publish::catalog::{Line, Target, items, members, text};
-use crate::jobs::publish::machine::{Entry, Origin};
+use crate::jobs::publish::catalog::{CatalogConnection, TargetVersion, items, members, text};
+use crate::jobs::publish::machine::{CatalogEntry, EntryOrigin};
 use serde_json::{Map, Value, json};
 
 const LOCATION: &str = "metadata_location";
@@ -18,26 +18,32 @@ const COMMENT: &str = "lipno.comment";
 const LINE_MAX: usize = 255;
 const TYPE_MAX: usize = 131_072;
 
-pub fn read(line: &Line, table: &Value) -> Entry {
+/// Reads which metadata file a Glue table names, and who has made it so.
+pub fn read(connection: &CatalogConnection, table: &Value) -> CatalogEntry {
     let parameter = |key: &str| text(table, &format!("/Parameters/{key}")).to_string();
     let file = parameter(LOCATION);
-    let origin =
-        match parameter(CLUSTER) == line.cluster_id || line.former_clusters.contains(&parameter(CLUSTER)) {
-            // Somebody has pointed it at a table of their own.
-            _ if !line.is_inside(&file) && !line.is_inside(text(table, "/StorageDescriptor/Location")) => {
-                Origin::Other
-            }
-            true if parameter(WRITTEN) == file => Origin::Ours,
-            true => Origin::Changed,
-            false if line.is_inside(&file) => Origin::ByHand,
-            false => Origin::Other,
-        };
-    Entry { file, origin }
+    let cluster = parameter(CLUSTER);
+    let has_our_mark = cluster == connection.cluster_id || connection.former_clusters.contains(&cluster);
+    let is_file_inside = connection.is_inside(&file);
+
+    let origin = if !is_file_inside && !connection.is_inside(text(table, "/StorageDescriptor/Location")) {
+        // Somebody has pointed it at a table of their own.
+        EntryOrigin::Other
+    } else if has_our_mark && parameter(WRITTEN) == file {
+        EntryOrigin::Ours
+    } else if has_our_mark {
+        EntryOrigin::Changed
+    } else if is_file_inside {
+        EntryOrigin::ByHand
+    } else {
+        EntryOrigin::Other
+    };
+    CatalogEntry { file, origin }
 }
 
 /// The Hive name of a type in Iceberg's JSON.
-fn type_of(iceberg: &Value) -> String {
-    let inner = |key: &str| iceberg.get(key).map(type_of).unwrap_or_default();
+fn hive_type(iceberg: &Value) -> String {
+    let inner = |key: &str| iceberg.get(key).map(hive_type).unwrap_or_default();
     match (iceberg.as_str(), text(iceberg, "/type")) {
         (Some("long"), _) => "bigint".into(),
         (Some("timestamptz"), _) => "timestamp".into(),
@@ -45,8 +51,8 @@ fn type_of(iceberg: &Value) -> String {
         (None, "list") => format!("array<{}>", inner("element")),
         (None, "map") => format!("map<{},{}>", inner("key"), inner("value")),
         (None, _) => {
-            let field = |f: &Value| {
-                format!("{}:{}", text(f, "/name"), f.get("type").map(type_of).unwrap_or_default())
+            let field = |field: &Value| {
+                format!("{}:{}", text(field, "/name"), field.get("type").map(hive_type).unwrap_or_default())
             };
             format!("struct<{}>", items(iceberg, "/fields").iter().map(field).collect::<Vec<_>>().join(","))
         }
@@ -56,18 +62,24 @@ fn type_of(iceberg: &Value) -> String {
 /// As much of a text as fits into `max` units, without the characters that Glue refuses.
 fn fitting(text: &str, max: usize) -> String {
     let mut units = 0;
-    let clean =
-        text.chars().map(|c| if c.is_control() || ('\u{fffe}'..='\u{ffff}').contains(&c) { ' ' } else { c });
-    let fits = |c: &char| {
-        units += c.len_utf16();
-        units <= max
-    };
-    clean.take_while(fits).collect()
+    let mut fitted = String::new();
+    for character in text.chars() {
+        let is_refused = character.is_control() || ('\u{fffe}'..='\u{ffff}').contains(&character);
+        let character = if is_refused { ' ' } else { character };
+        units += character.len_utf16();
+        if units > max {
+            break;
+        }
+        fitted.push(character);
+    }
+    fitted
 }
 
-/// `None` if Glue cannot hold its name or its type. `before` is the column of that name in the entry.
+/// The Glue column for an Iceberg field; `None` if Glue cannot hold its name or its type. `before` is the column of
+/// that name in the entry.
 fn column(field: &Value, before: &Value) -> Option<Value> {
-    let (name, kind) = (text(field, "/name"), type_of(field.get("type")?));
+    let name = text(field, "/name");
+    let kind = hive_type(field.get("type")?);
     if name.is_empty()
         || name.len() > LINE_MAX
         || fitting(name, LINE_MAX) != name
@@ -75,12 +87,18 @@ fn column(field: &Value, before: &Value) -> Option<Value> {
     {
         return None;
     }
-    let (ours, had) = (fitting(text(field, "/doc"), LINE_MAX), text(before, "/Comment"));
-    let is_a_persons = !had.is_empty() && had != text(before, &format!("/Parameters/{COMMENT}"));
-    let comment = if is_a_persons { had } else { &ours };
+
+    let our_comment = fitting(text(field, "/doc"), LINE_MAX);
+    let old_comment = text(before, "/Comment");
+    let is_by_a_person =
+        !old_comment.is_empty() && old_comment != text(before, &format!("/Parameters/{COMMENT}"));
+    let comment = if is_by_a_person { old_comment } else { &our_comment };
+
     let mut parameters = members(before, "/Parameters");
     parameters.remove(COMMENT);
-    parameters.extend((!ours.is_empty()).then(|| (COMMENT.into(), json!(ours))));
+    if !our_comment.is_empty() {
+        parameters.insert(COMMENT.into(), json!(our_comment));
+    }
     let is_optional = field.get("required") != Some(&json!(true));
     let own = [
         ("id", field.get("id")?.to_string()),
@@ -88,29 +106,48 @@ fn column(field: &Value, before: &Value) -> Option<Value> {
         ("current", true.to_string()),
     ];
     parameters.extend(own.map(|(key, value)| (format!("iceberg.field.{key}"), json!(value))));
+
     let mut column = json!({ "Name": name, "Type": kind, "Parameters": parameters });
-    column.as_object_mut()?.extend((!comment.is_empty()).then(|| ("Comment".into(), json!(comment))));
+    if !comment.is_empty() {
+        column.as_object_mut()?.insert("Comment".into(), json!(comment));
+    }
     Some(column)
 }
 
-/// The `TableInput` that shows `target`. `before` is the entry as `GetTable` gave it, or null.
-pub fn input(name: &str, before: &Value, target: &Target, cluster_id: &str) -> Value {
+/// The parameters of the entry `before`, changed to name `target` and marked as this cluster's.
+fn table_parameters(before: &Value, target: &TargetVersion, cluster_id: &str) -> Map<String, Value> {
     let mut parameters = members(before, "/Parameters");
     let previous = parameters.insert(LOCATION.into(), json!(target.file)).filter(|file| *file != target.file);
-    parameters.extend(previous.map(|file| ("previous_metadata_location".into(), file)));
+    if let Some(file) = previous {
+        parameters.insert("previous_metadata_location".into(), file);
+    }
+
     let own = [("table_type", "ICEBERG"), (CLUSTER, cluster_id), (WRITTEN, &target.file)];
     parameters.extend(own.map(|(key, value)| (key.into(), json!(value))));
-    let had: Map<String, Value> = items(before, "/StorageDescriptor/Columns")
+    parameters
+}
+
+/// The storage descriptor of the entry `before`, with the location and the columns of `target`.
+fn storage_descriptor(before: &Value, target: &TargetVersion) -> Map<String, Value> {
+    let old_columns: Map<String, Value> = items(before, "/StorageDescriptor/Columns")
         .iter()
-        .map(|c| (text(c, "/Name").into(), c.clone()))
+        .map(|column| (text(column, "/Name").into(), column.clone()))
         .collect();
     let fields = target.table.current_schema().map_or(&[][..], |schema| items(schema, "/fields"));
-    let columns = fields.iter().filter_map(|f| column(f, had.get(text(f, "/name")).unwrap_or(&Value::Null)));
+    let columns = fields
+        .iter()
+        .filter_map(|field| column(field, old_columns.get(text(field, "/name")).unwrap_or(&Value::Null)));
+
     let mut storage = members(before, "/StorageDescriptor");
     // Glue refuses it beside columns.
     storage.remove("SchemaReference");
+    storage.insert("Location".into(), json!(target.table.location));
+    storage.insert("Columns".into(), columns.collect());
     storage
-        .extend([("Location".into(), json!(target.table.location)), ("Columns".into(), columns.collect())]);
+}
+
+/// The `TableInput` that shows `target`. `before` is the entry as `GetTable` gave it, or null.
+pub fn input(name: &str, before: &Value, target: &TargetVersion, cluster_id: &str) -> Value {
     let mut input = members(before, "");
     input.retain(|key, value| {
         ["Description", "Owner", "Retention"].contains(&key.as_str()) && *value != "" && !value.is_null()
@@ -120,8 +157,8 @@ pub fn input(name: &str, before: &Value, target: &Target, cluster_id: &str) -> V
         ("TableType", json!("EXTERNAL_TABLE")),
         // Athena needs the list. Iceberg keeps a table's partitions in its metadata.
         ("PartitionKeys", json!([])),
-        ("Parameters", parameters.into()),
-        ("StorageDescriptor", storage.into()),
+        ("Parameters", table_parameters(before, target, cluster_id).into()),
+        ("StorageDescriptor", storage_descriptor(before, target).into()),
     ];
     input.extend(own.map(|(key, value)| (key.into(), value)));
     input.into()
@@ -139,7 +176,7 @@ mod tests {
     fn nested_types_get_hives_names() {
         let item = json!({ "type": "struct", "fields": [field(json!("long"), ""), field(json!("decimal(9,2)"), "")] });
         let map = json!({ "type": "map", "key": "string", "value": { "type": "list", "element": item } });
-        assert_eq!(type_of(&map), "map<string,array<struct<c:bigint,c:decimal(9,2)>>>");
+        assert_eq!(hive_type(&map), "map<string,array<struct<c:bigint,c:decimal(9,2)>>>");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Decides how tables are published in an outer catalog, such as AWS Glue.
 //!
-//! `Pass` brings one entry up to date. `Schedule` says when, and which files a sweep must keep for the entries. `Pace`
+//! `PublishPass` brings one entry up to date. `PublishSchedule` says when, and which files a sweep must keep for the entries. `CallPace`
 //! rations the calls.
 
 mod pace;
@@ -9,6 +9,8 @@ mod pass;
 mod publish_test;
 mod schedule;
 
-pub use pace::Pace;
-pub use pass::{Entry, Origin, Outcome, Pass, Record, Step};
-pub use schedule::{Failure, IDLE_MS, Progress, Schedule, pause_ms};
+pub use pace::CallPace;
+pub use pass::{CatalogEntry, EntryOrigin, PassOutcome, PassStep, PublishPass, RaftRecord};
+pub use schedule::{
+    EntryChange, EntryFailure, EntryProgress, IDLE_MS, PassFailure, PublishSchedule, pause_ms,
+};

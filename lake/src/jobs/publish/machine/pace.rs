@@ -12,15 +12,15 @@ const WINDOW_MS: i64 = 1_005;
 
 /// The last turns that were given, the oldest first.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace([i64; CALLS]);
+pub struct CallPace([i64; CALLS]);
 
-impl Default for Pace {
-    fn default() -> Pace {
-        Pace([i64::MIN; CALLS])
+impl Default for CallPace {
+    fn default() -> CallPace {
+        CallPace([i64::MIN; CALLS])
     }
 }
 
-impl Pace {
+impl CallPace {
     /// Reserves a turn for one call, and returns its time: `now_ms` or later, on the same monotonic clock.
     pub fn turn(&mut self, now_ms: i64) -> i64 {
         let [oldest_ms, ..] = &mut self.0;
@@ -37,7 +37,8 @@ mod tests {
 
     /// The turns of one caller, which asks for the next after `delay_ms(n)`.
     fn turns(count: i64, delay_ms: impl Fn(i64) -> i64) -> Vec<i64> {
-        let (mut pace, mut now_ms) = (Pace::default(), 0);
+        let mut pace = CallPace::default();
+        let mut now_ms = 0;
         let next = |n| {
             let turn_ms = pace.turn(now_ms);
             now_ms = turn_ms + delay_ms(n);
@@ -56,7 +57,7 @@ mod tests {
 
     #[test]
     fn calls_that_wait_together_go_in_their_order() {
-        let mut pace = Pace::default();
+        let mut pace = CallPace::default();
         let turns: Vec<i64> = (0..12).map(|now_ms| pace.turn(now_ms)).collect();
         assert_eq!(turns, [0, 1, 2, 3, 4, 1_005, 1_006, 1_007, 1_008, 1_009, 2_010, 2_011]);
     }

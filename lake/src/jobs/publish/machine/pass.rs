@@ -12,7 +12,7 @@ use wrong::Rule;
 
 /// Who made an entry as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum EntryOrigin {
     /// A broker of this cluster.
     Ours,
     /// It was ours, and an engine has committed through it.
@@ -25,15 +25,15 @@ pub enum Origin {
 
 /// What an outer catalog has under a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct CatalogEntry {
     /// The URI of the metadata file that it shows; empty if it is no Iceberg table.
     pub file: String,
-    pub origin: Origin,
+    pub origin: EntryOrigin,
 }
 
 /// What Raft says about a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Record {
+pub enum RaftRecord {
     /// The URI of the table's current metadata file.
     File(String),
     /// No table is published under it.
@@ -44,7 +44,7 @@ pub enum Record {
 
 /// How a pass ends without a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum PassOutcome {
     InSync,
     /// Somebody else's table has the name.
     Taken,
@@ -53,7 +53,7 @@ pub enum Outcome {
 
 /// What the caller does next. All but the reads end the pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub enum PassStep {
     ReadEntry,
     /// With `is_current`, from an image that has all that was committed before this step.
     ReadRecord {
@@ -69,61 +69,78 @@ pub enum Step {
         is_conditional: bool,
     },
     Delete,
-    Done(Outcome),
+    Done(PassOutcome),
 }
 
+/// What one attempt to bring an entry up to date has read so far.
 #[derive(Clone, Debug, Default)]
-pub struct Pass {
-    /// `Some(None)`: there is no entry.
-    entry: Option<Option<Entry>>,
-    /// With whether it is known to be current.
-    record: Option<(Record, bool)>,
+pub struct PublishPass {
+    /// `None` until the catalog was read, and `Some(None)` if it has no entry.
+    entry: Option<Option<CatalogEntry>>,
+    record: Option<RaftRecord>,
+    /// The record is from an image that had all that was committed before it was asked for.
+    is_record_current: bool,
 }
 
 /// Compares the versions of two metadata files. `None` if they are not of the same table.
-pub(super) fn compare(a: &str, b: &str) -> Option<std::cmp::Ordering> {
-    let (of_a, of_b) = (a.rsplit_once('/')?.0, b.rsplit_once('/')?.0);
-    (of_a == of_b).then_some(parse_metadata_file(a)?.cmp(&parse_metadata_file(b)?))
+pub(super) fn compare_versions(left: &str, right: &str) -> Option<std::cmp::Ordering> {
+    let (left_folder, _) = left.rsplit_once('/')?;
+    let (right_folder, _) = right.rsplit_once('/')?;
+    if left_folder != right_folder {
+        return None;
+    }
+    Some(parse_metadata_file(left)?.cmp(&parse_metadata_file(right)?))
 }
 
-impl Pass {
-    pub fn read_entry(&mut self, entry: Option<Entry>) {
+impl PublishPass {
+    pub fn read_entry(&mut self, entry: Option<CatalogEntry>) {
         self.entry = Some(entry);
     }
 
-    pub fn read_record(&mut self, record: Record, is_current: bool) {
-        self.record = Some((record, is_current));
+    pub fn read_record(&mut self, record: RaftRecord, is_current: bool) {
+        self.record = Some(record);
+        self.is_record_current = is_current;
     }
 
-    pub fn step(&self) -> Step {
-        let (entry, (record, is_current)) = match (&self.entry, &self.record) {
+    /// Decides what the caller does next.
+    pub fn step(&self) -> PassStep {
+        let (entry, record) = match (&self.entry, &self.record) {
             (None, None) if wrong::is(Rule::RaftReadBeforeEntry) => {
-                return Step::ReadRecord { is_current: true };
+                return PassStep::ReadRecord { is_current: true };
             }
-            (None, _) => return Step::ReadEntry,
-            (Some(_), None) => return Step::ReadRecord { is_current: false },
+            (None, _) => return PassStep::ReadEntry,
+            (Some(_), None) => return PassStep::ReadRecord { is_current: false },
             (Some(entry), Some(record)) => (entry, record),
         };
-        let if_current = |step| if *is_current { step } else { Step::ReadRecord { is_current: true } };
+
+        let if_current =
+            |step| if self.is_record_current { step } else { PassStep::ReadRecord { is_current: true } };
         match (entry, record) {
-            (_, Record::NotInCharge) => Step::Done(Outcome::NotInCharge),
-            (None, Record::Nothing) => Step::Done(Outcome::InSync),
-            (None, Record::File(file)) => if_current(Step::Create { file: file.clone() }),
-            (Some(Entry { origin: Origin::Other, .. }), _)
-            | (Some(Entry { origin: Origin::ByHand, .. }), Record::Nothing) => Step::Done(Outcome::Taken),
-            (Some(_), Record::Nothing) => if_current(Step::Delete),
-            (Some(e), Record::File(file)) if e.file == *file && e.origin == Origin::Ours => {
-                Step::Done(Outcome::InSync)
+            (_, RaftRecord::NotInCharge) => PassStep::Done(PassOutcome::NotInCharge),
+            (None, RaftRecord::Nothing) => PassStep::Done(PassOutcome::InSync),
+            (None, RaftRecord::File(file)) => if_current(PassStep::Create { file: file.clone() }),
+            (Some(CatalogEntry { origin: EntryOrigin::Other, .. }), _)
+            | (Some(CatalogEntry { origin: EntryOrigin::ByHand, .. }), RaftRecord::Nothing) => {
+                PassStep::Done(PassOutcome::Taken)
             }
-            (Some(e), Record::File(file)) => {
-                let order = compare(&e.file, file);
-                let is_unknown = e.file != *file && order.is_some_and(|o| o.is_ge());
-                let update = Step::Update {
+            (Some(_), RaftRecord::Nothing) => if_current(PassStep::Delete),
+            (Some(entry), RaftRecord::File(file))
+                if entry.file == *file && entry.origin == EntryOrigin::Ours =>
+            {
+                PassStep::Done(PassOutcome::InSync)
+            }
+            (Some(entry), RaftRecord::File(file)) => {
+                let order = compare_versions(&entry.file, file);
+                let is_unknown_version = entry.file != *file && order.is_some_and(|order| order.is_ge());
+                let update = PassStep::Update {
                     file: file.clone(),
-                    is_foreign: e.origin == Origin::Changed || is_unknown,
+                    is_foreign: entry.origin == EntryOrigin::Changed || is_unknown_version,
                     is_conditional: !wrong::is(Rule::NoVersionId),
                 };
-                let is_older = e.origin != Origin::Changed && order.is_some_and(|o| o.is_lt());
+
+                // Even a stale record may move an entry forward. Any other change could undo a newer version.
+                let is_older =
+                    entry.origin != EntryOrigin::Changed && order.is_some_and(|order| order.is_lt());
                 if is_older { update } else { if_current(update) }
             }
         }

@@ -7,7 +7,7 @@
 //!
 //! Times are in milliseconds on one monotonic clock. Tables go by the names of their entries.
 
-use super::pass::compare;
+use super::pass::compare_versions;
 use std::collections::BTreeMap;
 use tiering::orphans::sweep::Ages;
 use wrong::Rule;
@@ -22,18 +22,29 @@ const PUT_OFF_MS: i64 = 86_400_000;
 const LATE_MS: i64 = 900_000;
 /// Files are remembered for this long after an entry has stopped naming them.
 const FORMER_MS: i64 = 3_600_000;
-/// The first and the longest pause after a failure.
-const PAUSE_MS: (i64, i64) = (1_000, 300_000);
+/// The first pause after a failure.
+const PAUSE_MS_MIN: i64 = 1_000;
+const PAUSE_MS_MAX: i64 = 300_000;
 
 /// The pause after so many failures in a row. `random` takes up to half of it off, so that brokers do not call in step.
 pub fn pause_ms(failures: u32, random: u64) -> i64 {
-    let most = (PAUSE_MS.0 << failures.saturating_sub(1).min(16)).min(PAUSE_MS.1);
-    (most - (random % (most as u64 / 2)) as i64).max(PAUSE_MS.0)
+    let doublings = failures.saturating_sub(1).min(16);
+    let full_ms = (PAUSE_MS_MIN << doublings).min(PAUSE_MS_MAX);
+    let jitter_ms = (random % (full_ms as u64 / 2)) as i64;
+    (full_ms - jitter_ms).max(PAUSE_MS_MIN)
+}
+
+/// What a pass that has succeeded did to the entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EntryChange {
+    /// The pass has changed the entry, so earlier requests fail now.
+    Written,
+    Unchanged,
 }
 
 /// Why a pass has failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct PassFailure {
     pub why: String,
     /// The catalog is away or throttles, so other tables would fail too.
     pub is_general: bool,
@@ -41,142 +52,199 @@ pub struct Failure {
 
 /// Failures in a row.
 #[derive(Clone, Debug)]
-struct Failing {
+struct FailureStreak {
     why: String,
     count: u32,
     since_ms: i64,
-    again_ms: i64,
+    retry_at_ms: i64,
 }
 
-impl Failing {
-    fn after(before: Option<Failing>, why: &str, now_ms: i64, random: u64) -> Option<Failing> {
-        let (count, since_ms) = before.map_or((1, now_ms), |f| (f.count.saturating_add(1), f.since_ms));
-        Some(Failing { why: why.into(), count, since_ms, again_ms: now_ms + pause_ms(count, random) })
+impl FailureStreak {
+    /// Adds a failure to the streak `before`, or begins one.
+    fn after(before: Option<FailureStreak>, why: &str, now_ms: i64, random: u64) -> FailureStreak {
+        let count = before.as_ref().map_or(1, |streak| streak.count.saturating_add(1));
+        let since_ms = before.map_or(now_ms, |streak| streak.since_ms);
+        FailureStreak { why: why.into(), count, since_ms, retry_at_ms: now_ms + pause_ms(count, random) }
     }
 }
 
+/// What the catalog has said about an entry.
+#[derive(Clone, Debug)]
+struct EntrySighting {
+    at_ms: i64,
+    /// The metadata file that the entry named; `None` if the catalog had no entry of ours.
+    file: Option<String>,
+}
+
+/// Commits that may not be published until they are saved.
+#[derive(Clone, Debug)]
+struct UnsavedCommits {
+    /// The metadata file that was to be published when the first of them was seen.
+    after_file: String,
+    since_ms: i64,
+}
+
 #[derive(Clone, Debug, Default)]
-struct Table {
+struct ScheduledTable {
     /// The URI of the current metadata file.
     wanted: String,
-    /// When this broker became its owner, and the metadata file that was current then.
-    owned_ms: i64,
-    first: String,
-    /// When the catalog last said what the entry names, and that; `None` if it has no entry of ours.
-    answer: Option<(i64, Option<String>)>,
-    /// The entry has reached `first`, so no former owner can change it any more.
+    /// When this broker became the table's owner.
+    owned_since_ms: i64,
+    /// The metadata file that was current when this broker became the owner.
+    first_file: String,
+    /// The catalog's last answer.
+    answer: Option<EntrySighting>,
+    /// The entry has reached `first_file`, so no former owner can change it any more.
     was_in_sync: bool,
     /// Further files that the entry may name, with when that was noted: those of requests with an unknown outcome, and the
     /// catalog's own.
     sent: BTreeMap<String, i64>,
     /// Files that the entry has named, with when it was seen not to.
     former: BTreeMap<String, i64>,
-    behind_ms: Option<i64>,
-    /// Set while the table has commits that are not saved: what was `wanted` when the first one was seen, and when that was.
-    unsaved: Option<(String, i64)>,
+    /// Since when the entry is not known to name `wanted`.
+    behind_since_ms: Option<i64>,
+    unsaved: Option<UnsavedCommits>,
     /// When the running pass began.
     began_ms: Option<i64>,
     /// When the last pass that changed the entry began.
     written_ms: Option<i64>,
-    failing: Option<Failing>,
+    failing: Option<FailureStreak>,
 }
 
-impl Table {
+impl ScheduledTable {
+    /// The metadata file that the entry named when it was last seen.
     fn shown(&self) -> Option<&String> {
-        self.answer.as_ref()?.1.as_ref()
+        self.answer.as_ref()?.file.as_ref()
     }
 
+    /// When the table's next pass is due. `None` while one runs.
     fn due_ms(&self, interval_ms: i64) -> Option<i64> {
+        if self.began_ms.is_some() {
+            return None;
+        }
+        if let Some(failing) = &self.failing {
+            return Some(failing.retry_at_ms);
+        }
+
         let allowed_ms = self.written_ms.map_or(i64::MIN, |ms| ms.saturating_add(interval_ms));
-        let idle_ms = self.answer.as_ref().map_or(self.owned_ms, |(ms, _)| ms + IDLE_MS);
-        match (&self.failing, self.behind_ms) {
-            _ if self.began_ms.is_some() => None,
-            (Some(failing), _) => Some(failing.again_ms),
-            (None, Some(ms)) => Some(ms.max(allowed_ms).min(idle_ms)),
-            (None, None) => Some(idle_ms),
+        let idle_ms = self.answer.as_ref().map_or(self.owned_since_ms, |answer| answer.at_ms + IDLE_MS);
+        match self.behind_since_ms {
+            Some(since_ms) => Some(since_ms.max(allowed_ms).min(idle_ms)),
+            None => Some(idle_ms),
         }
     }
 
+    /// Notes which file the entry names, and forgets the files that no sweep needs to keep any more.
     fn answered(&mut self, now_ms: i64, file: Option<&str>) {
-        let before = self.answer.replace((now_ms, file.map(str::to_string))).and_then(|(_, file)| file);
-        self.former.extend(before.filter(|before| Some(before.as_str()) != file).map(|file| (file, now_ms)));
-        self.former.retain(|_, ms| now_ms - *ms < FORMER_MS);
-        self.sent.retain(|_, ms| now_ms - *ms < LATE_MS + FORMER_MS);
-        self.behind_ms = self.behind_ms.or((file != Some(&self.wanted)).then_some(now_ms));
+        let before = self.answer.replace(EntrySighting { at_ms: now_ms, file: file.map(str::to_string) });
+        if let Some(former) = before.and_then(|answer| answer.file)
+            && Some(former.as_str()) != file
+        {
+            self.former.insert(former, now_ms);
+        }
+
+        self.former.retain(|_, replaced_ms| now_ms - *replaced_ms < FORMER_MS);
+        self.sent.retain(|_, sent_ms| now_ms - *sent_ms < LATE_MS + FORMER_MS);
+
+        if file != Some(&self.wanted) {
+            self.behind_since_ms.get_or_insert(now_ms);
+        }
     }
+}
+
+/// What keeps a table from being published, and for how long it has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EntryFailure {
+    pub why: String,
+    pub age_ms: i64,
 }
 
 /// The state of one table's entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
+pub struct EntryProgress {
     /// The metadata file that the entry named when it was last seen.
     pub file: Option<String>,
     /// The age of the oldest commit that the entry lacks or is not known to have.
     pub lag_ms: i64,
-    /// What keeps it from being published, and for how long it has.
-    pub failure: Option<(String, i64)>,
+    pub failure: Option<EntryFailure>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Schedule {
+pub struct PublishSchedule {
     interval_ms: i64,
-    tables: BTreeMap<String, Table>,
+    tables: BTreeMap<String, ScheduledTable>,
     /// General failures, which all tables wait for.
-    failing: Option<Failing>,
+    failing: Option<FailureStreak>,
 }
 
-impl Schedule {
+impl PublishSchedule {
     /// `interval_ms`: the least time between two changes of an entry.
-    pub fn new(interval_ms: i64) -> Schedule {
-        Schedule { interval_ms, tables: BTreeMap::new(), failing: None }
+    pub fn new(interval_ms: i64) -> PublishSchedule {
+        PublishSchedule { interval_ms, tables: BTreeMap::new(), failing: None }
     }
 
     /// Takes the names of all tables that this broker is to publish, each with its current metadata file.
     pub fn follow(&mut self, now_ms: i64, wanted: BTreeMap<String, String>) {
         self.tables.retain(|name, _| wanted.contains_key(name));
         for (name, file) in wanted {
-            let table = self.tables.entry(name).or_insert_with(|| Table {
-                owned_ms: now_ms,
-                first: file.clone(),
-                ..Table::default()
+            let table = self.tables.entry(name).or_insert_with(|| ScheduledTable {
+                owned_since_ms: now_ms,
+                first_file: file.clone(),
+                ..ScheduledTable::default()
             });
-            table.behind_ms = table.behind_ms.or((table.shown() != Some(&file)).then_some(now_ms));
+            if table.shown() != Some(&file) {
+                table.behind_since_ms.get_or_insert(now_ms);
+            }
             table.wanted = file;
         }
     }
 
     /// After `follow`: says which tables have commits that may not be published until they are saved. These count as lag.
     pub fn await_saves(&mut self, now_ms: i64, is_unsaved: impl Fn(&str) -> bool) {
-        for (name, t) in &mut self.tables {
-            let before = t.unsaved.take().filter(|(file, _)| *file == t.wanted);
-            t.unsaved = is_unsaved(name).then(|| before.unwrap_or_else(|| (t.wanted.clone(), now_ms)));
+        for (name, table) in &mut self.tables {
+            if !is_unsaved(name) {
+                table.unsaved = None;
+            } else if table.unsaved.as_ref().is_none_or(|unsaved| unsaved.after_file != table.wanted) {
+                table.unsaved = Some(UnsavedCommits { after_file: table.wanted.clone(), since_ms: now_ms });
+            }
         }
     }
 
     /// The table whose pass is due first, and when. While the catalog fails, one pass runs at a time.
     pub fn next(&self) -> Option<(&str, i64)> {
-        if self.failing.is_some() && self.tables.values().any(|t| t.began_ms.is_some() && t.failing.is_none())
+        if self.failing.is_some()
+            && self.tables.values().any(|table| table.began_ms.is_some() && table.failing.is_none())
         {
             return None;
         }
-        let due =
-            self.tables.iter().filter_map(|(name, t)| Some((name.as_str(), t.due_ms(self.interval_ms)?)));
+
+        let due = self
+            .tables
+            .iter()
+            .filter_map(|(name, table)| Some((name.as_str(), table.due_ms(self.interval_ms)?)));
         let (name, due_ms) = due.min_by_key(|(_, ms)| *ms)?;
-        Some((name, self.failing.as_ref().map_or(due_ms, |f| f.again_ms.max(due_ms))))
+        Some((name, self.failing.as_ref().map_or(due_ms, |failing| failing.retry_at_ms.max(due_ms))))
     }
 
+    /// A pass for the table has begun.
     pub fn begin(&mut self, name: &str, now_ms: i64) {
-        self.tables.get_mut(name).into_iter().for_each(|t| t.began_ms = Some(now_ms));
+        if let Some(table) = self.tables.get_mut(name) {
+            table.began_ms = Some(now_ms);
+        }
     }
 
     /// The catalog has said which of this lake's metadata files the entry names, if any.
     pub fn answered(&mut self, name: &str, now_ms: i64, file: Option<&str>) {
-        self.tables.get_mut(name).into_iter().for_each(|t| t.answered(now_ms, file));
+        if let Some(table) = self.tables.get_mut(name) {
+            table.answered(now_ms, file);
+        }
     }
 
     /// The entry also needs this metadata file, which its catalog has written. Some write theirs among ours.
     pub fn also_names(&mut self, name: &str, now_ms: i64, file: &str) {
-        self.tables.get_mut(name).into_iter().for_each(|t| t.sent.extend([(file.into(), now_ms)]));
+        if let Some(table) = self.tables.get_mut(name) {
+            table.sent.insert(file.into(), now_ms);
+        }
     }
 
     /// A pass has read this file from Raft and may send it. Call it before a sweep can see a newer version.
@@ -187,40 +255,47 @@ impl Schedule {
         }
     }
 
-    /// A pass has ended, and the entry names `file`. `is_written`: the pass has changed it, so earlier requests fail now.
-    pub fn succeeded(&mut self, name: &str, now_ms: i64, file: &str, is_written: bool) {
+    /// A pass has ended, and the entry names `file`.
+    pub fn succeeded(&mut self, name: &str, now_ms: i64, file: &str, change: EntryChange) {
         self.failing = None;
-        let Some(t) = self.tables.get_mut(name) else { return };
-        let began_ms = t.began_ms.take().unwrap_or(now_ms);
-        t.answered(now_ms, Some(file));
-        t.sent.remove(file);
-        if is_written {
-            t.former.extend(std::mem::take(&mut t.sent).into_keys().map(|file| (file, now_ms)));
-            t.written_ms = Some(began_ms);
+        let Some(table) = self.tables.get_mut(name) else { return };
+        let began_ms = table.began_ms.take().unwrap_or(now_ms);
+        table.answered(now_ms, Some(file));
+        table.sent.remove(file);
+        if change == EntryChange::Written {
+            table.former.extend(std::mem::take(&mut table.sent).into_keys().map(|file| (file, now_ms)));
+            table.written_ms = Some(began_ms);
         }
+
         // The pass may have begun in an earlier time as the owner.
-        t.was_in_sync |= file == t.wanted || compare(file, &t.first).is_some_and(|order| order.is_ge());
-        t.failing = None;
-        t.behind_ms = (t.wanted != file).then_some(began_ms);
+        table.was_in_sync |= file == table.wanted
+            || compare_versions(file, &table.first_file).is_some_and(|order| order.is_ge());
+        table.failing = None;
+        table.behind_since_ms = (table.wanted != file).then_some(began_ms);
     }
 
-    pub fn failed(&mut self, name: &str, now_ms: i64, failure: &Failure, random: u64) {
+    /// A pass has failed, so its table pauses, and after a general failure the others too. `random` varies the pause.
+    pub fn failed(&mut self, name: &str, now_ms: i64, failure: &PassFailure, random: u64) {
         // Only a table's first failure makes the others wait, because the catalog may fail for that table alone. Passes that ran at
         // the same time count as one.
-        let is_first = self.tables.get(name).is_some_and(|t| t.failing.is_none());
+        let is_first = self.tables.get(name).is_some_and(|table| table.failing.is_none());
         if !failure.is_general {
             self.failing = None;
-        } else if is_first && self.failing.as_ref().is_none_or(|f| f.again_ms <= now_ms) {
-            self.failing = Failing::after(self.failing.take(), &failure.why, now_ms, random);
+        } else if is_first && self.failing.as_ref().is_none_or(|failing| failing.retry_at_ms <= now_ms) {
+            self.failing = Some(FailureStreak::after(self.failing.take(), &failure.why, now_ms, random));
         }
-        if let Some(t) = self.tables.get_mut(name) {
-            (t.began_ms, t.failing) = (None, Failing::after(t.failing.take(), &failure.why, now_ms, random));
+
+        if let Some(table) = self.tables.get_mut(name) {
+            table.began_ms = None;
+            table.failing = Some(FailureStreak::after(table.failing.take(), &failure.why, now_ms, random));
         }
     }
 
     /// Any entry may be gone, because the catalog had lost their database.
     pub fn doubt_all(&mut self, now_ms: i64) {
-        self.tables.values_mut().for_each(|t| t.behind_ms = t.behind_ms.or(Some(now_ms)));
+        for table in self.tables.values_mut() {
+            table.behind_since_ms.get_or_insert(now_ms);
+        }
     }
 
     /// A pass has found that the table is no longer this broker's.
@@ -233,28 +308,42 @@ impl Schedule {
         if wrong::is(Rule::SweepIgnoresEntry) {
             return Some(Vec::new());
         }
-        let t = self.tables.get(name)?;
-        let (owned_ms, answered_ms) = (now_ms - t.owned_ms, t.answer.as_ref().map(|(ms, _)| now_ms - ms));
-        let is_late = answered_ms.is_some_and(|ms| owned_ms - ms >= LATE_MS);
-        let is_settled = is_late || (t.was_in_sync && owned_ms >= ages.orphan_ms.min(LATE_MS));
-        let is_known =
-            answered_ms.is_some_and(|ms| ms < ANSWER_MS) && (is_settled || wrong::is(Rule::NewOwnerSweeps));
-        let former = t.former.iter().filter(|(_, ms)| now_ms - **ms < ages.former_ms).map(|(file, _)| file);
-        let all = t.shown().into_iter().chain(t.sent.keys()).chain(former).cloned();
-        (is_known || answered_ms.unwrap_or(owned_ms) >= PUT_OFF_MS).then(|| all.collect())
+
+        let table = self.tables.get(name)?;
+        let owned_for_ms = now_ms - table.owned_since_ms;
+        let answer_age_ms = table.answer.as_ref().map(|answer| now_ms - answer.at_ms);
+
+        // A former owner's request may still change the entry, until it is too late or the entry has moved past it.
+        let is_past_late_requests = answer_age_ms.is_some_and(|age_ms| owned_for_ms - age_ms >= LATE_MS);
+        let is_settled =
+            is_past_late_requests || (table.was_in_sync && owned_for_ms >= ages.orphan_ms.min(LATE_MS));
+        let is_fresh = answer_age_ms.is_some_and(|age_ms| age_ms < ANSWER_MS);
+        let is_known = is_fresh && (is_settled || wrong::is(Rule::NewOwnerSweeps));
+        if !is_known && answer_age_ms.unwrap_or(owned_for_ms) < PUT_OFF_MS {
+            return None;
+        }
+
+        let former =
+            table.former.iter().filter(|(_, ms)| now_ms - **ms < ages.former_ms).map(|(file, _)| file);
+        Some(table.shown().into_iter().chain(table.sent.keys()).chain(former).cloned().collect())
     }
 
-    pub fn progress(&self, name: &str, now_ms: i64) -> Option<Progress> {
-        let t = self.tables.get(name)?;
-        let failing = t
+    pub fn progress(&self, name: &str, now_ms: i64) -> Option<EntryProgress> {
+        let table = self.tables.get(name)?;
+        // A general failure counts for a table only if the table has to wait for it.
+        let general = self
             .failing
             .as_ref()
-            .or(self.failing.as_ref().filter(|f| t.behind_ms.is_some_and(|ms| ms < f.again_ms)));
-        let since_ms = t.behind_ms.into_iter().chain(t.unsaved.as_ref().map(|(_, ms)| *ms)).min();
-        Some(Progress {
-            file: t.shown().cloned(),
+            .filter(|failing| table.behind_since_ms.is_some_and(|ms| ms < failing.retry_at_ms));
+        let failing = table.failing.as_ref().or(general);
+
+        let unsaved_since_ms = table.unsaved.as_ref().map(|unsaved| unsaved.since_ms);
+        let since_ms = table.behind_since_ms.into_iter().chain(unsaved_since_ms).min();
+        Some(EntryProgress {
+            file: table.shown().cloned(),
             lag_ms: since_ms.map_or(0, |ms| now_ms - ms),
-            failure: failing.map(|f| (f.why.clone(), now_ms - f.since_ms)),
+            failure: failing
+                .map(|failing| EntryFailure { why: failing.why.clone(), age_ms: now_ms - failing.since_ms }),
         })
     }
 
