@@ -30,7 +30,9 @@ pub(crate) enum GatherMessage {
     Saves(Question),
 }
 
+/// What the broker that saves asks each broker. Each variant names the type of its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+// RENAME: GatherQuestion
 pub enum Question {
     /// `Vec<GroupOffset>` of the groups that the broker coordinates.
     Groups,
@@ -43,62 +45,90 @@ pub enum Question {
 pub async fn answer(broker: &Arc<Broker>, question: Question) -> Result<(Value, Bytes), AskError> {
     match question {
         Question::Groups => plain(groups(broker).await?),
-        Question::Marks => {
-            let all = broker.replicas.locals().into_iter().filter(|p| !is_internal(&p.topic));
-            let mark = |p: Arc<lipno_broker::replicas::Replica>| {
-                Some((p.id.topic, p.id.partition.0, p.first(), p.leading()?.ends.high_watermark))
-            };
-            plain(all.filter_map(mark).collect::<Vec<Mark>>())
-        }
+        Question::Marks => plain(own_marks(broker)),
         Question::Records(topic, from) => records(broker, topic, from).await,
     }
 }
 
-async fn groups(broker: &Broker) -> Result<Vec<GroupOffset>, AskError> {
-    let (image, loaded) = (broker.metadata.image(), broker.groups.loaded());
-    let Some(topic) = image.topic(OFFSETS_TOPIC) else { return Ok(Vec::new()) };
-    let mut own = (0..).zip(&topic.partitions).filter(|(_, p)| p.leader == broker.me);
-    if !own.all(|(index, p)| {
-        loaded.served.iter().any(|term| (term.partition, term.epoch) == (index, p.leader_epoch.0))
-    }) {
-        return Err(AskError::refused("it has not loaded all of its groups"));
+/// The high watermarks of the partitions that this broker leads, without those of internal topics.
+fn own_marks(broker: &Broker) -> Vec<Mark> {
+    let mut marks = Vec::new();
+    for replica in broker.replicas.locals() {
+        if is_internal(&replica.topic) {
+            continue;
+        }
+        let first = replica.first();
+        if let Some(leading) = replica.leading() {
+            marks.push((replica.id.topic, replica.id.partition.0, first, leading.ends.high_watermark));
+        }
     }
-    let all = broker.groups.all_offsets().await.map_err(|code| AskError::refused(code.name()))?;
-    let is_own =
-        |group: &str| coordinator_of(&image, OFFSETS_TOPIC, group).is_some_and(|(_, id)| id == broker.me);
-    let all = all.into_iter().filter(|(group, _)| is_own(group));
-    Ok(all
-        .flat_map(|(group, offsets)| {
-            offsets
-                .into_iter()
-                .map(move |(topic, p, o)| (group.clone(), topic, p, o.offset, o.leader_epoch, o.metadata))
-        })
-        .collect())
+    marks
 }
 
+/// The committed offsets of the groups that this broker coordinates. Fails until all of them are loaded.
+async fn groups(broker: &Broker) -> Result<Vec<GroupOffset>, AskError> {
+    let image = broker.metadata.image();
+    let loaded = broker.groups.loaded();
+    let Some(topic) = image.topic(OFFSETS_TOPIC) else { return Ok(Vec::new()) };
+    let mut led = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.leader == broker.me);
+    let is_loaded = led.all(|(index, partition)| {
+        loaded.served.iter().any(|term| term.partition == index && term.epoch == partition.leader_epoch.0)
+    });
+    if !is_loaded {
+        return Err(AskError::refused("it has not loaded all of its groups"));
+    }
+
+    let all = broker.groups.all_offsets().await.map_err(|code| AskError::refused(code.name()))?;
+    let mut own = Vec::new();
+    for (group, offsets) in all {
+        if coordinator_of(&image, OFFSETS_TOPIC, &group).is_some_and(|(_, id)| id == broker.me) {
+            for (topic, partition, commit) in offsets {
+                own.push((
+                    group.clone(),
+                    topic,
+                    partition,
+                    commit.offset,
+                    commit.leader_epoch,
+                    commit.metadata,
+                ));
+            }
+        }
+    }
+    Ok(own)
+}
+
+/// Reads one chunk of partition 0. Answers with the next offset and the partition's end, and the committed batches.
 async fn records(broker: &Broker, topic: TopicId, from: i64) -> Result<(Value, Bytes), AskError> {
     let no_leader = || AskError::refused("it does not know the end of the topic");
-    let replica = broker.topics.by_id(topic).and_then(|t| t.local(0).cloned()).ok_or_else(no_leader)?;
+    let replica =
+        broker.topics.by_id(topic).and_then(|topic| topic.local(0).cloned()).ok_or_else(no_leader)?;
     let ends = latest(broker, &replica).await.ok_or_else(no_leader)?.ends;
-    let (mut next, end, mut bytes) = (from.max(ends.log_start), ends.last_stable, Vec::new());
+
+    let mut next = from.max(ends.log_start);
+    let end = ends.last_stable;
+    let mut bytes = Vec::new();
     if next < end {
         let chunk = tokio::task::spawn_blocking(move || chunk_at(&replica, next, end))
             .await
             .map_err(AskError::refused)?;
         let chunk = chunk.map_err(AskError::refused)?.ok_or_else(no_leader)?;
+
         let mut rest = &chunk.bytes[..];
-        while let Some((h, (batch, more))) =
-            BatchHeader::read(rest).and_then(|h| Some((h, rest.split_at_checked(h.total_len()?)?)))
+        while let Some(header) = BatchHeader::read(rest)
+            && let Some(length) = header.total_len()
+            && let Some((batch, more)) = rest.split_at_checked(length)
         {
-            if !h.is_control() && !chunk.is_aborted(&h) {
+            if !header.is_control() && !chunk.is_aborted(&header) {
                 bytes.extend_from_slice(batch);
             }
-            (next, rest) = (h.next_offset(), more);
+            next = header.next_offset();
+            rest = more;
         }
     }
     Ok((serde_json::json!([next, end]), bytes.into()))
 }
 
+/// Asks one broker, which may be this one.
 pub(super) async fn ask<T: DeserializeOwned>(
     broker: &Arc<Broker>,
     to: BrokerId,
@@ -107,36 +137,42 @@ pub(super) async fn ask<T: DeserializeOwned>(
     if to != broker.me {
         return Ok(ask::with_bytes(broker, to, &GatherMessage::Saves(question), SOON).await?);
     }
-    let (said, bytes) = answer(broker, question).await?;
-    Ok((serde_json::from_value(said).map_err(|e| Retry(e.to_string()))?, bytes))
+
+    let (json, bytes) = answer(broker, question).await?;
+    Ok((serde_json::from_value(json).map_err(|e| Retry(e.to_string()))?, bytes))
 }
 
-async fn of_all<T: DeserializeOwned>(broker: &Arc<Broker>, question: Question) -> Result<Vec<T>, LakeError> {
+async fn ask_live_brokers<T: DeserializeOwned>(
+    broker: &Arc<Broker>,
+    question: Question,
+) -> Result<Vec<T>, LakeError> {
     let image = broker.metadata.image();
     let live = image
         .registered()
-        .filter(|(_, b)| b.is_live())
+        .filter(|(_, registration)| registration.is_live())
         .map(|(id, _)| ask::<Vec<T>>(broker, id, question.clone()));
     Ok(try_join_all(live).await?.into_iter().flat_map(|(own, _)| own).collect())
 }
 
-/// Fails while a coordinator is missing or moves, because a restore would lose its groups.
+/// Collects the offsets of all groups, and then the high watermarks. Fails while a coordinator is missing or moves,
+/// because a restore would lose its groups.
 pub(super) async fn offsets(broker: &Arc<Broker>) -> Result<Offsets, LakeError> {
     let leaders = || {
-        broker
-            .metadata
-            .image()
-            .topic(OFFSETS_TOPIC)
-            .map(|t| t.partitions.iter().map(|p| (p.led_by(), p.leader_epoch)).collect::<Vec<_>>())
+        let image = broker.metadata.image();
+        let partitions = image.topic(OFFSETS_TOPIC)?.partitions.iter();
+        Some(Vec::from_iter(partitions.map(|partition| (partition.led_by(), partition.leader_epoch))))
     };
-    let (before, at_ms) = (leaders(), broker.clock.now().wall_ms);
-    let groups = of_all(broker, Question::Groups).await?;
+
+    let before = leaders();
+    let at_ms = broker.clock.now().wall_ms;
+    let groups = ask_live_brokers(broker, Question::Groups).await?;
     if before != leaders() || before.iter().flatten().any(|(leader, _)| leader.is_none()) {
         return Err(Retry("a group coordinator is missing or has moved".into()));
     }
     Ok(Offsets { at_ms, groups, marks: marks(broker).await? })
 }
 
+/// Collects the high watermarks from the leaders of all partitions.
 pub(super) async fn marks(broker: &Arc<Broker>) -> Result<Vec<Mark>, LakeError> {
-    of_all(broker, Question::Marks).await
+    ask_live_brokers(broker, Question::Marks).await
 }

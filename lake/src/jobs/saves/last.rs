@@ -31,12 +31,12 @@ pub(crate) enum StopMessage {
     Stop(StopQuestion),
 }
 
-/// Each is answered with `()` once it is done.
+/// A request during a clean stop, which is answered with `()` once it is done.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum StopQuestion {
-    /// To the broker that saves.
+    /// Asks the broker that saves to have all records committed, and then to save.
     Save { patience: Duration },
-    /// From that broker to the other writers.
+    /// Asks a writer to commit its records. The broker that saves sends it.
     Commit { patience: Duration },
 }
 
@@ -54,8 +54,8 @@ pub struct LastSave {
     patience: Duration,
 }
 
-/// Call it while the broker still serves. In a cluster it does all the work, because the brokers may be stopping together, and
-/// nothing is committed without a quorum.
+/// Begins the last save, while the broker still serves. In a cluster it does all the work and returns `None`, because
+/// the brokers may be stopping together, and nothing is committed without a quorum.
 pub async fn begin(broker: &Arc<Broker>, saving: &Saves) -> Option<LastSave> {
     let image = broker.metadata.image();
     let patience = Duration::from_millis(broker.config.lake.stop_wait_ms);
@@ -63,18 +63,23 @@ pub async fn begin(broker: &Arc<Broker>, saving: &Saves) -> Option<LastSave> {
         && !saving.lake.is_drill
         && saving.lake.findings.doubt().is_none()
         && broker.metadata.quorum().has_quorum;
-    let saver = owners::writers(&image).next().filter(|_| can_save && !patience.is_zero())?;
+    if !can_save || patience.is_zero() {
+        return None;
+    }
+    let saver = owners::writers(&image).next()?;
 
-    if !image.registered().any(|(id, other)| id != broker.me && other.is_live()) {
+    let is_alone = !image.registered().any(|(id, other)| id != broker.me && other.is_live());
+    if is_alone {
         let began = Instant::now();
         let offsets = read_offsets(broker, patience / 5).await;
         return Some(LastSave { offsets, patience: patience.saturating_sub(began.elapsed()) });
     }
 
     let question = StopQuestion::Save { patience };
-    let saved = match saver == broker.me {
-        true => answer(broker, saving, question).await,
-        false => ask::one(broker, saver, &StopMessage::Stop(question), patience).await,
+    let saved = if saver == broker.me {
+        answer(broker, saving, question).await
+    } else {
+        ask::one(broker, saver, &StopMessage::Stop(question), patience).await
     };
     if let Err(why) = saved {
         tracing::info!("lake: the newest records are left for the other brokers to save: {why}");
@@ -83,19 +88,14 @@ pub async fn begin(broker: &Arc<Broker>, saving: &Saves) -> Option<LastSave> {
 }
 
 impl LastSave {
-    /// Call it once no client can write any more.
+    /// Commits the remaining records and saves. Call it once no client can write any more.
     pub async fn finish(mut self, broker: &Arc<Broker>, saving: &Saves) {
         let saved = async {
             if let Some(offsets) = &mut self.offsets {
                 offsets.marks = gather::marks(broker).await?;
             }
-            commit_and_save(
-                broker,
-                saving,
-                StopNotes { offsets: self.offsets, is_last_broker: true },
-                self.patience,
-            )
-            .await
+            let notes = StopNotes { offsets: self.offsets, is_last_broker: true };
+            commit_and_save(broker, saving, notes, self.patience).await
         };
 
         match saved.await {
@@ -123,7 +123,7 @@ pub(crate) async fn answer(
     }
 }
 
-/// Tries again, because a coordinator may still be loading.
+/// Collects the group offsets. It tries again until `patience` is over, because a coordinator may still be loading.
 async fn read_offsets(broker: &Arc<Broker>, patience: Duration) -> Option<Offsets> {
     let read = async {
         loop {
@@ -136,6 +136,7 @@ async fn read_offsets(broker: &Arc<Broker>, patience: Duration) -> Option<Offset
     timeout(patience, read).await.ok()
 }
 
+/// Has all writers commit, then waits for a save with `notes`. A failed commit is reported only after the save.
 async fn commit_and_save(
     broker: &Broker,
     saving: &Saves,
@@ -146,15 +147,15 @@ async fn commit_and_save(
     let has_offsets = notes.offsets.is_some();
 
     // A table that is stuck must leave time to save the others.
-    let for_commits = patience * 3 / 4;
-    let question = StopMessage::Stop(StopQuestion::Commit { patience: for_commits });
+    let commit_patience = patience * 3 / 4;
+    let question = StopMessage::Stop(StopQuestion::Commit { patience: commit_patience });
     let others = Vec::from_iter(owners::writers(&broker.metadata.image()).filter(|id| *id != broker.me));
-    let asked = join_all(others.into_iter().map(|id| ask::one::<()>(broker, id, &question, for_commits)));
-    let (own, theirs) = tokio::join!(commit_own(broker, &saving.lake, for_commits), asked);
+    let asked = join_all(others.into_iter().map(|id| ask::one::<()>(broker, id, &question, commit_patience)));
+    let (own, theirs) = tokio::join!(commit_own(broker, &saving.lake, commit_patience), asked);
 
-    *saving.of_stop.lock() = Some(notes);
+    *saving.stop_notes.lock() = Some(notes);
     let saved = tokio::time::timeout_at(deadline, saves::fence(broker)).await;
-    saving.of_stop.lock().take_if(|notes| !notes.is_last_broker);
+    saving.stop_notes.lock().take_if(|notes| !notes.is_last_broker);
     saved.map_err(|_| Retry("the last save was not stored in time".into()))??;
 
     own?;
@@ -162,11 +163,9 @@ async fn commit_and_save(
     if has_offsets { Ok(()) } else { Err(Retry("the offsets of groups were not read in time".into())) }
 }
 
-/// Commits the records that this broker is to convert, as far as consumers can read them now.
-async fn commit_own(broker: &Broker, lake: &Lake, patience: Duration) -> Result<(), LakeError> {
-    let deadline = Instant::now() + patience;
+/// The last stable offsets of the partitions that this broker converts and that have records.
+fn stable_ends(broker: &Broker) -> BTreeMap<TopicId, BTreeMap<i32, i64>> {
     let image = broker.metadata.image();
-
     let mut ends = BTreeMap::<TopicId, BTreeMap<i32, i64>>::new();
     for topic in broker.topics.all().iter().filter(|topic| wants(topic)) {
         for replica in
@@ -178,6 +177,13 @@ async fn commit_own(broker: &Broker, lake: &Lake, patience: Duration) -> Result<
             }
         }
     }
+    ends
+}
+
+/// Commits the records that this broker is to convert, as far as consumers can read them now.
+async fn commit_own(broker: &Broker, lake: &Lake, patience: Duration) -> Result<(), LakeError> {
+    let deadline = Instant::now() + patience;
+    let mut ends = stable_ends(broker);
 
     let mut hurried = Vec::new();
     loop {

@@ -23,17 +23,24 @@ use std::sync::{Arc, OnceLock};
 const DRILL: &str = "this cluster is a drill: it only reads the lake, and new records stay on its disk. It works until the live \
                      cluster has removed the files of the save that it was made from";
 
+/// Why saves are failing.
+struct SaveFailure {
+    why: String,
+    /// When the first of the failures in a row happened, on the monotonic clock.
+    since_ms: i64,
+}
+
 /// What this broker has for storing saves.
+// RENAME: SaveState
 pub struct Saves {
     lake: Arc<Lake>,
     /// The cluster's secret.
     secret: Secret,
-    /// Why this broker's saves fail, and since when on the monotonic clock.
-    failure: Mutex<Option<(String, i64)>>,
+    failure: Mutex<Option<SaveFailure>>,
     /// When this broker first saw that saves are on, by the wall clock.
     on_since_ms: OnceLock<i64>,
     /// What a clean stop has read for the next save.
-    of_stop: Mutex<Option<last::StopNotes>>,
+    stop_notes: Mutex<Option<last::StopNotes>>,
 }
 
 impl Saves {
@@ -43,31 +50,37 @@ impl Saves {
             secret,
             failure: Mutex::default(),
             on_since_ms: OnceLock::new(),
-            of_stop: Mutex::default(),
+            stop_notes: Mutex::default(),
         }
     }
 
-    /// Why this broker's saves have been failing for at least `ms`.
-    pub fn failure(&self, now_ms: i64, ms: i64) -> Option<String> {
-        self.failure.lock().clone().filter(|(_, since_ms)| now_ms - since_ms >= ms).map(|(why, _)| why)
+    /// Why this broker's saves fail, if they have for at least `min_age_ms`.
+    pub fn failure(&self, now_ms: i64, min_age_ms: i64) -> Option<String> {
+        let failure = self.failure.lock();
+        let failure = failure.as_ref()?;
+        (now_ms - failure.since_ms >= min_age_ms).then(|| failure.why.clone())
     }
 }
 
 #[derive(Clone, Debug, Serialize)]
+// RENAME: SaveStatus
 pub struct Status {
-    /// Of the last save that counts; 0 before the first.
+    /// The number of the last save that counts; 0 before the first.
     pub number: u64,
     pub age_ms: i64,
     /// The cluster that has taken the lake over.
     pub replaced_by: Option<String>,
-    /// Only the broker that saves knows this.
+    /// Why saves fail. Only the broker that saves knows this.
     pub error: Option<String>,
 }
 
-/// `None` without saves.
+/// The state of the cluster's saves. `None` if they are off, and in a drill.
 pub fn status(broker: &Broker, saving: &Saves) -> Option<Status> {
-    let saves =
-        Some(broker.metadata.image().saves.clone()).filter(|saves| saves.is_on && !saving.lake.is_drill)?;
+    let saves = broker.metadata.image().saves.clone();
+    if !saves.is_on || saving.lake.is_drill {
+        return None;
+    }
+
     let error = saving.failure(broker.clock.mono_ms(), 0);
     Some(Status {
         number: saves.number,
@@ -82,29 +95,35 @@ pub fn notes(broker: &Broker, image: &Image) -> Vec<String> {
     if image.is_drill() {
         return vec![DRILL.into()];
     }
-    let (mut all, cluster) = (Vec::new(), &broker.config.cluster);
+
+    let mut notes = Vec::new();
     // A lake in the data folder is lost with it.
     if !image.saves.is_on && !image.lake.is_empty() && broker.config.lake.url.is_some() {
-        all.push(
+        notes.push(
             "the lake has no saves, so lipno restore cannot make a cluster from it: set lake.saves=true"
                 .into(),
         );
     }
+
     if image.saves.is_on && *image.security != Default::default() {
+        let cluster = &broker.config.cluster;
         let is_configured = cluster.secret.is_some() || cluster.secret_file.is_some();
         let place = if is_configured { "the configs" } else { "raft/cluster.secret" };
-        all.push(format!("a restore gives users and ACLs back only with the cluster's secret: keep a copy of it from {place} elsewhere"));
+        notes.push(format!("a restore gives users and ACLs back only with the cluster's secret: keep a copy of it from {place} elsewhere"));
     }
+
     if !image.cold.is_empty() && !image.is_lake_a_safe_place() && !image.is_replaced() {
-        all.push(
+        notes.push(
             "cold topics release nothing more, because the lake is a folder of one broker: share it".into(),
         );
     }
-    all
+    notes
 }
 
 /// The time since the last save, or since the first one was due.
 fn age_ms(broker: &Broker, saving: &Saves) -> i64 {
-    let (saves, now_ms) = (broker.metadata.image().saves.clone(), broker.clock.now().wall_ms);
-    (now_ms - if saves.number > 0 { saves.at_ms } else { *saving.on_since_ms.get_or_init(|| now_ms) }).max(0)
+    let saves = broker.metadata.image().saves.clone();
+    let now_ms = broker.clock.now().wall_ms;
+    let since_ms = if saves.number > 0 { saves.at_ms } else { *saving.on_since_ms.get_or_init(|| now_ms) };
+    (now_ms - since_ms).max(0)
 }

@@ -18,17 +18,20 @@ use tiering::{claim, layout};
 const AT_ONCE: usize = 32;
 
 /// The saves of a namespace, as far as they were read.
+// RENAME: SaveReader
 pub struct Reader {
     pub store: Arc<Store>,
     pub namespace: String,
-    /// `None` for one that is torn or damaged.
-    read: BTreeMap<u64, Option<Save>>,
+    /// The saves by their numbers, with `None` for one that is torn or damaged.
+    loaded: BTreeMap<u64, Option<Save>>,
 }
 
+/// The newest save that can be put together from a whole one and the changes after it.
+// RENAME: NewestSave
 pub struct Newest {
     pub head: SaveHead,
     pub notes: Notes,
-    /// Without its secrets.
+    /// The cluster's metadata, without its secrets until `unlock`.
     pub image: Image,
     secrets: Bytes,
     /// The highest number in use. The saves between `head` and this one are torn or damaged.
@@ -59,7 +62,7 @@ impl Newest {
 pub struct PastSave {
     pub head: SaveHead,
     pub notes: Notes,
-    /// Without its secrets.
+    /// The cluster's metadata, without its secrets.
     pub image: Image,
     /// False if a save that it follows is lost. The image then has only what has changed since.
     pub is_complete: bool,
@@ -72,7 +75,7 @@ impl PastSave {
         format::decrypt(secret, &self.secrets).is_some_and(|json| saved::apply_secret(image, &json).is_ok())
     }
 
-    /// `None` unless `lipno restore` has stored it.
+    /// The note of the restore, if this is the save with which `lipno restore` took the lake over.
     pub fn as_takeover(&self) -> Option<format::RestoreNote> {
         self.notes.restore.filter(|note| note.takeover == self.head.number)
     }
@@ -80,29 +83,30 @@ impl PastSave {
 
 impl Reader {
     pub fn new(store: Arc<Store>, namespace: &str) -> Reader {
-        Reader { store, namespace: namespace.into(), read: BTreeMap::new() }
+        Reader { store, namespace: namespace.into(), loaded: BTreeMap::new() }
     }
 
     /// The newest save that can be put together; `None` if there are no saves. After `Conflict`, ask again.
     pub async fn newest(&mut self) -> Result<Option<Newest>, LakeError> {
         let mut numbers = format::numbers(&self.store, &self.namespace).await?;
         numbers.sort_unstable();
-        let (Some(top), mut chain) = (numbers.last().copied(), Vec::<Save>::new()) else { return Ok(None) };
-        for some in numbers.rchunks(AT_ONCE) {
-            self.load(some).await?;
-            for save in some.iter().rev().filter_map(|number| self.read.get(number)?.as_ref()) {
+        let Some(top) = numbers.last().copied() else { return Ok(None) };
+
+        let mut chain = Vec::<Save>::new();
+        for batch in numbers.rchunks(AT_ONCE) {
+            self.load(batch).await?;
+            for save in batch.iter().rev().filter_map(|number| self.loaded.get(number)?.as_ref()) {
                 // A save that the later ones do not follow ends them, because the one that they need is damaged.
-                if chain.last().is_some_and(|later| {
-                    later.head.follows != Some(save.head.id) || later.head.number != save.head.number + 1
-                }) {
+                if chain.last().is_some_and(|later| !directly_follows(&later.head, &save.head)) {
                     chain.clear();
                 }
                 chain.push(save.clone());
                 if save.head.follows.is_none() {
-                    return join(chain, top).map(Some);
+                    return apply_chain(chain, top).map(Some);
                 }
             }
         }
+
         Err(Damaged(format!(
             "none of the saves in {} is whole",
             self.store.uri(&layout::saves(&self.namespace))
@@ -111,23 +115,22 @@ impl Reader {
 
     async fn load(&mut self, numbers: &[u64]) -> Result<(), LakeError> {
         let unread: Vec<u64> =
-            numbers.iter().copied().filter(|number| !self.read.contains_key(number)).collect();
+            numbers.iter().copied().filter(|number| !self.loaded.contains_key(number)).collect();
         let loads = unread.iter().map(|number| Save::load(&self.store, &self.namespace, *number));
-        self.read.extend(unread.iter().copied().zip(futures::future::try_join_all(loads).await?));
+        let saves = futures::future::try_join_all(loads).await?;
+        self.loaded.extend(unread.into_iter().zip(saves));
         Ok(())
     }
 
     /// The saves up to `top`, oldest first, without the damaged ones. After `Conflict`, ask again.
     pub async fn history(&mut self, top: u64) -> Result<Vec<PastSave>, LakeError> {
-        for some in format::numbers(&self.store, &self.namespace).await?.chunks(AT_ONCE) {
-            self.load(some).await?;
+        for batch in format::numbers(&self.store, &self.namespace).await?.chunks(AT_ONCE) {
+            self.load(batch).await?;
         }
 
-        let mut all = Vec::<PastSave>::new();
-        for save in self.read.range(..=top).filter_map(|(_, save)| save.as_ref()) {
-            let before = all.last().filter(|before| {
-                save.head.follows == Some(before.head.id) && save.head.number == before.head.number + 1
-            });
+        let mut history = Vec::<PastSave>::new();
+        for save in self.loaded.range(..=top).filter_map(|(_, save)| save.as_ref()) {
+            let before = history.last().filter(|before| directly_follows(&save.head, &before.head));
             let mut next = before.cloned().unwrap_or_default();
             next.is_complete |= save.head.follows.is_none();
             next.head = save.head.clone();
@@ -136,12 +139,13 @@ impl Reader {
                 next.secrets = save.secrets.clone();
             }
             if saved::apply_public(&mut next.image, &save.changes).is_ok() {
-                all.push(next);
+                history.push(next);
             }
         }
-        Ok(all)
+        Ok(history)
     }
 
+    /// Reads the group offsets in the part with this name.
     pub async fn offsets(&self, name: &str) -> Result<Offsets, LakeError> {
         serde_json::from_slice(&format::part(&self.store, &self.namespace, name).await?)
             .map_err(|e| Damaged(format!("{name}: {e}")))
@@ -165,7 +169,8 @@ impl Reader {
         secret: &Secret,
         (id, at_ms): (Uuid, i64),
     ) -> Result<(), LakeError> {
-        let (number, lost) = (top + 1, || Conflict("another save was faster".into()));
+        let number = top + 1;
+        let lost = || Conflict("another save was faster".into());
         let head = SaveHead {
             id,
             number,
@@ -174,13 +179,9 @@ impl Reader {
             at_ms,
             follows: None,
         };
-        let stored = self
-            .store
-            .put(
-                &format::path(&self.namespace, number),
-                vec![Save::encode(&head, notes, image, None, secret)?],
-            )
-            .await;
+        let object = Save::encode(&head, notes, image, None, secret)?;
+        let stored = self.store.put(&format::path(&self.namespace, number), vec![object]).await;
+
         let highest = format::numbers(&self.store, &self.namespace).await?.into_iter().max();
         match stored {
             Err(PutError::NotStored(_) | PutError::Unknown(_)) if highest > Some(top) => return Err(lost()),
@@ -189,6 +190,7 @@ impl Reader {
         if highest != Some(number) {
             return Err(lost());
         }
+
         restore::took_over(image, id, number, at_ms);
         let tables = image.lake.values().map(|table| layout::namespace(&table.location));
         for namespace in tables.chain([self.namespace.as_str()]).collect::<BTreeSet<_>>() {
@@ -198,21 +200,34 @@ impl Reader {
     }
 }
 
-/// `chain` has the newest save first, and a whole one last.
-fn join(chain: Vec<Save>, top: u64) -> Result<Newest, LakeError> {
-    let (head, notes, image, secrets) = Default::default();
-    let mut all = Newest { head, notes, image, secrets, top };
+fn directly_follows(later: &SaveHead, earlier: &SaveHead) -> bool {
+    later.follows == Some(earlier.id) && later.number == earlier.number + 1
+}
+
+/// Builds the image from a chain that has the newest save first, and a whole one last.
+fn apply_chain(chain: Vec<Save>, top: u64) -> Result<Newest, LakeError> {
+    let mut newest = Newest {
+        head: SaveHead::default(),
+        notes: Notes::default(),
+        image: Image::default(),
+        secrets: Bytes::new(),
+        top,
+    };
     for save in chain.into_iter().rev() {
-        saved::apply_public(&mut all.image, &save.changes)
+        saved::apply_public(&mut newest.image, &save.changes)
             .map_err(|e| Damaged(format!("save {}: {e}", save.head.number)))?;
-        (all.head, all.notes) = (save.head, save.notes);
-        all.secrets = if save.secrets.is_empty() { all.secrets } else { save.secrets };
+        newest.head = save.head;
+        newest.notes = save.notes;
+        if !save.secrets.is_empty() {
+            newest.secrets = save.secrets;
+        }
     }
-    if all.image.level > metadata::LEVEL {
+
+    if newest.image.level > metadata::LEVEL {
         return Err(LakeError::Refused(format!(
             "the saves have metadata level {}, which needs a later release",
-            all.image.level
+            newest.image.level
         )));
     }
-    Ok(all)
+    Ok(newest)
 }

@@ -56,7 +56,7 @@ impl SavedRecord {
 
 /// The records of batches, in the order of their offsets; `None` if they cannot be decoded.
 pub fn decode(mut batches: &[u8]) -> Option<Vec<SavedRecord>> {
-    let mut all: Vec<SavedRecord> = Vec::new();
+    let mut records: Vec<SavedRecord> = Vec::new();
     while let Some(header) = BatchHeader::read(batches) {
         let (batch, rest) = batches.split_at_checked(header.total_len()?)?;
         let codec = Codec::from_bits(header.codec_bits()).ok()?;
@@ -65,8 +65,8 @@ pub fn decode(mut batches: &[u8]) -> Option<Vec<SavedRecord>> {
         for record in RecordIter::new(&plain, header.records_count) {
             let record = record.ok()?;
             let offset = header.base_offset + i64::from(record.offset_delta);
-            if all.last().is_none_or(|last| last.offset < offset) {
-                all.push(SavedRecord {
+            if records.last().is_none_or(|last| last.offset < offset) {
+                records.push(SavedRecord {
                     offset,
                     timestamp: header.base_timestamp.wrapping_add(record.timestamp_delta),
                     key: record.key.map(<[u8]>::to_vec),
@@ -76,7 +76,7 @@ pub fn decode(mut batches: &[u8]) -> Option<Vec<SavedRecord>> {
         }
         batches = rest;
     }
-    Some(all)
+    Some(records)
 }
 
 /// How many of the oldest records of a key `run/NAME` no restore needs. The table has the rows below `committed`.
@@ -84,21 +84,22 @@ fn needless_runs(records: &[SavedRecord], committed: i64) -> usize {
     let runs = Vec::from_iter(records.iter().map(SavedRecord::run));
     let Some(Some(newest)) = runs.last() else { return records.len().saturating_sub(1) };
 
-    let of_dropped = runs
+    let runs_of_dropped_tables = runs
         .iter()
         .rposition(|run| run.as_ref().is_none_or(|run| run.id != newest.id))
         .map_or(0, |at| at + 1);
-    let own = runs.iter().skip(of_dropped).flatten();
+    let own = runs.iter().skip(runs_of_dropped_tables).flatten();
     let in_table = own.take_while(|run| run.offsets.is_empty() || run.offsets.end <= committed).count();
-    of_dropped + in_table.saturating_sub(1 + SPARE_RUNS)
+    runs_of_dropped_tables + in_table.saturating_sub(1 + SPARE_RUNS)
 }
 
 /// What was read of one topic so far.
 #[derive(Default)]
 pub(super) struct KeptRecords {
     topic: Option<TopicId>,
+    /// The offset at which reading goes on.
     next: i64,
-    /// Oldest first.
+    /// The records of each key, oldest first.
     by_key: BTreeMap<Option<Vec<u8>>, Vec<SavedRecord>>,
     /// The part that has just these records.
     pub part: Option<String>,
@@ -109,7 +110,8 @@ impl KeptRecords {
         self.by_key.is_empty()
     }
 
-    /// `committed` gives the end of the table whose runs a key has, and `None` for other keys.
+    /// Adds records, and drops those that they make needless. `committed` gives the end of the table whose runs a key
+    /// has, and `None` for other keys.
     fn add(&mut self, records: Vec<SavedRecord>, committed: impl Fn(&[u8]) -> Option<i64>) {
         let Some(last_offset) = records.last().map(|record| record.offset) else { return };
         self.part = None;
@@ -129,7 +131,7 @@ impl KeptRecords {
         });
     }
 
-    /// The content of the part.
+    /// Encodes the records for a part: a batch for each, in the order of their offsets.
     pub fn encode(&self) -> Result<Vec<u8>, LakeError> {
         let by_offset =
             BTreeMap::from_iter(self.by_key.values().flatten().map(|record| (record.offset, record)));
@@ -138,10 +140,10 @@ impl KeptRecords {
     }
 
     fn bytes(&self) -> usize {
-        let of_record = |record: &SavedRecord| {
+        let record_bytes = |record: &SavedRecord| {
             HEADER_LEN + record.key.iter().chain(&record.value).map(Vec::len).sum::<usize>()
         };
-        self.by_key.values().flatten().map(of_record).sum()
+        self.by_key.values().flatten().map(record_bytes).sum()
     }
 
     /// Reads on to the topic's end. No later save may have an older image than `image`.
@@ -155,7 +157,7 @@ impl KeptRecords {
 
         let leader = topic
             .partition(0)
-            .and_then(|p| p.led_by())
+            .and_then(|partition| partition.led_by())
             .ok_or_else(|| Retry(format!("the topic {name} has no leader")))?;
         let committed = |key: &[u8]| {
             let scheduled = str::from_utf8(key).ok()?.strip_prefix("run/").filter(|_| name == SQL_TOPIC)?;
@@ -179,7 +181,10 @@ impl KeptRecords {
             let records = decode(&batches)
                 .ok_or_else(|| Damaged(format!("records of the topic {name} cannot be decoded")))?;
             self.add(records, committed);
-            if std::mem::replace(&mut self.next, next) >= next || next >= end {
+
+            let has_advanced = next > self.next;
+            self.next = next;
+            if !has_advanced || next >= end {
                 return Ok(());
             }
         }

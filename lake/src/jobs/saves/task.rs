@@ -6,9 +6,9 @@
 //!
 //! Spawned by `service::start`.
 
-use super::Saves;
 use super::gather::{self, KEPT_TOPICS};
 use super::records::KeptRecords;
+use super::{SaveFailure, Saves};
 use crate::table::lake::Lake;
 use crate::table::names::uuid_text;
 use crate::table::record::accepted;
@@ -30,10 +30,11 @@ use tiering::LakeError::{self, Conflict, Refused, Retry};
 use tiering::crash_points;
 use tiering::store::{PutError, Store};
 
-/// The least time between two saves that somebody waits for, and the pause after a failure.
+/// The least time between two saves that somebody waits for.
 const ASKED_PAUSE: Duration = Duration::from_millis(20);
+/// The pause after a failure.
 const RETRY: Duration = Duration::from_millis(500);
-const STEP: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// A save is whole after this many with only changes, or after this long. Twice as many are kept.
 const CHAIN_MAX: u64 = 256;
 const WHOLE_MS: i64 = 3_600_000;
@@ -44,7 +45,16 @@ const PART_AGE_MS: i64 = 3_600_000;
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
 const HINTS_AT_ONCE: usize = 16;
 
-struct Task<'a> {
+/// A save that is in the lake, but may not count yet.
+struct StoredSave {
+    image: Arc<Image>,
+    notes: Notes,
+    /// It has the whole image, not only the changes since the save before.
+    is_whole: bool,
+}
+
+/// What this broker remembers from one save to the next, while it is the one that saves.
+struct SaveTask<'a> {
     broker: &'a Arc<Broker>,
     saving: &'a Saves,
     saver: Saver,
@@ -56,13 +66,16 @@ struct Task<'a> {
     is_chain_broken: bool,
     /// The paths of parts that no save can name, because their attempt has not stored one.
     unnamed_parts: Vec<String>,
-    /// The image and the notes of the last save that counted, or else the notes of the newest one in the lake.
+    /// The image of the last save that counted.
     last: Option<Arc<Image>>,
+    /// The notes of the last save that counted, or else of the newest one in the lake.
     notes: Notes,
-    /// Number and monotonic time of the last whole save.
-    whole: (u64, i64),
+    last_whole_number: u64,
+    /// When the last whole save was made, on the monotonic clock.
+    last_whole_ms: i64,
+    /// The records of each of `KEPT_TOPICS`.
     records: [KeptRecords; 2],
-    /// The group offsets that were stored last, and when the next are due.
+    /// The group offsets that were stored last.
     offsets: Option<Offsets>,
     offsets_due_ms: i64,
 }
@@ -71,7 +84,7 @@ struct Task<'a> {
 pub async fn run(broker: Arc<Broker>, saving: Arc<Saves>) {
     tokio::join!(
         measure_age(&broker, &saving),
-        save(&broker, &saving),
+        keep_saving(&broker, &saving),
         copy_hints(&broker, &saving.lake),
         evidence::watch(&broker, &saving.lake)
     );
@@ -88,57 +101,67 @@ async fn measure_age(broker: &Broker, saving: &Saves) {
     }
 }
 
-fn is_mine(broker: &Broker, image: &Image) -> bool {
+fn is_saver(broker: &Broker, image: &Image) -> bool {
     image.saves.is_on
         && owners::writers(image).next() == Some(broker.me)
         && image.gives_roles(broker.me, broker.incarnation)
 }
 
-async fn save(broker: &Arc<Broker>, saving: &Saves) {
-    let (mut images, wishes) = (broker.metadata.images(), |i: &Image| {
-        broker.config.lake.saves && !i.saves.is_on && i.supports(COLD_LEVEL)
-    });
-    while images.wait_for(|image| is_mine(broker, image) || wishes(image)).await.is_ok() {
-        if wishes(&broker.metadata.image())
+/// Whether this broker's config asks for saves that the cluster could make, but does not yet.
+fn should_turn_on(broker: &Broker, image: &Image) -> bool {
+    broker.config.lake.saves && !image.saves.is_on && image.supports(COLD_LEVEL)
+}
+
+/// Turns saves on if they are configured, and stores them whenever this broker is the one that saves.
+async fn keep_saving(broker: &Arc<Broker>, saving: &Saves) {
+    let interval = Duration::from_millis(broker.config.lake.save_interval_ms);
+    let mut images = broker.metadata.images();
+    while images.wait_for(|image| is_saver(broker, image) || should_turn_on(broker, image)).await.is_ok() {
+        if should_turn_on(broker, &broker.metadata.image())
             && broker.metadata.propose(Command::Save(SaveChange::Ask)).await.is_err()
         {
             tokio::time::sleep(RETRY).await;
         }
-        let (saver, last, notes, records, offsets) = Default::default();
-        let mut task = Task {
-            broker,
-            saving,
-            saver,
-            line: String::new(),
-            anchor: 0,
-            is_chain_broken: false,
-            unnamed_parts: Vec::new(),
-            last,
-            notes,
-            whole: (0, 0),
-            records,
-            offsets,
-            offsets_due_ms: 0,
-        };
-        while is_mine(broker, &broker.metadata.image()) {
-            let done = task.once().await;
-            task.note(done.as_ref().err());
-            tokio::time::sleep(if done.is_ok() { ASKED_PAUSE } else { RETRY }).await;
-            let is_asked = images.wait_for(|image| image.saves.asked > image.saves.answered || done.is_err());
-            drop(
-                tokio::time::timeout(Duration::from_millis(broker.config.lake.save_interval_ms), is_asked)
-                    .await,
-            );
+
+        let mut task = SaveTask::new(broker, saving);
+        while is_saver(broker, &broker.metadata.image()) {
+            let result = task.save_if_due().await;
+            task.note_failure(result.as_ref().err());
+
+            tokio::time::sleep(if result.is_ok() { ASKED_PAUSE } else { RETRY }).await;
+            let urgent = images.wait_for(|image| image.saves.asked > image.saves.answered || result.is_err());
+            drop(tokio::time::timeout(interval, urgent).await);
         }
-        task.note(None);
+
+        task.note_failure(None);
         tokio::time::sleep(ASKED_PAUSE).await;
     }
 }
 
-impl Task<'_> {
+impl<'a> SaveTask<'a> {
+    fn new(broker: &'a Arc<Broker>, saving: &'a Saves) -> SaveTask<'a> {
+        SaveTask {
+            broker,
+            saving,
+            saver: Saver::default(),
+            line: String::new(),
+            anchor: 0,
+            is_chain_broken: false,
+            unnamed_parts: Vec::new(),
+            last: None,
+            notes: Notes::default(),
+            last_whole_number: 0,
+            last_whole_ms: 0,
+            records: Default::default(),
+            offsets: None,
+            offsets_due_ms: 0,
+        }
+    }
+
     /// Finds the cluster's line of saves. Fails if the lake is not the one that the cluster remembers.
     async fn find_line(&mut self, image: &Image) -> Result<(), LakeError> {
-        let standing = tokio::time::timeout(STEP, evidence::standing(self.broker, &self.saving.lake)).await;
+        let standing =
+            tokio::time::timeout(STEP_TIMEOUT, evidence::standing(self.broker, &self.saving.lake)).await;
         match standing.map_err(|_| Retry("the lake's store does not answer".into()))?? {
             LakeStanding::InDoubt(why) => return Err(Refused(why)),
             LakeStanding::Own { line } => {
@@ -161,25 +184,28 @@ impl Task<'_> {
             return Err(Conflict(format!("the lake has just lost save {}", self.anchor)));
         }
 
-        let chain = self.whole.0..self.anchor;
+        let chain = self.last_whole_number..self.anchor;
         let found = numbers.iter().filter(|number| chain.contains(*number)).count();
         self.is_chain_broken |= found < chain.count();
         Ok(numbers)
     }
 
     /// Keeps a failure for the status, and logs it unless it is the same as before.
-    fn note(&self, why: Option<&LakeError>) {
+    fn note_failure(&self, why: Option<&LakeError>) {
         let mut failure = self.saving.failure.lock();
-        let (before, why) = (failure.take(), why.map(LakeError::to_string));
-        if let Some(why) = why.as_ref().filter(|why| before.as_ref().is_none_or(|(before, _)| before != *why))
-        {
+        let before = failure.take();
+        let Some(why) = why.map(LakeError::to_string) else { return };
+
+        if before.as_ref().is_none_or(|before| before.why != why) {
             tracing::warn!(
                 "lake: the metadata cannot be saved, so no record is released and no file removed: {why}"
             );
         }
-        *failure = why.map(|why| (why, before.map_or(self.broker.clock.mono_ms(), |(_, since_ms)| since_ms)));
+        let since_ms = before.map_or(self.broker.clock.mono_ms(), |before| before.since_ms);
+        *failure = Some(SaveFailure { why, since_ms });
     }
 
+    /// Reads the new records of `KEPT_TOPICS`. Returns whether some are in no stored part yet.
     async fn follow_records(&mut self, image: &Image) -> Result<bool, LakeError> {
         for (records, name) in self.records.iter_mut().zip(KEPT_TOPICS) {
             records.follow(self.broker, image, name).await?;
@@ -188,8 +214,9 @@ impl Task<'_> {
     }
 
     /// Makes a save if one is due.
-    async fn once(&mut self) -> Result<(), LakeError> {
-        let (image, now_ms) = (self.broker.metadata.image(), self.broker.clock.mono_ms());
+    async fn save_if_due(&mut self) -> Result<(), LakeError> {
+        let image = self.broker.metadata.image();
+        let now_ms = self.broker.clock.mono_ms();
         let is_due = self.last.as_ref().is_none_or(|last| saved::differs(&image, last))
             || metadata::lake::saves::has_unsaved_table(&image)
             || image.saves.pending.is_some()
@@ -199,37 +226,41 @@ impl Task<'_> {
         if !is_due && !self.follow_records(&image).await? {
             return Ok(());
         }
+
         self.find_line(&image).await?;
         // A save is followed by version hints, which would hide that a newer copy of the cluster has written a table.
         for topic in door::to_check(&image) {
             door::note_fork_once(self.broker, &self.saving.lake, topic).await?;
         }
+
         let store = self.saving.lake.store()?;
         let is_whole = self.is_chain_broken
-            || image.saves.number >= self.whole.0 + CHAIN_MAX
-            || now_ms - self.whole.1 >= WHOLE_MS;
-        let (mut action, mut stored) = (self.saver.begin(&image, self.broker.fresh_uuid(), is_whole), None);
+            || image.saves.number >= self.last_whole_number + CHAIN_MAX
+            || now_ms - self.last_whole_ms >= WHOLE_MS;
+        let mut action = self.saver.begin(&image, self.broker.fresh_uuid(), is_whole);
+        let mut stored = None;
         loop {
             let event = match action {
-                Action::Done(number) => return self.done(&store, number, stored).await,
+                Action::Done(number) => return self.finish(&store, number, stored).await,
                 Action::Again(_) if self.broker.metadata.image().is_replaced() => {
                     let by = self.broker.metadata.image().saves.replaced_by.clone().unwrap_or_default();
                     tracing::error!("{}", saves::replaced(&by));
                     return Ok(());
                 }
                 Action::Again(why) => return Err(Conflict(why.into())),
-                action => tokio::time::timeout(STEP, self.act(&store, action, &mut stored)).await,
+                action => tokio::time::timeout(STEP_TIMEOUT, self.act(&store, action, &mut stored)).await,
             };
             let event = event.unwrap_or_else(|_| Err(Retry("the lake's store does not answer".into())))?;
             action = self.saver.on(&self.broker.metadata.image(), event);
         }
     }
 
+    /// Does one step that the `Saver` asks for. If that stores a save, it is left in `stored`.
     async fn act(
         &mut self,
         store: &Store,
         action: Action,
-        stored: &mut Option<(Arc<Image>, Notes, bool)>,
+        stored: &mut Option<StoredSave>,
     ) -> Result<Event, LakeError> {
         let namespace = self.line.clone();
         match action {
@@ -244,13 +275,14 @@ impl Task<'_> {
             }
             Action::Store { id, number, follows } => {
                 let at_ms = self.broker.clock.now().wall_ms;
-                *stored = Some(self.store(store, (id, number, follows), at_ms).await?);
+                *stored = Some(self.store_save(store, id, number, follows, at_ms).await?);
                 Ok(Event::Stored { at_ms })
             }
             Action::List | Action::Done(_) | Action::Again(_) => self.list(store).await.map(Event::Listed),
         }
     }
 
+    /// Stores an object that a save can refer to, and returns its name.
     async fn put_part(&mut self, store: &Store, bytes: &[u8]) -> Result<String, LakeError> {
         let name = uuid_text(self.broker);
         let path = format!("{}/{name}", format::parts(&self.line));
@@ -262,6 +294,7 @@ impl Task<'_> {
     async fn put_save(&mut self, store: &Store, number: u64, object: bytes::Bytes) -> Result<(), LakeError> {
         let parts = std::mem::take(&mut self.unnamed_parts);
         let stored = store.put(&format::path(&self.line, number), vec![object]).await;
+        // After any other outcome the save may exist and name the parts, so they must not be removed.
         if let Err(PutError::NotStored(_)) = stored {
             self.unnamed_parts = parts;
         }
@@ -276,9 +309,8 @@ impl Task<'_> {
         }
 
         let removal = async {
-            Ok::<_, LakeError>(
-                store.delete_all(&evidence::recent(self.broker, &self.saving.lake).await?, paths).await?,
-            )
+            let evidence = evidence::recent(self.broker, &self.saving.lake).await?;
+            store.delete_all(&evidence, paths).await.map_err(LakeError::from)
         };
         if let Err(why) = removal.await {
             tracing::info!("lake: the parts of a failed save stay for now: {why}");
@@ -287,16 +319,18 @@ impl Task<'_> {
 
     /// Adds the group offsets to `notes` if they are due. A save goes on without them, because releases wait for it.
     async fn add_offsets(&mut self, store: &Store, notes: &mut Notes) -> Result<(), LakeError> {
-        let (now_ms, interval_ms) =
-            (self.broker.clock.mono_ms(), self.broker.config.lake.offsets_interval_ms);
-        let of_stop = self.saving.of_stop.lock().clone();
-        notes.is_stopped = of_stop.as_ref().is_some_and(|stop| stop.is_last_broker);
-        let of_stop = of_stop.and_then(|stop| stop.offsets);
-        if now_ms < self.offsets_due_ms && of_stop.is_none() {
+        let now_ms = self.broker.clock.mono_ms();
+        let interval_ms = self.broker.config.lake.offsets_interval_ms;
+        let stop_notes = self.saving.stop_notes.lock().clone();
+        notes.is_stopped = stop_notes.as_ref().is_some_and(|stop| stop.is_last_broker);
+        let stop_offsets = stop_notes.and_then(|stop| stop.offsets);
+        if now_ms < self.offsets_due_ms && stop_offsets.is_none() {
             return Ok(());
         }
+
+        // If a step below fails, the next attempt does not wait for a long interval.
         self.offsets_due_ms = now_ms + interval_ms.min(5_000);
-        let offsets = match of_stop {
+        let offsets = match stop_offsets {
             Some(offsets) => Ok(offsets),
             None => gather::offsets(self.broker).await,
         };
@@ -307,40 +341,26 @@ impl Task<'_> {
                 return Ok(());
             }
         };
-        if self
+
+        let has_changed = self
             .offsets
             .as_ref()
-            .is_none_or(|last| (&last.groups, &last.marks) != (&offsets.groups, &offsets.marks))
-        {
+            .is_none_or(|last| last.groups != offsets.groups || last.marks != offsets.marks);
+        if has_changed {
             let json = serde_json::to_vec(&offsets).map_err(|e| Refused(e.to_string()))?;
             notes.offsets.push(self.put_part(store, &json).await?);
             notes.offsets.drain(..notes.offsets.len().saturating_sub(OFFSETS_KEPT));
         }
-        (self.offsets, self.offsets_due_ms) = (Some(offsets), now_ms + interval_ms);
+        self.offsets = Some(offsets);
+        self.offsets_due_ms = now_ms + interval_ms;
         Ok(())
     }
 
-    /// Returns the image and the notes that were stored, and whether the save is whole.
-    async fn store(
-        &mut self,
-        store: &Store,
-        (id, number, follows): (Uuid, u64, Option<Uuid>),
-        at_ms: i64,
-    ) -> Result<(Arc<Image>, Notes, bool), LakeError> {
-        let (before, mut notes) = (self.last.take().filter(|_| follows.is_some()), self.notes.clone());
-        if before.is_none() {
-            self.saving.lake.store_of(&self.broker.metadata.image(), &self.line).await?;
-            // What an earlier attempt has stored may be named by no save.
-            self.remove_unnamed_parts(store).await;
-            self.records.iter_mut().for_each(|records| records.part = None);
-            (self.offsets, self.offsets_due_ms) = (None, 0);
-        }
-        self.add_offsets(store, &mut notes).await?;
-        let image = self.broker.metadata.image();
-        self.follow_records(&image).await?;
+    /// Names the parts with the records of `KEPT_TOPICS` in `notes`, and stores those that have changed.
+    async fn add_records(&mut self, store: &Store, notes: &mut Notes) -> Result<(), LakeError> {
         notes.records.clear();
-        for (at, name) in KEPT_TOPICS.into_iter().enumerate() {
-            let Some(records) = self.records.get(at).filter(|records| !records.is_empty()) else {
+        for (index, name) in KEPT_TOPICS.into_iter().enumerate() {
+            let Some(records) = self.records.get(index).filter(|records| !records.is_empty()) else {
                 continue;
             };
             let part = match &records.part {
@@ -350,13 +370,48 @@ impl Task<'_> {
                     self.put_part(store, &bytes).await?
                 }
             };
-            self.records.get_mut(at).into_iter().for_each(|records| records.part = Some(part.clone()));
+
+            if let Some(records) = self.records.get_mut(index) {
+                records.part = Some(part.clone());
+            }
             notes.records.insert(name.into(), part);
         }
+        Ok(())
+    }
+
+    /// Stores a save after its parts. It has only the changes if it `follows` a save whose image is still known.
+    async fn store_save(
+        &mut self,
+        store: &Store,
+        id: Uuid,
+        number: u64,
+        follows: Option<Uuid>,
+        at_ms: i64,
+    ) -> Result<StoredSave, LakeError> {
+        let before = self.last.take().filter(|_| follows.is_some());
+        let mut notes = self.notes.clone();
+        if before.is_none() {
+            self.saving.lake.store_of(&self.broker.metadata.image(), &self.line).await?;
+            // What an earlier attempt has stored may be named by no save.
+            self.remove_unnamed_parts(store).await;
+            for records in &mut self.records {
+                records.part = None;
+            }
+            self.offsets = None;
+            self.offsets_due_ms = 0;
+        }
+
+        self.add_offsets(store, &mut notes).await?;
+        let image = self.broker.metadata.image();
+        // The records are read after the image, so that every saved row has its schema.
+        self.follow_records(&image).await?;
+        self.add_records(store, &mut notes).await?;
+
         notes.settings = Some(format::BrokerSettings::of(self.broker));
         notes.lake = store.uri("");
         notes.namespace.clone_from(&self.saving.lake.namespace);
         notes.is_secured = *image.security != Default::default();
+
         let follows = follows.filter(|_| before.is_some());
         let head = SaveHead {
             id,
@@ -366,60 +421,74 @@ impl Task<'_> {
             at_ms,
             follows,
         };
-        let secret = self.saving.secret.clone();
-        let (of, said) = (image.clone(), notes.clone());
-        let encode =
-            tokio::task::spawn_blocking(move || Save::encode(&head, &said, &of, before.as_deref(), &secret));
+        let encode = tokio::task::spawn_blocking({
+            let secret = self.saving.secret.clone();
+            let image = image.clone();
+            let notes = notes.clone();
+            move || Save::encode(&head, &notes, &image, before.as_deref(), &secret)
+        });
         let object = encode.await.map_err(|e| Retry(e.to_string()))??;
+
         crash_points::reached(crash_points::SAVE);
         self.put_save(store, number, object).await?;
         crash_points::reached(crash_points::SAVED);
-        Ok((image, notes, follows.is_none()))
+        Ok(StoredSave { image, notes, is_whole: follows.is_none() })
     }
 
-    /// After a whole save, deletes old saves and parts.
-    async fn done(
+    /// Remembers a save that counts. After a whole one, deletes old saves and parts.
+    async fn finish(
         &mut self,
         store: &Store,
         number: u64,
-        stored: Option<(Arc<Image>, Notes, bool)>,
+        stored: Option<StoredSave>,
     ) -> Result<(), LakeError> {
-        let Some((image, notes, is_whole)) = stored else { return Ok(()) };
-        (self.last, self.notes) = (Some(image), notes);
-        if !is_whole {
+        let Some(stored) = stored else { return Ok(()) };
+        self.last = Some(stored.image);
+        self.notes = stored.notes;
+        if !stored.is_whole {
             return Ok(());
         }
-        let (namespace, now) = (self.line.clone(), self.broker.clock.now());
-        self.whole = (number, now.mono_ms);
+
+        let now = self.broker.clock.now();
+        self.last_whole_number = number;
+        self.last_whole_ms = now.mono_ms;
         self.is_chain_broken = false;
-        let (parts, numbers) =
-            (store.list_all(&format::parts(&namespace)).await?, format::numbers(store, &namespace).await?);
-        // Otherwise another cluster may have stored some of the parts, or name them.
+        self.delete_old(store, number, now.wall_ms).await
+    }
+
+    /// Deletes the saves long before the whole save `number`, and the old parts that it does not name.
+    async fn delete_old(&self, store: &Store, number: u64, now_ms: i64) -> Result<(), LakeError> {
+        let parts = store.list_all(&format::parts(&self.line)).await?;
+        let numbers = format::numbers(store, &self.line).await?;
+        // If there is a later save, another cluster may have stored some of the parts, or name them.
         if numbers.iter().max() != Some(&number) {
             return Ok(());
         }
+
         let old = numbers
             .into_iter()
             .filter(|old| old + 2 * CHAIN_MAX < number)
-            .map(|old| format::path(&namespace, old));
+            .map(|old| format::path(&self.line, old));
         let is_named = |path: &str| {
             self.notes.offsets.iter().chain(self.notes.records.values()).any(|name| path.ends_with(name))
         };
         let unused = parts
             .into_iter()
-            .filter(|part| now.wall_ms - part.modified_ms >= PART_AGE_MS && !is_named(&part.path));
-        let all: Vec<String> = old.chain(unused.map(|part| part.path)).collect();
-        if all.is_empty() {
+            .filter(|part| now_ms - part.modified_ms >= PART_AGE_MS && !is_named(&part.path));
+        let paths: Vec<String> = old.chain(unused.map(|part| part.path)).collect();
+        if paths.is_empty() {
             return Ok(());
         }
+
         let evidence = evidence::fresh(self.broker, &self.saving.lake).await?;
-        Ok(store.unless_denied(store.delete_all(&evidence, all).await)?)
+        Ok(store.unless_denied(store.delete_all(&evidence, paths).await)?)
     }
 }
 
 /// Copies the versions that have just been saved. Maintenance mends what this misses.
 async fn copy_hints(broker: &Broker, lake: &Lake) {
-    let (mut images, mut before) = (broker.metadata.images(), broker.metadata.image().saves.clone());
+    let mut images = broker.metadata.images();
+    let mut before = broker.metadata.image().saves.clone();
     while images.wait_for(|image| image.saves.id != before.id).await.is_ok() {
         let now = broker.metadata.image().saves.clone();
         let changed = now
@@ -429,10 +498,13 @@ async fn copy_hints(broker: &Broker, lake: &Lake) {
         let own: Vec<TopicId> =
             changed.map(|(topic, _)| *topic).filter(|topic| role::owns(broker, *topic)).collect();
         before = now;
-        if let Some(store) = own.first().and_then(|_| lake.store().ok()) {
+
+        if !own.is_empty()
+            && let Ok(store) = lake.store()
+        {
             let store = &store;
-            let one = |topic| async move { _ = version_hint::mend(broker, lake, store, topic).await };
-            futures::stream::iter(own).for_each_concurrent(HINTS_AT_ONCE, one).await;
+            let copy_hint = |topic| async move { _ = version_hint::mend(broker, lake, store, topic).await };
+            futures::stream::iter(own).for_each_concurrent(HINTS_AT_ONCE, copy_hint).await;
         }
     }
 }
