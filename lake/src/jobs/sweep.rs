@@ -33,6 +33,7 @@ use tiering::orphans::seen::Seen;
 use tiering::orphans::sweep::{Ages, Current, Swept, unused};
 use tiering::pool::StopFlag;
 use tiering::store::{Found, Store};
+
 /// After the controller has been silent for this long, the image may name files that the tables no longer have.
 const STALE_MS: u64 = 10_000;
 
@@ -79,31 +80,36 @@ impl SweepCache {
 /// The files stored before this call that any broker may still commit to a table of a shared lake. Afterwards the image has the
 /// commits of all files that they have released. `None` if this broker is no longer the owner, or another did not answer.
 async fn held_anywhere(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<Holding> {
-    let ask = async || -> Result<Holding, LakeError> {
+    let ask_all = async || -> Result<Holding, LakeError> {
         let command = signed(broker.me, broker.epoch, role::term(broker), Command::SweepLakeTable { topic });
         accepted(broker.metadata.propose(command).await)?;
-        let mut all = Holding { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };
+
+        let mut holding = Holding { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };
         for id in keepers(&broker.metadata.image(), broker.me) {
             let theirs: Holding = ask::one(broker, id, &SweepMessage::Held { topic }, SOON).await?;
-            all.paths.extend(theirs.paths);
-            all.is_busy |= theirs.is_busy;
+            holding.paths.extend(theirs.paths);
+            holding.is_busy |= theirs.is_busy;
         }
-        Ok(all)
+        Ok(holding)
     };
-    let table = || name_of(&broker.metadata.image(), topic);
-    ask()
-        .await
-        .inspect_err(|why| tracing::info!("lake: unused files of {} stay for now: {why}", table()))
-        .ok()
+
+    match ask_all().await {
+        Ok(holding) => Some(holding),
+        Err(why) => {
+            let table = name_of(&broker.metadata.image(), topic);
+            tracing::info!("lake: unused files of {table} stay for now: {why}");
+            None
+        }
+    }
 }
 
 /// What `read` finds for the table's rebuild. A rebuild deletes its own metadata when it ends, so a failure counts only if the
 /// rebuild is still the same afterwards.
-async fn of_current_rebuild(
+async fn files_of_current_rebuild(
     table: impl Fn() -> Option<Arc<LakeTable>>,
     read: impl AsyncFn(&LakeTable) -> Result<BTreeSet<String>, LakeError>,
 ) -> Result<BTreeSet<String>, LakeError> {
-    let place = |table: &LakeTable| table.rebuild.as_ref().map(|r| r.location.clone());
+    let place = |table: &LakeTable| table.rebuild.as_ref().map(|rebuild| rebuild.location.clone());
     while let Some(before) = table() {
         let found = read(&before).await;
         if found.is_ok() || table().is_some_and(|now| place(&now) == place(&before)) {
@@ -113,6 +119,7 @@ async fn of_current_rebuild(
     Ok(BTreeSet::new())
 }
 
+/// One sweep of a topic's table and of the tables beside it.
 struct Sweeper<'a> {
     broker: &'a Broker,
     lake: &'a Lake,
@@ -133,64 +140,93 @@ impl Sweeper<'_> {
         let (.., metadata) = table
             .beside()
             .chain([(&table.table, &table.location, &table.metadata)])
-            .find(|(_, at, _)| *at == location)?;
-        let version =
-            table.latest.as_ref().filter(|l| l.location == location).map_or(table.version, |l| l.version);
-        Some(Current { version, metadata: metadata.clone(), kept: self.kept(location)? })
+            .find(|(_, table_location, _)| *table_location == location)?;
+
+        let state_table = table.latest.as_ref().filter(|latest| latest.location == location);
+        let version = state_table.map_or(table.version, |latest| latest.version);
+        Some(Current { version, metadata: metadata.clone(), kept: self.published_files(location)? })
     }
 
-    fn kept(&self, location: &str) -> Option<Vec<String>> {
+    /// The metadata files that outer catalogs may name. `None` while that is unknown.
+    fn published_files(&self, location: &str) -> Option<Vec<String>> {
         (self.published)(location, &self.ages)
     }
 
     /// `held` plus the files that a rebuild has recorded in Raft, which it may no longer hold, and those that a repair keeps.
-    async fn with_rebuild(&self, mut held: BTreeSet<String>) -> Result<BTreeSet<String>, LakeError> {
+    async fn with_rebuild_and_repair(
+        &self,
+        mut held: BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, LakeError> {
         let table = || self.broker.metadata.image().lake.get(&self.topic).cloned();
         let read = async |table: &LakeTable| kept::for_rebuild(self.store, table).await;
-        held.extend(of_current_rebuild(table, read).await?);
+        held.extend(files_of_current_rebuild(table, read).await?);
         held.extend(kept::for_repair(self.store, &table().unwrap_or_default()).await?);
         Ok(held)
     }
 
-    async fn one(&self, location: &str) -> Result<Option<Swept>, LakeError> {
-        if self.kept(location).is_none() {
+    /// Sweeps one table's folder. `None` if the sweep must be repeated later.
+    async fn sweep_location(&self, location: &str) -> Result<Option<Swept>, LakeError> {
+        if self.published_files(location).is_none() {
             tracing::debug!(
                 "lake: unused files at {location} stay until outer catalogs have said what they name"
             );
             return Ok(None);
         }
+
         let mut seen = self.cache.take(location);
         let done = match role::alone(self.broker, self.lake).await {
-            Some(_alone) => self.alone(location, &mut seen).await,
-            None => self.among_others(location, &mut seen).await,
+            Some(_alone) => self.sweep_as_sole_writer(location, &mut seen).await,
+            None => self.sweep_among_writers(location, &mut seen).await,
         };
         self.cache.put_back(location, seen);
         done
     }
 
-    async fn alone(&self, location: &str, seen: &mut Seen) -> Result<Option<Swept>, LakeError> {
-        let (store, when) = (self.store, (self.broker.clock.now().wall_ms, &self.ages));
-        store
-            .sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms.max(STAGING_MS_MIN)))
-            .await?;
-        let found = store.list_all(location).await?;
-        let held = self.with_rebuild(self.lake.held.all()).await?;
-        let found = unused(store, found, &held, self.current(location), when, (seen, self.stop)).await?;
-        self.remove_once_saved(location, found, seen).await
+    /// Removes the staging files that were left behind, then lists the table's folder.
+    async fn clean_and_list(&self, location: &str, now_ms: i64) -> Result<Vec<Found>, LakeError> {
+        let staging_age_ms = self.ages.orphan_ms.max(STAGING_MS_MIN);
+        self.store.sweep_old_staging(location, now_ms.saturating_sub(staging_age_ms)).await?;
+        Ok(self.store.list_all(location).await?)
+    }
+
+    /// Those of `files` that are old enough, not `held`, and not used by the table as it is now.
+    async fn orphans_among(
+        &self,
+        files: Vec<Found>,
+        held: &BTreeSet<String>,
+        location: &str,
+        now_ms: i64,
+        seen: &mut Seen,
+    ) -> Result<Vec<Found>, LakeError> {
+        Ok(unused(self.store, files, held, self.current(location), (now_ms, &self.ages), (seen, self.stop))
+            .await?)
+    }
+
+    async fn sweep_as_sole_writer(
+        &self,
+        location: &str,
+        seen: &mut Seen,
+    ) -> Result<Option<Swept>, LakeError> {
+        let now_ms = self.broker.clock.now().wall_ms;
+        let listed = self.clean_and_list(location, now_ms).await?;
+
+        let held = self.with_rebuild_and_repair(self.lake.held.all()).await?;
+        let orphans = self.orphans_among(listed, &held, location, now_ms, seen).await?;
+        self.remove_once_saved(location, orphans, seen).await
     }
 
     /// Removes unused files, once no save needs them. `None` if they must stay for now.
     async fn remove_once_saved(
         &self,
         location: &str,
-        mut found: Vec<Found>,
+        mut orphans: Vec<Found>,
         seen: &mut Seen,
     ) -> Result<Option<Swept>, LakeError> {
-        if found.is_empty() {
+        if orphans.is_empty() {
             return Ok(Some(Swept::default()));
         }
 
-        let has_rows = found
+        let has_rows = orphans
             .iter()
             .any(|file| file.path.ends_with(".parquet") && !tiering::layout::is_latest_file(&file.path));
         let Some(removal) = TableRemoval::ask(self.broker, self.lake, self.topic, has_rows).await? else {
@@ -198,33 +234,31 @@ impl Sweeper<'_> {
         };
         if self.broker.metadata.image().saves.is_on {
             // An outer catalog may have got the version that was saved until now.
-            let when = (self.broker.clock.now().wall_ms, &self.ages);
-            found =
-                unused(self.store, found, &BTreeSet::new(), self.current(location), when, (seen, self.stop))
-                    .await?;
+            let now_ms = self.broker.clock.now().wall_ms;
+            orphans = self.orphans_among(orphans, &BTreeSet::new(), location, now_ms, seen).await?;
         }
 
-        let swept = Swept { objects: found.len() as u64, bytes: found.iter().map(|file| file.bytes).sum() };
-        removal.remove(found, self.stop).await?;
+        let swept =
+            Swept { objects: orphans.len() as u64, bytes: orphans.iter().map(|file| file.bytes).sum() };
+        removal.remove(orphans, self.stop).await?;
         Ok(Some(swept))
     }
 
-    async fn among_others(&self, location: &str, seen: &mut Seen) -> Result<Option<Swept>, LakeError> {
-        let (store, when) = (self.store, (self.broker.clock.now().wall_ms, &self.ages));
-        store
-            .sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms.max(STAGING_MS_MIN)))
-            .await?;
-        let found = store.list_all(location).await?;
+    async fn sweep_among_writers(&self, location: &str, seen: &mut Seen) -> Result<Option<Swept>, LakeError> {
+        let now_ms = self.broker.clock.now().wall_ms;
+        let listed = self.clean_and_list(location, now_ms).await?;
+
         // Check locally first, because most sweeps find nothing and need not ask other brokers.
-        let (held, current) = (self.lake.held.of(self.topic), self.current(location));
-        let found = unused(store, found, &held, current, when, (seen, self.stop)).await?;
-        if found.is_empty() {
+        let held_here = self.lake.held.of(self.topic);
+        let candidates = self.orphans_among(listed, &held_here, location, now_ms, seen).await?;
+        if candidates.is_empty() {
             return Ok(Some(Swept::default()));
         }
+
         let Some(holding) = held_anywhere(self.broker, self.lake, self.topic).await else { return Ok(None) };
-        let held = self.with_rebuild(holding.paths).await?;
-        let found = unused(store, found, &held, self.current(location), when, (seen, self.stop)).await;
-        self.remove_once_saved(location, found?, seen).await
+        let held = self.with_rebuild_and_repair(holding.paths).await?;
+        let orphans = self.orphans_among(candidates, &held, location, now_ms, seen).await?;
+        self.remove_once_saved(location, orphans, seen).await
     }
 }
 
@@ -242,17 +276,21 @@ pub async fn table(
     if !may_sweep(broker, lake, topic) {
         return Ok(None);
     }
-    let (orphan_ms, store) = (broker.config.lake.orphan_age_ms, lake.store()?);
+
+    let orphan_ms = broker.config.lake.orphan_age_ms;
+    let store = lake.store()?;
     let ages = Ages { orphan_ms, former_ms: orphan_ms.min(FORMER_MS) };
     let mut sweeper = Sweeper { broker, lake, cache, published, store: &store, topic, ages, stop };
-    let Some(mut swept) = sweeper.one(location).await? else { return Ok(None) };
+    let Some(mut swept) = sweeper.sweep_location(location).await? else { return Ok(None) };
+
     let Some(table) = broker.metadata.image().lake.get(&topic).cloned() else { return Ok(Some(swept)) };
     for (_, location, _) in table.beside() {
-        if table.latest.as_ref().is_some_and(|l| l.location == *location) {
+        if table.latest.as_ref().is_some_and(|latest| latest.location == *location) {
             sweeper.ages.orphan_ms = orphan_ms.min(LATEST_KEPT_MS);
         }
-        let Some(more) = sweeper.one(location).await? else { return Ok(None) };
-        swept = Swept { objects: swept.objects + more.objects, bytes: swept.bytes + more.bytes };
+        let Some(more) = sweeper.sweep_location(location).await? else { return Ok(None) };
+        swept.objects += more.objects;
+        swept.bytes += more.bytes;
     }
     Ok(Some(swept))
 }
@@ -260,17 +298,18 @@ pub async fn table(
 /// Empties a dropped table's location. Removes only files that were listed while the location was still that
 /// table's, because the next owner may free it for a new table before a slow broker removes them. `None` if some broker may still
 /// store files there.
-async fn empty(
+async fn empty_location(
     broker: &Broker,
     lake: &Lake,
     topic: TopicId,
     location: &str,
 ) -> Result<Option<usize>, LakeError> {
-    let (store, mut removed) = (lake.store()?, 0);
+    let store = lake.store()?;
+    let mut removed = 0;
     loop {
         let alone = role::alone(broker, lake).await.filter(|_| !broker.metadata.image().saves.is_on);
         let found = store.list_all(location).await?;
-        if alone.is_none() && held_anywhere(broker, lake, topic).await.is_none_or(|h| h.is_busy) {
+        if alone.is_none() && held_anywhere(broker, lake, topic).await.is_none_or(|holding| holding.is_busy) {
             return Ok(None);
         }
 
@@ -294,19 +333,25 @@ pub async fn dropped(
 ) -> Result<(), LakeError> {
     let term = role::term(broker);
     // A state table may have files before its first commit, and so may `<table>_log`.
-    let mut early = vec![tiering::layout::latest(&table.location, &topic.to_string())];
-    early.extend(
-        table.arranged.as_ref().map(|_| tiering::layout::log_table(&table.location, &topic.to_string())),
-    );
-    let others = table.beside().map(|(_, location, _)| location).filter(|location| !early.contains(location));
-    for location in others.chain(&early).chain([&table.location]) {
-        let Some(removed) = empty(broker, lake, topic, location).await? else { return Ok(()) };
-        if removed > 0 || !early.contains(location) {
+    let mut early_locations = vec![tiering::layout::latest(&table.location, &topic.to_string())];
+    if table.arranged.is_some() {
+        early_locations.push(tiering::layout::log_table(&table.location, &topic.to_string()));
+    }
+    let others = table
+        .beside()
+        .map(|(_, location, _)| location)
+        .filter(|location| !early_locations.contains(location));
+
+    for location in others.chain(&early_locations).chain([&table.location]) {
+        let Some(removed) = empty_location(broker, lake, topic, location).await? else { return Ok(()) };
+        if removed > 0 || !early_locations.contains(location) {
             tracing::info!("lake: deleted {removed} files of the dropped table at {location}");
         }
     }
+
     // Use `role::propose`: a late copy of the command would free the location for another table while a retry empties it.
-    accepted(role::propose(broker, lake, term, Command::ForgetLakeTable { topic }).await.map(|a| a.outcome))
+    let answer = role::propose(broker, lake, term, Command::ForgetLakeTable { topic }).await;
+    accepted(answer.map(|answer| answer.outcome))
 }
 
 /// Whether this broker may look for a table's orphan files.
@@ -338,7 +383,7 @@ mod tests {
                     .as_ref()
                     .map_or(Ok(BTreeSet::new()), |_| Err(LakeError::Damaged("missing".into())))
             };
-            assert_eq!(of_current_rebuild(table, read).await.is_ok(), ends);
+            assert_eq!(files_of_current_rebuild(table, read).await.is_ok(), ends);
         }
     }
 }
