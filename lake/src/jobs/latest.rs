@@ -4,6 +4,10 @@
 //! - A version's files are held from before they are stored until its commit is answered, so no sweep removes them.
 //! - Offsets are committed with the version that has their changes, by a compare-and-set.
 
+mod backlog;
+
+pub use backlog::Behind;
+
 use crate::table::commit::objects::{self, store_all};
 use crate::table::configs::{LATEST_KEPT_MS, wants_latest};
 use crate::table::lake::Lake;
@@ -33,6 +37,7 @@ use tiering::layout::{self, FileName};
 use tiering::pool::{Pool, StopFlag};
 use tiering::read;
 use tiering::store::Store;
+
 /// The wait after a failure, or while half of a changed key waits for the other.
 const AGAIN_MS: i64 = 2_000;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -51,45 +56,18 @@ impl LatestKeeper {
     }
 }
 
-/// The state tables of this broker that lack changes.
-#[derive(Default)]
-pub struct Behind(Mutex<BTreeMap<TopicId, Lack>>);
-
-struct Lack {
-    /// On the monotonic clock: when the topic's table got the first change that the state table lacks, or a little earlier.
-    since_ms: i64,
-    /// Why the last run has failed.
-    error: Option<String>,
-}
-
-impl Behind {
-    pub(crate) fn error(&self, topic: TopicId) -> Option<String> {
-        self.0.lock().get(&topic)?.error.clone()
-    }
-
-    fn keep_only(&self, due: &[TopicId], now_ms: i64) {
-        let mut all = self.0.lock();
-        all.retain(|id, _| due.contains(id));
-        for id in due {
-            all.entry(*id).or_insert(Lack { since_ms: now_ms, error: None });
-        }
-    }
-
-    fn change(&self, topic: TopicId, change: impl FnOnce(&mut Lack)) {
-        if let Some(lack) = self.0.lock().get_mut(&topic) {
-            change(lack);
-        }
-    }
-}
-
 /// For how long a topic's state table has lacked a commit of its table. `None` unless this broker keeps one for it.
 pub fn lag_ms(broker: &Broker, keeper: &LatestKeeper, topic: TopicId) -> Option<i64> {
-    let since_ms = keeper.behind.0.lock().get(&topic).map(|lack| lack.since_ms);
-    (wants_latest(broker, topic) && role::owns(broker, topic))
-        .then(|| since_ms.map_or(0, |since_ms| broker.clock.mono_ms() - since_ms))
+    let since_ms = keeper.behind.since_ms(topic);
+    if !wants_latest(broker, topic) || !role::owns(broker, topic) {
+        return None;
+    }
+    Some(since_ms.map_or(0, |since_ms| broker.clock.mono_ms() - since_ms))
 }
 
+/// What `lipno lake status` shows of a state table.
 #[derive(Clone, Debug, Default, Serialize)]
+// RENAME: StateTableStatus
 pub struct Status {
     pub table: String,
     pub rows: i64,
@@ -110,9 +88,14 @@ pub(crate) async fn status(
     latest: &LakeLatest,
 ) -> Result<Status, LakeError> {
     let metadata = record::metadata(store, &latest_as_table(latest)).await?;
-    let lag = |(p, end): (&i32, &i64)| (end - latest.offsets.get(p).unwrap_or(&0)).max(0);
-    let rows = metadata.current().and_then(|s| s.summary.get("total-records")?.parse().ok()).unwrap_or(0);
-    let (lag_offsets, saved) = (table.offsets.iter().map(lag).sum(), Saved::of(&metadata)?);
+    let lag = |(partition, end): (&i32, &i64)| (end - latest.offsets.get(partition).unwrap_or(&0)).max(0);
+    let rows = metadata
+        .current()
+        .and_then(|snapshot| snapshot.summary.get("total-records")?.parse().ok())
+        .unwrap_or(0);
+    let lag_offsets = table.offsets.iter().map(lag).sum();
+    let saved = Saved::of(&metadata)?;
+
     Ok(Status {
         table: latest.table.clone(),
         rows,
@@ -124,23 +107,28 @@ pub(crate) async fn status(
     })
 }
 
-/// `None` unless the topic wants a state table.
+/// The topic's config, if it asks for a state table.
 fn config_of(broker: &Broker, topic: TopicId) -> Option<Arc<TopicConfig>> {
-    broker.topics.by_id(topic).map(|t| t.config.load_full()).filter(|c| c.lake_latest.is_some())
+    broker
+        .topics
+        .by_id(topic)
+        .map(|topic| topic.config.load_full())
+        .filter(|config| config.lake_latest.is_some())
 }
 
 fn has_records(table: &LakeTable) -> bool {
     table.offsets.values().any(|end| *end > 0)
 }
 
-/// It changes when older records decode otherwise: by a config, or because their rows were filled from a schema.
+/// A fingerprint of how records are decoded. It changes when older records decode otherwise: by a config, or because
+/// their rows were filled from a schema.
 fn basis(config: &TopicConfig, table: &LakeTable) -> String {
-    let (format, filled) =
-        (&config.lake_format, table.columns.iter().rfind(|c| c.details.had_rows && !c.open));
-    let said = [format.value == ValueFormat::Registry, format.key == KeyFormat::Registry];
-    let named =
+    let format = &config.lake_format;
+    let uses_registry = [format.value == ValueFormat::Registry, format.key == KeyFormat::Registry];
+    let configured_schemas =
         [&format.value_schema, &format.key_schema].map(|plain| (!plain.schemas.is_empty(), &plain.message));
-    serde_json::json!([said, named, filled.map(|c| c.id)]).to_string()
+    let last_filled = table.columns.iter().rfind(|column| column.details.had_rows && !column.open);
+    serde_json::json!([uses_registry, configured_schemas, last_filled.map(|column| column.id)]).to_string()
 }
 
 fn is_outdated(latest: &LakeLatest, config: &TopicConfig, table: &LakeTable) -> bool {
@@ -149,15 +137,15 @@ fn is_outdated(latest: &LakeLatest, config: &TopicConfig, table: &LakeTable) -> 
 
 /// Whether the topic's table has records beyond these offsets. One that has begun again can also have fewer.
 fn has_more(table: &LakeTable, offsets: &BTreeMap<i32, i64>) -> bool {
-    table.offsets.iter().any(|(p, end)| offsets.get(p) < Some(end))
+    table.offsets.iter().any(|(partition, end)| offsets.get(partition) < Some(end))
 }
 
-fn is_due(broker: &Broker, image: &Image, (topic, kept): (TopicId, &Kept), table: &LakeTable) -> bool {
+/// Whether this broker is to compute a new version of the topic's state table.
+fn is_due(broker: &Broker, image: &Image, topic: TopicId, tracked: &TrackedTable, table: &LakeTable) -> bool {
     let is_behind = || {
-        table
-            .latest
-            .as_ref()
-            .is_none_or(|l| has_more(table, &l.offsets) || is_outdated(l, &kept.config, table))
+        table.latest.as_ref().is_none_or(|latest| {
+            has_more(table, &latest.offsets) || is_outdated(latest, &tracked.config, table)
+        })
     };
     has_records(table)
         && !table.metadata.is_empty()
@@ -169,152 +157,219 @@ fn is_due(broker: &Broker, image: &Image, (topic, kept): (TopicId, &Kept), table
 
 /// What the task remembers of a table.
 #[derive(Clone)]
-struct Kept {
-    /// It stays when the topic is deleted, so that the last records are applied.
+struct TrackedTable {
+    /// The topic's config, which stays when the topic is deleted, so that the last records are applied.
     config: Arc<TopicConfig>,
-    /// On the monotonic clock.
+    /// No run begins before this time on the monotonic clock.
     rests_until_ms: i64,
-    /// See `Before`.
+    /// The shared files of the topic's table whose records are all applied.
     done: Arc<BTreeSet<String>>,
+    /// Since when halves of changed keys have waited for their other halves.
     seen: Arc<Mutex<BTreeMap<i64, i64>>>,
 }
 
-impl Kept {
-    fn new(config: Arc<TopicConfig>) -> Kept {
-        Kept { config, rests_until_ms: 0, done: Arc::default(), seen: Arc::default() }
+impl TrackedTable {
+    fn new(config: Arc<TopicConfig>) -> TrackedTable {
+        TrackedTable { config, rests_until_ms: 0, done: Arc::default(), seen: Arc::default() }
     }
 }
 
 /// Notes which tables want a state table.
-fn renew(all: &mut BTreeMap<TopicId, Kept>, broker: &Broker, image: &Image) {
-    all.retain(|id, _| {
+fn refresh_tracked(tables: &mut BTreeMap<TopicId, TrackedTable>, broker: &Broker, image: &Image) {
+    tables.retain(|id, _| {
         image.lake.contains_key(id) && (wants_latest(broker, *id) || !image.topics.contains_key(id))
     });
+
     for topic in
         image.lake.keys().filter(|id| wants_latest(broker, **id)).filter_map(|id| broker.topics.by_id(*id))
     {
         let config = topic.config.load_full();
-        all.entry(topic.id).or_insert_with(|| Kept::new(config.clone())).config = config.clone();
+        tables.entry(topic.id).or_insert_with(|| TrackedTable::new(config.clone())).config = config.clone();
     }
+
     // This broker may have started since a topic was deleted.
     for (id, table) in &image.lake {
         if let Some(latest) = &table.latest
             && !image.topics.contains_key(id)
-            && !all.contains_key(id)
+            && !tables.contains_key(id)
             && has_more(table, &latest.offsets)
         {
             let config = effective(&broker.live.load().topic_defaults, Some(&latest.configs));
-            all.extend(config.lake_latest.is_some().then(|| (*id, Kept::new(Arc::new(config)))));
+            if config.lake_latest.is_some() {
+                tables.insert(*id, TrackedTable::new(Arc::new(config)));
+            }
         }
     }
 }
 
-/// Runs until the broker stops.
+/// Updates the state tables that are due, one at a time, until the broker stops.
 pub(crate) async fn keep(broker: Arc<Broker>, keeper: Arc<LatestKeeper>) -> Option<()> {
-    let (mut all, mut images) = (BTreeMap::<TopicId, Kept>::new(), broker.metadata.images());
+    let mut tables = BTreeMap::<TopicId, TrackedTable>::new();
+    let mut images = broker.metadata.images();
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         let image = images.borrow_and_update().clone();
-        renew(&mut all, &broker, &image);
-        let is_one = |(id, kept): &(&TopicId, &Kept)| {
-            image.lake.get(id).is_some_and(|table| is_due(&broker, &image, (**id, kept), table))
-        };
-        let due = Vec::from_iter(all.iter().filter(is_one).map(|(id, _)| *id));
+        refresh_tracked(&mut tables, &broker, &image);
+
+        let mut due = Vec::new();
+        for (topic, tracked) in &tables {
+            if image.lake.get(topic).is_some_and(|table| is_due(&broker, &image, *topic, tracked, table)) {
+                due.push(*topic);
+            }
+        }
         keeper.behind.keep_only(&due, broker.clock.mono_ms());
         if due.is_empty() {
             images.changed().await.ok()?;
         }
+
         for topic in due {
-            let (kept, began_ms) = (all.get_mut(&topic)?, broker.clock.mono_ms());
-            if began_ms < kept.rests_until_ms || keeper.lake.must_pause() {
-                continue;
-            }
-            let (b, l, own, stop) =
-                (broker.clone(), keeper.lake.clone(), kept.clone(), keeper.pool.stop_flag());
-            let slot = keeper.pool.upkeep_slot().await?;
-            let job = async move || match advance(&b, &l, (topic, &own), false, &stop).await {
-                Err(LakeError::Damaged(_)) if is_stale(&b, topic) => {
-                    advance(&b, &l, (topic, &own), true, &stop).await
-                }
-                ran => ran,
-            };
-            let ran = keeper.pool.result_of(slot, job).await;
-            let now_ms = broker.clock.mono_ms();
-            let rest_ms = match &ran {
-                Ok(Ran::Waits) | Err(_) => AGAIN_MS,
-                Ok(Ran::HasMore) => 0,
-                // A large table may take a third of a core, so that it is not minutes behind.
-                Ok(Ran::Done(_)) => (9 * (now_ms - began_ms)).min(8_000 + 2 * (now_ms - began_ms)),
-            };
-            kept.rests_until_ms = now_ms + rest_ms;
-            match ran {
-                Ok(ran) => {
-                    keeper.behind.change(topic, |lack| lack.error = None);
-                    if let Ran::Done(Some(done)) = ran {
-                        keeper.behind.change(topic, |lack| lack.since_ms = began_ms);
-                        kept.done = Arc::new(done);
-                    }
-                }
-                Err(Stopped) => return None,
-                Err(LakeError::Conflict(why)) => {
-                    tracing::info!("lake: a run of a state table is repeated, because {why}")
-                }
-                Err(why) => {
-                    let why = format!("the state table of {}: {why}", name_of(&image, topic));
-                    keeper.lake.report(&broker, topic, &why);
-                    keeper.behind.change(topic, |lack| lack.error = Some(why));
-                }
+            run_if_rested(&broker, &keeper, &image, topic, tables.get_mut(&topic)?).await?;
+        }
+    }
+}
+
+/// Updates one state table on the keeper's pool, and notes how that ended. `None` if the broker stops.
+async fn run_if_rested(
+    broker: &Arc<Broker>,
+    keeper: &LatestKeeper,
+    image: &Image,
+    topic: TopicId,
+    tracked: &mut TrackedTable,
+) -> Option<()> {
+    let began_ms = broker.clock.mono_ms();
+    if began_ms < tracked.rests_until_ms || keeper.lake.must_pause() {
+        return Some(());
+    }
+
+    let job = {
+        let broker = broker.clone();
+        let lake = keeper.lake.clone();
+        let tracked = tracked.clone();
+        let stop = keeper.pool.stop_flag();
+        async move || advance(&broker, &lake, topic, &tracked, &stop).await
+    };
+    let slot = keeper.pool.upkeep_slot().await?;
+    let outcome = keeper.pool.result_of(slot, job).await;
+
+    let now_ms = broker.clock.mono_ms();
+    tracked.rests_until_ms = now_ms + rest_ms(&outcome, now_ms - began_ms);
+
+    match outcome {
+        Ok(outcome) => {
+            keeper.behind.change(topic, |backlog| backlog.error = None);
+            if let RunOutcome::Done(Some(done)) = outcome {
+                keeper.behind.change(topic, |backlog| backlog.since_ms = began_ms);
+                tracked.done = Arc::new(done);
             }
         }
+        Err(Stopped) => return None,
+        Err(LakeError::Conflict(why)) => {
+            tracing::info!("lake: a run of a state table is repeated, because {why}")
+        }
+        Err(why) => {
+            let why = format!("the state table of {}: {why}", name_of(image, topic));
+            keeper.lake.report(broker, topic, &why);
+            keeper.behind.change(topic, |backlog| backlog.error = Some(why));
+        }
+    }
+    Some(())
+}
+
+/// How long a state table waits for its next run, after one that took `run_ms`.
+fn rest_ms(outcome: &Result<RunOutcome, LakeError>, run_ms: i64) -> i64 {
+    match outcome {
+        Ok(RunOutcome::Waits) | Err(_) => AGAIN_MS,
+        Ok(RunOutcome::HasMore) => 0,
+        // A large table may take a third of a core, so that it is not minutes behind.
+        Ok(RunOutcome::Done(_)) => (9 * run_ms).min(8_000 + 2 * run_ms),
     }
 }
 
 fn is_stale(broker: &Broker, topic: TopicId) -> bool {
-    broker.metadata.image().lake.get(&topic).and_then(|t| t.latest.as_ref()).is_some_and(|l| l.is_stale)
+    broker
+        .metadata
+        .image()
+        .lake
+        .get(&topic)
+        .and_then(|table| table.latest.as_ref())
+        .is_some_and(|latest| latest.is_stale)
 }
 
-enum Ran {
+enum RunOutcome {
+    /// Nothing could be applied yet.
     Waits,
+    /// A version was committed, and the next run can follow at once.
     HasMore,
-    /// With the shared files of the topic's table, if all their records are applied.
+    /// Nothing is left to do now. It has the shared files of the topic's table, if all their records are applied.
     Done(Option<BTreeSet<String>>),
 }
 
-/// The ordered files of a topic's table, and the first offsets that it still has. `None` while some rows are only in arranged
-/// files; the job `arrange` is restoring their order then.
-async fn files_of(
-    store: &Store,
-    table: &LakeTable,
-) -> Result<Option<(Vec<DataFile>, BTreeMap<i32, i64>)>, LakeError> {
-    let (metadata, files) = (record::metadata(store, table).await?, files::by_kind(store, table).await?);
+/// What a run builds on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum StartFrom {
+    CurrentVersion,
+    /// The current version is damaged, so nothing of it is read.
+    Scratch,
+}
+
+/// The ordered files of a topic's table.
+struct SourceFiles {
+    files: Vec<DataFile>,
+    /// The first offsets that the table still has, by partition.
+    starts: BTreeMap<i32, i64>,
+}
+
+/// Lists the files that a state table is computed from. `None` while some rows are only in arranged files; the job
+/// `arrange` is restoring their order then.
+async fn source_files(store: &Store, table: &LakeTable) -> Result<Option<SourceFiles>, LakeError> {
+    let metadata = record::metadata(store, table).await?;
+    let files = files::by_kind(store, table).await?;
     if !files.unlogged_days().is_empty() {
         return Ok(None);
     }
+
     let mut starts = metadata.starts();
     // A table that has begun again lacks what the log had lost by then.
-    for (p, applied) in table.latest.iter().filter(|_| table.generation > 0).flat_map(|l| &l.offsets) {
-        let lost = table.gaps.get(p).and_then(|gaps| gaps.first()).filter(|(from, _)| *from == 0);
-        let start = if table.offsets.contains_key(p) { lost.map_or(0, |(_, to)| *to) } else { *applied };
-        if start > starts.get(p).copied().unwrap_or(0) {
-            starts.insert(*p, start);
+    for (partition, applied) in
+        table.latest.iter().filter(|_| table.generation > 0).flat_map(|latest| &latest.offsets)
+    {
+        let lost = table.gaps.get(partition).and_then(|gaps| gaps.first()).filter(|(from, _)| *from == 0);
+        let start =
+            if table.offsets.contains_key(partition) { lost.map_or(0, |(_, to)| *to) } else { *applied };
+        if start > starts.get(partition).copied().unwrap_or(0) {
+            starts.insert(*partition, start);
         }
     }
-    Ok(Some(([files.ordered, files.log].concat(), starts)))
+    Ok(Some(SourceFiles { files: [files.ordered, files.log].concat(), starts }))
 }
 
+/// The topic's table from which a state table is computed.
+struct SourceTable<'a> {
+    topic: TopicId,
+    table: &'a LakeTable,
+    config: &'a TopicConfig,
+    files: Vec<DataFile>,
+}
+
+/// Gathers what is needed to decode the table's records. Fails if the topic's configs exclude each other.
 fn source<'a>(
-    (broker, lake): (&Arc<Broker>, &Arc<Lake>),
-    (topic, table, config): (TopicId, &LakeTable, &TopicConfig),
-    (store, files): (&'a Arc<Store>, Vec<DataFile>),
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    store: &'a Arc<Store>,
+    input: SourceTable<'_>,
     stop: &'a StopFlag,
 ) -> Result<Source<'a>, LakeError> {
-    lipno_broker::lake::conflict(config).map_or(Ok(()), |why| Err(Refused(why.into())))?;
+    let SourceTable { topic, table, config, files } = input;
+    if let Some(why) = lipno_broker::lake::conflict(config) {
+        return Err(Refused(why.into()));
+    }
+
     let columns = columns::of_table(table);
     Ok(Source {
         store,
         files,
         offsets: table.offsets.clone(),
-        rest_id: columns.rest().map(|(_, c)| c.id),
+        rest_id: columns.rest().map(|(_, column)| column.id),
         format: config.lake_format.clone(),
         has_columns: columns.has_values(),
         registry: Some(schemas::of_topic(broker, lake, topic)),
@@ -323,17 +378,20 @@ fn source<'a>(
     })
 }
 
-async fn load(
+/// Loads the version of the state table that the next one follows, or makes an empty table.
+async fn load_base(
     broker: &Broker,
     store: &Store,
     topic: TopicId,
     latest: &LakeLatest,
-    is_lost: bool,
+    start: StartFrom,
 ) -> Result<Base, LakeError> {
-    let (mut current, name) = (latest_as_table(latest), name_of(&broker.metadata.image(), topic));
-    if is_lost {
+    let mut current = latest_as_table(latest);
+    let name = name_of(&broker.metadata.image(), topic);
+    if start == StartFrom::Scratch {
         current.metadata.clear();
     }
+
     let mut base = objects::load(store, broker, topic, &name, &current).await?;
     if current.metadata.is_empty() {
         base.table.make_latest();
@@ -341,109 +399,136 @@ async fn load(
     Ok(base)
 }
 
-fn shared(files: &[DataFile]) -> BTreeSet<String> {
+fn shared_paths(files: &[DataFile]) -> BTreeSet<String> {
     let is_shared = |path: &&String| FileName::parse(path).is_some_and(|name| name.is_shared());
-    files.iter().map(|f| &f.path).filter(is_shared).cloned().collect()
+    files.iter().map(|file| &file.path).filter(is_shared).cloned().collect()
 }
 
-/// Commits the next version. With `is_lost` nothing of the current one is read.
+/// Commits the next version. A state table that is both stale and damaged is computed from scratch.
 async fn advance(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
-    table: (TopicId, &Kept),
-    is_lost: bool,
+    topic: TopicId,
+    tracked: &TrackedTable,
     stop: &StopFlag,
-) -> Result<Ran, LakeError> {
-    evidence::check_before_write(broker, lake).await?;
-    commit_next(broker, lake, table, is_lost, stop).await
+) -> Result<RunOutcome, LakeError> {
+    match commit_next(broker, lake, topic, tracked, StartFrom::CurrentVersion, stop).await {
+        Err(LakeError::Damaged(_)) if is_stale(broker, topic) => {
+            commit_next(broker, lake, topic, tracked, StartFrom::Scratch, stop).await
+        }
+        outcome => outcome,
+    }
 }
 
+/// Applies the changes that the state table lacks, stores the new version, and commits it in Raft.
 async fn commit_next(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
-    (topic, kept): (TopicId, &Kept),
-    is_lost: bool,
+    topic: TopicId,
+    tracked: &TrackedTable,
+    start: StartFrom,
     stop: &StopFlag,
-) -> Result<Ran, LakeError> {
-    let (store, held, term, image) =
-        (lake.store()?, JobFiles::new(broker, lake, topic), role::term(broker), broker.metadata.image());
-    let Some(table) = image.lake.get(&topic).filter(|t| is_due(broker, &image, (topic, kept), t)) else {
-        return Ok(Ran::Done(None));
+) -> Result<RunOutcome, LakeError> {
+    evidence::check_before_write(broker, lake).await?;
+
+    let store = lake.store()?;
+    let held = JobFiles::new(broker, lake, topic);
+    let term = role::term(broker);
+    let image = broker.metadata.image();
+    let Some(table) = image.lake.get(&topic).filter(|table| is_due(broker, &image, topic, tracked, table))
+    else {
+        return Ok(RunOutcome::Done(None));
     };
+
     let location = layout::latest(&table.location, &topic.to_string());
     let latest = table.latest.clone().unwrap_or(LakeLatest { location, ..LakeLatest::default() });
-    let mut base = load(broker, &store, topic, &latest, is_lost).await?;
-    let Some((files, starts)) = files_of(&store, table).await? else { return Ok(Ran::Waits) };
-    let (shared, had, none) = (shared(&files), Saved::of(&base.table)?, BTreeSet::new());
-    let is_outdated = is_outdated(&latest, &kept.config, table);
-    // Once old rows have gone, only the state table has their changes.
-    let (saved, offsets, done) = match is_lost || (is_outdated && starts.is_empty()) {
-        true => (had.emptied(), BTreeMap::new(), &none),
-        false => (had.clone(), latest.offsets.clone(), &*kept.done),
+    let mut base = load_base(broker, &store, topic, &latest, start).await?;
+    let Some(SourceFiles { files, starts }) = source_files(&store, table).await? else {
+        return Ok(RunOutcome::Waits);
     };
+    let shared_paths = shared_paths(&files);
+    let previous = Saved::of(&base.table)?;
+
+    let is_outdated = is_outdated(&latest, &tracked.config, table);
+    // Once old rows have gone, only the state table has their changes.
+    let recomputes = start == StartFrom::Scratch || (is_outdated && starts.is_empty());
+    let saved = if recomputes { previous.emptied() } else { previous.clone() };
+    let offsets = if recomputes { BTreeMap::new() } else { latest.offsets.clone() };
+    let done = if recomputes { &BTreeSet::new() } else { &*tracked.done };
     if latest.is_stale {
         saved.open_all(&store, &latest.location).await?;
     }
-    let (source, now_ms) = (
-        source((broker, lake), (topic, table, &kept.config), (&store, files), stop)?,
-        broker.clock.now().wall_ms,
-    );
+
+    let input = SourceTable { topic, table, config: &tracked.config, files };
+    let source = source(broker, lake, &store, input, stop)?;
+    let now_ms = broker.clock.now().wall_ms;
     let before = Before {
         location: &latest.location,
         saved,
         offsets,
         done,
         starts: &starts,
-        seen: &kept.seen,
+        seen: &tracked.seen,
         uuid: uuid_text(broker),
         attempts: held.names(),
         now_ms,
     };
-    let was = before.offsets.clone();
+    let offsets_before = before.offsets.clone();
     let after = run::run(&source, before).await?;
-    if after.offsets == was && !is_outdated {
-        return Ok(Ran::Waits);
+    if after.offsets == offsets_before && !is_outdated {
+        return Ok(RunOutcome::Waits);
     }
-    let done = Some(shared).filter(|_| !has_more(table, &after.offsets));
-    let ran = if after.has_more { Ran::HasMore } else { Ran::Done(done) };
+
+    let done = if has_more(table, &after.offsets) { None } else { Some(shared_paths) };
+    let outcome = if after.has_more { RunOutcome::HasMore } else { RunOutcome::Done(done) };
     let next = LakeLatest {
         version: latest.version + 1,
         offsets: after.offsets.clone(),
         is_stale: false,
-        basis: basis(&kept.config, table),
+        basis: basis(&tracked.config, table),
         ..latest.clone()
     };
-    let addition = addition(broker, &store, (topic, &next), (&mut base, &had), after).await?;
+    let addition = next_snapshot(broker, &store, topic, &next, &mut base, &previous, after).await?;
     let (metadata, _) = store_all(&store, held.names(), Arc::new(base), addition).await?;
+
     let next = LakeLatest { metadata: metadata.path, ..next };
     let command = Command::CommitLakeLatest { topic, generation: table.generation, next };
     lake.held.mark_proposed(held.names());
-    let answer = role::propose(broker, lake, term, command).await.map(|a| a.outcome);
+    let answer = role::propose(broker, lake, term, command).await.map(|answer| answer.outcome);
     // An earlier copy of the command may have been accepted. The next run sees that.
     record::accepted(answer).map_err(|why| LakeError::Conflict(why.to_string()))?;
+
     // With saves, a version is copied once it is saved.
     if !broker.metadata.image().saves.is_on {
         let evidence = evidence::recent(broker, lake);
         lake.copies.copy(&store, &latest.location, latest.version + 1, metadata.bytes, evidence).await?;
     }
-    Ok(ran)
+    Ok(outcome)
 }
 
-async fn addition(
+/// Describes the snapshot that has the result of a run, and writes the run's state into the properties of `base`.
+async fn next_snapshot(
     broker: &Broker,
     store: &Store,
-    (topic, next): (TopicId, &LakeLatest),
-    (base, had): (&mut Base, &Saved),
+    topic: TopicId,
+    next: &LakeLatest,
+    base: &mut Base,
+    previous: &Saved,
     after: After,
 ) -> Result<Addition, LakeError> {
-    let stay = BTreeSet::from_iter(after.saved.paths(&next.location));
+    let live_paths = BTreeSet::from_iter(after.saved.paths(&next.location));
     base.table.properties.insert(
         PROPERTY.into(),
         serde_json::to_string(&after.saved).map_err(|e| LakeError::Damaged(e.to_string()))?,
     );
-    let keep = broker.topics.by_id(topic).map(|t| t.config.load().lake_snapshots).unwrap_or_default();
-    let removed: BTreeSet<_> =
-        had.paths(&next.location).filter(|path| !stay.contains(path)).map(|path| store.uri(&path)).collect();
+
+    let keep = broker.topics.by_id(topic).map(|topic| topic.config.load().lake_snapshots).unwrap_or_default();
+    let removed: BTreeSet<_> = previous
+        .paths(&next.location)
+        .filter(|path| !live_paths.contains(path))
+        .map(|path| store.uri(&path))
+        .collect();
+
     Ok(Addition {
         location: next.location.clone(),
         location_uri: store.uri(&next.location),
@@ -462,7 +547,8 @@ async fn addition(
             ..keep
         },
         columns: after.columns,
-        merged: read::entries(store, base.manifests.iter().map(|m| m.path.clone()).collect()).await?,
+        merged: read::entries(store, base.manifests.iter().map(|manifest| manifest.path.clone()).collect())
+            .await?,
         ..Addition::default()
     })
 }
@@ -476,16 +562,17 @@ pub(crate) async fn prove(
 ) -> Result<Option<Report>, LakeError> {
     let image = broker.metadata.image();
     let store = lake.store()?;
-    let both = image.lake.get(&topic).and_then(|table| Some((table, table.latest.as_ref()?)));
-    let config = config_of(broker, topic);
-    let is_current = |((table, latest), config): &((&Arc<LakeTable>, &LakeLatest), Arc<TopicConfig>)| {
-        latest.basis == basis(config, table)
-    };
-    let Some(((table, latest), config)) = both.zip(config).filter(is_current) else { return Ok(None) };
-    let Some((files, starts)) = files_of(&store, table).await? else { return Ok(None) };
+    let Some(table) = image.lake.get(&topic) else { return Ok(None) };
+    let Some(latest) = &table.latest else { return Ok(None) };
+    let Some(config) = config_of(broker, topic) else { return Ok(None) };
+    if latest.basis != basis(&config, table) {
+        return Ok(None);
+    }
+    let Some(SourceFiles { files, starts }) = source_files(&store, table).await? else { return Ok(None) };
+
     let metadata = record::metadata(&store, &latest_as_table(latest)).await?;
     let listed = match metadata.current() {
-        Some(s) => read::live_files(&store, s).await?,
+        Some(snapshot) => read::live_files(&store, snapshot).await?,
         None => Vec::new(),
     };
     let state = State {
@@ -495,8 +582,8 @@ pub(crate) async fn prove(
         offsets: &latest.offsets,
         starts,
     };
-    let report =
-        check::check(&source((broker, lake), (topic, table, &config), (&store, files), stop)?, &state)
-            .await?;
+
+    let input = SourceTable { topic, table, config: &config, files };
+    let report = check::check(&source(broker, lake, &store, input, stop)?, &state).await?;
     Ok(Some(Report { table: latest.table.clone(), ..report }))
 }
