@@ -21,11 +21,9 @@ const SIGNS: &str = ",<>()";
 
 /// A parsed `lake.columns`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: PinnedColumns
 pub struct Pinned {
     pub columns: Vec<NewColumn>,
     /// Columns for other keys are inferred, as if none were named.
-    // RENAME: infers_others
     pub others: bool,
 }
 

@@ -44,8 +44,9 @@ pub enum BadRecords {
 }
 
 /// How a topic's values become columns.
+///
+/// A rebuild stores the `Debug` text, and starts over if it differs. So do not rename this struct, or any struct or field in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: TopicFormat
 pub struct Format {
     /// `kafka_value` holds every value, not only those that did not decode.
     pub raw: bool,

@@ -124,13 +124,20 @@ impl fmt::Debug for Known {
 }
 
 /// `lake.value.schema` or `lake.key.schema`: the schema of bytes that name none.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 // RENAME: ConfiguredSchemas
 pub struct Plain {
     /// Each counts for the records that were appended before its time, in ms since 1970. The times ascend to `i64::MAX`.
     pub schemas: Vec<(Name, i64)>,
     /// The message to use in a Protobuf schema; empty for its first.
     pub message: String,
+}
+
+/// With the name that rebuilds have stored: see `Format`.
+impl fmt::Debug for Plain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Plain").field("schemas", &self.schemas).field("message", &self.message).finish()
+    }
 }
 
 impl Plain {

@@ -179,7 +179,6 @@ impl Mark {
 
 /// How a column reads numbers. It never changes; another decision needs another column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-// RENAME: NumberReading
 pub struct Reading {
     /// `None`: milliseconds, because nothing else was named or guessed.
     pub unit: Option<Unit>,
