@@ -184,8 +184,8 @@ fn split_timestamp(error: &str) -> Option<(i64, &str)> {
     Some((ms, rest.strip_prefix(AND).unwrap_or(rest)))
 }
 
-fn from_hex(hex: &str) -> Option<Vec<u8>> {
-    hex.as_bytes().chunks(2).map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok()).collect()
+fn from_hex(digits: &str) -> Option<Vec<u8>> {
+    hex::decode(digits).ok()
 }
 
 impl<'a> RowError<'a> {

@@ -175,7 +175,7 @@ impl Field {
         match value {
             Value::Null => None,
             Value::Bytes(text) if self.kind == Kind::String => Some(String::from_utf8_lossy(text).into()),
-            Value::Bytes(bytes) => Some(bytes.iter().map(|byte| format!("{byte:02x}")).collect()),
+            Value::Bytes(bytes) => Some(hex::encode(bytes)),
             Value::Number(number) => Some(self.show_number(*number)),
         }
     }

@@ -181,7 +181,7 @@ impl KeyIssuers {
     /// Reads the token that `aws sso login` has cached, in a file that is named by the SHA-1 of the session's name.
     fn sso_token(&self, role: &SsoRole) -> Result<String, String> {
         let hash = digest(&SHA1_FOR_LEGACY_USE_ONLY, role.session.as_bytes());
-        let name: String = hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let name = hex::encode(hash);
         let login = read_text(&self.env.path(&format!("~/.aws/sso/cache/{name}.json")))?;
         let login: Value = serde_json::from_str(&login).unwrap_or_default();
         let token = login.get("accessToken").and_then(Value::as_str).ok_or("its login has no token")?;

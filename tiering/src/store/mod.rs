@@ -148,18 +148,12 @@ pub fn folder_of(url: &str) -> Result<PathBuf, StoreError> {
     percent_decode(path).map(PathBuf::from).ok_or_else(|| invalid("has an invalid %-escape"))
 }
 
-fn percent_decode(text: &str) -> Option<String> {
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        if byte == b'%' {
-            let hex = [bytes.next()?, bytes.next()?];
-            decoded.push(u8::from_str_radix(std::str::from_utf8(&hex).ok()?, 16).ok()?);
-        } else {
-            decoded.push(byte);
-        }
-    }
-    String::from_utf8(decoded).ok()
+pub fn percent_decode(text: &str) -> Option<String> {
+    let decoded = percent_encoding::percent_decode_str(text).decode_utf8().ok()?;
+
+    // The library keeps a malformed escape as it is. Each sound one makes the text two bytes shorter.
+    let is_sound = decoded.len() + 2 * text.matches('%').count() == text.len();
+    is_sound.then(|| decoded.into_owned())
 }
 
 fn io_error_at(path: &Path) -> impl Fn(io::Error) -> StoreError + '_ {

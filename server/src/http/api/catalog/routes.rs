@@ -8,6 +8,7 @@ use super::errors::{Failure, shown};
 use crate::http::Need;
 use axum::http::Method;
 use lipno_broker::security::Op;
+use tiering::store::percent_decode;
 
 pub const CONFIG: &str = "/v1/config";
 pub const TOKENS: &str = "/v1/oauth/tokens";
@@ -150,7 +151,7 @@ pub fn find(method: &Method, path: &str) -> Result<Found, Failure> {
         let allow: Vec<&str> = found.iter().map(|(known, _)| *known).collect();
         return Err(Failure::method(method.as_str(), path, allow.join(", ")));
     };
-    let mut decoded = names.into_iter().map(|name| match decode(name) {
+    let mut decoded = names.into_iter().map(|name| match percent_decode(name) {
         Some(text) => Ok(text),
         None => Err(Failure::bad_request(format!("{} is not percent-encoded UTF-8", shown(name)))),
     });
@@ -177,15 +178,6 @@ fn names_in<'a>(pattern: &str, path: &'a str) -> Option<Vec<&'a str>> {
         }
     }
     parts.next().is_none().then_some(names)
-}
-
-/// A part of a path, without the escapes. `None` if one is malformed.
-fn decode(part: &str) -> Option<String> {
-    let decoded = percent_encoding::percent_decode_str(part).decode_utf8().ok()?;
-
-    // The library keeps a malformed escape as it is. Each sound one makes the text two bytes shorter.
-    let is_sound = decoded.len() + 2 * part.matches('%').count() == part.len();
-    is_sound.then(|| decoded.into_owned())
 }
 
 #[cfg(test)]
