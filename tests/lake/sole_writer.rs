@@ -13,7 +13,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tiering::iceberg::manifest::{self, Status};
+use tiering::iceberg::manifest::{self, EntryStatus};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::{claim::claim, store::Store};
 use tokio::runtime::Runtime;
@@ -214,10 +214,11 @@ fn try_table(folder: &Path) -> io::Result<(TableMetadata, Vec<PathBuf>)> {
     let bytes = std::fs::read(metadata.join(format!("v{version}.metadata.json")))?;
     let table: TableMetadata = serde_json::from_slice(&bytes).unwrap();
     let read = |uri: &str| std::fs::read(uri.strip_prefix("file://").unwrap());
-    let list = manifest::read_list(&read(&table.current().unwrap().manifest_list)?).unwrap();
+    let list = manifest::read_list(&read(&table.current_snapshot().unwrap().manifest_list)?).unwrap();
     let mut files = Vec::new();
     for m in &list {
-        for e in manifest::read(&read(&m.path)?).unwrap().iter().filter(|e| e.status != Status::Deleted) {
+        for e in manifest::read(&read(&m.path)?).unwrap().iter().filter(|e| e.status != EntryStatus::Deleted)
+        {
             let path = PathBuf::from(e.file.path.strip_prefix("file://").unwrap());
             assert_eq!(std::fs::metadata(&path)?.len() as i64, e.file.bytes);
             files.push(path);
@@ -257,7 +258,7 @@ pub fn assert_table_is(broker: &Running, topic: &str, folder: &Path) {
     assert_eq!(files, glob(&real));
     assert_eq!(table.offsets().unwrap(), record.offsets);
     assert_eq!(table.location, format!("file://{}", real.display()));
-    let summary = &table.current().unwrap().summary;
+    let summary = &table.current_snapshot().unwrap().summary;
     assert_eq!(summary["total-records"], rows(folder).len().to_string());
     assert_eq!(summary["total-data-files"], files.len().to_string());
     let newest = real.parent().unwrap().parent().unwrap().join(&record.metadata);

@@ -60,7 +60,7 @@ fn small_files_become_large_ones_and_old_rows_go(writer: SoleWriter) {
     until("nothing but the table's files is left", || live(&folder).len() == glob(&folder).len());
     assert_eq!(live_rows(&folder), want);
     let (metadata, _) = table(&folder);
-    let summary = &metadata.current().unwrap().summary;
+    let summary = &metadata.current_snapshot().unwrap().summary;
     assert_eq!((summary["total-records"].as_str(), metadata.offsets().unwrap()[&0]), ("120", 120));
     writer.stop(broker);
     let broker = writer.start(&[&more[..], &[("lake.retention.ms", "1")]].concat());
@@ -348,7 +348,7 @@ fn compaction_waits_for_the_lake(writer: SoleWriter) {
 /// `sweep_and_merge` that does not ask `rebuild::needed`: a rebuild that goes on after a day would put files into the table that
 /// are gone, and the log may have their rows no more.
 fn what_a_stopped_rebuild_has_made_is_not_swept(writer: SoleWriter) {
-    use tiering::iceberg::commit::{Addition, Base, append};
+    use tiering::iceberg::commit::{CommitBase, CommitInput, append};
     use tiering::iceberg::manifest::DataFile;
     use tiering::iceberg::metadata::TableMetadata;
     let folder = with_small_files(&writer);
@@ -369,7 +369,7 @@ fn what_a_stopped_rebuild_has_made_is_not_swept(writer: SoleWriter) {
     let path = made.canonicalize().unwrap().strip_prefix(&root).unwrap().to_str().unwrap().to_string();
     let bytes = std::fs::metadata(&made).unwrap().len() as i64;
     let table = TableMetadata::new("u", &uri(&shadow), 0, "t", &topic.to_string());
-    let a = Addition {
+    let a = CommitInput {
         location: shadow.clone(),
         location_uri: uri(&shadow),
         version: 1,
@@ -377,9 +377,9 @@ fn what_a_stopped_rebuild_has_made_is_not_swept(writer: SoleWriter) {
         snapshot_id: 1,
         files: vec![DataFile { path: uri(&path), rows: 5, bytes, ..DataFile::default() }],
         offsets: [(0, 5)].into(),
-        ..Addition::default()
+        ..CommitInput::default()
     };
-    let built = append(&Base { table, at: None, manifests: vec![] }, &a).unwrap();
+    let built = append(&CommitBase { table, metadata_uri: None, manifests: vec![] }, &a).unwrap();
     let metadata = built.metadata.path.clone();
     for o in built.objects.into_iter().chain([built.metadata]) {
         let to = root.join(&o.path);

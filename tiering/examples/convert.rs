@@ -9,10 +9,10 @@ use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::read::Chunk;
-use tiering::columns::{Format, OwnColumns, Shaper};
+use tiering::columns::{Format, InMemoryColumnSource, RowShaper};
 use tiering::pool::StopFlag;
 use tiering::store::Store;
-use tiering::write::convert::{Attempts, Range, convert};
+use tiering::write::convert::{AttemptedPaths, ConversionRange, convert};
 
 const CARRIERS: [&str; 8] = ["UA", "B6", "EV", "DL", "AA", "MQ", "US", "WN"];
 const AIRPORTS: [&str; 10] = ["EWR", "JFK", "LGA", "IAH", "MIA", "BQN", "ATL", "ORD", "FLL", "IAD"];
@@ -176,7 +176,7 @@ struct Measurement {
 /// Converts the whole log into files in a temporary folder.
 fn measure(log: &MemoryLog, format: Format) -> Result<Measurement, Failure> {
     let format = Arc::new(format);
-    let columns = OwnColumns::default();
+    let columns = InMemoryColumnSource::default();
     let dir = tempfile::tempdir()?;
     let store = Arc::new(Store::open(dir.path())?);
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
@@ -188,7 +188,7 @@ fn measure(log: &MemoryLog, format: Format) -> Result<Measurement, Failure> {
     let seconds_before = processor_seconds()?;
     // A conversion ends early at a limit on its size, so the log may take several.
     while offset < log.end_offset {
-        let range = Range {
+        let range = ConversionRange {
             location: "bench/t".into(),
             id,
             base: offset,
@@ -197,8 +197,8 @@ fn measure(log: &MemoryLog, format: Format) -> Result<Measurement, Failure> {
             append_floor_ms: 0,
             random: 0,
         };
-        let shaper = Shaper::new(format.clone(), &columns);
-        let attempts = Attempts::default();
+        let shaper = RowShaper::new(format.clone(), &columns);
+        let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         let read = |from| Ok(log.read(from));
         let converted = runtime.block_on(convert(&range, shaper, read, &store, &attempts, &stop))?;

@@ -6,11 +6,11 @@ use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use std::collections::BTreeMap;
 use std::path::Path;
 use tiering::columns::Columns;
-use tiering::iceberg::expire::Retention;
-use tiering::iceberg::manifest::{self, Entry, ManifestFile, Status};
-use tiering::iceberg::metadata::{Append, TableMetadata};
+use tiering::iceberg::expire::SnapshotRetention;
+use tiering::iceberg::manifest::{self, EntryStatus, ManifestEntry, ManifestFile};
+use tiering::iceberg::metadata::{SnapshotAppend, TableMetadata};
 use tiering::iceberg::{schema, stats};
-use tiering::write::parquet::FileBuilder;
+use tiering::write::parquet::DataFileBuilder;
 
 const DAY_MS: i64 = 86_400_000;
 const ROWS: i64 = 100;
@@ -36,7 +36,7 @@ fn write_data_file(root: &Path, partition: i32, start: i64, day: i32) -> Result<
     batch.splice(..8, start.to_be_bytes());
     let header = BatchHeader::read(&batch).ok_or("a batch of ours does not parse")?;
 
-    let mut file = FileBuilder::new(TopicId(Uuid([7; 16])), partition, start, &Columns::default())?;
+    let mut file = DataFileBuilder::new(TopicId(Uuid([7; 16])), partition, start, &Columns::default())?;
     file.push(&header, &batch, i64::from(day) * DAY_MS + 5)?;
     let finished = file.finish(start + ROWS)?;
 
@@ -51,11 +51,11 @@ fn uri(path: &Path) -> String {
 }
 
 /// Writes a data file for each of the two partitions, and returns their manifest entries.
-fn write_data_files(root: &Path, commit: i64, snapshot_id: i64) -> Result<Vec<Entry>, Failure> {
+fn write_data_files(root: &Path, commit: i64, snapshot_id: i64) -> Result<Vec<ManifestEntry>, Failure> {
     let mut entries = Vec::new();
     for partition in 0..2 {
-        entries.push(Entry {
-            status: Status::Added,
+        entries.push(ManifestEntry {
+            status: EntryStatus::Added,
             snapshot_id: Some(snapshot_id),
             sequence_number: None,
             file_sequence_number: None,
@@ -80,7 +80,13 @@ fn write_commit(
     let manifest_path = root.join(format!("manifest-{commit}.avro"));
     let bytes = manifest::write(&entries, &schema::table(0, &Columns::default()), sync_marker);
     std::fs::write(&manifest_path, &bytes)?;
-    manifests.push(ManifestFile::of(uri(&manifest_path), bytes.len(), &entries, snapshot_id, sequence));
+    manifests.push(ManifestFile::from_entries(
+        uri(&manifest_path),
+        bytes.len(),
+        &entries,
+        snapshot_id,
+        sequence,
+    ));
 
     let list_path = root.join(format!("list-{commit}.avro"));
     let parent = table.current_snapshot_id;
@@ -88,7 +94,7 @@ fn write_commit(
     std::fs::write(&list_path, list)?;
 
     let end_offset = (commit + 1) * ROWS;
-    let append = Append {
+    let append = SnapshotAppend {
         snapshot_id,
         now_ms: 10 + commit,
         manifest_list: uri(&list_path),
@@ -97,9 +103,9 @@ fn write_commit(
         bytes: entries.iter().map(|entry| entry.file.bytes).sum(),
         offsets: BTreeMap::from([(0, end_offset), (1, end_offset)]),
         columns: Columns::default(),
-        ..Append::default()
+        ..SnapshotAppend::default()
     };
-    Ok(table.append(&append, None, &Retention::default()))
+    Ok(table.append(&append, None, &SnapshotRetention::default()))
 }
 
 fn main() -> Result<(), Failure> {

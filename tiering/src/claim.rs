@@ -67,7 +67,7 @@ pub async fn take_over(store: &Store, namespace: &str, cluster_id: &str) -> Resu
 }
 
 async fn sync_marker(store: &Store, object: &str) -> Result<(), ClaimError> {
-    store.settle(&[object]).await.map_err(|e| ClaimError::Put(store.uri(object), e))
+    store.make_durable(&[object]).await.map_err(|e| ClaimError::Put(store.uri(object), e))
 }
 
 /// The cluster that a namespace's marker names; `None` if the marker is missing or names none.

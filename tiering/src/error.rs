@@ -12,7 +12,7 @@ use crate::rewrite::retype::RetypeError;
 use crate::store::{PutError, StoreError};
 use crate::verify::VerifyError;
 use crate::write::convert::ConvertError;
-use crate::write::shared::SharedError;
+use crate::write::shared::SharedFileError;
 use storage::LogError;
 
 /// Each text is a whole message for the log, the status or the command line.
@@ -177,12 +177,12 @@ impl From<RetypeError> for LakeError {
     }
 }
 
-impl From<SharedError> for LakeError {
-    fn from(e: SharedError) -> LakeError {
+impl From<SharedFileError> for LakeError {
+    fn from(e: SharedFileError) -> LakeError {
         let kind: Kind = match &e {
-            SharedError::Store(e) => of_store(e),
-            SharedError::Gone(_) => Conflict,
-            SharedError::Parquet(..) | SharedError::Ranges(_) => Damaged,
+            SharedFileError::Store(e) => of_store(e),
+            SharedFileError::Gone(_) => Conflict,
+            SharedFileError::Parquet(..) | SharedFileError::Ranges(_) => Damaged,
         };
         kind(e.to_string())
     }

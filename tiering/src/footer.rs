@@ -8,7 +8,7 @@
 
 use crate::LakeError;
 use crate::columns::{
-    Column, Columns, CsvFormat, Decoder, FIRST_ID, Format, Framing, HeaderError, ValueFormat,
+    Column, Columns, CsvFormat, CsvHeaderError, FIRST_ID, Format, Framing, RecordDecoder, ValueFormat,
 };
 use crate::iceberg::manifest::DataFile;
 use crate::store::Store;
@@ -56,8 +56,7 @@ pub struct Provenance {
     /// Columns computed from other columns because the file has no raw values. Their text may be formatted differently.
     pub derived: BTreeSet<i32>,
     /// The file follows the rules of format version 1.
-    // RENAME: has_v1_rules
-    pub is_old: bool,
+    pub has_v1_rules: bool,
     /// Columns filled by the rules before version 3: a time with escapes is not a time, any number in a string counts from 1970,
     /// and a double takes only 64-bit integers that it holds exactly.
     pub earlier: BTreeSet<i32>,
@@ -130,8 +129,7 @@ fn format_name(format: &ValueFormat) -> &'static str {
 
 impl Provenance {
     /// Describes rows that are decoded in this format into these columns.
-    // RENAME: for_format
-    pub fn by(format: &Format, columns: &Columns) -> Provenance {
+    pub fn for_format(format: &Format, columns: &Columns) -> Provenance {
         let asked = columns.list().iter().filter(|column| column.is_asked).map(|column| column.id).collect();
         Provenance {
             format: Some(format.value.clone()),
@@ -140,14 +138,13 @@ impl Provenance {
             later: BTreeSet::new(),
             asked,
             derived: BTreeSet::new(),
-            is_old: false,
+            has_v1_rules: false,
             earlier: BTreeSet::new(),
         }
     }
 
     /// Reads from a file's footer how its rows were made.
-    // RENAME: from_footer
-    pub fn of(file: &ParquetMetaData) -> Provenance {
+    pub fn from_footer(file: &ParquetMetaData) -> Provenance {
         let rules = footer_value(file, RULES);
         let asked = footer_ids(file, ASKED);
 
@@ -166,7 +163,7 @@ impl Provenance {
             framing,
             asked,
             derived: footer_ids(file, DERIVED),
-            is_old: rules.is_none(),
+            has_v1_rules: rules.is_none(),
             earlier,
             is_inexact: rules != Some(CURRENT_RULES),
             later: footer_ids(file, LATER),
@@ -191,19 +188,21 @@ impl Provenance {
     }
 
     /// Whether the values were not decoded, so that `kafka_error` does not say which of them fail to parse.
-    // RENAME: is_undecoded
-    pub fn is_unread(&self) -> bool {
+    pub fn is_undecoded(&self) -> bool {
         matches!(self.format, None | Some(ValueFormat::Bytes))
     }
 
     /// Notes added columns. `format` applies if the file's values were not decoded before.
     pub fn add(&mut self, columns: &[Column], format: &Format) {
-        if self.is_unread() {
+        if self.is_undecoded() {
             let value =
                 if columns.iter().all(Column::is_key) { ValueFormat::Bytes } else { format.value.clone() };
             let framing = std::mem::take(&mut self.framing);
-            *self =
-                Provenance { format: Some(value), framing, ..Provenance::by(format, &Columns::default()) };
+            *self = Provenance {
+                format: Some(value),
+                framing,
+                ..Provenance::for_format(format, &Columns::default())
+            };
         }
 
         // A container keeps its id when it is written again, so its id may have to leave a list.
@@ -227,7 +226,7 @@ impl Provenance {
         let mut pairs = Vec::new();
         let Some(format) = &self.format else { return pairs };
 
-        if !self.is_old {
+        if !self.has_v1_rules {
             let rules = if self.is_inexact { INEXACT_RULES } else { CURRENT_RULES };
             pairs.push((RULES, rules.to_string()));
         }
@@ -246,7 +245,7 @@ impl Provenance {
             [(ASKED, &self.asked), (DERIVED, &self.derived), (EARLIER, &self.earlier), (LATER, &self.later)];
         for (key, ids) in id_lists {
             // A footer without `RULES` needs `EARLIER` even if it is empty, because its reader would otherwise derive the list.
-            let is_required = self.is_old && key == EARLIER;
+            let is_required = self.has_v1_rules && key == EARLIER;
             if is_required || !ids.is_empty() {
                 let ids: Vec<String> = ids.iter().map(i32::to_string).collect();
                 pairs.push((key, ids.join(",")));
@@ -257,7 +256,7 @@ impl Provenance {
 
     fn csv_pairs(&self, csv: &CsvFormat) -> Vec<(&'static str, String)> {
         let mut pairs = vec![(CSV_HEADER, csv.header.clone())];
-        if !self.is_old
+        if !self.has_v1_rules
             && let Some(delimiter) = csv.delimiter
         {
             pairs.push((CSV_DELIMITER, delimiter.to_string()));
@@ -284,12 +283,12 @@ impl Provenance {
     }
 
     /// A decoder that fills these columns as the file did; `None` if its values were never decoded.
-    pub fn decoder(&self, columns: &Columns) -> Option<Result<Decoder, HeaderError>> {
+    pub fn decoder(&self, columns: &Columns) -> Option<Result<RecordDecoder, CsvHeaderError>> {
         let has_rest_column = columns.rest().is_some();
         let value = self.format.as_ref()?;
         let decoder = match value {
-            ValueFormat::Csv(format) => Decoder::csv(columns, has_rest_column, format),
-            _ => Ok(Decoder::json(columns, has_rest_column)),
+            ValueFormat::Csv(format) => RecordDecoder::csv(columns, has_rest_column, format),
+            _ => Ok(RecordDecoder::json(columns, has_rest_column)),
         };
         Some(decoder.map(|decoder| {
             decoder.with_earlier(&self.earlier).inexact(self.is_inexact).framed(value, &self.framing)
@@ -300,7 +299,7 @@ impl Provenance {
 /// The schemas in the footer of a stored file; none if it is missing or damaged. Fails if the store does not answer.
 pub async fn framing_of(store: &Store, file: &DataFile) -> Result<Framing, LakeError> {
     match read_footer(store, file).await? {
-        Some(footer) => Ok(Provenance::of(&footer).framing),
+        Some(footer) => Ok(Provenance::from_footer(&footer).framing),
         None => Ok(Framing::default()),
     }
 }

@@ -8,7 +8,7 @@
 
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
-use crate::layout::{self, FileName};
+use crate::layout::{self, OrderedFileName};
 use crate::store::{Store, StoreError};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::ParquetMetaDataReader;
@@ -37,7 +37,7 @@ pub async fn committed_files(
     for day_folder in store.list(&layout::data_prefix(location)).await?.folders {
         for partition_folder in store.list(&day_folder).await?.folders {
             for path in store.list(&partition_folder).await?.objects {
-                let Some(name) = FileName::parse(&path) else { continue };
+                let Some(name) = OrderedFileName::parse(&path) else { continue };
                 if next_offsets.get(&name.partition).is_some_and(|next| name.end <= *next) {
                     files.push(describe(store, path, name).await?);
                 }
@@ -48,7 +48,7 @@ pub async fn committed_files(
 }
 
 /// Reads a data file, and describes it for a manifest with the statistics in its footer.
-async fn describe(store: &Store, path: String, name: FileName) -> Result<DataFile, ImportError> {
+async fn describe(store: &Store, path: String, name: OrderedFileName) -> Result<DataFile, ImportError> {
     let bytes = store.get(&path, FILE_BYTES_MAX).await?;
     let bytes = bytes.ok_or_else(|| ImportError::Gone(path.clone()))?;
     let footer = ParquetMetaDataReader::new()
@@ -62,19 +62,20 @@ mod tests {
     use super::*;
     use crate::columns::Columns;
     use crate::layout::Day;
-    use crate::write::parquet::FileBuilder;
+    use crate::write::parquet::DataFileBuilder;
     use protocol::ids::{TopicId, Uuid};
     use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
     use std::sync::Arc;
 
     async fn put(store: &Arc<Store>, partition: i32, end: i64) -> String {
-        let mut file = FileBuilder::new(TopicId(Uuid([1; 16])), partition, 0, &Columns::default()).unwrap();
+        let mut file =
+            DataFileBuilder::new(TopicId(Uuid([1; 16])), partition, 0, &Columns::default()).unwrap();
         let mut builder = BatchBuilder::new(Codec::None);
         builder.push(NewRecord { value: Some(b"v"), ..NewRecord::default() });
         let batch = builder.finish().unwrap();
         file.push(&BatchHeader::read(&batch).unwrap(), &batch, 5_000).unwrap();
         let parts = file.finish(end).unwrap().parts;
-        let name = FileName { day: Day(3), partition, base: 0, end, leader_epoch: 0, random: 7 };
+        let name = OrderedFileName { day: Day(3), partition, base: 0, end, leader_epoch: 0, random: 7 };
         store.put(&name.path("ns/t"), parts).await.unwrap();
         name.path("ns/t")
     }

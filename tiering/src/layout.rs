@@ -8,7 +8,7 @@
 //! Invariants:
 //! - Base and end (exclusive) have 20 digits, so that names sort by offset.
 //! - A file with rows of several partitions is in `kp=many`, see `write::shared`.
-//! - Only the exact form that `FileName` writes is parsed, so a foreign file in the folder is never taken for ours.
+//! - Only the exact form that `OrderedFileName` writes is parsed, so a foreign file in the folder is never taken for ours.
 //!
 //! Pure; called by the conversion, the clean-up at start and tests.
 
@@ -55,8 +55,7 @@ pub const SHARED: i32 = -1;
 
 /// What a data file's name says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: OrderedFileName
-pub struct FileName {
+pub struct OrderedFileName {
     /// Day of the rows' append time.
     pub day: Day,
     pub partition: i32,
@@ -69,10 +68,10 @@ pub struct FileName {
     pub random: u32,
 }
 
-impl FileName {
+impl OrderedFileName {
     /// The file's path below the table's data folder.
     fn relative_path(&self) -> String {
-        let FileName { day, partition, base, end, leader_epoch, random } = self;
+        let OrderedFileName { day, partition, base, end, leader_epoch, random } = self;
         let partition = if self.is_shared() { MANY.to_string() } else { format!("{partition:05}") };
         format!("dt={day}/kp={partition}/{base:020}-{end:020}-{leader_epoch}-{random:08x}{SUFFIX}")
     }
@@ -87,14 +86,14 @@ impl FileName {
     }
 
     /// Parses the last three parts of a path; `None` unless they are exactly as `path` writes them.
-    pub fn parse(path: &str) -> Option<FileName> {
+    pub fn parse(path: &str) -> Option<OrderedFileName> {
         let mut parts = path.rsplitn(4, '/');
         let file = parts.next()?;
         let partition_folder = parts.next()?;
         let day_folder = parts.next()?;
 
         let mut fields = file.strip_suffix(SUFFIX)?.splitn(4, '-');
-        let name = FileName {
+        let name = OrderedFileName {
             day: Day::parse(day_folder.strip_prefix("dt=")?)?,
             partition: match partition_folder.strip_prefix("kp=")? {
                 MANY => SHARED,
@@ -114,15 +113,14 @@ impl FileName {
 
 /// What the name of an arranged file says. It has no partition values, because those would need escaping and may be personal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: ArrangedFileName
-pub struct ArrangedName {
+pub struct ArrangedFileName {
     pub day: Day,
     /// The spec by which its lot was arranged, also for a rest file.
     pub spec_id: i32,
     pub random: u64,
 }
 
-impl ArrangedName {
+impl ArrangedFileName {
     fn relative_path(&self) -> String {
         format!("dt={}/by={}/{:016x}{SUFFIX}", self.day, self.spec_id, self.random)
     }
@@ -132,13 +130,13 @@ impl ArrangedName {
     }
 
     /// Parses the last three parts of a path; `None` unless they are exactly as `path` writes them.
-    pub fn parse(path: &str) -> Option<ArrangedName> {
+    pub fn parse(path: &str) -> Option<ArrangedFileName> {
         let mut parts = path.rsplitn(4, '/');
         let file = parts.next()?;
         let spec_folder = parts.next()?;
         let day_folder = parts.next()?;
 
-        let name = ArrangedName {
+        let name = ArrangedFileName {
             spec_id: spec_folder.strip_prefix("by=")?.parse().ok()?,
             day: Day::parse(day_folder.strip_prefix("dt=")?)?,
             random: u64::from_str_radix(file.strip_suffix(SUFFIX)?, 16).ok()?,
@@ -156,12 +154,12 @@ pub fn location_of(path: &str) -> &str {
 /// The path of a file that replaces the ordered or arranged one at `path` with the same rows.
 pub fn successor(path: &str, random: u64) -> Option<String> {
     let location = location_of(path);
-    if let Some(ordered) = FileName::parse(path) {
-        return Some(FileName { random: random as u32, ..ordered }.path(location));
+    if let Some(ordered) = OrderedFileName::parse(path) {
+        return Some(OrderedFileName { random: random as u32, ..ordered }.path(location));
     }
 
-    let arranged = ArrangedName::parse(path)?;
-    Some(ArrangedName { random, ..arranged }.path(location))
+    let arranged = ArrangedFileName::parse(path)?;
+    Some(ArrangedFileName { random, ..arranged }.path(location))
 }
 
 /// Folder of a table's data files.
@@ -332,8 +330,7 @@ pub fn log_table(location: &str, topic_id: &str) -> String {
 }
 
 /// The location of a topic's state table, beside the table at `location`.
-// RENAME: state_table
-pub fn latest(location: &str, topic_id: &str) -> String {
+pub fn state_table(location: &str, topic_id: &str) -> String {
     location_apart(&format!("{location}__latest"), topic_id)
 }
 
@@ -355,8 +352,7 @@ pub fn table_name(topic: &str) -> String {
 }
 
 /// True for names that every engine takes: `[a-z0-9_]+`.
-// RENAME: is_plain_name
-pub fn is_plain(name: &str) -> bool {
+pub fn is_plain_name(name: &str) -> bool {
     !name.is_empty()
         && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
 }
@@ -387,7 +383,7 @@ mod tests {
 
     #[test]
     fn names_are_as_documented() {
-        let name = FileName {
+        let name = OrderedFileName {
             day: Day::of_ms(1_773_014_400_000),
             partition: 3,
             base: 17,
@@ -398,14 +394,14 @@ mod tests {
         let path = "lipno/flights/data/dt=2026-03-09/kp=00003/\
                     00000000000000000017-00000000000000004711-2-0000beef.parquet";
         assert_eq!(name.path("lipno/flights"), path);
-        assert_eq!(FileName::parse(path), Some(name));
+        assert_eq!(OrderedFileName::parse(path), Some(name));
         for other in [
             "lipno/flights/data/dt=2026-03-09/kp=3/00000000000000000017-00000000000000004711-2-0000beef.parquet",
             "lipno/flights/data/dt=2026-03-09/kp=00003/17-4711-2-0000beef.parquet",
             "lipno/flights/data/dt=2026-03-09/kp=00003/part-0.parquet",
             "00000000000000000017-00000000000000004711-2-0000beef.parquet",
         ] {
-            assert_eq!(FileName::parse(other), None, "{other}");
+            assert_eq!(OrderedFileName::parse(other), None, "{other}");
         }
     }
 
@@ -431,7 +427,7 @@ mod tests {
         assert_eq!(table_name("My.Topic-1_x"), "my_topic_1_x");
         assert_eq!(location_apart("lipno/t", "0a1b2c3d-4e5f-0000"), "lipno/t__0a1b2c3d");
         assert_eq!(namespace(&location("lipno", "t")), "lipno");
-        assert!(is_plain(&table_name("..")) && !is_plain("a/b") && !is_plain(""));
+        assert!(is_plain_name(&table_name("..")) && !is_plain_name("a/b") && !is_plain_name(""));
     }
 
     #[test]
@@ -453,8 +449,8 @@ mod tests {
             leader_epoch in 0i32.., random: u32,
         ) {
             let end = base.saturating_add(len);
-            let name = FileName { day: Day(day), partition, base, end, leader_epoch, random };
-            prop_assert_eq!(FileName::parse(&name.path("ns/t")), Some(name));
+            let name = OrderedFileName { day: Day(day), partition, base, end, leader_epoch, random };
+            prop_assert_eq!(OrderedFileName::parse(&name.path("ns/t")), Some(name));
         }
     }
 }

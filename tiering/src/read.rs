@@ -7,11 +7,11 @@
 //! Called by the crate `lake` to commit, maintain, describe and verify tables.
 
 use crate::LakeError::{self, Conflict, Damaged, Refused};
-use crate::iceberg::expire::Cut;
-use crate::iceberg::manifest::{self, DataFile, Entry, ManifestFile, Status};
+use crate::iceberg::expire::ChainCut;
+use crate::iceberg::manifest::{self, DataFile, EntryStatus, ManifestEntry, ManifestFile};
 use crate::iceberg::metadata::{OFFSETS, Snapshot, TableMetadata};
-use crate::iceberg::root::{Last, Root, Then, offsets_of};
-use crate::layout::FileName;
+use crate::iceberg::root::{LastAppend, RootPlan, TableAtCut, offsets_of};
+use crate::layout::OrderedFileName;
 use crate::store::Store;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeMap;
@@ -38,8 +38,11 @@ pub async fn manifests(store: &Store, snapshot: &Snapshot) -> Result<Vec<Manifes
 const CONCURRENT_READS: usize = 8;
 
 /// The entries of manifests, by their URIs.
-pub async fn entries(store: &Store, uris: Vec<String>) -> Result<BTreeMap<String, Vec<Entry>>, LakeError> {
-    let read_manifest = async |uri: String| -> Result<(String, Vec<Entry>), LakeError> {
+pub async fn entries(
+    store: &Store,
+    uris: Vec<String>,
+) -> Result<BTreeMap<String, Vec<ManifestEntry>>, LakeError> {
+    let read_manifest = async |uri: String| -> Result<(String, Vec<ManifestEntry>), LakeError> {
         let bytes = fetch(store, &uri).await?;
         let entries = manifest::read(&bytes).map_err(|e| Damaged(format!("{uri}: {e}")))?;
         Ok((uri, entries))
@@ -54,7 +57,7 @@ pub async fn live_files(store: &Store, snapshot: &Snapshot) -> Result<Vec<DataFi
     let mut entries_by_uri = entries(store, uris.clone()).await?;
 
     let in_list_order = uris.iter().filter_map(|uri| entries_by_uri.remove(uri)).flatten();
-    Ok(in_list_order.filter(|entry| entry.status != Status::Deleted).map(|entry| entry.file).collect())
+    Ok(in_list_order.filter(|entry| entry.status != EntryStatus::Deleted).map(|entry| entry.file).collect())
 }
 
 /// The offset properties in a snapshot's manifest list or summary, as text by key.
@@ -65,8 +68,8 @@ pub async fn offsets(store: &Store, snapshot: &Snapshot) -> Result<BTreeMap<Stri
 
 /// A data file's name without its random part, which changes when the file gets more columns.
 fn stable_name(store: &Store, file: &DataFile) -> String {
-    match store.path_of(&file.path).and_then(|path| FileName::parse(&path)) {
-        Some(name) => FileName { random: 0, ..name }.path(""),
+    match store.path_of(&file.path).and_then(|path| OrderedFileName::parse(&path)) {
+        Some(name) => OrderedFileName { random: 0, ..name }.path(""),
         None => file.path.clone(),
     }
 }
@@ -99,7 +102,7 @@ async fn locate_added_rows(
     table: &TableMetadata,
     snapshot: &Snapshot,
     files_at_cut: &[DataFile],
-) -> Result<Option<Last>, LakeError> {
+) -> Result<Option<LastAppend>, LakeError> {
     let files_by_name: BTreeMap<String, &DataFile> =
         files_at_cut.iter().map(|file| (stable_name(store, file), file)).collect();
     // Shared files of the same millisecond differ only in the random part, so they cannot be told apart.
@@ -116,7 +119,7 @@ async fn locate_added_rows(
     let mut other_manifests = Vec::new();
     for manifest in list {
         let entries = own_entries.remove(&manifest.path).unwrap_or_default();
-        if !entries.iter().any(|entry| entry.status == Status::Added) {
+        if !entries.iter().any(|entry| entry.status == EntryStatus::Added) {
             other_manifests.push(manifest);
             continue;
         }
@@ -135,32 +138,32 @@ async fn locate_added_rows(
     if successors.is_empty() {
         return Ok(None);
     }
-    Ok(Some(Last { files: successors, others: other_manifests, offsets, before }))
+    Ok(Some(LastAppend { files: successors, other_manifests, offsets, parent_offsets: before }))
 }
 
 /// Reads the files and offsets that the table had in the snapshot at which its history is cut.
-async fn state_at_cut(store: &Store, table: &TableMetadata, cut: Cut) -> Result<Then, LakeError> {
-    let snapshot =
-        snapshot_by_id(table, cut.at).ok_or_else(|| Conflict("the table no longer has it".into()))?;
+async fn state_at_cut(store: &Store, table: &TableMetadata, cut: ChainCut) -> Result<TableAtCut, LakeError> {
+    let snapshot = snapshot_by_id(table, cut.snapshot_id)
+        .ok_or_else(|| Conflict("the table no longer has it".into()))?;
     let files = live_files(store, snapshot).await?;
 
-    let last = match cut.last.and_then(|id| snapshot_by_id(table, id)) {
+    let last = match cut.last_append_id.and_then(|id| snapshot_by_id(table, id)) {
         Some(last_append) => locate_added_rows(store, table, last_append, &files).await?,
         None => None,
     };
-    Ok(Then { files, offsets: offsets(store, snapshot).await?, last })
+    Ok(TableAtCut { files, offsets: offsets(store, snapshot).await?, last_append: last })
 }
 
 /// Reads what a root snapshot needs to replace the snapshot at which the history is cut.
-pub async fn root(store: &Store, table: &TableMetadata, cut: Cut) -> Root {
+pub async fn root(store: &Store, table: &TableMetadata, cut: ChainCut) -> RootPlan {
     let state = state_at_cut(store, table, cut).await;
     if let Err(e) = &state {
         // Do not fail the commit over history that may never be read. The history begins later, and the next commit tries again.
         tracing::warn!(
             "lake: {}: snapshot {} cannot be read, so readers of changes cannot begin there: {e}",
             table.location,
-            cut.at
+            cut.snapshot_id
         );
     }
-    Root { cut, then: state.ok() }
+    RootPlan { cut, at_cut: state.ok() }
 }

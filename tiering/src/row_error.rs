@@ -11,7 +11,7 @@
 //! - The hex has one entry for each name that `kafka_headers` shows with U+FFFD, in their order.
 //! - The phrases in this file are read back from data files, so their wording must not change.
 
-use crate::write::rows::merged;
+use crate::write::rows::merge_row_texts;
 use protocol::records::Record;
 
 const BATCH: &str = "batch at offsets ";
@@ -231,7 +231,7 @@ pub fn join(of_records: Vec<RowReason>, mut reasons: Vec<RowReason>) -> Vec<RowR
             reason.text.insert_str(0, "field ");
         }
     }
-    merged(of_records, reasons)
+    merge_row_texts(of_records, reasons)
 }
 
 #[cfg(test)]

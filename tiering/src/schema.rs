@@ -102,8 +102,7 @@ pub fn of_latest(columns: &Columns) -> Fields {
 pub const BLOBS: usize = 3;
 
 /// The columns of a file with these typed columns.
-// RENAME: with_typed_columns
-pub fn with(columns: &Columns) -> Arc<Schema> {
+pub fn with_typed_columns(columns: &Columns) -> Arc<Schema> {
     if columns.is_empty() {
         return TABLE.clone();
     }

@@ -5,7 +5,7 @@ use super::{ConfigError, Secret, catalogs};
 use crate::config::topic::words;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use tiering::columns::{Name, Side};
+use tiering::columns::{RecordSide, SchemaName};
 use tiering::store::checked_url;
 
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ pub fn keep_history(
     changes: &mut Vec<(String, Option<String>)>,
     now_ms: i64,
 ) {
-    for side in Side::BOTH {
+    for side in RecordSide::BOTH {
         let [key, history] = ["", ".earlier"].map(|end| format!("lake.{}.schema{end}", side.name()));
         let (had, to) = (
             |key: &str| own?.get(key),
@@ -70,7 +70,7 @@ pub fn keep_history(
         else {
             continue;
         };
-        let ended = (*was != now && matches!(Name::subject(was), Name::Subject(_, Some(_))))
+        let ended = (*was != now && matches!(SchemaName::subject(was), SchemaName::Subject(_, Some(_))))
             .then(|| format!("{was}@{now_ms}"));
         let all = Vec::from_iter(had(&history).cloned().into_iter().chain(ended));
         changes.retain(|(name, _)| *name != history);

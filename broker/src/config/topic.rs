@@ -12,9 +12,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::LogConfig;
 use storage::machine::clean::CleanConfig;
-use tiering::arrange::wish::{self, Wish};
-use tiering::columns::{self, BadRecords, CsvFormat, Format, KeyFormat, Plain, Side, ValueFormat};
-use tiering::iceberg::expire::Retention;
+use tiering::arrange::wish::{self, LayoutConfig};
+use tiering::columns::{
+    self, BadRecords, ConfiguredSchemas, CsvFormat, Format, KeyFormat, RecordSide, ValueFormat,
+};
+use tiering::iceberg::expire::SnapshotRetention;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LakeMode {
@@ -56,10 +58,10 @@ pub struct TopicConfig {
     pub lake_commit_interval_ms: i64,
     pub lake_commit_bytes: i64,
     pub lake_format: Arc<Format>,
-    pub lake_layout: Wish,
+    pub lake_layout: LayoutConfig,
     pub lake_retention_ms: i64,
     pub lake_drop_on_delete: bool,
-    pub lake_snapshots: Retention,
+    pub lake_snapshots: SnapshotRetention,
     /// With `lake.latest`: its placeholder.
     pub lake_latest: Option<String>,
 }
@@ -171,7 +173,7 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
             followers: Throttled::parse(text("follower.replication.throttled.replicas")),
         }),
         depth: if is_walked { Depth::Full } else { Depth::Header },
-        validated: Side::BOTH.map(|side| strategy(side, text)),
+        validated: RecordSide::BOTH.map(|side| strategy(side, text)),
         lake_mode: if text("lake.mode") == "off" { LakeMode::Off } else { LakeMode::Copy },
         lake_commit_interval_ms: commit_interval_ms(long, compacts),
         lake_commit_bytes: long("lake.commit.bytes"),
@@ -201,8 +203,8 @@ fn clean<'a>(text: impl Fn(&str) -> &'a str) -> CleanConfig {
     }
 }
 
-fn layout<'a>(text: impl Fn(&str) -> &'a str) -> Wish {
-    Wish {
+fn layout<'a>(text: impl Fn(&str) -> &'a str) -> LayoutConfig {
+    LayoutConfig {
         partition_by: wish::partition_by(text("lake.partition.by")).unwrap_or_default(),
         sort_by: wish::sort_by(text("lake.sort.by")).unwrap_or_default(),
         partitions_max: text("lake.partition.max").parse().unwrap_or_default(),
@@ -210,12 +212,12 @@ fn layout<'a>(text: impl Fn(&str) -> &'a str) -> Wish {
     }
 }
 
-fn snapshots(long: impl Fn(&str) -> i64) -> Retention {
-    Retention {
+fn snapshots(long: impl Fn(&str) -> i64) -> SnapshotRetention {
+    SnapshotRetention {
         all_ms: long("lake.snapshot.retention.ms"),
-        min: long("lake.snapshots.min").max(1) as usize,
+        min_snapshots: long("lake.snapshots.min").max(1) as usize,
         hourly_ms: long("lake.snapshot.hourly.days").saturating_mul(86_400_000),
-        ..Retention::default()
+        ..SnapshotRetention::default()
     }
 }
 
@@ -231,7 +233,7 @@ fn compression<'a>(text: impl Fn(&str) -> &'a str) -> Option<(Codec, Option<i32>
     }
 }
 
-fn strategy<'a>(side: Side, text: impl Fn(&str) -> &'a str) -> Option<Strategy> {
+fn strategy<'a>(side: RecordSide, text: impl Fn(&str) -> &'a str) -> Option<Strategy> {
     let of = |name: &str| text(&format!("confluent.{}.{name}", side.name()));
     of("schema.validation").eq_ignore_ascii_case("true").then(|| {
         match of("subject.name.strategy").rsplit('.').next() {
@@ -282,9 +284,13 @@ fn lake_format<'a>(text: impl Fn(&str) -> &'a str, is_compacted: bool) -> Format
             _ => KeyFormat::Auto,
         },
         is_compacted,
-        key_schema: Plain::of(text("lake.key.schema"), text("lake.key.schema.earlier"), "")
-            .unwrap_or_default(),
-        value_schema: Plain::of(
+        key_schema: ConfiguredSchemas::from_configs(
+            text("lake.key.schema"),
+            text("lake.key.schema.earlier"),
+            "",
+        )
+        .unwrap_or_default(),
+        value_schema: ConfiguredSchemas::from_configs(
             text("lake.value.schema"),
             text("lake.value.schema.earlier"),
             text("lake.value.message"),

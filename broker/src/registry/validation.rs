@@ -17,7 +17,7 @@ use schemas::frame::{Framed, KEY_HEADER, Tag, VALUE_HEADER};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tiering::columns::Side;
+use tiering::columns::RecordSide;
 
 /// How long an approval counts before the registry is asked again, and how long any other verdict does.
 const APPROVED_MS: i64 = 300_000;
@@ -39,7 +39,7 @@ pub enum Strategy {
 /// The strategy for keys and that for values, where they are validated.
 pub type Validated = [Option<Strategy>; 2];
 
-type Question = (Arc<str>, Side, Strategy, Tag);
+type Question = (Arc<str>, RecordSide, Strategy, Tag);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verdict {
@@ -67,8 +67,8 @@ pub enum Checked {
     Heavy,
 }
 
-fn tag(r: &Record<'_>, side: Side) -> Option<Option<Tag>> {
-    let (bytes, name) = if side == Side::Key { (r.key?, KEY_HEADER) } else { (r.value?, VALUE_HEADER) };
+fn tag(r: &Record<'_>, side: RecordSide) -> Option<Option<Tag>> {
+    let (bytes, name) = if side == RecordSide::Key { (r.key?, KEY_HEADER) } else { (r.value?, VALUE_HEADER) };
     let header = r.headers().flatten().filter(|(key, _)| key == name).last().and_then(|(_, value)| value);
     Some(Framed::of(bytes, header).map(|framed| framed.tag).filter(|tag| !matches!(tag, Tag::Glue(_))))
 }
@@ -98,10 +98,10 @@ pub fn check(
     };
     let (all, now_ms) = (&broker.registry.verdicts, broker.clock.mono_ms());
     let (mut seen, mut faults, mut open) =
-        (Vec::<((Side, Tag), Option<Verdict>)>::new(), Vec::new(), Vec::new());
+        (Vec::<((RecordSide, Tag), Option<Verdict>)>::new(), Vec::new(), Vec::new());
     for (index, r) in (0..).zip(RecordIter::new(&records, h.records_count)) {
         let Ok(r) = r else { return Checked::Refused(vec![(index, "it is malformed")]) };
-        let mut fault = |(side, strategy): (Side, Option<Strategy>)| {
+        let mut fault = |(side, strategy): (RecordSide, Option<Strategy>)| {
             let (strategy, Some(tag)) = (strategy?, tag(&r, side)?) else { return Some(NO_ID) };
             let verdict = match seen.iter().find(|(known, _)| *known == (side, tag)) {
                 Some((_, verdict)) => *verdict,
@@ -121,7 +121,8 @@ pub fn check(
             };
             (verdict == Some(Verdict::Refused)).then_some(OTHER_ID)
         };
-        faults.extend(Side::BOTH.into_iter().zip(validated).find_map(&mut fault).map(|why| (index, why)));
+        faults
+            .extend(RecordSide::BOTH.into_iter().zip(validated).find_map(&mut fault).map(|why| (index, why)));
         faults.truncate(FAULTS_MAX);
     }
     match () {

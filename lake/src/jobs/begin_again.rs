@@ -10,9 +10,9 @@
 
 use crate::table::lake::Lake;
 use crate::table::logs;
-use crate::table::loss::{self, Loss};
+use crate::table::loss::{self, TableLoss};
 use crate::table::names::uuid_text;
-use crate::table::no_answer::NoAnswer;
+use crate::table::no_answer::TableRequestError;
 use lipno_broker::broker::Broker;
 use lipno_broker::log_text::logged;
 use lipno_broker::topics::TopicEntry;
@@ -34,8 +34,7 @@ pub struct MissingRecords {
 
 /// The consequences of beginning a table again.
 #[derive(Debug, Serialize)]
-// RENAME: BeginAgainPlan
-pub struct Plan {
+pub struct BeginAgainPlan {
     pub table: String,
     /// The first thing that was found to be wrong with the table.
     pub lost: String,
@@ -56,7 +55,7 @@ pub async fn plan_for(
     broker: &Arc<Broker>,
     lake: &Lake,
     name: &str,
-) -> Result<(Arc<TopicEntry>, Plan), NoAnswer> {
+) -> Result<(Arc<TopicEntry>, BeginAgainPlan), TableRequestError> {
     let image = broker.metadata.image();
     let deleted = image
         .closed
@@ -70,31 +69,36 @@ pub async fn plan_for(
     for topic in topics {
         match plan(broker, lake, &topic).await {
             Ok(plan) => return Ok((topic, plan)),
-            Err(error @ NoAnswer::Unavailable(_)) => return Err(error),
+            Err(error @ TableRequestError::Unavailable(_)) => return Err(error),
             Err(error) => refusal = refusal.or(Some(error)),
         }
     }
-    Err(refusal.unwrap_or_else(|| NoAnswer::NotFound(format!("there is no topic {}", logged(name)))))
+    Err(refusal.unwrap_or_else(|| TableRequestError::NotFound(format!("there is no topic {}", logged(name)))))
 }
 
 /// Makes the plan for one topic. Refuses if its table is intact.
-async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<Plan, NoAnswer> {
-    let no_table = || NoAnswer::NotFound(format!("topic {} has no table", topic.name));
+async fn plan(
+    broker: &Arc<Broker>,
+    lake: &Lake,
+    topic: &TopicEntry,
+) -> Result<BeginAgainPlan, TableRequestError> {
+    let no_table = || TableRequestError::NotFound(format!("topic {} has no table", topic.name));
     let table = broker.metadata.image().lake.get(&topic.id).cloned().ok_or_else(no_table)?;
     let store = lake.store()?;
-    let Some(Loss { why: lost, intact_rows, .. }) = loss::of(&store, &table).await? else {
-        return Err(NoAnswer::Refused(format!(
+    let Some(TableLoss { why: lost, intact_rows, .. }) = loss::find_loss(&store, &table).await? else {
+        return Err(TableRequestError::Refused(format!(
             "table {} is not lost: all of its files are there. If its rows are wrong, run `lipno lake rebuild {}`",
             table.table, topic.name
         )));
     };
 
-    let logs = logs::all(broker, lake, topic).await.map_err(|error| NoAnswer::Unavailable(error.into()))?;
+    let logs =
+        logs::all(broker, lake, topic).await.map_err(|error| TableRequestError::Unavailable(error.into()))?;
     let image = broker.metadata.image();
     if let Some(log) =
         logs.iter().find(|log| image.open_cold(log.id).is_some_and(|cold| cold.first < log.reach().log_start))
     {
-        return Err(NoAnswer::Refused(format!(
+        return Err(TableRequestError::Refused(format!(
             "topic {} is cold, and only table {} has the records of partition {} below offset {}. Put its files back, or run \
              `lipno lake repair {0}`. To give all those records up, set remote.storage.enable=false and remote.log.delete.on.disable=true first",
             topic.name,
@@ -104,7 +108,7 @@ async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<P
         )));
     }
 
-    Ok(Plan {
+    Ok(BeginAgainPlan {
         table: table.table.clone(),
         lost,
         intact_rows,
@@ -116,7 +120,7 @@ async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<P
 }
 
 /// The records that retention or compaction has removed from a log, if any.
-fn missing_records(log: &logs::Log) -> Option<MissingRecords> {
+fn missing_records(log: &logs::SourceLog) -> Option<MissingRecords> {
     let reach = log.reach();
     let compacted_below = reach.whole_from.max(reach.log_start);
     (compacted_below > 0).then_some(MissingRecords {
@@ -127,7 +131,12 @@ fn missing_records(log: &logs::Log) -> Option<MissingRecords> {
 }
 
 /// Carries a plan out. After `Unavailable` the table may have begun all the same.
-pub async fn begin(broker: &Broker, lake: &Lake, topic: &TopicEntry, plan: Plan) -> Result<Plan, NoAnswer> {
+pub async fn begin(
+    broker: &Broker,
+    lake: &Lake,
+    topic: &TopicEntry,
+    plan: BeginAgainPlan,
+) -> Result<BeginAgainPlan, TableRequestError> {
     let store = lake.store()?;
     // The namespace's claim and folders may be lost, too.
     store.forget_folders();
@@ -145,14 +154,17 @@ pub async fn begin(broker: &Broker, lake: &Lake, topic: &TopicEntry, plan: Plan)
     let location = layout::location_apart(&usual, &uuid_text(broker));
 
     let command = Command::BeginLakeTableAgain { topic: topic.id, generation: plan.generation, location };
-    let outcome =
-        broker.metadata.propose(command).await.map_err(|error| NoAnswer::Unavailable(error.to_string()))?;
+    let outcome = broker
+        .metadata
+        .propose(command)
+        .await
+        .map_err(|error| TableRequestError::Unavailable(error.to_string()))?;
     if let Outcome::Refused(why) = outcome {
-        return Err(NoAnswer::Refused(why.to_string()));
+        return Err(TableRequestError::Refused(why.to_string()));
     }
 
     let location = broker.metadata.image().lake.get(&topic.id).map(|entry| store.uri(&entry.location));
     let at = location.as_deref().unwrap_or_default();
     tracing::warn!("lake: table {} begins again at {at}, because {}", plan.table, plan.lost);
-    Ok(Plan { location, ..plan })
+    Ok(BeginAgainPlan { location, ..plan })
 }

@@ -6,7 +6,7 @@
 
 mod backlog;
 
-pub use backlog::Behind;
+pub use backlog::StateTableBacklogs;
 
 use crate::table::commit::objects::{self, store_all};
 use crate::table::configs::{LATEST_KEPT_MS, wants_latest};
@@ -27,14 +27,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Refused, Stopped};
 use tiering::columns::{KeyFormat, ValueFormat};
-use tiering::iceberg::commit::{Addition, Base};
-use tiering::iceberg::expire::Retention;
+use tiering::iceberg::commit::{CommitBase, CommitInput};
+use tiering::iceberg::expire::SnapshotRetention;
 use tiering::iceberg::manifest::DataFile;
-use tiering::latest::check::{self, Report, State};
-use tiering::latest::run::{self, After, Before};
-use tiering::latest::{PROPERTY, Saved, Source};
-use tiering::layout::{self, FileName};
-use tiering::pool::{Pool, StopFlag};
+use tiering::latest::check::{self, StateTableReport, StateTableVersion};
+use tiering::latest::run::{self, StateAfterRun, StateBeforeRun};
+use tiering::latest::{ChangeSource, PROPERTY, StateCheckpoint};
+use tiering::layout::{self, OrderedFileName};
+use tiering::pool::{JobPool, StopFlag};
 use tiering::read;
 use tiering::store::Store;
 
@@ -46,13 +46,17 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 pub struct LatestKeeper {
     lake: Arc<Lake>,
     /// Computes one state table at a time.
-    pub(crate) pool: Pool,
-    pub(crate) behind: Behind,
+    pub(crate) pool: JobPool,
+    pub(crate) behind: StateTableBacklogs,
 }
 
 impl LatestKeeper {
     pub(crate) fn new(lake: &Arc<Lake>) -> LatestKeeper {
-        LatestKeeper { lake: lake.clone(), pool: lake.pool.beside(), behind: Behind::default() }
+        LatestKeeper {
+            lake: lake.clone(),
+            pool: lake.pool.side_pool(),
+            behind: StateTableBacklogs::default(),
+        }
     }
 }
 
@@ -67,8 +71,7 @@ pub fn lag_ms(broker: &Broker, keeper: &LatestKeeper, topic: TopicId) -> Option<
 
 /// What `lipno lake status` shows of a state table.
 #[derive(Clone, Debug, Default, Serialize)]
-// RENAME: StateTableStatus
-pub struct Status {
+pub struct StateTableStatus {
     pub table: String,
     pub rows: i64,
     /// Offsets in the topic's table whose changes it lacks.
@@ -86,17 +89,17 @@ pub(crate) async fn status(
     store: &Store,
     (topic, table): (TopicId, &LakeTable),
     latest: &LakeLatest,
-) -> Result<Status, LakeError> {
+) -> Result<StateTableStatus, LakeError> {
     let metadata = record::metadata(store, &latest_as_table(latest)).await?;
     let lag = |(partition, end): (&i32, &i64)| (end - latest.offsets.get(partition).unwrap_or(&0)).max(0);
     let rows = metadata
-        .current()
+        .current_snapshot()
         .and_then(|snapshot| snapshot.summary.get("total-records")?.parse().ok())
         .unwrap_or(0);
     let lag_offsets = table.offsets.iter().map(lag).sum();
-    let saved = Saved::of(&metadata)?;
+    let saved = StateCheckpoint::of(&metadata)?;
 
-    Ok(Status {
+    Ok(StateTableStatus {
         table: latest.table.clone(),
         rows,
         lag_offsets,
@@ -248,7 +251,7 @@ async fn run_if_rested(
         let stop = keeper.pool.stop_flag();
         async move || advance(&broker, &lake, topic, &tracked, &stop).await
     };
-    let slot = keeper.pool.upkeep_slot().await?;
+    let slot = keeper.pool.maintenance_slot().await?;
     let outcome = keeper.pool.result_of(slot, job).await;
 
     let now_ms = broker.clock.mono_ms();
@@ -358,14 +361,14 @@ fn source<'a>(
     store: &'a Arc<Store>,
     input: SourceTable<'_>,
     stop: &'a StopFlag,
-) -> Result<Source<'a>, LakeError> {
+) -> Result<ChangeSource<'a>, LakeError> {
     let SourceTable { topic, table, config, files } = input;
     if let Some(why) = lipno_broker::lake::conflict(config) {
         return Err(Refused(why.into()));
     }
 
     let columns = columns::of_table(table);
-    Ok(Source {
+    Ok(ChangeSource {
         store,
         files,
         offsets: table.offsets.clone(),
@@ -385,7 +388,7 @@ async fn load_base(
     topic: TopicId,
     latest: &LakeLatest,
     start: StartFrom,
-) -> Result<Base, LakeError> {
+) -> Result<CommitBase, LakeError> {
     let mut current = latest_as_table(latest);
     let name = name_of(&broker.metadata.image(), topic);
     if start == StartFrom::Scratch {
@@ -400,7 +403,7 @@ async fn load_base(
 }
 
 fn shared_paths(files: &[DataFile]) -> BTreeSet<String> {
-    let is_shared = |path: &&String| FileName::parse(path).is_some_and(|name| name.is_shared());
+    let is_shared = |path: &&String| OrderedFileName::parse(path).is_some_and(|name| name.is_shared());
     files.iter().map(|file| &file.path).filter(is_shared).cloned().collect()
 }
 
@@ -440,14 +443,14 @@ async fn commit_next(
         return Ok(RunOutcome::Done(None));
     };
 
-    let location = layout::latest(&table.location, &topic.to_string());
+    let location = layout::state_table(&table.location, &topic.to_string());
     let latest = table.latest.clone().unwrap_or(LakeLatest { location, ..LakeLatest::default() });
     let mut base = load_base(broker, &store, topic, &latest, start).await?;
     let Some(SourceFiles { files, starts }) = source_files(&store, table).await? else {
         return Ok(RunOutcome::Waits);
     };
     let shared_paths = shared_paths(&files);
-    let previous = Saved::of(&base.table)?;
+    let previous = StateCheckpoint::of(&base.table)?;
 
     let is_outdated = is_outdated(&latest, &tracked.config, table);
     // Once old rows have gone, only the state table has their changes.
@@ -462,7 +465,7 @@ async fn commit_next(
     let input = SourceTable { topic, table, config: &tracked.config, files };
     let source = source(broker, lake, &store, input, stop)?;
     let now_ms = broker.clock.now().wall_ms;
-    let before = Before {
+    let before = StateBeforeRun {
         location: &latest.location,
         saved,
         offsets,
@@ -512,10 +515,10 @@ async fn next_snapshot(
     store: &Store,
     topic: TopicId,
     next: &LakeLatest,
-    base: &mut Base,
-    previous: &Saved,
-    after: After,
-) -> Result<Addition, LakeError> {
+    base: &mut CommitBase,
+    previous: &StateCheckpoint,
+    after: StateAfterRun,
+) -> Result<CommitInput, LakeError> {
     let live_paths = BTreeSet::from_iter(after.saved.paths(&next.location));
     base.table.properties.insert(
         PROPERTY.into(),
@@ -529,7 +532,7 @@ async fn next_snapshot(
         .map(|path| store.uri(&path))
         .collect();
 
-    Ok(Addition {
+    Ok(CommitInput {
         location: next.location.clone(),
         location_uri: store.uri(&next.location),
         version: next.version,
@@ -540,16 +543,16 @@ async fn next_snapshot(
         is_overwrite: !removed.is_empty(),
         removed,
         offsets: after.offsets,
-        keep: Retention {
+        retention: SnapshotRetention {
             all_ms: keep.all_ms.min(LATEST_KEPT_MS),
-            min: keep.min.min(2),
+            min_snapshots: keep.min_snapshots.min(2),
             hourly_ms: 0,
             ..keep
         },
         columns: after.columns,
         merged: read::entries(store, base.manifests.iter().map(|manifest| manifest.path.clone()).collect())
             .await?,
-        ..Addition::default()
+        ..CommitInput::default()
     })
 }
 
@@ -559,7 +562,7 @@ pub(crate) async fn prove(
     lake: &Arc<Lake>,
     topic: TopicId,
     stop: &StopFlag,
-) -> Result<Option<Report>, LakeError> {
+) -> Result<Option<StateTableReport>, LakeError> {
     let image = broker.metadata.image();
     let store = lake.store()?;
     let Some(table) = image.lake.get(&topic) else { return Ok(None) };
@@ -571,13 +574,13 @@ pub(crate) async fn prove(
     let Some(SourceFiles { files, starts }) = source_files(&store, table).await? else { return Ok(None) };
 
     let metadata = record::metadata(&store, &latest_as_table(latest)).await?;
-    let listed = match metadata.current() {
+    let listed = match metadata.current_snapshot() {
         Some(snapshot) => read::live_files(&store, snapshot).await?,
         None => Vec::new(),
     };
-    let state = State {
+    let state = StateTableVersion {
         location: &latest.location,
-        saved: Saved::of(&metadata)?,
+        saved: StateCheckpoint::of(&metadata)?,
         listed,
         offsets: &latest.offsets,
         starts,
@@ -585,5 +588,5 @@ pub(crate) async fn prove(
 
     let input = SourceTable { topic, table, config: &config, files };
     let report = check::check(&source(broker, lake, &store, input, stop)?, &state).await?;
-    Ok(Some(Report { table: latest.table.clone(), ..report }))
+    Ok(Some(StateTableReport { table: latest.table.clone(), ..report }))
 }

@@ -11,10 +11,10 @@
 
 use crate::table::configs::LATEST_KEPT_MS;
 use crate::table::lake::Lake;
-use crate::table::machine::exclusion::Work;
+use crate::table::machine::exclusion::TableWork;
 use crate::table::marks::TableMarks;
 use crate::table::names::name_of;
-use crate::table::peers::Holding;
+use crate::table::peers::PeerHeldFiles;
 use crate::table::record::accepted;
 use crate::table::removal::door::TableRemoval;
 use crate::table::removal::kept;
@@ -29,10 +29,10 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError;
-use tiering::orphans::seen::Seen;
-use tiering::orphans::sweep::{Ages, Current, Swept, unused};
+use tiering::orphans::seen::SweepCache;
+use tiering::orphans::sweep::{NeededVersions, SweepAges, SweepTotals, unused_objects};
 use tiering::pool::StopFlag;
-use tiering::store::{Found, Store};
+use tiering::store::{ListedObject, Store};
 
 /// After the controller has been silent for this long, the image may name files that the tables no longer have.
 const STALE_MS: u64 = 10_000;
@@ -44,30 +44,30 @@ const FORMER_MS: i64 = 3_600_000;
 /// The memory limit for what sweeps cache, over all tables.
 const SEEN_BYTES: usize = 16 << 20;
 
-/// What is sent to another broker, which reads it as a `service::questions::Question`.
+/// What is sent to another broker, which reads it as a `service::questions::LakeQuestion`.
 #[derive(Serialize)]
 pub(crate) enum SweepMessage {
     Held { topic: TopicId },
 }
 
 /// For a table's location, the URIs of the metadata files that outer catalogs may name. `None` while that is unknown.
-pub type PublishedFiles<'a> = &'a dyn Fn(&str, &Ages) -> Option<Vec<String>>;
+pub type PublishedFiles<'a> = &'a dyn Fn(&str, &SweepAges) -> Option<Vec<String>>;
 
 /// What earlier sweeps have read, by table location.
 #[derive(Default)]
-pub struct SweepCache(Mutex<BTreeMap<String, Seen>>);
+pub struct SweepCaches(Mutex<BTreeMap<String, SweepCache>>);
 
-impl SweepCache {
+impl SweepCaches {
     /// Takes what was read of a table. If the whole cache is over its limit, it is cleared first.
-    fn take(&self, location: &str) -> Seen {
+    fn take(&self, location: &str) -> SweepCache {
         let mut all = self.0.lock();
-        if all.values().map(Seen::bytes).sum::<usize>() > SEEN_BYTES {
+        if all.values().map(SweepCache::bytes).sum::<usize>() > SEEN_BYTES {
             all.clear();
         }
         all.remove(location).unwrap_or_default()
     }
 
-    fn put_back(&self, location: &str, seen: Seen) {
+    fn put_back(&self, location: &str, seen: SweepCache) {
         self.0.lock().insert(location.to_string(), seen);
     }
 
@@ -79,14 +79,14 @@ impl SweepCache {
 
 /// The files stored before this call that any broker may still commit to a table of a shared lake. Afterwards the image has the
 /// commits of all files that they have released. `None` if this broker is no longer the owner, or another did not answer.
-async fn held_anywhere(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<Holding> {
-    let ask_all = async || -> Result<Holding, LakeError> {
+async fn held_anywhere(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<PeerHeldFiles> {
+    let ask_all = async || -> Result<PeerHeldFiles, LakeError> {
         let command = signed(broker.me, broker.epoch, role::term(broker), Command::SweepLakeTable { topic });
         accepted(broker.metadata.propose(command).await)?;
 
-        let mut holding = Holding { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };
+        let mut holding = PeerHeldFiles { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };
         for id in keepers(&broker.metadata.image(), broker.me) {
-            let theirs: Holding = ask::one(broker, id, &SweepMessage::Held { topic }, SOON).await?;
+            let theirs: PeerHeldFiles = ask::one(broker, id, &SweepMessage::Held { topic }, SOON).await?;
             holding.paths.extend(theirs.paths);
             holding.is_busy |= theirs.is_busy;
         }
@@ -123,18 +123,18 @@ async fn files_of_current_rebuild(
 struct Sweeper<'a> {
     broker: &'a Broker,
     lake: &'a Lake,
-    cache: &'a SweepCache,
+    cache: &'a SweepCaches,
     published: PublishedFiles<'a>,
     store: &'a Store,
     topic: TopicId,
-    ages: Ages,
+    ages: SweepAges,
     stop: &'a StopFlag,
 }
 
 impl Sweeper<'_> {
     /// The state of the table at this location, which may be one beside the topic's. `None` if it has begun again somewhere
     /// else, or if it is unknown what outer catalogs name.
-    fn current(&self, location: &str) -> Option<Current> {
+    fn current(&self, location: &str) -> Option<NeededVersions> {
         let image = self.broker.metadata.image();
         let table = image.lake.get(&self.topic)?;
         let (.., metadata) = table
@@ -144,7 +144,7 @@ impl Sweeper<'_> {
 
         let state_table = table.latest.as_ref().filter(|latest| latest.location == location);
         let version = state_table.map_or(table.version, |latest| latest.version);
-        Some(Current { version, metadata: metadata.clone(), kept: self.published_files(location)? })
+        Some(NeededVersions { version, metadata: metadata.clone(), kept: self.published_files(location)? })
     }
 
     /// The metadata files that outer catalogs may name. `None` while that is unknown.
@@ -165,7 +165,7 @@ impl Sweeper<'_> {
     }
 
     /// Sweeps one table's folder. `None` if the sweep must be repeated later.
-    async fn sweep_location(&self, location: &str) -> Result<Option<Swept>, LakeError> {
+    async fn sweep_location(&self, location: &str) -> Result<Option<SweepTotals>, LakeError> {
         if self.published_files(location).is_none() {
             tracing::debug!(
                 "lake: unused files at {location} stay until outer catalogs have said what they name"
@@ -183,7 +183,7 @@ impl Sweeper<'_> {
     }
 
     /// Removes the staging files that were left behind, then lists the table's folder.
-    async fn clean_and_list(&self, location: &str, now_ms: i64) -> Result<Vec<Found>, LakeError> {
+    async fn clean_and_list(&self, location: &str, now_ms: i64) -> Result<Vec<ListedObject>, LakeError> {
         let staging_age_ms = self.ages.orphan_ms.max(STAGING_MS_MIN);
         self.store.sweep_old_staging(location, now_ms.saturating_sub(staging_age_ms)).await?;
         Ok(self.store.list_all(location).await?)
@@ -192,21 +192,28 @@ impl Sweeper<'_> {
     /// Those of `files` that are old enough, not `held`, and not used by the table as it is now.
     async fn orphans_among(
         &self,
-        files: Vec<Found>,
+        files: Vec<ListedObject>,
         held: &BTreeSet<String>,
         location: &str,
         now_ms: i64,
-        seen: &mut Seen,
-    ) -> Result<Vec<Found>, LakeError> {
-        Ok(unused(self.store, files, held, self.current(location), (now_ms, &self.ages), (seen, self.stop))
-            .await?)
+        seen: &mut SweepCache,
+    ) -> Result<Vec<ListedObject>, LakeError> {
+        Ok(unused_objects(
+            self.store,
+            files,
+            held,
+            self.current(location),
+            (now_ms, &self.ages),
+            (seen, self.stop),
+        )
+        .await?)
     }
 
     async fn sweep_as_sole_writer(
         &self,
         location: &str,
-        seen: &mut Seen,
-    ) -> Result<Option<Swept>, LakeError> {
+        seen: &mut SweepCache,
+    ) -> Result<Option<SweepTotals>, LakeError> {
         let now_ms = self.broker.clock.now().wall_ms;
         let listed = self.clean_and_list(location, now_ms).await?;
 
@@ -219,11 +226,11 @@ impl Sweeper<'_> {
     async fn remove_once_saved(
         &self,
         location: &str,
-        mut orphans: Vec<Found>,
-        seen: &mut Seen,
-    ) -> Result<Option<Swept>, LakeError> {
+        mut orphans: Vec<ListedObject>,
+        seen: &mut SweepCache,
+    ) -> Result<Option<SweepTotals>, LakeError> {
         if orphans.is_empty() {
-            return Ok(Some(Swept::default()));
+            return Ok(Some(SweepTotals::default()));
         }
 
         let has_rows = orphans
@@ -239,12 +246,16 @@ impl Sweeper<'_> {
         }
 
         let swept =
-            Swept { objects: orphans.len() as u64, bytes: orphans.iter().map(|file| file.bytes).sum() };
+            SweepTotals { objects: orphans.len() as u64, bytes: orphans.iter().map(|file| file.bytes).sum() };
         removal.remove(orphans, self.stop).await?;
         Ok(Some(swept))
     }
 
-    async fn sweep_among_writers(&self, location: &str, seen: &mut Seen) -> Result<Option<Swept>, LakeError> {
+    async fn sweep_among_writers(
+        &self,
+        location: &str,
+        seen: &mut SweepCache,
+    ) -> Result<Option<SweepTotals>, LakeError> {
         let now_ms = self.broker.clock.now().wall_ms;
         let listed = self.clean_and_list(location, now_ms).await?;
 
@@ -252,7 +263,7 @@ impl Sweeper<'_> {
         let held_here = self.lake.held.of(self.topic);
         let candidates = self.orphans_among(listed, &held_here, location, now_ms, seen).await?;
         if candidates.is_empty() {
-            return Ok(Some(Swept::default()));
+            return Ok(Some(SweepTotals::default()));
         }
 
         let Some(holding) = held_anywhere(self.broker, self.lake, self.topic).await else { return Ok(None) };
@@ -267,19 +278,19 @@ impl Sweeper<'_> {
 pub async fn table(
     broker: &Broker,
     lake: &Lake,
-    cache: &SweepCache,
+    cache: &SweepCaches,
     published: PublishedFiles<'_>,
     topic: TopicId,
     location: &str,
     stop: &StopFlag,
-) -> Result<Option<Swept>, LakeError> {
+) -> Result<Option<SweepTotals>, LakeError> {
     if !may_sweep(broker, lake, topic) {
         return Ok(None);
     }
 
     let orphan_ms = broker.config.lake.orphan_age_ms;
     let store = lake.store()?;
-    let ages = Ages { orphan_ms, former_ms: orphan_ms.min(FORMER_MS) };
+    let ages = SweepAges { orphan_ms, former_ms: orphan_ms.min(FORMER_MS) };
     let mut sweeper = Sweeper { broker, lake, cache, published, store: &store, topic, ages, stop };
     let Some(mut swept) = sweeper.sweep_location(location).await? else { return Ok(None) };
 
@@ -333,7 +344,7 @@ pub async fn dropped(
 ) -> Result<(), LakeError> {
     let term = role::term(broker);
     // A state table may have files before its first commit, and so may `<table>_log`.
-    let mut early_locations = vec![tiering::layout::latest(&table.location, &topic.to_string())];
+    let mut early_locations = vec![tiering::layout::state_table(&table.location, &topic.to_string())];
     if table.arranged.is_some() {
         early_locations.push(tiering::layout::log_table(&table.location, &topic.to_string()));
     }
@@ -361,7 +372,7 @@ fn may_sweep(broker: &Broker, lake: &Lake, topic: TopicId) -> bool {
         && image.gives_roles(broker.me, broker.incarnation)
         && broker.metadata.controller_silent_ms() < STALE_MS
         && image.lake.contains_key(&topic)
-        && TableMarks::of(broker, lake, &image, topic).allow(Work::RemoveOrphans)
+        && TableMarks::of(broker, lake, &image, topic).allow(TableWork::RemoveOrphans)
 }
 
 #[cfg(test)]

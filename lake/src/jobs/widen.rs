@@ -11,8 +11,8 @@
 //! Called before rows are committed, and by the maintenance task.
 
 use crate::table::columns::{self, format_of};
-use crate::table::fill::{Filler, WIDER, is_due, is_ours, to_fill};
-use crate::table::job::{Change, TableJob};
+use crate::table::fill::{COLUMN_WIDENED, ColumnFiller, is_due, is_ours, to_fill};
+use crate::table::job::{FileReplacement, TableJob};
 use crate::table::lake::Lake;
 use crate::table::removal::unproposed::JobFiles;
 use crate::table::{record, role, schemas, shaper};
@@ -26,9 +26,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Retry, Stopped};
-use tiering::columns::{ColumnSource, Observed, overdue};
+use tiering::columns::{ColumnSource, ObservedValues, version_1_repairs};
 use tiering::iceberg::manifest::DataFile;
-use tiering::pool::{Pool, StopFlag};
+use tiering::pool::{JobPool, StopFlag};
 use tiering::rewrite::fill::FillError;
 
 /// The largest table, in bytes of data files, in which new rows wait for the older files to be filled.
@@ -42,18 +42,18 @@ const RETRIES_MAX: usize = 8;
 pub(crate) struct Widener {
     lake: Arc<Lake>,
     /// Fills the tables whose new rows wait.
-    pub awaited: Pool,
+    pub awaited: JobPool,
     /// Fills the tables that no rows wait for.
-    pub background: Pool,
+    pub background: JobPool,
 }
 
 impl Widener {
     pub fn new(lake: &Arc<Lake>) -> Widener {
-        Widener { lake: lake.clone(), awaited: Pool::awaited(1), background: lake.pool.beside() }
+        Widener { lake: lake.clone(), awaited: JobPool::awaited(1), background: lake.pool.side_pool() }
     }
 }
 
-/// What is sent to another broker, which reads it as a `service::questions::Question`.
+/// What is sent to another broker, which reads it as a `service::questions::LakeQuestion`.
 #[derive(Serialize)]
 pub(crate) enum FillMessage {
     Fill { topic: TopicId },
@@ -76,22 +76,22 @@ pub async fn before_rows(
 
     loop {
         match fill_on_owner(broker, widener, topic).await {
-            Filled::Done => return Ok(record().is_some_and(|table| is_due(&table))),
-            Filled::Busy => {}
-            Filled::Elsewhere => return Err(Conflict(WIDER.into())),
-            Filled::Failed(why) => return Err(Retry(why)),
+            FillAnswer::Done => return Ok(record().is_some_and(|table| is_due(&table))),
+            FillAnswer::Busy => {}
+            FillAnswer::Elsewhere => return Err(Conflict(COLUMN_WIDENED.into())),
+            FillAnswer::Failed(why) => return Err(Retry(why)),
         }
     }
 }
 
 /// Has the table's owner fill its older files, whether that is this broker or another.
-async fn fill_on_owner(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: TopicId) -> Filled {
+async fn fill_on_owner(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: TopicId) -> FillAnswer {
     let Some(owner) = metadata::lake::owners::owner(&broker.metadata.image(), topic) else {
-        return Filled::Elsewhere;
+        return FillAnswer::Elsewhere;
     };
     if owner != broker.me {
         let answer = ask::one(broker, owner, &FillMessage::Fill { topic }, 3 * SOON).await;
-        return answer.unwrap_or(Filled::Elsewhere);
+        return answer.unwrap_or(FillAnswer::Elsewhere);
     }
 
     // Start from the main runtime, because a thread gets no higher priority than its parent, and that of commits is low.
@@ -99,13 +99,12 @@ async fn fill_on_owner(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: Topi
     let broker = broker.clone();
     let widener = widener.clone();
     let filled = runtime.spawn(async move { fill_here(&broker, &widener, topic).await });
-    filled.await.unwrap_or(Filled::Elsewhere)
+    filled.await.unwrap_or(FillAnswer::Elsewhere)
 }
 
 /// The owner's progress in filling a table's older files.
 #[derive(Debug, Serialize, Deserialize)]
-// RENAME: FillAnswer
-pub enum Filled {
+pub enum FillAnswer {
     Done,
     /// Ask again.
     Busy,
@@ -115,36 +114,34 @@ pub enum Filled {
 }
 
 /// Fills a table whose rows wait. An error counts as a failure only while this broker is still in charge of the table.
-async fn fill_here(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: TopicId) -> Filled {
+async fn fill_here(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: TopicId) -> FillAnswer {
     let term = role::term(broker);
-    match on_a_thread(broker, &widener.lake, &widener.awaited, topic).await {
-        Ok(_) => Filled::Done,
+    match fill_on_pool(broker, &widener.lake, &widener.awaited, topic).await {
+        Ok(_) => FillAnswer::Done,
         Err(why) if why != Stopped && role::is_in_charge(broker, topic, term) => {
-            Filled::Failed(why.to_string())
+            FillAnswer::Failed(why.to_string())
         }
-        Err(_) => Filled::Elsewhere,
+        Err(_) => FillAnswer::Elsewhere,
     }
 }
 
 /// Fills a table's files because another broker's rows wait for that. The fill continues after the answer `Busy`.
-// RENAME: fill_for_peer
-pub async fn for_another(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: TopicId) -> Filled {
+pub async fn fill_for_peer(broker: &Arc<Broker>, widener: &Arc<Widener>, topic: TopicId) -> FillAnswer {
     if !role::owns(broker, topic) {
-        return Filled::Elsewhere;
+        return FillAnswer::Elsewhere;
     }
     // On a timeout, a fill that has begun continues on its own thread, and one that still waits for a slot is dropped.
-    tokio::time::timeout(SOON, fill_here(broker, widener, topic)).await.unwrap_or(Filled::Busy)
+    tokio::time::timeout(SOON, fill_here(broker, widener, topic)).await.unwrap_or(FillAnswer::Busy)
 }
 
 /// Fills a table's files on a thread of `pool`; returns how many were replaced. Fails with `Stopped` if the broker stops.
-// RENAME: fill_on_pool
-pub async fn on_a_thread(
+pub async fn fill_on_pool(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
-    pool: &Pool,
+    pool: &JobPool,
     topic: TopicId,
 ) -> Result<usize, LakeError> {
-    let slot = pool.upkeep_slot().await.ok_or(Stopped)?;
+    let slot = pool.maintenance_slot().await.ok_or(Stopped)?;
     let broker = broker.clone();
     let lake = lake.clone();
     let stop = pool.stop_flag();
@@ -156,7 +153,7 @@ pub async fn on_a_thread(
 pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<(), LakeError> {
     let source = shaper::TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
     let (columns, passed) = source.columns();
-    if overdue(&columns, |_| false).is_empty() && overdue(&columns, |_| true).is_empty() {
+    if version_1_repairs(&columns, |_| false).is_empty() && version_1_repairs(&columns, |_| true).is_empty() {
         return Ok(());
     }
 
@@ -167,7 +164,7 @@ pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> R
         }
     }
 
-    let new = overdue(&columns, |id| exact.contains(&id));
+    let new = version_1_repairs(&columns, |id| exact.contains(&id));
     if !new.is_empty() {
         source.add(columns.len(), new.into(), &passed).await?;
     }
@@ -204,14 +201,14 @@ struct FillSetbacks {
 }
 
 /// An older file, with its replacement and the values that did not fit, or with why it got none.
-type FileResult<'a> = (&'a DataFile, Result<(DataFile, Observed), FillError>);
+type FileResult<'a> = (&'a DataFile, Result<(DataFile, ObservedValues), FillError>);
 
 /// The filled files of one commit.
 #[derive(Default)]
 struct FilledBatch {
-    change: Change,
+    change: FileReplacement,
     /// The older values that do not fit their columns.
-    unfit: Observed,
+    unfit: ObservedValues,
 }
 
 /// Fills and commits batches of files until no readable file lacks a column; returns how many were replaced.
@@ -225,7 +222,7 @@ async fn fill_table(job: &TableJob<'_>) -> Result<usize, LakeError> {
         let Some(table) = image.lake.get(&job.topic).filter(is_due) else {
             // An empty commit lets new incremental readers start from the filled files, even if no more rows come.
             if replaced > 0 {
-                job.commit(Change::default()).await?;
+                job.commit(FileReplacement::default()).await?;
             }
             return Ok(replaced);
         };
@@ -241,7 +238,7 @@ async fn fill_table(job: &TableJob<'_>) -> Result<usize, LakeError> {
         columns::upgrade_for(job.broker, &format).await?;
 
         let registry = schemas::of_table(job.broker, job.lake, job.topic);
-        let filler = Filler {
+        let filler = ColumnFiller {
             broker: job.broker,
             registry,
             store: &job.store,

@@ -1,9 +1,9 @@
 //! The commands of `lipno lake` whose job needs something of another job. They run on `LakeService::rebuilds`.
 
-use crate::jobs::rebuild::{self, Rebuilt};
+use crate::jobs::rebuild::{self, RebuildReport};
 use crate::jobs::repair::{self, RepairReport, RepairRequest};
 use crate::service::state::LakeService;
-use crate::table::job::Progress;
+use crate::table::job::JobProgress;
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ pub async fn rebuild(
     service: &LakeService,
     topic: &Arc<TopicEntry>,
     is_stopped: impl Fn() -> bool,
-    progress: impl FnMut(Progress),
-) -> Result<Rebuilt, LakeError> {
+    progress: impl FnMut(JobProgress),
+) -> Result<RebuildReport, LakeError> {
     let stop = service.rebuilds.stop_flag();
     let fill_older_files = service.fill_older_files(broker);
 

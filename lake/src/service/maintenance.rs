@@ -9,13 +9,13 @@
 //! Spawned by `service::start`.
 
 use crate::jobs::arrange::task::Arranger;
-use crate::jobs::merge::{Merged, merge_and_expire};
+use crate::jobs::merge::{MergeOutcome, merge_and_expire};
 use crate::jobs::{live, publish, sweep, widen};
 use crate::service::state::LakeService;
 use crate::service::verify;
 use crate::table::configs::LATEST_KEPT_MS;
 use crate::table::lake::{Lake, on_the_pool};
-use crate::table::machine::exclusion::Work;
+use crate::table::machine::exclusion::TableWork;
 use crate::table::marks::TableMarks;
 use crate::table::removal::{door, evidence};
 use crate::table::{fill, role, version_hint};
@@ -27,7 +27,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Stopped};
-use tiering::orphans::sweep::{Ages, Swept};
+use tiering::orphans::sweep::{SweepAges, SweepTotals};
 use tiering::pool::StopFlag;
 use tokio::task::JoinHandle;
 
@@ -43,8 +43,8 @@ struct LastVisit {
 
 /// The result of maintaining a table once.
 struct MaintenanceOutcome {
-    swept: Swept,
-    files: Merged,
+    swept: SweepTotals,
+    files: MergeOutcome,
     /// Nothing failed or is left to do; otherwise the next pass visits the table again.
     is_done: bool,
     /// The time until the next object of the live table or the state table is to be deleted.
@@ -133,7 +133,7 @@ impl Maintenance<'_> {
         let lake = &self.service.shared;
         for (&topic, table) in image.lake.iter() {
             let is_due = table.dropped
-                && TableMarks::of(self.broker, lake, image, topic).allow(Work::RemoveDropped)
+                && TableMarks::of(self.broker, lake, image, topic).allow(TableWork::RemoveDropped)
                 && !self.removals.contains_key(&topic)
                 && role::owns(self.broker, topic);
             if is_due {
@@ -174,7 +174,7 @@ impl Maintenance<'_> {
                 broker.metrics.lake.merged_and_expired(files.merged, files.expired);
                 count_swept(broker, table, swept);
                 self.has_merges_left |= files.is_unfinished;
-                unmergeable.paths = files.apart;
+                unmergeable.paths = files.unmergeable;
 
                 let orphan_ms = if is_done { broker.config.lake.orphan_age_ms } else { 0 };
                 let again_ms = now_ms.saturating_add(orphan_ms.min(next_delete_ms.unwrap_or(i64::MAX)));
@@ -213,7 +213,7 @@ fn report_failure(broker: &Broker, lake: &Lake, topic: TopicId, term: u64, why: 
 }
 
 /// Counts and logs what a sweep removed.
-fn count_swept(broker: &Broker, table: &LakeTable, swept: Swept) {
+fn count_swept(broker: &Broker, table: &LakeTable, swept: SweepTotals) {
     if swept.objects > 0 {
         tracing::info!(
             "lake: table {}: removed {} files that nothing referenced",
@@ -296,7 +296,9 @@ async fn fill_older_files(broker: Arc<Broker>, service: Arc<LakeService>, topic:
     let repaired = widen::repair(&broker, &service.shared, topic).await;
     let done = match repaired {
         Ok(()) if is_due() => {
-            widen::on_a_thread(&broker, &service.shared, &service.widener.background, topic).await.map(|_| ())
+            widen::fill_on_pool(&broker, &service.shared, &service.widener.background, topic)
+                .await
+                .map(|_| ())
         }
         done => done,
     };
@@ -357,8 +359,9 @@ async fn sweep_and_merge(
     evidence::check_before_write(broker, lake).await?;
     door::note_fork(broker, lake, topic).await?;
 
-    let published =
-        |location: &str, ages: &Ages| publish::kept(broker, &service.outers, (topic, location), ages);
+    let published = |location: &str, ages: &SweepAges| {
+        publish::files_to_keep(broker, &service.outers, (topic, location), ages)
+    };
     let swept = match sweep::table(broker, lake, &service.sweeps, &published, topic, location, stop).await {
         Ok(swept) => swept,
         Err(Stopped) => return Err(Stopped),
@@ -374,11 +377,12 @@ async fn sweep_and_merge(
     let files = merge_and_expire(broker, lake, topic, unmergeable, stop).await?;
     let is_done = swept.is_some() && is_hint_current && !files.is_unfinished;
 
-    let next_delete_ms = live::expire::old_objects(broker, lake, location).await.unwrap_or_else(|why| {
-        let why = format!("deleting old live files of the table at {location}: {why}");
-        report_failure(broker, lake, topic, term, &why);
-        Some(0)
-    });
+    let next_delete_ms =
+        live::expire::delete_old_objects(broker, lake, location).await.unwrap_or_else(|why| {
+            let why = format!("deleting old live files of the table at {location}: {why}");
+            report_failure(broker, lake, topic, term, &why);
+            Some(0)
+        });
     let has_latest = broker.metadata.image().lake.get(&topic).is_some_and(|table| table.latest.is_some());
     let next_delete_ms = next_delete_ms.into_iter().chain(has_latest.then_some(LATEST_KEPT_MS)).min();
     Ok(MaintenanceOutcome { swept: swept.unwrap_or_default(), files, is_done, next_delete_ms })

@@ -8,7 +8,7 @@ use crate::service::sharing;
 use crate::service::state::LakeService;
 use crate::service::status::lags;
 use crate::table::logs;
-use crate::table::peers::{Holding, writers};
+use crate::table::peers::{PeerHeldFiles, writers};
 use bytes::Bytes;
 use lipno_broker::broker::Broker;
 use lipno_broker::lake::final_commit;
@@ -21,20 +21,19 @@ use std::time::Duration;
 
 /// A question to another broker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-// RENAME: LakeQuestion
-pub enum Question {
+pub enum LakeQuestion {
     /// Answered with `sharing::SharingConfig`.
     Configured,
     /// Answered with `agreement::Configured`.
     Publishing,
     /// Answered with `bool`: whether the asked broker finds this object in its lake.
     Sees { path: String },
-    /// Answered with `Holding`.
+    /// Answered with `PeerHeldFiles`.
     Held { topic: TopicId },
     /// Answered with a `lags::TableLag` for each entry.
     Lags(Vec<lags::LagRequest>),
     /// Answered with the type that the `logs::Question` names.
-    Log(TopicId, logs::Question),
+    Log(TopicId, logs::LogQuestion),
     /// Answered with `widen::Filled`, from the table's owner.
     Fill { topic: TopicId },
     /// Answered with `()`. Begins, renews or ends a pause of the table's commits of rows.
@@ -42,11 +41,11 @@ pub enum Question {
     /// Answered with `i64`: the number of records that are still not in the table.
     LastRows { topic: TopicId, patience_ms: u64 },
     /// Answered with the type that the `live::writer::Question` names.
-    Live(TopicId, live::writer::Question),
+    Live(TopicId, live::writer::LiveQuestion),
     /// Answered with the type that the `cold::reads::ReadQuestion` names.
     Cold(cold::reads::ReadQuestion),
     /// Answered with the type that the `saves::gather::Question` names.
-    Saves(saves::gather::Question),
+    Saves(saves::gather::GatherQuestion),
     /// Answered with `()`.
     Stop(saves::last::StopQuestion),
     /// Answered with a `cold::presence::RangePresence` for each range.
@@ -55,7 +54,7 @@ pub enum Question {
 
 /// Asks the other writers to commit their remaining records of a topic. Returns the reasons why rows may be missing.
 pub async fn last_rows(broker: &Broker, topic: TopicId, patience: Duration) -> Vec<String> {
-    let question = Question::LastRows { topic, patience_ms: patience.as_millis() as u64 };
+    let question = LakeQuestion::LastRows { topic, patience_ms: patience.as_millis() as u64 };
     // Wait only a quarter longer, because the whole deletion has only twice `patience`.
     let left = writers::<i64>(broker, &broker.metadata.image(), &question, patience + patience / 4).await;
 
@@ -72,15 +71,17 @@ pub async fn last_rows(broker: &Broker, topic: TopicId, patience: Duration) -> V
 pub async fn answer(
     broker: &Arc<Broker>,
     service: &Arc<LakeService>,
-    question: Question,
+    question: LakeQuestion,
 ) -> Result<(Value, Bytes), AskError> {
     match question {
-        Question::Configured => plain(sharing::SharingConfig::of(broker, &service.shared)),
-        Question::Publishing => plain(agreement::Configured::of(broker)),
-        Question::Sees { path } => plain(sharing::sees(broker, &service.shared, &path).await?),
-        Question::Held { topic } => {
-            let holding =
-                Holding { paths: service.shared.held.of(topic), is_busy: service.shared.held.has(topic) };
+        LakeQuestion::Configured => plain(sharing::SharingConfig::of(broker, &service.shared)),
+        LakeQuestion::Publishing => plain(agreement::PublishSettings::of(broker)),
+        LakeQuestion::Sees { path } => plain(sharing::sees(broker, &service.shared, &path).await?),
+        LakeQuestion::Held { topic } => {
+            let holding = PeerHeldFiles {
+                paths: service.shared.held.of(topic),
+                is_busy: service.shared.held.has(topic),
+            };
             // Do not answer while stopping, because a stop releases the files of commits with an unknown outcome.
             if service.shared.pool.stop_flag().is_set() {
                 Err(AskError::refused("it is stopping"))
@@ -88,23 +89,23 @@ pub async fn answer(
                 plain(holding)
             }
         }
-        Question::Lags(asked) => plain(lags::here(broker, service, asked).await?),
-        Question::Log(topic, question) => logs::answer(broker, topic, question).await,
-        Question::Live(topic, question) => {
+        LakeQuestion::Lags(asked) => plain(lags::here(broker, service, asked).await?),
+        LakeQuestion::Log(topic, question) => logs::answer(broker, topic, question).await,
+        LakeQuestion::Live(topic, question) => {
             live::writer::answer(broker, &service.shared, &service.live.pool, topic, question).await
         }
-        Question::Cold(question) => cold::reads::answer(broker, &service.cold, question).await,
-        Question::Saves(question) => saves::gather::answer(broker, question).await,
-        Question::Stop(question) => plain(saves::last::answer(broker, &service.saves, question).await?),
-        Question::Files(topic, ranges) => {
+        LakeQuestion::Cold(question) => cold::reads::answer(broker, &service.cold, question).await,
+        LakeQuestion::Saves(question) => saves::gather::answer(broker, question).await,
+        LakeQuestion::Stop(question) => plain(saves::last::answer(broker, &service.saves, question).await?),
+        LakeQuestion::Files(topic, ranges) => {
             plain(cold::presence::check_here(broker, &service.cold, topic, &ranges).await?)
         }
-        Question::Fill { topic } => plain(widen::for_another(broker, &service.widener, topic).await),
-        Question::Pause { topic, id, is_over } => {
+        LakeQuestion::Fill { topic } => plain(widen::fill_for_peer(broker, &service.widener, topic).await),
+        LakeQuestion::Pause { topic, id, is_over } => {
             service.shared.pauses.set(topic, id, is_over, broker.clock.now().mono_ms);
             plain(())
         }
-        Question::LastRows { topic, patience_ms } => {
+        LakeQuestion::LastRows { topic, patience_ms } => {
             let Some(entry) = broker.topics.by_id(topic) else { return plain(0) };
             let patience = Duration::from_millis(patience_ms.min(lipno_broker::limits::LAST_ROWS_MS_MAX));
             plain(final_commit::own_rows(broker, &entry, patience).await)
@@ -120,7 +121,7 @@ mod tests {
 
     fn assert_understood(message: impl Serialize) {
         let sent = serde_json::to_string(&message).unwrap();
-        let read: Question = serde_json::from_str(&sent).unwrap();
+        let read: LakeQuestion = serde_json::from_str(&sent).unwrap();
 
         assert_eq!(serde_json::to_string(&read).unwrap(), sent);
     }
@@ -130,14 +131,14 @@ mod tests {
         let topic = TopicId::default();
         let stop = saves::last::StopQuestion::Save { patience: Duration::ZERO };
 
-        assert_understood(logs::LogMessage::Log(topic, logs::Question::Reach(vec![0])));
+        assert_understood(logs::LogMessage::Log(topic, logs::LogQuestion::Reach(vec![0])));
         assert_understood(PauseMessage::Pause { topic, id: 1, is_over: true });
         assert_understood(sweep::SweepMessage::Held { topic });
         assert_understood(widen::FillMessage::Fill { topic });
         assert_understood(publish::agreement::PublishMessage::Publishing);
-        assert_understood(saves::gather::GatherMessage::Saves(saves::gather::Question::Marks));
+        assert_understood(saves::gather::GatherMessage::Saves(saves::gather::GatherQuestion::Marks));
         assert_understood(saves::last::StopMessage::Stop(stop));
-        assert_understood(live::writer::LiveMessage::Live(topic, live::writer::Question::Ends));
+        assert_understood(live::writer::LiveMessage::Live(topic, live::writer::LiveQuestion::Ends));
         assert_understood(cold::reads::ReadMessage::Cold(cold::reads::ReadQuestion::Suspect(
             topic,
             "file".into(),

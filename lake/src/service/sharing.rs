@@ -9,7 +9,7 @@
 //!
 //! Spawned by `service::start`.
 
-use crate::service::questions::Question;
+use crate::service::questions::LakeQuestion;
 use crate::table::lake::Lake;
 use crate::table::role;
 use futures::future::join_all;
@@ -159,7 +159,7 @@ impl LakeJoiner<'_> {
             return Ok(());
         }
 
-        let theirs: SharingConfig = ask::one(self.broker, writer, &Question::Configured, SOON)
+        let theirs: SharingConfig = ask::one(self.broker, writer, &LakeQuestion::Configured, SOON)
             .await
             .map_err(|e| JoinError::Passing(e.to_string()))?;
         self.has_compared = true;
@@ -241,7 +241,7 @@ impl LakeJoiner<'_> {
         let failed = |e: String| JoinError::Trouble(format!("lake.url: {}", e.replace(&path, "a test file")));
         store.put(&path, vec!["1".into()]).await.map_err(|e| failed(e.to_string()))?;
 
-        let question = Question::Sees { path: path.clone() };
+        let question = LakeQuestion::Sees { path: path.clone() };
         let seen =
             join_all(others.iter().map(|id| ask::one::<bool>(self.broker, *id, &question, 2 * SOON))).await;
         if let Err(why) = store.remove_test_file(&path).await {

@@ -3,7 +3,7 @@
 //! Invariant: a snapshot's offsets come from its own summary or manifest list. Called by the HTTP API.
 
 use crate::table::lake::Lake;
-use crate::table::no_answer::NoAnswer;
+use crate::table::no_answer::TableRequestError;
 use crate::table::{logs, record};
 use lipno_broker::broker::Broker;
 use lipno_broker::groups::{self, CommitItem, CommitRequest};
@@ -38,27 +38,30 @@ fn parse_bounds(properties: &BTreeMap<String, String>) -> Option<OffsetBounds> {
 }
 
 /// A table's snapshots, with the store for reading offsets that the metadata file leaves out.
-// RENAME: SnapshotHistory
-pub struct History {
+pub struct SnapshotHistory {
     pub metadata: TableMetadata,
     store: Option<Arc<Store>>,
 }
 
 /// The table's history as it is now.
-pub async fn history(broker: &Broker, lake: &Lake, topic: &TopicEntry) -> Result<History, NoAnswer> {
+pub async fn history(
+    broker: &Broker,
+    lake: &Lake,
+    topic: &TopicEntry,
+) -> Result<SnapshotHistory, TableRequestError> {
     let image = broker.metadata.image();
     let table = image.lake.get(&topic.id).filter(|table| !table.metadata.is_empty());
-    let table =
-        table.ok_or_else(|| NoAnswer::NotFound(format!("topic {} has no snapshot yet", topic.name)))?;
+    let table = table
+        .ok_or_else(|| TableRequestError::NotFound(format!("topic {} has no snapshot yet", topic.name)))?;
 
     let store = lake.store()?;
     let metadata = record::metadata(&store, table).await?;
-    Ok(History { metadata, store: Some(store) })
+    Ok(SnapshotHistory { metadata, store: Some(store) })
 }
 
-impl History {
+impl SnapshotHistory {
     /// Reads a snapshot's offsets from its summary, or else from its manifest list.
-    async fn bounds(&self, snapshot: &Snapshot) -> Result<OffsetBounds, NoAnswer> {
+    async fn bounds(&self, snapshot: &Snapshot) -> Result<OffsetBounds, TableRequestError> {
         if let Some(bounds) = parse_bounds(&snapshot.summary) {
             return Ok(bounds);
         }
@@ -68,7 +71,7 @@ impl History {
             None => BTreeMap::new(),
         };
         let not_found = || {
-            NoAnswer::NotFound(format!(
+            TableRequestError::NotFound(format!(
                 "snapshot {} does not say at which offsets it ends",
                 snapshot.snapshot_id
             ))
@@ -76,7 +79,7 @@ impl History {
         parse_bounds(&properties).ok_or_else(not_found)
     }
 
-    async fn end_of(&self, snapshot: &Snapshot) -> Result<SnapshotEnd, NoAnswer> {
+    async fn end_of(&self, snapshot: &Snapshot) -> Result<SnapshotEnd, TableRequestError> {
         Ok(SnapshotEnd {
             snapshot_id: snapshot.snapshot_id,
             sequence_number: snapshot.sequence_number,
@@ -86,14 +89,16 @@ impl History {
     }
 
     /// Where the given snapshot ends, or the current one if none is given.
-    pub async fn offsets(&self, snapshot_id: Option<i64>) -> Result<SnapshotEnd, NoAnswer> {
+    pub async fn offsets(&self, snapshot_id: Option<i64>) -> Result<SnapshotEnd, TableRequestError> {
         let found = match snapshot_id {
             Some(id) => self.metadata.snapshots.iter().find(|snapshot| snapshot.snapshot_id == id),
-            None => self.metadata.current(),
+            None => self.metadata.current_snapshot(),
         };
         let found = found.ok_or_else(|| match snapshot_id {
-            Some(id) => NoAnswer::NotFound(format!("the table has no snapshot {id}; it may have expired")),
-            None => NoAnswer::NotFound("the table has no snapshot yet".into()),
+            Some(id) => {
+                TableRequestError::NotFound(format!("the table has no snapshot {id}; it may have expired"))
+            }
+            None => TableRequestError::NotFound("the table has no snapshot yet".into()),
         })?;
         self.end_of(found).await
     }
@@ -104,9 +109,11 @@ impl History {
         gaps: &[(i64, i64)],
         partition: i32,
         offset: i64,
-    ) -> Result<SnapshotEnd, NoAnswer> {
+    ) -> Result<SnapshotEnd, TableRequestError> {
         let not_found = |why: String| {
-            NoAnswer::NotFound(format!("no snapshot has offset {offset} of partition {partition}: {why}"))
+            TableRequestError::NotFound(format!(
+                "no snapshot has offset {offset} of partition {partition}: {why}"
+            ))
         };
         if let Some((from, to)) = gaps.iter().find(|(from, to)| (*from..*to).contains(&offset)) {
             return Err(not_found(format!(
@@ -149,9 +156,11 @@ pub async fn offset_of_time(
     topic: &TopicEntry,
     partition: i32,
     time_ms: i64,
-) -> Result<i64, NoAnswer> {
+) -> Result<i64, TableRequestError> {
     let absent = || {
-        NoAnswer::NotFound(format!("the broker that writes the lake has no replica of partition {partition}"))
+        TableRequestError::NotFound(format!(
+            "the broker that writes the lake has no replica of partition {partition}"
+        ))
     };
     if broker.metadata.image().shared_lake.is_none() {
         topic.local(partition).ok_or_else(absent)?;
@@ -160,21 +169,21 @@ pub async fn offset_of_time(
     match logs::offset_of_time(broker, topic, partition, time_ms).await {
         // Records before the log start may also be at or after that time.
         Ok((log_start, Some(offset))) if offset == log_start && log_start > 0 => {
-            Err(NoAnswer::NotFound(format!(
+            Err(TableRequestError::NotFound(format!(
                 "the log may no longer have the first record of that time: partition {partition} begins at offset {log_start}. \
              Ask with --offset"
             )))
         }
         Ok((_, Some(offset))) => Ok(offset),
-        Ok((_, None)) => {
-            Err(NoAnswer::NotFound(format!("partition {partition} has no record at or after {time_ms}")))
-        }
-        Err(why) => Err(NoAnswer::Unavailable(format!("the time could not be looked up: {why}"))),
+        Ok((_, None)) => Err(TableRequestError::NotFound(format!(
+            "partition {partition} has no record at or after {time_ms}"
+        ))),
+        Err(why) => Err(TableRequestError::Unavailable(format!("the time could not be looked up: {why}"))),
     }
 }
 
-pub fn no_partition(topic: &TopicEntry, partition: i32) -> NoAnswer {
-    NoAnswer::NotFound(format!("topic {} has no partition {partition}", topic.name))
+pub fn no_partition(topic: &TopicEntry, partition: i32) -> TableRequestError {
+    TableRequestError::NotFound(format!("topic {} has no partition {partition}", topic.name))
 }
 
 /// Sets a group's offsets to a snapshot's end. As with Kafka's own reset, the group must be empty.
@@ -183,7 +192,7 @@ pub async fn seek(
     topic: &TopicEntry,
     end: &SnapshotEnd,
     group: String,
-) -> Result<(), NoAnswer> {
+) -> Result<(), TableRequestError> {
     let item = |(partition, offset): (&i32, &i64)| CommitItem {
         topic: topic.name.to_string(),
         partition: *partition,
@@ -204,7 +213,7 @@ pub async fn seek(
     if code.is_ok() {
         return Ok(());
     }
-    Err(NoAnswer::Refused(format!(
+    Err(TableRequestError::Refused(format!(
         "the offsets of group {name} were not set (Kafka error code {}). Stop its consumers first; if it has none, try again",
         code.0
     )))
@@ -213,15 +222,15 @@ pub async fn seek(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tiering::iceberg::expire::Retention;
-    use tiering::iceberg::metadata::Append;
+    use tiering::iceberg::expire::SnapshotRetention;
+    use tiering::iceberg::metadata::SnapshotAppend;
 
-    fn append(n: i64, starts: BTreeMap<i32, i64>) -> Append {
+    fn append(n: i64, starts: BTreeMap<i32, i64>) -> SnapshotAppend {
         let offsets = [(0, n * 100), (1, n)].into();
-        Append { snapshot_id: n, now_ms: n * 10, offsets, starts, ..Append::default() }
+        SnapshotAppend { snapshot_id: n, now_ms: n * 10, offsets, starts, ..SnapshotAppend::default() }
     }
 
-    async fn found(history: &History, partition: i32, offset: i64) -> Option<i64> {
+    async fn found(history: &SnapshotHistory, partition: i32, offset: i64) -> Option<i64> {
         history.containing(&[], partition, offset).await.ok().map(|snapshot| snapshot.snapshot_id)
     }
 
@@ -229,10 +238,10 @@ mod tests {
     async fn snapshots_know_their_offsets() {
         let metadata =
             TableMetadata::new("0a1b2c3d-0000-4000-8000-000000000001", "file:///lake/t", 1, "t", "id");
-        let mut history = History { metadata, store: None };
-        assert!(matches!(history.offsets(None).await, Err(NoAnswer::NotFound(_))));
+        let mut history = SnapshotHistory { metadata, store: None };
+        assert!(matches!(history.offsets(None).await, Err(TableRequestError::NotFound(_))));
 
-        let keep = Retention::default();
+        let keep = SnapshotRetention::default();
         for n in 1..=3 {
             history.metadata = history.metadata.append(&append(n, BTreeMap::new()), None, &keep);
         }
@@ -243,7 +252,7 @@ mod tests {
         }
         assert!(found(&history, 7, 0).await.is_none() && history.offsets(Some(9)).await.is_err());
         let gap = history.containing(&[(90, 110)], 0, 99).await.unwrap_err();
-        assert!(matches!(gap, NoAnswer::NotFound(why) if why.contains("lost offsets 90 to 109")));
+        assert!(matches!(gap, TableRequestError::NotFound(why) if why.contains("lost offsets 90 to 109")));
 
         // Two commits on, rows below 150 are taken out, and the first snapshots are forgotten.
         history.metadata = history.metadata.append(&append(4, [(0, 150)].into()), None, &keep);
@@ -253,6 +262,6 @@ mod tests {
         history.metadata.snapshots.retain(|snapshot| snapshot.snapshot_id > 3);
         assert_eq!(found(&history, 0, 150).await, Some(4));
         let gone = history.containing(&[], 0, 149).await.unwrap_err();
-        assert!(matches!(gone, NoAnswer::NotFound(why) if why.contains("below offset 150")));
+        assert!(matches!(gone, TableRequestError::NotFound(why) if why.contains("below offset 150")));
     }
 }

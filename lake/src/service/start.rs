@@ -5,7 +5,7 @@ use crate::jobs::{cold, latest, publish, saves, write};
 use crate::service::state::LakeService;
 use crate::service::status::lost;
 use crate::service::{keys, maintenance, sharing};
-use crate::table::lake::Location;
+use crate::table::lake::LakeLocation;
 use crate::table::removal::evidence;
 use lipno_broker::broker::Broker;
 use lipno_broker::config::Secret;
@@ -63,8 +63,8 @@ pub async fn prepare(broker: &Arc<Broker>, secret: &Secret) -> Result<Arc<LakeSe
 async fn check_store_and_clean(broker: &Broker, service: &LakeService) -> Result<(), LakeError> {
     let lake = &service.shared;
     match &lake.place {
-        Location::S3(..) => probe_bucket(broker, service).await?,
-        Location::Folder(folder) => {
+        LakeLocation::S3(..) => probe_bucket(broker, service).await?,
+        LakeLocation::Folder(folder) => {
             let remarks = [ignored_s3_settings_warning(&broker.config.set, folder), odd_path_warning(folder)];
             for remark in remarks.iter().flatten() {
                 tracing::warn!("{remark}");
@@ -134,7 +134,7 @@ async fn probe_bucket(broker: &Broker, service: &LakeService) -> Result<(), Lake
     let lake = &service.shared;
     let store = lake.store()?;
     if let (Some(config), Some(calls)) = (&broker.config.lake.vending, store.calls()) {
-        let vendor = keys::Vendor::new(config, calls)?;
+        let vendor = keys::KeyVendor::new(config, calls)?;
         service.vendor.get_or_init(|| Arc::new(vendor));
     }
     if let (Some(config), Some(calls)) = (&broker.config.lake.glue, store.calls()) {

@@ -3,20 +3,20 @@
 use crate::jobs::arrange::status::ArrangeStatuses;
 use crate::jobs::cold::ColdTables;
 use crate::jobs::latest::LatestKeeper;
-use crate::jobs::live::Live;
-use crate::jobs::publish::Outer;
-use crate::jobs::saves::Saves;
-use crate::jobs::sweep::SweepCache;
+use crate::jobs::live::LiveTables;
+use crate::jobs::publish::OuterCatalog;
+use crate::jobs::saves::SaveState;
+use crate::jobs::sweep::SweepCaches;
 use crate::jobs::widen::{self, Widener};
 use crate::jobs::write::task::WriteStop;
-use crate::service::keys::Vendor;
+use crate::service::keys::KeyVendor;
 use crate::table::fill::FillOlderFiles;
 use crate::table::lake::Lake;
 use lipno_broker::broker::Broker;
 use lipno_broker::config::Secret;
 use std::sync::{Arc, OnceLock};
 use tiering::LakeError;
-use tiering::pool::Pool;
+use tiering::pool::JobPool;
 
 /// The lake of this broker with all of its jobs. Each job gets only `shared` and its own state.
 pub struct LakeService {
@@ -24,23 +24,23 @@ pub struct LakeService {
 
     pub(super) write_stop: Arc<WriteStop>,
     pub(super) widener: Arc<Widener>,
-    pub(super) sweeps: SweepCache,
+    pub(super) sweeps: SweepCaches,
     pub(super) arranged: ArrangeStatuses,
     pub latest: Arc<LatestKeeper>,
-    pub live: Live,
+    pub live: LiveTables,
     pub cold: Arc<ColdTables>,
-    pub saves: Arc<Saves>,
+    pub saves: Arc<SaveState>,
     /// The outer catalogs in which tables are published.
-    pub outers: Arc<[Outer]>,
+    pub outers: Arc<[OuterCatalog]>,
     /// With `lake.catalog.client.config=vended`.
-    pub vendor: OnceLock<Arc<Vendor>>,
+    pub vendor: OnceLock<Arc<KeyVendor>>,
 
     /// Runs `lipno lake verify`, one proof at a time, alongside the conversions.
-    pub audits: Arc<Pool>,
+    pub audits: Arc<JobPool>,
     /// Runs rebuilds and repairs, one at a time.
-    pub rebuilds: Arc<Pool>,
+    pub rebuilds: Arc<JobPool>,
     /// Runs the console's searches, one at a time.
-    pub searches: Arc<Pool>,
+    pub searches: Arc<JobPool>,
 }
 
 impl LakeService {
@@ -51,17 +51,17 @@ impl LakeService {
         Ok(LakeService {
             write_stop: Arc::default(),
             widener: Arc::new(Widener::new(&shared)),
-            sweeps: SweepCache::default(),
+            sweeps: SweepCaches::default(),
             arranged: ArrangeStatuses::default(),
             latest: Arc::new(LatestKeeper::new(&shared)),
-            live: Live::new(&shared, cores),
+            live: LiveTables::new(&shared, cores),
             cold: Arc::new(ColdTables::new(&shared)),
-            saves: Arc::new(Saves::new(&shared, secret.clone())),
-            outers: Outer::all(&broker.config.lake).into(),
+            saves: Arc::new(SaveState::new(&shared, secret.clone())),
+            outers: OuterCatalog::all(&broker.config.lake).into(),
             vendor: OnceLock::new(),
-            audits: Arc::new(shared.pool.beside()),
-            rebuilds: Arc::new(shared.pool.beside()),
-            searches: Arc::new(shared.pool.beside()),
+            audits: Arc::new(shared.pool.side_pool()),
+            rebuilds: Arc::new(shared.pool.side_pool()),
+            searches: Arc::new(shared.pool.side_pool()),
             shared,
         })
     }

@@ -11,9 +11,9 @@ use crate::jobs::{cold, latest};
 use crate::service::state::LakeService;
 use crate::service::status::lags;
 use crate::table::columns;
-use crate::table::job::Progress;
+use crate::table::job::JobProgress;
 use crate::table::lake::Lake;
-use crate::table::logs::{self, Log, Reach};
+use crate::table::logs::{self, LogReach, SourceLog};
 use crate::table::record::{self, gaps};
 use crate::table::removal::door;
 use lipno_broker::broker::Broker;
@@ -28,26 +28,25 @@ use storage::read::Chunk;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
 use tiering::columns::Format;
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::FileName;
+use tiering::layout::OrderedFileName;
 use tiering::read;
 use tiering::store::Store;
-use tiering::verify::{ArrangedFiles, Partition, Report, SharedFiles, Source, verify};
+use tiering::verify::{ArrangedFiles, SharedFiles, VerifyLog, VerifyReport, VerifyScope, verify};
 
 /// The verdict on a table.
 #[derive(Clone, Debug, Serialize)]
-// RENAME: TableVerdict
-pub struct Verdict {
+pub struct TableVerdict {
     pub ok: bool,
     pub topic: String,
     pub table: String,
     pub version: u64,
-    pub partitions: Vec<Report>,
+    pub partitions: Vec<VerifyReport>,
     /// Records in the log past the offsets up to which the partitions were compared.
     pub lag_offsets: i64,
     /// Why those records are not in the table, unless they are simply not due yet.
     pub lag_reason: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub latest: Option<tiering::latest::check::Report>,
+    pub latest: Option<tiering::latest::check::StateTableReport>,
 }
 
 /// One version of a table, as far as a proof needs it.
@@ -75,7 +74,7 @@ async fn load_view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result
         let metadata = record::metadata(store, table).await?;
         starts = metadata.starts();
         ledger = record::ledger(&metadata)?;
-        if let Some(snapshot) = metadata.current() {
+        if let Some(snapshot) = metadata.current_snapshot() {
             files = read::live_files(store, snapshot).await?;
         }
     }
@@ -142,8 +141,8 @@ pub async fn prove(
     service: &Arc<LakeService>,
     topic: &TopicEntry,
     is_stopped: impl Fn() -> bool,
-    mut progress: impl FnMut(Progress),
-) -> Result<Verdict, LakeError> {
+    mut progress: impl FnMut(JobProgress),
+) -> Result<TableVerdict, LakeError> {
     if !broker.metadata.image().lake.contains_key(&topic.id) {
         let why = obstacle(broker, service, topic).await.or_else(|| service.shared.trouble());
         if let Some(why) = why {
@@ -162,7 +161,8 @@ pub async fn prove(
     let mut rows = 0;
     let mut read_back = BTreeSet::new();
     for (index, log) in logs.iter().enumerate() {
-        let progress_at = |rows| Progress { partition: index + 1, partitions: topic.count() as usize, rows };
+        let progress_at =
+            |rows| JobProgress { partition: index + 1, partitions: topic.count() as usize, rows };
         progress(progress_at(rows));
 
         let compare = async |view: &TableView| {
@@ -178,7 +178,8 @@ pub async fn prove(
         };
         let load = async || load_view(broker, &store, topic).await;
         let is_unchanged = |view: &TableView| is_current(broker, topic, view);
-        let report = prove_on_stable_version(&mut seen, load, is_unchanged, Report::is_ok, compare).await?;
+        let report =
+            prove_on_stable_version(&mut seen, load, is_unchanged, VerifyReport::is_ok, compare).await?;
         let report =
             cold::verify::add_proven(broker, &service.cold, log.id, report, &mut read_back, &is_stopped)
                 .await?;
@@ -196,13 +197,13 @@ pub async fn prove(
         )));
     }
 
-    let lag = |(log, report): (&Log, &Report)| {
-        let Reach { log_start, end, .. } = log.reach();
+    let lag = |(log, report): (&SourceLog, &VerifyReport)| {
+        let LogReach { log_start, end, .. } = log.reach();
         (end - report.end.max(log_start)).max(0)
     };
     let lag_offsets = logs.iter().zip(&reports).map(lag).sum();
 
-    if seen.table.is_unverified && reports.iter().all(Report::is_ok) {
+    if seen.table.is_unverified && reports.iter().all(VerifyReport::is_ok) {
         door::note_fork(broker, &service.shared, topic.id).await?;
         let trusted = broker.metadata.propose(Command::TrustLakeTable { topic: topic.id }).await;
         trusted.map_err(|e| {
@@ -211,10 +212,11 @@ pub async fn prove(
     }
 
     let latest = latest::prove(broker, &service.shared, topic.id, &service.audits.stop_flag()).await?;
-    Ok(Verdict {
+    Ok(TableVerdict {
         lag_offsets,
         lag_reason: if lag_offsets > 0 { obstacle(broker, service, topic).await } else { None },
-        ok: reports.iter().all(Report::is_ok) && latest.as_ref().is_none_or(|report| report.different == 0),
+        ok: reports.iter().all(VerifyReport::is_ok)
+            && latest.as_ref().is_none_or(|report| report.different == 0),
         latest,
         topic: topic.name.to_string(),
         table: seen.table.table.clone(),
@@ -234,7 +236,7 @@ pub async fn sample(
     rows: u64,
     random: u64,
     is_stopped: impl Fn() -> bool,
-) -> Result<Option<Report>, LakeError> {
+) -> Result<Option<VerifyReport>, LakeError> {
     let store = lake.store()?;
     let mut seen = load_view(broker, &store, topic).await?;
     let logs = logs::here(broker, topic);
@@ -246,13 +248,13 @@ pub async fn sample(
         prove_partition(&store, view, log, scope, &is_stopped, |_| {}).await.map(Some)
     };
     let load = async || load_view(broker, &store, topic).await;
-    let is_ok = |report: &Option<Report>| report.as_ref().is_none_or(Report::is_ok);
+    let is_ok = |report: &Option<VerifyReport>| report.as_ref().is_none_or(VerifyReport::is_ok);
     prove_on_stable_version(&mut seen, load, |view| is_current(broker, topic, view), is_ok, compare).await
 }
 
 /// A sample: some offsets of a file whose records are still in the log.
 struct RowSample<'a> {
-    log: &'a Log,
+    log: &'a SourceLog,
     /// The partition's own file; `None` if the sample is from the file in `shared`.
     file: Option<&'a DataFile>,
     shared: SharedFiles,
@@ -262,7 +264,7 @@ struct RowSample<'a> {
 
 /// The offsets of one partition in one file, from which a sample may be taken.
 struct SampleCandidate<'a> {
-    log: &'a Log,
+    log: &'a SourceLog,
     /// `None` for a shared file.
     file: Option<&'a DataFile>,
     base: i64,
@@ -272,7 +274,7 @@ struct SampleCandidate<'a> {
 /// Chooses a file and up to `rows` offsets in it. Each choice shifts `random` by another amount.
 async fn choose_sample<'a>(
     store: &Store,
-    logs: &'a [Log],
+    logs: &'a [SourceLog],
     seen: &'a TableView,
     rows: u64,
     random: u64,
@@ -294,7 +296,7 @@ async fn choose_sample<'a>(
     let Some(file_index) = random.checked_rem(file_count) else { return Ok(None) };
     let mut shared = SharedFiles::default();
     if let Some(shared_index) = (file_index as usize).checked_sub(candidates.len()) {
-        shared = seen.shared.one(shared_index);
+        shared = seen.shared.only_file(shared_index);
         let spans = shared.spans(store).await?;
         candidates.clear();
         for span in spans.iter().flatten() {
@@ -324,8 +326,8 @@ fn files_of(files: &FilesByPartition, partition: i32) -> &[DataFile] {
     files.get(&partition).map_or(&[], Vec::as_slice)
 }
 
-fn file_name(store: &Store, file: &DataFile) -> Option<FileName> {
-    FileName::parse(&store.path_of(&file.path)?)
+fn file_name(store: &Store, file: &DataFile) -> Option<OrderedFileName> {
+    OrderedFileName::parse(&store.path_of(&file.path)?)
 }
 
 fn by_partition(store: &Store, files: Vec<DataFile>) -> Result<FilesByPartition, LakeError> {
@@ -340,7 +342,7 @@ fn by_partition(store: &Store, files: Vec<DataFile>) -> Result<FilesByPartition,
 
 async fn dead_files(store: &Store, dead_letters: &DeadLetters) -> Result<FilesByPartition, LakeError> {
     let metadata = record::metadata(store, &record::as_table(dead_letters)).await?;
-    match metadata.current() {
+    match metadata.current_snapshot() {
         Some(snapshot) => by_partition(store, read::live_files(store, snapshot).await?),
         None => Ok(FilesByPartition::new()),
     }
@@ -359,11 +361,11 @@ struct ProofScope<'a> {
 async fn prove_partition(
     store: &Store,
     seen: &TableView,
-    log: &Log,
+    log: &SourceLog,
     scope: ProofScope<'_>,
     is_stopped: impl Fn() -> bool,
     progress: impl FnMut(u64),
-) -> Result<Report, LakeError> {
+) -> Result<VerifyReport, LakeError> {
     let partition = log.partition();
     let columns = columns::of_table(&seen.table);
     let gaps = gaps(&seen.table, partition, log.reach().log_start);
@@ -375,7 +377,7 @@ async fn prove_partition(
     let end = scope.to.map_or(committed, |to| to.min(committed)).max(start);
     let is_part = scope.to.is_some();
 
-    let expected = Partition {
+    let expected = VerifyScope {
         partition,
         start,
         end,
@@ -398,11 +400,11 @@ async fn prove_partition(
 
 /// The part of a log that is committed to its table.
 struct CommittedLog<'a> {
-    log: &'a Log,
+    log: &'a SourceLog,
     end: i64,
 }
 
-impl Source for CommittedLog<'_> {
+impl VerifyLog for CommittedLog<'_> {
     fn start(&self) -> i64 {
         self.log.whole_from()
     }

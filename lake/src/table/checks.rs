@@ -7,28 +7,31 @@ use metadata::{ColdTopic, LakeTable};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use tiering::LakeError::{self, Conflict};
-use tiering::cold::{self, Compared, Files, Index, Piece, ReadLog};
+use tiering::cold::{self, ColdFileCache, ColdIndex, ComparedLog, FilePiece, ReadLog};
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::ArrangedName;
+use tiering::layout::ArrangedFileName;
 use tiering::pool::StopFlag;
 use tiering::store::Store;
 
 /// Files that no table has yet.
-// RENAME: UncommittedFiles
-pub(crate) struct Fresh<'a> {
+pub(crate) struct UncommittedFiles<'a> {
     store: &'a Store,
-    index: Index,
+    index: ColdIndex,
     /// A cache apart from the consumers', because the proof must read everything from the store.
-    files: Files,
+    files: ColdFileCache,
 }
 
-impl<'a> Fresh<'a> {
-    pub fn new(store: &'a Store, files: &[DataFile]) -> Fresh<'a> {
-        Fresh { store, index: Index::of(store, files, None, None), files: Files::default() }
+impl<'a> UncommittedFiles<'a> {
+    pub fn new(store: &'a Store, files: &[DataFile]) -> UncommittedFiles<'a> {
+        UncommittedFiles {
+            store,
+            index: ColdIndex::of(store, files, None, None),
+            files: ColdFileCache::default(),
+        }
     }
 
     /// The parts of the files that have a partition's rows.
-    pub async fn pieces(&self, partition: i32) -> Result<Vec<Piece>, LakeError> {
+    pub async fn pieces(&self, partition: i32) -> Result<Vec<FilePiece>, LakeError> {
         self.index.pieces(self.store, &self.files, partition, &|_| true).await
     }
 
@@ -41,7 +44,7 @@ impl<'a> Fresh<'a> {
         stop: &StopFlag,
     ) -> Result<Vec<(i32, i64)>, LakeError> {
         let pieces = self.pieces(partition).await?;
-        let log = Compared { offsets, read, has_lost: false };
+        let log = ComparedLog { offsets, read, has_lost: false };
         cold::prove(self.store, &self.files, &pieces, log, stop)
             .await
             .map_err(|e| LakeError::at("reading its new files back", e))
@@ -58,7 +61,7 @@ pub(crate) async fn replacement(
 ) -> Result<(), LakeError> {
     let mut before = data_files(store, table).await?;
     before.retain(|file| removed.contains(&file.path));
-    let ordered_count = removed.iter().filter(|uri| ArrangedName::parse(uri).is_none()).count();
+    let ordered_count = removed.iter().filter(|uri| ArrangedFileName::parse(uri).is_none()).count();
     if before.len() < ordered_count {
         return Err(Conflict("the files to replace are no longer in the table".into()));
     }
@@ -93,7 +96,7 @@ pub(crate) async fn rows_end(
     files: &[DataFile],
 ) -> Result<Option<Vec<(i32, i64)>>, LakeError> {
     let index = index_of(store, table, files, None);
-    let open_files = Files::default();
+    let open_files = ColdFileCache::default();
 
     let mut ends = Vec::new();
     for (partition, state) in (0..).zip(&cold.partitions) {

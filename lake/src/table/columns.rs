@@ -16,10 +16,10 @@ use protocol::ids::TopicId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Refused, Retry};
-use tiering::columns::declare::{Table, declared};
+use tiering::columns::declare::{DeclaringTable, declared_columns};
 use tiering::columns::{
-    Change, Column, Columns, Format, Kind, Mark, Nesting, Observed, Passed, Reading, Role, Sorts, Unit,
-    widened,
+    Column, ColumnKind, ColumnRole, Columns, ColumnsChange, DecimalMark, EpochUnit, Format, Nesting,
+    ObservedValues, PassedPaths, Reading, ValueSorts, widened,
 };
 use tiering::iceberg::manifest::DataFile;
 use tiering::store::Store;
@@ -34,7 +34,7 @@ pub fn of_table(table: &LakeTable) -> Columns {
     let mut paths = BTreeSet::new();
     let mut all = Vec::<Column>::new();
     for column in &table.columns {
-        let Some(kind) = Kind::from_name(&column.kind) else {
+        let Some(kind) = ColumnKind::from_name(&column.kind) else {
             tracing::error!(
                 "lake: column {} of table {} has the unknown type {}",
                 column.name,
@@ -65,11 +65,11 @@ pub fn of_table(table: &LakeTable) -> Columns {
             path,
             kind,
             role: match column.role {
-                Some(LakeRole::Plain) => Role::Plain,
-                Some(LakeRole::Text) => Role::Text,
-                Some(LakeRole::List) => Role::List,
-                None if is_first_of_path => Role::Plain,
-                Some(LakeRole::Extra) | None => Role::Extra,
+                Some(LakeRole::Plain) => ColumnRole::Plain,
+                Some(LakeRole::Text) => ColumnRole::Text,
+                Some(LakeRole::List) => ColumnRole::List,
+                None if is_first_of_path => ColumnRole::Plain,
+                Some(LakeRole::Extra) | None => ColumnRole::Extra,
             },
             after: column.after,
             takes_name: column.takes_name,
@@ -77,11 +77,11 @@ pub fn of_table(table: &LakeTable) -> Columns {
             is_open: column.open,
             is_retired: column.retired,
             reading: Reading {
-                unit: Unit::from_name(&details.unit),
+                unit: EpochUnit::from_name(&details.unit),
                 is_guess: details.guessed,
-                mark: Mark::from_name(&details.mark),
+                mark: DecimalMark::from_name(&details.mark),
             },
-            sorts: Sorts(details.sorts),
+            sorts: ValueSorts(details.sorts),
             nesting: Nesting::from_name(&details.nesting),
             is_declared: details.declared,
             had_rows: details.had_rows,
@@ -95,10 +95,10 @@ pub fn of_table(table: &LakeTable) -> Columns {
 /// A column in the form in which it is proposed to Raft.
 fn new_column(column: &Column) -> NewLakeColumn {
     let role = match column.role {
-        Role::Plain => LakeRole::Plain,
-        Role::Text => LakeRole::Text,
-        Role::Extra => LakeRole::Extra,
-        Role::List => LakeRole::List,
+        ColumnRole::Plain => LakeRole::Plain,
+        ColumnRole::Text => LakeRole::Text,
+        ColumnRole::Extra => LakeRole::Extra,
+        ColumnRole::List => LakeRole::List,
     };
 
     NewLakeColumn {
@@ -115,9 +115,9 @@ fn new_column(column: &Column) -> NewLakeColumn {
         late: column.is_late,
         details: LakeDetails {
             parent: column.parent,
-            unit: column.reading.unit.map_or("", Unit::name).into(),
+            unit: column.reading.unit.map_or("", EpochUnit::name).into(),
             guessed: column.reading.is_guess,
-            mark: column.reading.mark.map_or("", Mark::name).into(),
+            mark: column.reading.mark.map_or("", DecimalMark::name).into(),
             nesting: column.nesting.map_or("", Nesting::name).into(),
             declared: column.is_declared,
             had_rows: column.had_rows,
@@ -177,10 +177,9 @@ pub(super) async fn is_exact(
 ) -> Result<bool, LakeError> {
     // Columns in lists and maps have no bounds. If one has larger integers, its fill finds them and adds a text column.
     let all = broker.metadata.image().lake.get(&topic).map(|table| of_table(table)).unwrap_or_default();
-    if all
-        .by_id(id)
-        .is_some_and(|column| all.upwards(column).any(|column| matches!(column.kind, Kind::List | Kind::Map)))
-    {
+    if all.by_id(id).is_some_and(|column| {
+        all.upwards(column).any(|column| matches!(column.kind, ColumnKind::List | ColumnKind::Map))
+    }) {
         return Ok(true);
     }
 
@@ -207,8 +206,8 @@ pub(super) async fn add(
     broker: &Broker,
     topic: TopicId,
     have: usize,
-    change: Change,
-    passed: &Passed,
+    change: ColumnsChange,
+    passed: &PassedPaths,
 ) -> Result<(), LakeError> {
     let image = broker.metadata.image();
     let table = image.lake.get(&topic).ok_or_else(|| Refused(Refusal::UnknownTopic.to_string()))?;
@@ -220,7 +219,7 @@ pub(super) async fn add(
     let first_new_id = table.columns.last().map_or(COLUMN_ID_FIRST, |column| column.id + 1);
     let all = of_table(table).with(&change.new, first_new_id);
     let new = || all.list().iter().filter(|column| column.id >= first_new_id);
-    if new().any(Column::is_new) || !change.sorts.is_empty() {
+    if new().any(Column::needs_version_8) || !change.sorts.is_empty() {
         upgrade(broker).await?;
     }
 
@@ -260,7 +259,7 @@ async fn declare(
     broker: &Broker,
     topic: TopicId,
     had: &Columns,
-    unfit: &Observed,
+    unfit: &ObservedValues,
 ) -> Result<bool, LakeError> {
     if unfit.used.is_empty() {
         return Ok(false);
@@ -270,10 +269,10 @@ async fn declare(
     let format = format_of(broker, topic);
     let Some(table) = image.lake.get(&topic) else { return Ok(false) };
     let all = of_table(table);
-    let mut passed = Passed::of(&table.passed);
+    let mut passed = PassedPaths::from_words(&table.passed);
 
     let needed_beside = |all| {
-        let table = Table {
+        let table = DeclaringTable {
             format: &format,
             all,
             passed: &passed,
@@ -281,7 +280,7 @@ async fn declare(
             is_filling: true,
             keeps_json: false,
         };
-        declared(table, &unfit.used)
+        declared_columns(table, &unfit.used)
     };
     let needed_before = needed_beside(had);
     let needed_now = needed_beside(&all);
@@ -301,7 +300,7 @@ async fn declare(
         passed.add(path);
     }
 
-    let change = Change { new: needed_now.new, left_out, sorts: Vec::new() };
+    let change = ColumnsChange { new: needed_now.new, left_out, sorts: Vec::new() };
     add(broker, topic, all.len(), change, &passed).await?;
     Ok(true)
 }
@@ -312,12 +311,12 @@ async fn exact_integer_columns(
     store: &Store,
     topic: TopicId,
     columns: &Columns,
-    unfit: &Observed,
+    unfit: &ObservedValues,
 ) -> Result<BTreeSet<i32>, LakeError> {
     let mut exact = BTreeSet::new();
     for column in columns.living() {
         let is_candidate =
-            column.kind == Kind::Long && unfit.seen.iter().any(|seen| seen.path == column.path);
+            column.kind == ColumnKind::Long && unfit.seen.iter().any(|seen| seen.path == column.path);
         if is_candidate && is_exact(broker, store, topic, column.id).await? {
             exact.insert(column.id);
         }
@@ -330,7 +329,7 @@ pub async fn widen(
     broker: &Broker,
     store: &Store,
     topic: TopicId,
-    (had, unfit): (&Columns, &Observed),
+    (had, unfit): (&Columns, &ObservedValues),
 ) -> Result<bool, LakeError> {
     if declare(broker, topic, had, unfit).await? {
         return Ok(true);
@@ -347,17 +346,17 @@ pub async fn widen(
         let exact = exact_integer_columns(broker, store, topic, &all, unfit).await?;
 
         // Without inference only the readings of named columns change.
-        let named = Observed { taken: unfit.taken.clone(), ..Observed::default() };
+        let named = ObservedValues { taken: unfit.taken.clone(), ..ObservedValues::default() };
         let unfit = if format.infers() { unfit } else { &named };
         let widening = widened(&all, unfit, format.options(&all), |id| exact.contains(&id));
 
-        let passed_before = Passed::of(&table.passed);
-        let mut passed = Passed::of(&table.passed);
+        let passed_before = PassedPaths::from_words(&table.passed);
+        let mut passed = PassedPaths::from_words(&table.passed);
         for path in &widening.passed {
             passed.add(path);
         }
 
-        let change = Change { new: widening.new, left_out: widening.left_out, sorts: widening.sorts };
+        let change = ColumnsChange { new: widening.new, left_out: widening.left_out, sorts: widening.sorts };
         let has_new = !change.new.is_empty();
         if !has_new && change.left_out.is_empty() && change.sorts.is_empty() && passed_before.covers(&passed)
         {

@@ -4,7 +4,7 @@ use lipno_broker::broker::Broker;
 use metadata::ARRANGE_LEVEL;
 use protocol::ids::TopicId;
 use tiering::columns::{BadRecords, Columns};
-use tiering::iceberg::ledger::Layout;
+use tiering::iceberg::ledger::TableLayout;
 
 /// A state table's replaced files and older versions stay for this long, because each version may be a copy of the whole table.
 pub(crate) const LATEST_KEPT_MS: i64 = 3_600_000;
@@ -23,7 +23,11 @@ pub fn may_share(broker: &Broker, topic: TopicId) -> bool {
 
 /// The layout that a topic's configs ask of a table with these columns; `None` if the topic is gone. The error says why there is
 /// none yet.
-pub(crate) fn layout(broker: &Broker, topic: TopicId, columns: &Columns) -> Option<Result<Layout, String>> {
+pub(crate) fn layout(
+    broker: &Broker,
+    topic: TopicId,
+    columns: &Columns,
+) -> Option<Result<TableLayout, String>> {
     let config = broker.topics.by_id(topic)?.config.load_full();
     if !config.lake_layout.is_empty() && !broker.metadata.image().supports(ARRANGE_LEVEL) {
         let why =
@@ -39,7 +43,7 @@ pub(crate) fn layout(broker: &Broker, topic: TopicId, columns: &Columns) -> Opti
 }
 
 /// The layout that a commit makes the default; `None` if that stays.
-pub(crate) fn layout_to_commit(broker: &Broker, topic: TopicId, columns: &Columns) -> Option<Layout> {
+pub(crate) fn layout_to_commit(broker: &Broker, topic: TopicId, columns: &Columns) -> Option<TableLayout> {
     let interim = || broker.topics.by_id(topic)?.config.load().lake_layout.interim(columns);
     layout(broker, topic, columns)?.ok().or_else(interim)
 }

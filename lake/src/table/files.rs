@@ -3,17 +3,17 @@
 use crate::table::{columns, record};
 use metadata::LakeTable;
 use tiering::LakeError;
-use tiering::arrange::plan::Files;
-use tiering::cold::Index;
+use tiering::arrange::plan::FilesByLayout;
+use tiering::cold::ColdIndex;
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
-use tiering::layout::FileName;
-use tiering::rewrite::compact::Named;
+use tiering::layout::OrderedFileName;
+use tiering::rewrite::compact::NamedFile;
 use tiering::store::Store;
 
 /// The files of the version that the record names.
-pub async fn by_kind(store: &Store, table: &LakeTable) -> Result<Files, LakeError> {
-    Ok(Files::of(record::files(store, table).await?, record::log_files(store, table).await?))
+pub async fn by_kind(store: &Store, table: &LakeTable) -> Result<FilesByLayout, LakeError> {
+    Ok(FilesByLayout::of(record::files(store, table).await?, record::log_files(store, table).await?))
 }
 
 /// A file's lower or upper bound of a column that every table has, and that is a whole number or a time.
@@ -28,14 +28,14 @@ pub(crate) fn bound(bounds: &std::collections::BTreeMap<i32, Vec<u8>>, column: &
 }
 
 /// A table's ordered files with their parsed names. A file whose name does not parse is left out, and so is never touched.
-pub(crate) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<Named>, LakeError> {
+pub(crate) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<NamedFile>, LakeError> {
     Ok(record::files(store, table).await?.into_iter().filter_map(|file| named_one(store, file)).collect())
 }
 
 /// A file with its parsed name; `None` if that does not parse.
-pub(crate) fn named_one(store: &Store, file: DataFile) -> Option<Named> {
+pub(crate) fn named_one(store: &Store, file: DataFile) -> Option<NamedFile> {
     let path = store.path_of(&file.path)?;
-    Some((FileName::parse(&path)?, file))
+    Some((OrderedFileName::parse(&path)?, file))
 }
 
 /// The ordered files of the version that the record names, with those of its `<table>_log`.
@@ -45,7 +45,12 @@ pub async fn data_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile
 }
 
 /// The index that finds offsets in these files of a table.
-pub fn index_of(store: &Store, table: &LakeTable, files: &[DataFile], before: Option<&Index>) -> Index {
+pub fn index_of(
+    store: &Store,
+    table: &LakeTable,
+    files: &[DataFile],
+    before: Option<&ColdIndex>,
+) -> ColdIndex {
     let rest_column = columns::of_table(table).rest().map(|(_, rest)| rest.id);
-    Index::of(store, files, rest_column, before)
+    ColdIndex::of(store, files, rest_column, before)
 }

@@ -15,14 +15,14 @@ use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Retry};
-use tiering::columns::learn::Registry;
-use tiering::columns::{Column, Columns, Format, Observed};
+use tiering::columns::learn::TopicSchemaSource;
+use tiering::columns::{Column, Columns, Format, ObservedValues};
 use tiering::iceberg::manifest::DataFile;
 use tiering::layout;
 use tiering::pool::StopFlag;
-use tiering::rewrite::fill::{FillError, Wanted, fill};
+use tiering::rewrite::fill::{FillError, FillTarget, fill};
 use tiering::store::Store;
-use tiering::write::convert::Attempts;
+use tiering::write::convert::AttemptedPaths;
 
 /// The most files that are filled at once. A small file costs little more than the wait for the store.
 const GROUP_FILES_MAX: usize = 16;
@@ -30,8 +30,7 @@ const GROUP_FILES_MAX: usize = 16;
 const GROUP_BYTES_MAX: i64 = 16 << 20;
 
 /// Why a version was not stored if the table's older files need another column first. It is retried and is no failure.
-// RENAME: COLUMN_WIDENED
-pub(crate) const WIDER: &str = "a column has just got a wider type";
+pub(crate) const COLUMN_WIDENED: &str = "a column has just got a wider type";
 
 /// Has the owner fill a small table's older files, and tells whether some still lack a column. It is handed to the jobs that
 /// add columns, because they must wait for that.
@@ -89,23 +88,22 @@ fn groups(mut files: &[DataFile]) -> impl Iterator<Item = &[DataFile]> {
 }
 
 /// What storing filled files takes.
-// RENAME: ColumnFiller
-pub(crate) struct Filler<'a> {
+pub(crate) struct ColumnFiller<'a> {
     pub broker: &'a Broker,
-    pub registry: Option<Arc<dyn Registry>>,
+    pub registry: Option<Arc<dyn TopicSchemaSource>>,
     pub store: &'a Arc<Store>,
-    pub attempts: &'a Attempts,
+    pub attempts: &'a AttemptedPaths,
     pub stop: &'a StopFlag,
 }
 
-impl Filler<'_> {
+impl ColumnFiller<'_> {
     /// Stores each file again with the columns that it lacks. Yields it with its successor and the values that do not fit.
     pub fn fill<'a>(
         &'a self,
         files: &'a [DataFile],
         columns: &'a Columns,
         format: &'a Format,
-    ) -> BoxStream<'a, (&'a DataFile, Result<(DataFile, Observed), FillError>)> {
+    ) -> BoxStream<'a, (&'a DataFile, Result<(DataFile, ObservedValues), FillError>)> {
         let fill_one =
             move |file: &'a DataFile| async move { (file, self.fill_file(file, columns, format).await) };
 
@@ -119,12 +117,12 @@ impl Filler<'_> {
         file: &DataFile,
         columns: &Columns,
         format: &Format,
-    ) -> Result<(DataFile, Observed), FillError> {
+    ) -> Result<(DataFile, ObservedValues), FillError> {
         let old_path = self.store.path_of(&file.path);
         let new_path =
             old_path.and_then(|path| layout::successor(&path, random(self.broker))).unwrap_or_default();
 
-        let wanted = Wanted {
+        let wanted = FillTarget {
             table: columns,
             lacking: to_fill(format, columns, file),
             format,
@@ -141,7 +139,7 @@ pub async fn complete(
     topic: TopicId,
     table: &LakeTable,
     files: Vec<DataFile>,
-    attempts: &Attempts,
+    attempts: &AttemptedPaths,
 ) -> Result<Vec<DataFile>, LakeError> {
     if broker.topics.by_id(topic).is_none() {
         return Ok(files);
@@ -156,8 +154,8 @@ pub async fn complete(
     }
 
     let mut successors = BTreeMap::new();
-    let mut unfit = Observed::default();
-    let filler = Filler {
+    let mut unfit = ObservedValues::default();
+    let filler = ColumnFiller {
         broker,
         registry: schemas::of_table(broker, lake, topic),
         store,
@@ -172,7 +170,7 @@ pub async fn complete(
     }
 
     if columns::widen(broker, store, topic, (&columns, &unfit)).await? {
-        return Err(Conflict(WIDER.into()));
+        return Err(Conflict(COLUMN_WIDENED.into()));
     }
     Ok(files.into_iter().map(|file| successors.remove(&file.path).unwrap_or(file)).collect())
 }

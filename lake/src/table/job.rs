@@ -2,9 +2,9 @@
 //!
 //! Invariant: that commit is the same compare-and-set as every other, so a concurrent append forces a retry.
 
-use crate::table::commit::answer::Answer;
+use crate::table::commit::answer::CommitOutcome;
 use crate::table::commit::propose::propose;
-use crate::table::commit::{self, Stored, Write};
+use crate::table::commit::{self, StoredTableVersion, VersionInput};
 use crate::table::lake::Lake;
 use crate::table::{checks, expired, pauses, role, version_hint};
 use lipno_broker::broker::Broker;
@@ -17,15 +17,14 @@ use tiering::LakeError::{self, Refused, Retry, Stopped};
 use tiering::iceberg::manifest::DataFile;
 use tiering::pool::StopFlag;
 use tiering::store::Store;
-use tiering::write::convert::Attempts;
+use tiering::write::convert::AttemptedPaths;
 
 /// The most attempts at a commit that loses to appends. From the second attempt on, appends wait.
 const TRIES: usize = 5;
 
 /// The files that merges or retention remove from a table, and the files that replace them.
 #[derive(Clone, Debug, Default, PartialEq)]
-// RENAME: FileReplacement
-pub(crate) struct Change {
+pub(crate) struct FileReplacement {
     pub(crate) add: Vec<DataFile>,
     pub(crate) remove: BTreeSet<String>,
     /// The files to add to the table of dead letters.
@@ -35,13 +34,13 @@ pub(crate) struct Change {
     pub(crate) starts: BTreeMap<i32, i64>,
 }
 
-impl Change {
-    pub(crate) fn of(add: Vec<DataFile>, remove: BTreeSet<String>) -> Change {
-        Change { add, remove, ..Change::default() }
+impl FileReplacement {
+    pub(crate) fn of(add: Vec<DataFile>, remove: BTreeSet<String>) -> FileReplacement {
+        FileReplacement { add, remove, ..FileReplacement::default() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        *self == Change::default()
+        *self == FileReplacement::default()
     }
 
     pub(crate) fn bytes(&self) -> i64 {
@@ -49,8 +48,7 @@ impl Change {
     }
 
     /// Adds a later merge. If its input includes an earlier merge's output, that file never becomes part of the table.
-    // RENAME: add_merge
-    pub(crate) fn and(&mut self, later: Change) {
+    pub(crate) fn add_merge(&mut self, later: FileReplacement) {
         fold_merge(&mut self.add, &mut self.remove, later.add, &later.remove);
         fold_merge(&mut self.dead_add, &mut self.dead_remove, later.dead_add, &later.dead_remove);
     }
@@ -81,7 +79,7 @@ pub(crate) struct TableJob<'a> {
     pub(crate) topic: TopicId,
     /// The writer term in which the work began.
     pub(crate) term: u64,
-    pub(crate) attempts: Attempts,
+    pub(crate) attempts: AttemptedPaths,
     pub(crate) stop: &'a StopFlag,
 }
 
@@ -95,7 +93,7 @@ impl TableJob<'_> {
     }
 
     /// Commits the change as the table's next version. Returns false if appends won each time; the next pass tries again.
-    pub(crate) async fn commit(&self, change: Change) -> Result<bool, LakeError> {
+    pub(crate) async fn commit(&self, change: FileReplacement) -> Result<bool, LakeError> {
         let image = self.broker.metadata.image();
         let Some(table) = image.lake.get(&self.topic).filter(|_| image.cold.contains_key(&self.topic)) else {
             return self.commit_checked(change, None).await;
@@ -110,8 +108,8 @@ impl TableJob<'_> {
     }
 
     /// The input for a version that makes this change and appends no rows.
-    fn version_input(&self, change: &Change, checked: Option<Checked>) -> Write {
-        Write {
+    fn version_input(&self, change: &FileReplacement, checked: Option<Checked>) -> VersionInput {
+        VersionInput {
             broker: self.broker.clone(),
             store: self.store.clone(),
             attempts: self.attempts.clone(),
@@ -133,10 +131,10 @@ impl TableJob<'_> {
     /// Like `commit`, but reads no files back. For a cold table the caller has done that, and gives `checked`.
     pub(crate) async fn commit_checked(
         &self,
-        change: Change,
+        change: FileReplacement,
         checked: Option<Checked>,
     ) -> Result<bool, LakeError> {
-        let turn = self.lake.turn(self.topic);
+        let turn = self.lake.commit_lock(self.topic);
         // Whoever makes appends wait must not lose to this commit either.
         drop(turn.read().await);
 
@@ -153,7 +151,7 @@ impl TableJob<'_> {
 
             let stored = commit::write(self.lake, self.version_input(&change, checked.clone())).await?;
             let beside = stored.beside();
-            let Stored { base, metadata, bytes, dead_letters, next, .. } = stored;
+            let StoredTableVersion { base, metadata, bytes, dead_letters, next, .. } = stored;
 
             self.lake.held.mark_proposed(&self.attempts);
             let answer = propose(
@@ -171,14 +169,14 @@ impl TableJob<'_> {
             let image = self.broker.metadata.image();
             let record = image.lake.get(&self.topic);
             match answer {
-                Answer::Conflict => continue,
-                Answer::Refused => return Err(Refused("the commit was refused".into())),
-                Answer::Done => {}
+                CommitOutcome::Conflict => continue,
+                CommitOutcome::Refused => return Err(Refused("the commit was refused".into())),
+                CommitOutcome::Done => {}
                 // The Raft record shows the outcome, unless it has already moved on. Then the next pass starts over.
-                Answer::Unknown if record.is_none_or(|record| record.metadata != metadata) => {
+                CommitOutcome::Unknown if record.is_none_or(|record| record.metadata != metadata) => {
                     return Err(Retry("it is unknown whether the commit succeeded".into()));
                 }
-                Answer::Unknown => {}
+                CommitOutcome::Unknown => {}
             }
 
             if let Some(record) = record.filter(|record| record.metadata == metadata) {
@@ -200,8 +198,7 @@ impl TableJob<'_> {
 
 /// The progress of a proof or a rebuild.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-// RENAME: JobProgress
-pub struct Progress {
+pub struct JobProgress {
     pub partition: usize,
     pub partitions: usize,
     pub rows: u64,

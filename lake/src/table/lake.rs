@@ -3,14 +3,14 @@
 //! Invariant: nothing is written into a namespace before it is known to be this cluster's.
 
 use crate::table::names::name_of;
-use crate::table::state::copies::Copies;
-use crate::table::state::failures::Failures;
+use crate::table::state::copies::VersionCopies;
+use crate::table::state::failures::LakeFailures;
 use crate::table::state::findings::LakeFindings;
-use crate::table::state::held::Held;
-use crate::table::state::lost::Lost;
-use crate::table::state::pauses::Pauses;
+use crate::table::state::held::HeldFiles;
+use crate::table::state::lost::DamagedTables;
+use crate::table::state::pauses::RequestedPauses;
 use crate::table::state::schemas::SchemaCache;
-use crate::table::state::tallies::Tallies;
+use crate::table::state::tallies::ColumnTallies;
 use lipno_broker::broker::Broker;
 use lipno_broker::config::BrokerConfig;
 use lipno_broker::lake::space;
@@ -22,50 +22,50 @@ use std::sync::{Arc, OnceLock};
 use tiering::LakeError::{self, Refused, Stopped};
 use tiering::claim::claim;
 use tiering::layout;
-use tiering::pool::{Pool, Tasks};
+use tiering::pool::{CommitRuntime, JobPool};
 use tiering::store::{Bucket, S3Config, Store, StoreError, bucket_of, folder_of};
 use tokio::sync::RwLock;
 
 /// What the status says while `Lake::must_pause` holds.
-// RENAME: DISK_FULL
-pub(crate) const FULL: &str =
+pub(crate) const DISK_FULL: &str =
     "no more rows are written, because the disk of the lake's folder is nearly full";
 
 /// Where the lake is.
-// RENAME: LakeLocation
-pub(crate) enum Location {
+pub(crate) enum LakeLocation {
     Folder(PathBuf),
     S3(Bucket, S3Config),
 }
 
-impl Location {
-    fn of(config: &BrokerConfig) -> Result<Location, LakeError> {
-        let Some(url) = &config.lake.url else { return Ok(Location::Folder(config.data_dir.join("lake"))) };
+impl LakeLocation {
+    fn of(config: &BrokerConfig) -> Result<LakeLocation, LakeError> {
+        let Some(url) = &config.lake.url else {
+            return Ok(LakeLocation::Folder(config.data_dir.join("lake")));
+        };
         match bucket_of(url) {
-            Some(bucket) => Ok(Location::S3(bucket?, config.lake.s3.clone())),
-            None => Ok(Location::Folder(folder_of(url)?)),
+            Some(bucket) => Ok(LakeLocation::S3(bucket?, config.lake.s3.clone())),
+            None => Ok(LakeLocation::Folder(folder_of(url)?)),
         }
     }
 
     fn open(&self) -> Result<Store, StoreError> {
         match self {
-            Location::Folder(folder) => Store::open(folder),
-            Location::S3(bucket, config) => Store::open_s3(bucket, config),
+            LakeLocation::Folder(folder) => Store::open(folder),
+            LakeLocation::S3(bucket, config) => Store::open_s3(bucket, config),
         }
     }
 }
 
 /// The store of these configs, for a command that runs without a broker. `None` if its folder does not exist.
 pub fn open_store(config: &BrokerConfig) -> Result<Option<Store>, LakeError> {
-    match Location::of(config)? {
-        Location::Folder(folder) if !folder.exists() => Ok(None),
+    match LakeLocation::of(config)? {
+        LakeLocation::Folder(folder) if !folder.exists() => Ok(None),
         place => Ok(Some(place.open()?)),
     }
 }
 
 /// What all jobs of this broker share. A job's own state is in its own struct.
 pub struct Lake {
-    pub(crate) place: Location,
+    pub(crate) place: LakeLocation,
     pub namespace: String,
     /// Writes to the lake's folder pause while less than this percentage of its disk is free.
     pause_percent: u64,
@@ -74,35 +74,35 @@ pub struct Lake {
     probed: OnceLock<()>,
     /// Namespaces that were found to be this cluster's.
     claimed: parking_lot::Mutex<BTreeSet<String>>,
-    pub(crate) held: Held,
-    pub(crate) copies: Copies,
+    pub(crate) held: HeldFiles,
+    pub(crate) copies: VersionCopies,
     /// One lock per table. Maintenance that lost a race against appends takes it for writing, which makes appends wait.
     turns: parking_lot::Mutex<BTreeMap<TopicId, Arc<RwLock<()>>>>,
     /// The counterpart of `turns` between brokers.
-    pub(crate) pauses: Pauses,
+    pub(crate) pauses: RequestedPauses,
     /// Held for reading while files are removed on the assumption that no other broker writes the lake, and for writing while the
     /// sole writer makes the lake shared.
     pub(crate) alone: RwLock<()>,
     /// The main thread's runtime, which talks to other brokers.
     pub runtime: tokio::runtime::Handle,
-    pub(crate) pool: Pool,
+    pub(crate) pool: JobPool,
     /// Runs the work that commits do between two responses of the store.
-    pub(crate) tasks: Tasks,
+    pub(crate) tasks: CommitRuntime,
     pub findings: LakeFindings,
     /// The lake is another cluster's, and is only read.
     pub is_drill: bool,
-    pub(crate) tallies: Tallies,
+    pub(crate) tallies: ColumnTallies,
     pub schemas: SchemaCache,
-    pub failures: Failures,
-    pub lost: Lost,
+    pub failures: LakeFailures,
+    pub lost: DamagedTables,
 }
 
 impl Lake {
     /// Checks the lake's configs, and touches no store yet.
     pub(crate) fn new(broker: &Broker, cores: usize) -> Result<Lake, LakeError> {
         let config = &broker.config.lake;
-        let place = Location::of(&broker.config)?;
-        if !layout::is_plain(&config.namespace) {
+        let place = LakeLocation::of(&broker.config)?;
+        if !layout::is_plain_name(&config.namespace) {
             return Err(Refused(format!(
                 "lake.namespace '{}': only lower-case letters, digits and _ are allowed",
                 config.namespace
@@ -116,20 +116,20 @@ impl Lake {
             store: OnceLock::new(),
             probed: OnceLock::new(),
             claimed: parking_lot::Mutex::default(),
-            held: Held::default(),
-            copies: Copies::default(),
+            held: HeldFiles::default(),
+            copies: VersionCopies::default(),
             turns: parking_lot::Mutex::default(),
-            pauses: Pauses::default(),
+            pauses: RequestedPauses::default(),
             alone: RwLock::new(()),
             runtime: tokio::runtime::Handle::current(),
-            pool: Pool::new((cores / 4).clamp(1, 4) as u32),
-            tasks: Tasks::default(),
+            pool: JobPool::new((cores / 4).clamp(1, 4) as u32),
+            tasks: CommitRuntime::default(),
             findings: LakeFindings::default(),
             is_drill: broker.metadata.image().is_drill(),
-            tallies: Tallies::default(),
+            tallies: ColumnTallies::default(),
             schemas: SchemaCache::default(),
-            failures: Failures::default(),
-            lost: Lost::default(),
+            failures: LakeFailures::default(),
+            lost: DamagedTables::default(),
         })
     }
 
@@ -139,14 +139,14 @@ impl Lake {
     }
 
     pub(crate) fn is_in_s3(&self) -> bool {
-        matches!(self.place, Location::S3(..))
+        matches!(self.place, LakeLocation::S3(..))
     }
 
     /// Whether the disk of the lake's folder is nearly full.
     pub(crate) fn must_pause(&self) -> bool {
         match &self.place {
-            Location::Folder(folder) => space::must_pause(folder, self.pause_percent),
-            Location::S3(..) => false,
+            LakeLocation::Folder(folder) => space::must_pause(folder, self.pause_percent),
+            LakeLocation::S3(..) => false,
         }
     }
 
@@ -154,8 +154,8 @@ impl Lake {
     pub fn uri(&self) -> String {
         match (self.store.get(), &self.place) {
             (Some(store), _) => store.uri(""),
-            (None, Location::Folder(folder)) => format!("file://{}", folder.display()),
-            (None, Location::S3(bucket, _)) => bucket.uri(),
+            (None, LakeLocation::Folder(folder)) => format!("file://{}", folder.display()),
+            (None, LakeLocation::S3(bucket, _)) => bucket.uri(),
         }
     }
 
@@ -229,7 +229,7 @@ impl Lake {
 
     /// The store failure or full disk that affects all tables, if any.
     pub fn trouble(&self) -> Option<String> {
-        let full = || self.must_pause().then(|| FULL.to_string());
+        let full = || self.must_pause().then(|| DISK_FULL.to_string());
         self.findings.doubt().or_else(|| self.failures.of_store()).or_else(full)
     }
 
@@ -244,8 +244,7 @@ impl Lake {
 
     /// A table's commit lock. An append briefly takes it for reading before it begins, and so waits for maintenance that holds
     /// it.
-    // RENAME: commit_lock
-    pub(crate) fn turn(&self, topic: TopicId) -> Arc<RwLock<()>> {
+    pub(crate) fn commit_lock(&self, topic: TopicId) -> Arc<RwLock<()>> {
         let mut turns = self.turns.lock();
         turns.retain(|id, turn| *id == topic || Arc::strong_count(turn) > 1);
         turns.entry(topic).or_default().clone()
@@ -257,7 +256,7 @@ pub(crate) async fn on_the_pool<T: Send + 'static>(
     lake: &Lake,
     job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
 ) -> Result<T, LakeError> {
-    let slot = lake.pool.upkeep_slot().await.ok_or(Stopped)?;
+    let slot = lake.pool.maintenance_slot().await.ok_or(Stopped)?;
     let main_runtime = lake.runtime.clone();
     lake.pool.result_of(slot, async move || lipno_broker::freed::after(job(), &main_runtime).await).await
 }

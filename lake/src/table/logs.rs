@@ -36,16 +36,15 @@ use tokio::runtime::Handle;
 /// The timeout for a read from another broker's disk.
 const READ_WAIT: Duration = Duration::from_secs(30);
 
-/// What is sent to another broker, which reads it as a `service::questions::Question`.
+/// What is sent to another broker, which reads it as a `service::questions::LakeQuestion`.
 #[derive(Serialize)]
 pub(crate) enum LogMessage {
-    Log(TopicId, Question),
+    Log(TopicId, LogQuestion),
 }
 
 /// Which offsets a replica has.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-// RENAME: LogReach
-pub struct Reach {
+pub struct LogReach {
     pub log_start: i64,
     /// From this offset on, neither retention nor compaction has deleted a record.
     pub whole_from: i64,
@@ -53,27 +52,26 @@ pub struct Reach {
     pub end: i64,
 }
 
-impl Reach {
-    fn of(replica: &Replica) -> Reach {
+impl LogReach {
+    fn of(replica: &Replica) -> LogReach {
         let (log_start, end) = lacking(replica, None);
-        Reach { log_start, whole_from: replica.whole_from(), end }
+        LogReach { log_start, whole_from: replica.whole_from(), end }
     }
 }
 
 /// The append time before a range, and whether the range is small.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-// RENAME: RangeSummary
-pub struct Glance {
+pub struct RangeSummary {
     pub append_ms_before: i64,
     /// The range is small enough to share a file with other partitions.
     pub is_small: bool,
 }
 
-impl Glance {
-    fn of(replica: &Replica, start: i64, to: i64) -> Glance {
+impl RangeSummary {
+    fn of(replica: &Replica, start: i64, to: i64) -> RangeSummary {
         let bytes = replica.reader().available(start, to, RANGE_BYTES_MAX);
         let is_small = bytes.is_ok_and(|bytes| bytes < RANGE_BYTES_MAX);
-        Glance { append_ms_before: append_ms_before(replica, start), is_small }
+        RangeSummary { append_ms_before: append_ms_before(replica, start), is_small }
     }
 }
 
@@ -82,7 +80,7 @@ impl Glance {
 type ChunkHead = (Vec<(usize, i64)>, Vec<[i64; 4]>);
 
 /// The offsets that a replica has after a read, and the read's result. Brokers exchange these tuples as JSON arrays.
-type ChunkAnswer = (Reach, Result<Option<ChunkHead>, String>);
+type ChunkAnswer = (LogReach, Result<Option<ChunkHead>, String>);
 
 fn encode_aborted(txn: &AbortedTxn) -> [i64; 4] {
     [txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable]
@@ -94,13 +92,12 @@ fn decode_aborted([producer_id, first_offset, last_offset, last_stable]: [i64; 4
 
 /// A question about another broker's log. Each variant's comment names the type of its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-// RENAME: LogQuestion
-pub enum Question {
-    /// `Reach` of each of these partitions.
+pub enum LogQuestion {
+    /// `LogReach` of each of these partitions.
     Reach(Vec<i32>),
-    /// `Glance`.
+    /// `RangeSummary`.
     Glance { partition: i32, start: i64, to: i64 },
-    /// `Reach` after the read, and the read's result: a `ChunkHead` if bytes follow.
+    /// `LogReach` after the read, and the read's result: a `ChunkHead` if bytes follow.
     Chunk { partition: i32, from: i64, to: i64 },
     /// What `offset_of_time` gives.
     Time { partition: i32, ms: i64 },
@@ -112,7 +109,7 @@ struct RemoteLog {
     runtime: Handle,
     leader: BrokerId,
     /// As of the last answer.
-    reach: Mutex<Reach>,
+    reach: Mutex<LogReach>,
 }
 
 impl RemoteLog {
@@ -120,7 +117,7 @@ impl RemoteLog {
     fn ask<T: DeserializeOwned + Send + 'static>(
         &self,
         topic: TopicId,
-        question: Question,
+        question: LogQuestion,
     ) -> Result<(T, Bytes), AskError> {
         let broker = self.broker.clone();
         let leader = self.leader;
@@ -140,8 +137,7 @@ enum LogSource {
 }
 
 /// A partition's log, on this broker or on another.
-// RENAME: SourceLog
-pub struct Log {
+pub struct SourceLog {
     pub id: TopicPartition,
     source: LogSource,
     /// The end of the last offsets that a read has found without records, although they are not deleted.
@@ -160,9 +156,9 @@ fn holes_end(mut batches: &[u8]) -> Option<i64> {
     end
 }
 
-impl Log {
-    fn new(id: TopicPartition, source: LogSource) -> Log {
-        Log { id, source, holes_end: AtomicI64::new(0) }
+impl SourceLog {
+    fn new(id: TopicPartition, source: LogSource) -> SourceLog {
+        SourceLog { id, source, holes_end: AtomicI64::new(0) }
     }
 
     pub fn partition(&self) -> i32 {
@@ -170,9 +166,9 @@ impl Log {
     }
 
     /// The offsets that the log has. For another broker's log, they are as of the last read.
-    pub fn reach(&self) -> Reach {
+    pub fn reach(&self) -> LogReach {
         match &self.source {
-            LogSource::Local(replica) => Reach::of(replica),
+            LogSource::Local(replica) => LogReach::of(replica),
             LogSource::Remote(remote) => *remote.reach.lock(),
         }
     }
@@ -197,7 +193,7 @@ impl Log {
     }
 
     /// Takes over what reads of the same partition have found.
-    pub fn learn_from(&self, earlier: &Log) {
+    pub fn learn_from(&self, earlier: &SourceLog) {
         self.holes_end.fetch_max(earlier.known_holes_end(), Relaxed);
     }
 
@@ -213,10 +209,10 @@ impl Log {
     }
 
     /// The append time before the offsets [start, to), and whether they may share a file.
-    pub fn glance(&self, start: i64, to: i64) -> Result<Glance, LakeError> {
-        let question = Question::Glance { partition: self.partition(), start, to };
+    pub fn glance(&self, start: i64, to: i64) -> Result<RangeSummary, LakeError> {
+        let question = LogQuestion::Glance { partition: self.partition(), start, to };
         match &self.source {
-            LogSource::Local(replica) => Ok(Glance::of(replica, start, to)),
+            LogSource::Local(replica) => Ok(RangeSummary::of(replica, start, to)),
             LogSource::Remote(remote) => Ok(remote.ask(self.id.topic, question)?.0),
         }
     }
@@ -239,7 +235,7 @@ impl Log {
         };
 
         let failed = |why: String| LogError::Io(std::io::Error::other(why));
-        let question = Question::Chunk { partition: self.partition(), from, to };
+        let question = LogQuestion::Chunk { partition: self.partition(), from, to };
         let (answer, bytes) =
             remote.ask::<ChunkAnswer>(self.id.topic, question).map_err(|e| failed(e.to_string()))?;
         let (reach, head) = answer;
@@ -272,15 +268,15 @@ fn leader(image: &Image, topic: &TopicEntry, partition: i32) -> Result<BrokerId,
 }
 
 /// The logs of a topic that are here and in sync, by ascending partition.
-pub fn here(broker: &Broker, topic: &TopicEntry) -> Vec<Log> {
+pub fn here(broker: &Broker, topic: &TopicEntry) -> Vec<SourceLog> {
     let image = broker.metadata.image();
     let replicas =
         topic.locals().filter_map(|replica| in_sync(&image, broker.me, topic, replica.id.partition.0));
-    replicas.map(|replica| Log::new(replica.id, LogSource::Local(replica.clone()))).collect()
+    replicas.map(|replica| SourceLog::new(replica.id, LogSource::Local(replica.clone()))).collect()
 }
 
 /// The logs of all partitions, in their order. An error says which cannot be read.
-pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<Vec<Log>, LakeError> {
+pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<Vec<SourceLog>, LakeError> {
     let image = broker.metadata.image();
     if image.shared_lake.is_none() {
         if let Some(why) = role::unread(&image, topic.id) {
@@ -288,7 +284,7 @@ pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Resul
         }
         return Ok(topic
             .locals()
-            .map(|replica| Log::new(replica.id, LogSource::Local(replica.clone())))
+            .map(|replica| SourceLog::new(replica.id, LogSource::Local(replica.clone())))
             .collect());
     }
 
@@ -296,14 +292,14 @@ pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Resul
     let mut by_leader = BTreeMap::<BrokerId, Vec<i32>>::new();
     for partition in 0..topic.count() {
         match in_sync(&image, broker.me, topic, partition) {
-            Some(replica) => logs.push(Log::new(replica.id, LogSource::Local(replica.clone()))),
+            Some(replica) => logs.push(SourceLog::new(replica.id, LogSource::Local(replica.clone()))),
             None => by_leader.entry(leader(&image, topic, partition)?).or_default().push(partition),
         }
     }
 
     for (leader, partitions) in by_leader {
-        let question = LogMessage::Log(topic.id, Question::Reach(partitions.clone()));
-        let reaches: Vec<Reach> = ask::one(broker, leader, &question, SOON).await?;
+        let question = LogMessage::Log(topic.id, LogQuestion::Reach(partitions.clone()));
+        let reaches: Vec<LogReach> = ask::one(broker, leader, &question, SOON).await?;
         if reaches.len() != partitions.len() {
             return Err(Retry(format!(
                 "broker {} answered for other partitions than it was asked for",
@@ -319,7 +315,7 @@ pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Resul
                 reach: reach.into(),
             };
             let id = TopicPartition { topic: topic.id, partition: PartitionIndex(partition) };
-            logs.push(Log::new(id, LogSource::Remote(remote)));
+            logs.push(SourceLog::new(id, LogSource::Remote(remote)));
         }
     }
 
@@ -344,7 +340,7 @@ pub async fn offset_of_time(
         return time_here(replica, ms).await;
     }
 
-    let question = LogMessage::Log(topic.id, Question::Time { partition, ms });
+    let question = LogMessage::Log(topic.id, LogQuestion::Time { partition, ms });
     Ok(ask::one(broker, leader(&image, topic, partition)?, &question, 2 * SOON).await?)
 }
 
@@ -365,13 +361,17 @@ fn read_chunk(replica: &Replica, from: i64, to: i64) -> Result<(Value, Bytes), A
         Err(e) => (Err(e.to_string()), Bytes::new()),
     };
 
-    let answer: ChunkAnswer = (Reach::of(replica), head);
+    let answer: ChunkAnswer = (LogReach::of(replica), head);
     let (json, _) = plain(answer)?;
     Ok((json, bytes))
 }
 
 /// Answers another broker.
-pub async fn answer(broker: &Broker, topic: TopicId, question: Question) -> Result<(Value, Bytes), AskError> {
+pub async fn answer(
+    broker: &Broker,
+    topic: TopicId,
+    question: LogQuestion,
+) -> Result<(Value, Bytes), AskError> {
     let image = broker.metadata.image();
     let entry = broker.topics.by_id(topic).ok_or_else(|| AskError::refused("the topic was deleted"))?;
     let replica = |partition: i32| {
@@ -382,17 +382,17 @@ pub async fn answer(broker: &Broker, topic: TopicId, question: Question) -> Resu
     };
 
     let read = match question {
-        Question::Reach(all) => {
+        LogQuestion::Reach(all) => {
             let reaches =
-                all.into_iter().map(|partition| replica(partition).map(|replica| Reach::of(&replica)));
+                all.into_iter().map(|partition| replica(partition).map(|replica| LogReach::of(&replica)));
             return plain(reaches.collect::<Result<Vec<_>, _>>()?);
         }
-        Question::Time { partition, ms } => return plain(time_here(&replica(partition)?, ms).await?),
-        Question::Glance { partition, start, to } => {
+        LogQuestion::Time { partition, ms } => return plain(time_here(&replica(partition)?, ms).await?),
+        LogQuestion::Glance { partition, start, to } => {
             let replica = replica(partition)?;
-            tokio::task::spawn_blocking(move || plain(Glance::of(&replica, start, to)))
+            tokio::task::spawn_blocking(move || plain(RangeSummary::of(&replica, start, to)))
         }
-        Question::Chunk { partition, from, to } => {
+        LogQuestion::Chunk { partition, from, to } => {
             let replica = replica(partition)?;
             tokio::task::spawn_blocking(move || read_chunk(&replica, from, to))
         }

@@ -13,8 +13,7 @@ use tiering::store::Store;
 
 /// What is wrong with a table.
 #[derive(Debug, PartialEq, Eq)]
-// RENAME: TableLoss
-pub struct Loss {
+pub struct TableLoss {
     /// The first problem that was found.
     pub why: String,
     /// Rows in files that are still there; `None` if the metadata cannot be read.
@@ -24,8 +23,7 @@ pub struct Loss {
 }
 
 /// What a table, its dead letters or its `<table>_log` lack. An error says that the store did not answer.
-// RENAME: find_loss
-pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, LakeError> {
+pub async fn find_loss(store: &Store, table: &LakeTable) -> Result<Option<TableLoss>, LakeError> {
     let side_tables = Vec::from_iter(table.dead_letters.iter().chain(table.log()).map(record::as_table));
     let mut first_problem = None;
     let mut intact_rows = 0;
@@ -42,7 +40,9 @@ pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, LakeEr
         let files = match files {
             Ok(files) => files,
             Err(e @ Retry(_)) => return Err(e),
-            Err(e) => return Ok(Some(Loss { why: e.to_string(), intact_rows: None, files: Vec::new() })),
+            Err(e) => {
+                return Ok(Some(TableLoss { why: e.to_string(), intact_rows: None, files: Vec::new() }));
+            }
         };
 
         let sizes = objects.iter().map(|object| (store.uri(&object.path), object.bytes)).collect();
@@ -56,7 +56,7 @@ pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, LakeEr
         }
     }
 
-    Ok(first_problem.map(|why| Loss { why, intact_rows: Some(intact_rows), files: lacking }))
+    Ok(first_problem.map(|why| TableLoss { why, intact_rows: Some(intact_rows), files: lacking }))
 }
 
 /// Says that a file is missing or too short, if it is. `sizes` has the bytes of the stored objects, by URI.
@@ -101,8 +101,8 @@ pub(super) async fn lack(
     let image = broker.metadata.image();
     let Some(table) = image.lake.get(&topic).filter(|table| !table.dropped) else { return Ok(None) };
 
-    let loss = of(store, table).await?;
-    let matters = |loss: &Loss| {
+    let loss = find_loss(store, table).await?;
+    let matters = |loss: &TableLoss| {
         loss.files.is_empty() || !loss.files.iter().all(|file| is_given_up(&image, topic, file))
     };
     Ok(loss.filter(matters).map(|loss| loss.why))
@@ -130,10 +130,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
         let table = LakeTable { location: "ns/t".into(), metadata: "v1.json".into(), ..LakeTable::default() };
-        assert!(of(&store, &table).await.unwrap().unwrap().why.ends_with("v1.json is missing"));
+        assert!(find_loss(&store, &table).await.unwrap().unwrap().why.ends_with("v1.json is missing"));
         // A link to itself fails every read, while the table's folder can still be listed.
         std::os::unix::fs::symlink("v1.json", dir.path().join("v1.json")).unwrap();
-        assert!(matches!(of(&store, &table).await, Err(Retry(_))));
+        assert!(matches!(find_loss(&store, &table).await, Err(Retry(_))));
     }
 
     #[test]

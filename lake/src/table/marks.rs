@@ -2,7 +2,7 @@
 
 use crate::table::fill;
 use crate::table::lake::Lake;
-use crate::table::machine::exclusion::{Mark, Work};
+use crate::table::machine::exclusion::{TableMark, TableWork};
 use lipno_broker::broker::Broker;
 use metadata::Image;
 use protocol::ids::TopicId;
@@ -20,27 +20,27 @@ impl<'a> TableMarks<'a> {
         TableMarks { broker, lake, image, topic }
     }
 
-    pub fn allow(&self, work: Work) -> bool {
+    pub fn allow(&self, work: TableWork) -> bool {
         self.obstacle(work).is_none()
     }
 
-    pub fn obstacle(&self, work: Work) -> Option<Mark> {
+    pub fn obstacle(&self, work: TableWork) -> Option<TableMark> {
         work.obstacle(|mark| self.has(mark))
     }
 
-    fn has(&self, mark: Mark) -> bool {
+    fn has(&self, mark: TableMark) -> bool {
         let table = self.image.lake.get(&self.topic);
         let cold = self.image.cold.get(&self.topic);
 
         match mark {
-            Mark::RebuildBegun => table.is_some_and(|table| table.rebuild.is_some()),
-            Mark::RebuildRunning => self.lake.held.is_rebuilt(self.topic),
-            Mark::RebuildCatchingUp => self.lake.held.is_catching_up(self.topic),
-            Mark::Widening => table.is_some_and(|table| fill::is_due(self.broker, self.topic, table)),
-            Mark::Proving => cold.is_some_and(|cold| !cold.is_proven()),
-            Mark::OpeningHistory => cold.is_some_and(|cold| cold.wants_history),
-            Mark::Unverified => table.is_some_and(|table| table.is_unverified),
-            Mark::Storing => self.lake.held.has(self.topic),
+            TableMark::RebuildBegun => table.is_some_and(|table| table.rebuild.is_some()),
+            TableMark::RebuildRunning => self.lake.held.is_being_rebuilt(self.topic),
+            TableMark::RebuildCatchingUp => self.lake.held.is_catching_up(self.topic),
+            TableMark::Widening => table.is_some_and(|table| fill::is_due(self.broker, self.topic, table)),
+            TableMark::Proving => cold.is_some_and(|cold| !cold.is_proven()),
+            TableMark::OpeningHistory => cold.is_some_and(|cold| cold.wants_history),
+            TableMark::Unverified => table.is_some_and(|table| table.is_unverified),
+            TableMark::Storing => self.lake.held.has(self.topic),
         }
     }
 }

@@ -4,15 +4,14 @@ use tiering::LakeError;
 
 /// Why a request has no result, and whether a different or later request could have one.
 #[derive(Debug)]
-// RENAME: TableRequestError
-pub enum NoAnswer {
+pub enum TableRequestError {
     NotFound(String),
     Refused(String),
     Unavailable(String),
 }
 
-impl From<LakeError> for NoAnswer {
-    fn from(e: LakeError) -> NoAnswer {
-        NoAnswer::Unavailable(e.into())
+impl From<LakeError> for TableRequestError {
+    fn from(e: LakeError) -> TableRequestError {
+        TableRequestError::Unavailable(e.into())
     }
 }

@@ -1,26 +1,26 @@
 //! Restores the order of offsets in a day of an arranged table, for the jobs that read rows by offset.
 
-use crate::table::job::{Change, TableJob};
+use crate::table::job::{FileReplacement, TableJob};
 use crate::table::names::random;
 use crate::table::{checks, columns};
 use metadata::{Checked, LakeTable};
 use tiering::LakeError::{self, Conflict, Damaged};
-use tiering::arrange::plan::Files;
-use tiering::arrange::{self, Sizes, Work};
+use tiering::arrange::plan::FilesByLayout;
+use tiering::arrange::{self, RewriteContext, RewriteSizes};
 use tiering::columns::Columns;
 use tiering::layout;
 
 impl TableJob<'_> {
     /// The context in which `tiering::arrange` writes files for the table at `location`.
-    pub(crate) fn work<'a>(&'a self, location: &'a str, columns: &'a Columns) -> Work<'a> {
-        Work {
+    pub(crate) fn work<'a>(&'a self, location: &'a str, columns: &'a Columns) -> RewriteContext<'a> {
+        RewriteContext {
             store: &self.store,
             spill: &self.broker.config.data_dir,
             topic: self.topic,
             location,
             columns,
             random: random(self.broker),
-            sizes: Sizes::default(),
+            sizes: RewriteSizes::default(),
             attempts: &self.attempts,
             stop: self.stop,
         }
@@ -35,7 +35,7 @@ impl TableJob<'_> {
     pub(crate) async fn restore_order(
         &self,
         table: &LakeTable,
-        files: &Files,
+        files: &FilesByLayout,
         day: i32,
     ) -> Result<(), LakeError> {
         let columns = columns::of_table(table);
@@ -72,7 +72,7 @@ impl TableJob<'_> {
 
         let remove = arranged.into_iter().chain(copies).map(|file| file.path).collect();
         let checked = cold.map(|_| Checked::default());
-        if !self.commit_checked(Change::of(add, remove), checked).await? {
+        if !self.commit_checked(FileReplacement::of(add, remove), checked).await? {
             return Err(Conflict("other commits were faster each time".into()));
         }
         Ok(())

@@ -19,20 +19,19 @@ const RENEW_EVERY: Duration = Duration::from_secs(1);
 /// Limits a pause to about this many seconds, whatever the commit waits for.
 const RENEWALS_MAX: usize = 60;
 
-/// What is sent to another broker, which reads it as a `service::questions::Question`.
+/// What is sent to another broker, which reads it as a `service::questions::LakeQuestion`.
 #[derive(Serialize)]
 pub(crate) enum PauseMessage {
     Pause { topic: TopicId, id: u64, is_over: bool },
 }
 
 /// The other writers wait until this is dropped.
-// RENAME: CommitPause
-pub struct Pause {
+pub struct CommitPause {
     _keep: oneshot::Sender<()>,
 }
 
 /// Asks the other writers for a pause; `None` if the lake is not shared.
-pub async fn ask_for(broker: &Arc<Broker>, lake: &Lake, topic: TopicId) -> Option<Pause> {
+pub async fn ask_for(broker: &Arc<Broker>, lake: &Lake, topic: TopicId) -> Option<CommitPause> {
     broker.metadata.image().shared_lake.as_ref()?;
 
     let id = u128::from_be_bytes(broker.fresh_uuid().0) as u64;
@@ -50,7 +49,7 @@ pub async fn ask_for(broker: &Arc<Broker>, lake: &Lake, topic: TopicId) -> Optio
             }
         }
     });
-    Some(Pause { _keep: sender })
+    Some(CommitPause { _keep: sender })
 }
 
 async fn tell_writers(broker: &Broker, question: PauseMessage) {

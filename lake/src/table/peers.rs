@@ -12,8 +12,7 @@ use std::time::Duration;
 
 /// What a broker is about to commit to a table.
 #[derive(Debug, Default, Serialize, Deserialize)]
-// RENAME: PeerHeldFiles
-pub struct Holding {
+pub struct PeerHeldFiles {
     pub paths: BTreeSet<String>,
     /// The broker may still store more files.
     pub is_busy: bool,

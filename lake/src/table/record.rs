@@ -4,7 +4,7 @@ use metadata::{DeadLetters, Image, LakeLatest, LakeRebuild, LakeTable, Outcome, 
 use protocol::ids::TopicId;
 use raft::MetadataError;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
-use tiering::iceberg::ledger::{self, Ledger};
+use tiering::iceberg::ledger::{self, LayoutLedger};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::read::{fetch, live_files};
@@ -36,7 +36,7 @@ pub async fn files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, La
     if table.metadata.is_empty() {
         return Ok(Vec::new());
     }
-    match metadata(store, table).await?.current() {
+    match metadata(store, table).await?.current_snapshot() {
         Some(snapshot) => live_files(store, snapshot).await,
         None => Ok(Vec::new()),
     }
@@ -48,7 +48,7 @@ pub async fn log_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>
 }
 
 /// A table's partition specs and sort orders, if it ever had its own.
-pub fn ledger(table: &TableMetadata) -> Result<Option<Ledger>, LakeError> {
+pub fn ledger(table: &TableMetadata) -> Result<Option<LayoutLedger>, LakeError> {
     table.ledger().map_err(|e| Damaged(format!("{}: the property {}: {e}", table.location, ledger::PROPERTY)))
 }
 

@@ -46,8 +46,7 @@ pub async fn alone<'a>(broker: &Broker, lake: &'a Lake) -> Option<RwLockReadGuar
 }
 
 /// The answer to the last copy of a command.
-// RENAME: ProposalAnswer
-pub struct Answered {
+pub struct ProposalAnswer {
     pub outcome: Outcome,
     /// The command was sent more than once, so an earlier copy may have been accepted even if this one was refused.
     pub is_repeated: bool,
@@ -62,7 +61,7 @@ pub async fn propose(
     lake: &Lake,
     term: u64,
     command: Command,
-) -> Result<Answered, MetadataError> {
+) -> Result<ProposalAnswer, MetadataError> {
     let id = broker.me;
     let epoch = broker.epoch;
     let answered = until_answered(broker, lake, owners::signed(id, epoch, term, command)).await?;
@@ -84,7 +83,7 @@ pub async fn until_answered(
     broker: &Broker,
     lake: &Lake,
     command: Command,
-) -> Result<Answered, MetadataError> {
+) -> Result<ProposalAnswer, MetadataError> {
     let stop = lake.pool.stop_flag();
     repeat(|| broker.metadata.propose(command.clone()), || stop.is_set()).await
 }
@@ -92,11 +91,11 @@ pub async fn until_answered(
 async fn repeat<F: Future<Output = Result<Outcome, MetadataError>>>(
     mut send: impl FnMut() -> F,
     is_stopped: impl Fn() -> bool,
-) -> Result<Answered, MetadataError> {
+) -> Result<ProposalAnswer, MetadataError> {
     let mut is_repeated = false;
     loop {
         match send().await {
-            Ok(outcome) => return Ok(Answered { outcome, is_repeated }),
+            Ok(outcome) => return Ok(ProposalAnswer { outcome, is_repeated }),
             Err(e @ (MetadataError::NotLeader | MetadataError::Unknown(_))) if !is_stopped() => {
                 if !is_repeated {
                     is_repeated = true;

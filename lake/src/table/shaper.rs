@@ -8,7 +8,9 @@ use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use std::sync::Arc;
 use tiering::LakeError;
-use tiering::columns::{AnyColumns, Change, ColumnSource, Columns, Format, Passed, Shaper, Tally};
+use tiering::columns::{
+    AnyColumnSource, ColumnSource, Columns, ColumnsChange, Format, PassedPaths, PathTally, RowShaper,
+};
 use tiering::pool::StopFlag;
 
 /// The columns of one topic's table.
@@ -25,29 +27,33 @@ impl TableColumns {
         self,
         format: Arc<Format>,
         source: impl FnOnce(TableColumns) -> S,
-    ) -> Shaper<AnyColumns> {
+    ) -> RowShaper<AnyColumnSource> {
         let registry = schemas::of_table(&self.broker, &self.lake, self.topic);
-        Shaper::new(format, AnyColumns::new(source(self))).with_registry(registry)
+        RowShaper::new(format, AnyColumnSource::new(source(self))).with_registry(registry)
     }
 
     /// A shaper for the job that `stop` ends, which makes rows again that the table has. They keep schemas that were deleted since.
-    pub(crate) fn shaper_of_old_rows(self, format: Arc<Format>, stop: &StopFlag) -> Shaper<AnyColumns> {
+    pub(crate) fn shaper_of_old_rows(
+        self,
+        format: Arc<Format>,
+        stop: &StopFlag,
+    ) -> RowShaper<AnyColumnSource> {
         let registry = schemas::of_rows(&self.broker, &self.lake, self.topic, Some(stop.clone()));
-        Shaper::new(format, AnyColumns::new(self)).with_registry(registry)
+        RowShaper::new(format, AnyColumnSource::new(self)).with_registry(registry)
     }
 }
 
 impl ColumnSource for TableColumns {
-    fn columns(&self) -> (Columns, Passed) {
+    fn columns(&self) -> (Columns, PassedPaths) {
         let image = self.broker.metadata.image();
         image
             .lake
             .get(&self.topic)
-            .map(|table| (of_table(table), Passed::of(&table.passed)))
+            .map(|table| (of_table(table), PassedPaths::from_words(&table.passed)))
             .unwrap_or_default()
     }
 
-    fn tally(&self) -> Arc<Mutex<Tally>> {
+    fn tally(&self) -> Arc<Mutex<PathTally>> {
         self.lake.tallies.of(self.topic)
     }
 
@@ -66,9 +72,9 @@ impl ColumnSource for TableColumns {
     async fn add(
         &self,
         have: usize,
-        change: Change,
-        passed: &Passed,
-    ) -> Result<(Columns, Passed), LakeError> {
+        change: ColumnsChange,
+        passed: &PassedPaths,
+    ) -> Result<(Columns, PassedPaths), LakeError> {
         add(&self.broker, self.topic, have, change, passed).await?;
         Ok(self.columns())
     }

@@ -11,7 +11,7 @@ use super::entry::configured_secret;
 use super::notes;
 use crate::identity;
 use crate::restore::{move_beyond, until_won};
-use lake::jobs::saves::newest::Reader;
+use lake::jobs::saves::newest::SaveReader;
 use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
 use lipno_broker::topics::is_internal;
@@ -165,12 +165,12 @@ fn rows_beyond_logs(config: &BrokerConfig, image: &Image) -> Vec<String> {
 }
 
 /// The saves of the lake in the configs; `None` if it has none. That is an error if the broker knows of some.
-async fn saves(config: &BrokerConfig, image: &Image) -> Result<Option<Reader>, String> {
+async fn saves(config: &BrokerConfig, image: &Image) -> Result<Option<SaveReader>, String> {
     let namespace = image.shared_lake.as_ref().map_or(&config.lake.namespace, |shared| &shared.namespace);
     let look = async {
         let Some(store) = lake::table::lake::open_store(config)? else { return Ok(None) };
         let line = lake::table::removal::look::find_line(&store, image, namespace).await?;
-        let mut reader = Reader::new(Arc::new(store), &line.namespace);
+        let mut reader = SaveReader::new(Arc::new(store), &line.namespace);
         let newest = reader.newest().await?;
         // The saves of another cluster are none of this one's business, unless that was restored from this one.
         let is_ours = |i: &Image| {
@@ -197,7 +197,7 @@ async fn saves(config: &BrokerConfig, image: &Image) -> Result<Option<Reader>, S
 
 /// Joins the recovered image with the newest save, and stores the takeover. Returns the image and that save's number.
 async fn join(
-    reader: &mut Reader,
+    reader: &mut SaveReader,
     (before, recovered): (&Image, &Image),
     me: BrokerId,
     (old, new): (Option<&Secret>, &Secret),

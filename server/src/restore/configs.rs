@@ -2,7 +2,7 @@
 
 use super::report::Report;
 use lake::jobs::saves::gather::KEPT_TOPICS;
-use lake::table::saves::format::Notes;
+use lake::table::saves::format::SaveNotes;
 use lipno_broker::config::dynamic::Live;
 use lipno_broker::config::topic::{DEFINITIONS, effective, is_ignored_when_cold};
 use lipno_broker::config::{BrokerConfig, TopicConfig};
@@ -29,7 +29,7 @@ impl NewDefaults {
     }
 
     /// Gives each topic those old defaults as its own configs that differ from the new ones.
-    pub fn keep_old(&self, image: &mut Image, notes: &Notes, report: &mut Report) {
+    pub fn keep_old(&self, image: &mut Image, notes: &SaveNotes, report: &mut Report) {
         let Some(settings) = &notes.settings else { return };
         let new_defaults = &self.0.load().topic_defaults;
         // Defaults that were set at run time must not reach the audit log.

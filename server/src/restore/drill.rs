@@ -7,13 +7,13 @@ use super::records::TableRecords;
 use super::{Job, MARKER, Report, at, finish, write_folder};
 use crate::cluster::notes;
 use std::sync::Arc;
-use tiering::cold::Piece;
+use tiering::cold::FilePiece;
 use tiering::store::Store;
 
 /// Whether consumers can read a table that was not cold, although nobody sorts its rows or closes holes between its files.
 /// Otherwise the topic is filled.
 pub fn can_serve_in_place(records: &TableRecords) -> bool {
-    let has_no_hole = |pieces: &Vec<Piece>| {
+    let has_no_hole = |pieces: &Vec<FilePiece>| {
         pieces.iter().zip(pieces.iter().skip(1)).all(|(one, next)| one.span.end == next.span.base)
     };
 

@@ -11,7 +11,7 @@ use protocol::records::rewrite::{restamp, retain};
 use protocol::records::{BatchHeader, Codec, HEADER_LEN, Record, RecordIter};
 use ring::digest::{SHA256, digest};
 use std::collections::{BTreeSet, HashMap};
-use tiering::cold::{self, Batches, Files, Piece};
+use tiering::cold::{self, ColdFileCache, FilePiece, RebuiltBatches};
 use tiering::store::Store;
 
 /// What is read from a table at once.
@@ -27,8 +27,8 @@ const USUAL_CODEC: (Codec, Option<i32>) = (Codec::Gzip, Some(1));
 
 pub struct PartitionFill<'a> {
     pub store: &'a Store,
-    pub files: &'a Files,
-    pub pieces: &'a [Piece],
+    pub files: &'a ColdFileCache,
+    pub pieces: &'a [FilePiece],
     pub start: i64,
     pub config: &'a TopicConfig,
     pub now_ms: i64,
@@ -85,7 +85,7 @@ impl PartitionFill<'_> {
             next = next.max(piece.span.base);
             while next < piece.span.end {
                 (self.progress)(&format!("partition {}, offset {next}", piece.span.partition));
-                let mut batches = Batches::for_log(next, epoch);
+                let mut batches = RebuiltBatches::for_log(next, epoch);
                 let read =
                     unless_lost(cold::read(self.store, self.files, piece, STEP_BYTES, &mut batches).await)?;
                 if read.is_none() || batches.damaged() > 0 {

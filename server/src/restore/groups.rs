@@ -6,8 +6,8 @@
 use super::inventory::unless_lost;
 use super::plan::{PartitionPlan, TopicPlan};
 use super::report::{GroupReport, Report};
-use lake::jobs::saves::newest::Reader;
-use lake::table::saves::format::{self, GroupOffset, Notes, Offsets};
+use lake::jobs::saves::newest::SaveReader;
+use lake::table::saves::format::{self, GroupOffset, GroupOffsetsPart, SaveNotes};
 use protocol::ids::TopicId;
 use rules::cold::saves::Mark;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,9 +15,9 @@ use tiering::LakeError::{self, Refused};
 
 #[derive(Default)]
 pub struct SavedOffsets {
-    pub newest: Offsets,
+    pub newest: GroupOffsetsPart,
     /// The newest that may be taken; empty if none may.
-    safe: Offsets,
+    safe: GroupOffsetsPart,
 }
 
 /// Group, topic and partition.
@@ -25,13 +25,13 @@ type OffsetKey<'a> = (&'a String, &'a String, i32);
 
 impl SavedOffsets {
     pub async fn read(
-        reader: &Reader,
-        notes: &Notes,
+        reader: &SaveReader,
+        notes: &SaveNotes,
         is_safe: impl Fn(&[Mark]) -> bool,
         warnings: &mut Vec<String>,
     ) -> Result<SavedOffsets, LakeError> {
         let mut newest = None;
-        let mut safe = Offsets::default();
+        let mut safe = GroupOffsetsPart::default();
         let mut lost = 0;
         for name in notes.offsets.iter().rev() {
             let Some(offsets) = unless_lost(reader.offsets(name).await)? else {
@@ -56,7 +56,7 @@ impl SavedOffsets {
     }
 
     /// The offsets and marks of the new cluster. Fills in what the report says of groups.
-    pub fn restore(&self, topics: &[TopicPlan], report: &mut Report) -> Offsets {
+    pub fn restore(&self, topics: &[TopicPlan], report: &mut Report) -> GroupOffsetsPart {
         let by_name: BTreeMap<&String, &TopicPlan> =
             topics.iter().map(|topic| (&topic.report.name, topic)).collect();
         let safe = of_known_topics(&self.safe, &by_name);
@@ -89,7 +89,7 @@ impl SavedOffsets {
         let marks = topics
             .iter()
             .flat_map(|topic| topic.partitions.iter().map(|p| (topic.id, p.index, p.start, p.next)));
-        Offsets { at_ms: report.saved_ms, groups, marks: marks.collect() }
+        GroupOffsetsPart { at_ms: report.saved_ms, groups, marks: marks.collect() }
     }
 }
 
@@ -99,7 +99,7 @@ fn offset_of((_, _, _, offset, ..): &GroupOffset) -> i64 {
 
 /// Leaves out the offsets of deleted topics, also if a newer topic has the name.
 fn of_known_topics<'a>(
-    offsets: &'a Offsets,
+    offsets: &'a GroupOffsetsPart,
     topics: &BTreeMap<&String, &TopicPlan>,
 ) -> BTreeMap<OffsetKey<'a>, &'a GroupOffset> {
     let then: BTreeSet<TopicId> = offsets.marks.iter().map(|(id, ..)| *id).collect();
@@ -125,7 +125,7 @@ fn restored_offset(
 }
 
 /// Stores the offsets as a part, and returns its name.
-pub async fn store(reader: &Reader, offsets: &Offsets) -> Result<String, LakeError> {
+pub async fn store(reader: &SaveReader, offsets: &GroupOffsetsPart) -> Result<String, LakeError> {
     let name = uuid::Uuid::new_v4().to_string();
     let json = serde_json::to_vec(offsets).map_err(|e| Refused(e.to_string()))?;
     reader

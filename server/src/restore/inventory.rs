@@ -9,11 +9,11 @@ use bytes::Bytes;
 use metadata::LakeTable;
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{self, Damaged};
-use tiering::iceberg::manifest::{self, DataFile, Status};
+use tiering::iceberg::manifest::{self, DataFile, EntryStatus};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::layout;
 use tiering::read::METADATA_BYTES_MAX;
-use tiering::store::{Found, Store};
+use tiering::store::{ListedObject, Store};
 
 const COPIED_BYTES_MAX: u64 = 2 << 30;
 /// These say nothing about the object.
@@ -36,7 +36,7 @@ pub fn unless_lost<T>(result: Result<T, impl Into<LakeError>>) -> Result<Option<
 pub async fn copy(store: &Store, from: &str, to: &str) -> Result<(), LakeError> {
     let bytes = store.get(from, COPIED_BYTES_MAX).await?;
     store.put_over(to, bytes.ok_or_else(|| Damaged(format!("{} is missing", store.uri(from))))?).await?;
-    Ok(store.settle(&[to]).await?)
+    Ok(store.make_durable(&[to]).await?)
 }
 
 /// A table's metadata file, which may have been written for another lake.
@@ -91,8 +91,9 @@ pub struct Inventory {
 
 impl Inventory {
     pub async fn of(store: &Store, locations: BTreeSet<String>) -> Result<Inventory, LakeError> {
-        let sizes =
-            |found: Option<Vec<Found>>| found.into_iter().flatten().map(|object| (object.path, object.bytes));
+        let sizes = |found: Option<Vec<ListedObject>>| {
+            found.into_iter().flatten().map(|object| (object.path, object.bytes))
+        };
         let mut inventory = Inventory { locations, ..Inventory::default() };
         for location in &inventory.locations {
             let objects = unless_lost(store.list_all(location).await)?;
@@ -152,7 +153,8 @@ impl Inventory {
         // The copy for readers without a catalog stands in, if its manifest list has the UUID of the same commit.
         let Some(version) = layout::parse_metadata_file(&record.metadata) else { return Ok(None) };
         let is_same_commit = |found: &FoundMetadata| {
-            let name = found.table.current().and_then(|snapshot| snapshot.manifest_list.rsplit('/').next());
+            let name =
+                found.table.current_snapshot().and_then(|snapshot| snapshot.manifest_list.rsplit('/').next());
             let uuid = name.and_then(|name| name.strip_suffix(".avro")?.splitn(3, '-').nth(2));
             uuid.is_some_and(|uuid| record.metadata.contains(uuid))
         };
@@ -177,7 +179,7 @@ impl Inventory {
         survey.starts = found.table.starts();
         survey.is_displaced = found.is_stand_in || !self.objects.contains_key(&record.metadata);
 
-        let Some(snapshot) = found.table.current() else { return Ok(survey) };
+        let Some(snapshot) = found.table.current_snapshot() else { return Ok(survey) };
         let list_path = found.path_of(&snapshot.manifest_list);
         let Some(list) =
             self.read(store, list_path).await?.and_then(|bytes| manifest::read_list(&bytes).ok())
@@ -196,8 +198,10 @@ impl Inventory {
             };
             survey.is_displaced |= !self.objects.contains_key(path);
 
-            for file in
-                entries.into_iter().filter(|entry| entry.status != Status::Deleted).map(|entry| entry.file)
+            for file in entries
+                .into_iter()
+                .filter(|entry| entry.status != EntryStatus::Deleted)
+                .map(|entry| entry.file)
             {
                 let path = found.path_of(&file.path).to_string();
                 match self.find(store, &path, file.bytes).await? {

@@ -3,7 +3,7 @@
 use super::inventory::unless_lost;
 use super::source::Source;
 use lake::jobs::saves::gather::SQL_TOPIC;
-use lake::jobs::saves::newest::Reader;
+use lake::jobs::saves::newest::SaveReader;
 use lake::jobs::saves::records::{SavedRecord, decode};
 use lake::table::saves::format;
 use metadata::{Image, Topic};
@@ -22,7 +22,7 @@ pub struct KeptTopic {
 
 /// If the save's own part is lost, that of the nearest save stands in. `None` if there is none. `tables` has the restored versions.
 pub async fn read(
-    reader: &Reader,
+    reader: &SaveReader,
     source: &Source,
     tables: &Image,
     topic: &Topic,

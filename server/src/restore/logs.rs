@@ -4,7 +4,7 @@ use super::Job;
 use super::fill::PartitionFill;
 use super::plan::{Plan, TopicPlan};
 use super::report::Fate;
-use lake::table::saves::format::Offsets;
+use lake::table::saves::format::GroupOffsetsPart;
 use lipno_broker::clock::Clock;
 use lipno_broker::lake::cold::keeps_bytes;
 use lipno_broker::topics::OFFSETS_TOPIC;
@@ -17,7 +17,7 @@ use rules::groups::coordinator::records;
 use rules::groups::offsets::CommittedOffset;
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 use storage::seed::Seed;
-use tiering::cold::Files;
+use tiering::cold::ColdFileCache;
 use tiering::store::Store;
 
 /// A log that takes batches in the order of their offsets, and puts empty ones between them.
@@ -123,7 +123,7 @@ impl Logs<'_> {
     async fn filled(&mut self, topic: &mut TopicPlan) -> Result<(), String> {
         let job = self.job;
         let name = &topic.report.name;
-        let files = Files::taking_unsealed();
+        let files = ColdFileCache::taking_unsealed();
         let flaw = topic
             .records
             .flaw
@@ -189,7 +189,7 @@ impl Logs<'_> {
         log.finish(topic.partitions.first().map_or(0, |partition| partition.next))
     }
 
-    fn groups(&mut self, topic: &Topic, offsets: &Offsets) -> Result<(), String> {
+    fn groups(&mut self, topic: &Topic, offsets: &GroupOffsetsPart) -> Result<(), String> {
         let now_ms = Clock::new().now().wall_ms;
         let mut logs = BTreeMap::new();
         for (group, name, partition, offset, leader_epoch, metadata) in &offsets.groups {

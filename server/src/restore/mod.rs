@@ -32,8 +32,8 @@ use crate::cluster::entry::configured_secret;
 use crate::cluster::notes;
 use crate::identity::{self, random_uuid};
 use futures::{StreamExt, TryStreamExt};
-use lake::jobs::saves::newest::Reader;
-use lake::table::saves::format::{Notes, RestoreNote};
+use lake::jobs::saves::newest::SaveReader;
+use lake::table::saves::format::{RestoreNote, SaveNotes};
 use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
 use metadata::lake::restore::Wishes;
@@ -139,12 +139,12 @@ pub async fn list_saves(config: &BrokerConfig) -> Result<Vec<SaveSummary>, Strin
     until_won(async || source::list(&mut reader).await).await
 }
 
-fn open(config: &BrokerConfig, may_write: bool) -> Result<Reader, String> {
+fn open(config: &BrokerConfig, may_write: bool) -> Result<SaveReader, String> {
     let namespace = &config.lake.namespace;
     let place = config.lake.url.as_deref().unwrap_or("the data folder's lake");
     let store =
         lake::table::lake::open_store(config)?.ok_or_else(|| source::no_saves(place, namespace, &[]))?;
-    Ok(Reader::new(Arc::new(if may_write { store } else { store.read_only() }), namespace))
+    Ok(SaveReader::new(Arc::new(if may_write { store } else { store.read_only() }), namespace))
 }
 
 /// Shows what a restore would give, and with `is_confirmed` does it.
@@ -193,7 +193,7 @@ pub async fn run(config: &BrokerConfig, options: &Options, progress: Progress<'_
 
 /// Stops the old cluster with a save that changes no table, and returns its number. Making a plan takes too long to get between
 /// two saves of a busy cluster.
-async fn fence(job: &Job<'_>, reader: &mut Reader, plan: &Plan) -> Result<u64, LakeError> {
+async fn fence(job: &Job<'_>, reader: &mut SaveReader, plan: &Plan) -> Result<u64, LakeError> {
     let mut newest = source::newest(reader).await?;
     let is_unlocked = job.secret.as_ref().is_some_and(|secret| newest.unlock(secret));
     let mut note = RestoreNote { takeover: newest.top + 1, ..plan.note };
@@ -217,19 +217,24 @@ async fn fence(job: &Job<'_>, reader: &mut Reader, plan: &Plan) -> Result<u64, L
 
 async fn store_save(
     job: &Job<'_>,
-    reader: &Reader,
+    reader: &SaveReader,
     image: &mut Image,
-    notes: &Notes,
+    notes: &SaveNotes,
     note: RestoreNote,
 ) -> Result<(), LakeError> {
-    let notes = Notes { restore: Some(note), is_stopped: false, ..notes.clone() };
+    let notes = SaveNotes { restore: Some(note), is_stopped: false, ..notes.clone() };
     let secret = job.secret.as_ref().unwrap_or(&job.fresh_secret);
     let stamp = (random_uuid(), Clock::new().now().wall_ms);
     reader.take_over(note.takeover - 1, image, &notes, secret, stamp).await
 }
 
 /// All that follows the save with the number `fence`.
-async fn carry_out(job: &Job<'_>, reader: &mut Reader, mut plan: Plan, fence: u64) -> Result<Report, String> {
+async fn carry_out(
+    job: &Job<'_>,
+    reader: &mut SaveReader,
+    mut plan: Plan,
+    fence: u64,
+) -> Result<Report, String> {
     if fence != plan.top + 1 {
         plan = until_won(async || Plan::of(job, reader).await).await?;
         plan.report.seems_alive = true;
@@ -303,7 +308,7 @@ async fn write_folder(job: &Job<'_>, store: &Store, plan: &mut Plan) -> Result<(
 /// Moves the data files that were written after the save, because new records will get their offsets. `takeover` is the number
 /// of the caller's own save. `unused` are further files that no sweep may get. Returns the number of data files.
 pub async fn move_beyond(
-    reader: &Reader,
+    reader: &SaveReader,
     image: &Image,
     takeover: u64,
     saved_ms: i64,
@@ -327,7 +332,7 @@ struct ObjectMove {
     to: String,
 }
 
-async fn move_all(reader: &Reader, takeover: u64, moves: &[ObjectMove]) -> Result<(), LakeError> {
+async fn move_all(reader: &SaveReader, takeover: u64, moves: &[ObjectMove]) -> Result<(), LakeError> {
     let store = &*reader.store;
     // After the caller's listing, which may have found the files of a cluster that took over later.
     let mut evidence = reader.evidence(takeover).await?;
@@ -355,7 +360,7 @@ async fn beyond(store: &Store, table: &LakeTable, saved_ms: i64) -> Result<Vec<S
     let mut found = Vec::new();
     for file in store.list_all(&layout::data_prefix(&table.location)).await? {
         let is_old = file.modified_ms < saved_ms - OLD_MS
-            && layout::FileName::parse(&file.path).is_some_and(|name| name.is_shared());
+            && layout::OrderedFileName::parse(&file.path).is_some_and(|name| name.is_shared());
         if !is_old && lake::table::removal::kept::is_beyond(store, table, &file.path).await {
             found.push(file.path);
         }

@@ -8,8 +8,8 @@ use super::report::{Fate, Report, TopicReport};
 use super::source::Source;
 use super::versions::{self, TablePlan};
 use super::{Job, at_once};
-use lake::jobs::saves::newest::Reader;
-use lake::table::saves::format::{Notes, Offsets, RestoreNote};
+use lake::jobs::saves::newest::SaveReader;
+use lake::table::saves::format::{GroupOffsetsPart, RestoreNote, SaveNotes};
 use lipno_broker::config::TopicConfig;
 use lipno_broker::config::topic::LakeMode;
 use lipno_broker::lake::cold::keeps_bytes;
@@ -29,12 +29,12 @@ pub struct Plan {
     /// The save's image with the tables' chosen versions, and the image of the new cluster.
     pub saved: Image,
     pub image: Image,
-    pub notes: Notes,
+    pub notes: SaveNotes,
     pub note: RestoreNote,
     /// The highest number among the saves.
     pub top: u64,
     pub marks: Marks,
-    pub offsets: Offsets,
+    pub offsets: GroupOffsetsPart,
     pub tables: BTreeMap<TopicId, TablePlan>,
     /// By name, without the internal ones.
     pub topics: Vec<TopicPlan>,
@@ -62,7 +62,7 @@ pub struct PartitionPlan {
 }
 
 impl Plan {
-    pub async fn of(job: &Job<'_>, reader: &mut Reader) -> Result<Plan, LakeError> {
+    pub async fn of(job: &Job<'_>, reader: &mut SaveReader) -> Result<Plan, LakeError> {
         (job.progress)("reading the saves");
         let mut report = Report { lake: reader.store.uri(""), ..Report::default() };
         let source = Source::choose(job, reader, &mut report).await?;
@@ -108,7 +108,7 @@ impl Plan {
     async fn read_offsets(
         &mut self,
         job: &Job<'_>,
-        reader: &Reader,
+        reader: &SaveReader,
         defaults: &NewDefaults,
     ) -> Result<SavedOffsets, LakeError> {
         let saved = &self.saved;
@@ -135,7 +135,7 @@ impl Plan {
     /// Finds the records of each topic.
     async fn read_topics(
         &mut self,
-        reader: &Reader,
+        reader: &SaveReader,
         source: &Source,
         defaults: &NewDefaults,
     ) -> Result<Vec<TopicPlan>, LakeError> {

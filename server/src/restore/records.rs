@@ -9,16 +9,16 @@ use metadata::lake::restore::has_values;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::LakeError;
-use tiering::arrange::plan::Files;
-use tiering::cold::{Entry, File, Piece};
+use tiering::arrange::plan::FilesByLayout;
+use tiering::cold::{ColdFile, ColdFileEntry, FilePiece};
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::FileName;
+use tiering::layout::OrderedFileName;
 use tiering::store::Store;
 
 #[derive(Default)]
 pub struct TableRecords {
     /// By partition, the parts of files that have the bytes of records, in the order of their first offsets.
-    pub pieces: BTreeMap<i32, Vec<Piece>>,
+    pub pieces: BTreeMap<i32, Vec<FilePiece>>,
     /// By partition, the end of the last file that lacks records or their bytes. A cold topic begins after it.
     pub incomplete_to: BTreeMap<i32, i64>,
     /// Some rows are only in arranged files, from which no log is filled.
@@ -37,7 +37,7 @@ impl TableRecords {
         takes_unnamed: bool,
     ) -> Result<TableRecords, LakeError> {
         let version = &table.version;
-        let files = Files::of(version.rows.files.clone(), version.log.files.clone());
+        let files = FilesByLayout::of(version.rows.files.clone(), version.log.files.clone());
         let mut records =
             TableRecords { has_unordered: !files.unlogged_days().is_empty(), ..TableRecords::default() };
         let is_wanted = |partition: i32, end: i64| {
@@ -50,12 +50,14 @@ impl TableRecords {
             files.extend(stand_ins(store, table));
         }
         let index = lake::table::files::index_of(store, &version.record, &files, None);
-        let entries: Vec<&Arc<Entry>> = index
+        let entries: Vec<&Arc<ColdFileEntry>> = index
             .entries()
             .filter(|entry| entry.name.is_shared() || is_wanted(entry.name.partition, entry.name.end))
             .collect();
         let footers = entries.iter().map(async |entry| {
-            unless_lost(File::open(store, entry).await.map(|file| (file.spans().to_vec(), file.has_values())))
+            unless_lost(
+                ColdFile::open(store, entry).await.map(|file| (file.spans().to_vec(), file.has_values())),
+            )
         });
 
         for (entry, footer) in entries.iter().zip(at_once(footers).await?) {
@@ -83,12 +85,13 @@ impl TableRecords {
                     .pieces
                     .entry(span.partition)
                     .or_default()
-                    .push(Piece { entry: Arc::clone(entry), span });
+                    .push(FilePiece { entry: Arc::clone(entry), span });
             }
         }
         records.pieces.values_mut().for_each(|pieces| pieces.sort_by_key(|piece| piece.span));
 
-        let dead_letters = version.dead_letters.files.iter().filter_map(|file| FileName::parse(&file.path));
+        let dead_letters =
+            version.dead_letters.files.iter().filter_map(|file| OrderedFileName::parse(&file.path));
         for name in dead_letters.filter(|name| is_wanted(name.partition, name.end)) {
             records.lacks(name.partition, name.end, "dead letters stay in their own table");
         }
@@ -139,7 +142,7 @@ pub fn unreadable(table: &TablePlan, starts: &BTreeMap<i32, i64>) -> i64 {
         return all;
     }
 
-    let offsets = |file: &DataFile| match FileName::parse(&file.path) {
+    let offsets = |file: &DataFile| match OrderedFileName::parse(&file.path) {
         Some(name) if !name.is_shared() => wanted(name.partition, name.base, name.end),
         // Consumers read the ordered copies of an arranged file.
         None if version.record.log().is_some() => 0,

@@ -15,10 +15,10 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Refused};
-use tiering::iceberg::manifest::{self, ManifestFile, Status};
+use tiering::iceberg::manifest::{self, EntryStatus, ManifestFile};
 use tiering::iceberg::metadata::Snapshot;
 use tiering::iceberg::{avro, root};
-use tiering::layout::{self, ArrangedName, FileName};
+use tiering::layout::{self, ArrangedFileName, OrderedFileName};
 use tiering::store::Store;
 
 /// What is left to do once a save names the new metadata.
@@ -142,8 +142,8 @@ async fn of_topic(
 
 fn is_of_a_version(path: &str) -> bool {
     path.rsplit('/').nth(1) == Some("metadata")
-        || FileName::parse(path).is_some()
-        || ArrangedName::parse(path).is_some()
+        || OrderedFileName::parse(path).is_some()
+        || ArrangedFileName::parse(path).is_some()
         || layout::is_latest_file(path)
 }
 
@@ -235,7 +235,7 @@ impl MetadataWriter<'_> {
         for entry in &mut entries {
             let path = self.found.path_of(&entry.file.path).to_string();
             entry.file.path = self.store.uri(&path);
-            if entry.status != Status::Deleted {
+            if entry.status != EntryStatus::Deleted {
                 let now = self.inventory.find(self.store, &path, entry.file.bytes).await?;
                 has_all_files &= now.is_some();
                 self.needed.borrow_mut().extend(now.map(|now| (path, now)));

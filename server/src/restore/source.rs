@@ -5,7 +5,7 @@
 use super::inventory::{copy, unless_lost};
 use super::report::{Report, SaveSummary};
 use super::{Job, at_once};
-use lake::jobs::saves::newest::{Newest, PastSave, Reader};
+use lake::jobs::saves::newest::{NewestSave, PastSave, SaveReader};
 use lake::table::saves::format::RestoreNote;
 use lipno_broker::clock::Clock;
 use lipno_broker::topics::is_internal;
@@ -13,7 +13,7 @@ use metadata::Image;
 use metadata::lake::restore;
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{self, Refused};
-use tiering::layout::{self, Day, FileName};
+use tiering::layout::{self, Day, OrderedFileName};
 
 /// The time between the saves of an idle cluster whose saves do not tell it.
 const USUAL_INTERVAL_MS: i64 = 60_000;
@@ -39,7 +39,7 @@ impl Source {
     /// Also fills in what the report says of the saves.
     pub async fn choose(
         job: &Job<'_>,
-        reader: &mut Reader,
+        reader: &mut SaveReader,
         report: &mut Report,
     ) -> Result<Source, LakeError> {
         let newest = newest(reader).await?;
@@ -133,7 +133,7 @@ impl Source {
     }
 
     /// Warns of recent tables that no save names, as in a copy that lacks the newest saves.
-    async fn find_unsaved_tables(&self, reader: &Reader, report: &mut Report) -> Result<(), LakeError> {
+    async fn find_unsaved_tables(&self, reader: &SaveReader, report: &mut Report) -> Result<(), LakeError> {
         let store = &reader.store;
         let saves = self.later.iter().chain([&self.save]).chain(&self.earlier);
         let known: BTreeSet<&str> =
@@ -144,8 +144,8 @@ impl Source {
 
         for folder in folders.iter().filter(|folder| !known.contains(folder.as_str()) && !is_beside(folder)) {
             let objects = unless_lost(store.list_all(folder).await)?.unwrap_or_default();
-            let names: Vec<FileName> =
-                objects.iter().filter_map(|object| FileName::parse(&object.path)).collect();
+            let names: Vec<OrderedFileName> =
+                objects.iter().filter_map(|object| OrderedFileName::parse(&object.path)).collect();
             if names.iter().any(|name| name.day >= Day::of_ms(self.save.head.at_ms)) {
                 report.warnings.push(format!(
                     "no save names the table at {folder}, so it is left out. Its {} data files stay there. {}",
@@ -239,21 +239,21 @@ pub fn no_saves(place: &str, namespace: &str, others: &[String]) -> String {
 }
 
 /// None are found with keys that reach only the own namespace.
-async fn other_namespaces(reader: &Reader) -> Result<Vec<String>, LakeError> {
+async fn other_namespaces(reader: &SaveReader) -> Result<Vec<String>, LakeError> {
     let listing = unless_lost(reader.store.list(layout::SAVES).await)?.unwrap_or_default();
     let names = listing.folders.iter().filter_map(|folder| folder.rsplit('/').next());
     Ok(names.filter(|name| *name != reader.namespace).map(String::from).collect())
 }
 
 /// A cluster whose `lake.namespace` was changed has its saves in the former one, which the reader then goes to.
-pub async fn newest(reader: &mut Reader) -> Result<Newest, LakeError> {
+pub async fn newest(reader: &mut SaveReader) -> Result<NewestSave, LakeError> {
     if let Some(newest) = reader.newest().await? {
         return Ok(newest);
     }
 
     let others = other_namespaces(reader).await?;
     for namespace in &others {
-        let mut other = Reader::new(reader.store.clone(), namespace);
+        let mut other = SaveReader::new(reader.store.clone(), namespace);
         // The error below names a namespace whose saves cannot be read.
         if let Ok(Some(newest)) = other.newest().await
             && newest.notes.namespace == reader.namespace
@@ -266,10 +266,10 @@ pub async fn newest(reader: &mut Reader) -> Result<Newest, LakeError> {
 }
 
 /// Why these saves must not be restored, if their cluster went on in another namespace. Its numbers went on there, too.
-async fn staleness(reader: &Reader, own: &Newest) -> Result<Option<String>, LakeError> {
+async fn staleness(reader: &SaveReader, own: &NewestSave) -> Result<Option<String>, LakeError> {
     let id = &own.head.cluster_id;
     for namespace in other_namespaces(reader).await? {
-        let other = match Reader::new(reader.store.clone(), &namespace).newest().await {
+        let other = match SaveReader::new(reader.store.clone(), &namespace).newest().await {
             // A neighbour of a later release must not stop this restore.
             Err(Refused(_)) => None,
             other => unless_lost(other)?.flatten(),
@@ -286,7 +286,7 @@ async fn staleness(reader: &Reader, own: &Newest) -> Result<Option<String>, Lake
     Ok(None)
 }
 
-pub async fn list(reader: &mut Reader) -> Result<Vec<SaveSummary>, LakeError> {
+pub async fn list(reader: &mut SaveReader) -> Result<Vec<SaveSummary>, LakeError> {
     let top = newest(reader).await?.top;
     let history = reader.history(top).await?;
     let summary = |save: &PastSave| SaveSummary {
@@ -302,7 +302,7 @@ pub async fn list(reader: &mut Reader) -> Result<Vec<SaveSummary>, LakeError> {
 
 /// Copies all saves and their parts to `lost+found/`. The new cluster deletes them in time, and the newer ones may have the only
 /// copy of a schema.
-pub async fn keep_saves(reader: &Reader) -> Result<(), LakeError> {
+pub async fn keep_saves(reader: &SaveReader) -> Result<(), LakeError> {
     let store = &*reader.store;
     let objects = store.list_all(&layout::saves(&reader.namespace)).await?;
     let copies = objects

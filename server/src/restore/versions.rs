@@ -15,9 +15,9 @@ use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError;
-use tiering::cold::{Entry, File};
+use tiering::cold::{ColdFile, ColdFileEntry};
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::{self, FileName};
+use tiering::layout::{self, OrderedFileName};
 use tiering::store::Store;
 
 /// How far the objects of a copy may be behind its saves.
@@ -231,19 +231,19 @@ impl<'a> Chooser<'a> {
         let mut reach = Ends::new();
         let mut shared = Vec::new();
         for (path, bytes) in &plan.inventory.objects {
-            let Some(name) = FileName::parse(path) else { continue };
+            let Some(name) = OrderedFileName::parse(path) else { continue };
             let file = DataFile { path: self.store.uri(path), bytes: *bytes as i64, ..DataFile::default() };
             if !name.is_shared() {
                 raise(&mut reach, name.partition, name.end);
             } else if !is_whole
                 || (name.end > self.source.save.head.at_ms - OLD_MS && !named.contains(&file.path))
             {
-                shared.extend(Entry::of(self.store, &file, None));
+                shared.extend(ColdFileEntry::of(self.store, &file, None));
             }
         }
 
         let spans = shared.iter().map(async |entry| {
-            unless_lost(File::open(self.store, entry).await.map(|file| file.spans().to_vec()))
+            unless_lost(ColdFile::open(self.store, entry).await.map(|file| file.spans().to_vec()))
         });
         for span in at_once(spans).await?.into_iter().flatten().flatten() {
             raise(&mut reach, span.partition, span.end);

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use tiering::arrange::may_have;
-use tiering::iceberg::manifest::{self, DataFile, Status};
+use tiering::iceberg::manifest::{self, DataFile, EntryStatus};
 use tiering::iceberg::schema::id_of;
 use tiering::read::METADATA_BYTES_MAX;
 
@@ -67,7 +67,7 @@ impl Manifests {
         let files = Vec::from_iter(
             entries
                 .into_iter()
-                .filter(|entry| entry.status != Status::Deleted)
+                .filter(|entry| entry.status != EntryStatus::Deleted)
                 .map(|entry| Arc::new(entry.file)),
         );
 

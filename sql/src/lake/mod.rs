@@ -163,7 +163,7 @@ impl Lake {
         };
 
         let (snapshot, schema) = match when {
-            None | Some("lake") => (metadata.current(), metadata.current_schema()),
+            None | Some("lake") => (metadata.current_snapshot(), metadata.current_schema()),
             Some(when) => {
                 let snapshot = snapshot_at(&metadata, when, clock)?;
                 let its_schema =

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use tiering::store::{Environment, S3Config, Store, bucket_of};
+use tiering::store::{AwsEnvironment, S3Config, Store, bucket_of};
 
 /// The buckets that stay open. Each has a thread, and there are several only with keys for single tables.
 const OPEN_MAX: NonZeroUsize = NonZeroUsize::MIN.saturating_add(31);
@@ -58,7 +58,7 @@ fn open(warehouse: &str, settings: &BTreeMap<String, String>) -> Result<Store, t
         ..S3Config::default()
     };
     let mut variables = BTreeMap::from_iter(
-        Environment::of_process().iter().map(|(name, value)| (name.to_string(), value.to_string())),
+        AwsEnvironment::of_process().iter().map(|(name, value)| (name.to_string(), value.to_string())),
     );
 
     // The config has no place for a session token, so a temporary key goes in as variables.
@@ -80,7 +80,7 @@ fn open(warehouse: &str, settings: &BTreeMap<String, String>) -> Result<Store, t
         bucket_of(warehouse).unwrap_or_else(|| Err(tiering::store::StoreError::NotOurs(warehouse.into())))?;
     // Its remarks are for a broker, which keeps its key for good.
     tracing::subscriber::with_default(tracing::subscriber::NoSubscriber::new(), || {
-        Store::open_s3_in(&bucket, &config, &Environment::of(variables))
+        Store::open_s3_in(&bucket, &config, &AwsEnvironment::of(variables))
     })
 }
 

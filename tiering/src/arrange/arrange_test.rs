@@ -1,13 +1,13 @@
 //! Arranging, merging and restoring change no row, whatever the values and however little memory there is.
 
 use super::*;
-use crate::columns::{ColumnSource, Format, OwnColumns, Shaper, parse_explicit};
-use crate::iceberg::ledger::Ledger;
-use crate::iceberg::manifest::{self, DataFile, Entry};
-use crate::iceberg::spec::{SortOrder, Spec};
-use crate::layout::FileName;
-use crate::verify::{ArrangedFiles, Partition, Report, SharedFiles, Source, verify};
-use crate::write::convert::{Range, convert};
+use crate::columns::{ColumnSource, Format, InMemoryColumnSource, RowShaper, parse_explicit};
+use crate::iceberg::ledger::LayoutLedger;
+use crate::iceberg::manifest::{self, DataFile, ManifestEntry};
+use crate::iceberg::spec::{PartitionSpec, SortOrder};
+use crate::layout::OrderedFileName;
+use crate::verify::{ArrangedFiles, SharedFiles, VerifyLog, VerifyReport, VerifyScope, verify};
+use crate::write::convert::{ConversionRange, convert};
 use arrow_array::{Int64Array, StringArray};
 use proptest::prelude::*;
 use protocol::ids::{PartitionIndex, TopicPartition, Uuid};
@@ -36,7 +36,7 @@ impl Log {
     }
 }
 
-impl Source for &Log {
+impl VerifyLog for &Log {
     fn start(&self) -> i64 {
         0
     }
@@ -55,9 +55,9 @@ struct World {
     logs: Vec<Log>,
     /// One file for each batch.
     ordered: Vec<DataFile>,
-    sizes: Sizes,
+    sizes: RewriteSizes,
     names: Cell<u64>,
-    attempts: Attempts,
+    attempts: AttemptedPaths,
     stop: StopFlag,
 }
 
@@ -103,14 +103,14 @@ impl World {
             |partition| Log((0..batches).map(|number| record_batch(partition, number, &value)).collect());
         let logs = vec![log_of(0), log_of(1)];
 
-        let own = OwnColumns::default();
-        let attempts = Attempts::default();
+        let own = InMemoryColumnSource::default();
+        let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         let mut ordered = Vec::new();
         for (partition, log) in (0..).zip(&logs) {
             for start in (0..log.end()).step_by(BATCH) {
                 let id = TopicPartition { topic: TOPIC, partition: PartitionIndex(partition) };
-                let range = Range {
+                let range = ConversionRange {
                     location: "ns/t".into(),
                     id,
                     base: start,
@@ -119,7 +119,7 @@ impl World {
                     append_floor_ms: 0,
                     random: 0,
                 };
-                let shaper = Shaper::new(Arc::new(format.clone()), &own);
+                let shaper = RowShaper::new(Arc::new(format.clone()), &own);
                 ordered.extend(
                     runtime
                         .block_on(convert(&range, shaper, |at| log.chunk(at), &store, &attempts, &stop))
@@ -138,17 +138,17 @@ impl World {
             columns,
             logs,
             ordered,
-            sizes: Sizes::default(),
+            sizes: RewriteSizes::default(),
             names: Cell::new(0),
             attempts,
             stop,
         }
     }
 
-    fn work(&self) -> Work<'_> {
+    fn work(&self) -> RewriteContext<'_> {
         self.names.set(self.names.get() + 100_000);
         let World { dir, store, columns, sizes, names, attempts, stop, .. } = self;
-        Work {
+        RewriteContext {
             store,
             spill: dir.path(),
             topic: TOPIC,
@@ -161,35 +161,40 @@ impl World {
         }
     }
 
-    fn target(&self, partition_by: &str, sort_by: &str, room: usize) -> Target {
+    fn target(&self, partition_by: &str, sort_by: &str, room: usize) -> ArrangeTarget {
         let partition_by = wish::partition_by(partition_by).unwrap();
         let sort_by = wish::sort_by(sort_by).unwrap();
-        let mut layout =
-            wish::Wish { partition_by, sort_by, ..wish::Wish::default() }.layout(&self.columns).unwrap();
+        let mut layout = wish::LayoutConfig { partition_by, sort_by, ..wish::LayoutConfig::default() }
+            .layout(&self.columns)
+            .unwrap();
         for (field, id) in layout.fields.iter_mut().zip(1001..) {
             field.id = id;
         }
 
-        let spec = (!layout.fields.is_empty()).then(|| Arc::new(Spec { id: 1, fields: layout.fields }));
-        Target { spec, order: SortOrder { id: 2, keys: layout.keys }, existing: BTreeSet::new(), room }
+        let spec =
+            (!layout.fields.is_empty()).then(|| Arc::new(PartitionSpec { id: 1, fields: layout.fields }));
+        ArrangeTarget { spec, order: SortOrder { id: 2, keys: layout.keys }, existing: BTreeSet::new(), room }
     }
 
-    fn arrange(&self, inputs: &[DataFile], target: &Target) -> Result<Vec<DataFile>, Failure> {
+    fn arrange(&self, inputs: &[DataFile], target: &ArrangeTarget) -> Result<Vec<DataFile>, ArrangeFailure> {
         let done = self.runtime.block_on(arrange(self.work(), inputs, target))?;
         assert_eq!(done.taken, inputs);
         Ok(done.files)
     }
 
     /// The reports of both partitions.
-    fn verify(&self, files: &[DataFile]) -> Vec<Report> {
+    fn verify(&self, files: &[DataFile]) -> Vec<VerifyReport> {
         let (arranged, ordered): (Vec<_>, Vec<_>) = files.iter().cloned().partition(DataFile::is_arranged);
-        let arranged = ArrangedFiles::new(arranged, Ledger::default(), self.dir.path().into());
+        let arranged = ArrangedFiles::new(arranged, LayoutLedger::default(), self.dir.path().into());
 
         let verify_partition = |(partition, log): (i32, &Log)| {
             let own = Vec::from_iter(
-                ordered.iter().filter(|f| FileName::parse(&f.path).unwrap().partition == partition).cloned(),
+                ordered
+                    .iter()
+                    .filter(|f| OrderedFileName::parse(&f.path).unwrap().partition == partition)
+                    .cloned(),
             );
-            let subject = Partition {
+            let subject = VerifyScope {
                 partition,
                 start: 0,
                 end: log.end(),
@@ -216,7 +221,7 @@ impl World {
     }
 
     fn longs(&self, file: &DataFile, name: &str) -> Vec<Option<i64>> {
-        let schema = crate::schema::with(&self.columns);
+        let schema = crate::schema::with_typed_columns(&self.columns);
         let mut all = Vec::new();
         let mut each = |_: &DataFile, batch: arrow_array::RecordBatch| {
             all.extend(batch[name].as_any().downcast_ref::<Int64Array>().unwrap());
@@ -240,7 +245,7 @@ proptest! {
         (raw, step, lots) in (any::<bool>(), 1..40i64, prop::collection::vec(0..3usize, 8)),
     ) {
         let mut world = World::new(4, raw, |n| value((n - 200) * step));
-        world.sizes = Sizes { run, file };
+        world.sizes = RewriteSizes { run, file };
 
         // The files of lot 0 stay ordered, between the others.
         let lot = |n| Vec::from_iter(world.ordered.iter().zip(&lots).filter(|(_, own)| **own == n).map(|(f, _)| f.clone()));
@@ -263,28 +268,29 @@ proptest! {
 
 #[test]
 fn a_range_that_has_only_markers_stays_covered() {
-    use crate::write::shared::{RANGES, Span};
+    use crate::write::shared::{PartitionSpan, RANGES};
     let world = World::new(1, true, value);
     let work = world.work();
-    let schema = crate::schema::with(&world.columns);
+    let schema = crate::schema::with_typed_columns(&world.columns);
 
     let mut file =
-        crate::write::parquet::FileBuilder::new(TOPIC, crate::layout::SHARED, 0, &world.columns).unwrap();
-    let mut each = |_: &DataFile, batch| file.write_again(&batch).map_err(LakeError::damaged);
+        crate::write::parquet::DataFileBuilder::new(TOPIC, crate::layout::SHARED, 0, &world.columns).unwrap();
+    let mut each = |_: &DataFile, batch| file.write_existing_rows(&batch).map_err(LakeError::damaged);
     world.runtime.block_on(input::read_all(work, &world.ordered[..1], &schema, &mut each)).unwrap();
-    file.say(RANGES, "0:0-50:50,5:7-9:0".into());
-    let footer = world.runtime.block_on(input::Footer::read(&world.store, &world.ordered[0])).unwrap();
-    for (key, value) in crate::footer::Provenance::of(&footer.metadata).pairs() {
-        file.say(key, value);
+    file.add_footer_pair(RANGES, "0:0-50:50,5:7-9:0".into());
+    let footer =
+        world.runtime.block_on(input::DataFileFooter::read(&world.store, &world.ordered[0])).unwrap();
+    for (key, value) in crate::footer::Provenance::from_footer(&footer.metadata).pairs() {
+        file.add_footer_pair(key, value);
     }
     let done = file.finish(1).unwrap();
 
     let mut output = output::JobOutput::new(work);
-    let name = FileName {
+    let name = OrderedFileName {
         partition: crate::layout::SHARED,
         base: 0,
         end: 1,
-        ..FileName::parse(&world.ordered[0].path).unwrap()
+        ..OrderedFileName::parse(&world.ordered[0].path).unwrap()
     };
     output.add(name.path("ns/t"), name.day, done.parts, &done.footer);
 
@@ -295,7 +301,7 @@ fn a_range_that_has_only_markers_stays_covered() {
         let restored = world.runtime.block_on(restore_order(world.work(), &arranged)).unwrap();
         assert!(restored.iter().all(|file| file.rows > 0));
         let covered = world.runtime.block_on(ranges(&world.store, &restored)).unwrap();
-        assert_eq!(covered.last(), Some(&Span { partition: 5, base: 7, end: 9, rows: 0 }));
+        assert_eq!(covered.last(), Some(&PartitionSpan { partition: 5, base: 7, end: 9, rows: 0 }));
         world
             .runtime
             .block_on(crate::cold::check_replacement(&world.store, &ordered, &restored, &world.stop))
@@ -332,10 +338,10 @@ fn frequent_values_get_files_and_all_others_share_one() {
     let [a, b, rest] = &files[..] else { panic!("{} files", files.len()) };
     assert_eq!((world.longs(a, "n"), world.longs(b, "n")), (vec![Some(-5); 375], vec![Some(-1); 375]));
     assert!(rest.partition.is_none() && rest.order == Some(0) && world.longs(rest, "n").is_sorted());
-    let entries = [a, b].map(|file| Entry::added(file, 1));
+    let entries = [a, b].map(|file| ManifestEntry::added(file, 1));
     assert_eq!(manifest::read(&manifest::write(&entries, &serde_json::json!({}), [0; 16])).unwrap(), entries);
 
-    let id = world.columns.outer().next().unwrap().id;
+    let id = world.columns.living_roots().next().unwrap().id;
     assert_eq!(may_have(files.iter(), id, &Int64Array::from(vec![-1, 7])), [false, true, true]);
     assert_eq!(may_have(files.iter(), id, &StringArray::from(vec!["-1"])), [true; 3]);
 
@@ -348,8 +354,9 @@ fn frequent_values_get_files_and_all_others_share_one() {
 fn verify_finds_what_is_wrong_with_arranged_files() {
     let world = World::new(2, true, value);
     let files = world.arrange(&world.ordered, &world.target("s", "n", 100)).unwrap();
-    let sum =
-        |files: &[DataFile], count: fn(&Report) -> u64| world.verify(files).iter().map(count).sum::<u64>();
+    let sum = |files: &[DataFile], count: fn(&VerifyReport) -> u64| {
+        world.verify(files).iter().map(count).sum::<u64>()
+    };
     assert_eq!(sum(&files[1..], |report| report.missing), files[0].rows as u64);
     assert_eq!(sum(&[&files[..], &files[..1]].concat(), |report| report.duplicated), files[0].rows as u64);
     assert_eq!(sum(&[&files[..], &world.ordered[..1]].concat(), |report| report.duplicated), BATCH as u64);
@@ -388,7 +395,7 @@ fn a_copy_has_the_records_and_no_typed_columns() {
     let world = World::new(1, true, value);
     let copies = world
         .runtime
-        .block_on(copy_bare(Work { location: "ns/log", ..world.work() }, &world.ordered))
+        .block_on(copy_bare(RewriteContext { location: "ns/log", ..world.work() }, &world.ordered))
         .unwrap();
     assert!(
         copies.len() == 2 && copies.iter().all(|f| f.rows == 50 && f.value_counts.keys().all(|id| *id < 100))
@@ -404,6 +411,6 @@ fn only_values_that_do_not_fit_count_as_unfit() {
     let world = World::new(1, true, |n| {
         ["{}", r#"{"n":"x"}"#, r#"{"at":"x"}"#, "bad", r#"{"n":1}"#][n as usize % 5].into()
     });
-    let column = world.columns.outer().next().unwrap();
+    let column = world.columns.living_roots().next().unwrap();
     assert_eq!(world.runtime.block_on(count_unfit(&world.store, &world.ordered[0], column)), Ok(10));
 }

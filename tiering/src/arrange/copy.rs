@@ -1,15 +1,15 @@
 //! Copies ordered files page by page without their typed columns, for `<table>_log`.
 
 use super::output::JobOutput;
-use super::{Work, input};
+use super::{RewriteContext, input};
 use crate::LakeError;
 use crate::cold::seal;
 use crate::columns::FIRST_ID;
 use crate::iceberg::manifest::DataFile;
-use crate::layout::FileName;
+use crate::layout::OrderedFileName;
 use crate::rewrite::fill::splice;
-use crate::verify::Input;
-use crate::write::parquet::{PROPERTIES, Pieces};
+use crate::verify::ParquetInput;
+use crate::write::parquet::{FilePieces, WRITER_PROPERTIES};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use parquet::errors::ParquetError;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// Copies a file's fixed columns, and returns the new footer and bytes. `rest_id` is the column that marks a file without the
 /// records' values, so the copy keeps it.
 fn without_typed_columns(
-    source: &Input,
+    source: &ParquetInput,
     rest_id: Option<i32>,
 ) -> Result<(ParquetMetaData, Vec<Bytes>), ParquetError> {
     let metadata = splice::metadata(source)?;
@@ -33,7 +33,11 @@ fn without_typed_columns(
 
     let fields = schema.root_schema().get_fields().iter().filter(|root| is_kept(root)).cloned().collect();
     let root = Type::group_type_builder(schema.name()).with_fields(fields).build()?;
-    let mut out = SerializedFileWriter::new(Pieces::default(), Arc::new(root), Arc::new(PROPERTIES.clone()))?;
+    let mut out = SerializedFileWriter::new(
+        FilePieces::default(),
+        Arc::new(root),
+        Arc::new(WRITER_PROPERTIES.clone()),
+    )?;
 
     for group in 0..metadata.num_row_groups() {
         let mut writer = out.next_row_group()?;
@@ -53,21 +57,21 @@ fn without_typed_columns(
 }
 
 /// Copies ordered files without their typed columns, and checks that the copies have the same records.
-pub async fn copy_bare(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
+pub async fn copy_bare(work: RewriteContext<'_>, inputs: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
     let rest_id = work.columns.rest().map(|(_, rest)| rest.id);
     let mut output = JobOutput::new(work);
 
-    for group in input::groups(inputs) {
+    for group in input::data_file_groups(inputs) {
         let opening = group.iter().map(|file| input::open(work.store, work.spill, file, work.stop));
         let sources = try_join_all(opening).await?;
 
         for (file, source) in group.into_iter().zip(sources) {
-            let name =
-                FileName::parse(&file.path).ok_or_else(|| input::damaged(file, "it is not ordered"))?;
+            let name = OrderedFileName::parse(&file.path)
+                .ok_or_else(|| input::damaged(file, "it is not ordered"))?;
             let (footer, parts) =
                 without_typed_columns(&source, rest_id).map_err(|e| input::damaged(file, e))?;
 
-            let new_name = FileName { random: output.random() as u32, ..name };
+            let new_name = OrderedFileName { random: output.random() as u32, ..name };
             output.add(new_name.path(work.location), name.day, parts, &footer);
             output.make_room().await?;
         }

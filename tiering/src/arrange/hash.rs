@@ -2,7 +2,7 @@
 
 use super::keys::ScalarColumn;
 use crate::LakeError;
-use crate::iceberg::transform::Value;
+use crate::iceberg::transform::Datum;
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, RecordBatch};
 use arrow_schema::DataType;
@@ -73,9 +73,9 @@ fn mix_scalars(hashes: &mut [u64], column: &ArrayRef) -> Result<(), LakeError> {
     let cells = ScalarColumn::of(column)?;
     for (row, hash) in hashes.iter_mut().enumerate() {
         *hash = match cells.get(row) {
-            Value::Null => mix(*hash, 0),
-            Value::Number(number) => mix(mix(*hash, number as u64), (number >> 64) as u64),
-            Value::Bytes(bytes) => XxHash64::oneshot(*hash, &bytes),
+            Datum::Null => mix(*hash, 0),
+            Datum::Number(number) => mix(mix(*hash, number as u64), (number >> 64) as u64),
+            Datum::Bytes(bytes) => XxHash64::oneshot(*hash, &bytes),
         };
     }
     Ok(())

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a file that is read whole is checked against its checksums first, so that no damage gets new ones.
 
-use super::{Failure, Work};
+use super::{ArrangeFailure, RewriteContext};
 use crate::LakeError::{self, Damaged, Retry, Stopped};
 use crate::cold::seal::{self, PageChecksums};
 use crate::cold::{FetchedBytes, SparseFile};
@@ -15,9 +15,9 @@ use crate::rewrite::compact::BATCH_ROWS;
 use crate::row_error;
 use crate::schema;
 use crate::store::Store;
-use crate::verify::{Input, SizedFile, at_once};
-use crate::write::parquet::{DROPPED, batch_rows, conformed};
-use crate::write::shared::{self, Span};
+use crate::verify::{ParquetInput, SizedFile, fetch_groups};
+use crate::write::parquet::{DROPPED, batch_rows, conform_batch};
+use crate::write::shared::{self, PartitionSpan};
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, RecordBatch};
 use arrow_schema::SchemaRef;
@@ -57,8 +57,8 @@ pub fn damaged(file: &DataFile, why: impl Display) -> LakeError {
 }
 
 /// Names the file as the input that has failed, if it is damaged.
-pub fn blame(file: &DataFile, why: LakeError) -> Failure {
-    Failure { input: matches!(why, Damaged(_)).then(|| file.path.clone()), why }
+pub fn blame(file: &DataFile, why: LakeError) -> ArrangeFailure {
+    ArrangeFailure { input: matches!(why, Damaged(_)).then(|| file.path.clone()), why }
 }
 
 /// Reads exactly these bytes of a file from the store.
@@ -111,15 +111,14 @@ fn pages_end(footer: &[u8], file_len: u64) -> Result<Option<u64>, ()> {
 }
 
 /// The end of a file, with what its footer says.
-// RENAME: DataFileFooter
-pub struct Footer {
+pub struct DataFileFooter {
     pub metadata: Arc<ParquetMetaData>,
     tail: FetchedBytes,
 }
 
-impl Footer {
+impl DataFileFooter {
     /// Fetches and parses a footer. Its checksum is checked first, if it has one.
-    pub async fn read(store: &Store, file: &DataFile) -> Result<Footer, LakeError> {
+    pub async fn read(store: &Store, file: &DataFile) -> Result<DataFileFooter, LakeError> {
         let file_len = file.bytes as u64;
         let broken = || damaged(file, FOOTER_DAMAGED);
 
@@ -135,7 +134,7 @@ impl Footer {
         let metadata =
             ParquetMetaDataReader::new().parse_and_finish(&footer).map_err(|e| damaged(file, e))?;
         let tail = FetchedBytes { start: file_len - tail.len() as u64, bytes: tail };
-        Ok(Footer { metadata: Arc::new(metadata), tail })
+        Ok(DataFileFooter { metadata: Arc::new(metadata), tail })
     }
 
     /// The value of a key in the footer's key-value metadata.
@@ -145,10 +144,10 @@ impl Footer {
     }
 
     /// The ranges of offsets that the file covers, whether it is arranged or ordered.
-    pub fn ranges(&self, file: &DataFile) -> Result<Vec<Span>, LakeError> {
+    pub fn ranges(&self, file: &DataFile) -> Result<Vec<PartitionSpan>, LakeError> {
         let spans = match self.pair(RANGES) {
-            Some(text) => shared::parse(text),
-            None => shared::of_footer(&self.metadata),
+            Some(text) => shared::parse_spans(text),
+            None => shared::spans_of_footer(&self.metadata),
         };
         spans.ok_or_else(|| damaged(file, "it does not say which offsets it has"))
     }
@@ -198,16 +197,16 @@ impl Footer {
 pub fn footers<'a>(
     store: &'a Store,
     files: &'a [DataFile],
-) -> impl Stream<Item = Result<(&'a DataFile, Footer), Failure>> {
+) -> impl Stream<Item = Result<(&'a DataFile, DataFileFooter), ArrangeFailure>> {
     let read_footer = move |file| async move {
-        let footer = Footer::read(store, file).await.map_err(|why| blame(file, why))?;
+        let footer = DataFileFooter::read(store, file).await.map_err(|why| blame(file, why))?;
         Ok((file, footer))
     };
     stream::iter(files).map(read_footer).buffered(FOOTERS_AT_ONCE)
 }
 
 /// Sorts ranges, and joins those that touch or overlap. Their row counts then only tell whether they have any rows.
-pub fn united(mut spans: Vec<Span>) -> Vec<Span> {
+pub fn united(mut spans: Vec<PartitionSpan>) -> Vec<PartitionSpan> {
     spans.sort();
     spans.dedup_by(|next, last| {
         let touches = last.partition == next.partition && next.base <= last.end;
@@ -221,7 +220,7 @@ pub fn united(mut spans: Vec<Span>) -> Vec<Span> {
 }
 
 /// The offsets that these files cover, ordered or arranged, sorted and joined. An arranged file shares its ranges with others.
-pub async fn ranges(store: &Store, files: &[DataFile]) -> Result<Vec<Span>, LakeError> {
+pub async fn ranges(store: &Store, files: &[DataFile]) -> Result<Vec<PartitionSpan>, LakeError> {
     let mut covered = Vec::new();
     let mut footers = std::pin::pin!(footers(store, files));
 
@@ -237,7 +236,7 @@ pub async fn ranges(store: &Store, files: &[DataFile]) -> Result<Vec<Span>, Lake
 pub struct FileLot {
     pub files: Vec<DataFile>,
     /// The offsets that the files cover, sorted and joined.
-    pub ranges: Vec<Span>,
+    pub ranges: Vec<PartitionSpan>,
     provenance: Option<Provenance>,
     /// Bad records were left out of some file.
     has_dropped: bool,
@@ -245,8 +244,9 @@ pub struct FileLot {
 
 impl FileLot {
     /// Adds a file. Returns false if it does not go with the others.
-    pub fn add(&mut self, file: &DataFile, footer: &Footer) -> Result<bool, LakeError> {
-        let Some(provenance) = Provenance::of(&footer.metadata).joined(self.provenance.as_ref()) else {
+    pub fn add(&mut self, file: &DataFile, footer: &DataFileFooter) -> Result<bool, LakeError> {
+        let Some(provenance) = Provenance::from_footer(&footer.metadata).joined(self.provenance.as_ref())
+        else {
             return Ok(false);
         };
         if let Some(first) = self.files.first() {
@@ -285,7 +285,7 @@ impl FileLot {
 }
 
 /// Checks all bytes of a file against its checksums. An older file without any passes.
-fn check_checksums(input: &Input, stop: &StopFlag) -> Result<(), LakeError> {
+fn check_checksums(input: &ParquetInput, stop: &StopFlag) -> Result<(), LakeError> {
     let file_len = input.len();
     let broken = || Damaged(FOOTER_DAMAGED.into());
     let read = |range: Range<u64>| {
@@ -313,7 +313,7 @@ fn check_checksums(input: &Input, stop: &StopFlag) -> Result<(), LakeError> {
 }
 
 /// Copies a file from a bucket into the folder `spill`, with one part in memory at a time.
-async fn download(store: &Store, spill: &Path, file: &DataFile) -> Result<Input, LakeError> {
+async fn download(store: &Store, spill: &Path, file: &DataFile) -> Result<ParquetInput, LakeError> {
     let file_len = file.bytes as u64;
     let mut copy = Spill::create(spill).map_err(spill_failed)?;
 
@@ -321,18 +321,23 @@ async fn download(store: &Store, spill: &Path, file: &DataFile) -> Result<Input,
         let part = fetch(store, file, start..file_len.min(start + PART_BYTES)).await?;
         copy.write_all(&part).map_err(spill_failed)?;
     }
-    copy.finish().and_then(Input::spilled).map_err(spill_failed)
+    copy.finish().and_then(ParquetInput::spilled).map_err(spill_failed)
 }
 
 /// Opens a whole file, and checks it against its checksums.
-pub async fn open(store: &Store, spill: &Path, file: &DataFile, stop: &StopFlag) -> Result<Input, LakeError> {
+pub async fn open(
+    store: &Store,
+    spill: &Path,
+    file: &DataFile,
+    stop: &StopFlag,
+) -> Result<ParquetInput, LakeError> {
     let len = file.bytes as u64;
     let input = match store.path_of(&file.path).and_then(|path| store.local_path(&path)) {
-        Some(local) => File::open(local).and_then(Input::local).map_err(|e| match e.kind() {
+        Some(local) => File::open(local).and_then(ParquetInput::local).map_err(|e| match e.kind() {
             std::io::ErrorKind::NotFound => damaged(file, "it is missing"),
             _ => Retry(format!("{}: {e}", file.path)),
         })?,
-        None if len <= PART_BYTES => Input::Fetched(fetch(store, file, 0..len).await?),
+        None if len <= PART_BYTES => ParquetInput::Fetched(fetch(store, file, 0..len).await?),
         None => download(store, spill, file).await?,
     };
 
@@ -341,19 +346,18 @@ pub async fn open(store: &Store, spill: &Path, file: &DataFile, stop: &StopFlag)
 }
 
 /// Splits files into the groups that are fetched together.
-// RENAME: data_file_groups
-pub fn groups(files: &[DataFile]) -> Vec<Vec<&DataFile>> {
-    at_once(files.iter().map(|file| SizedFile { file, bytes: file.bytes }).collect())
+pub fn data_file_groups(files: &[DataFile]) -> Vec<Vec<&DataFile>> {
+    fetch_groups(files.iter().map(|file| SizedFile { file, bytes: file.bytes }).collect())
 }
 
 /// Gives `each` all rows of the files, with the columns of `schema`.
 pub async fn read_all(
-    work: Work<'_>,
+    work: RewriteContext<'_>,
     files: &[DataFile],
     schema: &SchemaRef,
     each: &mut dyn FnMut(&DataFile, RecordBatch) -> Result<(), LakeError>,
-) -> Result<(), Failure> {
-    for group in groups(files) {
+) -> Result<(), ArrangeFailure> {
+    for group in data_file_groups(files) {
         let opened = join_all(group.iter().map(|file| open(work.store, work.spill, file, work.stop))).await;
         for (file, input) in group.into_iter().zip(opened) {
             let input = input.map_err(|why| blame(file, why))?;
@@ -366,7 +370,7 @@ pub async fn read_all(
 /// Gives `each` all rows of one opened file, with the columns of `schema`.
 fn read_file(
     file: &DataFile,
-    input: Input,
+    input: ParquetInput,
     schema: &SchemaRef,
     stop: &StopFlag,
     each: &mut dyn FnMut(&DataFile, RecordBatch) -> Result<(), LakeError>,
@@ -380,7 +384,7 @@ fn read_file(
             return Err(Stopped);
         }
         let mut batch = batch.map_err(|e| damaged(file, e))?;
-        batch = conformed(schema, &batch).map_err(|e| damaged(file, e))?;
+        batch = conform_batch(schema, &batch).map_err(|e| damaged(file, e))?;
         each(file, batch)?;
     }
     Ok(())
@@ -394,7 +398,7 @@ pub async fn count_unfit(store: &Store, file: &DataFile, column: &Column) -> Res
         Ok(())
     };
 
-    let footer = Footer::read(store, file).await?;
+    let footer = DataFileFooter::read(store, file).await?;
     footer.columns(store, file, &[id_by_name(schema::ERROR), column.id], &mut add_batch).await?;
     Ok(count)
 }

@@ -7,11 +7,11 @@
 //! A slot is the number of a partition that gets files of its own.
 
 use crate::LakeError::{self, Damaged};
-use crate::columns::Kind;
+use crate::columns::ColumnKind;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{id_by_name, id_of};
-use crate::iceberg::spec::{Field, SortKey, Spec};
-use crate::iceberg::transform::{Transform, Value};
+use crate::iceberg::spec::{PartitionField, PartitionSpec, SortKey};
+use crate::iceberg::transform::{Datum, Transform};
 use crate::schema;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{
@@ -93,9 +93,9 @@ impl<'a> ScalarColumn<'a> {
     }
 
     #[inline(always)]
-    pub fn get(&self, row: usize) -> Value<'a> {
+    pub fn get(&self, row: usize) -> Datum<'a> {
         if self.nulls.is_some_and(|nulls| nulls.is_null(row)) {
-            return Value::Null;
+            return Datum::Null;
         }
 
         let number = match self.values {
@@ -107,20 +107,20 @@ impl<'a> ScalarColumn<'a> {
             ScalarBuffers::Floats(floats) => floats.get(row).copied().map(f64::from).map(sortable_bits),
             ScalarBuffers::Doubles(doubles) => doubles.get(row).copied().map(sortable_bits),
             ScalarBuffers::Bytes { offsets, data } => {
-                let Some([start, end, ..]) = offsets.get(row..) else { return Value::Null };
-                return Value::Bytes(data.get(*start as usize..*end as usize).unwrap_or_default().into());
+                let Some([start, end, ..]) = offsets.get(row..) else { return Datum::Null };
+                return Datum::Bytes(data.get(*start as usize..*end as usize).unwrap_or_default().into());
             }
         };
-        number.map_or(Value::Null, Value::Number)
+        number.map_or(Datum::Null, Datum::Number)
     }
 }
 
 /// Appends bytes that sort like the value, and that no other value's bytes begin with.
 #[inline]
-pub fn encode(out: &mut Vec<u8>, value: &Value<'_>) {
+pub fn encode(out: &mut Vec<u8>, value: &Datum<'_>) {
     match value {
-        Value::Null => out.push(0),
-        Value::Number(number) => {
+        Datum::Null => out.push(0),
+        Datum::Number(number) => {
             // Leading bytes that only repeat the sign are left out. The first byte orders numbers by sign and length.
             let magnitude = number ^ (number >> 127);
             let len = 16 - (magnitude.leading_zeros() / 8) as u8;
@@ -131,7 +131,7 @@ pub fn encode(out: &mut Vec<u8>, value: &Value<'_>) {
             out.extend_from_slice(&number.unbounded_shl(128 - 8 * u32::from(len)).to_be_bytes());
             out.truncate(end);
         }
-        Value::Bytes(bytes) => {
+        Datum::Bytes(bytes) => {
             // Two zeros end the value, so each zero within it is escaped with 0xff.
             out.push(1);
             for part in bytes.split_inclusive(|byte| *byte == 0) {
@@ -146,7 +146,7 @@ pub fn encode(out: &mut Vec<u8>, value: &Value<'_>) {
 }
 
 /// Bytes that sort like this list of values.
-pub fn encoded(values: &[Value<'_>]) -> Vec<u8> {
+pub fn encoded(values: &[Datum<'_>]) -> Vec<u8> {
     let mut out = Vec::new();
     for value in values {
         encode(&mut out, value);
@@ -156,15 +156,19 @@ pub fn encoded(values: &[Value<'_>]) -> Vec<u8> {
 
 /// Whether a partition with this value in `field` may get files of its own.
 #[inline]
-fn may_have_files(field: &Field, value: &Value<'_>) -> bool {
+fn may_have_files(field: &PartitionField, value: &Datum<'_>) -> bool {
     match value {
-        Value::Bytes(bytes) => bytes.len() <= VALUE_BYTES_MAX,
+        Datum::Bytes(bytes) => bytes.len() <= VALUE_BYTES_MAX,
         // DuckDB 1.5 truncates only the low 64 bits of a decimal in a query, and then skips the wrong partitions.
-        _ if matches!((field.transform, field.kind), (Transform::Truncate(_), Kind::Decimal(19.., _))) => {
+        _ if matches!(
+            (field.transform, field.kind),
+            (Transform::Truncate(_), ColumnKind::Decimal(19.., _))
+        ) =>
+        {
             false
         }
         // DuckDB 1.5 rounds such a time of a query towards 1970, and so skips the partition that has its rows.
-        Value::Number(..0) if field.kind != Kind::Date => {
+        Datum::Number(..0) if field.kind != ColumnKind::Date => {
             !matches!(field.transform, Transform::Month | Transform::Day | Transform::Hour)
         }
         _ => true,
@@ -173,8 +177,8 @@ fn may_have_files(field: &Field, value: &Value<'_>) -> bool {
 
 /// DuckDB 1.5 truncates the text of a query by grapheme clusters, and Iceberg by code points. They agree on text that is not
 /// cut, and on scripts whose characters never join.
-fn is_cut_alike(value: &Value<'_>, width: usize) -> bool {
-    let Value::Bytes(bytes) = value else { return true };
+fn is_cut_alike(value: &Datum<'_>, width: usize) -> bool {
+    let Datum::Bytes(bytes) = value else { return true };
     let text = std::str::from_utf8(bytes).unwrap_or_default();
     let is_cut = text.chars().nth(width).is_some();
     !is_cut || text.chars().take(width + 1).all(never_joins)
@@ -196,11 +200,11 @@ fn never_joins(character: char) -> bool {
 /// Computes the partition values of a batch's rows.
 pub struct Partitioner<'a> {
     /// Each partition field with its source column.
-    fields: Vec<(&'a Field, ScalarColumn<'a>)>,
+    fields: Vec<(&'a PartitionField, ScalarColumn<'a>)>,
 }
 
 impl<'a> Partitioner<'a> {
-    pub fn of(spec: Option<&'a Spec>, batch: &'a RecordBatch) -> Result<Partitioner<'a>, LakeError> {
+    pub fn of(spec: Option<&'a PartitionSpec>, batch: &'a RecordBatch) -> Result<Partitioner<'a>, LakeError> {
         let mut fields = Vec::new();
         for field in spec.iter().flat_map(|spec| &spec.fields) {
             fields.push((field, ScalarColumn::by_id(batch, field.source)?));
@@ -215,16 +219,16 @@ impl<'a> Partitioner<'a> {
         for (field, cells) in &self.fields {
             let value = field.transform.apply(field.kind, cells.get(row));
             fits &= value.as_ref().is_some_and(|value| may_have_files(field, value));
-            if let (Transform::Truncate(width), Kind::String) = (field.transform, field.kind) {
+            if let (Transform::Truncate(width), ColumnKind::String) = (field.transform, field.kind) {
                 fits &= is_cut_alike(&cells.get(row), width as usize);
             }
-            encode(out, &value.unwrap_or(Value::Null));
+            encode(out, &value.unwrap_or(Datum::Null));
         }
         fits
     }
 
     /// The row's partition values; `None` if a transform has no result for it.
-    pub fn values(&self, row: usize) -> Option<Vec<Value<'static>>> {
+    pub fn values(&self, row: usize) -> Option<Vec<Datum<'static>>> {
         let mut values = Vec::new();
         for (field, cells) in &self.fields {
             values.push(field.transform.apply(field.kind, cells.get(row))?.into_owned());
@@ -235,9 +239,8 @@ impl<'a> Partitioner<'a> {
 
 /// Makes the sort keys of rows. The default sorts by Kafka partition and offset alone.
 #[derive(Default)]
-// RENAME: SortKeyEncoder
-pub struct Keyer {
-    pub spec: Option<Arc<Spec>>,
+pub struct SortKeyEncoder {
+    pub spec: Option<Arc<PartitionSpec>>,
     /// The slot of each partition that gets files of its own, by its encoded values.
     pub slots: HashMap<Vec<u8>, u16>,
     pub keys: Vec<SortKey>,
@@ -269,7 +272,7 @@ pub fn slot(key: &[u8]) -> u16 {
     key.first_chunk().map_or(REST, |slot| u16::from_be_bytes(*slot))
 }
 
-impl Keyer {
+impl SortKeyEncoder {
     pub fn keys(&self, batch: &RecordBatch) -> Result<RowKeys, LakeError> {
         let partitioner = Partitioner::of(self.spec.as_deref(), batch)?;
         let tie_breakers = [schema::PARTITION, schema::OFFSET]
@@ -333,7 +336,7 @@ pub fn may_have<'a>(files: impl Iterator<Item = &'a DataFile>, column: i32, valu
 }
 
 /// The partition values that `field` makes of `values`; `None` if these have another type than its source column.
-fn transformed<'a>(field: &Field, values: &'a dyn Array) -> Option<Vec<Value<'a>>> {
+fn transformed<'a>(field: &PartitionField, values: &'a dyn Array) -> Option<Vec<Datum<'a>>> {
     if field.kind.data_type()? != *values.data_type() {
         return None;
     }
@@ -347,20 +350,20 @@ mod tests {
     use proptest::prelude::*;
 
     fn pair(
-        values: impl Strategy<Value = Value<'static>> + Clone,
-    ) -> impl Strategy<Value = [[Value<'static>; 2]; 2]> {
-        prop::array::uniform2(prop::array::uniform2(prop_oneof![1 => Just(Value::Null), 5 => values]))
+        values: impl Strategy<Value = Datum<'static>> + Clone,
+    ) -> impl Strategy<Value = [[Datum<'static>; 2]; 2]> {
+        prop::array::uniform2(prop::array::uniform2(prop_oneof![1 => Just(Datum::Null), 5 => values]))
     }
 
     proptest! {
         #[test]
-        fn numbers_sort_as_their_bytes([a, b] in pair((any::<i128>(), 0..128u32).prop_map(|(n, by)| Value::Number(n >> by)))) {
+        fn numbers_sort_as_their_bytes([a, b] in pair((any::<i128>(), 0..128u32).prop_map(|(n, by)| Datum::Number(n >> by)))) {
             prop_assert_eq!(encoded(&a).cmp(&encoded(&b)), a.cmp(&b));
         }
 
         #[test]
         fn texts_sort_as_their_bytes(
-            [a, b] in pair(prop::collection::vec(prop::sample::select(vec![0u8, 1, 255]), 0..4).prop_map(|b| Value::Bytes(b.into())))
+            [a, b] in pair(prop::collection::vec(prop::sample::select(vec![0u8, 1, 255]), 0..4).prop_map(|b| Datum::Bytes(b.into())))
         ) {
             prop_assert_eq!(encoded(&a).cmp(&encoded(&b)), a.cmp(&b));
         }

@@ -28,14 +28,14 @@ mod arrange_test;
 pub use copy::copy_bare;
 pub use input::{count_unfit, ranges};
 pub use keys::may_have;
-pub use partition::{Arranged, Target, arrange};
+pub use partition::{ArrangeOutcome, ArrangeTarget, arrange};
 pub use restore::restore_order;
 
 use crate::LakeError;
 use crate::columns::Columns;
 use crate::pool::StopFlag;
 use crate::store::Store;
-use crate::write::convert::Attempts;
+use crate::write::convert::AttemptedPaths;
 use protocol::ids::TopicId;
 use std::path::Path;
 
@@ -44,23 +44,21 @@ pub const SPILL_BYTES: u64 = 1 << 30;
 
 /// The sizes at which a job spills and ends a file, in bytes. Tests make them small.
 #[derive(Clone, Copy, Debug)]
-// RENAME: RewriteSizes
-pub struct Sizes {
+pub struct RewriteSizes {
     pub run: usize,
     pub file: usize,
 }
 
-impl Default for Sizes {
-    fn default() -> Sizes {
+impl Default for RewriteSizes {
+    fn default() -> RewriteSizes {
         // A file is held whole until it is stored. With 128 MiB, a merge took more than the 256 MiB that a job may have.
-        Sizes { run: 64 << 20, file: 64 << 20 }
+        RewriteSizes { run: 64 << 20, file: 64 << 20 }
     }
 }
 
 /// What every job that rewrites a table's files needs.
 #[derive(Clone, Copy)]
-// RENAME: RewriteContext
-pub struct Work<'a> {
+pub struct RewriteContext<'a> {
     pub store: &'a Store,
     /// A folder for files without names, which go with the job or the process.
     pub spill: &'a Path,
@@ -71,23 +69,22 @@ pub struct Work<'a> {
     pub columns: &'a Columns,
     /// A random number that makes the names of the new files unique.
     pub random: u64,
-    pub sizes: Sizes,
+    pub sizes: RewriteSizes,
     /// The job notes each path here before it stores a file there.
-    pub attempts: &'a Attempts,
+    pub attempts: &'a AttemptedPaths,
     pub stop: &'a StopFlag,
 }
 
 /// Why a job has failed, and which input is to blame.
 #[derive(Debug)]
-// RENAME: ArrangeFailure
-pub struct Failure {
+pub struct ArrangeFailure {
     pub why: LakeError,
     /// The URI of the input that is damaged, if that is the reason.
     pub input: Option<String>,
 }
 
-impl From<LakeError> for Failure {
-    fn from(why: LakeError) -> Failure {
-        Failure { why, input: None }
+impl From<LakeError> for ArrangeFailure {
+    fn from(why: LakeError) -> ArrangeFailure {
+        ArrangeFailure { why, input: None }
     }
 }

@@ -4,14 +4,14 @@
 //! rows is that of the inputs.
 
 use super::hash::ContentSum;
-use super::keys::{self, Keyer, REST, ScalarColumn};
-use super::{Work, input};
+use super::keys::{self, REST, ScalarColumn, SortKeyEncoder};
+use super::{RewriteContext, input};
 use crate::LakeError::{self, Damaged, Stopped};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::id_by_name;
 use crate::iceberg::spec::{SortKey, UNSORTED};
 use crate::iceberg::stats;
-use crate::iceberg::transform::Value;
+use crate::iceberg::transform::Datum;
 use crate::layout::Day;
 use crate::store::{Store, StoreError};
 use crate::{crash_points, schema};
@@ -30,24 +30,23 @@ const STORED_BYTES_AT_ONCE: i64 = 8 << 20;
 const SETTLED_AT_ONCE: usize = 8;
 
 /// Checks that the rows of one file are where its manifest entry says.
-// RENAME: PlacementCheck
-pub struct Placed {
-    keyer: Keyer,
+pub struct PlacementCheck {
+    keyer: SortKeyEncoder,
     day: Day,
     /// The key of the last row, if the file claims an order.
     last_key: Option<Vec<u8>>,
 }
 
-impl Placed {
+impl PlacementCheck {
     /// `sort_keys` are those of the file's sort order, if that is known.
-    pub fn new(file: &DataFile, sort_keys: Option<&[SortKey]>) -> Placed {
+    pub fn new(file: &DataFile, sort_keys: Option<&[SortKey]>) -> PlacementCheck {
         // Only the file's own partition gets a slot, so a row of any other lands in the slot `REST`.
-        let keyer = Keyer {
+        let keyer = SortKeyEncoder {
             spec: file.partition.as_ref().map(|partition| partition.spec.clone()),
             slots: file.partition.iter().map(|partition| (keys::encoded(&partition.values), 0)).collect(),
             keys: sort_keys.unwrap_or_default().to_vec(),
         };
-        Placed { keyer, day: Day(file.day), last_key: sort_keys.map(|_| Vec::new()) }
+        PlacementCheck { keyer, day: Day(file.day), last_key: sort_keys.map(|_| Vec::new()) }
     }
 
     /// Checks the file's next rows.
@@ -57,7 +56,7 @@ impl Placed {
         let mut last_key = self.last_key.as_deref();
 
         for row in 0..batch.num_rows() {
-            if let Value::Number(append_us) = append_times.get(row)
+            if let Datum::Number(append_us) = append_times.get(row)
                 && Day::of_ms((append_us as i64).div_euclid(1000)) != self.day
             {
                 return Err(Damaged("a row is of another append day".into()));
@@ -90,17 +89,17 @@ struct ReadBackProof<'a> {
 
 impl ReadBackProof<'_> {
     /// Checks and sums up those of the stored files that it has not read yet.
-    async fn read_back(&mut self, work: Work<'_>, stored: &[DataFile]) -> Result<(), LakeError> {
+    async fn read_back(&mut self, work: RewriteContext<'_>, stored: &[DataFile]) -> Result<(), LakeError> {
         let unread = stored.get(self.files_read..).unwrap_or_default();
         self.files_read = stored.len();
 
         // The path and the check of the file that is being read.
-        let mut current: Option<(String, Placed)> = None;
+        let mut current: Option<(String, PlacementCheck)> = None;
         let mut check_batch = |file: &DataFile, batch: RecordBatch| {
             current.take_if(|(path, _)| *path != file.path);
             let sort_keys = if file.order == Some(UNSORTED) { None } else { Some(self.sort_keys) };
             let (_, placement) =
-                current.get_or_insert_with(|| (file.path.clone(), Placed::new(file, sort_keys)));
+                current.get_or_insert_with(|| (file.path.clone(), PlacementCheck::new(file, sort_keys)));
 
             placement.check(&batch).map_err(|why| input::damaged(file, why))?;
             self.sum.add(&batch)
@@ -131,7 +130,7 @@ impl UnstoredFile {
 
 /// The new files of a job, on their way into the store.
 pub struct JobOutput<'a> {
-    work: Work<'a>,
+    work: RewriteContext<'a>,
     proof: Option<ReadBackProof<'a>>,
     unstored: Vec<UnstoredFile>,
     unstored_bytes: i64,
@@ -144,7 +143,7 @@ pub struct JobOutput<'a> {
 
 impl<'a> JobOutput<'a> {
     /// Begins an output whose files the caller checks. End it with `stored`.
-    pub fn new(work: Work<'a>) -> JobOutput<'a> {
+    pub fn new(work: RewriteContext<'a>) -> JobOutput<'a> {
         JobOutput {
             work,
             proof: None,
@@ -157,7 +156,11 @@ impl<'a> JobOutput<'a> {
     }
 
     /// Begins an output that reads its files back. `sort_keys` apply to the files that claim an order. End it with `proven`.
-    pub fn proving(work: Work<'a>, schema: &'a SchemaRef, sort_keys: &'a [SortKey]) -> JobOutput<'a> {
+    pub fn proving(
+        work: RewriteContext<'a>,
+        schema: &'a SchemaRef,
+        sort_keys: &'a [SortKey],
+    ) -> JobOutput<'a> {
         let proof = ReadBackProof { schema, sort_keys, sum: ContentSum::default(), files_read: 0 };
         JobOutput { proof: Some(proof), ..JobOutput::new(work) }
     }
@@ -226,7 +229,11 @@ impl<'a> JobOutput<'a> {
 
         for paths in self.unsettled.chunks(SETTLED_AT_ONCE) {
             let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-            self.work.store.settle(&paths).await.map_err(|e| LakeError::at("syncing the new files", e))?;
+            self.work
+                .store
+                .make_durable(&paths)
+                .await
+                .map_err(|e| LakeError::at("syncing the new files", e))?;
         }
         Ok(())
     }

@@ -6,21 +6,21 @@
 
 use super::hash::ContentSum;
 use super::input::{self, FileLot, RANGES, blame};
-use super::keys::{self, Keyer, Partitioner, REST};
+use super::keys::{self, Partitioner, REST, SortKeyEncoder};
 use super::output::JobOutput;
-use super::sort::Sorter;
-use super::{Failure, Work};
+use super::sort::RowSorter;
+use super::{ArrangeFailure, RewriteContext};
 use crate::LakeError::{self, Damaged, Stopped};
 use crate::cold::rows::OTHER_COLUMNS;
 use crate::columns::Columns;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{SORT_ORDER_ID, SPEC_ID};
-use crate::iceberg::spec::{Partition, SortOrder, Spec, UNSORTED};
-use crate::iceberg::transform::Value;
-use crate::layout::{ArrangedName, Day};
+use crate::iceberg::spec::{FilePartition, PartitionSpec, SortOrder, UNSORTED};
+use crate::iceberg::transform::Datum;
+use crate::layout::{ArrangedFileName, Day};
 use crate::schema;
-use crate::write::parquet::{FileBuilder, Finished};
-use crate::write::shared::{self, Span};
+use crate::write::parquet::{DataFileBuilder, FinishedFile};
+use crate::write::shared::{self, PartitionSpan};
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};
@@ -32,21 +32,19 @@ use wrong::Rule;
 
 /// How files are to be arranged.
 #[derive(Clone, Debug)]
-// RENAME: ArrangeTarget
-pub struct Target {
+pub struct ArrangeTarget {
     /// The partition spec. Without one the rows are only sorted.
-    pub spec: Option<Arc<Spec>>,
+    pub spec: Option<Arc<PartitionSpec>>,
     pub order: SortOrder,
     /// The partitions that get files of their own in any case.
-    pub existing: BTreeSet<Vec<Value<'static>>>,
+    pub existing: BTreeSet<Vec<Datum<'static>>>,
     /// How many further partitions may get files of their own, up to `u16::MAX - 1` in all.
     pub room: usize,
 }
 
 /// The inputs that were taken, and the files that have their rows.
 #[derive(Debug)]
-// RENAME: ArrangeOutcome
-pub struct Arranged {
+pub struct ArrangeOutcome {
     pub taken: Vec<DataFile>,
     pub files: Vec<DataFile>,
 }
@@ -73,7 +71,7 @@ impl FrequentValues {
     }
 
     /// Counts the encoded partition values of a batch's rows, unless they cannot have files of their own.
-    fn add_partitions(&mut self, spec: Option<&Spec>, batch: &RecordBatch) -> Result<(), LakeError> {
+    fn add_partitions(&mut self, spec: Option<&PartitionSpec>, batch: &RecordBatch) -> Result<(), LakeError> {
         let partitioner = Partitioner::of(spec, batch)?;
         let mut encoded = Vec::new();
 
@@ -96,7 +94,11 @@ impl FrequentValues {
 }
 
 /// Chooses the inputs that go together, and the partitions that get files of their own.
-async fn survey(work: Work<'_>, inputs: &[DataFile], target: &Target) -> Result<(FileLot, Keyer), Failure> {
+async fn survey(
+    work: RewriteContext<'_>,
+    inputs: &[DataFile],
+    target: &ArrangeTarget,
+) -> Result<(FileLot, SortKeyEncoder), ArrangeFailure> {
     let spec = target.spec.as_deref();
     let source_ids: Vec<i32> = spec.iter().flat_map(|spec| &spec.fields).map(|field| field.source).collect();
     let may_add_partitions = !source_ids.is_empty() && target.room > 0;
@@ -124,7 +126,7 @@ async fn survey(work: Work<'_>, inputs: &[DataFile], target: &Target) -> Result<
     partitions.extend(new_partitions);
 
     let slots = partitions.into_iter().zip(0..REST).collect();
-    Ok((lot, Keyer { spec: target.spec.clone(), slots, keys: target.order.keys.clone() }))
+    Ok((lot, SortKeyEncoder { spec: target.spec.clone(), slots, keys: target.order.keys.clone() }))
 }
 
 /// Where a row's record is in its topic.
@@ -134,8 +136,9 @@ pub(crate) struct RecordPosition {
 }
 
 /// The Kafka partition and the offset of each row.
-// RENAME: partitions_and_offsets
-pub(crate) fn places(batch: &RecordBatch) -> Result<impl Iterator<Item = RecordPosition>, LakeError> {
+pub(crate) fn partitions_and_offsets(
+    batch: &RecordBatch,
+) -> Result<impl Iterator<Item = RecordPosition>, LakeError> {
     let partitions =
         batch.column_by_name(schema::PARTITION).and_then(|all| all.as_primitive_opt::<Int32Type>());
     let offsets = batch.column_by_name(schema::OFFSET).and_then(|all| all.as_primitive_opt::<Int64Type>());
@@ -149,16 +152,16 @@ pub(crate) fn places(batch: &RecordBatch) -> Result<impl Iterator<Item = RecordP
 /// The arranged file that is being written.
 struct OpenFile {
     slot: u16,
-    partition: Option<Partition>,
-    builder: FileBuilder,
+    partition: Option<FilePartition>,
+    builder: DataFileBuilder,
     /// How many rows it has of each range of the lot.
     rows_by_range: Vec<u64>,
 }
 
 /// Cuts sorted rows into files, none of which has rows of two slots.
 struct ArrangedWriter<'a> {
-    work: Work<'a>,
-    target: &'a Target,
+    work: RewriteContext<'a>,
+    target: &'a ArrangeTarget,
     lot: &'a FileLot,
     columns: &'a Columns,
     day: Day,
@@ -172,11 +175,11 @@ impl ArrangedWriter<'_> {
         let is_partitioned = slot != REST || wrong::is(Rule::RestFileHasSpec);
         let spec = if is_partitioned { self.target.spec.clone() } else { None };
         let values = Partitioner::of(spec.as_deref(), rows)?.values(0);
-        let partition = spec.zip(values).map(|(spec, values)| Partition { spec, values });
+        let partition = spec.zip(values).map(|(spec, values)| FilePartition { spec, values });
 
         let sorted_ids: Vec<i32> = self.target.order.keys.iter().map(|key| key.source).collect();
-        let builder =
-            FileBuilder::arranged(self.work.topic, self.columns, &sorted_ids).map_err(LakeError::damaged)?;
+        let builder = DataFileBuilder::arranged(self.work.topic, self.columns, &sorted_ids)
+            .map_err(LakeError::damaged)?;
         Ok(OpenFile { slot, partition, builder, rows_by_range: vec![0; self.lot.ranges.len()] })
     }
 
@@ -193,7 +196,7 @@ impl ArrangedWriter<'_> {
             None => self.begin(slot, rows)?,
         };
 
-        for RecordPosition { partition, offset } in places(rows)? {
+        for RecordPosition { partition, offset } in partitions_and_offsets(rows)? {
             let range = self.lot.range_of(partition, offset)?;
             let Some(count) = open.rows_by_range.get_mut(range) else {
                 return Err(Damaged("a row is in a range that its lot does not have".into()));
@@ -216,21 +219,21 @@ impl ArrangedWriter<'_> {
         for (span, rows) in self.lot.ranges.iter().zip(rows_by_range) {
             // Each file keeps the ranges without rows, because a cold table must go on covering them.
             if rows > 0 || span.rows == 0 {
-                covered.push(Span { rows, ..*span });
+                covered.push(PartitionSpan { rows, ..*span });
             }
         }
-        builder.say(RANGES, shared::text(&covered));
+        builder.add_footer_pair(RANGES, shared::format_spans(&covered));
         for (key, value) in self.lot.footer_pairs() {
-            builder.say(key, value);
+            builder.add_footer_pair(key, value);
         }
-        let Finished { parts, footer, .. } = builder.finish(0).map_err(LakeError::damaged)?;
+        let FinishedFile { parts, footer, .. } = builder.finish(0).map_err(LakeError::damaged)?;
 
         // A rest file is sorted by its partition values first, which no sort order of the table says.
         let is_rest_file = partition.is_none() && self.target.spec.is_some();
         let order_id = if is_rest_file { UNSORTED } else { self.target.order.id };
 
         let spec_id = self.target.spec.as_ref().map_or(SPEC_ID, |spec| spec.id);
-        let name = ArrangedName { day: self.day, spec_id, random: self.output.random() };
+        let name = ArrangedFileName { day: self.day, spec_id, random: self.output.random() };
         let file = self.output.add(name.path(self.work.location), self.day, parts, &footer);
         file.partition = partition;
         file.order = (order_id != SORT_ORDER_ID).then_some(order_id);
@@ -240,15 +243,21 @@ impl ArrangedWriter<'_> {
 
 /// Arranges ordered files, or merges arranged ones. All must be of one append day and have the same columns. Those that were
 /// decoded otherwise than the first are left out.
-pub async fn arrange(work: Work<'_>, inputs: &[DataFile], target: &Target) -> Result<Arranged, Failure> {
+pub async fn arrange(
+    work: RewriteContext<'_>,
+    inputs: &[DataFile],
+    target: &ArrangeTarget,
+) -> Result<ArrangeOutcome, ArrangeFailure> {
     let (lot, keyer) = survey(work, inputs, target).await?;
-    let Some(first) = lot.files.first() else { return Ok(Arranged { taken: Vec::new(), files: Vec::new() }) };
+    let Some(first) = lot.files.first() else {
+        return Ok(ArrangeOutcome { taken: Vec::new(), files: Vec::new() });
+    };
     let day = Day(first.day);
     let columns = work.columns.of_file(|id| first.value_counts.contains_key(&id));
-    let schema = schema::with(&columns);
+    let schema = schema::with_typed_columns(&columns);
 
     let mut input_sum = ContentSum::default();
-    let mut sorter = Sorter::new(Arc::new(keyer), work.spill, work.sizes.run, work.stop);
+    let mut sorter = RowSorter::new(Arc::new(keyer), work.spill, work.sizes.run, work.stop);
     let mut add_batch = |_: &DataFile, batch: RecordBatch| {
         input_sum.add(&batch)?;
         sorter.push(batch)
@@ -274,5 +283,5 @@ pub async fn arrange(work: Work<'_>, inputs: &[DataFile], target: &Target) -> Re
     drop(sorted);
     writer.close()?;
     let files = writer.output.proven(input_sum).await?;
-    Ok(Arranged { taken: lot.files, files })
+    Ok(ArrangeOutcome { taken: lot.files, files })
 }

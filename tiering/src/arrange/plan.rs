@@ -4,9 +4,9 @@
 
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::id_by_name;
-use crate::iceberg::transform::Value;
-use crate::layout::{ArrangedName, Day, FileName};
-use crate::rewrite::compact::{MERGE_AT, class};
+use crate::iceberg::transform::Datum;
+use crate::layout::{ArrangedFileName, Day, OrderedFileName};
+use crate::rewrite::compact::{MERGE_AT, size_class};
 use crate::schema;
 use std::collections::{BTreeMap, BTreeSet};
 use wrong::Rule;
@@ -19,8 +19,7 @@ const LARGE_BYTES: i64 = 32 << 20;
 
 /// The data files of one version of a table, and those of its `<table>_log`.
 #[derive(Clone, Debug, Default)]
-// RENAME: FilesByLayout
-pub struct Files {
+pub struct FilesByLayout {
     pub ordered: Vec<DataFile>,
     pub arranged: Vec<DataFile>,
     pub log: Vec<DataFile>,
@@ -28,8 +27,7 @@ pub struct Files {
 
 /// What is to be arranged next.
 #[derive(Debug, PartialEq, Eq)]
-// RENAME: NextLot
-pub enum Next {
+pub enum NextLot {
     Lot(Vec<DataFile>),
     /// The next lot is due at this wall time, in milliseconds.
     At(i64),
@@ -48,7 +46,7 @@ fn total_bytes(files: &[&DataFile]) -> i64 {
 
 /// The id of the spec that an arranged file was written for, even if it is a rest file.
 pub fn spec_id(file: &DataFile) -> i32 {
-    ArrangedName::parse(&file.path).map_or(0, |name| name.spec_id)
+    ArrangedFileName::parse(&file.path).map_or(0, |name| name.spec_id)
 }
 
 /// As many of the first files as one job takes, and at least one.
@@ -77,7 +75,7 @@ struct JobKey {
 /// What the files have in common that become due for a merge together.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct GroupKey<'a> {
-    partition: Option<&'a Vec<Value<'static>>>,
+    partition: Option<&'a Vec<Datum<'static>>>,
     /// Once a day is complete, its files have no class and are merged whatever their sizes.
     size_class: Option<u32>,
 }
@@ -104,17 +102,17 @@ fn due_files(groups: FileGroups<'_>) -> Vec<DataFile> {
     chosen
 }
 
-impl Files {
+impl FilesByLayout {
     /// Tells a table's files apart by their names. Those whose names are not ours are left out, and so are never touched.
-    pub fn of(table: Vec<DataFile>, log: Vec<DataFile>) -> Files {
+    pub fn of(table: Vec<DataFile>, log: Vec<DataFile>) -> FilesByLayout {
         let (arranged, mut ordered): (Vec<_>, Vec<_>) = table.into_iter().partition(DataFile::is_arranged);
-        ordered.retain(|file| FileName::parse(&file.path).is_some());
-        Files { ordered, arranged, log }
+        ordered.retain(|file| OrderedFileName::parse(&file.path).is_some());
+        FilesByLayout { ordered, arranged, log }
     }
 
     /// Chooses ordered files of the oldest day that has waited long enough or fills a job. `excluded` has the URIs of files
     /// that cannot be arranged.
-    pub fn next(&self, now_ms: i64, interval_ms: i64, excluded: &BTreeSet<String>) -> Next {
+    pub fn next(&self, now_ms: i64, interval_ms: i64, excluded: &BTreeSet<String>) -> NextLot {
         let mut waiting: Vec<&DataFile> =
             self.ordered.iter().filter(|file| !excluded.contains(&file.path)).collect();
         waiting.sort_by_cached_key(|file| (file.day, oldest_ms(file)));
@@ -128,13 +126,13 @@ impl Files {
                 let has_same_columns =
                     |file: &&DataFile| file.value_counts.keys().eq(oldest.value_counts.keys());
                 let lot = first_lot(same_day.iter().copied().filter(has_same_columns));
-                return Next::Lot(lot.into_iter().cloned().collect());
+                return NextLot::Lot(lot.into_iter().cloned().collect());
             }
             if earliest_due_ms.is_none_or(|earliest| due_ms < earliest) {
                 earliest_due_ms = Some(due_ms);
             }
         }
-        earliest_due_ms.map_or(Next::Nothing, Next::At)
+        earliest_due_ms.map_or(NextLot::Nothing, NextLot::At)
     }
 
     /// The arranged files to merge in one job: of each partition eight of a size, or all small ones once its day is complete.
@@ -153,7 +151,7 @@ impl Files {
             let is_day_complete = file.day < today.0 && !waiting_days.contains(&file.day);
             let group = GroupKey {
                 partition: file.partition.as_ref().map(|partition| &partition.values),
-                size_class: if is_day_complete { None } else { Some(class(file.bytes)) },
+                size_class: if is_day_complete { None } else { Some(size_class(file.bytes)) },
             };
             jobs.entry(job).or_default().entry(group).or_default().push(file);
         }
@@ -185,27 +183,37 @@ mod tests {
 
     fn file(day: i32, n: u64, bytes: i64, oldest_ms: i64) -> DataFile {
         let lower = [(id_by_name(schema::APPEND_TIME), (oldest_ms * 1000).to_le_bytes().to_vec())].into();
-        let path = ArrangedName { day: Day(day), spec_id: 1, random: n }.path("ns/t");
+        let path = ArrangedFileName { day: Day(day), spec_id: 1, random: n }.path("ns/t");
         DataFile { path, day, bytes, rows: 10, lower, ..DataFile::default() }
     }
 
     #[test]
     fn a_day_waits_for_its_interval_or_its_bytes() {
         let next = |ordered: &[DataFile], now_ms| {
-            Files { ordered: ordered.into(), ..Files::default() }.next(now_ms, 100, &BTreeSet::new())
+            FilesByLayout { ordered: ordered.into(), ..FilesByLayout::default() }.next(
+                now_ms,
+                100,
+                &BTreeSet::new(),
+            )
         };
         let all = [file(2, 0, 1, 70), file(1, 1, 1, 50), file(1, 2, 1, 20)];
-        assert_eq!((next(&[], 0), next(&all, 119)), (Next::Nothing, Next::At(120)));
-        assert_eq!(next(&all, 500), Next::Lot(vec![all[2].clone(), all[1].clone()]));
+        assert_eq!((next(&[], 0), next(&all, 119)), (NextLot::Nothing, NextLot::At(120)));
+        assert_eq!(next(&all, 500), NextLot::Lot(vec![all[2].clone(), all[1].clone()]));
 
         let large = [0, 1, 2].map(|n| file(1, n, 100 << 20, 0));
-        assert_eq!((next(&large[..2], 0), next(&large, 0)), (Next::At(100), Next::Lot(large[..2].into())));
+        assert_eq!(
+            (next(&large[..2], 0), next(&large, 0)),
+            (NextLot::At(100), NextLot::Lot(large[..2].into()))
+        );
     }
 
     #[test]
     fn merges_keep_to_a_day_and_wait_for_eight_until_it_is_complete() {
-        let count = |files: &Files, today| files.to_merge(Day(today), &BTreeSet::new()).len();
-        let mut files = Files { arranged: (0..7).map(|n| file(1, n, 1, 0)).collect(), ..Files::default() };
+        let count = |files: &FilesByLayout, today| files.to_merge(Day(today), &BTreeSet::new()).len();
+        let mut files = FilesByLayout {
+            arranged: (0..7).map(|n| file(1, n, 1, 0)).collect(),
+            ..FilesByLayout::default()
+        };
         files.arranged.extend([file(2, 7, 1, 0), file(1, 8, LARGE_BYTES, 0)]);
         assert_eq!([count(&files, 1), count(&files, 3)], [0, 7]);
 
@@ -222,7 +230,11 @@ mod tests {
     #[test]
     fn a_day_is_logged_if_the_copies_have_all_of_its_rows() {
         let arranged = vec![file(1, 0, 1, 0), file(1, 1, 1, 0), file(2, 2, 1, 0), file(3, 3, 1, 0)];
-        let files = Files { arranged, log: vec![file(1, 4, 1, 0), file(2, 5, 1, 0)], ..Files::default() };
+        let files = FilesByLayout {
+            arranged,
+            log: vec![file(1, 4, 1, 0), file(2, 5, 1, 0)],
+            ..FilesByLayout::default()
+        };
         assert_eq!(files.unlogged_days(), [1, 3]);
     }
 }

@@ -2,26 +2,29 @@
 //!
 //! Invariant: the new files cover exactly the offsets that the day's lots covered, so they overlap no other ordered file.
 
-use super::Work;
+use super::RewriteContext;
 use super::hash::ContentSum;
 use super::input::{self, FileLot};
-use super::keys::Keyer;
+use super::keys::SortKeyEncoder;
 use super::output::JobOutput;
-use super::partition::{RecordPosition, places};
-use super::sort::Sorter;
+use super::partition::{RecordPosition, partitions_and_offsets};
+use super::sort::RowSorter;
 use crate::LakeError::{self, Damaged, Retry, Stopped};
 use crate::columns::Columns;
 use crate::iceberg::manifest::DataFile;
-use crate::layout::{Day, FileName, SHARED};
+use crate::layout::{Day, OrderedFileName, SHARED};
 use crate::schema;
-use crate::write::parquet::{DROPPED, FileBuilder, Finished};
-use crate::write::shared::{self, Span};
+use crate::write::parquet::{DROPPED, DataFileBuilder, FinishedFile};
+use crate::write::shared::{self, PartitionSpan};
 use arrow_array::RecordBatch;
 use futures::TryStreamExt;
 use std::sync::Arc;
 
 /// Splits files into lots, each of one append day and with the same columns, decoded alike.
-pub(crate) async fn split_into_lots(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<FileLot>, LakeError> {
+pub(crate) async fn split_into_lots(
+    work: RewriteContext<'_>,
+    inputs: &[DataFile],
+) -> Result<Vec<FileLot>, LakeError> {
     let mut lots: Vec<FileLot> = Vec::new();
     let mut footers = std::pin::pin!(input::footers(work.store, inputs));
 
@@ -38,7 +41,7 @@ pub(crate) async fn split_into_lots(work: Work<'_>, inputs: &[DataFile]) -> Resu
 
 /// Whether two lots cover the same offset, so that their ordered files would overlap.
 fn have_overlap(lots: &[FileLot]) -> bool {
-    let mut spans: Vec<&Span> = lots.iter().flat_map(|lot| &lot.ranges).collect();
+    let mut spans: Vec<&PartitionSpan> = lots.iter().flat_map(|lot| &lot.ranges).collect();
     spans.sort();
 
     let mut neighbours = spans.iter().zip(spans.iter().skip(1));
@@ -56,29 +59,29 @@ struct RowPlace {
 /// The ordered file that is being written.
 struct OpenFile {
     /// The lot's range that the file has rows of.
-    span: Span,
+    span: PartitionSpan,
     /// The first offset that the file covers.
     base: i64,
-    builder: FileBuilder,
+    builder: DataFileBuilder,
     /// The ranges with only markers that the file covers too. If there are any, it is a shared file.
-    rowless: Vec<Span>,
+    rowless: Vec<PartitionSpan>,
 }
 
 impl OpenFile {
     /// A shared file is read whole, so it gets only one batch.
-    fn is_full(&self, work: Work<'_>) -> bool {
+    fn is_full(&self, work: RewriteContext<'_>) -> bool {
         !self.rowless.is_empty() || self.builder.size() >= work.sizes.file
     }
 }
 
 /// Cuts rows that are sorted by Kafka partition and offset into files that cover the ranges of their lot.
 struct OrderedWriter<'a> {
-    work: Work<'a>,
+    work: RewriteContext<'a>,
     lot: &'a FileLot,
     columns: &'a Columns,
     day: Day,
     /// The ranges with only markers, until the first file takes them.
-    rowless: Vec<Span>,
+    rowless: Vec<PartitionSpan>,
     open: Option<OpenFile>,
     output: JobOutput<'a>,
 }
@@ -86,7 +89,7 @@ struct OrderedWriter<'a> {
 impl OrderedWriter<'_> {
     async fn write(&mut self, batch: &RecordBatch) -> Result<(), LakeError> {
         let mut row_places = Vec::with_capacity(batch.num_rows());
-        for RecordPosition { partition, offset } in places(batch)? {
+        for RecordPosition { partition, offset } in partitions_and_offsets(batch)? {
             row_places.push(RowPlace { range: self.lot.range_of(partition, offset)?, offset });
         }
 
@@ -109,7 +112,7 @@ impl OrderedWriter<'_> {
     /// Appends rows of one range. They begin a new file if the open one is full or of another range.
     async fn write_in_range(
         &mut self,
-        span: Span,
+        span: PartitionSpan,
         first_offset: i64,
         rows: &RecordBatch,
     ) -> Result<(), LakeError> {
@@ -126,18 +129,18 @@ impl OrderedWriter<'_> {
             Some(file) => file,
             None => self.begin(span, cut_at.unwrap_or(span.base))?,
         };
-        file.builder.write_again(rows).map_err(LakeError::damaged)?;
+        file.builder.write_existing_rows(rows).map_err(LakeError::damaged)?;
         self.open = Some(file);
         Ok(())
     }
 
     /// Begins a file that covers `span` from the offset `base` on.
-    fn begin(&mut self, span: Span, base: i64) -> Result<OpenFile, LakeError> {
+    fn begin(&mut self, span: PartitionSpan, base: i64) -> Result<OpenFile, LakeError> {
         let rowless = std::mem::take(&mut self.rowless);
         let builder = if rowless.is_empty() {
-            FileBuilder::new(self.work.topic, span.partition, base, self.columns)
+            DataFileBuilder::new(self.work.topic, span.partition, base, self.columns)
         } else {
-            FileBuilder::new(self.work.topic, SHARED, 0, self.columns)
+            DataFileBuilder::new(self.work.topic, SHARED, 0, self.columns)
         };
         Ok(OpenFile { span, base, builder: builder.map_err(LakeError::damaged)?, rowless })
     }
@@ -145,23 +148,25 @@ impl OrderedWriter<'_> {
     /// Ends a file at the offset `cut_at`, or else with its range.
     fn close(&mut self, file: OpenFile, cut_at: Option<i64>) -> Result<(), LakeError> {
         let OpenFile { span, base, mut builder, mut rowless } = file;
-        let covered = Span { base, end: cut_at.unwrap_or(span.end), rows: builder.rows() as u64, ..span };
+        let covered =
+            PartitionSpan { base, end: cut_at.unwrap_or(span.end), rows: builder.rows() as u64, ..span };
 
         // A shared file has its ranges in its footer, and none in its name.
-        let Span { partition, base, end, .. } = if rowless.is_empty() {
+        let PartitionSpan { partition, base, end, .. } = if rowless.is_empty() {
             covered
         } else {
             rowless.push(covered);
-            builder.say(shared::RANGES, shared::text(&shared::joined(rowless)));
-            Span { partition: SHARED, base: 0, end: 1, ..covered }
+            builder.add_footer_pair(shared::RANGES, shared::format_spans(&shared::coalesce_spans(rowless)));
+            PartitionSpan { partition: SHARED, base: 0, end: 1, ..covered }
         };
         for (key, value) in self.lot.footer_pairs() {
-            builder.say(key, value);
+            builder.add_footer_pair(key, value);
         }
 
-        let Finished { parts, footer, leader_epoch, .. } = builder.finish(end).map_err(LakeError::damaged)?;
+        let FinishedFile { parts, footer, leader_epoch, .. } =
+            builder.finish(end).map_err(LakeError::damaged)?;
         let random = self.output.random() as u32;
-        let name = FileName { day: self.day, partition, base, end, leader_epoch, random };
+        let name = OrderedFileName { day: self.day, partition, base, end, leader_epoch, random };
         self.output.add(name.path(self.work.location), self.day, parts, &footer);
         Ok(())
     }
@@ -169,7 +174,7 @@ impl OrderedWriter<'_> {
 
 /// The ranges with only markers, which a cold table must go on covering. They share a file with the first rows, because some
 /// engines refuse a file without any.
-fn rowless_ranges(lot: &FileLot) -> Vec<Span> {
+fn rowless_ranges(lot: &FileLot) -> Vec<PartitionSpan> {
     // No shared file may have dropped records, and no cold table has.
     if lot.footer_pairs().iter().any(|(key, _)| *key == DROPPED) {
         return Vec::new();
@@ -179,16 +184,17 @@ fn rowless_ranges(lot: &FileLot) -> Vec<Span> {
 
 /// Stores the rows of a lot that `select` lets through as ordered files.
 pub(crate) async fn order_lot(
-    work: Work<'_>,
+    work: RewriteContext<'_>,
     lot: &FileLot,
     select: &mut dyn FnMut(RecordBatch) -> Result<RecordBatch, LakeError>,
 ) -> Result<Vec<DataFile>, LakeError> {
     let Some(first) = lot.files.first() else { return Ok(Vec::new()) };
     let columns = work.columns.of_file(|id| first.value_counts.contains_key(&id));
-    let schema = schema::with(&columns);
+    let schema = schema::with_typed_columns(&columns);
 
     let mut input_sum = ContentSum::default();
-    let mut sorter = Sorter::new(Arc::new(Keyer::default()), work.spill, work.sizes.run, work.stop);
+    let mut sorter =
+        RowSorter::new(Arc::new(SortKeyEncoder::default()), work.spill, work.sizes.run, work.stop);
     let mut add_batch = |_: &DataFile, batch: RecordBatch| {
         let rows = select(batch)?;
         if rows.num_rows() == 0 {
@@ -222,7 +228,10 @@ pub(crate) async fn order_lot(
 }
 
 /// Turns all arranged files of one append day into ordered files. It spills about as many bytes as these have.
-pub async fn restore_order(work: Work<'_>, inputs: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
+pub async fn restore_order(
+    work: RewriteContext<'_>,
+    inputs: &[DataFile],
+) -> Result<Vec<DataFile>, LakeError> {
     let lots = split_into_lots(work, inputs).await?;
     if have_overlap(&lots) {
         return Err(Retry("some arranged files of a day have got columns that the others still lack".into()));

@@ -4,7 +4,7 @@
 
 use super::frames::ZstdFrameWriter;
 use super::input::spill_failed;
-use super::keys::{self, Keyer, RowKeys};
+use super::keys::{self, RowKeys, SortKeyEncoder};
 use crate::LakeError::{self, Damaged, Stopped};
 use crate::pool::StopFlag;
 use arrow_array::cast::AsArray;
@@ -50,7 +50,7 @@ struct KeyedBatch {
 }
 
 impl KeyedBatch {
-    fn new(batch: RecordBatch, keyer: &Keyer) -> Result<KeyedBatch, LakeError> {
+    fn new(batch: RecordBatch, keyer: &SortKeyEncoder) -> Result<KeyedBatch, LakeError> {
         Ok(KeyedBatch { row_bytes: estimate_row_bytes(&batch), keys: keyer.keys(&batch)?, batch })
     }
 }
@@ -82,8 +82,7 @@ fn estimate_row_bytes(batch: &RecordBatch) -> Vec<u32> {
 }
 
 /// Rows in their order. The slot of each tells which partition's files it goes into.
-// RENAME: SortedBatch
-pub struct Rows {
+pub struct SortedBatch {
     pub batch: RecordBatch,
     pub slots: Vec<u16>,
 }
@@ -110,12 +109,12 @@ impl PickedRows {
     }
 
     /// Copies the rows out of their source batches; `None` if none was picked.
-    fn gather(self, sources: &[&RecordBatch]) -> Result<Option<Rows>, LakeError> {
+    fn gather(self, sources: &[&RecordBatch]) -> Result<Option<SortedBatch>, LakeError> {
         if self.places.is_empty() {
             return Ok(None);
         }
         let batch = interleave_record_batch(sources, &self.places).map_err(LakeError::damaged)?;
-        Ok(Some(Rows { batch, slots: self.slots }))
+        Ok(Some(SortedBatch { batch, slots: self.slots }))
     }
 }
 
@@ -164,7 +163,7 @@ impl MemoryRun {
         MemoryRun { batches, remaining: entries.into_iter() }
     }
 
-    fn next_batch(&mut self) -> Result<Option<Rows>, LakeError> {
+    fn next_batch(&mut self) -> Result<Option<SortedBatch>, LakeError> {
         let mut picked = PickedRows::default();
         while !picked.is_full()
             && let Some(entry) = self.remaining.next()
@@ -185,11 +184,11 @@ struct RunMerger {
     /// The run with the smallest key is the last.
     #[expect(clippy::vec_box, reason = "runs change their places with nearly every row")]
     runs: Vec<Box<RunReader>>,
-    keyer: Arc<Keyer>,
+    keyer: Arc<SortKeyEncoder>,
 }
 
 impl RunMerger {
-    fn open(spilled: Vec<SpilledRun>, keyer: &Arc<Keyer>) -> Result<RunMerger, LakeError> {
+    fn open(spilled: Vec<SpilledRun>, keyer: &Arc<SortKeyEncoder>) -> Result<RunMerger, LakeError> {
         let mut runs = Vec::new();
         for run in spilled {
             let decoder = zstd::Decoder::new(run.file).map_err(spill_failed)?;
@@ -204,7 +203,7 @@ impl RunMerger {
         Ok(RunMerger { runs, keyer: keyer.clone() })
     }
 
-    fn next_batch(&mut self) -> Result<Option<Rows>, LakeError> {
+    fn next_batch(&mut self) -> Result<Option<SortedBatch>, LakeError> {
         let mut sources = Vec::with_capacity(self.runs.len());
         for run in &mut self.runs {
             run.source = sources.len();
@@ -244,24 +243,23 @@ impl RunMerger {
 }
 
 /// The result of a sort, which is read batch by batch.
-// RENAME: SortedRows
-pub struct Sorted(SortedSource);
+pub struct SortedRows(SortedSource);
 
 enum SortedSource {
     Memory(MemoryRun),
     Merge(RunMerger),
 }
 
-impl Sorted {
-    fn of_memory(batches: Vec<KeyedBatch>) -> Sorted {
-        Sorted(SortedSource::Memory(MemoryRun::sort(batches)))
+impl SortedRows {
+    fn of_memory(batches: Vec<KeyedBatch>) -> SortedRows {
+        SortedRows(SortedSource::Memory(MemoryRun::sort(batches)))
     }
 
-    fn of_runs(runs: Vec<SpilledRun>, keyer: &Arc<Keyer>) -> Result<Sorted, LakeError> {
-        Ok(Sorted(SortedSource::Merge(RunMerger::open(runs, keyer)?)))
+    fn of_runs(runs: Vec<SpilledRun>, keyer: &Arc<SortKeyEncoder>) -> Result<SortedRows, LakeError> {
+        Ok(SortedRows(SortedSource::Merge(RunMerger::open(runs, keyer)?)))
     }
 
-    pub fn next(&mut self) -> Result<Option<Rows>, LakeError> {
+    pub fn next(&mut self) -> Result<Option<SortedBatch>, LakeError> {
         match &mut self.0 {
             SortedSource::Memory(run) => run.next_batch(),
             SortedSource::Merge(merger) => merger.next_batch(),
@@ -276,9 +274,8 @@ struct SpilledRun {
 }
 
 /// An external merge sort of rows. It spills a run into `folder` whenever it holds `run_bytes`.
-// RENAME: RowSorter
-pub struct Sorter<'a> {
-    keyer: Arc<Keyer>,
+pub struct RowSorter<'a> {
+    keyer: Arc<SortKeyEncoder>,
     folder: &'a Path,
     stop: &'a StopFlag,
     run_bytes: usize,
@@ -287,9 +284,22 @@ pub struct Sorter<'a> {
     runs: Vec<SpilledRun>,
 }
 
-impl<'a> Sorter<'a> {
-    pub fn new(keyer: Arc<Keyer>, folder: &'a Path, run_bytes: usize, stop: &'a StopFlag) -> Sorter<'a> {
-        Sorter { keyer, folder, stop, run_bytes, unsorted: Vec::new(), unsorted_bytes: 0, runs: Vec::new() }
+impl<'a> RowSorter<'a> {
+    pub fn new(
+        keyer: Arc<SortKeyEncoder>,
+        folder: &'a Path,
+        run_bytes: usize,
+        stop: &'a StopFlag,
+    ) -> RowSorter<'a> {
+        RowSorter {
+            keyer,
+            folder,
+            stop,
+            run_bytes,
+            unsorted: Vec::new(),
+            unsorted_bytes: 0,
+            runs: Vec::new(),
+        }
     }
 
     /// Adds rows. All batches must have the same schema.
@@ -311,7 +321,7 @@ impl<'a> Sorter<'a> {
     }
 
     fn end_run(&mut self) -> Result<(), LakeError> {
-        let sorted = Sorted::of_memory(std::mem::take(&mut self.unsorted));
+        let sorted = SortedRows::of_memory(std::mem::take(&mut self.unsorted));
         self.unsorted_bytes = 0;
         self.spill(sorted, 0)
     }
@@ -321,11 +331,11 @@ impl<'a> Sorter<'a> {
         self.runs.sort_by_key(|run| run.merges);
         let smallest: Vec<SpilledRun> = self.runs.drain(..count).collect();
         let merges = smallest.last().map_or(1, |run| run.merges + 1);
-        self.spill(Sorted::of_runs(smallest, &self.keyer)?, merges)
+        self.spill(SortedRows::of_runs(smallest, &self.keyer)?, merges)
     }
 
     /// Writes rows, which were merged so often, to the disk as a new run.
-    fn spill(&mut self, mut sorted: Sorted, merges: u32) -> Result<(), LakeError> {
+    fn spill(&mut self, mut sorted: SortedRows, merges: u32) -> Result<(), LakeError> {
         let Some(first) = sorted.next()? else { return Ok(()) };
         let encoder = Spill::create(self.folder).and_then(ZstdFrameWriter::buffered).map_err(spill_failed)?;
         let mut writer = StreamWriter::try_new(encoder, first.batch.schema_ref()).map_err(spill_failed)?;
@@ -347,9 +357,9 @@ impl<'a> Sorter<'a> {
         Ok(())
     }
 
-    pub fn finish(mut self) -> Result<Sorted, LakeError> {
+    pub fn finish(mut self) -> Result<SortedRows, LakeError> {
         if self.runs.is_empty() {
-            return Ok(Sorted::of_memory(self.unsorted));
+            return Ok(SortedRows::of_memory(self.unsorted));
         }
         self.end_run()?;
 
@@ -358,6 +368,6 @@ impl<'a> Sorter<'a> {
             let excess = self.runs.len() - MERGED_RUNS;
             self.merge_smallest(MERGED_RUNS.min(excess + 1))?;
         }
-        Sorted::of_runs(self.runs, &self.keyer)
+        SortedRows::of_runs(self.runs, &self.keyer)
     }
 }

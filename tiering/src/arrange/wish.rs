@@ -1,9 +1,9 @@
 //! Reads `lake.partition.by` and `lake.sort.by`, and finds their columns in a table.
 
-use crate::columns::{Column, Columns, Kind};
-use crate::iceberg::ledger::Layout;
+use crate::columns::{Column, ColumnKind, Columns};
+use crate::iceberg::ledger::TableLayout;
 use crate::iceberg::schema::id_by_name;
-use crate::iceberg::spec::{Field, SortKey};
+use crate::iceberg::spec::{PartitionField, SortKey};
 use crate::iceberg::transform::Transform;
 use crate::schema;
 
@@ -28,8 +28,7 @@ pub struct SortTerm {
 
 /// What a topic's configs ask for. Names are those of the table's columns, in any case.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: LayoutConfig
-pub struct Wish {
+pub struct LayoutConfig {
     pub partition_by: Vec<PartitionTerm>,
     pub sort_by: Vec<SortTerm>,
     /// The value of `lake.partition.max`.
@@ -148,7 +147,7 @@ pub fn partition_by(text: &str) -> Result<Vec<PartitionTerm>, String> {
                 "must not name {name}: use typed columns, kafka_timestamp or kafka_partition"
             ));
         }
-        if transform.result(kind).is_none() {
+        if transform.result_kind(kind).is_none() {
             return Err(format!("must not apply {transform} to {name}, whose type is {kind}"));
         }
     }
@@ -169,17 +168,17 @@ struct SourceColumn {
     id: i32,
     /// The name as the table spells it.
     name: String,
-    kind: Kind,
+    kind: ColumnKind,
 }
 
 /// Finds a column that every table has and can be sorted by.
 fn fixed_column(name: &str) -> Option<SourceColumn> {
     let sortable = [
-        (schema::TIMESTAMP, Kind::Timestamptz),
-        (schema::APPEND_TIME, Kind::Timestamptz),
-        (schema::PARTITION, Kind::Int),
-        (schema::OFFSET, Kind::Long),
-        (schema::KEY, Kind::Binary),
+        (schema::TIMESTAMP, ColumnKind::Timestamptz),
+        (schema::APPEND_TIME, ColumnKind::Timestamptz),
+        (schema::PARTITION, ColumnKind::Int),
+        (schema::OFFSET, ColumnKind::Long),
+        (schema::KEY, ColumnKind::Binary),
     ];
     let (name, kind) = sortable.into_iter().find(|(fixed, _)| fixed.eq_ignore_ascii_case(name))?;
     Some(SourceColumn { id: id_by_name(name), name: name.into(), kind })
@@ -190,7 +189,7 @@ fn source_column(config: &str, name: &str, columns: &Columns) -> Result<SourceCo
     if let Some(fixed) = fixed_column(name) {
         return Ok(fixed);
     }
-    let Some(column) = columns.outer().find(|column| column.name.eq_ignore_ascii_case(name)) else {
+    let Some(column) = columns.living_roots().find(|column| column.name.eq_ignore_ascii_case(name)) else {
         return Err(explain_unknown_column(config, name, columns));
     };
 
@@ -203,8 +202,9 @@ fn source_column(config: &str, name: &str, columns: &Columns) -> Result<SourceCo
 
 /// Tells the user what to do about a name in `config` that no usable column has.
 fn explain_unknown_column(config: &str, name: &str, columns: &Columns) -> String {
-    let by_path =
-        columns.outer().find(|column| crate::columns::path::shown(&column.path).eq_ignore_ascii_case(name));
+    let by_path = columns
+        .living_roots()
+        .find(|column| crate::columns::path::shown(&column.path).eq_ignore_ascii_case(name));
     let is_nested = columns.living().any(|column| columns.full_name(column).eq_ignore_ascii_case(name));
     let is_fixed = id_by_name(&name.to_ascii_lowercase()) != 0;
 
@@ -222,9 +222,9 @@ fn explain_unknown_column(config: &str, name: &str, columns: &Columns) -> String
 }
 
 /// The partition field for one term of `lake.partition.by`. It has no id yet.
-fn partition_field(name: &str, transform: Transform, columns: &Columns) -> Result<Field, String> {
+fn partition_field(name: &str, transform: Transform, columns: &Columns) -> Result<PartitionField, String> {
     let SourceColumn { id: source, name, kind } = source_column("lake.partition.by", name, columns)?;
-    if transform.result(kind).is_none() {
+    if transform.result_kind(kind).is_none() {
         let when = if columns.by_id(source).is_some_and(|column| column.keeps_type) {
             "once no snapshot has files that are partitioned by it"
         } else {
@@ -241,29 +241,29 @@ fn partition_field(name: &str, transform: Transform, columns: &Columns) -> Resul
         Transform::Identity => name,
         _ => format!("kafka_by_{name}_{}", transform.to_string().replace('[', "_").replace(']', "")),
     };
-    Ok(Field { id: 0, name, source, kind, transform })
+    Ok(PartitionField { id: 0, name, source, kind, transform })
 }
 
-impl Wish {
+impl LayoutConfig {
     pub fn is_empty(&self) -> bool {
         self.partition_by.is_empty() && self.sort_by.is_empty()
     }
 
     /// The layout of a table with these columns. The error says why arranging must wait.
-    pub fn layout(&self, columns: &Columns) -> Result<Layout, String> {
+    pub fn layout(&self, columns: &Columns) -> Result<TableLayout, String> {
         let fields = self.partition_fields(columns).collect::<Result<_, _>>()?;
-        Ok(Layout { fields, keys: self.sort_keys(columns)? })
+        Ok(TableLayout { fields, keys: self.sort_keys(columns)? })
     }
 
     /// The layout of a table that waits for its partition columns; `None` if the present one may stay. A spec of columns that are
     /// no longer wanted as they are must go, because it fixes their types, and the new one may be waiting for another type.
-    pub fn interim(&self, columns: &Columns) -> Option<Layout> {
+    pub fn interim(&self, columns: &Columns) -> Option<TableLayout> {
         let is_former_source = |column: &Column| column.keeps_type && !self.partitions_by(columns, column.id);
         if !columns.roots().any(is_former_source) || self.partition_fields(columns).all(|field| field.is_ok())
         {
             return None;
         }
-        Some(Layout { fields: Vec::new(), keys: self.sort_keys(columns).unwrap_or_default() })
+        Some(TableLayout { fields: Vec::new(), keys: self.sort_keys(columns).unwrap_or_default() })
     }
 
     /// Whether `lake.partition.by` names the column with this id, with a transform that fits its type.
@@ -271,7 +271,7 @@ impl Wish {
         self.partition_fields(columns).flatten().any(|field| field.source == id)
     }
 
-    fn partition_fields(&self, columns: &Columns) -> impl Iterator<Item = Result<Field, String>> {
+    fn partition_fields(&self, columns: &Columns) -> impl Iterator<Item = Result<PartitionField, String>> {
         self.partition_by.iter().map(|term| partition_field(&term.column, term.transform, columns))
     }
 
@@ -298,15 +298,17 @@ mod tests {
             id: 100,
             name: "k".into(),
             path: vec!["k".into()],
-            kind: Kind::Long,
+            kind: ColumnKind::Long,
             keeps_type: true,
             ..Column::default()
         };
         let all = Columns::new(vec![column]);
 
-        let interim =
-            |text| Wish { partition_by: partition_by(text).unwrap(), ..Wish::default() }.interim(&all);
-        assert_eq!(["day(k)", "k, typo", "k"].map(interim), [Some(Layout::default()), None, None]);
+        let interim = |text| {
+            LayoutConfig { partition_by: partition_by(text).unwrap(), ..LayoutConfig::default() }
+                .interim(&all)
+        };
+        assert_eq!(["day(k)", "k, typo", "k"].map(interim), [Some(TableLayout::default()), None, None]);
     }
 
     #[test]
@@ -360,17 +362,22 @@ mod tests {
             kind,
             ..Column::default()
         };
-        let heir =
-            Column { after: Some(102), takes_name: true, is_open: true, ..one(103, "n__2", Kind::Double) };
+        let heir = Column {
+            after: Some(102),
+            takes_name: true,
+            is_open: true,
+            ..one(103, "n__2", ColumnKind::Double)
+        };
         let all = Columns::new(vec![
-            one(100, "at", Kind::Date),
-            one(101, "x", Kind::Double),
-            one(102, "n", Kind::Long),
+            one(100, "at", ColumnKind::Date),
+            one(101, "x", ColumnKind::Double),
+            one(102, "n", ColumnKind::Long),
             heir,
         ]);
 
-        let layout =
-            |text| Wish { partition_by: partition_by(text).unwrap(), ..Wish::default() }.layout(&all);
+        let layout = |text| {
+            LayoutConfig { partition_by: partition_by(text).unwrap(), ..LayoutConfig::default() }.layout(&all)
+        };
         let names = layout("bucket(4, AT), kafka_partition").unwrap().fields.into_iter().map(|f| f.name);
         assert_eq!(Vec::from_iter(names), ["kafka_by_at_bucket_4", "kafka_partition"]);
 

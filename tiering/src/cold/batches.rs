@@ -8,7 +8,7 @@
 
 use super::rows::{OTHER_COLUMNS, RecordColumns};
 use crate::schema;
-use crate::write::shared::Span;
+use crate::write::shared::PartitionSpan;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};
 use arrow_array::{Array, Int32Array, Int64Array, RecordBatch};
@@ -82,8 +82,7 @@ struct OpenBatch {
 }
 
 /// A buffer of Kafka record batches that are rebuilt from rows.
-// RENAME: RebuiltBatches
-pub struct Batches {
+pub struct RebuiltBatches {
     bytes: Vec<u8>,
     open: Option<OpenBatch>,
     /// The offset after the last batch in `bytes`.
@@ -95,20 +94,20 @@ pub struct Batches {
     damaged: u64,
 }
 
-impl Batches {
+impl RebuiltBatches {
     /// Begins batches for consumers, from `offset` on, with room for about `bytes`.
-    pub fn new(offset: i64, bytes: usize) -> Batches {
-        Batches::within(offset, Vec::with_capacity(bytes))
+    pub fn new(offset: i64, bytes: usize) -> RebuiltBatches {
+        RebuiltBatches::within(offset, Vec::with_capacity(bytes))
     }
 
     /// Begins batches for consumers in an empty buffer that the caller has.
-    pub fn within(offset: i64, bytes: Vec<u8>) -> Batches {
-        Batches { bytes, open: None, written_end: offset, end: offset, log_epoch: None, damaged: 0 }
+    pub fn within(offset: i64, bytes: Vec<u8>) -> RebuiltBatches {
+        RebuiltBatches { bytes, open: None, written_end: offset, end: offset, log_epoch: None, damaged: 0 }
     }
 
     /// Begins batches for a new log, whose last batch has `epoch`. They have no gaps, producers or damaged batches.
-    pub fn for_log(offset: i64, epoch: i32) -> Batches {
-        Batches { log_epoch: Some(epoch), ..Batches::new(offset, 0) }
+    pub fn for_log(offset: i64, epoch: i32) -> RebuiltBatches {
+        RebuiltBatches { log_epoch: Some(epoch), ..RebuiltBatches::new(offset, 0) }
     }
 
     /// All rows below this offset were added.
@@ -139,7 +138,7 @@ impl Batches {
     }
 
     /// Adds rows of a span. Those below `end` are skipped. The error says what is wrong with the file.
-    pub(super) fn add(&mut self, batch: &RecordBatch, span: &Span) -> Result<(), &'static str> {
+    pub(super) fn add(&mut self, batch: &RecordBatch, span: &PartitionSpan) -> Result<(), &'static str> {
         let rows = RecordColumns::of(batch).ok_or(OTHER_COLUMNS)?;
         let origins = OriginColumns::of(batch).ok_or(OTHER_COLUMNS)?;
 

@@ -1,7 +1,7 @@
 //! Keeps the data files that were opened last, so that their footers are not fetched for each read.
 
-use super::file::File;
-use super::index::Entry;
+use super::file::ColdFile;
+use super::index::ColdFileEntry;
 use crate::LakeError;
 use crate::store::Store;
 use parking_lot::Mutex;
@@ -12,7 +12,7 @@ const CACHED_BYTES: usize = 32 << 20;
 const CACHED_FILES: usize = 256;
 
 struct CachedFile {
-    file: Arc<File>,
+    file: Arc<ColdFile>,
     /// An estimate of the memory that it takes.
     bytes: usize,
 }
@@ -23,24 +23,23 @@ fn is_over_limit(cache: &VecDeque<CachedFile>) -> bool {
 
 /// The files that were opened last. The oldest goes first.
 #[derive(Default)]
-// RENAME: ColdFileCache
-pub struct Files {
+pub struct ColdFileCache {
     cache: Mutex<VecDeque<CachedFile>>,
     is_salvaging: bool,
 }
 
-impl Files {
+impl ColdFileCache {
     /// A cache for a restore, which has no other copy. It also reads files without checksums, and those from which bad records
     /// were dropped.
-    pub fn taking_unsealed() -> Files {
-        Files { is_salvaging: true, ..Files::default() }
+    pub fn taking_unsealed() -> ColdFileCache {
+        ColdFileCache { is_salvaging: true, ..ColdFileCache::default() }
     }
 
-    pub async fn open(&self, store: &Store, entry: &Entry) -> Result<Arc<File>, LakeError> {
+    pub async fn open(&self, store: &Store, entry: &ColdFileEntry) -> Result<Arc<ColdFile>, LakeError> {
         if let Some(cached) = self.cache.lock().iter().rfind(|cached| cached.file.entry.path == entry.path) {
             return Ok(cached.file.clone());
         }
-        let file = Arc::new(File::open(store, entry).await?);
+        let file = Arc::new(ColdFile::open(store, entry).await?);
 
         let mut cache = self.cache.lock();
         cache.push_back(CachedFile { file: file.clone(), bytes: file.memory() });
@@ -54,8 +53,8 @@ impl Files {
     pub(super) async fn open_for_consumers(
         &self,
         store: &Store,
-        entry: &Entry,
-    ) -> Result<Arc<File>, LakeError> {
+        entry: &ColdFileEntry,
+    ) -> Result<Arc<ColdFile>, LakeError> {
         let file = self.open(store, entry).await?;
         if (file.has_checksums() && file.has_values()) || (self.is_salvaging && entry.has_values) {
             return Ok(file);

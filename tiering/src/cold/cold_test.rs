@@ -3,8 +3,8 @@
 use super::*;
 use crate::LakeError;
 use crate::pool::StopFlag;
-use crate::write::convert::Converted;
-use crate::write::convert_test::{Batch, EVENING, Kind, Log, Place, batches, plain};
+use crate::write::convert::ConvertedRange;
+use crate::write::convert_test::{EVENING, TestBatch, TestBatchKind, TestLog, TestStore, batches, plain};
 use proptest::prelude::*;
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::{BatchHeader, Codec, HEADER_LEN, RecordIter};
@@ -59,8 +59,8 @@ fn consumed(mut bytes: &[u8], from: i64) -> Vec<ConsumedRecord> {
     all
 }
 
-fn log_of(batches: &[Batch]) -> Log {
-    let mut log = Log::new(EVENING);
+fn log_of(batches: &[TestBatch]) -> TestLog {
+    let mut log = TestLog::new(EVENING);
     for batch in batches {
         log.push(batch);
     }
@@ -68,33 +68,33 @@ fn log_of(batches: &[Batch]) -> Log {
 }
 
 struct Table {
-    log: Log,
-    place: Place,
-    done: Converted,
+    log: TestLog,
+    place: TestStore,
+    done: ConvertedRange,
 }
 
 impl Table {
-    fn of(batches: &[Batch]) -> Table {
+    fn of(batches: &[TestBatch]) -> Table {
         let log = log_of(batches);
-        let place = Place::new();
+        let place = TestStore::new();
         let done = place.convert(&log, 0, EVENING).unwrap();
         Table { log, place, done }
     }
 
-    fn index(&self) -> Index {
-        Index::of(&self.place.store, &self.done.data, None, None)
+    fn index(&self) -> ColdIndex {
+        ColdIndex::of(&self.place.store, &self.done.data, None, None)
     }
 
     /// Windows of about `bytes`, from an offset to the end of the last file.
     fn read(&self, mut at: i64, bytes: usize) -> Result<Vec<ConsumedRecord>, LakeError> {
         let store = &*self.place.store;
-        let files = Files::default();
+        let files = ColdFileCache::default();
         let index = self.index();
 
         let mut all = Vec::new();
         while at < self.done.covers.end {
             let piece = self.place.rt.block_on(index.find(store, &files, PARTITION, at))?.expect("no hole");
-            let mut out = Batches::new(at, bytes);
+            let mut out = RebuiltBatches::new(at, bytes);
             self.place.rt.block_on(read(store, &files, &piece, bytes, &mut out))?;
             let end = out.end();
             let window = out.finish();
@@ -110,11 +110,12 @@ impl Table {
         Ok(all)
     }
 
-    fn prove(&self, log: &Log) -> Result<Vec<(i32, i64)>, LakeError> {
+    fn prove(&self, log: &TestLog) -> Result<Vec<(i32, i64)>, LakeError> {
         let store = &*self.place.store;
-        let files = Files::default();
+        let files = ColdFileCache::default();
         let pieces = self.place.rt.block_on(self.index().pieces(store, &files, PARTITION, &|_| true))?;
-        let compared = Compared { offsets: 0..log.end, read: &|at| log.read(at, log.end), has_lost: false };
+        let compared =
+            ComparedLog { offsets: 0..log.end, read: &|at| log.read(at, log.end), has_lost: false };
         self.place.rt.block_on(prove(store, &files, &pieces, compared, &StopFlag::default()))
     }
 }
@@ -134,7 +135,8 @@ proptest! {
 #[test]
 #[should_panic(expected = "ends at")]
 fn a_window_without_its_last_batch_is_found() {
-    let table = Table::of(&[plain(0, &["a"]), Batch { kind: Kind::Control, ..plain(0, &["b"]) }]);
+    let table =
+        Table::of(&[plain(0, &["a"]), TestBatch { kind: TestBatchKind::Control, ..plain(0, &["b"]) }]);
     assert_eq!(table.read(0, 1 << 20).unwrap().len(), 1);
     wrong::set(Some(Rule::LastEmptyBatchMissing), None);
     drop(table.read(0, 1 << 20));
@@ -165,7 +167,7 @@ fn any_flipped_bit_is_refused_or_harmless() {
 #[test]
 fn the_proof_finds_a_record_that_differs_is_missing_or_is_too_many() {
     let table = Table::of(&[plain(0, &["a", "b"]), plain(0, &["c"])]);
-    let marker = Batch { kind: Kind::Control, ..plain(0, &["c"]) };
+    let marker = TestBatch { kind: TestBatchKind::Control, ..plain(0, &["c"]) };
     let others = [
         vec![plain(0, &["a", "x"]), plain(0, &["c"])],
         vec![plain(0, &["a", "b"]), plain(0, &["c", "d"])],
@@ -181,7 +183,7 @@ fn the_proof_finds_a_record_that_differs_is_missing_or_is_too_many() {
 fn a_replacement_must_have_the_same_rows() {
     let table = Table::of(&[plain(0, &["a", "b"])]);
     let other = |values: &[&str], ms: i64| {
-        let mut log = Log::new(ms);
+        let mut log = TestLog::new(ms);
         log.push(&plain(0, values));
         let after = table.place.convert(&log, 0, ms).unwrap().data;
         table.place.rt.block_on(check_replacement(

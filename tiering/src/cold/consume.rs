@@ -1,10 +1,10 @@
 //! Reads what consumers ask of a data file: its records from an offset on, or their times.
 
-use super::batches::Batches;
-use super::cache::Files;
+use super::batches::RebuiltBatches;
+use super::cache::ColdFileCache;
 use super::cursor::RowCursor;
 use super::file::{Projection, STEP_BYTES};
-use super::index::Piece;
+use super::index::FilePiece;
 use super::rows::{OTHER_COLUMNS, TimeColumns};
 use crate::LakeError;
 use crate::store::Store;
@@ -18,10 +18,10 @@ const YIELD_BYTES: usize = 256 << 10;
 /// the file has checksums and every value.
 pub async fn read(
     store: &Store,
-    files: &Files,
-    piece: &Piece,
+    files: &ColdFileCache,
+    piece: &FilePiece,
     bytes: usize,
-    out: &mut Batches,
+    out: &mut RebuiltBatches,
 ) -> Result<(), LakeError> {
     let first_offset = out.end();
     let file = files.open_for_consumers(store, &piece.entry).await?;
@@ -52,8 +52,8 @@ pub async fn read(
 /// Calls `each` with offset, timestamp and leader epoch of a piece's records in `offsets`, until it returns false.
 pub async fn times(
     store: &Store,
-    files: &Files,
-    piece: &Piece,
+    files: &ColdFileCache,
+    piece: &FilePiece,
     offsets: Range<i64>,
     each: &mut (dyn FnMut(i64, i64, i32) -> bool + Send),
 ) -> Result<(), LakeError> {

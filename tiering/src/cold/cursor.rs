@@ -1,9 +1,9 @@
 //! Finds the row of an offset in a data file, and reads on from there in steps.
 
-use super::file::{BATCH_ROWS_MAX, File, Projection, ROW_BYTES_MIN};
+use super::file::{BATCH_ROWS_MAX, ColdFile, Projection, ROW_BYTES_MIN};
 use super::rows::OTHER_COLUMNS;
 use crate::store::Store;
-use crate::write::shared::Span;
+use crate::write::shared::PartitionSpan;
 use crate::{LakeError, schema};
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 /// The rows of a file that are still to be read.
 pub(super) struct RowCursor {
-    file: Arc<File>,
+    file: Arc<ColdFile>,
     rows: Range<usize>,
 }
 
 /// The numbers of a span's rows in its file.
-fn rows_of_span(file: &File, span: &Span) -> Result<Range<usize>, LakeError> {
+fn rows_of_span(file: &ColdFile, span: &PartitionSpan) -> Result<Range<usize>, LakeError> {
     let Some(spans_before) = file.spans().iter().position(|other| other == span) else {
         return Err(file.entry.damaged("its footer has other offsets than its name"));
     };
@@ -27,7 +27,7 @@ fn rows_of_span(file: &File, span: &Span) -> Result<Range<usize>, LakeError> {
 }
 
 impl RowCursor {
-    pub fn all(file: Arc<File>) -> RowCursor {
+    pub fn all(file: Arc<ColdFile>) -> RowCursor {
         let row_count = file.spans().iter().map(|span| span.rows as usize).sum();
         RowCursor { file, rows: 0..row_count }
     }
@@ -35,8 +35,8 @@ impl RowCursor {
     /// Begins at a span's last row that is not above `offset`, because that may stand for a batch which reaches past it.
     pub async fn at(
         store: &Store,
-        file: Arc<File>,
-        span: &Span,
+        file: Arc<ColdFile>,
+        span: &PartitionSpan,
         offset: i64,
     ) -> Result<RowCursor, LakeError> {
         let rows = rows_of_span(&file, span)?;
@@ -54,7 +54,7 @@ impl RowCursor {
     /// Searches the column of offsets for the first of `rows` that is above `offset`. Returns their end if none is.
     async fn first_row_above(
         store: &Store,
-        file: &Arc<File>,
+        file: &Arc<ColdFile>,
         rows: &Range<usize>,
         offset: i64,
     ) -> Result<usize, LakeError> {

@@ -4,15 +4,15 @@
 //! - If the file has checksums, no byte is parsed before its checksum was found right.
 //! - Memory is bounded by the bytes that the caller asks for, plus a page of each column.
 
-use super::index::Entry;
-use super::rows::Sums;
+use super::index::ColdFileEntry;
+use super::rows::RowSums;
 use super::seal::{self, PageChecksums};
 use super::sparse::{FetchedBytes, SparseFile};
 use crate::LakeError;
 use crate::schema::{self, BLOBS};
 use crate::store::Store;
 use crate::write::parquet::DROPPED;
-use crate::write::shared::{self, Span};
+use crate::write::shared::{self, PartitionSpan};
 use arrow_array::RecordBatch;
 use bytes::Bytes;
 use futures::future::try_join_all;
@@ -78,18 +78,22 @@ enum Batching {
 }
 
 /// A data file whose footer was read.
-// RENAME: ColdFile
-pub struct File {
-    pub(super) entry: Entry,
+pub struct ColdFile {
+    pub(super) entry: ColdFileEntry,
     checksums: Option<PageChecksums>,
     arrow: ArrowReaderMetadata,
-    spans: Vec<Span>,
+    spans: Vec<PartitionSpan>,
     /// All records of a small shared file.
     decoded: OnceLock<RecordBatch>,
 }
 
 /// The bytes of a file from `start` on. `known` is an end of the file that was read before.
-async fn read_tail(store: &Store, entry: &Entry, known: Bytes, start: u64) -> Result<Bytes, LakeError> {
+async fn read_tail(
+    store: &Store,
+    entry: &ColdFileEntry,
+    known: Bytes,
+    start: u64,
+) -> Result<Bytes, LakeError> {
     let len = entry.bytes.checked_sub(start).filter(|len| *len <= TAIL_BYTES_MAX);
     let len = len.ok_or_else(|| entry.damaged("its footer is damaged"))? as usize;
 
@@ -102,7 +106,7 @@ async fn read_tail(store: &Store, entry: &Entry, known: Bytes, start: u64) -> Re
 /// Reads a file's footer with its page indexes, and its checksums if it has any.
 async fn read_footer(
     store: &Store,
-    entry: &Entry,
+    entry: &ColdFileEntry,
 ) -> Result<(ParquetMetaData, Option<PageChecksums>), LakeError> {
     let damaged = || entry.damaged("its footer is damaged");
     let end = read_tail(store, entry, Bytes::new(), entry.bytes.saturating_sub(TAIL_BYTES_USUAL)).await?;
@@ -149,7 +153,11 @@ fn coalesce(mut ranges: Vec<Range<i64>>) -> Vec<Range<u64>> {
 }
 
 /// The batches of a reader, up to the one that uses up `bytes_left` in memory, or up to the first error.
-fn limit_memory(mut reader: ParquetRecordBatchReader, entry: Entry, mut bytes_left: usize) -> DecodedBatches {
+fn limit_memory(
+    mut reader: ParquetRecordBatchReader,
+    entry: ColdFileEntry,
+    mut bytes_left: usize,
+) -> DecodedBatches {
     Box::new(std::iter::from_fn(move || {
         if bytes_left == 0 {
             return None;
@@ -161,16 +169,16 @@ fn limit_memory(mut reader: ParquetRecordBatchReader, entry: Entry, mut bytes_le
     }))
 }
 
-impl File {
+impl ColdFile {
     /// Reads a file's footer. A file without checksums opens, too: see `is_sealed`.
-    pub async fn open(store: &Store, entry: &Entry) -> Result<File, LakeError> {
+    pub async fn open(store: &Store, entry: &ColdFileEntry) -> Result<ColdFile, LakeError> {
         let (footer, checksums) = read_footer(store, entry).await?;
-        let spans = shared::of_footer(&footer)
+        let spans = shared::spans_of_footer(&footer)
             .ok_or_else(|| entry.damaged("it does not say which offsets it has"))?;
 
         let options = ArrowReaderOptions::new().with_skip_arrow_metadata(true);
         let arrow = ArrowReaderMetadata::try_new(Arc::new(footer), options).map_err(|e| entry.damaged(e))?;
-        Ok(File { entry: entry.clone(), checksums, arrow, spans, decoded: OnceLock::new() })
+        Ok(ColdFile { entry: entry.clone(), checksums, arrow, spans, decoded: OnceLock::new() })
     }
 
     pub(super) fn footer(&self) -> &ParquetMetaData {
@@ -178,12 +186,12 @@ impl File {
     }
 
     /// The ranges that it covers, in the order of its rows.
-    pub fn spans(&self) -> &[Span] {
+    pub fn spans(&self) -> &[PartitionSpan] {
         &self.spans
     }
 
-    pub(super) fn sums(&self) -> Option<Sums> {
-        Sums::of_footer(self.footer())
+    pub(super) fn sums(&self) -> Option<RowSums> {
+        RowSums::of_footer(self.footer())
     }
 
     /// Whether the file has both checksums of its bytes and sums of its rows.
@@ -448,6 +456,8 @@ impl File {
 
     /// About the bytes that the opened file takes in memory, with the records that it may come to keep.
     pub(super) fn memory(&self) -> usize {
-        self.footer().memory_size() + self.spans.len() * size_of::<Span>() + self.small_bytes().unwrap_or(0)
+        self.footer().memory_size()
+            + self.spans.len() * size_of::<PartitionSpan>()
+            + self.small_bytes().unwrap_or(0)
     }
 }

@@ -3,14 +3,14 @@
 //! A file of one partition has its range in its name. A shared file tells its ranges only in its footer, so shared files are
 //! searched by halves in the order of their times, and each footer is read at most once.
 
-use super::cache::Files;
+use super::cache::ColdFileCache;
 use crate::LakeError::{self, Damaged};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::id_by_name;
-use crate::layout::FileName;
+use crate::layout::OrderedFileName;
 use crate::schema;
 use crate::store::Store;
-use crate::write::shared::Span;
+use crate::write::shared::PartitionSpan;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -19,11 +19,10 @@ use std::sync::{Arc, OnceLock};
 
 /// What a manifest says of a data file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: ColdFileEntry
-pub struct Entry {
+pub struct ColdFileEntry {
     /// The file's path below the lake's root.
     pub path: String,
-    pub name: FileName,
+    pub name: OrderedFileName,
     pub bytes: u64,
     pub rows: u64,
     /// The largest timestamp in milliseconds; -1 if no record has one, and `i64::MAX` if the manifest cannot tell.
@@ -40,9 +39,9 @@ fn upper_bound_ms(file: &DataFile, column: &str) -> Option<i64> {
     Some(i64::from_le_bytes(*micros).div_euclid(1000))
 }
 
-impl Entry {
+impl ColdFileEntry {
     /// Returns `None` for a file that is not ours. `rest_id` is the column that only files without values have.
-    pub fn of(store: &Store, file: &DataFile, rest_id: Option<i32>) -> Option<Entry> {
+    pub fn of(store: &Store, file: &DataFile, rest_id: Option<i32>) -> Option<ColdFileEntry> {
         let path = store.path_of(&file.path)?;
         let max_timestamp_ms = upper_bound_ms(file, schema::TIMESTAMP);
         let last_append_ms = upper_bound_ms(file, schema::APPEND_TIME);
@@ -53,8 +52,8 @@ impl Entry {
         let is_bounded =
             null_count(schema::TIMESTAMP) == Some(0) || null_count(schema::ERROR) == Some(file.rows);
 
-        Some(Entry {
-            name: FileName::parse(&path)?,
+        Some(ColdFileEntry {
+            name: OrderedFileName::parse(&path)?,
             path,
             bytes: u64::try_from(file.bytes).ok()?,
             rows: u64::try_from(file.rows).ok()?,
@@ -83,13 +82,12 @@ impl Entry {
 
 /// The part of a file that covers a range of one partition.
 #[derive(Clone, Debug)]
-// RENAME: FilePiece
-pub struct Piece {
-    pub entry: Arc<Entry>,
-    pub span: Span,
+pub struct FilePiece {
+    pub entry: Arc<ColdFileEntry>,
+    pub span: PartitionSpan,
 }
 
-impl Piece {
+impl FilePiece {
     fn covers(&self, offset: i64) -> bool {
         (self.span.base..self.span.end).contains(&offset)
     }
@@ -97,48 +95,60 @@ impl Piece {
 
 /// A file with rows of several partitions. Its ranges are known once its footer was read.
 struct SharedFile {
-    entry: Arc<Entry>,
-    spans: OnceLock<Vec<Span>>,
+    entry: Arc<ColdFileEntry>,
+    spans: OnceLock<Vec<PartitionSpan>>,
 }
 
 impl SharedFile {
-    async fn pieces(&self, store: &Store, files: &Files, partition: i32) -> Result<Vec<Piece>, LakeError> {
+    async fn pieces(
+        &self,
+        store: &Store,
+        files: &ColdFileCache,
+        partition: i32,
+    ) -> Result<Vec<FilePiece>, LakeError> {
         if self.spans.get().is_none() {
             let file = files.open(store, &self.entry).await?;
             self.spans.get_or_init(|| file.spans().to_vec());
         }
 
         let spans = self.spans.get().into_iter().flatten().filter(|span| span.partition == partition);
-        Ok(spans.map(|span| Piece { entry: self.entry.clone(), span: *span }).collect())
+        Ok(spans.map(|span| FilePiece { entry: self.entry.clone(), span: *span }).collect())
     }
 }
 
 /// The ordered data files of one version of a table, for looking up offsets.
 #[derive(Default)]
-// RENAME: ColdIndex
-pub struct Index {
+pub struct ColdIndex {
     /// The files of single partitions, sorted by partition and first offset.
-    unshared: Vec<Piece>,
+    unshared: Vec<FilePiece>,
     /// The shared files, sorted by day and time.
     shared: Vec<Arc<SharedFile>>,
 }
 
-impl Index {
+impl ColdIndex {
     /// `rest_id` is the column that only files without values have. What `before` has learnt of shared files is kept.
-    pub fn of(store: &Store, files: &[DataFile], rest_id: Option<i32>, before: Option<&Index>) -> Index {
+    pub fn of(
+        store: &Store,
+        files: &[DataFile],
+        rest_id: Option<i32>,
+        before: Option<&ColdIndex>,
+    ) -> ColdIndex {
         let shared_before = before.iter().flat_map(|index| &index.shared);
         let known: BTreeMap<&str, &Arc<SharedFile>> =
             shared_before.map(|file| (file.entry.path.as_str(), file)).collect();
 
-        let mut index = Index::default();
-        for entry in files.iter().filter_map(|file| Entry::of(store, file, rest_id)).map(Arc::new) {
+        let mut index = ColdIndex::default();
+        for entry in files.iter().filter_map(|file| ColdFileEntry::of(store, file, rest_id)).map(Arc::new) {
             if let Some(shared) = known.get(entry.path.as_str()) {
                 index.shared.push(Arc::clone(shared));
             } else if entry.name.is_shared() {
                 index.shared.push(Arc::new(SharedFile { entry, spans: OnceLock::new() }));
             } else {
-                let FileName { partition, base, end, .. } = entry.name;
-                index.unshared.push(Piece { span: Span { partition, base, end, rows: entry.rows }, entry });
+                let OrderedFileName { partition, base, end, .. } = entry.name;
+                index.unshared.push(FilePiece {
+                    span: PartitionSpan { partition, base, end, rows: entry.rows },
+                    entry,
+                });
             }
         }
 
@@ -148,12 +158,12 @@ impl Index {
     }
 
     /// All files, in no useful order.
-    pub fn entries(&self) -> impl Iterator<Item = &Arc<Entry>> {
+    pub fn entries(&self) -> impl Iterator<Item = &Arc<ColdFileEntry>> {
         self.unshared.iter().map(|piece| &piece.entry).chain(self.shared.iter().map(|file| &file.entry))
     }
 
     /// The files that a partition has to itself, in the order of their offsets.
-    fn unshared_of(&self, partition: i32) -> &[Piece] {
+    fn unshared_of(&self, partition: i32) -> &[FilePiece] {
         let start = self.unshared.partition_point(|piece| piece.span.partition < partition);
         let end = self.unshared.partition_point(|piece| piece.span.partition <= partition);
         self.unshared.get(start..end).unwrap_or_default()
@@ -163,10 +173,10 @@ impl Index {
     pub async fn find(
         &self,
         store: &Store,
-        files: &Files,
+        files: &ColdFileCache,
         partition: i32,
         offset: i64,
-    ) -> Result<Option<Piece>, LakeError> {
+    ) -> Result<Option<FilePiece>, LakeError> {
         let unshared = self.unshared_of(partition);
         let candidate = unshared.partition_point(|piece| piece.span.base <= offset).checked_sub(1);
         if let Some(piece) = candidate.and_then(|index| unshared.get(index))
@@ -182,10 +192,10 @@ impl Index {
     async fn find_in_shared(
         &self,
         store: &Store,
-        files: &Files,
+        files: &ColdFileCache,
         partition: i32,
         offset: i64,
-    ) -> Result<Option<Piece>, LakeError> {
+    ) -> Result<Option<FilePiece>, LakeError> {
         let mut untried = self.shared.clone();
         let mut likely = 0..untried.len();
         let mut failure = None;
@@ -223,11 +233,11 @@ impl Index {
     pub async fn pieces(
         &self,
         store: &Store,
-        files: &Files,
+        files: &ColdFileCache,
         partition: i32,
-        is_wanted: &(dyn Fn(&Entry) -> bool + Sync),
-    ) -> Result<Vec<Piece>, LakeError> {
-        let mut all: Vec<Piece> =
+        is_wanted: &(dyn Fn(&ColdFileEntry) -> bool + Sync),
+    ) -> Result<Vec<FilePiece>, LakeError> {
+        let mut all: Vec<FilePiece> =
             self.unshared_of(partition).iter().filter(|piece| is_wanted(&piece.entry)).cloned().collect();
         for shared in &self.shared {
             if is_wanted(&shared.entry) {

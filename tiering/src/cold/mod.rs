@@ -22,11 +22,11 @@ mod sparse;
 #[cfg(test)]
 mod cold_test;
 
-pub use batches::Batches;
-pub use cache::Files;
+pub use batches::RebuiltBatches;
+pub use cache::ColdFileCache;
 pub use consume::{read, times};
-pub use file::File;
-pub use index::{Entry, Index, Piece};
-pub use proof::{Compared, ReadLog, check_replacement, check_same, check_sums, prove};
+pub use file::ColdFile;
+pub use index::{ColdFileEntry, ColdIndex, FilePiece};
+pub use proof::{ComparedLog, ReadLog, check_replacement, check_same, check_sums, prove};
 pub use reseal::reseal;
 pub(crate) use sparse::{FetchedBytes, SparseFile};

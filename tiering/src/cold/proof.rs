@@ -2,18 +2,18 @@
 //!
 //! Invariant: files are read from the store with the reader that consumers get them from, so the proof covers that reader, too.
 
-use super::batches::Batches;
-use super::cache::Files;
+use super::batches::RebuiltBatches;
+use super::cache::ColdFileCache;
 use super::cursor::RowCursor;
-use super::file::{File, Projection, STEP_BYTES};
-use super::index::{Entry, Piece};
-use super::rows::{ALL, DIFFER, HeaderNameSum, OTHER_COLUMNS, Sums};
+use super::file::{ColdFile, Projection, STEP_BYTES};
+use super::index::{ColdFileEntry, FilePiece};
+use super::rows::{ALL_OFFSETS, HeaderNameSum, OTHER_COLUMNS, RowSums, SUMS_DIFFER};
 use crate::LakeError::{self, Damaged, Retry, Stopped};
 use crate::iceberg::manifest::DataFile;
 use crate::pool::StopFlag;
 use crate::store::Store;
 use crate::write::convert::{ChunkBatch, batches};
-use crate::write::shared::{Span, joined};
+use crate::write::shared::{PartitionSpan, coalesce_spans};
 use bytes::{Buf, Bytes};
 use protocol::records::batch::wrap_sequence;
 use protocol::records::codec::DECOMPRESSED_MAX;
@@ -28,8 +28,7 @@ use storage::read::Chunk;
 pub type ReadLog<'a> = &'a dyn Fn(i64) -> Result<Option<Chunk>, LogError>;
 
 /// The part of a log that files are compared with.
-// RENAME: ComparedLog
-pub struct Compared<'a> {
+pub struct ComparedLog<'a> {
     pub offsets: Range<i64>,
     pub read: ReadLog<'a>,
     /// The table may have rows where the log has an empty batch, as after an unclean election.
@@ -54,9 +53,9 @@ struct PeekedRecord<'a> {
 /// Reads the batches that consumers would get of some pieces, record by record.
 struct TableReader<'a> {
     store: &'a Store,
-    files: &'a Files,
-    unopened: &'a [Piece],
-    current: Option<(RowCursor, &'a Piece)>,
+    files: &'a ColdFileCache,
+    unopened: &'a [FilePiece],
+    current: Option<(RowCursor, &'a FilePiece)>,
     /// All rows below this offset are in `buffer`, or were compared.
     end: i64,
     buffer: Bytes,
@@ -71,7 +70,7 @@ impl TableReader<'_> {
             if let Some((cursor, piece)) = &mut self.current
                 && !cursor.is_done()
             {
-                let mut out = Batches::new(self.end, STEP_BYTES);
+                let mut out = RebuiltBatches::new(self.end, STEP_BYTES);
                 for rows in cursor.next(self.store, Projection::Records, STEP_BYTES).await? {
                     out.add(&rows?, &piece.span).map_err(|why| piece.entry.damaged(why))?;
                 }
@@ -238,9 +237,9 @@ async fn compare_batch(
 /// and after the last must have none. Returns epoch and first offset of each leader epoch in the log's range.
 pub async fn prove(
     store: &Store,
-    files: &Files,
-    pieces: &[Piece],
-    log: Compared<'_>,
+    files: &ColdFileCache,
+    pieces: &[FilePiece],
+    log: ComparedLog<'_>,
     stop: &StopFlag,
 ) -> Result<Vec<(i32, i64)>, LakeError> {
     for (piece, next) in pieces.iter().zip(pieces.iter().skip(1)) {
@@ -302,9 +301,9 @@ pub async fn prove(
 async fn add_sums(
     store: &Store,
     mut cursor: RowCursor,
-    entry: &Entry,
+    entry: &ColdFileEntry,
     offsets: &Range<i64>,
-    sums: &mut Sums,
+    sums: &mut RowSums,
     names: &mut HeaderNameSum,
     stop: &StopFlag,
 ) -> Result<(), LakeError> {
@@ -322,7 +321,7 @@ async fn add_sums(
 }
 
 /// Reads a file's rows back, and checks them against the sums in its footer.
-pub async fn check_sums(store: &Store, entry: &Entry, stop: &StopFlag) -> Result<(), LakeError> {
+pub async fn check_sums(store: &Store, entry: &ColdFileEntry, stop: &StopFlag) -> Result<(), LakeError> {
     read_back(store, entry, stop).await?;
     Ok(())
 }
@@ -330,43 +329,45 @@ pub async fn check_sums(store: &Store, entry: &Entry, stop: &StopFlag) -> Result
 /// Opens a file and computes its sums. They must be those of its footer, if that has any.
 pub async fn read_back(
     store: &Store,
-    entry: &Entry,
+    entry: &ColdFileEntry,
     stop: &StopFlag,
-) -> Result<(Arc<File>, Sums), LakeError> {
+) -> Result<(Arc<ColdFile>, RowSums), LakeError> {
     read_with_names(store, entry, &mut HeaderNameSum::default(), stop).await
 }
 
 /// Does what `read_back` does, and also adds the file's rows to `names`.
 async fn read_with_names(
     store: &Store,
-    entry: &Entry,
+    entry: &ColdFileEntry,
     names: &mut HeaderNameSum,
     stop: &StopFlag,
-) -> Result<(Arc<File>, Sums), LakeError> {
-    let file = Arc::new(File::open(store, entry).await?);
-    let mut sums = Sums::default();
-    add_sums(store, RowCursor::all(file.clone()), entry, &ALL, &mut sums, names, stop).await?;
+) -> Result<(Arc<ColdFile>, RowSums), LakeError> {
+    let file = Arc::new(ColdFile::open(store, entry).await?);
+    let mut sums = RowSums::default();
+    add_sums(store, RowCursor::all(file.clone()), entry, &ALL_OFFSETS, &mut sums, names, stop).await?;
 
     if file.sums().is_some_and(|in_footer| in_footer != sums) {
-        return Err(entry.damaged(DIFFER));
+        return Err(entry.damaged(SUMS_DIFFER));
     }
     Ok((file, sums))
 }
 
-fn entry_of(store: &Store, file: &DataFile) -> Result<Entry, LakeError> {
-    Entry::of(store, file, None).ok_or_else(|| Damaged(format!("{} is no data file of this lake", file.path)))
+fn entry_of(store: &Store, file: &DataFile) -> Result<ColdFileEntry, LakeError> {
+    ColdFileEntry::of(store, file, None)
+        .ok_or_else(|| Damaged(format!("{} is no data file of this lake", file.path)))
 }
 
 /// Whether a file's footer has the offsets that its name says. The name of a shared file says none.
-fn agrees_with_name(file: &File) -> bool {
+fn agrees_with_name(file: &ColdFile) -> bool {
     let name = &file.entry.name;
-    let is_named =
-        |span: &Span| span.partition == name.partition && span.base == name.base && span.end == name.end;
+    let is_named = |span: &PartitionSpan| {
+        span.partition == name.partition && span.base == name.base && span.end == name.end
+    };
     name.is_shared() || file.spans().iter().all(is_named)
 }
 
 /// Whether one of `covers`, which are sorted and joined, has all offsets of `span`.
-fn is_covered(span: &Span, covers: &[Span]) -> bool {
+fn is_covered(span: &PartitionSpan, covers: &[PartitionSpan]) -> bool {
     let after = covers.partition_point(|cover| (cover.partition, cover.base) <= (span.partition, span.base));
     let candidate = after.checked_sub(1).and_then(|index| covers.get(index));
     candidate.is_some_and(|cover| cover.partition == span.partition && span.end <= cover.end)
@@ -379,11 +380,11 @@ pub async fn check_replacement(
     after: &[DataFile],
     stop: &StopFlag,
 ) -> Result<(), LakeError> {
-    let mut old_sums = Sums::default();
+    let mut old_sums = RowSums::default();
     let mut old_spans = Vec::new();
     for file in before {
         let entry = entry_of(store, file)?;
-        let file = File::open(store, &entry).await?;
+        let file = ColdFile::open(store, &entry).await?;
         // The sums in a footer are trusted only if a checksum protects them.
         if file.has_checksums()
             && let Some(sums) = file.sums()
@@ -396,7 +397,7 @@ pub async fn check_replacement(
         old_spans.extend_from_slice(file.spans());
     }
 
-    let mut new_sums = Sums::default();
+    let mut new_sums = RowSums::default();
     let mut new_spans = Vec::new();
     let mut new_names = HeaderNameSum::default();
     for file in after {
@@ -417,7 +418,7 @@ pub async fn check_replacement(
         }
     }
 
-    let new_spans = joined(new_spans);
+    let new_spans = coalesce_spans(new_spans);
     let covers_all = old_spans.iter().all(|span| is_covered(span, &new_spans));
     if old_sums != new_sums || old_names != new_names || !covers_all {
         return Err(Damaged("the new files do not have the rows of those that they were to replace".into()));
@@ -428,24 +429,24 @@ pub async fn check_replacement(
 /// Checks that two lists of pieces of one partition have the same rows in `offsets`. Those of `after` need checksums.
 pub async fn check_same(
     store: &Store,
-    before: &[Piece],
-    after: &[Piece],
+    before: &[FilePiece],
+    after: &[FilePiece],
     offsets: Range<i64>,
     stop: &StopFlag,
 ) -> Result<(), LakeError> {
-    let files = Files::default();
+    let files = ColdFileCache::default();
 
-    let mut old_sums = Sums::default();
+    let mut old_sums = RowSums::default();
     let mut old_names = HeaderNameSum::default();
-    for Piece { entry, span } in before {
+    for FilePiece { entry, span } in before {
         let file = files.open(store, entry).await?;
         let cursor = RowCursor::at(store, file, span, offsets.start).await?;
         add_sums(store, cursor, entry, &offsets, &mut old_sums, &mut old_names, stop).await?;
     }
 
-    let mut new_sums = Sums::default();
+    let mut new_sums = RowSums::default();
     let mut new_names = HeaderNameSum::default();
-    for Piece { entry, span } in after {
+    for FilePiece { entry, span } in after {
         let file = files.open_for_consumers(store, entry).await?;
         let cursor = RowCursor::at(store, file, span, offsets.start).await?;
         add_sums(store, cursor, entry, &offsets, &mut new_sums, &mut new_names, stop).await?;

@@ -2,20 +2,20 @@
 //!
 //! Invariant: a file that has checksums or sums is checked against them first, so that no damage gets new ones.
 
-use super::index::Entry;
+use super::index::ColdFileEntry;
 use super::proof::read_back;
 use super::{rows, seal};
 use crate::LakeError;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
-use crate::layout::FileName;
+use crate::layout::OrderedFileName;
 use crate::pool::StopFlag;
 use crate::rewrite::compact::INPUT_BYTES_MAX;
 use crate::rewrite::fill::splice;
 use crate::store::Store;
-use crate::write::convert::Attempts;
-use crate::write::parquet::{OFFSET_END, PROPERTIES, Pieces};
-use crate::write::shared::{self, RANGES, Span};
+use crate::write::convert::AttemptedPaths;
+use crate::write::parquet::{FilePieces, OFFSET_END, WRITER_PROPERTIES};
+use crate::write::shared::{self, PartitionSpan, RANGES};
 use bytes::Bytes;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{KeyValue, ParquetMetaData};
@@ -29,7 +29,8 @@ fn copy_with_pairs(
     new_pairs: [KeyValue; 2],
 ) -> Result<(ParquetMetaData, Vec<Bytes>), ParquetError> {
     let root = footer.file_metadata().schema_descr().root_schema_ptr();
-    let mut out = SerializedFileWriter::new(Pieces::default(), root, Arc::new(PROPERTIES.clone()))?;
+    let mut out =
+        SerializedFileWriter::new(FilePieces::default(), root, Arc::new(WRITER_PROPERTIES.clone()))?;
 
     for (number, group) in footer.row_groups().iter().enumerate() {
         let mut writer = out.next_row_group()?;
@@ -55,10 +56,10 @@ fn copy_with_pairs(
 pub async fn reseal(
     store: &Store,
     location: &str,
-    entry: &Entry,
-    spans: &[Span],
+    entry: &ColdFileEntry,
+    spans: &[PartitionSpan],
     random: u32,
-    (attempts, stop): (&Attempts, &StopFlag),
+    (attempts, stop): (&AttemptedPaths, &StopFlag),
 ) -> Result<DataFile, LakeError> {
     let (file, sums) = read_back(store, entry, stop).await?;
     let source =
@@ -66,9 +67,9 @@ pub async fn reseal(
     file.check_all(&source)?;
 
     // A shared file has its ranges only in its footer. Any other also has its end in its name.
-    let mut name = FileName { random, ..entry.name };
+    let mut name = OrderedFileName { random, ..entry.name };
     let range_pair = if name.is_shared() {
-        KeyValue::new(RANGES.to_string(), shared::text(spans))
+        KeyValue::new(RANGES.to_string(), shared::format_spans(spans))
     } else {
         name.end = spans.last().map_or(name.end, |span| span.end);
         KeyValue::new(OFFSET_END.to_string(), name.end.to_string())

@@ -233,10 +233,9 @@ struct PartitionSum {
 
 /// The count of rows and the sum of their hashes, by partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: RowSums
-pub struct Sums(BTreeMap<i32, PartitionSum>);
+pub struct RowSums(BTreeMap<i32, PartitionSum>);
 
-impl Sums {
+impl RowSums {
     /// Adds the rows that have one of these offsets; `None` if the batch lacks a column.
     pub fn add(&mut self, batch: &RecordBatch, offsets: &Range<i64>) -> Option<()> {
         let rows = RecordColumns::as_shown(batch)?;
@@ -267,17 +266,17 @@ impl Sums {
         }
     }
 
-    pub fn join(&mut self, other: &Sums) {
+    pub fn join(&mut self, other: &RowSums) {
         for (partition, sum) in &other.0 {
             self.add_partition(*partition, *sum);
         }
     }
 
     /// The sums that a footer has; `None` for a file of an earlier release.
-    pub fn of_footer(file: &ParquetMetaData) -> Option<Sums> {
+    pub fn of_footer(file: &ParquetMetaData) -> Option<RowSums> {
         let pair = file.file_metadata().key_value_metadata()?.iter().find(|pair| pair.key == SUMS)?;
 
-        let mut sums = Sums::default();
+        let mut sums = RowSums::default();
         for part in pair.value.as_deref()?.split_terminator(',') {
             let mut fields = part.split(':');
             let partition = fields.next()?.parse().ok()?;
@@ -297,7 +296,5 @@ impl Sums {
 }
 
 /// Every offset.
-// RENAME: ALL_OFFSETS
-pub const ALL: Range<i64> = i64::MIN..i64::MAX;
-// RENAME: SUMS_DIFFER
-pub const DIFFER: &str = "its rows differ from the sums in its footer";
+pub const ALL_OFFSETS: Range<i64> = i64::MIN..i64::MAX;
+pub const SUMS_DIFFER: &str = "its rows differ from the sums in its footer";

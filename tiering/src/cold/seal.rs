@@ -11,7 +11,7 @@
 //! - The tail's CRC is computed with zeros in its own place.
 //! - The pair is the footer's last, so it is found and checked before any byte is parsed as Thrift.
 
-use crate::write::parquet::Pieces;
+use crate::write::parquet::FilePieces;
 use bytes::Bytes;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{KeyValue, ParquetMetaData};
@@ -32,7 +32,7 @@ pub const TRAILER_LEN: usize = 8;
 
 /// Ends a file whose row groups are closed. Returns its footer, in which the checksums are still zeros, and its bytes.
 pub fn finish(
-    file: &mut SerializedFileWriter<Pieces>,
+    file: &mut SerializedFileWriter<FilePieces>,
 ) -> Result<(ParquetMetaData, Vec<Bytes>), ParquetError> {
     // The footer gets zeros in place of the checksums, and these are overwritten once all bytes are known.
     let pages_end = file.bytes_written();

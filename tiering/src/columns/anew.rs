@@ -9,10 +9,10 @@
 use super::decide::{self, ColumnType, InferenceOptions};
 use super::decode::json::CsvFormat;
 use super::format::{Format, ValueFormat};
-use super::kind::Kind;
-use super::list::{Column, Columns, EVERY_KEY, NewColumn, Role};
+use super::kind::ColumnKind;
+use super::list::{Column, ColumnRole, Columns, EVERY_KEY, NewColumn};
 use super::notes::AMBIGUOUS;
-use super::observed::{Counts, Observed, Sort};
+use super::observed::{ObservedValues, SortCounts, ValueSort};
 use super::revise::heir_of;
 use crate::footer::Provenance;
 use crate::rewrite::compact::BATCH_ROWS;
@@ -24,14 +24,13 @@ use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::errors::ParquetError;
 use std::collections::BTreeSet;
 
-// RENAME: ValuePaths
-pub type Paths = BTreeSet<Vec<String>>;
+pub type ValuePaths = BTreeSet<Vec<String>>;
 
 /// The columns whose type the broker may choose.
 fn retypable_columns(format: &Format, all: &Columns) -> Vec<Column> {
     let mut retypable = Vec::new();
-    for column in format.marked(all).outer() {
-        let is_inferred = column.role == Role::Plain && !column.is_asked && !column.is_declared;
+    for column in format.marked(all).living_roots() {
+        let is_inferred = column.role == ColumnRole::Plain && !column.is_asked && !column.is_declared;
         let is_scalar = column.path.last().is_some_and(|key| key != EVERY_KEY) && !column.kind.is_container();
         if !is_inferred || !is_scalar || column.keeps_type {
             continue;
@@ -47,7 +46,7 @@ fn retypable_columns(format: &Format, all: &Columns) -> Vec<Column> {
 
 /// Whether the column holds dates or times although the format infers none.
 fn is_unwanted_date(format: &Format, column: &Column) -> bool {
-    !format.dates && matches!(column.kind, Kind::Date | Kind::Timestamptz)
+    !format.dates && matches!(column.kind, ColumnKind::Date | ColumnKind::Timestamptz)
 }
 
 /// Whether the topic has changed to CSV, from CSV, or to another CSV format since a file was written.
@@ -55,7 +54,7 @@ fn has_csv_format_changed(file: &Provenance, format: &Format) -> bool {
     match (&file.format, &format.value) {
         (Some(ValueFormat::Csv(written)), ValueFormat::Csv(current)) => {
             // Format version 1 did not say whether its delimiter was set.
-            let delimiter = if file.is_old { current.delimiter } else { written.delimiter };
+            let delimiter = if file.has_v1_rules { current.delimiter } else { written.delimiter };
             *current != CsvFormat { delimiter, ..written.clone() }
         }
         (Some(ValueFormat::Csv(_)), _) | (Some(_), ValueFormat::Csv(_)) => true,
@@ -64,13 +63,12 @@ fn has_csv_format_changed(file: &Provenance, format: &Format) -> bool {
 }
 
 /// The paths whose columns this data file filled under settings that differ from `format`.
-// RENAME: outdated_paths
-pub fn outdated(format: &Format, all: &Columns, file: Bytes) -> Result<Paths, ParquetError> {
-    let provenance = Provenance::of(ParquetRecordBatchReaderBuilder::try_new(file)?.metadata());
+pub fn outdated_paths(format: &Format, all: &Columns, file: Bytes) -> Result<ValuePaths, ParquetError> {
+    let provenance = Provenance::from_footer(ParquetRecordBatchReaderBuilder::try_new(file)?.metadata());
     let has_format_changed = has_csv_format_changed(&provenance, format);
     let as_written = provenance.columns(retypable_columns(format, all).into_iter());
 
-    let mut paths = Paths::new();
+    let mut paths = ValuePaths::new();
     for column in as_written.living() {
         let had_older_rules = column.is_inexact && !format.is_held_back;
         if has_format_changed || column.is_asked || had_older_rules || is_unwanted_date(format, column) {
@@ -81,16 +79,15 @@ pub fn outdated(format: &Format, all: &Columns, file: Bytes) -> Result<Paths, Pa
 }
 
 /// Counts the sorts of values that a data file's raw values have at these paths.
-// RENAME: count_sorts
-pub fn sorts(format: &Format, paths: &Paths, file: Bytes) -> Result<Observed, ParquetError> {
-    let mut observed = Observed::default();
+pub fn count_sorts(format: &Format, paths: &ValuePaths, file: Bytes) -> Result<ObservedValues, ParquetError> {
+    let mut observed = ObservedValues::default();
 
     // A decoder counts the values that no column takes, so this one gets no columns.
     let Some(mut decoder) = format.decoder(&Columns::default()) else { return Ok(observed) };
     for path in paths {
         decoder.tree.track_path(path);
     }
-    let mut decoder = decoder.closed();
+    let mut decoder = decoder.ignoring_unknown_keys();
 
     let builder = ParquetRecordBatchReaderBuilder::try_new(file)?;
     let only_values =
@@ -111,7 +108,7 @@ pub fn sorts(format: &Format, paths: &Paths, file: Bytes) -> Result<Observed, Pa
 }
 
 /// Replacement columns for those that need another type. `observed` covers all of their values.
-pub fn retyped(format: &Format, all: &Columns, observed: &Observed) -> Vec<NewColumn> {
+pub fn retyped(format: &Format, all: &Columns, observed: &ObservedValues) -> Vec<NewColumn> {
     let mut names = all.taken_names(None);
     let options = format.options(all);
 
@@ -130,17 +127,17 @@ pub fn retyped(format: &Format, all: &Columns, observed: &Observed) -> Vec<NewCo
 fn better_type(
     format: &Format,
     column: &Column,
-    counts: &Counts,
+    counts: &SortCounts,
     options: InferenceOptions,
 ) -> Option<ColumnType> {
     let choice = decide::first_type(counts, options);
-    let only_text_holds_all = choice.needs_text || counts.sum(&[Sort::Object, Sort::Word]) > 0;
+    let only_text_holds_all = choice.needs_text || counts.sum(&[ValueSort::Object, ValueSort::Word]) > 0;
     let new_type = if only_text_holds_all { ColumnType::text() } else { choice.column_type };
 
     let may_change_kind = match column.kind {
         // Keep a numeric column that has any numbers, because queries may sum them.
         kind if kind.is_number() => decide::count_numbers(counts, options) == 0,
-        Kind::String => true,
+        ColumnKind::String => true,
         _ => is_unwanted_date(format, column),
     };
     let changes_kind = may_change_kind && new_type.kind != column.kind;

@@ -1,24 +1,24 @@
 //! A type-erased `ColumnSource`, so that its users need not be generic.
 
-use super::{Change, ColumnSource, Columns, Passed, Tally};
+use super::{ColumnSource, Columns, ColumnsChange, PassedPaths, PathTally};
 use crate::LakeError;
 use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-type AddResult = Result<(Columns, Passed), LakeError>;
+type AddResult = Result<(Columns, PassedPaths), LakeError>;
 
 /// `ColumnSource` with boxed futures, which `dyn` needs.
 trait DynColumnSource {
-    fn columns(&self) -> (Columns, Passed);
-    fn tally(&self) -> Arc<Mutex<Tally>>;
+    fn columns(&self) -> (Columns, PassedPaths);
+    fn tally(&self) -> Arc<Mutex<PathTally>>;
     fn has_rows(&self) -> bool;
     fn is_exact(&self, id: i32) -> LocalBoxFuture<'_, Result<bool, LakeError>>;
     fn add<'a>(
         &'a self,
         expected_len: usize,
-        change: Change,
-        passed: &'a Passed,
+        change: ColumnsChange,
+        passed: &'a PassedPaths,
     ) -> LocalBoxFuture<'a, AddResult>;
     fn upgrade(&self) -> LocalBoxFuture<'_, Result<(), LakeError>>;
     fn crowded(&self, keys: usize);
@@ -27,11 +27,11 @@ trait DynColumnSource {
 struct DynAdapter<S>(S);
 
 impl<S: ColumnSource + 'static> DynColumnSource for DynAdapter<S> {
-    fn columns(&self) -> (Columns, Passed) {
+    fn columns(&self) -> (Columns, PassedPaths) {
         self.0.columns()
     }
 
-    fn tally(&self) -> Arc<Mutex<Tally>> {
+    fn tally(&self) -> Arc<Mutex<PathTally>> {
         self.0.tally()
     }
 
@@ -46,8 +46,8 @@ impl<S: ColumnSource + 'static> DynColumnSource for DynAdapter<S> {
     fn add<'a>(
         &'a self,
         expected_len: usize,
-        change: Change,
-        passed: &'a Passed,
+        change: ColumnsChange,
+        passed: &'a PassedPaths,
     ) -> LocalBoxFuture<'a, AddResult> {
         Box::pin(self.0.add(expected_len, change, passed))
     }
@@ -62,21 +62,20 @@ impl<S: ColumnSource + 'static> DynColumnSource for DynAdapter<S> {
 }
 
 /// A `ColumnSource` of any type, in a box.
-// RENAME: AnyColumnSource
-pub struct AnyColumns(Box<dyn DynColumnSource>);
+pub struct AnyColumnSource(Box<dyn DynColumnSource>);
 
-impl AnyColumns {
-    pub fn new(source: impl ColumnSource + 'static) -> AnyColumns {
-        AnyColumns(Box::new(DynAdapter(source)))
+impl AnyColumnSource {
+    pub fn new(source: impl ColumnSource + 'static) -> AnyColumnSource {
+        AnyColumnSource(Box::new(DynAdapter(source)))
     }
 }
 
-impl ColumnSource for AnyColumns {
-    fn columns(&self) -> (Columns, Passed) {
+impl ColumnSource for AnyColumnSource {
+    fn columns(&self) -> (Columns, PassedPaths) {
         self.0.columns()
     }
 
-    fn tally(&self) -> Arc<Mutex<Tally>> {
+    fn tally(&self) -> Arc<Mutex<PathTally>> {
         self.0.tally()
     }
 
@@ -88,7 +87,7 @@ impl ColumnSource for AnyColumns {
         self.0.is_exact(id).await
     }
 
-    async fn add(&self, expected_len: usize, change: Change, passed: &Passed) -> AddResult {
+    async fn add(&self, expected_len: usize, change: ColumnsChange, passed: &PassedPaths) -> AddResult {
         self.0.add(expected_len, change, passed).await
     }
 

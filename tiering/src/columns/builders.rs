@@ -77,17 +77,16 @@ impl<T: Copy + Default> ScalarBuilder<T> {
 }
 
 /// Builds a column of strings or bytes.
-// RENAME: TextBuilder
-pub struct Text {
+pub struct TextBuilder {
     data: Vec<u8>,
     /// Arrow's offsets: a zero, and then where each row ends in `data`.
     ends: Vec<i32>,
     nulls: NullBufferBuilder,
 }
 
-impl Text {
-    pub fn new() -> Text {
-        Text { data: Vec::new(), ends: vec![0], nulls: NullBufferBuilder::new(0) }
+impl TextBuilder {
+    pub fn new() -> TextBuilder {
+        TextBuilder { data: Vec::new(), ends: vec![0], nulls: NullBufferBuilder::new(0) }
     }
 
     fn rows(&self) -> usize {

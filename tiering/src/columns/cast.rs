@@ -9,8 +9,8 @@
 //!
 //! These are the rules before version 4, by which older files are verified. `convert` has today's, and uses parts of them.
 
-use super::decode::scan::{EXACT_MAX, Number, Scanner};
-use super::kind::Kind;
+use super::decode::scan::{EXACT_MAX, JsonNumber, JsonScanner};
+use super::kind::ColumnKind;
 use super::time;
 
 /// A value of a column.
@@ -78,22 +78,22 @@ fn whole_of_digits(parsed: f64, text: &[u8]) -> Option<i64> {
 }
 
 /// Casts a number to `kind`. `written` is its original text.
-pub fn number(kind: Kind, parsed: Number, written: &[u8]) -> Option<Cell> {
+pub fn number(kind: ColumnKind, parsed: JsonNumber, written: &[u8]) -> Option<Cell> {
     match (kind, parsed) {
-        (Kind::Boolean, Number::Int(value @ (0 | 1))) => Some(Cell::Bool(value == 1)),
-        (Kind::Long, Number::Int(value)) => Some(Cell::Long(value)),
-        (Kind::Long, Number::Float(value)) => whole(value, written).map(Cell::Long),
-        (Kind::Double, Number::Int(value)) => {
+        (ColumnKind::Boolean, JsonNumber::Int(value @ (0 | 1))) => Some(Cell::Bool(value == 1)),
+        (ColumnKind::Long, JsonNumber::Int(value)) => Some(Cell::Long(value)),
+        (ColumnKind::Long, JsonNumber::Float(value)) => whole(value, written).map(Cell::Long),
+        (ColumnKind::Double, JsonNumber::Int(value)) => {
             let nearest = value as f64;
             (nearest as i128 == i128::from(value)).then_some(Cell::Double(nearest))
         }
-        (Kind::Double, Number::Float(value)) => Some(Cell::Double(value)),
-        (Kind::Timestamptz, Number::Int(ms)) => moment(ms.checked_mul(1_000)?),
-        (Kind::Timestamptz, Number::Float(ms)) => {
+        (ColumnKind::Double, JsonNumber::Float(value)) => Some(Cell::Double(value)),
+        (ColumnKind::Timestamptz, JsonNumber::Int(ms)) => moment(ms.checked_mul(1_000)?),
+        (ColumnKind::Timestamptz, JsonNumber::Float(ms)) => {
             let us = (ms * 1_000.0).round();
             if us.abs() < 1e18 { moment(us as i64) } else { None }
         }
-        (Kind::Date, Number::Int(days)) => day(i32::try_from(days).ok()?),
+        (ColumnKind::Date, JsonNumber::Int(days)) => day(i32::try_from(days).ok()?),
         _ => None,
     }
 }
@@ -109,16 +109,16 @@ pub fn day(days: i32) -> Option<Cell> {
 }
 
 /// Casts text to `kind`.
-pub fn text(kind: Kind, text: &str) -> Option<Cell> {
+pub fn text(kind: ColumnKind, text: &str) -> Option<Cell> {
     let text = text.trim();
     match kind {
-        Kind::Boolean => boolean_of_text(text),
-        Kind::Long | Kind::Double => number(kind, parse(text)?, text.as_bytes()),
-        Kind::Timestamptz => match parse(text) {
+        ColumnKind::Boolean => boolean_of_text(text),
+        ColumnKind::Long | ColumnKind::Double => number(kind, parse(text)?, text.as_bytes()),
+        ColumnKind::Timestamptz => match parse(text) {
             Some(millis) => number(kind, millis, text.as_bytes()),
             None => time::moment(text.as_bytes()).and_then(moment),
         },
-        Kind::Date => date_of_text(text),
+        ColumnKind::Date => date_of_text(text),
         _ => None,
     }
 }
@@ -140,7 +140,7 @@ fn date_of_text(text: &str) -> Option<Cell> {
         return day(days);
     }
     if let Some(days) = parse(text) {
-        return number(Kind::Date, days, text.as_bytes());
+        return number(ColumnKind::Date, days, text.as_bytes());
     }
 
     let local_us = time::local(text.as_bytes())?;
@@ -152,12 +152,12 @@ fn date_of_text(text: &str) -> Option<Cell> {
 
 /// Whether digits are unlikely to be milliseconds or days since 1970: they look like a year (`2026`), a day or a time without
 /// separators (`260101`, `20260101100000`), or seconds (`1767225600`).
-pub fn is_unlikely_time(kind: Kind, text: &str) -> bool {
+pub fn is_unlikely_time(kind: ColumnKind, text: &str) -> bool {
     let text = text.trim();
     let begins_with_year = text.starts_with("19") || text.starts_with("20");
     let has_unlikely_shape = match (kind, text.len()) {
-        (Kind::Timestamptz | Kind::Timestamp | Kind::Date, 4 | 8 | 14) => begins_with_year,
-        (Kind::Timestamptz | Kind::Timestamp, 10) | (Kind::Date, 6) => true,
+        (ColumnKind::Timestamptz | ColumnKind::Timestamp | ColumnKind::Date, 4 | 8 | 14) => begins_with_year,
+        (ColumnKind::Timestamptz | ColumnKind::Timestamp, 10) | (ColumnKind::Date, 6) => true,
         _ => false,
     };
     has_unlikely_shape && text.bytes().all(|byte| byte.is_ascii_digit())
@@ -171,9 +171,9 @@ pub fn large(text: &str) -> Option<Cell> {
 }
 
 /// Parses a number by JSON's grammar.
-pub fn strict(text: &str) -> Option<Number> {
-    let mut scanner = Scanner::new(text);
-    scanner.number().ok().filter(|_| scanner.at == text.len())
+pub fn strict(text: &str) -> Option<JsonNumber> {
+    let mut scanner = JsonScanner::new(text);
+    scanner.read_number().ok().filter(|_| scanner.at == text.len())
 }
 
 /// Whether `character` can be a group separator or a decimal mark.
@@ -215,7 +215,7 @@ fn separates_thousands(separator: char, whole: &str) -> bool {
 }
 
 /// Parses a number leniently: also with a plus sign, leading zeros or no digit before the point.
-pub fn parse(text: &str) -> Option<Number> {
+pub fn parse(text: &str) -> Option<JsonNumber> {
     if let Some(number) = strict(text) {
         return Some(number);
     }
@@ -226,10 +226,10 @@ pub fn parse(text: &str) -> Option<Number> {
     }
 
     match text.parse::<i64>() {
-        Ok(value) => Some(Number::Int(value)),
+        Ok(value) => Some(JsonNumber::Int(value)),
         // An integer beyond 64 bits, which a double might round.
         Err(_) if text.bytes().all(|byte| byte.is_ascii_digit()) => None,
-        Err(_) => text.parse::<f64>().ok().filter(|value| value.is_finite()).map(Number::Float),
+        Err(_) => text.parse::<f64>().ok().filter(|value| value.is_finite()).map(JsonNumber::Float),
     }
 }
 
@@ -241,30 +241,34 @@ mod tests {
     fn text_becomes_what_was_asked_for_or_nothing() {
         let double = Cell::Double;
         for (kind, from, want) in [
-            (Kind::Double, "12.50", Some(double(12.5))),
-            (Kind::Double, " +.5 ", Some(double(0.5))),
-            (Kind::Double, "1e3", Some(double(1_000.0))),
-            (Kind::Double, "12,50", None),
-            (Kind::Double, "NaN", None),
-            (Kind::Double, "9007199254740993", None),
-            (Kind::Long, "007", Some(Cell::Long(7))),
-            (Kind::Long, "17.0", Some(Cell::Long(17))),
-            (Kind::Long, "17.5", None),
-            (Kind::Long, "99999999999999999999", None),
-            (Kind::Boolean, "TRUE", Some(Cell::Bool(true))),
-            (Kind::Boolean, "0", Some(Cell::Bool(false))),
-            (Kind::Boolean, "maybe", None),
-            (Kind::Timestamptz, "1767225600000", Some(Cell::Timestamp(1_767_225_600_000_000))),
-            (Kind::Timestamptz, "2026-01-01T01:00:00+01:00", Some(Cell::Timestamp(1_767_225_600_000_000))),
-            (Kind::Timestamptz, "2026-01-01 00:00:00", Some(Cell::Timestamp(1_767_225_600_000_000))),
-            (Kind::Timestamptz, "2026-01-01", Some(Cell::Timestamp(1_767_225_600_000_000))),
-            (Kind::Timestamptz, "soon", None),
-            (Kind::Date, "2026-01-01", Some(Cell::Date(20_454))),
-            (Kind::Date, "20454", Some(Cell::Date(20_454))),
-            (Kind::Date, "2026-01-01T00:00:00Z", Some(Cell::Date(20_454))),
-            (Kind::Date, "2026-01-01T10:00:00Z", None),
-            (Kind::Date, "20260101", None),
-            (Kind::String, "x", None),
+            (ColumnKind::Double, "12.50", Some(double(12.5))),
+            (ColumnKind::Double, " +.5 ", Some(double(0.5))),
+            (ColumnKind::Double, "1e3", Some(double(1_000.0))),
+            (ColumnKind::Double, "12,50", None),
+            (ColumnKind::Double, "NaN", None),
+            (ColumnKind::Double, "9007199254740993", None),
+            (ColumnKind::Long, "007", Some(Cell::Long(7))),
+            (ColumnKind::Long, "17.0", Some(Cell::Long(17))),
+            (ColumnKind::Long, "17.5", None),
+            (ColumnKind::Long, "99999999999999999999", None),
+            (ColumnKind::Boolean, "TRUE", Some(Cell::Bool(true))),
+            (ColumnKind::Boolean, "0", Some(Cell::Bool(false))),
+            (ColumnKind::Boolean, "maybe", None),
+            (ColumnKind::Timestamptz, "1767225600000", Some(Cell::Timestamp(1_767_225_600_000_000))),
+            (
+                ColumnKind::Timestamptz,
+                "2026-01-01T01:00:00+01:00",
+                Some(Cell::Timestamp(1_767_225_600_000_000)),
+            ),
+            (ColumnKind::Timestamptz, "2026-01-01 00:00:00", Some(Cell::Timestamp(1_767_225_600_000_000))),
+            (ColumnKind::Timestamptz, "2026-01-01", Some(Cell::Timestamp(1_767_225_600_000_000))),
+            (ColumnKind::Timestamptz, "soon", None),
+            (ColumnKind::Date, "2026-01-01", Some(Cell::Date(20_454))),
+            (ColumnKind::Date, "20454", Some(Cell::Date(20_454))),
+            (ColumnKind::Date, "2026-01-01T00:00:00Z", Some(Cell::Date(20_454))),
+            (ColumnKind::Date, "2026-01-01T10:00:00Z", None),
+            (ColumnKind::Date, "20260101", None),
+            (ColumnKind::String, "x", None),
         ] {
             assert_eq!(text(kind, from), want, "{from} as {kind}");
         }
@@ -273,11 +277,14 @@ mod tests {
     #[test]
     fn numbers_keep_their_value() {
         let number = |kind, n| super::number(kind, n, b"");
-        assert_eq!(number(Kind::Double, Number::Int(1 << 60)), Some(Cell::Double((1u64 << 60) as f64)));
-        assert_eq!(number(Kind::Double, Number::Int((1 << 60) + 1)), None);
-        assert_eq!(number(Kind::Long, Number::Float(1e300)), None);
-        assert_eq!(number(Kind::Timestamptz, Number::Int(i64::MAX)), None);
-        assert_eq!(number(Kind::Timestamptz, Number::Float(1.5)), Some(Cell::Timestamp(1_500)));
-        assert_eq!(number(Kind::Boolean, Number::Int(2)), None);
+        assert_eq!(
+            number(ColumnKind::Double, JsonNumber::Int(1 << 60)),
+            Some(Cell::Double((1u64 << 60) as f64))
+        );
+        assert_eq!(number(ColumnKind::Double, JsonNumber::Int((1 << 60) + 1)), None);
+        assert_eq!(number(ColumnKind::Long, JsonNumber::Float(1e300)), None);
+        assert_eq!(number(ColumnKind::Timestamptz, JsonNumber::Int(i64::MAX)), None);
+        assert_eq!(number(ColumnKind::Timestamptz, JsonNumber::Float(1.5)), Some(Cell::Timestamp(1_500)));
+        assert_eq!(number(ColumnKind::Boolean, JsonNumber::Int(2)), None);
     }
 }

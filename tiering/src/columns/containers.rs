@@ -6,7 +6,7 @@
 //!
 //! Used wherever columns become an Arrow schema or are chosen for a file.
 
-use super::kind::Kind;
+use super::kind::ColumnKind;
 use super::list::{Column, Columns, NewColumn};
 use super::names::ColumnNames;
 use super::path;
@@ -28,8 +28,7 @@ impl Columns {
     }
 
     /// The roots that are not retired.
-    // RENAME: living_roots
-    pub fn outer(&self) -> impl Iterator<Item = &Column> {
+    pub fn living_roots(&self) -> impl Iterator<Item = &Column> {
         self.living().filter(|column| column.parent.is_none())
     }
 
@@ -73,7 +72,7 @@ impl Columns {
     pub fn full_name(&self, column: &Column) -> String {
         match self.parent(column) {
             None => column.name.clone(),
-            Some(parent) if parent.kind == Kind::Struct => {
+            Some(parent) if parent.kind == ColumnKind::Struct => {
                 format!("{}.{}", self.full_name(parent), column.name)
             }
             Some(parent) => format!("{}[]", self.full_name(parent)),
@@ -83,7 +82,7 @@ impl Columns {
     /// How many arrays get a row for each child of this container.
     pub(super) fn width(&self, container: &Column) -> usize {
         self.children(container.id)
-            .map(|child| if child.kind == Kind::Struct { 1 + self.width(child) } else { 1 })
+            .map(|child| if child.kind == ColumnKind::Struct { 1 + self.width(child) } else { 1 })
             .sum()
     }
 
@@ -103,8 +102,10 @@ impl Columns {
     fn container_type(&self, container: &Column) -> DataType {
         let mut children = self.children(container.id).map(|child| self.field(child));
         match container.kind {
-            Kind::List => children.next().map_or(DataType::Null, |element| DataType::List(Arc::new(element))),
-            Kind::Map => {
+            ColumnKind::List => {
+                children.next().map_or(DataType::Null, |element| DataType::List(Arc::new(element)))
+            }
+            ColumnKind::Map => {
                 let key = children.next().map(|key| key.with_nullable(false));
                 let value = children.next();
                 let entry: Fields = key.into_iter().chain(value).collect();
@@ -135,8 +136,8 @@ impl Columns {
         // From the inside out: a container stays only if enough of its children do.
         for column in self.list().iter().rev().filter(|column| keeps(column)) {
             let children_needed = match column.kind {
-                Kind::Map => 2,
-                Kind::Struct | Kind::List => 1,
+                ColumnKind::Map => 2,
+                ColumnKind::Struct | ColumnKind::List => 1,
                 _ => 0,
             };
             if self.children(column.id).filter(|child| kept.contains(&child.id)).count() >= children_needed {

@@ -7,13 +7,13 @@
 //! Called by `slots` for every value that does not fit its column as it is.
 
 use super::cast::{self, Cell};
-use super::decode::csv_number::{CsvNumber, Dialect};
+use super::decode::csv_number::{CsvDialect, CsvNumber};
 use super::decode::scan::EXACT_MAX;
-use super::kind::{Kind, Mark, Reading, Unit};
+use super::kind::{ColumnKind, DecimalMark, EpochUnit, Reading};
 use super::number::Digits;
-use super::observed::Sort;
+use super::observed::ValueSort;
 use super::time;
-use super::value::Value;
+use super::value::ScannedValue;
 use base64::Engine;
 use base64::alphabet::{STANDARD, URL_SAFE};
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -42,14 +42,14 @@ impl ConvertedCell {
 /// The type that a column's values are converted to, and the rules for it.
 #[derive(Clone, Copy)]
 pub struct ConversionTarget {
-    pub kind: Kind,
+    pub kind: ColumnKind,
     pub reading: Reading,
     /// The user named the column's type, so values are read more leniently.
     pub is_asked: bool,
     /// Digits in a string are a count like any number (`Provenance::earlier`).
     pub is_earlier: bool,
     /// `None`: the values are JSON.
-    pub dialect: Option<Dialect>,
+    pub dialect: Option<CsvDialect>,
 }
 
 /// Whether digits are a day or a time without separators, such as `20260301101500`.
@@ -67,30 +67,30 @@ fn is_calendar(digits: &str) -> bool {
 }
 
 /// What a number in a column of dates or times says about its unit. `Text`: it is no count since 1970 at all.
-fn count_sort(kind: Kind, digits: Digits<'_>) -> Sort {
+fn count_sort(kind: ColumnKind, digits: Digits<'_>) -> ValueSort {
     if digits.bare().is_some_and(is_calendar) {
-        return Sort::Text;
+        return ValueSort::Text;
     }
 
     let is_in = |power_of_ten: i64, range: &Range<i128>| {
         digits.scaled(power_of_ten).is_some_and(|scaled| range.contains(&scaled.value))
     };
-    if kind == Kind::Date {
+    if kind == ColumnKind::Date {
         let is_unlikely = UNLIKELY_DAYS.iter().any(|days| is_in(0, days));
-        if is_unlikely { Sort::NoDays } else { Sort::Count }
+        if is_unlikely { ValueSort::NoDays } else { ValueSort::Count }
     } else if is_in(0, &SECONDS_IN_JANUARY) {
-        Sort::Seconds
+        ValueSort::Seconds
     } else if is_in(-6, &CENTURY) {
-        Sort::Micros
+        ValueSort::Micros
     } else if is_in(-9, &CENTURY) {
-        Sort::Nanos
+        ValueSort::Nanos
     } else {
-        Sort::Count
+        ValueSort::Count
     }
 }
 
 /// Decodes bytes from Base64, as Connect and Protobuf write them into JSON.
-pub fn decode_base64(value: Value<'_>) -> Option<Vec<u8>> {
+pub fn decode_base64(value: ScannedValue<'_>) -> Option<Vec<u8>> {
     const ANY_PADDING: GeneralPurposeConfig =
         GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
     const ENGINES: [GeneralPurpose; 2] =
@@ -102,10 +102,12 @@ pub fn decode_base64(value: Value<'_>) -> Option<Vec<u8>> {
 
 impl ConversionTarget {
     /// Converts a value; `None` if the column cannot hold it. Strings, bytes and containers are not converted here.
-    pub fn convert(&self, value: Value<'_>) -> Option<ConvertedCell> {
+    pub fn convert(&self, value: ScannedValue<'_>) -> Option<ConvertedCell> {
         match self.kind {
-            Kind::Boolean if self.is_asked => value.cast(Kind::Boolean, false).map(ConvertedCell::exact),
-            Kind::Date | Kind::Timestamp | Kind::Timestamptz => self.convert_time(value),
+            ColumnKind::Boolean if self.is_asked => {
+                value.cast(ColumnKind::Boolean, false).map(ConvertedCell::exact)
+            }
+            ColumnKind::Date | ColumnKind::Timestamp | ColumnKind::Timestamptz => self.convert_time(value),
             kind if kind.is_number() => {
                 let ConvertedCell { cell, is_exact } =
                     self.with_digits(value, |digits| self.convert_number(digits))?;
@@ -116,31 +118,35 @@ impl ConversionTarget {
     }
 
     /// Whether it is a CSV field such as `1.250`, and the column's values disagree with each other or with the delimiter about it.
-    fn is_unsure(&self, value: Value<'_>) -> bool {
-        let unsure: &[Sort] = match self.reading.mark {
-            Some(Mark::Both) => &[Sort::PointOrGroup, Sort::CommaOrGroup],
-            Some(Mark::Comma) if self.reading.is_guess => &[Sort::PointOrGroup],
-            Some(Mark::Point) if self.reading.is_guess => &[Sort::CommaOrGroup],
+    fn is_unsure(&self, value: ScannedValue<'_>) -> bool {
+        let unsure: &[ValueSort] = match self.reading.mark {
+            Some(DecimalMark::Both) => &[ValueSort::PointOrGroup, ValueSort::CommaOrGroup],
+            Some(DecimalMark::Comma) if self.reading.is_guess => &[ValueSort::PointOrGroup],
+            Some(DecimalMark::Point) if self.reading.is_guess => &[ValueSort::CommaOrGroup],
             _ => return false,
         };
         unsure.contains(&value.exact_sort(self.dialect))
     }
 
     /// What a value tells about this column.
-    pub fn sort(&self, value: Value<'_>) -> Sort {
+    pub fn sort(&self, value: ScannedValue<'_>) -> ValueSort {
         match self.kind {
-            Kind::Date | Kind::Timestamp | Kind::Timestamptz => {
-                self.with_digits(value, |digits| Some(count_sort(self.kind, digits))).unwrap_or(Sort::Text)
-            }
+            ColumnKind::Date | ColumnKind::Timestamp | ColumnKind::Timestamptz => self
+                .with_digits(value, |digits| Some(count_sort(self.kind, digits)))
+                .unwrap_or(ValueSort::Text),
             // It stays text when the user no longer names it.
-            Kind::String if self.is_asked => Sort::Text,
+            ColumnKind::String if self.is_asked => ValueSort::Text,
             _ => value.exact_sort(self.dialect),
         }
     }
 
     /// Gives the value's digits to `read`, if it is a number for this column.
-    fn with_digits<T>(&self, value: Value<'_>, read: impl FnOnce(Digits<'_>) -> Option<T>) -> Option<T> {
-        if let Value::Bool(is_true, _) = value {
+    fn with_digits<T>(
+        &self,
+        value: ScannedValue<'_>,
+        read: impl FnOnce(Digits<'_>) -> Option<T>,
+    ) -> Option<T> {
+        if let ScannedValue::Bool(is_true, _) = value {
             if !self.is_asked || !self.kind.is_number() {
                 return None;
             }
@@ -149,12 +155,12 @@ impl ConversionTarget {
 
         let text = value.scalar()?;
         let may_be_number = match self.dialect.filter(|dialect| value.is_field(*dialect)) {
-            Some(dialect) => match CsvNumber::of(&text, dialect) {
+            Some(dialect) => match CsvNumber::parse(&text, dialect) {
                 Some(number) if self.takes_csv_number(number.sort, dialect) => {
-                    return number.read(dialect.chosen(self.reading.mark), read);
+                    return number.read(dialect.effective_mark(self.reading.mark), read);
                 }
                 Some(_) => false,
-                None => self.is_asked && dialect.usual() == Mark::Point,
+                None => self.is_asked && dialect.default_mark() == DecimalMark::Point,
             },
             None => self.is_asked || value.is_number() || cast::strict(&text).is_some(),
         };
@@ -162,15 +168,21 @@ impl ConversionTarget {
     }
 
     /// Whether a CSV field of this sort is a number for this column.
-    fn takes_csv_number(&self, sort: Sort, dialect: Dialect) -> bool {
+    fn takes_csv_number(&self, sort: ValueSort, dialect: CsvDialect) -> bool {
         match sort {
             // A column without a mark cannot tell its readers that it guessed.
-            Sort::PointOrGroup if self.reading.mark.is_none() => dialect.usual() == Mark::Point,
-            Sort::CommaOrGroup if self.reading.mark.is_none() => dialect.usual() == Mark::Comma,
+            ValueSort::PointOrGroup if self.reading.mark.is_none() => {
+                dialect.default_mark() == DecimalMark::Point
+            }
+            ValueSort::CommaOrGroup if self.reading.mark.is_none() => {
+                dialect.default_mark() == DecimalMark::Comma
+            }
             _ if self.is_asked => true,
-            Sort::Code | Sort::Text => false,
-            Sort::Pair => self.reading.mark.map_or(self.kind != Kind::Long, |mark| mark != Mark::Point),
-            Sort::Power => matches!(self.kind, Kind::Float | Kind::Double),
+            ValueSort::Code | ValueSort::Text => false,
+            ValueSort::Pair => {
+                self.reading.mark.map_or(self.kind != ColumnKind::Long, |mark| mark != DecimalMark::Point)
+            }
+            ValueSort::Power => matches!(self.kind, ColumnKind::Float | ColumnKind::Double),
             _ => true,
         }
     }
@@ -178,25 +190,25 @@ impl ConversionTarget {
     /// Converts digits for a numeric column. Only floats and doubles may round.
     fn convert_number(&self, digits: Digits<'_>) -> Option<ConvertedCell> {
         match self.kind {
-            Kind::Int => {
+            ColumnKind::Int => {
                 let whole = i32::try_from(digits.whole()?).ok()?;
                 Some(ConvertedCell::exact(Cell::Int(whole)))
             }
-            Kind::Long => {
+            ColumnKind::Long => {
                 let whole = digits.whole()?;
                 // Above `EXACT_MAX`, a number written with a point is left to a double column.
                 let fits = self.is_asked || digits.is_integer() || whole.unsigned_abs() <= EXACT_MAX;
                 fits.then_some(ConvertedCell::exact(Cell::Long(whole)))
             }
-            Kind::Decimal(precision, scale) => {
+            ColumnKind::Decimal(precision, scale) => {
                 let unscaled = digits.decimal(precision, scale)?;
                 Some(ConvertedCell::exact(Cell::Decimal(unscaled)))
             }
-            Kind::Float => {
+            ColumnKind::Float => {
                 let nearest = digits.float()?;
                 Some(ConvertedCell { cell: Cell::Float(nearest.value), is_exact: nearest.is_exact })
             }
-            Kind::Double => {
+            ColumnKind::Double => {
                 let nearest = digits.double()?;
                 // A whole number may be an id, which is useless if it is rounded.
                 if !self.is_asked && digits.is_integer() {
@@ -213,15 +225,15 @@ impl ConversionTarget {
     }
 
     /// Converts text, or a count since 1970, for a column of dates or times.
-    fn convert_time(&self, value: Value<'_>) -> Option<ConvertedCell> {
+    fn convert_time(&self, value: ScannedValue<'_>) -> Option<ConvertedCell> {
         let text = value.scalar()?;
-        if !self.is_asked && self.kind != Kind::Timestamp {
+        if !self.is_asked && self.kind != ColumnKind::Timestamp {
             return None;
         }
 
         let is_count = self.with_digits(value, |_| Some(())).is_some();
         if !is_count {
-            let kind = if self.kind == Kind::Date { Kind::Date } else { Kind::Timestamptz };
+            let kind = if self.kind == ColumnKind::Date { ColumnKind::Date } else { ColumnKind::Timestamptz };
             return cast::text(kind, &text).map(ConvertedCell::exact);
         }
 
@@ -235,18 +247,18 @@ impl ConversionTarget {
     /// Converts a number of days, or of the column's unit, since 1970.
     fn convert_count(&self, digits: Digits<'_>) -> Option<ConvertedCell> {
         let sort = count_sort(self.kind, digits);
-        if sort == Sort::Text {
+        if sort == ValueSort::Text {
             return None;
         }
-        if self.kind == Kind::Date {
+        if self.kind == ColumnKind::Date {
             let days = i32::try_from(digits.whole()?).ok()?;
             return cast::day(days).map(ConvertedCell::exact);
         }
 
-        let unit = self.reading.unit.unwrap_or(Unit::Millis);
+        let unit = self.reading.unit.unwrap_or(EpochUnit::Millis);
         let micros = digits.scaled(unit.power())?.value;
         let is_likely = match self.reading.unit {
-            None => sort != Sort::Seconds,
+            None => sort != ValueSort::Seconds,
             Some(_) => !self.reading.is_guess || CENTURY.contains(&(micros / 1_000_000)),
         };
 
@@ -255,10 +267,10 @@ impl ConversionTarget {
     }
 
     /// Why the column's value may not be the one that was meant.
-    pub fn doubt(&self, value: Value<'_>) -> String {
+    pub fn doubt(&self, value: ScannedValue<'_>) -> String {
         let shown = value.shown();
         if self.kind.is_timestamp() {
-            let unit = self.reading.unit.unwrap_or(Unit::Millis).name();
+            let unit = self.reading.unit.unwrap_or(EpochUnit::Millis).name();
             format!(
                 "'{shown}' was read as {unit} since 1970, which is unlikely: name its unit in lake.columns"
             )

@@ -3,7 +3,7 @@
 use super::*;
 use crate::pool::StopFlag;
 use crate::store::Store;
-use crate::write::convert::{Attempts, ConvertError, Converted, Range, convert};
+use crate::write::convert::{AttemptedPaths, ConversionRange, ConvertError, ConvertedRange, convert};
 use crate::write::rows::{KEY_WAS_NULL, VALUE_WAS_NULL};
 use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use arrow_array::cast::AsArray;
@@ -22,7 +22,7 @@ pub(super) static NEXT: AtomicU32 = AtomicU32::new(1);
 pub(super) struct Place {
     pub(super) dir: tempfile::TempDir,
     pub(super) store: Arc<Store>,
-    pub(super) columns: OwnColumns,
+    pub(super) columns: InMemoryColumnSource,
     pub(super) rt: tokio::runtime::Runtime,
 }
 
@@ -43,10 +43,14 @@ impl Place {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
         let rt = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        Place { dir, store, columns: OwnColumns::default(), rt }
+        Place { dir, store, columns: InMemoryColumnSource::default(), rt }
     }
 
-    pub(super) fn convert(&self, format: Format, batches: &[Vec<u8>]) -> Result<Converted, ConvertError> {
+    pub(super) fn convert(
+        &self,
+        format: Format,
+        batches: &[Vec<u8>],
+    ) -> Result<ConvertedRange, ConvertError> {
         let mut end = 0;
         let mut placed = Vec::new();
         for b in batches {
@@ -56,7 +60,7 @@ impl Place {
             placed.push((end, b));
         }
         let id = TopicPartition { topic: TopicId(Uuid([7; 16])), partition: PartitionIndex(0) };
-        let range = Range {
+        let range = ConversionRange {
             location: "ns/t".into(),
             id,
             base: 0,
@@ -69,8 +73,8 @@ impl Place {
             let next = placed.iter().find(|(end, _)| *end > from);
             Ok(next.map(|(_, b)| Chunk::new(b.clone().into(), vec![(0, 1_000)])))
         };
-        let shaper = Shaper::new(Arc::new(format), &self.columns);
-        let attempts = Attempts::default();
+        let shaper = RowShaper::new(Arc::new(format), &self.columns);
+        let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         self.rt.block_on(convert(&range, shaper, read, &self.store, &attempts, &stop))
     }
@@ -231,14 +235,14 @@ fn pinned_columns_and_csv() {
 }
 
 /// The first file of a conversion, stored again with what it lacks.
-fn filled(place: &Place, done: &Converted, format: &Format) -> RecordBatch {
+fn filled(place: &Place, done: &ConvertedRange, format: &Format) -> RecordBatch {
     let all = format.marked(&(&place.columns).columns().0);
     let file = &done.data[0];
     let lacking =
         all.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect::<Vec<_>>();
     assert!(!lacking.is_empty());
-    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format, registry: None };
-    let attempts = Attempts::default();
+    let wanted = crate::rewrite::fill::FillTarget { table: &all, lacking, format, registry: None };
+    let attempts = AttemptedPaths::default();
     let stop = StopFlag::default();
     let path = format!("ns/t/data/filled-{}.parquet", NEXT.fetch_add(1, Relaxed));
     let filled = crate::rewrite::fill::fill(file, &path, &wanted, &place.store, &attempts, &stop);
@@ -302,8 +306,8 @@ fn a_type_that_is_asked_for_later_has_its_reasons_in_older_rows() {
     let file = &first.data[0];
     let lacking =
         all.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect::<Vec<_>>();
-    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &asked, registry: None };
-    let attempts = Attempts::default();
+    let wanted = crate::rewrite::fill::FillTarget { table: &all, lacking, format: &asked, registry: None };
+    let attempts = AttemptedPaths::default();
     let stop = StopFlag::default();
     place
         .rt
@@ -333,8 +337,8 @@ fn a_second_name_that_is_given_up_again_asks_for_no_other_column() {
     let all = (&place.columns).columns().0;
     let lacking = vec![all.list()[1].clone()];
     let wanted =
-        crate::rewrite::fill::Wanted { table: &all, lacking, format: &Format::default(), registry: None };
-    let attempts = Attempts::default();
+        crate::rewrite::fill::FillTarget { table: &all, lacking, format: &Format::default(), registry: None };
+    let attempts = AttemptedPaths::default();
     let stop = StopFlag::default();
     let filled = crate::rewrite::fill::fill(
         &first.data[0],
@@ -407,7 +411,7 @@ fn reasons_stay_in_tables_without_values_when_a_column_is_asked_for() {
 }
 
 /// Rows of one batch, as a conversion hands them to its shaper.
-fn rows(values: &[String]) -> crate::write::rows::Rows {
+fn rows(values: &[String]) -> crate::write::rows::RecordRows {
     let batch = log(&values.iter().map(|v| Some(v.as_str())).collect::<Vec<_>>());
     let mut b = crate::write::rows::RowBuilder::new(0, 0);
     b.push(&BatchHeader::read(&batch).unwrap(), &batch, 1_000);
@@ -424,10 +428,10 @@ fn a_key_that_is_rare_in_one_conversion_while_another_gives_it_a_column_keeps_it
         let place = Place::new();
         place.convert(Format::default(), &[log(&[Some(r#"{"id":1}"#)])]).unwrap();
         // Both begin before either hears of the other's keys, as conversions of two partitions do.
-        let new = || Shaper::new(Arc::new(Format::default()), &place.columns);
+        let new = || RowShaper::new(Arc::new(Format::default()), &place.columns);
         let mut rare = new();
         let mut often = new();
-        let shape = |s: &mut Shaper<&OwnColumns>, values: &[String]| {
+        let shape = |s: &mut RowShaper<&InMemoryColumnSource>, values: &[String]| {
             place.rt.block_on(s.shape(&rows(values))).unwrap();
         };
         if is_rare_first {
@@ -453,7 +457,7 @@ fn a_conversion_fills_the_named_columns_that_another_has_added_since_it_began() 
     let pinned = Some(explicit::parse("id long").unwrap());
     let format = Arc::new(Format { pinned, ..Format::default() });
     // Both begin before the table has a column, as conversions of two partitions do.
-    for mut shaper in [0, 1].map(|_| Shaper::new(format.clone(), &place.columns)) {
+    for mut shaper in [0, 1].map(|_| RowShaper::new(format.clone(), &place.columns)) {
         place.rt.block_on(shaper.shape(&rows(&[r#"{"id":1}"#.into()]))).unwrap();
         assert_eq!(shaper.columns().len(), 1);
     }
@@ -469,8 +473,8 @@ fn what_is_known_of_a_file_stays_known_when_it_gets_columns() {
     let all = format.marked(&(&place.columns).columns().0);
     let had = &first.data[0];
     let lacking = all.lacking(|id| had.value_counts.contains_key(&id)).into_iter().cloned().collect();
-    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &format, registry: None };
-    let attempts = Attempts::default();
+    let wanted = crate::rewrite::fill::FillTarget { table: &all, lacking, format: &format, registry: None };
+    let attempts = AttemptedPaths::default();
     let stop = StopFlag::default();
     let filled =
         crate::rewrite::fill::fill(had, "ns/t/data/f.parquet", &wanted, &place.store, &attempts, &stop);
@@ -501,18 +505,19 @@ fn dead_letters_of_two_days_tile_their_range() {
     let placed = [one(0), one(1)];
     let id = TopicPartition { topic: TopicId(Uuid([7; 16])), partition: PartitionIndex(0) };
     let random = NEXT.fetch_add(1, Relaxed);
-    let range = Range { location: "ns/t".into(), id, base: 0, start: 0, to: 6, append_floor_ms: 0, random };
+    let range =
+        ConversionRange { location: "ns/t".into(), id, base: 0, start: 0, to: 6, append_floor_ms: 0, random };
     let read = |from: i64| {
         let n = (from / 3) as usize;
         Ok(placed.get(n).map(|b| Chunk::new(b.clone().into(), vec![(0, times[n])])))
     };
     let format = Format { bad: BadRecords::Dlq, ..Format::default() };
-    let shaper = Shaper::new(Arc::new(format), &place.columns);
-    let attempts = Attempts::default();
+    let shaper = RowShaper::new(Arc::new(format), &place.columns);
+    let attempts = AttemptedPaths::default();
     let stop = StopFlag::default();
     let done = place.rt.block_on(convert(&range, shaper, read, &place.store, &attempts, &stop)).unwrap();
     let names = done.dead.iter().map(|f| {
-        let name = crate::layout::FileName::parse(&place.store.path_of(&f.path).unwrap()).unwrap();
+        let name = crate::layout::OrderedFileName::parse(&place.store.path_of(&f.path).unwrap()).unwrap();
         (name.day.0, name.base, name.end)
     });
     assert_eq!(names.collect::<Vec<_>>(), [(0, 0, 3), (1, 3, 6)]);
@@ -529,15 +534,15 @@ fn a_merged_file_says_what_was_dropped_and_files_of_two_sorts_stay_apart() {
         ..Format::default()
     };
     let some = [log(&[Some(r#"{"a":1}"#), Some("bad"), Some(r#"{"a":2}"#)])];
-    let named = |done: &Converted| {
+    let named = |done: &ConvertedRange| {
         let file = done.data[0].clone();
-        (crate::layout::FileName::parse(&place.store.path_of(&file.path).unwrap()).unwrap(), file)
+        (crate::layout::OrderedFileName::parse(&place.store.path_of(&file.path).unwrap()).unwrap(), file)
     };
     let x = named(&place.convert(drop(None), &some).unwrap());
     let y = named(&place.convert(drop(None), &some).unwrap());
     // The same columns, but this one converts what does not fit.
     let asked = named(&place.convert(drop(Some("a long, *")), &some).unwrap());
-    let attempts = Attempts::default();
+    let attempts = AttemptedPaths::default();
     let stop = StopFlag::default();
     let columns = (&place.columns).columns().0;
     let merge = |inputs: &[_]| {
@@ -567,11 +572,11 @@ fn text_that_looks_like_a_number_stays_text_in_a_merged_file() {
     let some = [log(&values.map(Some))];
     let one = || {
         let done = place.convert(format.clone(), &some).unwrap();
-        (crate::layout::FileName::parse(&done.files[0]).unwrap(), done.data[0].clone())
+        (crate::layout::OrderedFileName::parse(&done.files[0]).unwrap(), done.data[0].clone())
     };
     let inputs = [one(), one()];
     place.convert(format.clone(), &[log(&[Some(r#"{"n":0.5}"#)])]).unwrap();
-    let attempts = Attempts::default();
+    let attempts = AttemptedPaths::default();
     let stop = StopFlag::default();
     let all = format.marked(&(&place.columns).columns().0);
     let topic = TopicId(Uuid([7; 16]));
@@ -580,11 +585,11 @@ fn text_that_looks_like_a_number_stays_text_in_a_merged_file() {
         crate::rewrite::compact::merge(&place.store, topic, "ns/t", &inputs, &all, random, &attempts, &stop);
     let merged = place.rt.block_on(merged).unwrap();
     let lacking = all.lacking(|id| merged.value_counts.contains_key(&id)).into_iter().cloned().collect();
-    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &format, registry: None };
+    let wanted = crate::rewrite::fill::FillTarget { table: &all, lacking, format: &format, registry: None };
     let filled =
         crate::rewrite::fill::fill(&merged, "ns/t/data/f.parquet", &wanted, &place.store, &attempts, &stop);
     place.rt.block_on(filled).unwrap();
-    let wide = all.list().iter().find(|c| c.kind == Kind::Double).unwrap();
+    let wide = all.list().iter().find(|c| c.kind == ColumnKind::Double).unwrap();
     let numbers = |path: &str| -> Vec<Option<f64>> {
         let b = place.read(path);
         b.column_by_name(&wide.name).unwrap().as_primitive::<Float64Type>().iter().collect()

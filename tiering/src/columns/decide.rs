@@ -8,11 +8,11 @@
 //!
 //! Called by `infer` and `revise`.
 
-use super::decode::csv_number::Dialect;
-use super::kind::{Kind, Mark, Nesting, Reading, Unit};
+use super::decode::csv_number::CsvDialect;
+use super::kind::{ColumnKind, DecimalMark, EpochUnit, Nesting, Reading};
 use super::list::Column;
 use super::notes::AMBIGUOUS;
-use super::observed::{Counts, Sort, Sorts};
+use super::observed::{SortCounts, ValueSort, ValueSorts};
 
 /// A JSON column with codes such as `"01067"` is text if fewer than one in so many of its values are written as numbers.
 const NUMBERS_SHARE: u64 = 10;
@@ -26,7 +26,7 @@ pub struct InferenceOptions {
     pub columns_max: usize,
     pub nesting: Nesting,
     /// `None`: the values are JSON.
-    pub dialect: Option<Dialect>,
+    pub dialect: Option<CsvDialect>,
     /// New columns must be such that brokers before format version 8 understand them.
     pub is_held_back: bool,
     /// A key gets a column however few rows have it.
@@ -36,15 +36,15 @@ pub struct InferenceOptions {
 /// What a column is, apart from its name and place.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ColumnType {
-    pub kind: Kind,
+    pub kind: ColumnKind,
     pub reading: Reading,
-    pub sorts: Sorts,
+    pub sorts: ValueSorts,
 }
 
 impl ColumnType {
     /// A string column, which holds every value.
     pub fn text() -> ColumnType {
-        ColumnType { kind: Kind::String, ..ColumnType::default() }
+        ColumnType { kind: ColumnKind::String, ..ColumnType::default() }
     }
 }
 
@@ -63,7 +63,7 @@ pub struct ColumnRevision {
     /// A text column beside it, for values that it does not hold.
     pub needs_text: bool,
     /// Its sorts from now on.
-    pub sorts: Sorts,
+    pub sorts: ValueSorts,
 }
 
 /// How many values are of each class of numbers, once the decimal mark is known.
@@ -87,68 +87,75 @@ enum EarlierNumbers {
 }
 
 /// The decimal mark that a CSV column's values show, or else the usual one. `None` for JSON.
-fn decimal_mark(counts: &Counts, dialect: Option<Dialect>) -> Option<Mark> {
+fn decimal_mark(counts: &SortCounts, dialect: Option<CsvDialect>) -> Option<DecimalMark> {
     let dialect = dialect?;
     if dialect.decimal.is_some() {
-        return Some(dialect.usual());
+        return Some(dialect.default_mark());
     }
 
-    let shows_point = counts.sum(&[Sort::Number, Sort::GroupedNumber, Sort::CommaGroups]) > 0;
-    let shows_comma = counts.sum(&[Sort::CommaNumber, Sort::GroupedCommaNumber, Sort::PointGroups]) > 0;
-    let has_only_pairs =
-        counts.get(Sort::Pair) > 0 && counts.sum(&[Sort::Int, Sort::BigInt, Sort::Wide]) == 0;
+    let shows_point = counts.sum(&[ValueSort::Number, ValueSort::GroupedNumber, ValueSort::CommaGroups]) > 0;
+    let shows_comma =
+        counts.sum(&[ValueSort::CommaNumber, ValueSort::GroupedCommaNumber, ValueSort::PointGroups]) > 0;
+    let has_only_pairs = counts.get(ValueSort::Pair) > 0
+        && counts.sum(&[ValueSort::Int, ValueSort::BigInt, ValueSort::Wide]) == 0;
 
     if shows_point && shows_comma {
-        Some(Mark::Both)
+        Some(DecimalMark::Both)
     } else if shows_point {
-        Some(Mark::Point)
+        Some(DecimalMark::Point)
     } else if shows_comma || has_only_pairs {
-        Some(Mark::Comma)
+        Some(DecimalMark::Comma)
     } else {
-        Some(dialect.usual())
+        Some(dialect.default_mark())
     }
 }
 
 /// The reading of a number column with this mark. One stray `2,5` is enough to make every `1.250` a thousand, so that is a guess
 /// until a value shows its thousands.
-fn reading_with(mark: Option<Mark>, counts: &Counts, options: InferenceOptions) -> Reading {
+fn reading_with(mark: Option<DecimalMark>, counts: &SortCounts, options: InferenceOptions) -> Reading {
     let is_unusual = mark
         .zip(options.dialect)
-        .is_some_and(|(mark, dialect)| mark != dialect.usual() && mark != Mark::Both);
-    Reading { mark, is_guess: is_unusual && counts.sum(&Sort::GROUPED) == 0, unit: None }
+        .is_some_and(|(mark, dialect)| mark != dialect.default_mark() && mark != DecimalMark::Both);
+    Reading { mark, is_guess: is_unusual && counts.sum(&ValueSort::GROUPED) == 0, unit: None }
 }
 
 /// Divides values into classes of numbers, as a column with this decimal mark would read them.
 fn classify(
-    counts: &Counts,
-    mark: Option<Mark>,
+    counts: &SortCounts,
+    mark: Option<DecimalMark>,
     options: InferenceOptions,
     earlier: EarlierNumbers,
 ) -> NumberCounts {
     // Of `1.200` and `1,200`, the mark makes one a fraction and the other a thousand.
-    let reads_comma = options.dialect.is_some_and(|dialect| dialect.chosen(mark) == Mark::Comma);
-    let read_as_fraction = if reads_comma { Sort::CommaOrGroup } else { Sort::PointOrGroup };
-    let read_as_thousand = if reads_comma { Sort::PointOrGroup } else { Sort::CommaOrGroup };
+    let reads_comma =
+        options.dialect.is_some_and(|dialect| dialect.effective_mark(mark) == DecimalMark::Comma);
+    let read_as_fraction = if reads_comma { ValueSort::CommaOrGroup } else { ValueSort::PointOrGroup };
+    let read_as_thousand = if reads_comma { ValueSort::PointOrGroup } else { ValueSort::CommaOrGroup };
 
-    let mut small = counts.get(Sort::Int);
-    let mut big = counts.get(Sort::BigInt);
-    let mut wide = counts.get(Sort::Wide);
-    let mut fractions = counts.get(read_as_fraction) + counts.sum(&Sort::FRACTIONS);
-    if matches!(mark, Some(Mark::Comma | Mark::Both)) {
-        fractions += counts.get(Sort::Pair);
+    let mut small = counts.get(ValueSort::Int);
+    let mut big = counts.get(ValueSort::BigInt);
+    let mut wide = counts.get(ValueSort::Wide);
+    let mut fractions = counts.get(read_as_fraction) + counts.sum(&ValueSort::FRACTIONS);
+    if matches!(mark, Some(DecimalMark::Comma | DecimalMark::Both)) {
+        fractions += counts.get(ValueSort::Pair);
     }
 
     // Values that may also be text, such as "30" in quotes, are numbers only beside other numbers.
     if earlier == EarlierNumbers::Present || small + big + wide + fractions > 0 {
-        small += counts.sum(&[read_as_thousand, Sort::WeakInt, Sort::PointGroups, Sort::CommaGroups]);
-        big += counts.get(Sort::WeakBigInt);
-        wide += counts.get(Sort::WeakWide);
-        fractions += counts.get(Sort::WeakNumber);
+        small += counts.sum(&[
+            read_as_thousand,
+            ValueSort::WeakInt,
+            ValueSort::PointGroups,
+            ValueSort::CommaGroups,
+        ]);
+        big += counts.get(ValueSort::WeakBigInt);
+        wide += counts.get(ValueSort::WeakWide);
+        fractions += counts.get(ValueSort::WeakNumber);
     }
 
     // `12E3` may be a code, so it is a number only beside fractions.
     if fractions > 0 {
-        fractions += counts.get(Sort::Power);
+        fractions += counts.get(ValueSort::Power);
     }
 
     let wholes = small + big + wide;
@@ -156,28 +163,31 @@ fn classify(
 }
 
 /// How many of the values are numbers.
-pub(super) fn count_numbers(counts: &Counts, options: InferenceOptions) -> u64 {
+pub(super) fn count_numbers(counts: &SortCounts, options: InferenceOptions) -> u64 {
     let classes = classify(counts, decimal_mark(counts, options.dialect), options, EarlierNumbers::Absent);
     classes.wholes + classes.fractions
 }
 
 /// The type of an inferred column of this kind that has had these values.
-fn inferred_type(kind: Kind, counts: &Counts, options: InferenceOptions) -> ColumnType {
+fn inferred_type(kind: ColumnKind, counts: &SortCounts, options: InferenceOptions) -> ColumnType {
     let has_mark = kind.is_number() && !options.is_held_back;
     let mark = if has_mark { decimal_mark(counts, options.dialect) } else { None };
 
     // A column remembers its sorts only if further ones may change its decimal mark or its kind.
-    let is_undecided_text = kind == Kind::String
+    let is_undecided_text = kind == ColumnKind::String
         && !options.is_held_back
-        && counts.sum(&[Sort::Text, Sort::Code, Sort::Json]) == 0;
-    let sorts =
-        if mark.is_some() || is_undecided_text { Sorts::FRESH.with(counts) } else { Sorts::default() };
+        && counts.sum(&[ValueSort::Text, ValueSort::Code, ValueSort::Json]) == 0;
+    let sorts = if mark.is_some() || is_undecided_text {
+        ValueSorts::FRESH.with(counts)
+    } else {
+        ValueSorts::default()
+    };
 
     ColumnType { kind, reading: reading_with(mark, counts, options), sorts }
 }
 
 /// Chooses the type of a path's first column from its values.
-pub(super) fn first_type(counts: &Counts, options: InferenceOptions) -> TypeChoice {
+pub(super) fn first_type(counts: &SortCounts, options: InferenceOptions) -> TypeChoice {
     let classes = classify(counts, decimal_mark(counts, options.dialect), options, EarlierNumbers::Absent);
     let numbers = classes.wholes + classes.fractions;
     let total = numbers + classes.others;
@@ -185,33 +195,35 @@ pub(super) fn first_type(counts: &Counts, options: InferenceOptions) -> TypeChoi
     // No inferred type holds both fractions and large integers, so the more frequent ones win.
     let large = classes.big + classes.wide;
     let number_kind = if classes.fractions > large {
-        Kind::Double
+        ColumnKind::Double
     } else if classes.wide > 0 {
-        Kind::WIDE
+        ColumnKind::WIDE
     } else {
-        Kind::Long
+        ColumnKind::Long
     };
-    let held = if number_kind == Kind::Double { numbers - large } else { classes.wholes };
+    let held = if number_kind == ColumnKind::Double { numbers - large } else { classes.wholes };
 
     // Codes are digits too, so a numeric column of only the other values would give meaningless sums.
     // JSON tells numbers from strings, so there it takes a column of nearly only strings.
-    let is_quoted = counts.sum(&[Sort::Int, Sort::BigInt, Sort::Wide, Sort::Number]) * NUMBERS_SHARE < total;
+    let is_quoted = counts.sum(&[ValueSort::Int, ValueSort::BigInt, ValueSort::Wide, ValueSort::Number])
+        * NUMBERS_SHARE
+        < total;
     let has_codes =
-        counts.get(Sort::Code) > 0 && (options.dialect.is_some() || options.is_held_back || is_quoted);
+        counts.get(ValueSort::Code) > 0 && (options.dialect.is_some() || options.is_held_back || is_quoted);
     let is_mostly_held = !has_codes && held > total - held && !(options.is_held_back && held < numbers);
 
     let kind = if total == 0 {
-        Kind::String
-    } else if counts.get(Sort::Bool) == total {
-        Kind::Boolean
+        ColumnKind::String
+    } else if counts.get(ValueSort::Bool) == total {
+        ColumnKind::Boolean
     } else if is_mostly_held {
         number_kind
-    } else if options.dates && counts.get(Sort::Date) == total {
-        Kind::Date
-    } else if options.dates && counts.get(Sort::Time) == total {
-        Kind::Timestamptz
+    } else if options.dates && counts.get(ValueSort::Date) == total {
+        ColumnKind::Date
+    } else if options.dates && counts.get(ValueSort::Time) == total {
+        ColumnKind::Timestamptz
     } else {
-        Kind::String
+        ColumnKind::String
     };
     TypeChoice {
         column_type: inferred_type(kind, counts, options),
@@ -220,45 +232,65 @@ pub(super) fn first_type(counts: &Counts, options: InferenceOptions) -> TypeChoi
 }
 
 /// The sorts that a column always holds. They are among its unfit ones only if it was added after they were counted.
-fn sorts_held_by(kind: Kind) -> &'static [Sort] {
+fn sorts_held_by(kind: ColumnKind) -> &'static [ValueSort] {
     match kind {
-        Kind::Long => &[Sort::Int, Sort::BigInt, Sort::WeakInt, Sort::WeakBigInt, Sort::NoValue],
-        Kind::Double => {
-            &[Sort::Int, Sort::Number, Sort::GroupedNumber, Sort::WeakInt, Sort::WeakNumber, Sort::NoValue]
-        }
-        Kind::Boolean => &[Sort::Bool, Sort::NoValue],
-        Kind::Date => &[Sort::Date, Sort::NoValue],
-        Kind::Timestamptz => &[Sort::Time, Sort::NoValue],
-        _ => &[Sort::NoValue],
+        ColumnKind::Long => &[
+            ValueSort::Int,
+            ValueSort::BigInt,
+            ValueSort::WeakInt,
+            ValueSort::WeakBigInt,
+            ValueSort::NoValue,
+        ],
+        ColumnKind::Double => &[
+            ValueSort::Int,
+            ValueSort::Number,
+            ValueSort::GroupedNumber,
+            ValueSort::WeakInt,
+            ValueSort::WeakNumber,
+            ValueSort::NoValue,
+        ],
+        ColumnKind::Boolean => &[ValueSort::Bool, ValueSort::NoValue],
+        ColumnKind::Date => &[ValueSort::Date, ValueSort::NoValue],
+        ColumnKind::Timestamptz => &[ValueSort::Time, ValueSort::NoValue],
+        _ => &[ValueSort::NoValue],
     }
 }
 
 /// The unit in which all of a new column's first numbers are likely times, if milliseconds are not.
-fn guessed_unit(column: &Column, taken: &Counts) -> Option<Unit> {
-    let number_sorts = [Sort::Seconds, Sort::Micros, Sort::Nanos, Sort::Count];
+fn guessed_unit(column: &Column, taken: &SortCounts) -> Option<EpochUnit> {
+    let number_sorts = [ValueSort::Seconds, ValueSort::Micros, ValueSort::Nanos, ValueSort::Count];
     let had_no_numbers = column.sorts.is_complete() && !column.sorts.has_any(&number_sorts);
     let numbers = taken.sum(&number_sorts);
     if !column.kind.is_timestamp() || column.reading.unit.is_some() || !had_no_numbers || numbers == 0 {
         return None;
     }
 
-    let units = [(Sort::Seconds, Unit::Seconds), (Sort::Micros, Unit::Micros), (Sort::Nanos, Unit::Nanos)];
+    let units = [
+        (ValueSort::Seconds, EpochUnit::Seconds),
+        (ValueSort::Micros, EpochUnit::Micros),
+        (ValueSort::Nanos, EpochUnit::Nanos),
+    ];
     units.into_iter().find(|(sort, _)| taken.get(*sort) == numbers).map(|(_, unit)| unit)
 }
 
 /// Whether `mark` changes what some of a column's values mean, or whether that meaning is a guess.
-fn changes_reading(column: &Column, mark: Option<Mark>, counts: &Counts, options: InferenceOptions) -> bool {
+fn changes_reading(
+    column: &Column,
+    mark: Option<DecimalMark>,
+    counts: &SortCounts,
+    options: InferenceOptions,
+) -> bool {
     let is_other_guess =
         column.sorts.is_complete() && reading_with(mark, counts, options).is_guess != column.reading.is_guess;
     (mark != column.reading.mark && counts.sum(&AMBIGUOUS) > 0)
-        || (is_other_guess && counts.sum(&[Sort::PointOrGroup, Sort::CommaOrGroup]) > 0)
+        || (is_other_guess && counts.sum(&[ValueSort::PointOrGroup, ValueSort::CommaOrGroup]) > 0)
 }
 
 /// What a numeric column needs after a batch. The arguments are those of `revise`.
 fn revise_number(
     column: &Column,
-    unfit: &Counts,
-    taken: &Counts,
+    unfit: &SortCounts,
+    taken: &SortCounts,
     options: InferenceOptions,
     fits_double: bool,
 ) -> ColumnRevision {
@@ -274,22 +306,23 @@ fn revise_number(
 
     // One integer stands for the numbers that the column has, so that `2,4` alone does not make the mark a comma.
     let mut with_integer = all;
-    with_integer.add(Sort::Int, 1);
+    with_integer.add(ValueSort::Int, 1);
     let mark = known_mark.or(decimal_mark(&with_integer, options.dialect));
     let classes = classify(unfit, mark, options, EarlierNumbers::Present);
 
-    let had_sure_numbers = column.sorts.has_any(&[Sort::Int, Sort::Number, Sort::GroupedNumber]);
+    let had_sure_numbers =
+        column.sorts.has_any(&[ValueSort::Int, ValueSort::Number, ValueSort::GroupedNumber]);
     let mut kind = column.kind;
     let mut still_unfit = 0;
     if !column.is_asked {
         if reads_otherwise && !had_sure_numbers && !first_type(&all, options).column_type.kind.is_number() {
             // Its numbers were `2,4` and the like, which turn out to be lists.
-            kind = Kind::String;
-        } else if kind == Kind::Long && classes.fractions > 0 && fits_double {
-            kind = Kind::Double;
+            kind = ColumnKind::String;
+        } else if kind == ColumnKind::Long && classes.fractions > 0 && fits_double {
+            kind = ColumnKind::Double;
             still_unfit = classes.others + classes.big + classes.wide;
-        } else if kind == Kind::Long && classes.wide > 0 {
-            kind = Kind::WIDE;
+        } else if kind == ColumnKind::Long && classes.wide > 0 {
+            kind = ColumnKind::WIDE;
             still_unfit = classes.others + classes.fractions;
         } else if !reads_otherwise {
             still_unfit = unfit.values();
@@ -304,7 +337,7 @@ fn revise_number(
 }
 
 /// The type for a string column that was undecided, if its values of new sorts (`taken`) decide for another.
-fn narrowed_text(column: &Column, taken: &Counts, options: InferenceOptions) -> Option<ColumnType> {
+fn narrowed_text(column: &Column, taken: &SortCounts, options: InferenceOptions) -> Option<ColumnType> {
     if !column.is_watched() || taken.is_zero() {
         return None;
     }
@@ -313,19 +346,20 @@ fn narrowed_text(column: &Column, taken: &Counts, options: InferenceOptions) -> 
     let choice = first_type(&earlier.plus(taken), options);
     // Without the counts of older rows, a majority is known only if they had no values.
     let is_known = !choice.needs_text || earlier.deciding() == 0;
-    (is_known && choice.column_type.kind != Kind::String).then_some(choice.column_type)
+    (is_known && choice.column_type.kind != ColumnKind::String).then_some(choice.column_type)
 }
 
 /// What a column needs after a batch. `unfit`: values that it does not hold. `taken`: its values of new sorts. `fits_double`: a
 /// double holds every integer that it has.
 pub(super) fn revise(
     column: &Column,
-    unfit: &Counts,
-    taken: &Counts,
+    unfit: &SortCounts,
+    taken: &SortCounts,
     options: InferenceOptions,
     fits_double: bool,
 ) -> ColumnRevision {
-    let unfit = if column.is_asked { Counts::default() } else { unfit.without(sorts_held_by(column.kind)) };
+    let unfit =
+        if column.is_asked { SortCounts::default() } else { unfit.without(sorts_held_by(column.kind)) };
     if column.kind.is_number() {
         return revise_number(column, &unfit, taken, options, fits_double);
     }
@@ -337,7 +371,7 @@ pub(super) fn revise(
             let reading = Reading { unit: Some(unit), is_guess: true, mark: None };
             revision.heir = Some(ColumnType { kind: column.kind, reading, sorts });
         }
-    } else if column.kind == Kind::String {
+    } else if column.kind == ColumnKind::String {
         revision.heir = narrowed_text(column, taken, options);
     } else if column.kind.is_container() {
         revision.needs_text = unfit.values() > 0;

@@ -9,15 +9,15 @@
 //! Called by `shape` for new rows, and after older rows were filled.
 
 use super::format::Format;
-use super::framing::Side;
+use super::framing::RecordSide;
 use super::infer::had_objects;
-use super::kind::{Kind, Nesting, PRECISION_MAX};
-use super::list::{COLUMNS_MAX, Column, Columns, DEPTH_MAX, NewColumn, Role};
+use super::kind::{ColumnKind, Nesting, PRECISION_MAX};
+use super::list::{COLUMNS_MAX, Column, ColumnRole, Columns, DEPTH_MAX, NewColumn};
 use super::names::ColumnNames;
-use super::observed::{Observed, Used};
-use super::passed::Passed;
+use super::observed::{ObservedValues, UsedSchema};
+use super::passed::PassedPaths;
 use super::path::{self, ELEMENT, KEY, LEVELS_MAX, OF_KEY, VALUE};
-use super::revise::{ColumnReviser, Inferred};
+use super::revise::{ColumnReviser, InferredChanges};
 use super::tree::KEY_MAX;
 use schemas::types::{Type, TypeId, Types};
 
@@ -27,28 +27,28 @@ const KEY_COLUMNS_MAX: usize = 64;
 const STEPS_MAX: usize = 20 * COLUMNS_MAX;
 
 /// The kind of the column that is made for a type.
-pub(super) fn kind_of(ty: &Type) -> Kind {
+pub(super) fn kind_of(ty: &Type) -> ColumnKind {
     match ty {
-        Type::Boolean => Kind::Boolean,
-        Type::Int => Kind::Int,
-        Type::Long => Kind::Long,
-        Type::Float => Kind::Float,
-        Type::Double => Kind::Double,
-        Type::Decimal(precision, scale) => Kind::Decimal(*precision, *scale),
-        Type::String | Type::Json => Kind::String,
-        Type::Binary => Kind::Binary,
-        Type::Date => Kind::Date,
-        Type::Timestamp => Kind::Timestamp,
-        Type::Timestamptz => Kind::Timestamptz,
-        Type::Struct(_) => Kind::Struct,
-        Type::List(_) => Kind::List,
-        Type::Map(_) => Kind::Map,
+        Type::Boolean => ColumnKind::Boolean,
+        Type::Int => ColumnKind::Int,
+        Type::Long => ColumnKind::Long,
+        Type::Float => ColumnKind::Float,
+        Type::Double => ColumnKind::Double,
+        Type::Decimal(precision, scale) => ColumnKind::Decimal(*precision, *scale),
+        Type::String | Type::Json => ColumnKind::String,
+        Type::Binary => ColumnKind::Binary,
+        Type::Date => ColumnKind::Date,
+        Type::Timestamp => ColumnKind::Timestamp,
+        Type::Timestamptz => ColumnKind::Timestamptz,
+        Type::Struct(_) => ColumnKind::Struct,
+        Type::List(_) => ColumnKind::List,
+        Type::Map(_) => ColumnKind::Map,
     }
 }
 
 /// The key under which a key or value that is no struct gets its column.
-pub(super) fn lone_key(side: Side, ty: &Type) -> &'static str {
-    if side == Side::Key && *ty == Type::String { "text" } else { "value" }
+pub(super) fn lone_key(side: RecordSide, ty: &Type) -> &'static str {
+    if side == RecordSide::Key && *ty == Type::String { "text" } else { "value" }
 }
 
 /// How many digits an integer or decimal type has on each side of the point.
@@ -57,47 +57,50 @@ struct DecimalDigits {
     scale: u8,
 }
 
-fn decimal_digits(kind: Kind) -> Option<DecimalDigits> {
+fn decimal_digits(kind: ColumnKind) -> Option<DecimalDigits> {
     match kind {
-        Kind::Int => Some(DecimalDigits { whole: 10, scale: 0 }),
-        Kind::Long => Some(DecimalDigits { whole: 19, scale: 0 }),
-        Kind::Decimal(precision, scale) => Some(DecimalDigits { whole: precision - scale, scale }),
+        ColumnKind::Int => Some(DecimalDigits { whole: 10, scale: 0 }),
+        ColumnKind::Long => Some(DecimalDigits { whole: 19, scale: 0 }),
+        ColumnKind::Decimal(precision, scale) => Some(DecimalDigits { whole: precision - scale, scale }),
         _ => None,
     }
 }
 
 /// A kind for both the values of an existing column and those of an incoming kind.
-fn common_kind(existing: Kind, incoming: Kind) -> Kind {
+fn common_kind(existing: ColumnKind, incoming: ColumnKind) -> ColumnKind {
     if existing == incoming {
         return existing;
     }
-    if matches!((existing, incoming), (Kind::Int | Kind::Long, Kind::Int | Kind::Long)) {
-        return Kind::Long;
+    if matches!(
+        (existing, incoming),
+        (ColumnKind::Int | ColumnKind::Long, ColumnKind::Int | ColumnKind::Long)
+    ) {
+        return ColumnKind::Long;
     }
     if let Some(existing) = decimal_digits(existing)
         && let Some(incoming) = decimal_digits(incoming)
     {
         let whole = existing.whole.max(incoming.whole);
         let scale = existing.scale.max(incoming.scale);
-        return Kind::Decimal((whole + scale).min(PRECISION_MAX), scale);
+        return ColumnKind::Decimal((whole + scale).min(PRECISION_MAX), scale);
     }
 
     // As Avro promotes them. A number that a double cannot hold gets a reason and a text column, as in JSON.
-    let is_plain_number = |kind| matches!(kind, Kind::Int | Kind::Long | Kind::Float | Kind::Double);
+    let is_plain_number =
+        |kind| matches!(kind, ColumnKind::Int | ColumnKind::Long | ColumnKind::Float | ColumnKind::Double);
     match (existing, incoming) {
-        (Kind::Double, Kind::Decimal(..)) => Kind::Double,
-        _ if is_plain_number(existing) && is_plain_number(incoming) => Kind::Double,
-        _ => Kind::String,
+        (ColumnKind::Double, ColumnKind::Decimal(..)) => ColumnKind::Double,
+        _ if is_plain_number(existing) && is_plain_number(incoming) => ColumnKind::Double,
+        _ => ColumnKind::String,
     }
 }
 
 /// The table in which schemas get their columns.
 #[derive(Clone, Copy)]
-// RENAME: DeclaringTable
-pub struct Table<'a> {
+pub struct DeclaringTable<'a> {
     pub format: &'a Format,
     pub all: &'a Columns,
-    pub passed: &'a Passed,
+    pub passed: &'a PassedPaths,
     pub has_rows: bool,
     /// The rows are in files already.
     pub is_filling: bool,
@@ -109,7 +112,7 @@ pub struct Table<'a> {
 struct SchemaWalker<'a> {
     reviser: ColumnReviser<'a>,
     types: &'a Types,
-    passed: &'a Passed,
+    passed: &'a PassedPaths,
     nesting: Nesting,
     /// Older files may have values for any new column.
     is_late: bool,
@@ -123,9 +126,8 @@ struct SchemaWalker<'a> {
 }
 
 /// The columns to add for rows that used these schemas.
-// RENAME: declared_columns
-pub fn declared(table: Table<'_>, schemas: &[Used]) -> Inferred {
-    let mut changes = Inferred::default();
+pub fn declared_columns(table: DeclaringTable<'_>, schemas: &[UsedSchema]) -> InferredChanges {
+    let mut changes = InferredChanges::default();
     let mut all = table.all.clone();
     for used in schemas {
         let Some(mut more) = changes_for_schema(table, &all, used) else { continue };
@@ -144,8 +146,12 @@ pub fn declared(table: Table<'_>, schemas: &[Used]) -> Inferred {
 
 /// What one schema needs beyond `all`, which are the table's columns and those for the schemas before it. `None` if the table
 /// takes no columns from this schema.
-fn changes_for_schema(table: Table<'_>, all: &Columns, used: &Used) -> Option<Inferred> {
-    let is_key = used.side == Side::Key;
+fn changes_for_schema(
+    table: DeclaringTable<'_>,
+    all: &Columns,
+    used: &UsedSchema,
+) -> Option<InferredChanges> {
+    let is_key = used.side == RecordSide::Key;
     if !is_key && !table.format.infers() {
         return None;
     }
@@ -163,14 +169,14 @@ fn changes_for_schema(table: Table<'_>, all: &Columns, used: &Used) -> Option<In
         None => Nesting::Nested,
     };
     let is_first_schema = !table.all.list().iter().filter(is_on_side).any(|column| column.is_declared);
-    let follows_latest = table.format.plain(used.side).at(i64::MAX).is_some();
+    let follows_latest = table.format.configured_schemas(used.side).at(i64::MAX).is_some();
 
     let side_max = if is_key { KEY_COLUMNS_MAX } else { COLUMNS_MAX };
     let room_on_side = side_max.saturating_sub(all.living().filter(is_on_side).count());
     let room_in_table = COLUMNS_MAX.saturating_sub(all.living().count());
 
     let marked = table.format.marked(all);
-    let no_values = Observed::default();
+    let no_values = ObservedValues::default();
     let mut walker = SchemaWalker {
         reviser: ColumnReviser::new(&marked, &no_values, table.format.options(all), &|_| true),
         types: used.schema.types(),
@@ -193,10 +199,10 @@ fn declared_child(key: &str, column: NewColumn) -> NewColumn {
 
 impl SchemaWalker<'_> {
     /// Visits the type of a whole key or value.
-    fn visit_root(&mut self, used: &Used) {
+    fn visit_root(&mut self, used: &UsedSchema) {
         let prefix = match used.side {
-            Side::Key => vec![OF_KEY.to_string()],
-            Side::Value => Vec::new(),
+            RecordSide::Key => vec![OF_KEY.to_string()],
+            RecordSide::Value => Vec::new(),
         };
 
         match self.types.get(used.root) {
@@ -281,9 +287,9 @@ impl SchemaWalker<'_> {
         };
 
         let as_text = NewColumn { name, path, parent, nesting, after, is_late, ..NewColumn::text() };
-        if is_flat && kind == Kind::List {
+        if is_flat && kind == ColumnKind::List {
             let name = names.list(&as_text.name);
-            let list = NewColumn { name, role: Role::List, kind, children, ..as_text.clone() };
+            let list = NewColumn { name, role: ColumnRole::List, kind, children, ..as_text.clone() };
             self.reviser.changes.new.extend([as_text, list]);
         } else {
             self.reviser.changes.new.push(NewColumn { kind, children, ..as_text });
@@ -355,23 +361,26 @@ impl SchemaWalker<'_> {
         let wanted = self.types.get(type_id);
 
         match (column.kind, wanted) {
-            (Kind::Struct, Type::Struct(_)) => self.visit_fields(Some(column), &[], type_id),
-            (Kind::List, Type::List(element)) => self.widen_child(column, ELEMENT, *element),
-            (Kind::Map, Type::Map(value)) => self.widen_child(column, VALUE, *value),
-            (Kind::String, Type::List(_)) => {
+            (ColumnKind::Struct, Type::Struct(_)) => self.visit_fields(Some(column), &[], type_id),
+            (ColumnKind::List, Type::List(element)) => self.widen_child(column, ELEMENT, *element),
+            (ColumnKind::Map, Type::Map(value)) => self.widen_child(column, VALUE, *value),
+            (ColumnKind::String, Type::List(_)) => {
                 // The text holds any array, but the list beside it may not.
-                for list in existing.outer() {
-                    if list.role == Role::List && list.path == column.path && !existing.is_replaced(list) {
+                for list in existing.living_roots() {
+                    if list.role == ColumnRole::List
+                        && list.path == column.path
+                        && !existing.is_replaced(list)
+                    {
                         self.widen(list, type_id);
                     }
                 }
             }
-            (Kind::Binary, Type::String | Type::Json) if !self.keeps_json => {}
+            (ColumnKind::Binary, Type::String | Type::Json) if !self.keeps_json => {}
             _ => {
                 let kind = common_kind(column.kind, kind_of(wanted));
                 // Text may well fit an inferred column, such as one of times. If it does not, inference widens that.
                 let is_left_to_inference =
-                    !column.is_declared && kind == Kind::String && !column.kind.is_container();
+                    !column.is_declared && kind == ColumnKind::String && !column.kind.is_container();
                 if kind != column.kind && !is_left_to_inference {
                     let wider = NewColumn { kind, is_declared: true, ..NewColumn::default() };
                     self.reviser.replace_once(column, &wider);

@@ -31,7 +31,7 @@ fn csv(delimiter: char, fields: &str) -> (Format, Vec<String>) {
 fn check(format: &Format, values: &[String], kind: &str, cells: &str) -> Table {
     let [first, second, third] = tables(format, values);
     for (n, table) in [&first, &second, &third].into_iter().enumerate() {
-        let found = table.columns().outer().find(|c| c.name == "v").map(|c| c.kind.to_string());
+        let found = table.columns().living_roots().find(|c| c.name == "v").map(|c| c.kind.to_string());
         assert_eq!(
             (found.as_deref(), table.shown("v").as_str()),
             (Some(kind), cells),
@@ -109,10 +109,10 @@ fn the_unit_of_a_time_is_named_or_guessed_once() {
     let cells = format!(r#"{at} "1970-01-21T12:19:19.200Z"!"#);
     let mut table =
         check(&named("v timestamptz, *"), &json("1772359200000 1772359200"), "timestamptz", &cells);
-    let Repair::Type(id, other) = table.columns().doubts().remove(0).repair else {
+    let DoubtRepair::Type(id, other) = table.columns().doubts().remove(0).repair else {
         panic!("a type repairs it")
     };
-    let repair = table.format.naming(&table.columns(), id, &other).unwrap();
+    let repair = table.format.columns_config_with(&table.columns(), id, &other).unwrap();
     assert_eq!(repair, "v timestamptz seconds, *");
     table.format = named(&repair);
     table.commit(&json("1772359200.25"));
@@ -179,13 +179,13 @@ fn keys_get_columns_if_they_repeat() {
         (0..40).map(|n| format!(r#"{{"cart":{{"total":1,"SKU-{n}":{{"qty":1}}}}}}"#)).collect();
     let [whole, single, _] = tables(&Format::default(), &carts);
     assert_eq!(whole.schema(), "cart string, cart_total long");
-    assert!(single.columns().outer().count() <= 10, "{}", single.schema());
+    assert!(single.columns().living_roots().count() <= 10, "{}", single.schema());
     assert_eq!(single.cells("cart"), whole.cells("cart"));
 
     let fields: Vec<String> = (0..70).map(|n| format!(r#""f{n}":"x""#)).collect();
     for table in tables(&Format::default(), &vec![format!(r#"{{"after":{{{}}}}}"#, fields.join(",")); 4]) {
         assert_eq!(
-            (table.columns().outer().count(), table.cells("after_f69")),
+            (table.columns().living_roots().count(), table.cells("after_f69")),
             (71 + usize::from(!table.format.raw), vec![r#""x""#.to_string(); 4])
         );
     }
@@ -195,7 +195,7 @@ fn keys_get_columns_if_they_repeat() {
 fn files_from_before_the_upgrade_keep_their_rules() {
     let mut table = Table::new(Format::default().held_back());
     table.commit(&[r#"{"v":1,"l":[1],"d":0.5}"#, r#"{"v":2}"#, r#"{"v":"3","d":88888888888888.99}"#]);
-    assert!(!table.columns().list().iter().any(Column::is_new));
+    assert!(!table.columns().list().iter().any(Column::needs_version_8));
     table.format = Format::default();
     table.commit(&[r#"{"v":"4","l":[2]}"#]);
     assert_eq!(

@@ -10,8 +10,8 @@
 //!
 //! Called where a topic's configs are validated and used.
 
-use super::kind::{Kind, PRECISION_MAX, Unit};
-use super::list::{COLUMNS_MAX, Column, Columns, DEPTH_MAX, EVERY_KEY, NewColumn, Role};
+use super::kind::{ColumnKind, EpochUnit, PRECISION_MAX};
+use super::list::{COLUMNS_MAX, Column, ColumnRole, Columns, DEPTH_MAX, EVERY_KEY, NewColumn};
 use super::names::{ColumnNames, NAME_MAX, is_reserved};
 use super::path::{ELEMENT, KEY, LEVELS_MAX, VALUE};
 
@@ -52,7 +52,7 @@ pub enum ExplicitError {
     )]
     UnknownKind(usize, String),
     #[error("column {0}: a whole object is a string, not a {1}")]
-    WholeKind(usize, Kind),
+    WholeKind(usize, ColumnKind),
     #[error("column {0}: '{1}' is missing in the type")]
     Missing(usize, char),
     #[error(
@@ -163,7 +163,7 @@ impl<'a> Parser<'a> {
         };
 
         let new = self.column_type(0)?;
-        if path.last().is_some_and(|key| key == EVERY_KEY) && new.kind != Kind::String {
+        if path.last().is_some_and(|key| key == EVERY_KEY) && new.kind != ColumnKind::String {
             return Err(ExplicitError::WholeKind(position, new.kind));
         }
 
@@ -181,7 +181,7 @@ impl<'a> Parser<'a> {
             return Err(ExplicitError::Duplicate(position, name));
         }
 
-        let role = if name == super::sanitise(&path) { Role::Plain } else { Role::Extra };
+        let role = if name == super::sanitise(&path) { ColumnRole::Plain } else { ColumnRole::Extra };
         Ok(Some(NewColumn { name, path, role, ..new }))
     }
 
@@ -203,7 +203,8 @@ impl<'a> Parser<'a> {
 
         let kind = match word.to_ascii_lowercase().as_str() {
             "decimal" => self.decimal()?,
-            name => Kind::from_name(name).ok_or_else(|| ExplicitError::UnknownKind(position, word.into()))?,
+            name => ColumnKind::from_name(name)
+                .ok_or_else(|| ExplicitError::UnknownKind(position, word.into()))?,
         };
 
         let mut new = NewColumn { kind, ..NewColumn::default() };
@@ -219,7 +220,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses the `(precision)` or `(precision, scale)` of a decimal.
-    fn decimal(&mut self) -> Result<Kind, ExplicitError> {
+    fn decimal(&mut self) -> Result<ColumnKind, ExplicitError> {
         let invalid = ExplicitError::Decimal(self.position);
         if !self.takes('(') {
             return Err(invalid);
@@ -230,18 +231,18 @@ impl<'a> Parser<'a> {
         self.expects(')')?;
 
         match (precision.parse(), scale.parse()) {
-            (Ok(precision), Ok(scale)) => Kind::decimal(precision, scale).ok_or(invalid),
+            (Ok(precision), Ok(scale)) => ColumnKind::decimal(precision, scale).ok_or(invalid),
             _ => Err(invalid),
         }
     }
 
     /// Parses a timestamp's unit, such as `seconds` or `(seconds)`, if one follows.
-    fn unit(&mut self) -> Result<Option<Unit>, ExplicitError> {
+    fn unit(&mut self) -> Result<Option<EpochUnit>, ExplicitError> {
         let before = self.rest;
         let has_bracket = self.takes('(');
         let word = self.word(SIGNS)?;
 
-        let unit = Unit::from_name(&word.to_ascii_lowercase());
+        let unit = EpochUnit::from_name(&word.to_ascii_lowercase());
         match unit {
             Some(_) if has_bracket => self.expects(')')?,
             Some(_) => {}
@@ -252,10 +253,10 @@ impl<'a> Parser<'a> {
     }
 
     /// Parses what is between the `<` and `>` of a container.
-    fn children(&mut self, kind: Kind, level: usize) -> Result<Vec<NewColumn>, ExplicitError> {
+    fn children(&mut self, kind: ColumnKind, level: usize) -> Result<Vec<NewColumn>, ExplicitError> {
         match kind {
-            Kind::List => Ok(vec![self.column_type(level)?.into_child(ELEMENT)]),
-            Kind::Map => self.map_entry(level),
+            ColumnKind::List => Ok(vec![self.column_type(level)?.into_child(ELEMENT)]),
+            ColumnKind::Map => self.map_entry(level),
             _ => self.struct_fields(level),
         }
     }
@@ -263,7 +264,7 @@ impl<'a> Parser<'a> {
     /// Parses `string, TYPE`.
     fn map_entry(&mut self, level: usize) -> Result<Vec<NewColumn>, ExplicitError> {
         let key = self.column_type(level)?;
-        if key.kind != Kind::String {
+        if key.kind != ColumnKind::String {
             return Err(ExplicitError::MapKey(self.position));
         }
 
@@ -316,10 +317,10 @@ pub(super) fn type_text(all: &Columns, column: &Column, changed: Option<TypeOver
     }
 
     let mut children = Vec::new();
-    for child in all.current_children(column.id).filter(|child| child.role != Role::Text) {
+    for child in all.current_children(column.id).filter(|child| child.role != ColumnRole::Text) {
         let child_type = type_text(all, child, changed);
         children.push(match child.path.last() {
-            Some(key) if column.kind == Kind::Struct => format!("{}: {child_type}", key_text(key)),
+            Some(key) if column.kind == ColumnKind::Struct => format!("{}: {child_type}", key_text(key)),
             _ => child_type,
         });
     }
@@ -428,7 +429,7 @@ mod tests {
         assert_eq!(err("\"a long"), ExplicitError::OpenQuote(1));
         assert_eq!(err("a..b long"), ExplicitError::Path(1, "a..b".into()));
         assert_eq!(err("a.b.c.d.e.f long"), ExplicitError::TooDeep(1));
-        assert_eq!(err("a.* long"), ExplicitError::WholeKind(1, Kind::Long));
+        assert_eq!(err("a.* long"), ExplicitError::WholeKind(1, ColumnKind::Long));
         assert_eq!(
             err(&(0..3_000).map(|n| format!("a{n} long")).collect::<Vec<_>>().join(",")),
             ExplicitError::TooMany

@@ -3,13 +3,13 @@
 //! A `Format` is plain data, validated when it is built from a topic's configs. Used by the conversion and by `verify`.
 
 use super::decide::InferenceOptions;
-use super::decode::json::{CsvFormat, Decoder};
+use super::decode::json::{CsvFormat, RecordDecoder};
 use super::explicit::{Pinned, TypeOverride, key_text, type_text};
-use super::framing::{Framing, KeyFormat, Plain, Side};
-use super::kind::{Kind, Nesting};
-use super::list::{COLUMNS_USUAL, Column, Columns, EVERY_KEY, NewColumn, Role};
+use super::framing::{ConfiguredSchemas, Framing, KeyFormat, RecordSide};
+use super::kind::{ColumnKind, Nesting};
+use super::list::{COLUMNS_USUAL, Column, ColumnRole, Columns, EVERY_KEY, NewColumn};
 use super::names::{ColumnNames, sanitise};
-use super::observed::Sorts;
+use super::observed::ValueSorts;
 use std::collections::BTreeSet;
 
 /// How a topic's values are encoded: `lake.value.format`.
@@ -69,8 +69,8 @@ pub struct Format {
     pub key: KeyFormat,
     /// The topic is compacted, so its keys are likely to mean something.
     pub is_compacted: bool,
-    pub key_schema: Plain,
-    pub value_schema: Plain,
+    pub key_schema: ConfiguredSchemas,
+    pub value_schema: ConfiguredSchemas,
 }
 
 impl Default for Format {
@@ -88,8 +88,8 @@ impl Default for Format {
             takes_rare: false,
             key: KeyFormat::Auto,
             is_compacted: false,
-            key_schema: Plain::default(),
-            value_schema: Plain::default(),
+            key_schema: ConfiguredSchemas::default(),
+            value_schema: ConfiguredSchemas::default(),
         }
     }
 }
@@ -104,7 +104,7 @@ impl Format {
     pub fn held_back(&self) -> Format {
         let mut format = Format { nesting: Some(Nesting::Flat), is_held_back: true, ..self.clone() };
         if let Some(pinned) = &mut format.pinned {
-            pinned.columns.retain(|column| column.kind.is_old() && column.reading.unit.is_none());
+            pinned.columns.retain(|column| column.kind.predates_version_8() && column.reading.unit.is_none());
         }
         if let ValueFormat::Csv(csv) = &mut format.value {
             csv.quote = Default::default();
@@ -117,13 +117,12 @@ impl Format {
     pub fn names_schemas(&self) -> bool {
         matches!(self.value, ValueFormat::Registry | ValueFormat::Connect)
             || !matches!(self.key, KeyFormat::Auto | KeyFormat::Bytes)
-            || Side::BOTH.iter().any(|side| !self.plain(*side).schemas.is_empty())
+            || RecordSide::BOTH.iter().any(|side| !self.configured_schemas(*side).schemas.is_empty())
     }
 
     /// The schemas that the configs set for keys or values which name none.
-    // RENAME: configured_schemas
-    pub fn plain(&self, side: Side) -> &Plain {
-        if side == Side::Key { &self.key_schema } else { &self.value_schema }
+    pub fn configured_schemas(&self, side: RecordSide) -> &ConfiguredSchemas {
+        if side == RecordSide::Key { &self.key_schema } else { &self.value_schema }
     }
 
     /// Whether keys get columns.
@@ -155,15 +154,13 @@ impl Format {
     }
 
     /// `lake.bad.records`, as it counts for a table with these columns.
-    // RENAME: bad_records_in
-    pub fn bad_in(&self, all: &Columns) -> BadRecords {
-        if self.spares(all) { BadRecords::Raw } else { self.bad }
+    pub fn bad_records_in(&self, all: &Columns) -> BadRecords {
+        if self.spares_bad_records(all) { BadRecords::Raw } else { self.bad }
     }
 
     /// Whether schemas have given a table its first columns when it had rows already, without the user asking. Its values were
     /// never bad and always kept, so that stays.
-    // RENAME: spares_bad_records
-    pub fn spares(&self, all: &Columns) -> bool {
+    pub fn spares_bad_records(&self, all: &Columns) -> bool {
         let first = all.list().iter().find(|column| !column.is_key());
         self.value == ValueFormat::Auto
             && self.value_schema.schemas.is_empty()
@@ -185,20 +182,20 @@ impl Format {
     }
 
     /// A decoder that fills these columns; `None` without typed columns, or without a valid CSV header.
-    pub fn decoder(&self, columns: &Columns) -> Option<Decoder> {
+    pub fn decoder(&self, columns: &Columns) -> Option<RecordDecoder> {
         if !self.typed {
             return None;
         }
 
         let has_rest = columns.rest().is_some();
         let decoder = match &self.value {
-            ValueFormat::Csv(format) => Decoder::csv(columns, has_rest, format).ok()?,
-            _ => Decoder::json(columns, has_rest),
+            ValueFormat::Csv(format) => RecordDecoder::csv(columns, has_rest, format).ok()?,
+            _ => RecordDecoder::json(columns, has_rest),
         };
 
         let decoder = decoder.inexact(self.is_held_back).framed(&self.value, &Framing::default());
         // Keys without a column matter only for inference and for `value_rest`.
-        Some(if self.infers() || has_rest { decoder } else { decoder.closed() })
+        Some(if self.infers() || has_rest { decoder } else { decoder.ignoring_unknown_keys() })
     }
 
     /// Whether values are decoded at all: a CSV header may be missing or invalid.
@@ -244,7 +241,7 @@ impl Format {
     /// The name `m` for a pinned `m.*`, unless that name is another column's, or the table has the column as `m__`.
     fn object_name(&self, pin: &NewColumn, all: &Columns) -> Option<String> {
         let (last_key, object_path) = pin.path.split_last()?;
-        if last_key != EVERY_KEY || object_path.is_empty() || pin.role != Role::Plain {
+        if last_key != EVERY_KEY || object_path.is_empty() || pin.role != ColumnRole::Plain {
             return None;
         }
 
@@ -345,8 +342,7 @@ impl Format {
 
     /// The value for `lake.columns` that keeps the named columns and gives the column `id` this type; `None` if that column's
     /// guessed unit is named by now.
-    // RENAME: columns_config_with
-    pub fn naming(&self, all: &Columns, id: i32, new_type: &str) -> Option<String> {
+    pub fn columns_config_with(&self, all: &Columns, id: i32, new_type: &str) -> Option<String> {
         let pins = self.resolved_pins(all);
         let all = self.marked(all);
         let column = all.by_id(id)?;
@@ -357,11 +353,11 @@ impl Format {
         let changed = TypeOverride { column_id: id, type_text: new_type };
         let changed_root = all.root(column).id;
         let mut entries = Vec::new();
-        for root in all.outer() {
+        for root in all.living_roots() {
             if (root.is_asked || root.id == changed_root) && !all.is_replaced(root) {
                 let path = root.path.iter().map(|key| key_text(key)).collect::<Vec<_>>().join(".");
                 let alias =
-                    if root.role == Role::Extra { format!(" as {}", root.name) } else { String::new() };
+                    if root.role == ColumnRole::Extra { format!(" as {}", root.name) } else { String::new() };
                 entries.push(format!("{path} {}{alias}", type_text(&all, root, Some(changed))));
             }
         }
@@ -375,8 +371,10 @@ impl Format {
 
 /// The column that the user meant by writing its name in place of its key, such as `price` for the key `Price`.
 fn column_meant_by_name<'a>(pin: &NewColumn, all: &'a Columns) -> Option<&'a Column> {
-    let namesake = all.outer().find(|column| {
-        column.role == Role::Plain && column.name == pin.name && sanitise(&column.path) == sanitise(&pin.path)
+    let namesake = all.living_roots().find(|column| {
+        column.role == ColumnRole::Plain
+            && column.name == pin.name
+            && sanitise(&column.path) == sanitise(&pin.path)
     })?;
 
     let has_exact_key = all.living().any(|column| column.path == pin.path);
@@ -394,9 +392,9 @@ fn column_meant_by_name<'a>(pin: &NewColumn, all: &'a Columns) -> Option<&'a Col
 
 /// Has named columns note the sorts of their values, from which a unit or a decimal mark is decided.
 fn watch_sorts(columns: &mut [NewColumn], options: InferenceOptions) {
-    let usual_mark = options.dialect.map(|dialect| dialect.usual());
+    let usual_mark = options.dialect.map(|dialect| dialect.default_mark());
     for column in columns {
-        column.sorts = Sorts::FRESH;
+        column.sorts = ValueSorts::FRESH;
         column.reading.mark = if column.kind.is_number() { usual_mark } else { None };
         watch_sorts(&mut column.children, options);
     }
@@ -422,7 +420,7 @@ fn is_always_filled(pins: &[NewColumn], all: &Columns, column: &Column) -> bool 
     // Further columns may be waiting for it to take its name.
     let is_heir = column.is_open && column.takes_name;
     // The text column beside a named one promises all values.
-    let is_text_of_pin = column.role == Role::Text && pins.iter().any(|pin| pin.path == column.path);
+    let is_text_of_pin = column.role == ColumnRole::Text && pins.iter().any(|pin| pin.path == column.path);
 
     is_pinned(pins, all, column) || is_heir || column.keeps_type || is_text_of_pin
 }
@@ -441,7 +439,7 @@ fn descends_from_late(all: &Columns, column: &Column) -> bool {
 /// The column to add for a named one, unless the table has it. An existing column with that name but another type or key
 /// hands the name over once the new one is filled for all rows. `all`: the columns as they will be when no file lacks any.
 fn column_for_pin(pin: &NewColumn, all: &Columns, names: &mut ColumnNames) -> Option<NewColumn> {
-    let Some(namesake) = all.outer().find(|column| column.name.eq_ignore_ascii_case(&pin.name)) else {
+    let Some(namesake) = all.living_roots().find(|column| column.name.eq_ignore_ascii_case(&pin.name)) else {
         let after = all.living().filter(|column| column.path == pin.path).last().map(|column| column.id);
         return names.take(&pin.name).then(|| NewColumn { after, ..pin.clone() });
     };
@@ -457,8 +455,8 @@ fn column_for_pin(pin: &NewColumn, all: &Columns, names: &mut ColumnNames) -> Op
 
     // A text column beside it holds values that were never cast, so the column is recreated even if its type stays. The recreated
     // one differs from an inferred one by being late and newer than the text column.
-    let casts = namesake.role == Role::Plain && pin.kind != Kind::String;
-    let text = all.living().find(|text| casts && text.role == Role::Text && text.path == pin.path);
+    let casts = namesake.role == ColumnRole::Plain && pin.kind != ColumnKind::String;
+    let text = all.living().find(|text| casts && text.role == ColumnRole::Text && text.path == pin.path);
     let has_cast_all = text.is_none_or(|text| namesake.id > text.id && descends_from_late(all, namesake));
     if has_cast_all && all.has_type_and_unit(namesake, pin) {
         return None;
@@ -477,8 +475,8 @@ mod tests {
     use super::*;
     use crate::columns::parse_explicit;
 
-    fn table(columns: &[(&str, &str, Kind)]) -> Columns {
-        let column = |(id, (name, path, kind)): (i32, &(&str, &str, Kind))| Column {
+    fn table(columns: &[(&str, &str, ColumnKind)]) -> Columns {
+        let column = |(id, (name, path, kind)): (i32, &(&str, &str, ColumnKind))| Column {
             id,
             name: name.to_string(),
             path: vec![path.to_string()],
@@ -502,9 +500,9 @@ mod tests {
     #[test]
     fn a_named_column_gets_its_name() {
         let have = table(&[
-            ("price", "price", Kind::Long),
-            ("price__2", "price", Kind::Double),
-            ("x", "y", Kind::Long),
+            ("price", "price", ColumnKind::Long),
+            ("price__2", "price", ColumnKind::Double),
+            ("x", "y", ColumnKind::Long),
         ]);
         assert_eq!(added("price double, *", &have), [">price__3:double"]);
         assert_eq!(added("price long", &have), [""; 0]);
@@ -515,7 +513,7 @@ mod tests {
 
     #[test]
     fn names_are_asked_for_as_they_will_be() {
-        let have = table(&[("amount", "amount", Kind::Long), ("total", "total", Kind::Long)]);
+        let have = table(&[("amount", "amount", ColumnKind::Long), ("total", "total", ColumnKind::Long)]);
         let text = "total double as amount, amount long as amount_2, *";
         assert_eq!(added(text, &have), [">amount_2:double"], "the other one will have its name by that");
 
@@ -523,21 +521,22 @@ mod tests {
         let price =
             |name: &str| NewColumn { name: name.into(), path: vec!["amount".into()], ..NewColumn::default() };
         let wider =
-            NewColumn { kind: Kind::Double, after: Some(100), takes_name: true, ..price("amount__2") };
+            NewColumn { kind: ColumnKind::Double, after: Some(100), takes_name: true, ..price("amount__2") };
         let have = have.with(&[wider], 150);
         let format =
             Format { pinned: Some(parse_explicit("total long as amount").unwrap()), ..Format::default() };
         let new = format.missing(&have);
         assert_eq!(new.iter().map(|c| c.after).collect::<Vec<_>>(), [Some(150)]);
         let all = have.with(&new, 151);
-        let then = all.settled(&all.in_turn(&[150, 151]));
+        let then = all.settled(&all.ready_to_settle(&[150, 151]));
         let named = then.living().find(|c| c.name == "amount").unwrap();
         assert_eq!((named.id, then.living().count()), (151, 3));
     }
 
     #[test]
     fn a_column_is_named_as_the_table_shows_it() {
-        let mut have = table(&[("price", "Price", Kind::Long), ("user_id", "", Kind::Long)]).list().to_vec();
+        let mut have =
+            table(&[("price", "Price", ColumnKind::Long), ("user_id", "", ColumnKind::Long)]).list().to_vec();
         have[1].path = vec!["user".into(), "id".into()];
         let have = Columns::new(have);
         assert_eq!(added("price double, *", &have), [">price__2:double"]);
@@ -552,13 +551,13 @@ mod tests {
         assert_eq!(added("price string, *", &have), [">price_3:string"]);
 
         // It comes when the column has been made already.
-        let have = table(&[("price", "Price", Kind::Double), ("price_2", "price", Kind::Long)]);
+        let have = table(&[("price", "Price", ColumnKind::Double), ("price_2", "price", ColumnKind::Long)]);
         assert_eq!(added("price double, *", &have), [""; 0]);
     }
 
     #[test]
     fn what_is_left_out_is_known() {
-        let have = table(&[("a", "a", Kind::Long), ("b", "b", Kind::Long)]);
+        let have = table(&[("a", "a", ColumnKind::Long), ("b", "b", ColumnKind::Long)]);
         let pinning =
             |text: &str| Format { pinned: Some(parse_explicit(text).unwrap()), ..Format::default() };
         assert_eq!(pinning("a long").leaves_out(&have), [101]);
@@ -588,7 +587,7 @@ mod tests {
 
     #[test]
     fn others_are_filled_if_they_are_wanted() {
-        let have = table(&[("price", "price", Kind::Double), ("name", "name", Kind::String)]);
+        let have = table(&[("price", "price", ColumnKind::Double), ("name", "name", ColumnKind::String)]);
         let filled = |text: &str| {
             let format = Format { pinned: Some(parse_explicit(text).unwrap()), ..Format::default() };
             let describe = |c: &Column| (c.name.clone(), c.is_asked);

@@ -17,89 +17,86 @@ const SOURCES_BYTES_MAX: usize = 8 << 20;
 
 /// The key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-// RENAME: RecordSide
-pub enum Side {
+pub enum RecordSide {
     Key,
     Value,
 }
 
-impl Side {
-    pub const BOTH: [Side; 2] = [Side::Key, Side::Value];
+impl RecordSide {
+    pub const BOTH: [RecordSide; 2] = [RecordSide::Key, RecordSide::Value];
 
     /// The word for this side in the names of subjects and configs.
     pub fn name(self) -> &'static str {
-        if self == Side::Key { "key" } else { "value" }
+        if self == RecordSide::Key { "key" } else { "value" }
     }
 }
 
 /// What a schema is asked for by.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
-// RENAME: SchemaName
-pub enum Name {
+pub enum SchemaName {
     Tag(Tag),
     /// A subject with its version, or else its latest.
     Subject(String, Option<i32>),
 }
 
-impl Name {
+impl SchemaName {
     /// Reads `SUBJECT[:VERSION]`.
-    pub fn subject(text: &str) -> Name {
+    pub fn subject(text: &str) -> SchemaName {
         if let Some((subject, version)) = text.rsplit_once(':')
             && let Ok(version) = version.parse()
         {
-            return Name::Subject(subject.into(), Some(version));
+            return SchemaName::Subject(subject.into(), Some(version));
         }
-        Name::Subject(text.into(), None)
+        SchemaName::Subject(text.into(), None)
     }
 }
 
 /// Footers have this text.
-impl fmt::Display for Name {
+impl fmt::Display for SchemaName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Name::Tag(tag @ Tag::Id(_)) => write!(f, "id {tag}"),
-            Name::Tag(tag @ Tag::Guid(_)) => write!(f, "guid {tag}"),
-            Name::Tag(tag @ Tag::Glue(_)) => write!(f, "glue {tag}"),
-            Name::Subject(subject, Some(version)) => write!(f, "subject {subject}:{version}"),
-            Name::Subject(subject, None) => write!(f, "subject {subject}"),
+            SchemaName::Tag(tag @ Tag::Id(_)) => write!(f, "id {tag}"),
+            SchemaName::Tag(tag @ Tag::Guid(_)) => write!(f, "guid {tag}"),
+            SchemaName::Tag(tag @ Tag::Glue(_)) => write!(f, "glue {tag}"),
+            SchemaName::Subject(subject, Some(version)) => write!(f, "subject {subject}:{version}"),
+            SchemaName::Subject(subject, None) => write!(f, "subject {subject}"),
         }
     }
 }
 
-impl From<Name> for String {
-    fn from(name: Name) -> String {
+impl From<SchemaName> for String {
+    fn from(name: SchemaName) -> String {
         name.to_string()
     }
 }
 
-impl TryFrom<String> for Name {
+impl TryFrom<String> for SchemaName {
     type Error = &'static str;
 
-    fn try_from(text: String) -> Result<Name, &'static str> {
+    fn try_from(text: String) -> Result<SchemaName, &'static str> {
         let tag = match text.split_once(' ').unwrap_or_default() {
-            ("subject", rest) => return Ok(Name::subject(rest)),
+            ("subject", rest) => return Ok(SchemaName::subject(rest)),
             ("id", rest) => rest.parse().ok().map(Tag::Id),
             ("guid", rest) => uuid_bytes(rest).map(Tag::Guid),
             (_, rest) => uuid_bytes(rest).map(Tag::Glue),
         };
-        tag.map(Name::Tag).ok_or("no name of a schema")
+        tag.map(SchemaName::Tag).ok_or("no name of a schema")
     }
 }
 
 /// A schema's texts, which are parsed at their first use.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
-// RENAME: KnownSchema
-pub struct Known {
+pub struct KnownSchema {
     pub source: Source,
     #[serde(skip)]
     parsed: OnceLock<Result<Arc<Schema>, String>>,
 }
 
-impl Known {
-    pub fn new(source: Source) -> Arc<Known> {
-        Arc::new(Known { source, parsed: OnceLock::new() })
+impl KnownSchema {
+    pub fn new(source: Source) -> Arc<KnownSchema> {
+        Arc::new(KnownSchema { source, parsed: OnceLock::new() })
     }
 
     /// The parsed schema, or the error text for rows that use it.
@@ -109,15 +106,15 @@ impl Known {
     }
 }
 
-impl PartialEq for Known {
-    fn eq(&self, other: &Known) -> bool {
+impl PartialEq for KnownSchema {
+    fn eq(&self, other: &KnownSchema) -> bool {
         self.source == other.source
     }
 }
 
-impl Eq for Known {}
+impl Eq for KnownSchema {}
 
-impl fmt::Debug for Known {
+impl fmt::Debug for KnownSchema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.source.fmt(f)
     }
@@ -125,41 +122,39 @@ impl fmt::Debug for Known {
 
 /// `lake.value.schema` or `lake.key.schema`: the schema of bytes that name none.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: ConfiguredSchemas
-pub struct Plain {
+pub struct ConfiguredSchemas {
     /// Each counts for the records that were appended before its time, in ms since 1970. The times ascend to `i64::MAX`.
-    pub schemas: Vec<(Name, i64)>,
+    pub schemas: Vec<(SchemaName, i64)>,
     /// The message to use in a Protobuf schema; empty for its first.
     pub message: String,
 }
 
 /// With the name that rebuilds have stored: see `Format`.
-impl fmt::Debug for Plain {
+impl fmt::Debug for ConfiguredSchemas {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Plain").field("schemas", &self.schemas).field("message", &self.message).finish()
     }
 }
 
-impl Plain {
+impl ConfiguredSchemas {
     /// Parses the configs. `earlier` is a list of `SUBJECT:VERSION@MS`; `None` if it is malformed.
-    // RENAME: from_configs
-    pub fn of(current: &str, earlier: &str, message: &str) -> Option<Plain> {
+    pub fn from_configs(current: &str, earlier: &str, message: &str) -> Option<ConfiguredSchemas> {
         let mut schemas = Vec::new();
         for entry in earlier.split(',').map(str::trim).filter(|entry| !entry.is_empty()) {
             let (subject, until_ms) = entry.rsplit_once('@')?;
-            schemas.push((Name::subject(subject), until_ms.parse().ok()?));
+            schemas.push((SchemaName::subject(subject), until_ms.parse().ok()?));
         }
         if current.is_empty() {
-            return Some(Plain::default());
+            return Some(ConfiguredSchemas::default());
         }
 
         schemas.sort_by_key(|(_, until_ms)| *until_ms);
-        schemas.push((Name::subject(current), i64::MAX));
-        Some(Plain { schemas, message: message.into() })
+        schemas.push((SchemaName::subject(current), i64::MAX));
+        Some(ConfiguredSchemas { schemas, message: message.into() })
     }
 
     /// The schema of a record that was appended at this time.
-    pub fn at(&self, append_us: i64) -> Option<&Name> {
+    pub fn at(&self, append_us: i64) -> Option<&SchemaName> {
         self.schemas.iter().find(|(_, until_ms)| append_us / 1000 < *until_ms).map(|(name, _)| name)
     }
 }
@@ -184,17 +179,16 @@ pub enum KeyFormat {
 
 /// The schemas of keys, or those of values.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: SideSchemas
-pub struct Schemas {
-    pub known: BTreeMap<Name, Arc<Known>>,
-    pub plain: Plain,
+pub struct SideSchemas {
+    pub known: BTreeMap<SchemaName, Arc<KnownSchema>>,
+    pub plain: ConfiguredSchemas,
     /// Some rows seem to name a schema that is not known.
     pub has_unknown: bool,
 }
 
-impl Schemas {
+impl SideSchemas {
     /// Adds or replaces a schema; false if there is no room for it.
-    pub fn add(&mut self, name: &Name, schema: &Arc<Known>) -> bool {
+    pub fn add(&mut self, name: &SchemaName, schema: &Arc<KnownSchema>) -> bool {
         let bytes: usize = self.known.values().chain([schema]).map(|known| known.source.bytes() + 100).sum();
         if bytes > SOURCES_BYTES_MAX {
             return false;
@@ -209,8 +203,8 @@ impl Schemas {
     }
 
     /// The schemas of both, if each one's rows are decoded with them as before.
-    fn joined(&self, other: &Schemas) -> Option<Schemas> {
-        let mut all = Schemas { has_unknown: self.has_unknown || other.has_unknown, ..self.clone() };
+    fn joined(&self, other: &SideSchemas) -> Option<SideSchemas> {
+        let mut all = SideSchemas { has_unknown: self.has_unknown || other.has_unknown, ..self.clone() };
         for (name, schema) in &other.known {
             let fits = match self.known.get(name) {
                 Some(own) => own == schema,
@@ -222,7 +216,7 @@ impl Schemas {
         }
 
         // A further schema might be the one that some rows named in vain.
-        let decodes_as_before = |part: &Schemas| !part.has_unknown || part.known.len() == all.known.len();
+        let decodes_as_before = |part: &SideSchemas| !part.has_unknown || part.known.len() == all.known.len();
         (self.plain == other.plain && decodes_as_before(self) && decodes_as_before(other)).then_some(all)
     }
 }
@@ -231,17 +225,17 @@ impl Schemas {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Framing {
     pub key_format: KeyFormat,
-    pub keys: Schemas,
-    pub values: Schemas,
+    pub keys: SideSchemas,
+    pub values: SideSchemas,
 }
 
 impl Framing {
-    pub fn side(&self, side: Side) -> &Schemas {
-        if side == Side::Key { &self.keys } else { &self.values }
+    pub fn side(&self, side: RecordSide) -> &SideSchemas {
+        if side == RecordSide::Key { &self.keys } else { &self.values }
     }
 
-    pub fn side_mut(&mut self, side: Side) -> &mut Schemas {
-        if side == Side::Key { &mut self.keys } else { &mut self.values }
+    pub fn side_mut(&mut self, side: RecordSide) -> &mut SideSchemas {
+        if side == RecordSide::Key { &mut self.keys } else { &mut self.values }
     }
 
     /// Whether rows are decoded as they were before there were schemas.
@@ -268,8 +262,7 @@ impl Framing {
 
 /// The parts of some records that decoding looks at. Those that are `None` or empty count as missing in all.
 #[derive(Clone, Copy)]
-// RENAME: RecordArrays
-pub struct Records<'a> {
+pub struct RecordArrays<'a> {
     pub values: &'a BinaryArray,
     pub keys: Option<&'a BinaryArray>,
     pub headers: Option<&'a ListArray>,
@@ -278,25 +271,24 @@ pub struct Records<'a> {
 
 /// The key or the value of one record.
 #[derive(Clone, Copy)]
-// RENAME: RecordPart
-pub struct Part<'a> {
+pub struct RecordPart<'a> {
     pub bytes: &'a [u8],
     pub framed: Option<Framed<'a>>,
     pub append_us: i64,
 }
 
-impl<'a> Part<'a> {
+impl<'a> RecordPart<'a> {
     /// The key or value of a record without headers, which was appended just now.
-    pub fn alone(bytes: &'a [u8]) -> Part<'a> {
-        Part { bytes, framed: Framed::of(bytes, None), append_us: i64::MAX }
+    pub fn alone(bytes: &'a [u8]) -> RecordPart<'a> {
+        RecordPart { bytes, framed: Framed::of(bytes, None), append_us: i64::MAX }
     }
 }
 
-impl<'a> Records<'a> {
+impl<'a> RecordArrays<'a> {
     /// The key or the value of the record in this row; `None` if it is null.
     #[inline]
-    pub fn part(&self, side: Side, row: usize) -> Option<Part<'a>> {
-        let array = if side == Side::Key { self.keys? } else { self.values };
+    pub fn part(&self, side: RecordSide, row: usize) -> Option<RecordPart<'a>> {
+        let array = if side == RecordSide::Key { self.keys? } else { self.values };
         if !array.is_valid(row) {
             return None;
         }
@@ -306,7 +298,7 @@ impl<'a> Records<'a> {
             Some(headers) if headers.value_length(row) > 0 => schema_header(headers, side, row),
             _ => None,
         };
-        Some(Part {
+        Some(RecordPart {
             bytes,
             framed: Framed::of(bytes, header),
             append_us: self.append_us.get(row).copied().unwrap_or(i64::MAX),
@@ -315,13 +307,13 @@ impl<'a> Records<'a> {
 }
 
 /// The value of a record's last header that names the schema of this side.
-fn schema_header(headers: &ListArray, side: Side, row: usize) -> Option<&[u8]> {
+fn schema_header(headers: &ListArray, side: RecordSide, row: usize) -> Option<&[u8]> {
     let [names, values] = headers.values().as_struct_opt()?.columns() else { return None };
     let names = names.as_string_opt::<i32>()?;
     let values = values.as_binary_opt::<i32>()?;
     let &[start, end] = headers.offsets().get(row..row + 2)? else { return None };
 
-    let wanted = if side == Side::Key { KEY_HEADER } else { VALUE_HEADER };
+    let wanted = if side == RecordSide::Key { KEY_HEADER } else { VALUE_HEADER };
     let index = (start as usize..end as usize)
         .rfind(|index| names.is_valid(*index) && names.value(*index) == wanted)?;
     Some(values.value(index))

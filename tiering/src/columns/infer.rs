@@ -14,15 +14,15 @@ use super::decide;
 pub use super::decide::InferenceOptions;
 use super::inner::{ChildPlace, ContainerInferrer, PathSurvey};
 use super::keys::{JUDGED_OBJECTS, ObjectKeys, SHARE, is_id, is_made_up};
-use super::kind::{Kind, Nesting};
-use super::list::{COLUMNS_MAX, Column, Columns, EVERY_KEY, NewColumn, Role};
+use super::kind::{ColumnKind, Nesting};
+use super::list::{COLUMNS_MAX, Column, ColumnRole, Columns, EVERY_KEY, NewColumn};
 use super::names::VALUE_REST;
-use super::observed::{Counts, Observed, Seen, Sort};
-use super::passed::Passed;
+use super::observed::{ObservedValues, PathCounts, SortCounts, ValueSort};
+use super::passed::PassedPaths;
 use super::path::{entered, is_below, is_inner, joined};
-pub use super::revise::Inferred;
+pub use super::revise::InferredChanges;
 use super::revise::{ColumnReviser, container_of, heir_of};
-use super::tally::Tally;
+use super::tally::PathTally;
 use std::collections::BTreeSet;
 
 /// Keys that at least half of all rows have may exceed the column limit by this factor. So may the columns in containers.
@@ -41,11 +41,11 @@ const CLASS_OTHER: u8 = 4;
 const CLASS_OBJECT: u8 = 8;
 
 /// The set of coarse types among these values.
-fn classes_of_values(counts: &Counts) -> u8 {
-    let bools = counts.get(Sort::Bool);
-    let numbers = counts.sum(&[Sort::Int, Sort::BigInt, Sort::Number]);
+fn classes_of_values(counts: &SortCounts) -> u8 {
+    let bools = counts.get(ValueSort::Bool);
+    let numbers = counts.sum(&[ValueSort::Int, ValueSort::BigInt, ValueSort::Number]);
     let others = counts.values() - bools - numbers;
-    let objects = counts.get(Sort::Object);
+    let objects = counts.get(ValueSort::Object);
 
     let mut classes = 0;
     for (class, count) in
@@ -59,17 +59,17 @@ fn classes_of_values(counts: &Counts) -> u8 {
 }
 
 /// The coarse type of a column's values.
-fn class_of_kind(kind: Kind) -> u8 {
+fn class_of_kind(kind: ColumnKind) -> u8 {
     match kind {
-        Kind::Boolean => CLASS_BOOL,
+        ColumnKind::Boolean => CLASS_BOOL,
         kind if kind.is_number() => CLASS_NUMBER,
         _ => CLASS_OTHER,
     }
 }
 
 /// How many of the values could go into a column at their own path, which flattened objects cannot.
-fn storable_values(counts: &Counts) -> u64 {
-    counts.values() + counts.get(Sort::Struct)
+fn storable_values(counts: &SortCounts) -> u64 {
+    counts.values() + counts.get(ValueSort::Struct)
 }
 
 /// The input of inference.
@@ -77,13 +77,13 @@ pub struct InferenceEvidence<'a> {
     /// The table's columns, with the named ones marked (`Format::marked`).
     pub existing: &'a Columns,
     /// Values of this batch that no column took.
-    pub unfit: &'a Observed,
+    pub unfit: &'a ObservedValues,
     /// How many of the batch's rows decoded.
     pub objects: u64,
     /// Values that no column took in the batches so far, this one included.
-    pub tally: &'a Tally,
+    pub tally: &'a PathTally,
     /// Paths that had values before and got no column.
-    pub passed: &'a Passed,
+    pub passed: &'a PassedPaths,
 }
 
 type PathSet<'a> = BTreeSet<&'a [String]>;
@@ -95,14 +95,14 @@ fn enclosing_map<'a>(maps: &PathSet<'a>, path: &[String]) -> Option<&'a [String]
 
 impl<'a> InferenceEvidence<'a> {
     /// The unfit values outside containers.
-    fn outer_values(&self) -> impl Iterator<Item = &'a Seen> + use<'a> {
+    fn outer_values(&self) -> impl Iterator<Item = &'a PathCounts> + use<'a> {
         self.unfit.seen.iter().filter(|seen| !is_inner(&seen.path))
     }
 
     /// Paths of objects that have a column as a whole or need one, the outermost ones.
     fn map_paths(&self) -> PathSet<'a> {
         let mut maps = PathSet::new();
-        for column in self.existing.outer().filter(|column| !column.is_asked) {
+        for column in self.existing.living_roots().filter(|column| !column.is_asked) {
             if let Some((last_key, object)) = column.path.split_last()
                 && last_key == EVERY_KEY
             {
@@ -126,13 +126,13 @@ impl<'a> InferenceEvidence<'a> {
 
     /// Whether the object at this path may be a map, judged by its keys in the tally, in this batch and among the columns.
     fn is_map(&self, object: &[String]) -> bool {
-        let objects = self.tally.of(object).get(Sort::Object);
+        let objects = self.tally.of(object).get(ValueSort::Object);
         let is_common = objects * SHARE >= self.tally.rows;
         let mut keys = ObjectKeys { objects: if is_common { objects } else { 0 }, ..ObjectKeys::default() };
 
         let in_batch = self.outer_values().map(|seen| (&seen.path, &seen.counts));
         for (path, counts) in self.tally.below(object).chain(in_batch) {
-            let count = counts.values() + counts.get(Sort::Object);
+            let count = counts.values() + counts.get(ValueSort::Object);
             match path.strip_prefix(object) {
                 Some([key]) => keys.add(key, classes_of_values(counts), count),
                 // A deeper path means that this key holds an object.
@@ -141,7 +141,7 @@ impl<'a> InferenceEvidence<'a> {
             }
         }
 
-        for column in self.existing.outer().filter(|column| column.role != Role::List) {
+        for column in self.existing.living_roots().filter(|column| column.role != ColumnRole::List) {
             match column.path.strip_prefix(object) {
                 Some([.., last_key]) if last_key == EVERY_KEY => {}
                 Some([key]) => keys.add(key, class_of_kind(column.kind), 0),
@@ -154,26 +154,26 @@ impl<'a> InferenceEvidence<'a> {
     }
 
     /// Whether a path has objects, but no key in them is known from this batch or an earlier one.
-    fn has_only_empty_objects(&self, seen: &Seen) -> bool {
-        seen.counts.get(Sort::Object) > 0
+    fn has_only_empty_objects(&self, seen: &PathCounts) -> bool {
+        seen.counts.get(ValueSort::Object) > 0
             && !had_objects(&seen.path, self.existing, self.passed)
             && !self.outer_values().any(|other| is_below(&other.path, &seen.path))
     }
 
     /// Whether a key in an object that may be a map comes again and again, in this batch or over all of them.
-    fn repeats(&self, seen: &Seen, map: &[String]) -> bool {
+    fn repeats(&self, seen: &PathCounts, map: &[String]) -> bool {
         let has_made_up_key = seen.path.iter().skip(map.len()).any(|key| is_made_up(key));
         let share = if has_made_up_key { 2 } else { REPEATING_SHARE };
         let is_often = |count: u64, objects: u64| count >= RECURRING_ROWS && count * share >= objects;
 
         let map_in_batch = self.outer_values().find(|other| other.path == map);
-        let objects_in_batch = map_in_batch.map_or(self.objects, |map| map.counts.get(Sort::Object));
+        let objects_in_batch = map_in_batch.map_or(self.objects, |map| map.counts.get(ValueSort::Object));
         is_often(seen.counts.values(), objects_in_batch)
-            || is_often(self.tally.of(&seen.path).values(), self.tally.of(map).get(Sort::Object))
+            || is_often(self.tally.of(&seen.path).values(), self.tally.of(map).get(ValueSort::Object))
     }
 
     /// Whether enough rows have a path for a column of its own.
-    fn is_common_enough(&self, seen: &Seen) -> bool {
+    fn is_common_enough(&self, seen: &PathCounts) -> bool {
         let in_batch = storable_values(&seen.counts);
         let in_tally = storable_values(&self.tally.of(&seen.path));
 
@@ -187,8 +187,13 @@ impl<'a> InferenceEvidence<'a> {
     }
 
     /// The candidates that fit under the column limit beside `used` columns. The most frequent are served first.
-    fn admitted(&self, mut candidates: Vec<&'a Seen>, used: usize, options: InferenceOptions) -> PathSet<'a> {
-        let in_tally = |seen: &Seen| self.tally.of(&seen.path).values();
+    fn admitted(
+        &self,
+        mut candidates: Vec<&'a PathCounts>,
+        used: usize,
+        options: InferenceOptions,
+    ) -> PathSet<'a> {
+        let in_tally = |seen: &PathCounts| self.tally.of(&seen.path).values();
         candidates.sort_by_key(|seen| std::cmp::Reverse(seen.counts.values().max(in_tally(seen))));
 
         let mut admitted = PathSet::new();
@@ -219,12 +224,12 @@ pub fn infer(
     evidence: &InferenceEvidence<'_>,
     options: InferenceOptions,
     fits_double: impl Fn(i32) -> bool,
-) -> Inferred {
+) -> InferredChanges {
     // The columns in containers and the lists beside text have a limit of their own.
     let mut outer_columns = 0;
     let mut inner_room = options.columns_max.saturating_mul(FREQUENT_ROOM).min(COLUMNS_MAX);
     for column in evidence.existing.living() {
-        if column.parent.is_some() || column.role == Role::List {
+        if column.parent.is_some() || column.role == ColumnRole::List {
             inner_room = inner_room.saturating_sub(1);
         } else if !column.path.is_empty() {
             outer_columns += 1;
@@ -266,9 +271,9 @@ pub fn infer(
 }
 
 /// Whether most values at a path are arrays, or most are objects. Arrays are also counted as text there.
-fn is_mostly_containers(counts: &Counts) -> bool {
-    let arrays = counts.get(Sort::Array);
-    let objects = counts.get(Sort::Struct);
+fn is_mostly_containers(counts: &SortCounts) -> bool {
+    let arrays = counts.get(ValueSort::Array);
+    let objects = counts.get(ValueSort::Struct);
     arrays.max(objects) * 2 > counts.deciding() + objects
 }
 
@@ -280,7 +285,7 @@ impl BatchInference<'_> {
             let path = joined(map, &[EVERY_KEY]);
             if !self.reviser.by_path.contains_key(path.as_slice()) {
                 let is_late =
-                    passed.has(&path) || existing.outer().any(|column| column.path.starts_with(map));
+                    passed.has(&path) || existing.living_roots().any(|column| column.path.starts_with(map));
                 let name = self.reviser.names(None).primary(map);
                 self.reviser.changes.new.push(NewColumn { name, path, is_late, ..NewColumn::text() });
             }
@@ -288,7 +293,7 @@ impl BatchInference<'_> {
     }
 
     /// Remembers a path that gets no column, so that older rows are backfilled if it gets one later.
-    fn pass_over(&mut self, seen: &Seen) {
+    fn pass_over(&mut self, seen: &PathCounts) {
         // Any column in a map is filled for all rows, so its keys need not be remembered.
         if enclosing_map(&self.maps, &seen.path).is_some() {
             return;
@@ -304,7 +309,7 @@ impl BatchInference<'_> {
     }
 
     /// Whether a path outside containers needs its first column.
-    fn needs_first_column(&self, seen: &Seen) -> bool {
+    fn needs_first_column(&self, seen: &PathCounts) -> bool {
         if storable_values(&seen.counts) == 0 || self.reviser.plain_column(&seen.path).is_some() {
             return false;
         }
@@ -317,21 +322,21 @@ impl BatchInference<'_> {
     }
 
     /// A struct, list or map for the values at a path, without its name and path.
-    fn infer_container(&mut self, seen: &Seen) -> Option<NewColumn> {
+    fn infer_container(&mut self, seen: &PathCounts) -> Option<NewColumn> {
         self.containers.container(self.survey.at(&seen.path)?)
     }
 
     /// Revises the plain column of a path. If it or the one beside it has arrays or objects as text, they may get a container.
-    fn revise_existing(&mut self, plain: &Column, seen: &Seen) {
+    fn revise_existing(&mut self, plain: &Column, seen: &PathCounts) {
         let text = self.reviser.text_column(&seen.path).unwrap_or(plain);
-        let is_surveyed = seen.counts.sum(&[Sort::Array, Sort::Struct]) > 0;
+        let is_surveyed = seen.counts.sum(&[ValueSort::Array, ValueSort::Struct]) > 0;
         let has_container = self
             .evidence
             .existing
-            .outer()
+            .living_roots()
             .any(|column| column.path == seen.path && column.kind.is_container());
         let may_get_container =
-            is_surveyed && !has_container && !plain.keeps_type && text.kind == Kind::String;
+            is_surveyed && !has_container && !plain.keeps_type && text.kind == ColumnKind::String;
 
         if may_get_container && let Some(container) = self.infer_container(seen) {
             if plain.parent.is_some() {
@@ -347,7 +352,7 @@ impl BatchInference<'_> {
             // In a flat table the text stays, and the list comes beside it.
             let name = self.reviser.names(None).list(&plain.name);
             let path = seen.path.clone();
-            let list = NewColumn { name, path, role: Role::List, after: Some(text.id), ..container };
+            let list = NewColumn { name, path, role: ColumnRole::List, after: Some(text.id), ..container };
             self.reviser.changes.new.push(list);
         }
 
@@ -355,7 +360,7 @@ impl BatchInference<'_> {
     }
 
     /// Replaces a struct by a map if `seen` is the step into it and its objects keep bringing new keys. True if they do.
-    fn replace_struct_by_map(&mut self, seen: &Seen) -> bool {
+    fn replace_struct_by_map(&mut self, seen: &PathCounts) -> bool {
         let InferenceEvidence { existing, tally, .. } = self.evidence;
         let Some(old) = entered(&seen.path).and_then(|id| existing.by_id(id)) else { return false };
         if old.is_asked || !self.reviser.is_current(old) {
@@ -364,15 +369,15 @@ impl BatchInference<'_> {
 
         // A real struct gets a new field now and then, but its objects have the old ones, too.
         let in_tally = tally.of(&seen.path);
-        let with_new_keys = in_tally.sum(&[Sort::Object, Sort::Struct]);
-        let with_only_new_keys = in_tally.get(Sort::Struct);
+        let with_new_keys = in_tally.sum(&[ValueSort::Object, ValueSort::Struct]);
+        let with_only_new_keys = in_tally.get(ValueSort::Struct);
         let is_often = |objects: u64, share: u64| objects >= JUDGED_OBJECTS && objects * share >= tally.rows;
         if !is_often(with_new_keys, 2) && !is_often(with_only_new_keys, SHARE) {
             return false;
         }
 
         let Some(members) = self.survey.at(&seen.path) else { return false };
-        let objects = seen.counts.sum(&[Sort::Object, Sort::Struct]);
+        let objects = seen.counts.sum(&[ValueSort::Object, ValueSort::Struct]);
         if objects == 0 || members.keys(objects).seen_once() * 2 < objects {
             return false;
         }
@@ -383,13 +388,14 @@ impl BatchInference<'_> {
     }
 
     /// Adds a field to an existing struct. Deeper paths are part of that field's survey.
-    fn add_field(&mut self, seen: &Seen) {
+    fn add_field(&mut self, seen: &PathCounts) {
         let InferenceEvidence { existing, passed, .. } = self.evidence;
         let Some(parent) = container_of(&seen.path).and_then(|id| existing.by_id(id)) else { return };
         let Some((key, step)) = seen.path.split_last() else { return };
         let Some(survey) = self.survey.at(&seen.path) else { return };
 
-        let is_field = parent.kind == Kind::Struct && seen.path == parent.path_of(key) && !parent.is_asked;
+        let is_field =
+            parent.kind == ColumnKind::Struct && seen.path == parent.path_of(key) && !parent.is_asked;
         let is_wanted =
             is_field && self.reviser.is_current(parent) && self.containers.is_common_enough(key, survey);
         if is_wanted && let Some(field) = self.containers.column(key, survey, ChildPlace::InStruct) {
@@ -403,21 +409,21 @@ impl BatchInference<'_> {
     }
 
     /// Chooses a type that is no container for a path's first column.
-    fn choose_scalar_type(&self, seen: &Seen) -> decide::TypeChoice {
+    fn choose_scalar_type(&self, seen: &PathCounts) -> decide::TypeChoice {
         let mut counts = seen.counts;
         if self.evidence.passed.has(&seen.path) {
             // Include the values of older rows, as far as the tally remembers them.
             counts = counts.plus(&self.evidence.tally.of(&seen.path));
         }
-        if counts.get(Sort::Struct) > 0 {
+        if counts.get(ValueSort::Struct) > 0 {
             // Objects that get no container need a column of text.
-            counts.add(Sort::Json, 1);
+            counts.add(ValueSort::Json, 1);
         }
         decide::first_type(&counts, self.options)
     }
 
     /// Adds the first column of a path, and a text column beside it if it does not hold all values.
-    fn add_first_columns(&mut self, seen: &Seen) {
+    fn add_first_columns(&mut self, seen: &PathCounts) {
         let InferenceEvidence { existing, passed, .. } = self.evidence;
         let path = &seen.path;
 
@@ -438,22 +444,29 @@ impl BatchInference<'_> {
             || had_objects(path, existing, passed)
             || enclosing_map(&self.maps, path).is_some();
         // The user may have named a column for this path under another name.
-        let after = existing.outer().filter(|column| column.path == *path).last().map(|column| column.id);
+        let after =
+            existing.living_roots().filter(|column| column.path == *path).last().map(|column| column.id);
         let name = self.reviser.names(None).primary(path);
         let plain = NewColumn { name: name.clone(), path: path.clone(), after, is_late, ..typed };
         self.reviser.changes.new.push(plain);
 
         if needs_text {
             let name = self.reviser.names(None).conflict(&name, 2);
-            let text =
-                NewColumn { name, path: path.clone(), role: Role::Text, after, is_late, ..NewColumn::text() };
+            let text = NewColumn {
+                name,
+                path: path.clone(),
+                role: ColumnRole::Text,
+                after,
+                is_late,
+                ..NewColumn::text()
+            };
             self.reviser.changes.new.push(text);
         }
     }
 }
 
 /// Whether older rows may have objects at this path, which a string column would also hold.
-pub(super) fn had_objects(path: &[String], existing: &Columns, passed: &Passed) -> bool {
+pub(super) fn had_objects(path: &[String], existing: &Columns, passed: &PassedPaths) -> bool {
     let object = path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(path);
     if passed.has(&joined(object, &[EVERY_KEY])) {
         return true;
@@ -464,12 +477,12 @@ pub(super) fn had_objects(path: &[String], existing: &Columns, passed: &Passed) 
         Some((last_key, whole)) if last_key == EVERY_KEY => object.starts_with(whole),
         _ => column.kind.is_container() && object.starts_with(&column.path),
     };
-    existing.outer().any(|column| is_below(&column.path, object) || encloses_it(column))
+    existing.living_roots().any(|column| is_below(&column.path, object) || encloses_it(column))
 }
 
 /// The `value_rest` column: it holds what no other column took, in a table without raw values.
 pub fn rest_column() -> NewColumn {
-    NewColumn { name: VALUE_REST.to_string(), kind: Kind::String, ..NewColumn::default() }
+    NewColumn { name: VALUE_REST.to_string(), kind: ColumnKind::String, ..NewColumn::default() }
 }
 
 #[cfg(test)]

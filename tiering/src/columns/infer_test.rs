@@ -1,8 +1,8 @@
 //! What is inferred of counts: columns, maps and wider types, batch after batch.
 
 use super::*;
-use crate::columns::decode::json::Decoder;
-use crate::columns::overdue;
+use crate::columns::decode::json::RecordDecoder;
+use crate::columns::version_1_repairs;
 
 const OPTIONS: InferenceOptions = InferenceOptions {
     dates: true,
@@ -17,22 +17,22 @@ const OPTIONS: InferenceOptions = InferenceOptions {
 #[derive(Default)]
 struct Table {
     have: Columns,
-    tally: Tally,
-    passed: Passed,
+    tally: PathTally,
+    passed: PassedPaths,
     /// Columns of long that hold more than a double does.
     big: Vec<i32>,
 }
 
 impl Table {
-    fn decode(&self, batch: &[&str]) -> crate::columns::Decoded {
-        let mut decoder = Decoder::json(&self.have, false);
+    fn decode(&self, batch: &[&str]) -> crate::columns::DecodedBatch {
+        let mut decoder = RecordDecoder::json(&self.have, false);
         for value in batch {
             decoder.push(Some(value.as_bytes()));
         }
         decoder.finish().unwrap()
     }
 
-    fn infer(&self, decoded: &crate::columns::Decoded, options: InferenceOptions) -> Inferred {
+    fn infer(&self, decoded: &crate::columns::DecodedBatch, options: InferenceOptions) -> InferredChanges {
         let Table { have, tally, passed, big } = self;
         infer(
             &InferenceEvidence {
@@ -244,33 +244,35 @@ fn tables_of_the_first_version_get_what_they_lack() {
     };
     let all = |list: Vec<Column>| {
         let have = Columns::new(list);
-        let new = overdue(&have, |_| true);
+        let new = version_1_repairs(&have, |_| true);
         let more = have.with(&new, 200);
         let ids: Vec<i32> = more.list().iter().filter(|c| c.is_open).map(|c| c.id).collect();
         let then = more.settled(&ids);
-        assert!(overdue(&then, |_| true).is_empty(), "{then:?}");
+        assert!(version_1_repairs(&then, |_| true).is_empty(), "{then:?}");
         then.living().map(|c| format!("{}:{}", c.name, c.kind)).collect::<Vec<_>>()
     };
-    use Role::{Extra, Plain};
+    use ColumnRole::{Extra, Plain};
     assert_eq!(
-        all(vec![column(100, "p", Kind::Long, Plain), column(101, "p__2", Kind::Double, Extra)]),
+        all(vec![column(100, "p", ColumnKind::Long, Plain), column(101, "p__2", ColumnKind::Double, Extra)]),
         ["p__2:double", "p:double"]
     );
     assert_eq!(
-        all(vec![column(100, "d", Kind::Date, Plain), column(101, "d__2", Kind::String, Extra)]),
+        all(vec![column(100, "d", ColumnKind::Date, Plain), column(101, "d__2", ColumnKind::String, Extra)]),
         ["d__2:string", "d:string"]
     );
     assert_eq!(
         all(vec![
-            column(100, "p", Kind::Long, Plain),
-            column(101, "p__2", Kind::Double, Extra),
-            column(102, "p__3", Kind::String, Extra)
+            column(100, "p", ColumnKind::Long, Plain),
+            column(101, "p__2", ColumnKind::Double, Extra),
+            column(102, "p__3", ColumnKind::String, Extra)
         ]),
         ["p__2:double", "p__3:string", "p__4:string", "p:double"]
     );
-    let fine =
-        Columns::new(vec![column(100, "p", Kind::Long, Plain), column(101, "other", Kind::Double, Extra)]);
-    assert!(overdue(&fine, |_| true).is_empty());
+    let fine = Columns::new(vec![
+        column(100, "p", ColumnKind::Long, Plain),
+        column(101, "other", ColumnKind::Double, Extra),
+    ]);
+    assert!(version_1_repairs(&fine, |_| true).is_empty());
 }
 
 #[test]

@@ -9,17 +9,17 @@
 
 use super::decide::{self, InferenceOptions};
 use super::keys::{ObjectKeys, SHARE, is_made_up};
-use super::kind::Kind;
+use super::kind::ColumnKind;
 use super::list::NewColumn;
 use super::names::ColumnNames;
-use super::observed::{Counts, Observed, Sort};
+use super::observed::{ObservedValues, SortCounts, ValueSort};
 use super::path::{ELEMENT, IN_ARRAY, IN_OBJECT, KEY, VALUE};
 use std::collections::BTreeMap;
 
 /// What was seen at a path and below it.
 #[derive(Clone, Default)]
 pub(super) struct PathSurvey {
-    pub counts: Counts,
+    pub counts: SortCounts,
     /// The rank of this path in the order of first sight, which becomes the order of a struct's fields.
     first_seen: usize,
     below: BTreeMap<String, PathSurvey>,
@@ -27,7 +27,7 @@ pub(super) struct PathSurvey {
 
 impl PathSurvey {
     /// Arranges the observed paths as a tree.
-    pub fn of(observed: &Observed) -> PathSurvey {
+    pub fn of(observed: &ObservedValues) -> PathSurvey {
         let mut root = PathSurvey::default();
         for (rank, seen) in observed.seen.iter().enumerate() {
             let mut node = &mut root;
@@ -68,10 +68,10 @@ impl PathSurvey {
     }
 
     /// The values at this path, with the arrays and objects among them counted as JSON text.
-    pub fn as_text(&self) -> Counts {
-        let containers = self.counts.sum(&[Sort::Array, Sort::Struct]);
+    pub fn as_text(&self) -> SortCounts {
+        let containers = self.counts.sum(&[ValueSort::Array, ValueSort::Struct]);
         let mut counts = self.counts;
-        counts.add(Sort::Json, u32::try_from(containers).unwrap_or(u32::MAX));
+        counts.add(ValueSort::Json, u32::try_from(containers).unwrap_or(u32::MAX));
         counts
     }
 }
@@ -105,7 +105,7 @@ impl ContainerInferrer {
     pub fn column(&mut self, key: &str, survey: &PathSurvey, place: ChildPlace) -> Option<NewColumn> {
         let counts = survey.as_text();
         let total = counts.deciding();
-        let containers = survey.counts.get(Sort::Array).max(survey.counts.get(Sort::Struct));
+        let containers = survey.counts.get(ValueSort::Array).max(survey.counts.get(ValueSort::Struct));
         let is_container = match place {
             ChildPlace::InStruct => containers * 2 > total,
             ChildPlace::InListOrMap => containers == total,
@@ -117,7 +117,7 @@ impl ContainerInferrer {
     }
 
     /// A column that is no container; `None` without values or room.
-    fn scalar(&mut self, counts: &Counts, place: ChildPlace) -> Option<NewColumn> {
+    fn scalar(&mut self, counts: &SortCounts, place: ChildPlace) -> Option<NewColumn> {
         if counts.values() == 0 {
             return None;
         }
@@ -133,10 +133,10 @@ impl ContainerInferrer {
 
     /// A list, if most of the values are arrays, or else a struct or a map. Its name and path are left to the caller.
     pub fn container(&mut self, survey: &PathSurvey) -> Option<NewColumn> {
-        let objects = survey.counts.get(Sort::Struct);
-        if survey.counts.get(Sort::Array) >= objects {
+        let objects = survey.counts.get(ValueSort::Struct);
+        if survey.counts.get(ValueSort::Array) >= objects {
             let element = self.column(ELEMENT, survey.at(&[IN_ARRAY, ELEMENT])?, ChildPlace::InListOrMap)?;
-            return self.container_around(Kind::List, vec![element.into_child(ELEMENT)]);
+            return self.container_around(ColumnKind::List, vec![element.into_child(ELEMENT)]);
         }
 
         let members = survey.at(&[IN_OBJECT])?;
@@ -145,7 +145,7 @@ impl ContainerInferrer {
         }
 
         let fields = self.fields(members);
-        self.container_around(Kind::Struct, fields)
+        self.container_around(ColumnKind::Struct, fields)
     }
 
     /// A map for the keys below `members`. Its name and path are left to the caller.
@@ -157,11 +157,11 @@ impl ContainerInferrer {
 
         let key = NewColumn::text().into_child(KEY);
         let value = self.column(VALUE, &values, ChildPlace::InListOrMap)?.into_child(VALUE);
-        self.container_around(Kind::Map, vec![key, value])
+        self.container_around(ColumnKind::Map, vec![key, value])
     }
 
     /// Counts a container against the limit, and makes it unless it would be empty.
-    fn container_around(&mut self, kind: Kind, children: Vec<NewColumn>) -> Option<NewColumn> {
+    fn container_around(&mut self, kind: ColumnKind, children: Vec<NewColumn>) -> Option<NewColumn> {
         self.room = self.room.saturating_sub(1);
         (!children.is_empty()).then(|| NewColumn { kind, children, ..NewColumn::default() })
     }

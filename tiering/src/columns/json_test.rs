@@ -9,8 +9,8 @@ use arrow_array::types::{Float64Type, Int64Type};
 use proptest::prelude::*;
 use serde_json::Value;
 
-fn columns(of: &[(&str, Kind)]) -> Columns {
-    let one = |(id, (path, kind)): (i32, &(&str, Kind))| Column {
+fn columns(of: &[(&str, ColumnKind)]) -> Columns {
+    let one = |(id, (path, kind)): (i32, &(&str, ColumnKind))| Column {
         id,
         name: path.replace('.', "_"),
         path: path.split('.').map(str::to_string).collect(),
@@ -29,8 +29,8 @@ fn note(row: usize, text: &str) -> RowReason {
     RowReason { row, text: text.to_string() }
 }
 
-fn decode(columns: &Columns, values: &[&[u8]]) -> Decoded {
-    let mut decoder = Decoder::json(columns, true);
+fn decode(columns: &Columns, values: &[&[u8]]) -> DecodedBatch {
+    let mut decoder = RecordDecoder::json(columns, true);
     for value in values {
         decoder.push(Some(value));
     }
@@ -39,7 +39,7 @@ fn decode(columns: &Columns, values: &[&[u8]]) -> Decoded {
 
 #[test]
 fn values_go_to_their_columns_and_the_rest_is_kept() {
-    let c = columns(&[("a", Kind::Long), ("o.s", Kind::String), ("m.*", Kind::String)]);
+    let c = columns(&[("a", ColumnKind::Long), ("o.s", ColumnKind::String), ("m.*", ColumnKind::String)]);
     let decoded = decode(
         &c,
         &[
@@ -69,7 +69,7 @@ fn values_go_to_their_columns_and_the_rest_is_kept() {
 
 #[test]
 fn a_value_is_in_every_column_that_holds_it() {
-    let c = columns(&[("a", Kind::Long), ("a", Kind::Double), ("a", Kind::String)]);
+    let c = columns(&[("a", ColumnKind::Long), ("a", ColumnKind::Double), ("a", ColumnKind::String)]);
     let values = [
         "7",
         "7.5",
@@ -96,7 +96,7 @@ fn a_value_is_in_every_column_that_holds_it() {
 
 #[test]
 fn one_odd_token_costs_one_column() {
-    let c = columns(&[("n", Kind::Double), ("s", Kind::String), ("x", Kind::Long)]);
+    let c = columns(&[("n", ColumnKind::Double), ("s", ColumnKind::String), ("x", ColumnKind::Long)]);
     let decoded = decode(
         &c,
         &[
@@ -125,7 +125,7 @@ fn one_odd_token_costs_one_column() {
 
 #[test]
 fn an_odd_character_costs_nothing() {
-    let c = columns(&[("ua", Kind::String), ("n", Kind::Long), ("o.*", Kind::String)]);
+    let c = columns(&[("ua", ColumnKind::String), ("n", ColumnKind::Long), ("o.*", ColumnKind::String)]);
     let decoded = decode(
         &c,
         &[
@@ -153,7 +153,7 @@ fn an_odd_character_costs_nothing() {
 
 #[test]
 fn what_a_program_puts_before_a_value_is_no_part_of_it() {
-    let c = columns(&[("a", Kind::Long)]);
+    let c = columns(&[("a", ColumnKind::Long)]);
     let decoded =
         decode(&c, &[b"\xef\xbb\xbf{\"a\":1}", b"\0\0\0\x01\x02{\"a\":2}", b"", b" \n", b"\xff\xfe{\0}\0"]);
     let a: Vec<_> = decoded.columns[0].as_primitive::<Int64Type>().iter().collect();
@@ -168,11 +168,11 @@ fn what_a_program_puts_before_a_value_is_no_part_of_it() {
 fn columns_that_were_asked_for_convert_or_say_why_not() {
     let asked = |path: &str, kind| Column { is_asked: true, ..columns(&[(path, kind)]).list()[0].clone() };
     let c = Columns::new(vec![
-        asked("id", Kind::Long),
-        asked("amount", Kind::Double),
-        asked("at", Kind::Timestamptz),
-        asked("paid", Kind::Boolean),
-        asked("zip", Kind::String),
+        asked("id", ColumnKind::Long),
+        asked("amount", ColumnKind::Double),
+        asked("at", ColumnKind::Timestamptz),
+        asked("paid", ColumnKind::Boolean),
+        asked("zip", ColumnKind::String),
     ]);
     let decoded = decode(
         &c,
@@ -195,13 +195,14 @@ fn columns_that_were_asked_for_convert_or_say_why_not() {
     assert!(decoded.unfit.seen.is_empty() && decoded.problems.is_empty());
 }
 
-fn asked(of: &[(&str, Kind)]) -> Columns {
+fn asked(of: &[(&str, ColumnKind)]) -> Columns {
     Columns::new(columns(of).list().iter().map(|c| Column { is_asked: true, ..c.clone() }).collect())
 }
 
 #[test]
 fn true_is_one_in_a_column_of_numbers() {
-    let decoded = decode(&asked(&[("l", Kind::Long), ("d", Kind::Double)]), &[br#"{"l":true,"d":true}"#]);
+    let decoded =
+        decode(&asked(&[("l", ColumnKind::Long), ("d", ColumnKind::Double)]), &[br#"{"l":true,"d":true}"#]);
     assert!(decoded.notes.is_empty(), "{:?}", decoded.notes);
     assert_eq!(decoded.columns[1].as_primitive::<Float64Type>().value(0), 1.0);
 }
@@ -227,10 +228,10 @@ fn whole_numbers_with_a_point_are_exact_or_refused() {
             let decoded = decode(c, &[value.as_bytes()]);
             decoded.columns[0].as_primitive::<Int64Type>().iter().next().unwrap()
         };
-        assert_eq!(got(&columns(&[("n", Kind::Long)]), &value), plain, "{text}");
-        assert_eq!(got(&asked(&[("n", Kind::Long)]), &value), wanted, "{text} for whoever asks");
+        assert_eq!(got(&columns(&[("n", ColumnKind::Long)]), &value), plain, "{text}");
+        assert_eq!(got(&asked(&[("n", ColumnKind::Long)]), &value), wanted, "{text} for whoever asks");
         let quoted = format!("{{\"n\":\"{text}\"}}");
-        assert_eq!(got(&asked(&[("n", Kind::Long)]), &quoted), wanted, "{text} as text");
+        assert_eq!(got(&asked(&[("n", ColumnKind::Long)]), &quoted), wanted, "{text} as text");
     }
 }
 
@@ -242,7 +243,7 @@ fn an_object_in_a_column_of_another_type_has_a_reason() {
         br#"{"amount":{"value":8},"amount":1}"#,
         br#"{"amount":{"value":null}}"#,
     ];
-    let decoded = decode(&asked(&[("amount", Kind::Double)]), value);
+    let decoded = decode(&asked(&[("amount", ColumnKind::Double)]), value);
     let why = |row, text: &str| note(row, &format!("amount: '{text}' is not a double"));
     assert_eq!(decoded.notes, [why(0, r#"{"value":7}"#), why(1, "{}"), why(3, r#"{"value":null}"#)]);
     assert_eq!(
@@ -250,13 +251,16 @@ fn an_object_in_a_column_of_another_type_has_a_reason() {
         (4, r#"{"amount":{"value":7}}"#)
     );
     for more in ["amount.value", "amount.*", "*"] {
-        let [one, other] = [asked(&[("amount", Kind::Double)]), columns(&[(more, Kind::String)])];
+        let [one, other] = [asked(&[("amount", ColumnKind::Double)]), columns(&[(more, ColumnKind::String)])];
         let c = Columns::new([one.list(), other.list()].concat());
         let decoded = decode(&c, &[value[0], value[2], value[3]]);
         assert!(decoded.notes.is_empty(), "{more}: {:?}", decoded.notes);
     }
-    let inferred = columns(&[("amount", Kind::Double)]);
-    assert_eq!(decode(&inferred, value).notes, decode(&asked(&[("amount", Kind::Double)]), value).notes);
+    let inferred = columns(&[("amount", ColumnKind::Double)]);
+    assert_eq!(
+        decode(&inferred, value).notes,
+        decode(&asked(&[("amount", ColumnKind::Double)]), value).notes
+    );
     assert!(
         decode(&inexact(inferred), value).notes.is_empty(),
         "earlier rules gave reasons only for named types"
@@ -265,7 +269,7 @@ fn an_object_in_a_column_of_another_type_has_a_reason() {
 
 #[test]
 fn reasons_name_the_key_while_a_column_waits_for_its_name() {
-    let mut list = asked(&[("p", Kind::Long), ("user.id", Kind::Long)]).list().to_vec();
+    let mut list = asked(&[("p", ColumnKind::Long), ("user.id", ColumnKind::Long)]).list().to_vec();
     (list[0].name, list[0].takes_name) = ("p__2".into(), true);
     let decoded = decode(&Columns::new(list), &[br#"{"p":1.5,"user":{"id":"x"}}"#, br#"{"p":NaN}"#]);
     assert_eq!(decoded.notes[0].text, "p: '1.5' is not a long; user_id: 'x' is not a long");
@@ -274,7 +278,7 @@ fn reasons_name_the_key_while_a_column_waits_for_its_name() {
 
 #[test]
 fn csv_records_have_the_names_of_the_header() {
-    let c = columns(&[("id", Kind::Long), ("name", Kind::String), ("x", Kind::Double)]);
+    let c = columns(&[("id", ColumnKind::Long), ("name", ColumnKind::String), ("x", ColumnKind::Double)]);
     let mut d = csv(&c, "id,name,x,more");
     for v in ["1,\"a, \"\"b\"\"\",2.5,z\n", "2,,3,", "x,y,1,2", "1,2,3"] {
         d.push(Some(v.as_bytes()));
@@ -288,22 +292,22 @@ fn csv_records_have_the_names_of_the_header() {
     assert_eq!(rest.as_string::<i32>().value(2), r#"{"id":"x","more":2}"#);
     assert_eq!(done.notes, [note(2, "id: 'x' is not a long"), note(3, "value has 3 fields, not 4")]);
     let fails = |header: &str| {
-        Decoder::csv(&c, false, &CsvFormat { header: header.into(), ..CsvFormat::default() }).is_err()
+        RecordDecoder::csv(&c, false, &CsvFormat { header: header.into(), ..CsvFormat::default() }).is_err()
     };
     assert!(fails("a,a") && fails(" "));
 }
 
-fn csv(columns: &Columns, header: &str) -> Decoder {
-    Decoder::csv(columns, true, &CsvFormat { header: header.into(), ..CsvFormat::default() }).unwrap()
+fn csv(columns: &Columns, header: &str) -> RecordDecoder {
+    RecordDecoder::csv(columns, true, &CsvFormat { header: header.into(), ..CsvFormat::default() }).unwrap()
 }
 
 #[test]
 fn records_of_spreadsheets_are_records() {
     let c = columns(&[
-        ("day", Kind::Date),
-        ("city", Kind::String),
-        ("amount", Kind::Double),
-        ("ok", Kind::Boolean),
+        ("day", ColumnKind::Date),
+        ("city", ColumnKind::String),
+        ("amount", ColumnKind::Double),
+        ("ok", ColumnKind::Boolean),
     ]);
     for (header, record) in [
         ("day,city,amount,ok", "2026-01-02,Brno,12.5,TRUE"),
@@ -330,7 +334,7 @@ fn records_of_spreadsheets_are_records() {
 
 #[test]
 fn digits_that_were_no_number_in_older_files_stay_text() {
-    let c = inexact(columns(&[("n", Kind::Double), ("n", Kind::String)]));
+    let c = inexact(columns(&[("n", ColumnKind::Double), ("n", ColumnKind::String)]));
     for (header, field, number) in [
         ("n;x", "1.234", None),
         ("n;x", "1,234", Some(1.234)),
@@ -363,25 +367,25 @@ fn digits_that_were_no_number_in_older_files_stay_text() {
         assert_eq!((got, done.columns[1].as_string::<i32>().value(0)), (number, field), "{header}");
     }
     let format = CsvFormat { header: "n;x".into(), decimal: Some('.'), ..CsvFormat::default() };
-    let mut d = Decoder::csv(&c, true, &format).unwrap();
+    let mut d = RecordDecoder::csv(&c, true, &format).unwrap();
     d.push(Some(b"1.234;y"));
     assert_eq!(d.finish().unwrap().columns[0].as_primitive::<Float64Type>().value(0), 1.234);
 }
 
 #[test]
 fn blanks_around_dates_and_times_are_ignored() {
-    let c = columns(&[("day", Kind::Date), ("at", Kind::Timestamptz), ("s", Kind::String)]);
+    let c = columns(&[("day", ColumnKind::Date), ("at", ColumnKind::Timestamptz), ("s", ColumnKind::String)]);
     let mut d = csv(&c, "day,at,s,new");
     d.push(Some(b"2026-01-02 , 2026-01-02T00:00:00Z, 2026-01-02, 2026-01-02"));
     let done = d.finish().unwrap();
     assert!(done.columns.iter().all(|a| a.is_valid(0)), "{:?}", done.columns);
     assert_eq!(done.columns[2].as_string::<i32>().value(0), " 2026-01-02", "as it was written");
-    assert_eq!(done.unfit.seen[0].counts.get(Sort::Date), 1);
+    assert_eq!(done.unfit.seen[0].counts.get(ValueSort::Date), 1);
 }
 
 #[test]
 fn a_short_record_has_its_leading_columns() {
-    let c = columns(&[("a", Kind::Long), ("b", Kind::String), ("c", Kind::Long)]);
+    let c = columns(&[("a", ColumnKind::Long), ("b", ColumnKind::String), ("c", ColumnKind::Long)]);
     let mut d = csv(&c, "a,b,c");
     for v in ["1,x", "1,x,2,3", "1;x;2", "a,b", " a,\"b\",c ", "c,b,a", "b,a", "1,b,a", "b,b,b"] {
         d.push(Some(v.as_bytes()));
@@ -436,10 +440,11 @@ fn the_decimal_mark_is_the_one_that_was_set() {
     ] {
         let decimal = Some(decimal).filter(|d| *d != '?');
         let format = CsvFormat { header: "n;x".into(), decimal, ..CsvFormat::default() };
-        for (c, want) in
-            [(asked(&[("n", Kind::Double)]), wanted), (inexact(columns(&[("n", Kind::Double)])), inferred)]
-        {
-            let mut d = Decoder::csv(&c, false, &format).unwrap();
+        for (c, want) in [
+            (asked(&[("n", ColumnKind::Double)]), wanted),
+            (inexact(columns(&[("n", ColumnKind::Double)])), inferred),
+        ] {
+            let mut d = RecordDecoder::csv(&c, false, &format).unwrap();
             d.push(Some(format!("{field};y").as_bytes()));
             let done = d.finish().unwrap();
             let got = done.columns[0].as_primitive::<Float64Type>().iter().next().unwrap();
@@ -494,12 +499,12 @@ fn shows(text: &str, v: &Value) -> bool {
 
 fn check(text: &str) {
     let c = columns(&[
-        ("a", Kind::Long),
-        ("a", Kind::Double),
-        ("a", Kind::String),
-        ("b", Kind::String),
-        ("c.a", Kind::Boolean),
-        ("c.b", Kind::Double),
+        ("a", ColumnKind::Long),
+        ("a", ColumnKind::Double),
+        ("a", ColumnKind::String),
+        ("b", ColumnKind::String),
+        ("c.a", ColumnKind::Boolean),
+        ("c.b", ColumnKind::Double),
     ]);
     let today = decode(&c, &[text.as_bytes()]);
     let c = inexact(c);
@@ -514,13 +519,13 @@ fn check(text: &str) {
     for (column, array) in c.list().iter().zip(&d.columns).filter(|_| want.is_object()) {
         let v = at(&want, &column.path);
         match column.kind {
-            Kind::Long => {
+            ColumnKind::Long => {
                 let got = array.is_valid(0).then(|| array.as_primitive::<Int64Type>().value(0));
                 let whole = |f: &f64| f.fract() == 0.0 && f.abs() <= 9_007_199_254_740_992.0;
                 let float = v.filter(|v| v.is_f64()).and_then(Value::as_f64).filter(whole).map(|f| f as i64);
                 assert_eq!(got, v.and_then(Value::as_i64).or(float), "{text}");
             }
-            Kind::Double => {
+            ColumnKind::Double => {
                 let got = array.is_valid(0).then(|| array.as_primitive::<Float64Type>().value(0));
                 let exact = |v: &&Value| v.as_i64().map_or(!v.is_u64(), |i| i.unsigned_abs() <= 1 << 53);
                 // Whole numbers of more than 64 bits are doubles for serde_json only.
@@ -533,7 +538,7 @@ fn check(text: &str) {
                     "{text}: {got:?}"
                 );
             }
-            Kind::Boolean => {
+            ColumnKind::Boolean => {
                 let got = array.is_valid(0).then(|| array.as_boolean().value(0));
                 assert_eq!(got, v.and_then(Value::as_bool), "{text}");
             }

@@ -10,8 +10,7 @@ pub const PRECISION_MAX: u8 = 38;
 
 /// The Iceberg type of a column.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-// RENAME: ColumnKind
-pub enum Kind {
+pub enum ColumnKind {
     Boolean,
     Int,
     Long,
@@ -33,129 +32,142 @@ pub enum Kind {
     Map,
 }
 
-impl Kind {
+impl ColumnKind {
     /// The only decimal that is inferred: it holds whole numbers beyond 63 bits.
-    pub const WIDE: Kind = Kind::Decimal(PRECISION_MAX, 0);
+    pub const WIDE: ColumnKind = ColumnKind::Decimal(PRECISION_MAX, 0);
 
-    const NAMED: [(Kind, &str); 13] = [
-        (Kind::Boolean, "boolean"),
-        (Kind::Int, "int"),
-        (Kind::Long, "long"),
-        (Kind::Float, "float"),
-        (Kind::Double, "double"),
-        (Kind::String, "string"),
-        (Kind::Binary, "binary"),
-        (Kind::Date, "date"),
-        (Kind::Timestamp, "timestamp"),
-        (Kind::Timestamptz, "timestamptz"),
-        (Kind::Struct, "struct"),
-        (Kind::List, "list"),
-        (Kind::Map, "map"),
+    const NAMED: [(ColumnKind, &str); 13] = [
+        (ColumnKind::Boolean, "boolean"),
+        (ColumnKind::Int, "int"),
+        (ColumnKind::Long, "long"),
+        (ColumnKind::Float, "float"),
+        (ColumnKind::Double, "double"),
+        (ColumnKind::String, "string"),
+        (ColumnKind::Binary, "binary"),
+        (ColumnKind::Date, "date"),
+        (ColumnKind::Timestamp, "timestamp"),
+        (ColumnKind::Timestamptz, "timestamptz"),
+        (ColumnKind::Struct, "struct"),
+        (ColumnKind::List, "list"),
+        (ColumnKind::Map, "map"),
     ];
 
     /// A decimal type; `None` if Iceberg has no such decimal.
-    pub fn decimal(precision: u8, scale: u8) -> Option<Kind> {
+    pub fn decimal(precision: u8, scale: u8) -> Option<ColumnKind> {
         let is_valid = (1..=PRECISION_MAX).contains(&precision) && scale <= precision;
-        is_valid.then_some(Kind::Decimal(precision, scale))
+        is_valid.then_some(ColumnKind::Decimal(precision, scale))
     }
 
     /// The inverse of `Display`, which writes Iceberg's name.
-    pub fn from_name(name: &str) -> Option<Kind> {
+    pub fn from_name(name: &str) -> Option<ColumnKind> {
         if let Some(digits) = name.strip_prefix("decimal(") {
             let (precision, scale) = digits.strip_suffix(')')?.split_once(',')?;
-            return Kind::decimal(precision.parse().ok()?, scale.parse().ok()?);
+            return ColumnKind::decimal(precision.parse().ok()?, scale.parse().ok()?);
         }
-        Kind::NAMED.into_iter().find(|(_, known)| *known == name).map(|(kind, _)| kind)
+        ColumnKind::NAMED.into_iter().find(|(_, known)| *known == name).map(|(kind, _)| kind)
     }
 
     pub fn is_number(self) -> bool {
-        matches!(self, Kind::Int | Kind::Long | Kind::Float | Kind::Double | Kind::Decimal(..))
+        matches!(
+            self,
+            ColumnKind::Int
+                | ColumnKind::Long
+                | ColumnKind::Float
+                | ColumnKind::Double
+                | ColumnKind::Decimal(..)
+        )
     }
 
     pub fn is_timestamp(self) -> bool {
-        matches!(self, Kind::Timestamp | Kind::Timestamptz)
+        matches!(self, ColumnKind::Timestamp | ColumnKind::Timestamptz)
     }
 
     pub fn is_container(self) -> bool {
-        matches!(self, Kind::Struct | Kind::List | Kind::Map)
+        matches!(self, ColumnKind::Struct | ColumnKind::List | ColumnKind::Map)
     }
 
     /// Whether brokers before format version 8 know it.
-    // RENAME: predates_version_8
-    pub fn is_old(self) -> bool {
+    pub fn predates_version_8(self) -> bool {
         matches!(
             self,
-            Kind::Boolean | Kind::Long | Kind::Double | Kind::String | Kind::Date | Kind::Timestamptz
+            ColumnKind::Boolean
+                | ColumnKind::Long
+                | ColumnKind::Double
+                | ColumnKind::String
+                | ColumnKind::Date
+                | ColumnKind::Timestamptz
         )
     }
 
     /// The Arrow type; `None` for a container, whose type depends on its children (`Columns::field`).
     pub fn data_type(self) -> Option<DataType> {
         Some(match self {
-            Kind::Boolean => DataType::Boolean,
-            Kind::Int => DataType::Int32,
-            Kind::Long => DataType::Int64,
-            Kind::Float => DataType::Float32,
-            Kind::Double => DataType::Float64,
-            Kind::Decimal(precision, scale) => DataType::Decimal128(precision, scale.cast_signed()),
-            Kind::String => DataType::Utf8,
-            Kind::Binary => DataType::Binary,
-            Kind::Date => DataType::Date32,
-            Kind::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, None),
-            Kind::Timestamptz => crate::schema::timestamp(),
-            Kind::Struct | Kind::List | Kind::Map => return None,
+            ColumnKind::Boolean => DataType::Boolean,
+            ColumnKind::Int => DataType::Int32,
+            ColumnKind::Long => DataType::Int64,
+            ColumnKind::Float => DataType::Float32,
+            ColumnKind::Double => DataType::Float64,
+            ColumnKind::Decimal(precision, scale) => DataType::Decimal128(precision, scale.cast_signed()),
+            ColumnKind::String => DataType::Utf8,
+            ColumnKind::Binary => DataType::Binary,
+            ColumnKind::Date => DataType::Date32,
+            ColumnKind::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, None),
+            ColumnKind::Timestamptz => crate::schema::timestamp(),
+            ColumnKind::Struct | ColumnKind::List | ColumnKind::Map => return None,
         })
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for ColumnKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Kind::Decimal(precision, scale) => write!(f, "decimal({precision},{scale})"),
-            _ => f.write_str(Kind::NAMED.iter().find(|(kind, _)| kind == self).map_or("", |(_, name)| name)),
+            ColumnKind::Decimal(precision, scale) => write!(f, "decimal({precision},{scale})"),
+            _ => f.write_str(
+                ColumnKind::NAMED.iter().find(|(kind, _)| kind == self).map_or("", |(_, name)| name),
+            ),
         }
     }
 }
 
 /// What a number counts since 1970 in a column of timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-// RENAME: EpochUnit
-pub enum Unit {
+pub enum EpochUnit {
     Seconds,
     Millis,
     Micros,
     Nanos,
 }
 
-impl Unit {
+impl EpochUnit {
     pub fn name(self) -> &'static str {
         match self {
-            Unit::Seconds => "seconds",
-            Unit::Millis => "millis",
-            Unit::Micros => "micros",
-            Unit::Nanos => "nanos",
+            EpochUnit::Seconds => "seconds",
+            EpochUnit::Millis => "millis",
+            EpochUnit::Micros => "micros",
+            EpochUnit::Nanos => "nanos",
         }
     }
 
-    pub fn from_name(name: &str) -> Option<Unit> {
-        [Unit::Seconds, Unit::Millis, Unit::Micros, Unit::Nanos].into_iter().find(|unit| unit.name() == name)
+    pub fn from_name(name: &str) -> Option<EpochUnit> {
+        [EpochUnit::Seconds, EpochUnit::Millis, EpochUnit::Micros, EpochUnit::Nanos]
+            .into_iter()
+            .find(|unit| unit.name() == name)
     }
 
     /// The power of ten that turns a count into microseconds.
     pub(super) fn power(self) -> i64 {
         match self {
-            Unit::Seconds => 6,
-            Unit::Millis => 3,
-            Unit::Micros => 0,
-            Unit::Nanos => -3,
+            EpochUnit::Seconds => 6,
+            EpochUnit::Millis => 3,
+            EpochUnit::Micros => 0,
+            EpochUnit::Nanos => -3,
         }
     }
 }
 
 /// The decimal mark of a CSV column. It decides what `1.200` and `1,200` mean.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-// RENAME: DecimalMark
-pub enum Mark {
+pub enum DecimalMark {
     #[default]
     Point,
     Comma,
@@ -163,17 +175,19 @@ pub enum Mark {
     Both,
 }
 
-impl Mark {
+impl DecimalMark {
     pub fn name(self) -> &'static str {
         match self {
-            Mark::Point => "point",
-            Mark::Comma => "comma",
-            Mark::Both => "both",
+            DecimalMark::Point => "point",
+            DecimalMark::Comma => "comma",
+            DecimalMark::Both => "both",
         }
     }
 
-    pub fn from_name(name: &str) -> Option<Mark> {
-        [Mark::Point, Mark::Comma, Mark::Both].into_iter().find(|mark| mark.name() == name)
+    pub fn from_name(name: &str) -> Option<DecimalMark> {
+        [DecimalMark::Point, DecimalMark::Comma, DecimalMark::Both]
+            .into_iter()
+            .find(|mark| mark.name() == name)
     }
 }
 
@@ -181,12 +195,12 @@ impl Mark {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Reading {
     /// `None`: milliseconds, because nothing else was named or guessed.
-    pub unit: Option<Unit>,
+    pub unit: Option<EpochUnit>,
     /// The unit was guessed from the column's first numbers. Or the mark is not the delimiter's usual one, and no value has shown
     /// the other mark between its thousands.
     pub is_guess: bool,
     /// `None`: the column was not made for CSV, or before format version 8.
-    pub mark: Option<Mark>,
+    pub mark: Option<DecimalMark>,
 }
 
 /// How objects and arrays become columns: `lake.nesting`.
@@ -221,11 +235,11 @@ mod tests {
 
     #[test]
     fn kinds_have_icebergs_names() {
-        for (kind, name) in Kind::NAMED.into_iter().chain([(Kind::WIDE, "decimal(38,0)")]) {
-            assert_eq!((kind.to_string().as_str(), Kind::from_name(name)), (name, Some(kind)));
+        for (kind, name) in ColumnKind::NAMED.into_iter().chain([(ColumnKind::WIDE, "decimal(38,0)")]) {
+            assert_eq!((kind.to_string().as_str(), ColumnKind::from_name(name)), (name, Some(kind)));
         }
         for name in ["time", "decimal", "decimal(39,0)", "decimal(0,0)", "decimal(2,3)", "decimal(9,2"] {
-            assert_eq!(Kind::from_name(name), None, "{name}");
+            assert_eq!(ColumnKind::from_name(name), None, "{name}");
         }
     }
 }

@@ -8,7 +8,7 @@
 //! Called by `shape` and by fills.
 
 use super::format::{Format, ValueFormat};
-use super::framing::{Framing, KeyFormat, Known, Name, Records, Side};
+use super::framing::{Framing, KeyFormat, KnownSchema, RecordArrays, RecordSide, SchemaName};
 use crate::LakeError;
 use futures::future::BoxFuture;
 use schemas::frame::Tag;
@@ -22,8 +22,7 @@ const ASKED_MAX: usize = 256;
 
 /// What is known of the rows that name a schema.
 #[derive(Clone, Copy, Debug, Default)]
-// RENAME: SchemaNeed
-pub struct Need {
+pub struct SchemaNeed {
     rows: u64,
     /// When the newest was appended, in ms since 1970.
     pub newest_ms: i64,
@@ -34,41 +33,39 @@ pub struct Need {
 }
 
 /// Where one topic's schemas come from. After an error, rows wait.
-// RENAME: TopicSchemaSource
-pub trait Registry: Send + Sync {
+pub trait TopicSchemaSource: Send + Sync {
     /// Whether the subject `<topic>-key` or `<topic>-value` exists.
-    fn has_subject(&self, side: Side) -> BoxFuture<'_, Result<bool, LakeError>>;
+    fn has_subject(&self, side: RecordSide) -> BoxFuture<'_, Result<bool, LakeError>>;
     /// Looks a schema up; `None` if there is no such schema.
     fn schema<'a>(
         &'a self,
-        name: &'a Name,
-        need: Need,
-    ) -> BoxFuture<'a, Result<Option<Arc<Known>>, LakeError>>;
+        name: &'a SchemaName,
+        need: SchemaNeed,
+    ) -> BoxFuture<'a, Result<Option<Arc<KnownSchema>>, LakeError>>;
     /// Makes sure that no broker before format version 10 will read the table.
     fn upgrade(&self) -> BoxFuture<'_, Result<(), LakeError>>;
 }
 
 /// The schemas that some rows name.
 #[derive(Default)]
-// RENAME: SchemaNeeds
-pub struct Needs(BTreeMap<(Side, Name), Need>);
+pub struct SchemaNeeds(BTreeMap<(RecordSide, SchemaName), SchemaNeed>);
 
 /// Consecutive rows that name the same schema. They are counted together, which spares a look-up for each row.
 struct SchemaRun {
-    name: Name,
-    need: Need,
+    name: SchemaName,
+    need: SchemaNeed,
 }
 
-impl Needs {
+impl SchemaNeeds {
     /// Counts the schemas that the keys and values of these rows need, in the rows for which `is_record` is true.
-    pub fn add(&mut self, framing: &Framing, records: &Records<'_>, is_record: impl Fn(usize) -> bool) {
-        for side in Side::BOTH {
+    pub fn add(&mut self, framing: &Framing, records: &RecordArrays<'_>, is_record: impl Fn(usize) -> bool) {
+        for side in RecordSide::BOTH {
             let configured = &framing.side(side).plain;
             let mut run: Option<SchemaRun> = None;
 
             for row in 0..arrow_array::Array::len(records.values) {
                 let Some(part) = records.part(side, row) else { continue };
-                let tagged = part.framed.map(|framed| Name::Tag(framed.tag));
+                let tagged = part.framed.map(|framed| SchemaName::Tag(framed.tag));
                 let Some(name) = configured.at(part.append_us).or(tagged.as_ref()) else { continue };
                 if !is_record(row) {
                     continue;
@@ -78,7 +75,7 @@ impl Needs {
                     self.add_run(side, ended);
                 }
                 let SchemaRun { need, .. } =
-                    run.get_or_insert_with(|| SchemaRun { name: name.clone(), need: Need::default() });
+                    run.get_or_insert_with(|| SchemaRun { name: name.clone(), need: SchemaNeed::default() });
                 need.rows += 1;
                 need.newest_ms = need.newest_ms.max(part.append_us / 1000);
                 need.has_binary =
@@ -92,7 +89,7 @@ impl Needs {
     }
 
     /// Counts a run, unless too many names are counted already.
-    fn add_run(&mut self, side: Side, run: SchemaRun) {
+    fn add_run(&mut self, side: RecordSide, run: SchemaRun) {
         if self.0.len() == COUNTED_MAX {
             // Real ids repeat, so those of a single row make room.
             self.0.retain(|_, need| need.rows > 1);
@@ -108,11 +105,10 @@ impl Needs {
 }
 
 /// Asks a registry, and remembers what it did not have.
-// RENAME: SchemaLearner
-pub struct Learner {
-    pub registry: Arc<dyn Registry>,
-    has_subject: BTreeMap<Side, bool>,
-    missing: BTreeSet<(Side, Name)>,
+pub struct SchemaLearner {
+    pub registry: Arc<dyn TopicSchemaSource>,
+    has_subject: BTreeMap<RecordSide, bool>,
+    missing: BTreeSet<(RecordSide, SchemaName)>,
 }
 
 /// What a format makes of the schema ids in keys, or of those in values.
@@ -126,15 +122,15 @@ pub(super) enum SchemaIds {
 }
 
 impl SchemaIds {
-    pub fn of(format: &Format, side: Side) -> SchemaIds {
+    pub fn of(format: &Format, side: RecordSide) -> SchemaIds {
         match side {
-            Side::Key if !format.fills_keys() => SchemaIds::Ignored,
-            Side::Key => match format.key {
+            RecordSide::Key if !format.fills_keys() => SchemaIds::Ignored,
+            RecordSide::Key => match format.key {
                 KeyFormat::Auto => SchemaIds::Possible,
                 KeyFormat::Registry => SchemaIds::Expected,
                 _ => SchemaIds::Ignored,
             },
-            Side::Value => match format.value {
+            RecordSide::Value => match format.value {
                 ValueFormat::Auto => SchemaIds::Possible,
                 ValueFormat::Registry => SchemaIds::Expected,
                 _ => SchemaIds::Ignored,
@@ -143,9 +139,9 @@ impl SchemaIds {
     }
 }
 
-impl Learner {
-    pub fn new(registry: Arc<dyn Registry>) -> Learner {
-        Learner { registry, has_subject: BTreeMap::new(), missing: BTreeSet::new() }
+impl SchemaLearner {
+    pub fn new(registry: Arc<dyn TopicSchemaSource>) -> SchemaLearner {
+        SchemaLearner { registry, has_subject: BTreeMap::new(), missing: BTreeSet::new() }
     }
 
     /// Adds the needed schemas to `framing`. It asks again for those that it has if `renews` says so.
@@ -153,8 +149,8 @@ impl Learner {
         &mut self,
         format: &Format,
         framing: &mut Framing,
-        needs: Needs,
-        renews: impl Fn(&Name) -> bool,
+        needs: SchemaNeeds,
+        renews: impl Fn(&SchemaName) -> bool,
     ) -> Result<(), LakeError> {
         let mut by_frequency = Vec::from_iter(needs.0);
         by_frequency.sort_by_key(|(_, need)| std::cmp::Reverse(need.rows));
@@ -168,7 +164,7 @@ impl Learner {
             let should_ask = rank < ASKED_MAX
                 && !self.missing.contains(&(side, name.clone()))
                 && self.is_credible(format, side, &name).await?;
-            let need = Need { is_doubted: is_known, ..need };
+            let need = SchemaNeed { is_doubted: is_known, ..need };
             let schema = if should_ask { self.registry.schema(&name, need).await? } else { None };
 
             let schemas = framing.side_mut(side);
@@ -184,19 +180,24 @@ impl Learner {
     }
 
     /// Whether `name` is taken for a schema's name, and not for bytes that happen to look like one.
-    async fn is_credible(&mut self, format: &Format, side: Side, name: &Name) -> Result<bool, LakeError> {
+    async fn is_credible(
+        &mut self,
+        format: &Format,
+        side: RecordSide,
+        name: &SchemaName,
+    ) -> Result<bool, LakeError> {
         let ids = SchemaIds::of(format, side);
         match name {
-            Name::Subject(..) => Ok(true),
-            Name::Tag(Tag::Id(_) | Tag::Guid(_)) if ids == SchemaIds::Possible => {
+            SchemaName::Subject(..) => Ok(true),
+            SchemaName::Tag(Tag::Id(_) | Tag::Guid(_)) if ids == SchemaIds::Possible => {
                 self.topic_has_subject(side).await
             }
-            Name::Tag(_) => Ok(ids != SchemaIds::Ignored),
+            SchemaName::Tag(_) => Ok(ids != SchemaIds::Ignored),
         }
     }
 
     /// Whether the registry has the topic's subject for this side. Its first answer is remembered.
-    async fn topic_has_subject(&mut self, side: Side) -> Result<bool, LakeError> {
+    async fn topic_has_subject(&mut self, side: RecordSide) -> Result<bool, LakeError> {
         if let Some(exists) = self.has_subject.get(&side) {
             return Ok(*exists);
         }

@@ -9,10 +9,10 @@
 //!
 //! Used by the decoders, `infer` and the code that stores the columns.
 
-use super::kind::{Kind, Nesting, Reading};
+use super::kind::{ColumnKind, Nesting, Reading};
 use super::names::sanitise;
-use super::observed::{Sort, Sorts};
-use super::tree::Tree;
+use super::observed::{ValueSort, ValueSorts};
+use super::tree::KeyTree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -29,8 +29,7 @@ pub const EVERY_KEY: &str = "*";
 
 /// The role of a column among the columns of its path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-// RENAME: ColumnRole
-pub enum Role {
+pub enum ColumnRole {
     /// Has the path's name, or will get it: the last one of a path holds every value, or every number.
     #[default]
     Plain,
@@ -52,8 +51,8 @@ pub struct Column {
     pub name: String,
     /// Keys on the way to the value, from the outermost object; see `path` for the way into a container.
     pub path: Vec<String>,
-    pub kind: Kind,
-    pub role: Role,
+    pub kind: ColumnKind,
+    pub role: ColumnRole,
     /// The predecessor: a file that has that column but not this one lacks values. It has the same path, unless this column only
     /// takes over its name.
     pub after: Option<i32>,
@@ -71,7 +70,7 @@ pub struct Column {
     pub is_inexact: bool,
     pub reading: Reading,
     /// What it has held, if it is watched. This is the only part that grows.
-    pub sorts: Sorts,
+    pub sorts: ValueSorts,
     /// The `lake.nesting` under which it was made; that of the first column is the table's default.
     pub nesting: Option<Nesting>,
     /// A schema gave it its type.
@@ -99,21 +98,21 @@ impl Column {
         }
 
         if self.is_asked {
-            let is_time = self.kind.is_timestamp() || self.kind == Kind::Date;
-            is_time || self.sorts == Sorts::FRESH
+            let is_time = self.kind.is_timestamp() || self.kind == ColumnKind::Date;
+            is_time || self.sorts == ValueSorts::FRESH
         } else {
-            let is_undecided =
-                self.sorts.is_complete() && !self.sorts.has_any(&[Sort::Text, Sort::Code, Sort::Json]);
-            self.kind == Kind::String && is_undecided
+            let is_undecided = self.sorts.is_complete()
+                && !self.sorts.has_any(&[ValueSort::Text, ValueSort::Code, ValueSort::Json]);
+            self.kind == ColumnKind::String && is_undecided
         }
     }
 
     /// Whether brokers before format version 8 would misread it.
-    // RENAME: needs_version_8
-    pub fn is_new(&self) -> bool {
-        let uses_newer_fields =
-            self.nesting.is_some() || self.sorts != Sorts::default() || self.reading != Reading::default();
-        uses_newer_fields || !self.kind.is_old()
+    pub fn needs_version_8(&self) -> bool {
+        let uses_newer_fields = self.nesting.is_some()
+            || self.sorts != ValueSorts::default()
+            || self.reading != Reading::default();
+        uses_newer_fields || !self.kind.predates_version_8()
     }
 }
 
@@ -122,13 +121,13 @@ impl Column {
 pub struct NewColumn {
     pub name: String,
     pub path: Vec<String>,
-    pub kind: Kind,
-    pub role: Role,
+    pub kind: ColumnKind,
+    pub role: ColumnRole,
     pub after: Option<i32>,
     pub takes_name: bool,
     pub is_late: bool,
     pub reading: Reading,
-    pub sorts: Sorts,
+    pub sorts: ValueSorts,
     pub nesting: Option<Nesting>,
     pub is_declared: bool,
     /// An existing struct that gets this field. Inside a container, only the last key of `path` counts.
@@ -140,7 +139,7 @@ pub struct NewColumn {
 impl NewColumn {
     /// A string column, which holds every value. Its name and path are left to the caller.
     pub(super) fn text() -> NewColumn {
-        NewColumn { kind: Kind::String, ..NewColumn::default() }
+        NewColumn { kind: ColumnKind::String, ..NewColumn::default() }
     }
 
     /// This column as the `element` of a list, or as the `key` or `value` of a map.
@@ -187,15 +186,15 @@ impl NewColumn {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SortsChange {
     pub id: i32,
-    pub from: Sorts,
-    pub to: Sorts,
+    pub from: ValueSorts,
+    pub to: ValueSorts,
 }
 
 /// An immutable set of typed columns, ordered by id and cheap to clone.
 #[derive(Clone)]
 pub struct Columns {
     list: Arc<[Column]>,
-    tree: Arc<Tree>,
+    tree: Arc<KeyTree>,
     /// Places in `list` of the columns in each container, by its id.
     pub(super) children: Arc<BTreeMap<i32, Vec<usize>>>,
 }
@@ -226,18 +225,18 @@ fn promote_extra_columns(list: &mut [Column]) {
         if list.get(index).is_some_and(|column| should_become_plain(column, list))
             && let Some(column) = list.get_mut(index)
         {
-            column.role = Role::Plain;
+            column.role = ColumnRole::Plain;
         }
     }
 }
 
 fn should_become_plain(column: &Column, list: &[Column]) -> bool {
     let has_paths_name =
-        column.role == Role::Extra && !column.is_retired && column.name == sanitise(&column.path);
+        column.role == ColumnRole::Extra && !column.is_retired && column.name == sanitise(&column.path);
     has_paths_name
         && !list
             .iter()
-            .any(|other| other.role == Role::Plain && !other.is_retired && other.path == column.path)
+            .any(|other| other.role == ColumnRole::Plain && !other.is_retired && other.path == column.path)
 }
 
 impl Columns {
@@ -257,7 +256,7 @@ impl Columns {
             }
         }
 
-        let tree = Tree::new(&list);
+        let tree = KeyTree::new(&list);
         Columns { list: list.into(), tree: Arc::new(tree), children: Arc::new(children) }
     }
 
@@ -346,8 +345,7 @@ impl Columns {
 
     /// The columns of `full` (no file lacks them any more) that can settle now. One that takes a name waits for earlier columns
     /// that take the same name first.
-    // RENAME: ready_to_settle
-    pub fn in_turn(&self, full: &[i32]) -> Vec<i32> {
+    pub fn ready_to_settle(&self, full: &[i32]) -> Vec<i32> {
         let mut ready: Vec<i32> = Vec::new();
         for column in self.living().filter(|column| column.is_open && full.contains(&column.id)) {
             let must_wait_for = |other: &Column| {
@@ -401,7 +399,7 @@ impl Columns {
     /// Whether a later column takes this one's place, or has taken it.
     pub fn is_replaced(&self, column: &Column) -> bool {
         let is_alike = |heir: &Column| {
-            heir.role == column.role && (column.role != Role::Extra || heir.kind == column.kind)
+            heir.role == column.role && (column.role != ColumnRole::Extra || heir.kind == column.kind)
         };
         self.living().any(|heir| heir.after == Some(column.id) && heir.path == column.path && is_alike(heir))
     }
@@ -424,7 +422,7 @@ impl Columns {
         }
     }
 
-    pub(super) fn tree(&self) -> &Tree {
+    pub(super) fn tree(&self) -> &KeyTree {
         &self.tree
     }
 }
@@ -445,7 +443,7 @@ mod tests {
             is_open: after,
             ..Column::default()
         };
-        let c = Columns::new(vec![price(100, Kind::Long, false), price(101, Kind::Double, true)]);
+        let c = Columns::new(vec![price(100, ColumnKind::Long, false), price(101, ColumnKind::Double, true)]);
         let lacking = |c: &Columns, has: &[i32]| {
             c.lacking(|id| has.contains(&id)).iter().map(|c| c.id).collect::<Vec<_>>()
         };
@@ -459,7 +457,12 @@ mod tests {
 
         // One that somebody had begun before: it still lacks the column. And a chain of two.
         assert_eq!(lacking(&c, &[100]), [101]);
-        let text = Column { id: 102, role: Role::Text, after: Some(101), ..price(102, Kind::String, true) };
+        let text = Column {
+            id: 102,
+            role: ColumnRole::Text,
+            after: Some(101),
+            ..price(102, ColumnKind::String, true)
+        };
         let c = Columns::new(c.list().iter().cloned().chain([text]).collect());
         assert_eq!((lacking(&c, &[100]), lacking(&c, &[101])), (vec![101, 102], vec![102]));
     }
@@ -469,7 +472,7 @@ mod tests {
         let column =
             |id, key: &str| Column { id, name: key.into(), path: vec![key.into()], ..Column::default() };
         let heir = |id, key: &str, name: &str, after| Column {
-            role: Role::Extra,
+            role: ColumnRole::Extra,
             name: name.into(),
             after: Some(after),
             takes_name: true,
@@ -489,9 +492,9 @@ mod tests {
 
         // One that will take its name from a column that waits for it, too.
         let c = Columns::new([c.list(), &[heir(5, "z", "x_3", 3), heir(6, "z", "z", 2)]].concat());
-        assert_eq!(c.in_turn(&[4, 5]), [4], "3 has no name to give yet");
-        assert_eq!(c.in_turn(&[3, 5, 6]), [3, 5], "nor will 2 have its own when 4 comes");
-        assert_eq!(c.in_turn(&[3, 4, 5, 6]), [3, 4, 5, 6]);
+        assert_eq!(c.ready_to_settle(&[4, 5]), [4], "3 has no name to give yet");
+        assert_eq!(c.ready_to_settle(&[3, 5, 6]), [3, 5], "nor will 2 have its own when 4 comes");
+        assert_eq!(c.ready_to_settle(&[3, 4, 5, 6]), [3, 4, 5, 6]);
     }
 
     #[test]
@@ -502,20 +505,24 @@ mod tests {
             Column { id, name, path, role, ..Column::default() }
         };
         let roles = |all: &[Column]| Columns::new(all.to_vec()).living().map(|c| c.role).collect::<Vec<_>>();
-        assert_eq!(roles(&[column(1, "x", Role::Extra)]), [Role::Extra], "its user calls it something else");
         assert_eq!(
-            roles(&[column(1, "x", Role::Extra), column(2, "y", Role::Extra)]),
-            [Role::Extra, Role::Plain]
+            roles(&[column(1, "x", ColumnRole::Extra)]),
+            [ColumnRole::Extra],
+            "its user calls it something else"
         );
         assert_eq!(
-            roles(&[column(1, "y_2", Role::Plain), column(2, "y", Role::Extra)]),
-            [Role::Plain, Role::Extra]
+            roles(&[column(1, "x", ColumnRole::Extra), column(2, "y", ColumnRole::Extra)]),
+            [ColumnRole::Extra, ColumnRole::Plain]
+        );
+        assert_eq!(
+            roles(&[column(1, "y_2", ColumnRole::Plain), column(2, "y", ColumnRole::Extra)]),
+            [ColumnRole::Plain, ColumnRole::Extra]
         );
     }
 
     #[test]
     fn a_field_has_its_id_and_is_nullable() {
-        let c = Column { id: 100, name: "at".into(), kind: Kind::Timestamptz, ..Column::default() };
+        let c = Column { id: 100, name: "at".into(), kind: ColumnKind::Timestamptz, ..Column::default() };
         let field = Columns::default().field(&c);
         assert_eq!((crate::iceberg::schema::id_of(&field), field.is_nullable()), (100, true));
         assert_eq!(field.data_type(), &crate::schema::timestamp());

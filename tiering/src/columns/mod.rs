@@ -70,24 +70,25 @@ mod tree;
 mod value;
 
 pub use crate::row_error::RowReason;
-pub use any::AnyColumns;
+pub use any::AnyColumnSource;
 pub(crate) use builders::push_short;
 pub(crate) use cast::strict as strict_number;
 pub use decode::csv::NO_QUOTE;
-pub use decode::json::{CsvFormat, Decoded, Decoder, HeaderError};
-pub(crate) use decode::scan::{EXACT_MAX, Number};
+pub use decode::json::{CsvFormat, CsvHeaderError, DecodedBatch, RecordDecoder};
+pub(crate) use decode::scan::{EXACT_MAX, JsonNumber};
 pub use explicit::{ExplicitError, Pinned, parse as parse_explicit};
 pub use format::{BadRecords, Format, ValueFormat};
-pub use framing::{Framing, KeyFormat, Known, Name, Plain, Records, Side};
+pub use framing::{ConfiguredSchemas, Framing, KeyFormat, KnownSchema, RecordArrays, RecordSide, SchemaName};
 pub use infer::rest_column;
-pub use kind::{Kind, Mark, Nesting, Reading, Unit};
+pub use kind::{ColumnKind, DecimalMark, EpochUnit, Nesting, Reading};
 pub use list::{
-    COLUMNS_MAX, COLUMNS_USUAL, Column, Columns, DEPTH_MAX, EVERY_KEY, FIRST_ID, NewColumn, Role, SortsChange,
+    COLUMNS_MAX, COLUMNS_USUAL, Column, ColumnRole, Columns, DEPTH_MAX, EVERY_KEY, FIRST_ID, NewColumn,
+    SortsChange,
 };
 pub use names::{VALUE_REST, apart_from_key, sanitise};
-pub use notes::{Doubt, Repair};
-pub use observed::{Counts, Observed, Seen, Sort, Sorts};
-pub use passed::{ALL, Passed};
-pub use revise::{Inferred, overdue, widened};
-pub use shape::{Change, ColumnSource, OwnColumns, ShapeError, Shaper};
-pub use tally::Tally;
+pub use notes::{ColumnDoubt, DoubtRepair};
+pub use observed::{ObservedValues, PathCounts, SortCounts, ValueSort, ValueSorts};
+pub use passed::{ALL_PATHS_WORD, PassedPaths};
+pub use revise::{InferredChanges, version_1_repairs, widened};
+pub use shape::{ColumnSource, ColumnsChange, InMemoryColumnSource, RowShaper, ShapeError};
+pub use tally::PathTally;

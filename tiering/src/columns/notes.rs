@@ -2,28 +2,27 @@
 //!
 //! Invariant: the texts depend on the columns alone, so every broker gives the same.
 
-use super::kind::{Kind, Mark};
-use super::list::{Column, Columns, Role};
-use super::observed::{Sort, Sorts};
+use super::kind::{ColumnKind, DecimalMark};
+use super::list::{Column, ColumnRole, Columns};
+use super::observed::{ValueSort, ValueSorts};
 use crate::row_error::key_of_bare_word;
 use std::collections::BTreeMap;
 
 /// CSV fields whose meaning depends on the column's decimal mark.
-pub(super) const AMBIGUOUS: [Sort; 3] = [Sort::PointOrGroup, Sort::CommaOrGroup, Sort::Pair];
+pub(super) const AMBIGUOUS: [ValueSort; 3] =
+    [ValueSort::PointOrGroup, ValueSort::CommaOrGroup, ValueSort::Pair];
 
 /// Something about a column that its owner should check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: ColumnDoubt
-pub struct Doubt {
+pub struct ColumnDoubt {
     pub column: String,
     pub text: String,
-    pub repair: Repair,
+    pub repair: DoubtRepair,
 }
 
 /// The setting that ends a doubt.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: DoubtRepair
-pub enum Repair {
+pub enum DoubtRepair {
     /// The column with this id needs this type in `lake.columns`.
     Type(i32, String),
     /// `lake.csv.decimal`.
@@ -34,9 +33,9 @@ pub enum Repair {
 
 /// Whether the column's values leave room for another decimal mark.
 fn is_mark_guessed(column: &Column) -> bool {
-    let is_shown = column.sorts.has_any(&Sort::FRACTIONS) || column.sorts.has_any(&Sort::GROUPED);
-    let is_disputed = column.reading.is_guess || column.reading.mark == Some(Mark::Both);
-    !is_shown || (is_disputed && column.sorts.has_any(&[Sort::PointOrGroup, Sort::CommaOrGroup]))
+    let is_shown = column.sorts.has_any(&ValueSort::FRACTIONS) || column.sorts.has_any(&ValueSort::GROUPED);
+    let is_disputed = column.reading.is_guess || column.reading.mark == Some(DecimalMark::Both);
+    !is_shown || (is_disputed && column.sorts.has_any(&[ValueSort::PointOrGroup, ValueSort::CommaOrGroup]))
 }
 
 /// What was decided for a column, if its type does not say it.
@@ -47,18 +46,19 @@ fn describe_decision(column: &Column) -> Option<String> {
     if let Some(unit) = reading.unit {
         return Some(format!("numbers are {} since 1970{}", unit.name(), guessed(reading.is_guess)));
     }
-    if reading.mark == Some(Mark::Both) {
+    if reading.mark == Some(DecimalMark::Both) {
         return Some("both decimal marks occur, so 1.200 and 1,200 are guessed".into());
     }
 
     let mark_matters =
-        sorts.has_any(&AMBIGUOUS) || sorts.has_any(&[Sort::CommaNumber, Sort::GroupedCommaNumber]);
+        sorts.has_any(&AMBIGUOUS) || sorts.has_any(&[ValueSort::CommaNumber, ValueSort::GroupedCommaNumber]);
     if mark_matters && let Some(mark) = reading.mark {
         return Some(format!("the decimal mark is a {}{}", mark.name(), guessed(is_mark_guessed(column))));
     }
 
-    let is_text_by_guess = column.kind == Kind::String && !column.is_asked && !sorts.has(Sort::Text);
-    if is_text_by_guess && sorts.has(Sort::Power) {
+    let is_text_by_guess =
+        column.kind == ColumnKind::String && !column.is_asked && !sorts.has(ValueSort::Text);
+    if is_text_by_guess && sorts.has(ValueSort::Power) {
         Some("values such as 12E3 are codes (guessed)".into())
     } else if is_text_by_guess && sorts.has_any(&AMBIGUOUS) {
         Some("values such as 2,4 and 1,200 are text (guessed)".into())
@@ -68,10 +68,11 @@ fn describe_decision(column: &Column) -> Option<String> {
 }
 
 /// The first thing about a column that its owner should check, if there is any.
-fn doubt_about(column: &Column, all: &Columns) -> Option<Doubt> {
+fn doubt_about(column: &Column, all: &Columns) -> Option<ColumnDoubt> {
     let Column { id, sorts, reading, .. } = *column;
-    let doubt = |text: String, repair: Repair| Doubt { column: all.full_name(column), text, repair };
-    let name_unit = |unit: &str| Repair::Type(id, format!("{} {unit}", column.kind));
+    let doubt =
+        |text: String, repair: DoubtRepair| ColumnDoubt { column: all.full_name(column), text, repair };
+    let name_unit = |unit: &str| DoubtRepair::Type(id, format!("{} {unit}", column.kind));
 
     if let Some(unit) = reading.unit {
         if !reading.is_guess {
@@ -80,20 +81,22 @@ fn doubt_about(column: &Column, all: &Columns) -> Option<Doubt> {
         return Some(doubt(describe_decision(column)?, name_unit(unit.name())));
     }
 
-    for (sort, unit) in [(Sort::Seconds, "seconds"), (Sort::Micros, "micros"), (Sort::Nanos, "nanos")] {
+    for (sort, unit) in
+        [(ValueSort::Seconds, "seconds"), (ValueSort::Micros, "micros"), (ValueSort::Nanos, "nanos")]
+    {
         if column.is_asked && sorts.has(sort) {
             let text = format!("numbers are read as millis since 1970, but some look like {unit}");
             return Some(doubt(text, name_unit(unit)));
         }
     }
 
-    if column.is_asked && sorts == Sorts::FRESH && column.parent.is_none() && !column.is_open {
-        return Some(doubt("no record has had this field".into(), Repair::Name));
+    if column.is_asked && sorts == ValueSorts::FRESH && column.parent.is_none() && !column.is_open {
+        return Some(doubt("no record has had this field".into(), DoubtRepair::Name));
     }
 
-    if sorts.has(Sort::NoDays) && !sorts.has(Sort::Count) {
+    if sorts.has(ValueSort::NoDays) && !sorts.has(ValueSort::Count) {
         let text = "numbers are read as days since 1970, but they look like years or a spreadsheet's days";
-        return Some(doubt(text.into(), Repair::Type(id, Kind::Long.to_string())));
+        return Some(doubt(text.into(), DoubtRepair::Type(id, ColumnKind::Long.to_string())));
     }
 
     if reading.mark.is_some() && !is_mark_guessed(column) {
@@ -101,9 +104,9 @@ fn doubt_about(column: &Column, all: &Columns) -> Option<Doubt> {
     }
     // The repair is the setting that would have decided the other way.
     let repair = match reading.mark {
-        Some(Mark::Comma) => Repair::Decimal('.'),
-        None if sorts.has(Sort::Power) => Repair::Type(id, Kind::Double.to_string()),
-        _ => Repair::Decimal(','),
+        Some(DecimalMark::Comma) => DoubtRepair::Decimal('.'),
+        None if sorts.has(ValueSort::Power) => DoubtRepair::Type(id, ColumnKind::Double.to_string()),
+        _ => DoubtRepair::Decimal(','),
     };
     Some(doubt(describe_decision(column)?, repair))
 }
@@ -132,14 +135,13 @@ impl Columns {
     pub fn is_about_refused_word(&self, reason: &str) -> bool {
         let Some(key) = key_of_bare_word(reason) else { return false };
         self.living().any(|column| {
-            let refuses_words = column.kind != Kind::String && !column.kind.is_container();
+            let refuses_words = column.kind != ColumnKind::String && !column.kind.is_container();
             refuses_words && !self.is_replaced(column) && self.is_called(column, key)
         })
     }
 
     /// Tells a reader which values a column lacks, if any.
-    // RENAME: describe_missing_values
-    pub fn missing(&self, column: &Column) -> Option<String> {
+    pub fn describe_missing_values(&self, column: &Column) -> Option<String> {
         if column.is_open && column.is_late {
             return Some("some rows lack values that they should have".into());
         }
@@ -157,12 +159,12 @@ impl Columns {
             ));
         }
 
-        if column.role != Role::Plain || column.kind == Kind::String {
+        if column.role != ColumnRole::Plain || column.kind == ColumnKind::String {
             return None;
         }
         let text = self
             .living()
-            .find(|text| text.role == Role::Text && text.path == column.path && text.id != column.id)?;
+            .find(|text| text.role == ColumnRole::Text && text.path == column.path && text.id != column.id)?;
         let held = if column.kind.is_number() { "numbers".into() } else { format!("{}s", column.kind) };
         Some(format!("{held} only, all values are in {}", text.name))
     }
@@ -172,7 +174,8 @@ impl Columns {
     pub fn notes(&self) -> BTreeMap<i32, String> {
         let mut notes = BTreeMap::new();
         for column in self.living() {
-            let parts = [describe_source(column), describe_decision(column), self.missing(column)];
+            let parts =
+                [describe_source(column), describe_decision(column), self.describe_missing_values(column)];
             let parts: Vec<String> = parts.into_iter().flatten().collect();
             if !parts.is_empty() {
                 notes.insert(column.id, parts.join("; "));
@@ -182,7 +185,7 @@ impl Columns {
     }
 
     /// The guesses, and the columns that look wrong. The columns must be marked (`Format::marked`).
-    pub fn doubts(&self) -> Vec<Doubt> {
+    pub fn doubts(&self) -> Vec<ColumnDoubt> {
         self.living()
             .filter(|column| !self.is_replaced(column))
             .filter_map(|column| doubt_about(column, self))

@@ -8,7 +8,7 @@
 
 use super::decode::scan::EXACT_MAX;
 use super::kind::PRECISION_MAX;
-use super::observed::Sort;
+use super::observed::ValueSort;
 use std::fmt::LowerExp;
 
 /// No double has more significant digits than this.
@@ -174,16 +174,20 @@ impl<'a> Digits<'a> {
     }
 
     /// `Number`, or the size of a whole number; `Text` if no inferred column holds it.
-    pub fn sort(&self) -> Sort {
+    pub fn sort(&self) -> ValueSort {
         if !self.is_integer() {
-            return if self.text.parse().is_ok_and(f64::is_finite) { Sort::Number } else { Sort::Text };
+            return if self.text.parse().is_ok_and(f64::is_finite) {
+                ValueSort::Number
+            } else {
+                ValueSort::Text
+            };
         }
 
         match self.decimal(PRECISION_MAX, 0) {
-            Some(whole) if whole.unsigned_abs() <= EXACT_MAX.into() => Sort::Int,
-            Some(whole) if i64::try_from(whole).is_ok() => Sort::BigInt,
-            Some(_) => Sort::Wide,
-            None => Sort::Text,
+            Some(whole) if whole.unsigned_abs() <= EXACT_MAX.into() => ValueSort::Int,
+            Some(whole) if i64::try_from(whole).is_ok() => ValueSort::BigInt,
+            Some(_) => ValueSort::Wide,
+            None => ValueSort::Text,
         }
     }
 }
@@ -212,8 +216,8 @@ mod tests {
         ] {
             assert_eq!(digits(text).decimal(5, 2), want, "{text}");
         }
-        assert_eq!(digits(&"9".repeat(38)).sort(), Sort::Wide);
-        assert_eq!(digits(&format!("1{}", "0".repeat(38))).sort(), Sort::Text);
+        assert_eq!(digits(&"9".repeat(38)).sort(), ValueSort::Wide);
+        assert_eq!(digits(&format!("1{}", "0".repeat(38))).sort(), ValueSort::Text);
         assert_eq!(digits("-1.5").scaled(0), Some(RoundedNumber { value: -2, is_exact: false }));
         assert_eq!(digits("1.5").scaled(0), Some(RoundedNumber { value: 1, is_exact: false }));
         assert!(

@@ -7,7 +7,7 @@
 //!
 //! Built by the decoders, read by `infer`.
 
-use super::framing::Side;
+use super::framing::RecordSide;
 use crate::row_error::RowReason;
 use arrow_array::ArrayRef;
 use schemas::Schema;
@@ -30,8 +30,7 @@ pub struct SchemaDecodedRow {
 }
 
 /// The result of decoding a batch.
-// RENAME: DecodedBatch
-pub struct Decoded {
+pub struct DecodedBatch {
     pub rows: usize,
     /// Rows that decoded: the denominator for how frequent a key is.
     pub objects: u64,
@@ -50,13 +49,12 @@ pub struct Decoded {
     /// If `rest` is asked for: the rows that a schema has decoded, each with whether its columns have all of it.
     pub by_schema: Vec<SchemaDecodedRow>,
     /// The values that no column took.
-    pub unfit: Observed,
+    pub unfit: ObservedValues,
 }
 
-/// Sorts of values that make a difference for a column. Their numbers are stored in Raft (`Sorts`), so new ones come last.
+/// Sorts of values that make a difference for a column. Their numbers are stored in Raft (`ValueSorts`), so new ones come last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: ValueSort
-pub enum Sort {
+pub enum ValueSort {
     Bool,
     /// An integer that a double holds exactly.
     Int,
@@ -117,83 +115,92 @@ pub enum Sort {
     GroupedCommaNumber,
 }
 
-impl Sort {
+impl ValueSort {
     /// Numbers with a fraction, whatever their column decides.
-    pub const FRACTIONS: [Sort; 4] =
-        [Sort::Number, Sort::CommaNumber, Sort::GroupedNumber, Sort::GroupedCommaNumber];
+    pub const FRACTIONS: [ValueSort; 4] =
+        [ValueSort::Number, ValueSort::CommaNumber, ValueSort::GroupedNumber, ValueSort::GroupedCommaNumber];
     /// CSV fields that show which mark is between the thousands.
-    pub const GROUPED: [Sort; 4] =
-        [Sort::PointGroups, Sort::CommaGroups, Sort::GroupedNumber, Sort::GroupedCommaNumber];
-    const COUNT: usize = Sort::GroupedCommaNumber as usize + 1;
+    pub const GROUPED: [ValueSort; 4] = [
+        ValueSort::PointGroups,
+        ValueSort::CommaGroups,
+        ValueSort::GroupedNumber,
+        ValueSort::GroupedCommaNumber,
+    ];
+    const COUNT: usize = ValueSort::GroupedCommaNumber as usize + 1;
 
     /// The sort of such a number if it may also be text.
-    pub fn weak(self) -> Sort {
+    pub fn weak(self) -> ValueSort {
         match self {
-            Sort::Int => Sort::WeakInt,
-            Sort::BigInt => Sort::WeakBigInt,
-            Sort::Wide => Sort::WeakWide,
-            Sort::Number => Sort::WeakNumber,
+            ValueSort::Int => ValueSort::WeakInt,
+            ValueSort::BigInt => ValueSort::WeakBigInt,
+            ValueSort::Wide => ValueSort::WeakWide,
+            ValueSort::Number => ValueSort::WeakNumber,
             other => other,
         }
     }
 }
 
 /// The sorts of values that a column has had, so that its type does not depend on how they fell into batches.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-// RENAME: ValueSorts
-pub struct Sorts(pub u64);
+#[derive(Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct ValueSorts(pub u64);
 
-impl Sorts {
+/// With the name that rebuilds have stored: see `Format`.
+impl std::fmt::Debug for ValueSorts {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Sorts").field(&self.0).finish()
+    }
+}
+
+impl ValueSorts {
     /// No sorts yet, but all will be noted. A column without this bit may have had any.
-    pub const FRESH: Sorts = Sorts(1 << 63);
+    pub const FRESH: ValueSorts = ValueSorts(1 << 63);
 
     /// Whether the column has noted its sorts from its first value on.
     pub fn is_complete(self) -> bool {
-        self.0 & Sorts::FRESH.0 != 0
+        self.0 & ValueSorts::FRESH.0 != 0
     }
 
-    pub fn has(self, sort: Sort) -> bool {
+    pub fn has(self, sort: ValueSort) -> bool {
         self.0 & (1 << sort as u32) != 0
     }
 
-    pub fn has_any(self, sorts: &[Sort]) -> bool {
+    pub fn has_any(self, sorts: &[ValueSort]) -> bool {
         sorts.iter().any(|sort| self.has(*sort))
     }
 
     /// These sorts and those that occur in `counts`.
-    pub fn with(self, counts: &Counts) -> Sorts {
+    pub fn with(self, counts: &SortCounts) -> ValueSorts {
         let mut bits = self.0;
         for (bit, count) in counts.0.iter().enumerate() {
             if *count > 0 {
                 bits |= 1 << bit;
             }
         }
-        Sorts(bits)
+        ValueSorts(bits)
     }
 
     /// Counts with one value of each of these sorts.
-    pub fn counts(self) -> Counts {
-        Counts(std::array::from_fn(|bit| (self.0 >> bit & 1) as u32))
+    pub fn counts(self) -> SortCounts {
+        SortCounts(std::array::from_fn(|bit| (self.0 >> bit & 1) as u32))
     }
 }
 
 /// How many values there were of each sort.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: SortCounts
-pub struct Counts([u32; Sort::COUNT]);
+pub struct SortCounts([u32; ValueSort::COUNT]);
 
-impl Default for Counts {
-    fn default() -> Counts {
-        Counts([0; Sort::COUNT])
+impl Default for SortCounts {
+    fn default() -> SortCounts {
+        SortCounts([0; ValueSort::COUNT])
     }
 }
 
-impl Counts {
-    pub fn get(&self, sort: Sort) -> u64 {
+impl SortCounts {
+    pub fn get(&self, sort: ValueSort) -> u64 {
         self.0.get(sort as usize).map_or(0, |count| u64::from(*count))
     }
 
-    pub fn add(&mut self, sort: Sort, more: u32) {
+    pub fn add(&mut self, sort: ValueSort, more: u32) {
         if let Some(count) = self.0.get_mut(sort as usize) {
             *count = count.saturating_add(more);
         }
@@ -206,14 +213,14 @@ impl Counts {
     }
 
     /// The sum of both counts, sort by sort.
-    pub fn plus(mut self, other: &Counts) -> Counts {
+    pub fn plus(mut self, other: &SortCounts) -> SortCounts {
         for (count, more) in self.0.iter_mut().zip(other.0) {
             *count = count.saturating_add(more);
         }
         self
     }
 
-    pub fn sum(&self, sorts: &[Sort]) -> u64 {
+    pub fn sum(&self, sorts: &[ValueSort]) -> u64 {
         sorts.iter().map(|sort| self.get(*sort)).sum()
     }
 
@@ -222,7 +229,7 @@ impl Counts {
     }
 
     /// These counts with the given sorts set to zero.
-    pub fn without(mut self, sorts: &[Sort]) -> Counts {
+    pub fn without(mut self, sorts: &[ValueSort]) -> SortCounts {
         for sort in sorts {
             if let Some(count) = self.0.get_mut(*sort as usize) {
                 *count = 0;
@@ -233,18 +240,19 @@ impl Counts {
 
     /// Values that may need a column which is not a container.
     pub fn values(&self) -> u64 {
-        self.without(&[Sort::Object, Sort::Word, Sort::Array, Sort::Struct]).total()
+        self.without(&[ValueSort::Object, ValueSort::Word, ValueSort::Array, ValueSort::Struct]).total()
     }
 
     /// How many values have a say in a column's type: the `values` that do not stand for "no value".
     pub fn deciding(&self) -> u64 {
-        self.without(&[Sort::NoValue, Sort::NoValueWord]).values()
+        self.without(&[ValueSort::NoValue, ValueSort::NoValueWord]).values()
     }
 
     /// Whether a column of whole numbers may need doubles for them.
     pub fn may_be_fractions(&self) -> bool {
-        let unsure = [Sort::WeakNumber, Sort::Pair, Sort::PointOrGroup, Sort::CommaOrGroup];
-        self.sum(&Sort::FRACTIONS) + self.sum(&unsure) > 0
+        let unsure =
+            [ValueSort::WeakNumber, ValueSort::Pair, ValueSort::PointOrGroup, ValueSort::CommaOrGroup];
+        self.sum(&ValueSort::FRACTIONS) + self.sum(&unsure) > 0
     }
 
     pub fn is_zero(&self) -> bool {
@@ -254,30 +262,28 @@ impl Counts {
 
 /// Values at a path that no column took.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: PathCounts
-pub struct Seen {
+pub struct PathCounts {
     pub path: Vec<String>,
-    pub counts: Counts,
+    pub counts: SortCounts,
 }
 
 /// A schema by which keys or values were decoded, and their type in it.
 #[derive(Clone)]
-// RENAME: UsedSchema
-pub struct Used {
-    pub side: Side,
+pub struct UsedSchema {
+    pub side: RecordSide,
     pub schema: Arc<Schema>,
     pub root: u32,
 }
 
-impl PartialEq for Used {
-    fn eq(&self, other: &Used) -> bool {
+impl PartialEq for UsedSchema {
+    fn eq(&self, other: &UsedSchema) -> bool {
         Arc::ptr_eq(&self.schema, &other.schema) && (self.side, self.root) == (other.side, other.root)
     }
 }
 
-impl Eq for Used {}
+impl Eq for UsedSchema {}
 
-impl std::fmt::Debug for Used {
+impl std::fmt::Debug for UsedSchema {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}: {:?}", self.side.name(), self.schema.types().get(self.root))
     }
@@ -285,24 +291,23 @@ impl std::fmt::Debug for Used {
 
 /// What a decoder saw that may call for other columns.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: ObservedValues
-pub struct Observed {
-    pub seen: Vec<Seen>,
+pub struct ObservedValues {
+    pub seen: Vec<PathCounts>,
     /// Values whose path was not remembered: too many paths, or too long a key.
     pub untracked: u64,
     /// By id of a watched column (`Column::is_watched`): its values of sorts that it had not had.
-    pub taken: BTreeMap<i32, Counts>,
+    pub taken: BTreeMap<i32, SortCounts>,
     /// The schemas by which rows were decoded, in the order of their first use.
-    pub used: Vec<Used>,
+    pub used: Vec<UsedSchema>,
 }
 
-impl Observed {
+impl ObservedValues {
     pub fn is_empty(&self) -> bool {
         self.seen.is_empty() && self.untracked == 0 && self.taken.is_empty()
     }
 
     /// Adds what was observed in further rows.
-    pub fn add(&mut self, other: Observed) {
+    pub fn add(&mut self, other: ObservedValues) {
         self.untracked += other.untracked;
 
         let new_schemas = Vec::from_iter(other.used.into_iter().filter(|used| !self.used.contains(used)));
@@ -328,8 +333,15 @@ mod tests {
 
     #[test]
     fn bits_are_for_ever() {
-        let bits =
-            [Sort::Bool, Sort::Word, Sort::NoValue, Sort::Pair, Sort::Seconds, Sort::Count].map(|s| s as u8);
+        let bits = [
+            ValueSort::Bool,
+            ValueSort::Word,
+            ValueSort::NoValue,
+            ValueSort::Pair,
+            ValueSort::Seconds,
+            ValueSort::Count,
+        ]
+        .map(|s| s as u8);
         assert_eq!(bits, [0, 10, 13, 20, 26, 30]);
     }
 }

@@ -9,8 +9,7 @@
 
 const WORDS: usize = 128;
 /// Index of the word after the filter that means "all paths", set when paths went unobserved. A rebuild can clear it.
-// RENAME: ALL_PATHS_WORD
-pub const ALL: usize = WORDS;
+pub const ALL_PATHS_WORD: usize = WORDS;
 /// How many bits each path sets.
 const BITS: u64 = 3;
 
@@ -34,14 +33,12 @@ struct FilterBit {
 
 /// A Bloom filter of paths.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: PassedPaths
-pub struct Passed(Vec<u64>);
+pub struct PassedPaths(Vec<u64>);
 
-impl Passed {
+impl PassedPaths {
     /// The filter whose `words` were stored.
-    // RENAME: from_words
-    pub fn of(words: &[u64]) -> Passed {
-        Passed(words.iter().copied().take(ALL + 1).collect())
+    pub fn from_words(words: &[u64]) -> PassedPaths {
+        PassedPaths(words.iter().copied().take(ALL_PATHS_WORD + 1).collect())
     }
 
     pub fn words(&self) -> &[u64] {
@@ -65,7 +62,7 @@ impl Passed {
 
     /// Whether the path may have been added.
     pub fn has(&self, path: &[String]) -> bool {
-        self.word(ALL) != 0 || Self::bits_of(path).all(|bit| self.word(bit.word) & bit.mask != 0)
+        self.word(ALL_PATHS_WORD) != 0 || Self::bits_of(path).all(|bit| self.word(bit.word) & bit.mask != 0)
     }
 
     pub fn add(&mut self, path: &[String]) {
@@ -78,19 +75,19 @@ impl Passed {
     }
 
     /// Whether this filter has every bit of the other.
-    pub fn covers(&self, other: &Passed) -> bool {
+    pub fn covers(&self, other: &PassedPaths) -> bool {
         other.0.iter().enumerate().all(|(index, word)| word & !self.word(index) == 0)
     }
 
     /// The union of both filters.
-    pub fn with(&self, other: &Passed) -> Passed {
+    pub fn with(&self, other: &PassedPaths) -> PassedPaths {
         let len = self.0.len().max(other.0.len());
-        Passed((0..len).map(|index| self.word(index) | other.word(index)).collect())
+        PassedPaths((0..len).map(|index| self.word(index) | other.word(index)).collect())
     }
 
     /// Marks every path as passed, for when paths went unrecorded.
     pub fn add_all(&mut self) {
-        self.0.resize(ALL, 0);
+        self.0.resize(ALL_PATHS_WORD, 0);
         self.0.push(1);
     }
 }
@@ -105,7 +102,7 @@ mod tests {
 
     #[test]
     fn what_was_passed_is_found() {
-        let mut passed = Passed::default();
+        let mut passed = PassedPaths::default();
         assert!(!passed.has(&path(0)));
         for i in 0..500 {
             passed.add(&path(i));
@@ -113,16 +110,16 @@ mod tests {
         assert!((0..500).all(|i| passed.has(&path(i))));
         let wrong = (500..10_500).filter(|i| passed.has(&path(*i))).count();
         assert!(wrong < 200, "{wrong}");
-        assert_eq!(Passed::of(passed.words()), passed);
+        assert_eq!(PassedPaths::from_words(passed.words()), passed);
 
-        let mut all = Passed::default();
+        let mut all = PassedPaths::default();
         all.add_all();
         assert!(
             all.has(&path(7_000)) && !all.covers(&passed) && !passed.covers(&all),
             "single ones are kept beside it"
         );
         passed.add_all();
-        assert!(passed.covers(&all) && Passed::of(passed.words()).has(&path(7_000)));
+        assert!(passed.covers(&all) && PassedPaths::from_words(passed.words()).has(&path(7_000)));
     }
 
     #[test]

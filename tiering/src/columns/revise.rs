@@ -8,17 +8,16 @@
 //! Called by `infer` for new rows, and after older rows were filled.
 
 use super::decide::{self, ColumnType, InferenceOptions};
-use super::kind::Kind;
-use super::list::{Column, Columns, NewColumn, Role, SortsChange};
+use super::kind::ColumnKind;
+use super::list::{Column, ColumnRole, Columns, NewColumn, SortsChange};
 use super::names::{self, ColumnNames};
-use super::observed::{Counts, Observed, Sort};
+use super::observed::{ObservedValues, SortCounts, ValueSort};
 use super::path;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The changes that values need in their table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: InferredChanges
-pub struct Inferred {
+pub struct InferredChanges {
     pub new: Vec<NewColumn>,
     /// Paths that got no column.
     pub passed: Vec<Vec<String>>,
@@ -48,9 +47,9 @@ fn columns_by_path(existing: &Columns) -> BTreeMap<&[String], PathColumns<'_>> {
     for column in existing.living() {
         let path = paths.entry(&column.path).or_default();
         match column.role {
-            Role::Plain => path.plain = Some(column),
-            Role::Text => path.text = Some(column),
-            Role::Extra | Role::List => {}
+            ColumnRole::Plain => path.plain = Some(column),
+            ColumnRole::Text => path.text = Some(column),
+            ColumnRole::Extra | ColumnRole::List => {}
         }
     }
     paths
@@ -72,15 +71,15 @@ pub(super) fn heir_of(old: &Column, new: impl Into<NewColumn>, names: &mut Colum
 
 /// A text column beside `plain`, which holds every value of the path.
 fn text_beside(plain: &Column, names: &mut ColumnNames) -> NewColumn {
-    NewColumn { role: Role::Text, takes_name: false, ..heir_of(plain, ColumnType::text(), names) }
+    NewColumn { role: ColumnRole::Text, takes_name: false, ..heir_of(plain, ColumnType::text(), names) }
 }
 
 /// Collects the changes to a table's columns for one batch.
 pub(super) struct ColumnReviser<'a> {
     pub existing: &'a Columns,
     pub by_path: BTreeMap<&'a [String], PathColumns<'a>>,
-    pub changes: Inferred,
-    observed: &'a Observed,
+    pub changes: InferredChanges,
+    observed: &'a ObservedValues,
     options: InferenceOptions,
     /// Whether a double holds all values of the column with this id.
     fits_double: &'a dyn Fn(i32) -> bool,
@@ -92,14 +91,14 @@ pub(super) struct ColumnReviser<'a> {
 impl<'a> ColumnReviser<'a> {
     pub fn new(
         existing: &'a Columns,
-        observed: &'a Observed,
+        observed: &'a ObservedValues,
         options: InferenceOptions,
         fits_double: &'a dyn Fn(i32) -> bool,
     ) -> Self {
         ColumnReviser {
             existing,
             by_path: columns_by_path(existing),
-            changes: Inferred::default(),
+            changes: InferredChanges::default(),
             observed,
             options,
             fits_double,
@@ -129,7 +128,7 @@ impl<'a> ColumnReviser<'a> {
     }
 
     /// Adds what a column needs for the values that it does not hold, and for those of new sorts.
-    pub fn revise(&mut self, column: &Column, unfit: &Counts) {
+    pub fn revise(&mut self, column: &Column, unfit: &SortCounts) {
         if !self.is_current(column) || !self.revised.insert(column.id) {
             return;
         }
@@ -137,8 +136,8 @@ impl<'a> ColumnReviser<'a> {
         // Without columns for its keys, an object needs text.
         let mut unfit = *unfit;
         let is_nested = column.kind.is_container() || self.options.nesting == super::Nesting::Nested;
-        if is_nested && unfit.get(Sort::Object) > 0 && !self.has_columns_below(column) {
-            unfit.add(Sort::Json, 1);
+        if is_nested && unfit.get(ValueSort::Object) > 0 && !self.has_columns_below(column) {
+            unfit.add(ValueSort::Json, 1);
         }
 
         let taken = self.observed.taken.get(&column.id).copied().unwrap_or_default();
@@ -147,7 +146,7 @@ impl<'a> ColumnReviser<'a> {
         if column.keeps_type && revision.heir.is_some() {
             // A partition spec names the column, so what it cannot hold goes into a text column instead.
             revision.heir = None;
-            revision.needs_text |= column.kind != Kind::String && unfit.deciding() > 0;
+            revision.needs_text |= column.kind != ColumnKind::String && unfit.deciding() > 0;
         }
 
         // Unchanged sorts are sent with an heir, too, which is then refused if another writer has seen further sorts.
@@ -175,7 +174,7 @@ impl<'a> ColumnReviser<'a> {
 
     /// Whether a column is a root or a struct's field, and not the child of a list or map.
     fn has_own_name(&self, column: &Column) -> bool {
-        self.existing.parent(column).is_none_or(|parent| parent.kind == Kind::Struct)
+        self.existing.parent(column).is_none_or(|parent| parent.kind == ColumnKind::Struct)
     }
 
     /// Gives a column an heir in place of any other change, unless it is being replaced already.
@@ -198,7 +197,7 @@ impl<'a> ColumnReviser<'a> {
 
     /// Whether keys of the objects at this column's path have flattened columns.
     fn has_columns_below(&self, column: &Column) -> bool {
-        self.existing.outer().any(|other| path::is_below(&other.path, &column.path))
+        self.existing.living_roots().any(|other| path::is_below(&other.path, &column.path))
     }
 
     /// A copy of `column` and its children, in which the one with `replaced_id` has the type of `new`.
@@ -223,10 +222,10 @@ impl<'a> ColumnReviser<'a> {
     }
 
     /// Revises the columns that only had values of new sorts, and returns all changes.
-    pub fn finish(mut self) -> Inferred {
+    pub fn finish(mut self) -> InferredChanges {
         for id in self.observed.taken.keys() {
             if let Some(column) = self.existing.by_id(*id) {
-                self.revise(column, &Counts::default());
+                self.revise(column, &SortCounts::default());
             }
         }
         self.changes
@@ -242,10 +241,10 @@ pub(super) fn container_of(path: &[String]) -> Option<i32> {
 /// named. `existing` must be marked. `fits_double`: a double holds all values of the column with this id.
 pub fn widened(
     existing: &Columns,
-    unfit: &Observed,
+    unfit: &ObservedValues,
     options: InferenceOptions,
     fits_double: impl Fn(i32) -> bool,
-) -> Inferred {
+) -> InferredChanges {
     let mut reviser = ColumnReviser::new(existing, unfit, options, &fits_double);
     for seen in &unfit.seen {
         let Some(column) = reviser.plain_column(&seen.path) else {
@@ -258,7 +257,7 @@ pub fn widened(
         reviser.revise(column, &seen.counts);
 
         // The field may have been added during the fill, by a writer that did not know of these values.
-        let is_field = existing.parent(column).is_some_and(|parent| parent.kind == Kind::Struct);
+        let is_field = existing.parent(column).is_some_and(|parent| parent.kind == ColumnKind::Struct);
         if is_field && !column.is_late && column.after.is_none() {
             reviser.changes.left_out.push(column.id);
         }
@@ -269,45 +268,48 @@ pub fn widened(
 /// Whether `column` is one like `price__2`, into which format version 1 put the values that did not fit `plain`.
 fn is_overflow_of(column: &Column, plain: &Column) -> bool {
     let number = column.name.strip_prefix(&plain.name).and_then(|rest| rest.strip_prefix("__"));
-    column.role == Role::Extra
+    column.role == ColumnRole::Extra
         && column.path == plain.path
         && number.is_some_and(|number| number.parse::<u32>().is_ok())
 }
 
 /// The columns that a table of format version 1 needs to be complete. That version put values that did not fit a path's first
 /// column into further columns, so no column has them all.
-// RENAME: version_1_repairs
-pub fn overdue(existing: &Columns, fits_double: impl Fn(i32) -> bool) -> Vec<NewColumn> {
+pub fn version_1_repairs(existing: &Columns, fits_double: impl Fn(i32) -> bool) -> Vec<NewColumn> {
     let mut names = existing.taken_names(None);
     let mut new = Vec::new();
 
     for columns in columns_by_path(existing).values() {
         let Some(plain) = columns.plain else { continue };
         // Columns of later versions have no such further columns, unless the user named one so.
-        if !plain.kind.is_old() || plain.parent.is_some() || plain.keeps_type {
+        if !plain.kind.predates_version_8() || plain.parent.is_some() || plain.keeps_type {
             continue;
         }
 
-        let overflow: Vec<Kind> = existing
+        let overflow: Vec<ColumnKind> = existing
             .living()
             .filter(|column| is_overflow_of(column, plain))
             .map(|column| column.kind)
             .collect();
-        if !matches!(plain.kind, Kind::Long | Kind::Double) {
+        if !matches!(plain.kind, ColumnKind::Long | ColumnKind::Double) {
             if !overflow.is_empty() && plain.after.is_none() {
                 new.push(heir_of(plain, ColumnType::text(), &mut names));
             }
             continue;
         }
 
-        let lacks_fractions = plain.kind == Kind::Long && overflow.contains(&Kind::Double);
+        let lacks_fractions = plain.kind == ColumnKind::Long && overflow.contains(&ColumnKind::Double);
         let becomes_double = lacks_fractions && fits_double(plain.id);
-        let needs_text = overflow.contains(&Kind::String) || (lacks_fractions && !becomes_double);
+        let needs_text = overflow.contains(&ColumnKind::String) || (lacks_fractions && !becomes_double);
         if needs_text && columns.text.is_none() {
             new.push(text_beside(plain, &mut names));
         }
         if becomes_double {
-            new.push(heir_of(plain, ColumnType { kind: Kind::Double, ..ColumnType::default() }, &mut names));
+            new.push(heir_of(
+                plain,
+                ColumnType { kind: ColumnKind::Double, ..ColumnType::default() },
+                &mut names,
+            ));
         }
     }
     new

@@ -6,9 +6,9 @@
 //!
 //! Called by `shape`.
 
-use super::decode::json::{Decoded, Decoder};
+use super::decode::json::{DecodedBatch, RecordDecoder};
 use super::tree::CHILDREN_MAX;
-use crate::write::rows::Rows;
+use crate::write::rows::RecordRows;
 use arrow_array::Array;
 use arrow_schema::ArrowError;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,7 +20,7 @@ const NEIGHBOURS: usize = 16;
 const FREQUENT: u64 = 3;
 
 /// The paths without a column that are frequent in rows from all over the batch, the most frequent first.
-fn frequent_paths(decoder: &mut Decoder, rows: &Rows) -> Result<Vec<Vec<String>>, ArrowError> {
+fn frequent_paths(decoder: &mut RecordDecoder, rows: &RecordRows) -> Result<Vec<Vec<String>>, ArrowError> {
     let values = rows.values();
     let stride = values.len().div_ceil(PLACES).max(NEIGHBOURS);
 
@@ -39,13 +39,16 @@ fn frequent_paths(decoder: &mut Decoder, rows: &Rows) -> Result<Vec<Vec<String>>
 }
 
 /// Decodes a batch once. If it has more keys than the decoder tracks, the first ones are counted.
-pub fn decode(decoder: &mut Decoder, rows: &Rows) -> Result<Decoded, ArrowError> {
+pub fn decode(decoder: &mut RecordDecoder, rows: &RecordRows) -> Result<DecodedBatch, ArrowError> {
     decoder.decode_records(&rows.records(), |row| rows.is_record(row));
     decoder.finish()
 }
 
 /// Decodes a batch. If it has more keys than the decoder tracks, the frequent ones are counted instead of the first.
-pub fn decode_for_inference(decoder: &mut Decoder, rows: &Rows) -> Result<Decoded, ArrowError> {
+pub fn decode_for_inference(
+    decoder: &mut RecordDecoder,
+    rows: &RecordRows,
+) -> Result<DecodedBatch, ArrowError> {
     let decoded = decode(decoder, rows)?;
     if decoded.unfit.untracked == 0 {
         return Ok(decoded);

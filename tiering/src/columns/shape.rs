@@ -8,24 +8,24 @@
 //!
 //! Called by the conversion for every batch of rows.
 
-use super::declare::{Table, declared};
-use super::decode::json::{Decoded, Decoder};
+use super::declare::{DeclaringTable, declared_columns};
+use super::decode::json::{DecodedBatch, RecordDecoder};
 use super::format::{BadRecords, Format, ValueFormat};
-use super::framing::{Framing, KeyFormat, Name, Side};
+use super::framing::{Framing, KeyFormat, RecordSide, SchemaName};
 use super::infer::{InferenceEvidence, had_objects, infer, rest_column};
-use super::kind::Kind;
-use super::learn::{Learner, Needs, Registry, SchemaIds};
+use super::kind::ColumnKind;
+use super::learn::{SchemaIds, SchemaLearner, SchemaNeeds, TopicSchemaSource};
 use super::list::{Column, Columns, EVERY_KEY, FIRST_ID, NewColumn, SortsChange};
-use super::observed::{Observed, SchemaDecodedRow};
-use super::passed::Passed;
+use super::observed::{ObservedValues, SchemaDecodedRow};
+use super::passed::PassedPaths;
 use super::path::{is_inner, joined, spellings};
-use super::revise::{Inferred, overdue, widened};
+use super::revise::{InferredChanges, version_1_repairs, widened};
 use super::sample;
-use super::tally::Tally;
+use super::tally::PathTally;
 use crate::LakeError;
 use crate::footer::Provenance;
 use crate::row_error::{self, NO_SCHEMA, RowReason};
-use crate::write::rows::{Rows, Typed};
+use crate::write::rows::{RecordRows, TypedColumns};
 use arrow_schema::ArrowError;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,17 +36,16 @@ const TRIES: usize = 64;
 
 /// A change to a table's columns.
 #[derive(Clone, Debug, Default)]
-// RENAME: ColumnsChange
-pub struct Change {
+pub struct ColumnsChange {
     pub new: Vec<NewColumn>,
     /// Ids of columns that files lack from now on, although their rows may have values for them.
     pub left_out: Vec<i32>,
     pub sorts: Vec<SortsChange>,
 }
 
-impl From<Vec<NewColumn>> for Change {
-    fn from(new: Vec<NewColumn>) -> Change {
-        Change { new, ..Change::default() }
+impl From<Vec<NewColumn>> for ColumnsChange {
+    fn from(new: Vec<NewColumn>) -> ColumnsChange {
+        ColumnsChange { new, ..ColumnsChange::default() }
     }
 }
 
@@ -71,9 +70,9 @@ pub enum ShapeError {
 /// Where a table's columns are kept.
 pub trait ColumnSource {
     /// All typed columns of the table, and the paths that got none.
-    fn columns(&self) -> (Columns, Passed);
+    fn columns(&self) -> (Columns, PassedPaths);
     /// Counts of the table's values that had no column, over all batches.
-    fn tally(&self) -> Arc<Mutex<Tally>>;
+    fn tally(&self) -> Arc<Mutex<PathTally>>;
     /// Whether rows were committed to the table.
     fn has_rows(&self) -> bool;
     /// Whether a double holds exactly every integer that the column has so far.
@@ -83,9 +82,9 @@ pub trait ColumnSource {
     fn add(
         &self,
         expected_len: usize,
-        change: Change,
-        passed: &Passed,
-    ) -> impl Future<Output = Result<(Columns, Passed), LakeError>>;
+        change: ColumnsChange,
+        passed: &PassedPaths,
+    ) -> impl Future<Output = Result<(Columns, PassedPaths), LakeError>>;
     /// Makes sure that no broker before format version 8 will read the table.
     fn upgrade(&self) -> impl Future<Output = Result<(), LakeError>>;
     /// Reports how many keys got no column because of the column limit.
@@ -100,22 +99,21 @@ enum SchemaLookup {
 }
 
 /// Decodes a topic's batches into typed columns, and adds the columns that they need to the table.
-// RENAME: RowShaper
-pub struct Shaper<S> {
+pub struct RowShaper<S> {
     format: Arc<Format>,
     source: S,
     /// The table's columns, as `source` gave them last.
     all: Columns,
-    passed: Passed,
+    passed: PassedPaths,
     /// The columns that this format fills.
     active: Columns,
-    decoder: Option<Decoder>,
+    decoder: Option<RecordDecoder>,
     /// By id of a `long` column: whether a double would hold its values exactly.
     fits_double: BTreeMap<i32, bool>,
     /// The check for columns that a table of format version 1 lacks has run.
     is_repaired: bool,
     /// Gets schemas from the registry; `None` while older brokers are in the cluster.
-    learner: Option<Learner>,
+    learner: Option<SchemaLearner>,
     framing: Framing,
     /// The registry was asked again after a value had not fitted its schema.
     has_doubted: bool,
@@ -123,10 +121,10 @@ pub struct Shaper<S> {
     skips_values: bool,
 }
 
-impl<S: ColumnSource> Shaper<S> {
-    pub fn new(format: Arc<Format>, source: S) -> Shaper<S> {
+impl<S: ColumnSource> RowShaper<S> {
+    pub fn new(format: Arc<Format>, source: S) -> RowShaper<S> {
         let (all, passed) = source.columns();
-        let mut shaper = Shaper {
+        let mut shaper = RowShaper {
             format,
             source,
             all,
@@ -145,11 +143,11 @@ impl<S: ColumnSource> Shaper<S> {
     }
 
     /// Makes the shaper also decode keys, and values that have a schema.
-    pub fn with_registry(mut self, registry: Option<Arc<dyn Registry>>) -> Shaper<S> {
+    pub fn with_registry(mut self, registry: Option<Arc<dyn TopicSchemaSource>>) -> RowShaper<S> {
         if let Some(registry) = registry
             && self.decoder.is_some()
         {
-            self.learner = Some(Learner::new(registry));
+            self.learner = Some(SchemaLearner::new(registry));
             self.framing = self.format.framing(&self.all, self.source.has_rows());
             self.decoder = self.activate();
         }
@@ -158,13 +156,13 @@ impl<S: ColumnSource> Shaper<S> {
 
     /// Takes the schemas with which the next rows were decoded before, so that no registry is asked for them.
     pub fn recall(&mut self, earlier: &Framing) {
-        for side in Side::BOTH {
+        for side in RecordSide::BOTH {
             if self.learner.is_none() || SchemaIds::of(&self.format, side) == SchemaIds::Ignored {
                 continue;
             }
             for (name, schema) in &earlier.side(side).known {
                 // The latest version of a subject may be another by now.
-                if !matches!(name, Name::Subject(_, None)) {
+                if !matches!(name, SchemaName::Subject(_, None)) {
                     self.framing.side_mut(side).add(name, schema);
                 }
             }
@@ -175,11 +173,11 @@ impl<S: ColumnSource> Shaper<S> {
     }
 
     /// Gets the schemas that the rows name. True if that has changed the framing.
-    async fn learn_schemas(&mut self, rows: &Rows, lookup: SchemaLookup) -> Result<bool, ShapeError> {
+    async fn learn_schemas(&mut self, rows: &RecordRows, lookup: SchemaLookup) -> Result<bool, ShapeError> {
         let Some(learner) = &mut self.learner else { return Ok(false) };
         let before = self.framing.clone();
 
-        let mut needs = Needs::default();
+        let mut needs = SchemaNeeds::default();
         needs.add(&self.framing, &rows.records(), |row| rows.is_record(row));
         learner
             .learn(&self.format, &mut self.framing, needs, |_| lookup == SchemaLookup::AlsoKnown)
@@ -194,11 +192,11 @@ impl<S: ColumnSource> Shaper<S> {
 
     /// What becomes of records whose values do not decode.
     pub fn bad_record_policy(&self) -> BadRecords {
-        self.format.bad_in(&self.all)
+        self.format.bad_records_in(&self.all)
     }
 
     /// The rows that the policy for bad records keeps out of the table.
-    pub fn set_aside(&self, typed: Option<&Typed>) -> Vec<usize> {
+    pub fn set_aside(&self, typed: Option<&TypedColumns>) -> Vec<usize> {
         let Some(typed) = typed else { return Vec::new() };
         let policy = self.bad_record_policy();
 
@@ -214,7 +212,7 @@ impl<S: ColumnSource> Shaper<S> {
     }
 
     /// Chooses the columns that the format fills, and returns their decoder.
-    fn activate(&mut self) -> Option<Decoder> {
+    fn activate(&mut self) -> Option<RecordDecoder> {
         // The first key columns make text keys count, too.
         if self.learner.is_some()
             && self.framing.key_format == KeyFormat::Auto
@@ -235,7 +233,7 @@ impl<S: ColumnSource> Shaper<S> {
 
     /// What the footer of a file with rows that are shaped next must say.
     pub fn provenance(&self) -> Provenance {
-        let mut provenance = Provenance::by(&self.format, &self.active);
+        let mut provenance = Provenance::for_format(&self.format, &self.active);
         provenance.framing = if self.framing.is_empty() { Framing::default() } else { self.framing.clone() };
         if self.skips_values {
             provenance.format = Some(ValueFormat::Bytes);
@@ -253,7 +251,7 @@ impl<S: ColumnSource> Shaper<S> {
     }
 
     /// Decodes the rows into typed columns; `None` if they get none. This may change `columns`.
-    pub async fn shape(&mut self, rows: &Rows) -> Result<Option<Typed>, ShapeError> {
+    pub async fn shape(&mut self, rows: &RecordRows) -> Result<Option<TypedColumns>, ShapeError> {
         let columns_before = self.all.len();
         self.leave_out().await?;
         let has_new_framing = self.learn_schemas(rows, SchemaLookup::OnlyUnknown).await?;
@@ -271,13 +269,14 @@ impl<S: ColumnSource> Shaper<S> {
         }
 
         // Decode the keys alone, so that the values do not count as bad.
-        let mut key_decoder = Decoder::json(&self.active, false).framed(&ValueFormat::Bytes, &self.framing);
+        let mut key_decoder =
+            RecordDecoder::json(&self.active, false).framed(&ValueFormat::Bytes, &self.framing);
         let typed = self.typed(rows, sample::decode(&mut key_decoder, rows)?)?;
-        Ok(Some(Typed { keeps_values: true, ..typed }))
+        Ok(Some(TypedColumns { keeps_values: true, ..typed }))
     }
 
     /// Decodes the rows and adds the columns that they need, until they need no more. `None` if there is no decoder.
-    async fn decode_until_stable(&mut self, rows: &Rows) -> Result<Option<Decoded>, ShapeError> {
+    async fn decode_until_stable(&mut self, rows: &RecordRows) -> Result<Option<DecodedBatch>, ShapeError> {
         let Some(mut decoder) = self.decoder.take() else { return Ok(None) };
         let mut tries = 0;
         loop {
@@ -324,7 +323,11 @@ impl<S: ColumnSource> Shaper<S> {
     }
 
     /// Asks the registry again the first time that rows fail although schemas are known. True if that has changed the framing.
-    async fn renew_doubted_schemas(&mut self, rows: &Rows, decoded: &Decoded) -> Result<bool, ShapeError> {
+    async fn renew_doubted_schemas(
+        &mut self,
+        rows: &RecordRows,
+        decoded: &DecodedBatch,
+    ) -> Result<bool, ShapeError> {
         if self.has_doubted || decoded.problems.is_empty() || self.framing.values.known.is_empty() {
             return Ok(false);
         }
@@ -334,15 +337,15 @@ impl<S: ColumnSource> Shaper<S> {
     }
 
     /// The changes for rows whose values are in no known format: nothing is inferred, and their paths are passed.
-    fn changes_without_values(&self, decoded: &Decoded) -> Inferred {
+    fn changes_without_values(&self, decoded: &DecodedBatch) -> InferredChanges {
         let paths = decoded.unfit.seen.iter().map(|seen| &seen.path);
         let passed = paths.filter(|path| !is_inner(path)).cloned().collect();
-        Inferred { passed, ..self.declared_changes(decoded) }
+        InferredChanges { passed, ..self.declared_changes(decoded) }
     }
 
     /// The changes that the schemas of the decoded rows need.
-    fn declared_changes(&self, decoded: &Decoded) -> Inferred {
-        let table = Table {
+    fn declared_changes(&self, decoded: &DecodedBatch) -> InferredChanges {
+        let table = DeclaringTable {
             format: &self.format,
             all: &self.all,
             passed: &self.passed,
@@ -350,7 +353,7 @@ impl<S: ColumnSource> Shaper<S> {
             is_filling: false,
             keeps_json: false,
         };
-        declared(table, &decoded.unfit.used)
+        declared_columns(table, &decoded.unfit.used)
     }
 
     /// Records the columns and paths that the format skips, so that these rows are filled in if they are wanted later.
@@ -374,32 +377,32 @@ impl<S: ColumnSource> Shaper<S> {
                 return Ok(());
             }
 
-            self.propose(Change { left_out, ..Change::default() }, &passed).await?;
+            self.propose(ColumnsChange { left_out, ..ColumnsChange::default() }, &passed).await?;
         }
         Err(ShapeError::Busy)
     }
 
     /// Offers a change to the table's record, and adopts what the record has afterwards: another writer may have been first.
-    async fn propose(&mut self, change: Change, passed: &Passed) -> Result<(), ShapeError> {
+    async fn propose(&mut self, change: ColumnsChange, passed: &PassedPaths) -> Result<(), ShapeError> {
         let current = self.source.add(self.all.len(), change, passed).await;
         (self.all, self.passed) = current.map_err(ShapeError::Columns)?;
         Ok(())
     }
 
     /// With `auto`: true while the table has no typed columns and at most half of the values are objects. That is not an error.
-    fn is_no_format_yet(&self, decoded: &Decoded) -> bool {
+    fn is_no_format_yet(&self, decoded: &DecodedBatch) -> bool {
         // `value_rest` counts, too: a file of rows that are not shaped must have no typed column at all.
         let has_columns = self.active.has_values()
-            || decoded.unfit.used.iter().any(|used| used.side == Side::Value && !used.schema.is_json());
+            || decoded.unfit.used.iter().any(|used| used.side == RecordSide::Value && !used.schema.is_json());
         let is_named = self.format.pinned.is_some() || !self.format.value_schema.schemas.is_empty();
         let is_undecided = self.format.value == ValueFormat::Auto && !is_named && !has_columns;
         is_undecided && decoded.objects <= decoded.problems.len() as u64
     }
 
     /// The next changes that the rows need. One round adds named, repairing, declared or inferred columns, in this precedence.
-    async fn needed_changes(&mut self, decoded: &Decoded) -> Result<Inferred, ShapeError> {
+    async fn needed_changes(&mut self, decoded: &DecodedBatch) -> Result<InferredChanges, ShapeError> {
         // Named columns are added first and alone, so that they get the user's names and nothing is inferred for their paths.
-        let mut changes = Inferred { new: self.missing_named_columns(), ..Inferred::default() };
+        let mut changes = InferredChanges { new: self.missing_named_columns(), ..InferredChanges::default() };
         if changes.new.is_empty() && !self.is_repaired {
             self.is_repaired = true;
             changes.new = self.repairs().await?;
@@ -433,13 +436,13 @@ impl<S: ColumnSource> Shaper<S> {
     }
 
     /// The changes that the decoded values themselves call for.
-    async fn inferred_changes(&mut self, decoded: &Decoded) -> Result<Inferred, ShapeError> {
+    async fn inferred_changes(&mut self, decoded: &DecodedBatch) -> Result<InferredChanges, ShapeError> {
         let existing = &self.format.marked(&self.all);
         let options = self.format.options(&self.all);
         let unfit = &decoded.unfit;
         if !self.format.infers() {
             // Named columns may still need another unit or decimal mark.
-            let taken = Observed { taken: unfit.taken.clone(), ..Observed::default() };
+            let taken = ObservedValues { taken: unfit.taken.clone(), ..ObservedValues::default() };
             return Ok(widened(existing, &taken, options, |_| false));
         }
 
@@ -469,7 +472,8 @@ impl<S: ColumnSource> Shaper<S> {
         for column in &mut new {
             // A named `a.b` also takes the values of a key "a.b".
             let had_other_spelling = spellings(&column.path).iter().any(|path| {
-                self.had_values_without_column(path) || self.all.outer().any(|other| other.path == *path)
+                self.had_values_without_column(path)
+                    || self.all.living_roots().any(|other| other.path == *path)
             });
             column.is_late |= had_other_spelling
                 || (column.after.is_none() && self.had_values_without_column(&column.path));
@@ -484,18 +488,21 @@ impl<S: ColumnSource> Shaper<S> {
 
     /// The columns that a table of format version 1 needs.
     async fn repairs(&mut self) -> Result<Vec<NewColumn>, ShapeError> {
-        if !self.format.infers() || overdue(&self.all, |_| true).is_empty() {
+        if !self.format.infers() || version_1_repairs(&self.all, |_| true).is_empty() {
             return Ok(Vec::new());
         }
 
         self.look_up_fits_double(|_| true).await?;
-        Ok(overdue(&self.all, |id| self.is_known_to_fit_double(id)))
+        Ok(version_1_repairs(&self.all, |id| self.is_known_to_fit_double(id)))
     }
 
     /// Asks, once for each of the wanted `long` columns, whether a double would hold all of its values.
     async fn look_up_fits_double(&mut self, is_wanted: impl Fn(&Column) -> bool) -> Result<(), ShapeError> {
         for column in self.all.living() {
-            if column.kind == Kind::Long && is_wanted(column) && !self.fits_double.contains_key(&column.id) {
+            if column.kind == ColumnKind::Long
+                && is_wanted(column)
+                && !self.fits_double.contains_key(&column.id)
+            {
                 let fits = self.source.is_exact(column.id).await.map_err(ShapeError::Columns)?;
                 self.fits_double.insert(column.id, fits);
             }
@@ -508,7 +515,11 @@ impl<S: ColumnSource> Shaper<S> {
     }
 
     /// Stores new columns and passed paths in the table's record, before any file depends on them.
-    async fn store_changes(&mut self, changes: Inferred, unfit: &Observed) -> Result<(), ShapeError> {
+    async fn store_changes(
+        &mut self,
+        changes: InferredChanges,
+        unfit: &ObservedValues,
+    ) -> Result<(), ShapeError> {
         let mut passed = self.passed.clone();
         if unfit.untracked > 0 && self.format.infers() {
             passed.add_all();
@@ -523,7 +534,7 @@ impl<S: ColumnSource> Shaper<S> {
             }
         }
 
-        let mut change = Change { new: changes.new, left_out: changes.left_out, sorts: changes.sorts };
+        let mut change = ColumnsChange { new: changes.new, left_out: changes.left_out, sorts: changes.sorts };
         let mut tries = 0;
         // Other writers may add columns meanwhile. Then the caller infers again, and only the paths are sent again here.
         while !change.new.is_empty() || !change.sorts.is_empty() || !self.passed.covers(&passed) {
@@ -542,8 +553,8 @@ impl<S: ColumnSource> Shaper<S> {
     }
 
     /// Turns a decoded batch into what a file's writer needs, unless a bad record suspends the conversion.
-    fn typed(&self, rows: &Rows, decoded: Decoded) -> Result<Typed, ShapeError> {
-        let Decoded {
+    fn typed(&self, rows: &RecordRows, decoded: DecodedBatch) -> Result<TypedColumns, ShapeError> {
+        let DecodedBatch {
             mut columns,
             rest,
             problems,
@@ -554,7 +565,7 @@ impl<S: ColumnSource> Shaper<S> {
             ..
         } = decoded;
         let mut problems = row_error::from_problems(problems);
-        if self.format.bad_in(&self.all) == BadRecords::Suspend
+        if self.format.bad_records_in(&self.all) == BadRecords::Suspend
             && let Some(first) = problems.first()
         {
             return Err(ShapeError::Suspended(
@@ -585,7 +596,7 @@ impl<S: ColumnSource> Shaper<S> {
                 kept.push(row);
             }
         }
-        Ok(Typed {
+        Ok(TypedColumns {
             columns,
             problems,
             rows_without_schema,
@@ -608,14 +619,18 @@ impl<S: ColumnSource> Shaper<S> {
 }
 
 /// Gives each failed row whose value names a schema, and is not JSON, the reason that this schema is missing.
-fn blame_missing_schemas(rows: &Rows, problems: &mut [RowReason], rows_without_schema: &mut BTreeSet<usize>) {
+fn blame_missing_schemas(
+    rows: &RecordRows,
+    problems: &mut [RowReason],
+    rows_without_schema: &mut BTreeSet<usize>,
+) {
     for RowReason { row, text } in problems {
-        let framed = rows.records().part(Side::Value, *row).and_then(|part| part.framed);
+        let framed = rows.records().part(RecordSide::Value, *row).and_then(|part| part.framed);
         if let Some(framed) = framed
             && !framed.looks_like_json()
         {
             rows_without_schema.insert(*row);
-            *text = format!("{NO_SCHEMA}: {}", Name::Tag(framed.tag));
+            *text = format!("{NO_SCHEMA}: {}", SchemaName::Tag(framed.tag));
         }
     }
 }
@@ -624,18 +639,17 @@ fn blame_missing_schemas(rows: &Rows, problems: &mut [RowReason], rows_without_s
 #[derive(Default)]
 struct StoredColumns {
     columns: Columns,
-    passed: Passed,
+    passed: PassedPaths,
 }
 
 /// A `ColumnSource` with a single writer, for tests and benchmarks.
 #[derive(Default)]
-// RENAME: InMemoryColumnSource
-pub struct OwnColumns {
+pub struct InMemoryColumnSource {
     stored: Mutex<StoredColumns>,
-    tally: Arc<Mutex<Tally>>,
+    tally: Arc<Mutex<PathTally>>,
 }
 
-impl OwnColumns {
+impl InMemoryColumnSource {
     /// Settles all open columns, as happens once no file lacks them.
     pub fn settle(&self) {
         let mut stored = self.stored.lock();
@@ -645,13 +659,13 @@ impl OwnColumns {
     }
 }
 
-impl ColumnSource for &OwnColumns {
-    fn columns(&self) -> (Columns, Passed) {
+impl ColumnSource for &InMemoryColumnSource {
+    fn columns(&self) -> (Columns, PassedPaths) {
         let stored = self.stored.lock();
         (stored.columns.clone(), stored.passed.clone())
     }
 
-    fn tally(&self) -> Arc<Mutex<Tally>> {
+    fn tally(&self) -> Arc<Mutex<PathTally>> {
         self.tally.clone()
     }
 
@@ -666,9 +680,9 @@ impl ColumnSource for &OwnColumns {
     async fn add(
         &self,
         expected_len: usize,
-        change: Change,
-        passed: &Passed,
-    ) -> Result<(Columns, Passed), LakeError> {
+        change: ColumnsChange,
+        passed: &PassedPaths,
+    ) -> Result<(Columns, PassedPaths), LakeError> {
         let mut stored = self.stored.lock();
         let is_current =
             stored.columns.len() == expected_len && (change.new.is_empty() || passed.covers(&stored.passed));

@@ -6,16 +6,16 @@
 //!
 //! Called by the decoders.
 
-use super::builders::{ScalarBuilder, SpanBuilder, Text, push_short};
+use super::builders::{ScalarBuilder, SpanBuilder, TextBuilder, push_short};
 use super::cast::{self, Cell};
 use super::convert::{self, ConversionTarget, ConvertedCell};
-use super::decode::json::Decoder;
+use super::decode::json::RecordDecoder;
 use super::decode::scan::EXACT_MAX;
-use super::kind::Kind;
+use super::kind::ColumnKind;
 use super::list::{Column, Columns};
-use super::observed::{Counts, Sort, Sorts};
+use super::observed::{SortCounts, ValueSort, ValueSorts};
 use super::time;
-use super::value::{Value, unescaped_time};
+use super::value::{ScannedValue, unescaped_time};
 use arrow_array::types::{
     ArrowPrimitiveType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int32Type, Int64Type,
     TimestampMicrosecondType,
@@ -29,8 +29,7 @@ use std::sync::Arc;
 
 /// What a column made of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: ValueFit
-pub enum Fit {
+pub enum ValueFit {
     Exact,
     /// It has a value that may not be the written one, so the row needs a reason.
     Near,
@@ -48,22 +47,21 @@ enum Cells {
     Float(ScalarBuilder<f32>),
     Double(ScalarBuilder<f64>),
     Decimal(ScalarBuilder<i128>),
-    Text(Text),
-    Bytes(Text),
+    Text(TextBuilder),
+    Bytes(TextBuilder),
     Timestamp(ScalarBuilder<i64>),
     Date(ScalarBuilder<i32>),
     Container(SpanBuilder),
 }
 
 /// One column of the batch that is being decoded.
-// RENAME: ColumnSlot
-pub struct Slot {
+pub struct ColumnSlot {
     cells: Cells,
     pub target: ConversionTarget,
     /// The sorts that the column is known to have; `None` if a further one changes nothing.
-    watched: Option<Sorts>,
+    watched: Option<ValueSorts>,
     /// Values of other sorts in this batch.
-    pub taken: Counts,
+    pub taken: SortCounts,
     pub id: i32,
     /// The column is filled by the rules before version 4.
     pub is_inexact: bool,
@@ -75,9 +73,9 @@ pub struct Slot {
     takes_words: bool,
 }
 
-impl Decoder {
+impl RecordDecoder {
     /// Fills the columns with these ids by the rules before version 3 (`Provenance::earlier`).
-    pub(crate) fn with_earlier(mut self, ids: &BTreeSet<i32>) -> Decoder {
+    pub(crate) fn with_earlier(mut self, ids: &BTreeSet<i32>) -> RecordDecoder {
         for slot in &mut self.slots {
             slot.target.is_earlier = ids.contains(&slot.id);
         }
@@ -95,29 +93,31 @@ fn primitive<T: ArrowPrimitiveType>(
     Ok(Arc::new(PrimitiveArray::<T>::try_new(values.into(), nulls)?.with_data_type(data_type.clone())))
 }
 
-impl Slot {
-    pub fn new(column: &Column, all: &Columns) -> Slot {
+impl ColumnSlot {
+    pub fn new(column: &Column, all: &Columns) -> ColumnSlot {
         let Column { id, kind, reading, is_asked, is_inexact, .. } = *column;
         let cells = match kind {
-            Kind::Boolean => Cells::Bool(ScalarBuilder::new()),
-            Kind::Int => Cells::Int(ScalarBuilder::new()),
-            Kind::Long => Cells::Long(ScalarBuilder::new()),
-            Kind::Float => Cells::Float(ScalarBuilder::new()),
-            Kind::Double => Cells::Double(ScalarBuilder::new()),
-            Kind::Decimal(..) => Cells::Decimal(ScalarBuilder::new()),
-            Kind::String => Cells::Text(Text::new()),
-            Kind::Binary => Cells::Bytes(Text::new()),
-            Kind::Timestamp | Kind::Timestamptz => Cells::Timestamp(ScalarBuilder::new()),
-            Kind::Date => Cells::Date(ScalarBuilder::new()),
-            Kind::Struct | Kind::List | Kind::Map => Cells::Container(SpanBuilder::new()),
+            ColumnKind::Boolean => Cells::Bool(ScalarBuilder::new()),
+            ColumnKind::Int => Cells::Int(ScalarBuilder::new()),
+            ColumnKind::Long => Cells::Long(ScalarBuilder::new()),
+            ColumnKind::Float => Cells::Float(ScalarBuilder::new()),
+            ColumnKind::Double => Cells::Double(ScalarBuilder::new()),
+            ColumnKind::Decimal(..) => Cells::Decimal(ScalarBuilder::new()),
+            ColumnKind::String => Cells::Text(TextBuilder::new()),
+            ColumnKind::Binary => Cells::Bytes(TextBuilder::new()),
+            ColumnKind::Timestamp | ColumnKind::Timestamptz => Cells::Timestamp(ScalarBuilder::new()),
+            ColumnKind::Date => Cells::Date(ScalarBuilder::new()),
+            ColumnKind::Struct | ColumnKind::List | ColumnKind::Map => Cells::Container(SpanBuilder::new()),
         };
 
-        Slot {
+        ColumnSlot {
             cells,
             target: ConversionTarget { kind, reading, is_asked, is_earlier: false, dialect: None },
             watched: column.is_watched().then_some(column.sorts),
-            taken: Counts::default(),
-            takes_words: is_asked && column.is_declared && matches!(kind, Kind::Float | Kind::Double),
+            taken: SortCounts::default(),
+            takes_words: is_asked
+                && column.is_declared
+                && matches!(kind, ColumnKind::Float | ColumnKind::Double),
             id,
             is_inexact,
             is_replaced: !is_inexact && all.upwards(column).any(|outer| all.is_replaced(outer)),
@@ -157,14 +157,12 @@ impl Slot {
     }
 
     /// Sets the row's value to a number that is not finite, if the type has such.
-    // RENAME: set_non_finite
-    pub fn set_odd(&mut self, row: usize, value: f64) -> bool {
+    pub fn set_non_finite(&mut self, row: usize, value: f64) -> bool {
         self.put(row, Cell::Double(value)) || self.put(row, Cell::Float(value as f32))
     }
 
     /// The value's sort, if the column has not had it and must know of it.
-    // RENAME: new_sort
-    pub fn news(&self, value: Value<'_>) -> Option<Sort> {
+    pub fn new_sort(&self, value: ScannedValue<'_>) -> Option<ValueSort> {
         // A number that was made from another column does not show how it was written.
         let known =
             self.watched.filter(|_| self.target.dialect.is_none_or(|dialect| value.is_field(dialect)))?;
@@ -173,27 +171,31 @@ impl Slot {
 
     /// Sets the row's value, if that is all there is to do for it. Nearly all values take this way.
     #[inline(always)]
-    pub fn set_plainly(&mut self, row: usize, value: Value<'_>) -> bool {
+    pub fn set_plainly(&mut self, row: usize, value: ScannedValue<'_>) -> bool {
         let knows = |sort| self.watched.is_none_or(|known| known.has(sort));
         match (&mut self.cells, value) {
-            (Cells::Long(cells), Value::Int(number, _)) if knows(Sort::Int) => cells.set(row, number),
-            (Cells::Text(cells), Value::Plain(text)) if self.watched.is_none() => {
+            (Cells::Long(cells), ScannedValue::Int(number, _)) if knows(ValueSort::Int) => {
+                cells.set(row, number)
+            }
+            (Cells::Text(cells), ScannedValue::Plain(text)) if self.watched.is_none() => {
                 cells.set(row, |out| out.extend_from_slice(text.as_bytes()))
             }
-            (Cells::Double(cells), Value::Float(number, text)) => {
+            (Cells::Double(cells), ScannedValue::Float(number, text)) => {
                 // A double gives 15 digits back, unless the number is too small for it.
                 let is_exact = text.len() <= 15 && (number.is_normal() || text.len() <= 4);
                 is_exact && self.watched.is_none() && self.target.dialect.is_none() && cells.set(row, number)
             }
-            (Cells::Bool(cells), Value::Bool(is_true, _)) if knows(Sort::Bool) => cells.set(row, is_true),
-            (Cells::Timestamp(cells), Value::Plain(text)) if knows(Sort::Text) => {
+            (Cells::Bool(cells), ScannedValue::Bool(is_true, _)) if knows(ValueSort::Bool) => {
+                cells.set(row, is_true)
+            }
+            (Cells::Timestamp(cells), ScannedValue::Plain(text)) if knows(ValueSort::Text) => {
                 time::timestamp(text.as_bytes()).is_some_and(|micros| cells.set(row, micros))
             }
-            (Cells::Date(cells), Value::Plain(text)) if knows(Sort::Text) => {
+            (Cells::Date(cells), ScannedValue::Plain(text)) if knows(ValueSort::Text) => {
                 time::date(text.as_bytes()).is_some_and(|days| cells.set(row, days))
             }
-            (Cells::Double(cells), Value::Int(number, _))
-                if number.unsigned_abs() <= EXACT_MAX && knows(Sort::Int) =>
+            (Cells::Double(cells), ScannedValue::Int(number, _))
+                if number.unsigned_abs() <= EXACT_MAX && knows(ValueSort::Int) =>
             {
                 cells.set(row, number as f64)
             }
@@ -209,32 +211,32 @@ impl Slot {
     }
 
     /// Sets the row's value, if the type holds it. A container only tells whether the decoder has given it the value.
-    pub fn set(&mut self, row: usize, value: Value<'_>) -> Fit {
+    pub fn set(&mut self, row: usize, value: ScannedValue<'_>) -> ValueFit {
         let reads_digits = !self.is_inexact && self.target.kind.is_number();
         if !reads_digits && self.set_as_it_is(row, value) {
-            return Fit::Exact;
+            return ValueFit::Exact;
         }
 
-        if let Value::Plain(word @ ("NaN" | "Infinity" | "-Infinity")) = value
+        if let ScannedValue::Plain(word @ ("NaN" | "Infinity" | "-Infinity")) = value
             && self.takes_words
             && let Ok(number) = word.parse()
-            && self.set_odd(row, number)
+            && self.set_non_finite(row, number)
         {
-            return Fit::Exact;
+            return ValueFit::Exact;
         }
 
         if let Some(converted) = self.convert(value)
             && self.put(row, converted.cell)
         {
-            return if converted.is_exact { Fit::Exact } else { Fit::Near };
+            return if converted.is_exact { ValueFit::Exact } else { ValueFit::Near };
         }
 
-        let is_null = !self.is_inexact && !self.is_asked() && value.no_value() == Some(Sort::NoValue);
-        if is_null { Fit::Null } else { Fit::No }
+        let is_null = !self.is_inexact && !self.is_asked() && value.no_value() == Some(ValueSort::NoValue);
+        if is_null { ValueFit::Null } else { ValueFit::No }
     }
 
     /// Converts a value to the column's type. The rules before version 4 do so only for a column that the user named.
-    fn convert(&self, value: Value<'_>) -> Option<ConvertedCell> {
+    fn convert(&self, value: ScannedValue<'_>) -> Option<ConvertedCell> {
         if !self.is_inexact {
             self.target.convert(value)
         } else if self.is_asked() {
@@ -245,33 +247,35 @@ impl Slot {
     }
 
     /// Sets the row's value if it is written in the column's own type; false otherwise.
-    fn set_as_it_is(&mut self, row: usize, value: Value<'_>) -> bool {
+    fn set_as_it_is(&mut self, row: usize, value: ScannedValue<'_>) -> bool {
         match (&mut self.cells, value) {
-            (Cells::Long(cells), Value::Int(number, _)) => cells.set(row, number),
-            (Cells::Double(cells), Value::Float(number, _)) => cells.set(row, number),
+            (Cells::Long(cells), ScannedValue::Int(number, _)) => cells.set(row, number),
+            (Cells::Double(cells), ScannedValue::Float(number, _)) => cells.set(row, number),
             (Cells::Text(cells), value) => cells.set(row, |out| value.write(out)),
             (Cells::Bytes(cells), value) => {
                 convert::decode_base64(value).is_some_and(|bytes| cells.set(row, |out| out.extend(bytes)))
             }
-            (Cells::Bool(cells), Value::Bool(is_true, _)) => cells.set(row, is_true),
-            (Cells::Double(cells), Value::Int(number, _)) if number.unsigned_abs() <= EXACT_MAX => {
+            (Cells::Bool(cells), ScannedValue::Bool(is_true, _)) => cells.set(row, is_true),
+            (Cells::Double(cells), ScannedValue::Int(number, _)) if number.unsigned_abs() <= EXACT_MAX => {
                 cells.set(row, number as f64)
             }
             // Above `EXACT_MAX`, a number written with a point is left to a double column.
-            (Cells::Long(cells), Value::Float(number, text)) => cast::whole(number, text)
+            (Cells::Long(cells), ScannedValue::Float(number, text)) => cast::whole(number, text)
                 .filter(|number| number.unsigned_abs() <= EXACT_MAX)
                 .is_some_and(|number| cells.set(row, number)),
-            (Cells::Timestamp(cells), Value::Plain(text)) => {
+            (Cells::Timestamp(cells), ScannedValue::Plain(text)) => {
                 time::timestamp(text.as_bytes()).is_some_and(|micros| cells.set(row, micros))
             }
-            (Cells::Date(cells), Value::Plain(text)) => {
+            (Cells::Date(cells), ScannedValue::Plain(text)) => {
                 time::date(text.as_bytes()).is_some_and(|days| cells.set(row, days))
             }
-            (Cells::Timestamp(_) | Cells::Date(_), Value::Padded(text)) => {
-                self.set_as_it_is(row, Value::Plain(text.trim_ascii()))
+            (Cells::Timestamp(_) | Cells::Date(_), ScannedValue::Padded(text)) => {
+                self.set_as_it_is(row, ScannedValue::Plain(text.trim_ascii()))
             }
-            (Cells::Timestamp(_) | Cells::Date(_), Value::Escaped(text)) if !self.target.is_earlier => {
-                unescaped_time(text).is_some_and(|text| self.set_as_it_is(row, Value::Plain(&text)))
+            (Cells::Timestamp(_) | Cells::Date(_), ScannedValue::Escaped(text))
+                if !self.target.is_earlier =>
+            {
+                unescaped_time(text).is_some_and(|text| self.set_as_it_is(row, ScannedValue::Plain(&text)))
             }
             (Cells::Container(cells), _) => cells.has(row),
             _ => false,
@@ -317,7 +321,7 @@ impl Slot {
 
 /// The array of the column at `index` in `columns`, whose type is `data_type`. Its slot and those of its children are left empty.
 pub fn finish(
-    slots: &mut [Slot],
+    slots: &mut [ColumnSlot],
     columns: &Columns,
     index: usize,
     data_type: &DataType,
@@ -356,7 +360,7 @@ struct ContainerRows {
 
 /// Finishes the columns in a container, and makes its array of them.
 fn finish_container(
-    slots: &mut [Slot],
+    slots: &mut [ColumnSlot],
     columns: &Columns,
     container: ContainerRows,
     data_type: &DataType,

@@ -8,13 +8,13 @@ use super::*;
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{id_of, ids};
-use crate::layout::FileName;
+use crate::layout::OrderedFileName;
 use crate::pool::StopFlag;
-use crate::rewrite::fill::{Wanted, fill, json};
-use crate::rewrite::{compact::Named, retype::retype};
+use crate::rewrite::fill::{FillTarget, fill, json};
+use crate::rewrite::{compact::NamedFile, retype::retype};
 use crate::write::cast::as_type;
-use crate::write::convert::{Attempts, Range};
-use crate::write::{parquet::PROPERTIES, shared};
+use crate::write::convert::{AttemptedPaths, ConversionRange};
+use crate::write::{parquet::WRITER_PROPERTIES, shared};
 use arrow_array::{Array, ArrayRef, RecordBatch};
 use arrow_array::{cast::AsArray, types::TimestampMicrosecondType};
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
@@ -85,17 +85,17 @@ impl Table {
         });
         let Some((file, lacking)) = due else { return false };
 
-        let name = FileName::parse(&self.place.store.path_of(&file.path).unwrap()).unwrap();
-        let path = FileName { random: NEXT.fetch_add(1, Relaxed), ..name }.path("ns/t");
-        let wanted = Wanted { table: &all, lacking, format: &self.format, registry: None };
+        let name = OrderedFileName::parse(&self.place.store.path_of(&file.path).unwrap()).unwrap();
+        let path = OrderedFileName { random: NEXT.fetch_add(1, Relaxed), ..name }.path("ns/t");
+        let wanted = FillTarget { table: &all, lacking, format: &self.format, registry: None };
         let stop = StopFlag::default();
         let (new, unfit) = self
             .place
             .rt
-            .block_on(fill(file, &path, &wanted, &self.place.store, &Attempts::default(), &stop))
+            .block_on(fill(file, &path, &wanted, &self.place.store, &AttemptedPaths::default(), &stop))
             .unwrap();
 
-        let Inferred { new: more, passed: paths, left_out, sorts, .. } =
+        let InferredChanges { new: more, passed: paths, left_out, sorts, .. } =
             widened(&all, &unfit, self.format.options(&all), |_| true);
         let mut passed = source.columns().1;
         for path in &paths {
@@ -106,7 +106,7 @@ impl Table {
         }
         self.place
             .rt
-            .block_on(source.add(all.len(), Change { new: more, left_out, sorts }, &passed))
+            .block_on(source.add(all.len(), ColumnsChange { new: more, left_out, sorts }, &passed))
             .unwrap();
         true
     }
@@ -125,7 +125,7 @@ impl Table {
     fn regroup(&self, file: &DataFile, rows: usize) {
         let pairs = self.open(file).metadata().file_metadata().key_value_metadata().cloned();
         let batch = self.read(file);
-        let properties = PROPERTIES.clone().into_builder().set_max_row_group_row_count(Some(rows));
+        let properties = WRITER_PROPERTIES.clone().into_builder().set_max_row_group_row_count(Some(rows));
         let options =
             ArrowWriterOptions::new().with_properties(properties.set_key_value_metadata(pairs).build());
 
@@ -167,8 +167,8 @@ impl Table {
         self.rows_of(self.files.iter().map(|(file, _)| file))
     }
 
-    fn named(&self, file: &DataFile) -> Named {
-        (FileName::parse(&self.place.store.path_of(&file.path).unwrap()).unwrap(), file.clone())
+    fn named(&self, file: &DataFile) -> NamedFile {
+        (OrderedFileName::parse(&self.place.store.path_of(&file.path).unwrap()).unwrap(), file.clone())
     }
 
     /// The rows that a rebuild makes from the files.
@@ -180,7 +180,7 @@ impl Table {
             let id = Default::default();
             let random = NEXT.fetch_add(1, Relaxed);
             let path = store.path_of(&file.path).unwrap();
-            let range = Range {
+            let range = ConversionRange {
                 location: "ns/t".into(),
                 id,
                 base: name.base,
@@ -189,8 +189,8 @@ impl Table {
                 append_floor_ms: 0,
                 random,
             };
-            let shaper = Shaper::new(self.format.clone().into(), &self.place.columns);
-            let attempts = Attempts::default();
+            let shaper = RowShaper::new(self.format.clone().into(), &self.place.columns);
+            let attempts = AttemptedPaths::default();
             let stop = StopFlag::default();
             let done = self.place.rt.block_on(retype(&range, &path, &all, shaper, store, &attempts, &stop));
             files.extend(done.unwrap().into_iter().flat_map(|done| done.data));
@@ -200,9 +200,10 @@ impl Table {
 
     /// The rows of the last two files after a merge into a shared one. Both have the same offsets, so they are sorted here.
     pub fn shared(&self) -> Vec<BTreeMap<i32, String>> {
-        let inputs: Vec<Named> = self.files.iter().rev().take(2).map(|(file, _)| self.named(file)).collect();
+        let inputs: Vec<NamedFile> =
+            self.files.iter().rev().take(2).map(|(file, _)| self.named(file)).collect();
         let all = self.columns();
-        let attempts = Attempts::default();
+        let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         let store = &self.place.store;
         let random = NEXT.fetch_add(1, Relaxed);
@@ -220,7 +221,7 @@ impl Table {
     /// Checks that a file has the cells and the reasons that decoding its values again gives.
     fn verify(&self, file: &DataFile, values: &[String]) {
         let footer = self.open(file);
-        let provenance = Provenance::of(footer.metadata());
+        let provenance = Provenance::from_footer(footer.metadata());
         let batch = self.read(file);
         let all = self.columns();
         let in_file = provenance
@@ -234,7 +235,7 @@ impl Table {
 
         let is_exact = |column: &Column| {
             !provenance.derived.contains(&column.id)
-                || (column.kind != Kind::String && !column.kind.is_container())
+                || (column.kind != ColumnKind::String && !column.kind.is_container())
         };
         for (column, want) in in_file
             .roots()
@@ -258,9 +259,9 @@ impl Table {
         let (inputs, values): (Vec<_>, Vec<_>) = self.files.drain(self.files.len() - 2..).unzip();
         let store = &self.place.store;
         let topic = protocol::ids::TopicId::default();
-        let inputs: Vec<Named> = inputs.iter().map(|file| self.named(file)).collect();
+        let inputs: Vec<NamedFile> = inputs.iter().map(|file| self.named(file)).collect();
         let all = self.columns();
-        let attempts = Attempts::default();
+        let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         let random = NEXT.fetch_add(1, Relaxed);
         let merged =
@@ -275,7 +276,7 @@ impl Table {
     /// The living columns with their types, ordered by name.
     pub fn schema(&self) -> String {
         let all = self.columns();
-        let typed = all.outer().filter(|column| !column.path.is_empty());
+        let typed = all.living_roots().filter(|column| !column.path.is_empty());
         let mut shown: Vec<String> =
             typed.map(|column| format!("{} {}", column.name, type_text(&all, column, None))).collect();
         shown.sort();
@@ -286,7 +287,7 @@ impl Table {
     pub fn cells(&self, name: &str) -> Vec<String> {
         let all = self.columns();
         let column = all
-            .outer()
+            .living_roots()
             .find(|column| column.name == name)
             .unwrap_or_else(|| panic!("no {name} in {}", self.schema()));
         let cells_of_file =
@@ -313,7 +314,7 @@ impl Table {
 
     pub fn comment(&self, name: &str) -> String {
         let all = self.columns();
-        let id = all.outer().find(|column| column.name == name).unwrap().id;
+        let id = all.living_roots().find(|column| column.name == name).unwrap().id;
         all.notes().remove(&id).unwrap_or_default()
     }
 }

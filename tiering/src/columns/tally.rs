@@ -6,7 +6,7 @@
 //!
 //! Kept in memory by the broker that converts. `infer` uses it to judge keys over the whole table.
 
-use super::observed::{Counts, Observed};
+use super::observed::{ObservedValues, SortCounts};
 use super::path::{entered, is_inner};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -17,18 +17,17 @@ const ROWS_MAX: u64 = 1_000_000;
 
 /// Decaying counts, by path, of the values that no column took.
 #[derive(Clone, Debug, Default)]
-// RENAME: PathTally
-pub struct Tally {
+pub struct PathTally {
     /// The rows that decoded, in batches where some value outside containers had no column.
     pub objects: u64,
     /// The rows that decoded, in all batches.
     pub rows: u64,
-    paths: BTreeMap<Vec<String>, Counts>,
+    paths: BTreeMap<Vec<String>, SortCounts>,
 }
 
-impl Tally {
+impl PathTally {
     /// Adds the values that no column took in a batch, of which `objects` rows decoded.
-    pub fn add(&mut self, unfit: &Observed, objects: u64) {
+    pub fn add(&mut self, unfit: &ObservedValues, objects: u64) {
         self.rows += objects;
         if unfit.seen.iter().any(|seen| !is_inner(&seen.path)) {
             self.objects += objects;
@@ -55,12 +54,15 @@ impl Tally {
     }
 
     /// The counts at a path, which are zero if it is not remembered.
-    pub fn of(&self, path: &[String]) -> Counts {
+    pub fn of(&self, path: &[String]) -> SortCounts {
         self.paths.get(path).copied().unwrap_or_default()
     }
 
     /// The paths below an object that lead into no container, with their counts.
-    pub fn below<'a>(&'a self, parent: &'a [String]) -> impl Iterator<Item = (&'a Vec<String>, &'a Counts)> {
+    pub fn below<'a>(
+        &'a self,
+        parent: &'a [String],
+    ) -> impl Iterator<Item = (&'a Vec<String>, &'a SortCounts)> {
         let following = self.paths.range::<[String], _>((Bound::Excluded(parent), Bound::Unbounded));
         following.take_while(move |(path, _)| path.starts_with(parent)).filter(|(path, _)| !is_inner(path))
     }
@@ -69,22 +71,22 @@ impl Tally {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::columns::observed::{Seen, Sort};
+    use crate::columns::observed::{PathCounts, ValueSort};
 
     #[test]
     fn frequent_paths_outlive_rare_ones() {
         let seen = |key: String| {
-            let mut counts = Counts::default();
-            counts.add(Sort::Int, 1);
-            Seen { path: vec![key], counts }
+            let mut counts = SortCounts::default();
+            counts.add(ValueSort::Int, 1);
+            PathCounts { path: vec![key], counts }
         };
-        let mut tally = Tally::default();
+        let mut tally = PathTally::default();
         for i in 0..20_000 {
             let seen = vec![seen("often".into()), seen(format!("once{i}"))];
-            tally.add(&Observed { seen, ..Observed::default() }, 1);
+            tally.add(&ObservedValues { seen, ..ObservedValues::default() }, 1);
         }
         assert!(tally.paths.len() <= PATHS_MAX);
-        let often = tally.of(&["often".into()]).get(Sort::Int);
+        let often = tally.of(&["often".into()]).get(ValueSort::Int);
         assert!(often * 10 >= tally.objects * 9, "{often} of {}", tally.objects);
     }
 }

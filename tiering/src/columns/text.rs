@@ -16,8 +16,7 @@ const REGISTRY_LEN: usize = 5;
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The text of a record's value, and what was found around it.
-// RENAME: ValueText
-pub struct Text<'a> {
+pub struct ValueText<'a> {
     pub text: Cow<'a, str>,
     /// Id of the schema in a registry.
     pub schema_id: Option<u32>,
@@ -44,19 +43,19 @@ fn utf16(value: &[u8], unit: impl Fn([u8; 2]) -> u16) -> String {
 
 /// Reads a value's text. `may_be_framed`: look for a schema registry's prefix.
 #[inline]
-pub fn read(value: &[u8], may_be_framed: bool) -> Text<'_> {
+pub fn read(value: &[u8], may_be_framed: bool) -> ValueText<'_> {
     // Nearly all values begin with a printable character, and so with no prefix or byte order mark.
     if let Some(b' '..=b'~') = value.first()
         && let Ok(text) = std::str::from_utf8(value)
     {
-        return Text { text: Cow::Borrowed(text), schema_id: None, note: None };
+        return ValueText { text: Cow::Borrowed(text), schema_id: None, note: None };
     }
     read_unusual(value, may_be_framed)
 }
 
 /// Reads a value that may have a registry's prefix, a byte order mark or invalid UTF-8.
 #[cold]
-fn read_unusual(value: &[u8], may_be_framed: bool) -> Text<'_> {
+fn read_unusual(value: &[u8], may_be_framed: bool) -> ValueText<'_> {
     let (schema_id, value) = if may_be_framed { unframed(value) } else { (None, value) };
 
     let mut note = None;
@@ -73,7 +72,7 @@ fn read_unusual(value: &[u8], may_be_framed: bool) -> Text<'_> {
             String::from_utf8_lossy(bytes)
         }
     };
-    Text { text, schema_id, note }
+    ValueText { text, schema_id, note }
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@
 //!
 //! Called by the decoders.
 
-use super::decode::lead::Lead;
-use super::kind::{Kind, Nesting};
-use super::list::{COLUMNS_MAX, Column, DEPTH_MAX, EVERY_KEY, Role};
-use super::observed::{Counts, Observed, Seen, Sort};
+use super::decode::lead::MemberPrefix;
+use super::kind::{ColumnKind, Nesting};
+use super::list::{COLUMNS_MAX, Column, ColumnRole, DEPTH_MAX, EVERY_KEY};
+use super::observed::{ObservedValues, PathCounts, SortCounts, ValueSort};
 use super::path;
 use std::ops::Range;
 
@@ -34,12 +34,11 @@ pub struct ContainerSlot {
 
 /// One path: its columns, and what the decoder remembers about its key.
 #[derive(Clone)]
-// RENAME: KeyNode
-pub struct Node {
+pub struct KeyNode {
     pub key: Box<str>,
     /// The key is written without escapes.
     pub is_plain: bool,
-    pub lead: Lead,
+    pub lead: MemberPrefix,
     pub depth: u32,
     pub parent: u32,
     /// Columns of this path, in order.
@@ -75,16 +74,16 @@ pub struct Node {
     /// Its place among that row's values without a column, or `NONE`.
     pub kept: u32,
     /// The values at this path that no column took in this batch.
-    pub counts: Counts,
+    pub counts: SortCounts,
 }
 
-impl Node {
-    fn new(key: &str, parent: u32, depth: u32, level: usize) -> Node {
+impl KeyNode {
+    fn new(key: &str, parent: u32, depth: u32, level: usize) -> KeyNode {
         let is_plain = !key.bytes().any(|byte| byte < 0x20 || byte == b'"' || byte == b'\\');
-        Node {
+        KeyNode {
             key: key.into(),
             is_plain,
-            lead: Lead::of(is_plain.then_some(key)),
+            lead: MemberPrefix::of(is_plain.then_some(key)),
             depth,
             parent,
             slots: Vec::new(),
@@ -104,13 +103,13 @@ impl Node {
             row: 0,
             log: 0..0,
             kept: NONE,
-            counts: Counts::default(),
+            counts: SortCounts::default(),
         }
     }
 
     /// Makes a column one of those that get the values at this path.
     fn add_slot(&mut self, slot: u32, column: &Column) {
-        let is_string = column.kind == Kind::String;
+        let is_string = column.kind == ColumnKind::String;
         self.slots.push(slot);
         self.has_string |= is_string;
 
@@ -119,14 +118,14 @@ impl Node {
         self.may_nest &= is_string && (is_undecided || was_made_flat);
 
         // An extra column that the user named does not fix the plain column's type.
-        if column.role == Role::Plain {
+        if column.role == ColumnRole::Plain {
             self.plain = slot;
             self.is_asked = column.is_asked;
         } else if self.plain == NONE {
             self.is_asked |= column.is_asked;
         }
 
-        if column.role == Role::Text {
+        if column.role == ColumnRole::Text {
             self.text = slot;
         }
         self.only = if self.slots.len() == 1 { self.plain } else { NONE };
@@ -141,9 +140,8 @@ fn is_filled(column: &Column) -> bool {
 
 /// The paths that a decoder knows. A node's id is its index.
 #[derive(Clone)]
-// RENAME: KeyTree
-pub struct Tree {
-    nodes: Vec<Node>,
+pub struct KeyTree {
+    nodes: Vec<KeyNode>,
     /// The number of nodes before the first batch.
     fixed: usize,
     /// How many of the later ones count against the bound for the insides of containers.
@@ -152,10 +150,11 @@ pub struct Tree {
     is_closed: bool,
 }
 
-impl Tree {
+impl KeyTree {
     /// Builds the tree of these columns. A column's slot is its index in the list.
-    pub fn new(columns: &[Column]) -> Tree {
-        let mut tree = Tree { nodes: vec![Node::new("", NONE, 0, 0)], fixed: 1, inner: 0, is_closed: false };
+    pub fn new(columns: &[Column]) -> KeyTree {
+        let mut tree =
+            KeyTree { nodes: vec![KeyNode::new("", NONE, 0, 0)], fixed: 1, inner: 0, is_closed: false };
         let filled = || (0..).zip(columns).filter(|(_, column)| is_filled(column));
         for (slot, column) in filled() {
             tree.add_column(slot, column, &column.path);
@@ -168,7 +167,7 @@ impl Tree {
             }
             for path in path::spellings(&column.path) {
                 if !filled().any(|(_, other)| other.is_asked && other.path == path) {
-                    tree.add_column(slot, &Column { role: Role::Extra, ..column.clone() }, &path);
+                    tree.add_column(slot, &Column { role: ColumnRole::Extra, ..column.clone() }, &path);
                 }
             }
         }
@@ -213,18 +212,18 @@ impl Tree {
             if let Some(step) = step {
                 node.containers.push(ContainerSlot { slot, inside: step });
             }
-        } else if column.kind == Kind::String && node.whole == NONE {
+        } else if column.kind == ColumnKind::String && node.whole == NONE {
             node.whole = slot;
         }
     }
 
     #[inline]
-    pub fn get(&self, id: u32) -> Option<&Node> {
+    pub fn get(&self, id: u32) -> Option<&KeyNode> {
         self.nodes.get(id as usize)
     }
 
     #[inline]
-    pub fn get_mut(&mut self, id: u32) -> Option<&mut Node> {
+    pub fn get_mut(&mut self, id: u32) -> Option<&mut KeyNode> {
         self.nodes.get_mut(id as usize)
     }
 
@@ -243,7 +242,7 @@ impl Tree {
 
         let depth = node.depth + 1;
         let level = node.level + usize::from(path::is_step(key));
-        self.nodes.push(Node::new(key, parent, depth, level));
+        self.nodes.push(KeyNode::new(key, parent, depth, level));
         id
     }
 
@@ -305,17 +304,17 @@ impl Tree {
     }
 
     /// Counts a value at this node that no column took.
-    pub fn count(&mut self, id: u32, sort: Sort) {
+    pub fn count(&mut self, id: u32, sort: ValueSort) {
         if let Some(node) = self.get_mut(id) {
             node.counts.add(sort, 1);
         }
     }
 
     /// What was counted, in the order of first sight.
-    pub fn observed(&self, untracked: u64) -> Observed {
+    pub fn observed(&self, untracked: u64) -> ObservedValues {
         let seen = (0..).zip(&self.nodes).filter(|(_, node)| !node.counts.is_zero());
-        let seen = seen.map(|(id, node)| Seen { path: self.path(id), counts: node.counts }).collect();
-        Observed { seen, untracked, ..Observed::default() }
+        let seen = seen.map(|(id, node)| PathCounts { path: self.path(id), counts: node.counts }).collect();
+        ObservedValues { seen, untracked, ..ObservedValues::default() }
     }
 
     /// Whether paths were added during the batch.
@@ -325,7 +324,7 @@ impl Tree {
 
     pub fn reset_counts(&mut self) {
         for node in &mut self.nodes {
-            node.counts = Counts::default();
+            node.counts = SortCounts::default();
         }
     }
 }

@@ -5,11 +5,11 @@
 //! Made by the decoders, read by `slots` and `convert`.
 
 use super::cast::{self, Cell};
-use super::decode::csv_number::{CsvNumber, Dialect};
-use super::decode::scan::{self, EXACT_MAX, Form, Number};
-use super::kind::Kind;
+use super::decode::csv_number::{CsvDialect, CsvNumber};
+use super::decode::scan::{self, EXACT_MAX, JsonFormatting, JsonNumber};
+use super::kind::ColumnKind;
 use super::number::Digits;
-use super::observed::Sort;
+use super::observed::ValueSort;
 use super::time;
 use crate::row_error::NO_JSON;
 use std::borrow::Cow;
@@ -26,8 +26,7 @@ const ESCAPED_TIME_MAX: usize = 35 * 6;
 
 /// A value as it was found, with the text that it was written as.
 #[derive(Clone, Copy)]
-// RENAME: ScannedValue
-pub enum Value<'a> {
+pub enum ScannedValue<'a> {
     Bool(bool, &'a str),
     Int(i64, &'a [u8]),
     Float(f64, &'a [u8]),
@@ -53,42 +52,42 @@ pub enum Value<'a> {
     OddJson(&'a str),
 }
 
-impl<'a> Value<'a> {
+impl<'a> ScannedValue<'a> {
     /// The text that a scanner went past with `skip`.
-    pub fn json(text: &'a str, form: Form) -> Value<'a> {
+    pub fn json(text: &'a str, form: JsonFormatting) -> ScannedValue<'a> {
         match form {
-            Form::Tight => Value::Json(text),
-            Form::Spaced => Value::SpacedJson(text),
-            Form::Odd => Value::OddJson(text),
+            JsonFormatting::Tight => ScannedValue::Json(text),
+            JsonFormatting::Spaced => ScannedValue::SpacedJson(text),
+            JsonFormatting::Odd => ScannedValue::OddJson(text),
         }
     }
 
     /// The sort by the rules before version 4.
-    pub fn sort(&self) -> Sort {
+    pub fn sort(&self) -> ValueSort {
         match self {
-            Value::Bool(..) => Sort::Bool,
-            Value::Int(number, _) if number.unsigned_abs() <= EXACT_MAX => Sort::Int,
-            Value::Int(..) => Sort::BigInt,
-            Value::Float(..) => Sort::Number,
-            Value::Huge(_) | Value::Code(_) => Sort::Code,
-            Value::Plain(text) if time::date(text.as_bytes()).is_some() => Sort::Date,
-            Value::Plain(text) if time::timestamp(text.as_bytes()).is_some() => Sort::Time,
-            Value::Padded(text) => Value::Plain(text.trim_ascii()).sort(),
-            Value::Escaped(text) => {
-                unescaped_time(text).map_or(Sort::Text, |text| Value::Plain(&text).sort())
+            ScannedValue::Bool(..) => ValueSort::Bool,
+            ScannedValue::Int(number, _) if number.unsigned_abs() <= EXACT_MAX => ValueSort::Int,
+            ScannedValue::Int(..) => ValueSort::BigInt,
+            ScannedValue::Float(..) => ValueSort::Number,
+            ScannedValue::Huge(_) | ScannedValue::Code(_) => ValueSort::Code,
+            ScannedValue::Plain(text) if time::date(text.as_bytes()).is_some() => ValueSort::Date,
+            ScannedValue::Plain(text) if time::timestamp(text.as_bytes()).is_some() => ValueSort::Time,
+            ScannedValue::Padded(text) => ScannedValue::Plain(text.trim_ascii()).sort(),
+            ScannedValue::Escaped(text) => {
+                unescaped_time(text).map_or(ValueSort::Text, |text| ScannedValue::Plain(&text).sort())
             }
-            Value::Plain(_) | Value::Marked(..) => Sort::Text,
-            Value::Json(_) | Value::SpacedJson(_) | Value::OddJson(_) => Sort::Json,
-            Value::Word(_) => Sort::Word,
+            ScannedValue::Plain(_) | ScannedValue::Marked(..) => ValueSort::Text,
+            ScannedValue::Json(_) | ScannedValue::SpacedJson(_) | ScannedValue::OddJson(_) => ValueSort::Json,
+            ScannedValue::Word(_) => ValueSort::Word,
         }
     }
 
     /// The sort by the rules of version 4. `dialect` is that of CSV.
-    pub fn exact_sort(&self, dialect: Option<Dialect>) -> Sort {
+    pub fn exact_sort(&self, dialect: Option<CsvDialect>) -> ValueSort {
         let sort = self.sort();
         let is_final = match sort {
-            Sort::Bool | Sort::Date | Sort::Time | Sort::Json | Sort::Word => true,
-            Sort::Int => dialect.is_none(),
+            ValueSort::Bool | ValueSort::Date | ValueSort::Time | ValueSort::Json | ValueSort::Word => true,
+            ValueSort::Int => dialect.is_none(),
             _ => false,
         };
         if is_final {
@@ -98,7 +97,7 @@ impl<'a> Value<'a> {
         let Some(text) = self.scalar() else { return sort };
         let number_sort = match dialect {
             Some(dialect) if self.is_field(dialect) => {
-                CsvNumber::of(&text, dialect).map(|number| number.sort)
+                CsvNumber::parse(&text, dialect).map(|number| number.sort)
             }
             _ if self.is_number() => Digits::parse(&text).map(|digits| digits.sort()),
             // A number in quotes may also be text.
@@ -111,28 +110,28 @@ impl<'a> Value<'a> {
 
         let is_code =
             text.len() > 1 && text.starts_with('0') && text.bytes().all(|byte| byte.is_ascii_digit());
-        if is_code { Sort::Code } else { Sort::Text }
+        if is_code { ValueSort::Code } else { ValueSort::Text }
     }
 
     /// Whether it is written as a number, not as a string.
     pub fn is_number(&self) -> bool {
-        matches!(self, Value::Int(..) | Value::Float(..) | Value::Huge(_))
+        matches!(self, ScannedValue::Int(..) | ScannedValue::Float(..) | ScannedValue::Huge(_))
     }
 
     /// Whether its text is that of a CSV field.
-    pub fn is_field(&self, dialect: Dialect) -> bool {
+    pub fn is_field(&self, dialect: CsvDialect) -> bool {
         !(dialect.is_rebuilt && self.is_number())
     }
 
     /// The sort of a text that stands for "no value".
-    pub fn no_value(&self) -> Option<Sort> {
+    pub fn no_value(&self) -> Option<ValueSort> {
         let text = self.scalar()?;
         let text = text.trim_ascii();
 
         if NO_VALUE.contains(&text) {
-            Some(Sort::NoValue)
+            Some(ValueSort::NoValue)
         } else if NO_VALUE_WORDS.iter().any(|word| word.eq_ignore_ascii_case(text)) {
-            Some(Sort::NoValueWord)
+            Some(ValueSort::NoValueWord)
         } else {
             None
         }
@@ -141,13 +140,15 @@ impl<'a> Value<'a> {
     /// The text of a number or a string.
     pub fn scalar(&self) -> Option<Cow<'a, str>> {
         match *self {
-            Value::Int(_, text) | Value::Float(_, text) => std::str::from_utf8(text).ok().map(Cow::Borrowed),
-            Value::Huge(text)
-            | Value::Code(text)
-            | Value::Plain(text)
-            | Value::Padded(text)
-            | Value::Marked(text, _) => Some(Cow::Borrowed(text)),
-            Value::Escaped(text) => unescaped(text).map(Cow::Owned),
+            ScannedValue::Int(_, text) | ScannedValue::Float(_, text) => {
+                std::str::from_utf8(text).ok().map(Cow::Borrowed)
+            }
+            ScannedValue::Huge(text)
+            | ScannedValue::Code(text)
+            | ScannedValue::Plain(text)
+            | ScannedValue::Padded(text)
+            | ScannedValue::Marked(text, _) => Some(Cow::Borrowed(text)),
+            ScannedValue::Escaped(text) => unescaped(text).map(Cow::Owned),
             _ => None,
         }
     }
@@ -156,32 +157,32 @@ impl<'a> Value<'a> {
     #[inline]
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {
-            Value::Int(_, text) | Value::Float(_, text) => out.extend_from_slice(text),
-            Value::Bool(_, text) | Value::Huge(text) | Value::Code(text) => {
+            ScannedValue::Int(_, text) | ScannedValue::Float(_, text) => out.extend_from_slice(text),
+            ScannedValue::Bool(_, text) | ScannedValue::Huge(text) | ScannedValue::Code(text) => {
                 out.extend_from_slice(text.as_bytes())
             }
-            Value::Plain(text)
-            | Value::Padded(text)
-            | Value::Marked(text, _)
-            | Value::Word(text)
-            | Value::Json(text) => {
+            ScannedValue::Plain(text)
+            | ScannedValue::Padded(text)
+            | ScannedValue::Marked(text, _)
+            | ScannedValue::Word(text)
+            | ScannedValue::Json(text) => {
                 out.extend_from_slice(text.as_bytes());
             }
-            Value::Escaped(text) => scan::unescape(text.as_bytes(), out),
-            Value::SpacedJson(text) => scan::compact(text.as_bytes(), out),
-            Value::OddJson(text) => scan::mend(text, out),
+            ScannedValue::Escaped(text) => scan::unescape(text.as_bytes(), out),
+            ScannedValue::SpacedJson(text) => scan::compact(text.as_bytes(), out),
+            ScannedValue::OddJson(text) => scan::mend(text, out),
         }
     }
 
     /// The reason why no column, or no column of the requested kind, takes the value.
-    pub fn refusal(&self, asked: Option<Kind>) -> String {
+    pub fn refusal(&self, asked: Option<ColumnKind>) -> String {
         let shown = self.shown();
         match (asked, self) {
-            (Some(Kind::Long | Kind::Double), Value::Marked(_, None)) => {
+            (Some(ColumnKind::Long | ColumnKind::Double), ScannedValue::Marked(_, None)) => {
                 format!("'{shown}' can be a thousand or a fraction: set lake.csv.decimal")
             }
-            (Some(Kind::Binary), _) => format!("'{shown}' is not Base64"),
-            (Some(Kind::Int), _) => format!("'{shown}' is not an int"),
+            (Some(ColumnKind::Binary), _) => format!("'{shown}' is not Base64"),
+            (Some(ColumnKind::Int), _) => format!("'{shown}' is not an int"),
             (Some(kind), _) => format!("'{shown}' is not a {kind}"),
             (None, _) => format!("{shown}{NO_JSON}"),
         }
@@ -202,30 +203,34 @@ impl<'a> Value<'a> {
 
     /// The value as a type that a user asked for, by the rules before version 4. With `is_earlier`, by those before version 3,
     /// which cast no large integer to a double and take any digits for a time.
-    pub fn cast(&self, kind: Kind, is_earlier: bool) -> Option<Cell> {
-        let is_numeric = matches!(kind, Kind::Long | Kind::Double);
+    pub fn cast(&self, kind: ColumnKind, is_earlier: bool) -> Option<Cell> {
+        let is_numeric = matches!(kind, ColumnKind::Long | ColumnKind::Double);
         let cast_large =
-            |text: &str| if kind == Kind::Double && !is_earlier { cast::large(text) } else { None };
+            |text: &str| if kind == ColumnKind::Double && !is_earlier { cast::large(text) } else { None };
 
         match self {
-            Value::Huge(text) => cast_large(text),
-            Value::Int(number, text) => {
-                cast::number(kind, Number::Int(*number), text).or_else(|| cast_large(&number.to_string()))
+            ScannedValue::Huge(text) => cast_large(text),
+            ScannedValue::Int(number, text) => {
+                cast::number(kind, JsonNumber::Int(*number), text).or_else(|| cast_large(&number.to_string()))
             }
-            Value::Float(number, text) => cast::number(kind, Number::Float(*number), text),
-            Value::Marked(text, decimal_mark) if is_numeric => {
+            ScannedValue::Float(number, text) => cast::number(kind, JsonNumber::Float(*number), text),
+            ScannedValue::Marked(text, decimal_mark) if is_numeric => {
                 let number = cast::marked(text.trim_ascii(), (*decimal_mark)?, cast::parse)?;
                 cast::number(kind, number, text.as_bytes())
             }
-            Value::Plain(_) | Value::Padded(_) | Value::Marked(..) | Value::Code(_) | Value::Escaped(_) => {
+            ScannedValue::Plain(_)
+            | ScannedValue::Padded(_)
+            | ScannedValue::Marked(..)
+            | ScannedValue::Code(_)
+            | ScannedValue::Escaped(_) => {
                 let text = self.scalar()?;
                 if !is_earlier && cast::is_unlikely_time(kind, &text) {
                     return None;
                 }
                 cast::text(kind, &text).or_else(|| cast_large(&text))
             }
-            Value::Bool(is_true, text) if is_numeric => {
-                cast::number(kind, Number::Int(i64::from(*is_true)), text.as_bytes())
+            ScannedValue::Bool(is_true, text) if is_numeric => {
+                cast::number(kind, JsonNumber::Int(i64::from(*is_true)), text.as_bytes())
             }
             _ => None,
         }
@@ -234,7 +239,7 @@ impl<'a> Value<'a> {
     /// Whether a double column loses something of the text: digits that do not fit, or its form.
     #[inline]
     pub fn is_rounded(&self) -> bool {
-        let Value::Float(number, text) = self else { return false };
+        let ScannedValue::Float(number, text) = self else { return false };
 
         // A double gives 15 digits back, so only longer numbers need to be printed and compared.
         text.len() > 15

@@ -8,11 +8,11 @@
 //!
 //! Called by the committer of the crate `lake`, which stores the objects and proposes the result.
 
-use super::expire::{AppliedCut, Cut, Retention};
-use super::ledger::Layout;
-use super::manifest::{self, DataFile, Entry, ManifestFile, Status};
-use super::metadata::{Append, RemovedTotals, TableMetadata};
-use super::root::Root;
+use super::expire::{AppliedCut, ChainCut, SnapshotRetention};
+use super::ledger::TableLayout;
+use super::manifest::{self, DataFile, EntryStatus, ManifestEntry, ManifestFile};
+use super::metadata::{RemovedTotals, SnapshotAppend, TableMetadata};
+use super::root::RootPlan;
 use super::schema::SPEC_ID;
 use crate::columns::Columns;
 use crate::layout;
@@ -28,20 +28,17 @@ const ENTRIES_BYTES_MAX: usize = 8 << 20;
 
 /// The version of a table that a commit builds on.
 #[derive(Clone, Debug, PartialEq)]
-// RENAME: CommitBase
-pub struct Base {
+pub struct CommitBase {
     pub table: TableMetadata,
     /// Where its metadata was read from, as a URI; `None` for a table without a commit.
-    // RENAME: metadata_uri
-    pub at: Option<String>,
+    pub metadata_uri: Option<String>,
     /// Manifests of the current snapshot, in the order of its list.
     pub manifests: Vec<ManifestFile>,
 }
 
 /// What a commit changes, and the ids, time and location that only the caller knows.
 #[derive(Clone, Debug, Default, PartialEq)]
-// RENAME: CommitInput
-pub struct Addition {
+pub struct CommitInput {
     /// The table's place below the lake's root.
     pub location: String,
     /// The absolute URI of `location`.
@@ -60,26 +57,24 @@ pub struct Addition {
     pub starts: BTreeMap<i32, i64>,
     /// Next offset of every partition, after the commit.
     pub offsets: BTreeMap<i32, i64>,
-    // RENAME: retention
-    pub keep: Retention,
+    pub retention: SnapshotRetention,
     /// All typed columns of the table.
     pub columns: Columns,
     /// Entries of the manifests that `to_merge` named.
-    pub merged: BTreeMap<String, Vec<Entry>>,
+    pub merged: BTreeMap<String, Vec<ManifestEntry>>,
     /// The added files replace files with different content, so the operation is `overwrite`, not `replace`.
     pub is_overwrite: bool,
     /// From this commit on, older rows have column values that their former files lack.
     pub completes: bool,
     /// The default partition spec and sort order from now on; `None` keeps them.
-    pub layout: Option<Layout>,
+    pub layout: Option<TableLayout>,
     /// The root to add, if a first build of this commit has asked for a cut.
-    pub root: Option<Root>,
+    pub root: Option<RootPlan>,
 }
 
 /// An object to store.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: MetadataObject
-pub struct Object {
+pub struct MetadataObject {
     /// The object's path below the lake's root.
     pub path: String,
     pub bytes: Bytes,
@@ -87,21 +82,19 @@ pub struct Object {
 
 /// A commit that is built but not yet stored.
 #[derive(Clone, Debug, PartialEq)]
-// RENAME: PreparedCommit
-pub struct Prepared {
+pub struct PreparedCommit {
     /// The manifests and manifest lists in the order in which they must be stored: each names only those before it.
-    pub objects: Vec<Object>,
+    pub objects: Vec<MetadataObject>,
     /// The metadata file, to be stored after `objects`.
-    pub metadata: Object,
+    pub metadata: MetadataObject,
     /// The table after the commit.
-    pub next: Base,
+    pub next: CommitBase,
     /// It is time to cut the chain of snapshots: the commit is to be built again with a root.
-    pub cut: Option<Cut>,
+    pub cut: Option<ChainCut>,
 }
 
 /// The manifests that the next append merges: all small ones, once there are many.
-// RENAME: manifests_to_merge
-pub fn to_merge(manifests: &[ManifestFile]) -> Vec<String> {
+pub fn manifests_to_merge(manifests: &[ManifestFile]) -> Vec<String> {
     let small = manifests.iter().filter(|manifest| is_small(manifest));
     if small.clone().count() < MERGE_AT {
         return Vec::new();
@@ -117,13 +110,13 @@ fn is_small(manifest: &ManifestFile) -> bool {
 }
 
 /// An entry as a merged manifest has it, with the numbers that it inherited from `source` made explicit.
-fn carry_over(mut entry: Entry, source: &ManifestFile, addition: &Addition) -> Entry {
+fn carry_over(mut entry: ManifestEntry, source: &ManifestFile, addition: &CommitInput) -> ManifestEntry {
     if addition.removed.contains(&entry.file.path) {
-        entry.status = Status::Deleted;
+        entry.status = EntryStatus::Deleted;
         // An entry that is removed names the snapshot that removes it.
         entry.snapshot_id = Some(addition.snapshot_id);
     } else {
-        entry.status = Status::Existing;
+        entry.status = EntryStatus::Existing;
         entry.snapshot_id.get_or_insert(source.added_snapshot_id);
     }
 
@@ -133,11 +126,11 @@ fn carry_over(mut entry: Entry, source: &ManifestFile, addition: &Addition) -> E
 }
 
 /// The entries of the manifests that a commit rewrites, without those that earlier commits have deleted.
-fn merged_entries(base: &Base, addition: &Addition) -> Vec<Entry> {
+fn merged_entries(base: &CommitBase, addition: &CommitInput) -> Vec<ManifestEntry> {
     let mut merged = Vec::new();
     for manifest in &base.manifests {
         let Some(entries) = addition.merged.get(&manifest.path) else { continue };
-        for entry in entries.iter().filter(|entry| entry.status != Status::Deleted) {
+        for entry in entries.iter().filter(|entry| entry.status != EntryStatus::Deleted) {
             merged.push(carry_over(entry.clone(), manifest, addition));
         }
     }
@@ -145,7 +138,7 @@ fn merged_entries(base: &Base, addition: &Addition) -> Vec<Entry> {
 }
 
 /// Whether the next snapshot lists a manifest of the current one unchanged.
-fn stays_listed(manifest: &ManifestFile, addition: &Addition) -> bool {
+fn stays_listed(manifest: &ManifestFile, addition: &CommitInput) -> bool {
     // A manifest without files would keep its spec in the table, and so the types of that spec's columns.
     let only_holds_spec = manifest.spec_id != SPEC_ID && manifest.added_files + manifest.existing_files == 0;
     !addition.merged.contains_key(&manifest.path) && !only_holds_spec
@@ -163,10 +156,10 @@ pub(super) fn sync_marker(uuid: &str, object_number: usize) -> [u8; 16] {
 
 /// Collects the manifests and manifest lists of one commit.
 pub(super) struct CommitBuilder<'a> {
-    pub(super) addition: &'a Addition,
+    pub(super) addition: &'a CommitInput,
     /// The table's schema after the commit, which goes into each manifest's header.
     schema: serde_json::Value,
-    objects: Vec<Object>,
+    objects: Vec<MetadataObject>,
 }
 
 impl CommitBuilder<'_> {
@@ -183,14 +176,14 @@ impl CommitBuilder<'_> {
     /// Adds an object and returns its URI.
     pub(super) fn add_object(&mut self, path: String, bytes: Vec<u8>) -> String {
         let uri = self.uri(&path);
-        self.objects.push(Object { path, bytes: bytes.into() });
+        self.objects.push(MetadataObject { path, bytes: bytes.into() });
         uri
     }
 
     /// Adds as many manifests of a snapshot as the entries need: by their specs, and otherwise in their order.
     pub(super) fn add_manifests(
         &mut self,
-        entries: &[Entry],
+        entries: &[ManifestEntry],
         snapshot_id: i64,
         sequence: i64,
     ) -> Vec<ManifestFile> {
@@ -201,7 +194,7 @@ impl CommitBuilder<'_> {
 
         let mut manifests = Vec::new();
         for spec_id in spec_ids {
-            let same_spec: Vec<Entry> =
+            let same_spec: Vec<ManifestEntry> =
                 entries.iter().filter(|entry| entry.file.spec_id() == spec_id).cloned().collect();
             manifests.extend(self.add_manifests_of_one_spec(&same_spec, snapshot_id, sequence));
         }
@@ -210,11 +203,11 @@ impl CommitBuilder<'_> {
 
     fn add_manifests_of_one_spec(
         &mut self,
-        mut entries: &[Entry],
+        mut entries: &[ManifestEntry],
         snapshot_id: i64,
         sequence: i64,
     ) -> Vec<ManifestFile> {
-        let Addition { location, uuid, .. } = self.addition;
+        let CommitInput { location, uuid, .. } = self.addition;
         let mut manifests = Vec::new();
         while !entries.is_empty() {
             let (fitting, rest) = manifest::split(entries, ENTRIES_BYTES_MAX);
@@ -228,7 +221,7 @@ impl CommitBuilder<'_> {
             let bytes = manifest::write(fitting, &self.schema, self.next_sync_marker());
             let length = bytes.len();
             let uri = self.add_object(path, bytes);
-            manifests.push(ManifestFile::of(uri, length, fitting, snapshot_id, sequence));
+            manifests.push(ManifestFile::from_entries(uri, length, fitting, snapshot_id, sequence));
             entries = rest;
         }
         manifests
@@ -252,9 +245,9 @@ impl CommitBuilder<'_> {
 }
 
 /// Totals of the entries that a commit marks as deleted.
-fn removed_totals(entries: &[Entry]) -> RemovedTotals {
+fn removed_totals(entries: &[ManifestEntry]) -> RemovedTotals {
     let mut totals = RemovedTotals::default();
-    for entry in entries.iter().filter(|entry| entry.status == Status::Deleted) {
+    for entry in entries.iter().filter(|entry| entry.status == EntryStatus::Deleted) {
         totals.files += 1;
         totals.rows += entry.file.rows;
         totals.bytes += entry.file.bytes;
@@ -263,7 +256,7 @@ fn removed_totals(entries: &[Entry]) -> RemovedTotals {
 }
 
 /// Builds a commit on `base`: its manifests, its manifest list and the next metadata file.
-pub fn append(base: &Base, addition: &Addition) -> Result<Prepared, serde_json::Error> {
+pub fn append(base: &CommitBase, addition: &CommitInput) -> Result<PreparedCommit, serde_json::Error> {
     let snapshot_id = addition.snapshot_id;
     let sequence = base.table.next_sequence();
     let mut evolved = base.table.clone();
@@ -271,7 +264,8 @@ pub fn append(base: &Base, addition: &Addition) -> Result<Prepared, serde_json::
     let schema = evolved.schema_for_manifests()?.clone();
     let mut builder = CommitBuilder { addition, schema, objects: Vec::new() };
 
-    let added: Vec<Entry> = addition.files.iter().map(|file| Entry::added(file, snapshot_id)).collect();
+    let added: Vec<ManifestEntry> =
+        addition.files.iter().map(|file| ManifestEntry::added(file, snapshot_id)).collect();
     let mut manifests = builder.add_manifests(&added, snapshot_id, sequence);
     let merged = merged_entries(base, addition);
     manifests.extend(builder.add_manifests(&merged, snapshot_id, sequence));
@@ -280,7 +274,7 @@ pub fn append(base: &Base, addition: &Addition) -> Result<Prepared, serde_json::
 
     let cut =
         addition.root.as_ref().map(|root| AppliedCut { cut: root.cut, start: builder.add_root(root, base) });
-    let append = Append {
+    let append = SnapshotAppend {
         snapshot_id,
         now_ms: addition.now_ms,
         manifest_list,
@@ -295,15 +289,15 @@ pub fn append(base: &Base, addition: &Addition) -> Result<Prepared, serde_json::
         completes: addition.completes,
         cut,
     };
-    let mut table = evolved.append(&append, base.at.as_deref(), &addition.keep);
+    let mut table = evolved.append(&append, base.metadata_uri.as_deref(), &addition.retention);
     table.update_layout(addition.layout.as_ref(), &addition.files, &manifests)?;
 
     let path = layout::metadata_file(&addition.location, addition.version, &addition.uuid);
-    let (bytes, due_cut) = table.to_bytes_within(&addition.keep)?;
-    Ok(Prepared {
-        next: Base { table, at: Some(builder.uri(&path)), manifests },
+    let (bytes, due_cut) = table.to_bytes_within(&addition.retention)?;
+    Ok(PreparedCommit {
+        next: CommitBase { table, metadata_uri: Some(builder.uri(&path)), manifests },
         objects: builder.objects,
-        metadata: Object { path, bytes: bytes.into() },
+        metadata: MetadataObject { path, bytes: bytes.into() },
         // A commit cuts the chain at most once.
         cut: if addition.root.is_none() { due_cut } else { None },
     })
@@ -313,7 +307,7 @@ pub fn append(base: &Base, addition: &Addition) -> Result<Prepared, serde_json::
 mod tests {
     use super::*;
 
-    fn addition(n: i64) -> Addition {
+    fn addition(n: i64) -> CommitInput {
         let file = |p: i32| DataFile {
             path: format!("file:///lake/lipno/t/data/{p}-{n}.parquet"),
             day: n as i32 / 40,
@@ -321,7 +315,7 @@ mod tests {
             bytes: 100,
             ..DataFile::default()
         };
-        Addition {
+        CommitInput {
             location: "lipno/t".into(),
             location_uri: "file:///lake/lipno/t".into(),
             version: n as u64,
@@ -330,25 +324,29 @@ mod tests {
             now_ms: n * 60_000,
             files: vec![file(0), file(1)],
             offsets: [(0, n * 10), (1, n * 10)].into(),
-            ..Addition::default()
+            ..CommitInput::default()
         }
     }
 
-    fn base() -> Base {
+    fn base() -> CommitBase {
         let table = TableMetadata::new("u", "file:///lake/lipno/t", 0, "t", "id");
-        Base { table, at: None, manifests: vec![] }
+        CommitBase { table, metadata_uri: None, manifests: vec![] }
     }
 
     /// Every live file of a table with its sequence number, read from the objects that commits stored.
-    fn live(base: &Base, stored: &BTreeMap<String, Bytes>) -> BTreeMap<String, i64> {
-        let list = manifest::read_list(&stored[&base.table.current().unwrap().manifest_list]).unwrap();
+    fn live(base: &CommitBase, stored: &BTreeMap<String, Bytes>) -> BTreeMap<String, i64> {
+        let list =
+            manifest::read_list(&stored[&base.table.current_snapshot().unwrap().manifest_list]).unwrap();
         assert_eq!(list, base.manifests, "the list is what the next commit goes on from");
         let mut out = BTreeMap::new();
         for m in &list {
             assert_eq!(m.bytes as usize, stored[&m.path].len());
             for e in manifest::read(&stored[&m.path]).unwrap() {
                 let sequence = e.sequence_number.unwrap_or(m.sequence_number);
-                assert!(e.status == Status::Added || e.sequence_number.is_some(), "nothing to inherit from");
+                assert!(
+                    e.status == EntryStatus::Added || e.sequence_number.is_some(),
+                    "nothing to inherit from"
+                );
                 assert_eq!(out.insert(e.file.path, sequence), None, "a file is listed once");
             }
         }
@@ -361,7 +359,7 @@ mod tests {
         let mut stored = BTreeMap::<String, Bytes>::new();
         for n in 1..=200 {
             let mut a = addition(n);
-            for path in to_merge(&b.manifests) {
+            for path in manifests_to_merge(&b.manifests) {
                 let entries = manifest::read(&stored[&path]).unwrap();
                 a.merged.insert(path, entries);
             }
@@ -375,16 +373,17 @@ mod tests {
             let files = live(&b, &stored);
             assert_eq!(files.len() as i64, 2 * n);
             assert!((1..=n).all(|k| files[&format!("file:///lake/lipno/t/data/0-{k}.parquet")] == k));
-            let read: TableMetadata = serde_json::from_slice(&stored[b.at.as_ref().unwrap()]).unwrap();
+            let read: TableMetadata =
+                serde_json::from_slice(&stored[b.metadata_uri.as_ref().unwrap()]).unwrap();
             assert_eq!(read, b.table);
         }
-        assert_eq!(b.table.current().unwrap().summary["total-records"], "4000");
+        assert_eq!(b.table.current_snapshot().unwrap().summary["total-records"], "4000");
     }
 
     #[test]
     fn a_commit_without_files_moves_offsets_only() {
         let one = append(&base(), &addition(1)).unwrap();
-        let empty = Addition { files: vec![], ..addition(2) };
+        let empty = CommitInput { files: vec![], ..addition(2) };
         let two = append(&one.next, &empty).unwrap();
         assert_eq!(two.objects.len(), 1, "the list alone");
         assert_eq!(two.next.manifests, one.next.manifests);

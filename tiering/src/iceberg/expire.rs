@@ -21,7 +21,7 @@
 //! - The current snapshot always stays.
 //! - The snapshot log names exactly the existing snapshots that were once current, so that a look-up by time finds the newest at
 //!   or before that time.
-//! - A metadata file has at most `Retention::bytes` as long as a single snapshot fits, whatever the commit interval and the
+//! - A metadata file has at most `SnapshotRetention::bytes` as long as a single snapshot fits, whatever the commit interval and the
 //!   number of partitions.
 //!
 //! Called by every commit.
@@ -38,56 +38,54 @@ const METADATA_BYTES_MIN: usize = 100_000;
 
 /// Which snapshots stay (`lake.snapshot.retention.ms`, `lake.snapshots.min`, `lake.snapshot.hourly.days`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: SnapshotRetention
-pub struct Retention {
+pub struct SnapshotRetention {
     /// Age up to which the chain is kept. 0: no chain is kept and no root is made.
     pub all_ms: i64,
     /// This many of the newest snapshots stay however old they are.
-    // RENAME: min_snapshots
-    pub min: usize,
+    pub min_snapshots: usize,
     /// Age up to which the last snapshot of each hour is kept.
     pub hourly_ms: i64,
     /// The limit on the size of a metadata file.
-    // RENAME: metadata_bytes_max
-    pub bytes: usize,
+    pub metadata_bytes_max: usize,
 }
 
 const HOUR_MS: i64 = 3_600_000;
 
-impl Default for Retention {
+impl Default for SnapshotRetention {
     fn default() -> Self {
-        Retention { all_ms: 25 * HOUR_MS, min: 20, hourly_ms: 72 * HOUR_MS, bytes: METADATA_BYTES_MAX }
+        SnapshotRetention {
+            all_ms: 25 * HOUR_MS,
+            min_snapshots: 20,
+            hourly_ms: 72 * HOUR_MS,
+            metadata_bytes_max: METADATA_BYTES_MAX,
+        }
     }
 }
 
-impl Retention {
+impl SnapshotRetention {
     /// The retention for one of `tables` tables that share the metadata budget.
-    // RENAME: shared_among
-    pub fn of_one(self, tables: usize) -> Retention {
+    pub fn shared_among(self, tables: usize) -> SnapshotRetention {
         let share = ALL_METADATA_BYTES_MAX / tables.max(1);
-        Retention { bytes: share.clamp(METADATA_BYTES_MIN, METADATA_BYTES_MAX), ..self }
+        SnapshotRetention { metadata_bytes_max: share.clamp(METADATA_BYTES_MIN, METADATA_BYTES_MAX), ..self }
     }
 }
 
 /// Where a table's chain is to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: ChainCut
-pub struct Cut {
+pub struct ChainCut {
     /// The snapshot that a root stands in for. Its ancestors leave the chain, as it does.
-    // RENAME: snapshot_id
-    pub at: i64,
+    pub snapshot_id: i64,
     /// Snapshots outside the chain expire if they are older than this time.
     pub before_ms: i64,
     /// The table's files are complete at the snapshot of the cut, but not before it.
     pub is_complete: bool,
     /// With `is_complete`: the last snapshot that added rows, which stays in the chain.
-    // RENAME: last_append_id
-    pub last: Option<i64>,
+    pub last_append_id: Option<i64>,
 }
 
-impl Cut {
-    pub fn new(at: i64, before_ms: i64) -> Cut {
-        Cut { at, before_ms, is_complete: false, last: None }
+impl ChainCut {
+    pub fn new(at: i64, before_ms: i64) -> ChainCut {
+        ChainCut { snapshot_id: at, before_ms, is_complete: false, last_append_id: None }
     }
 }
 
@@ -102,7 +100,7 @@ pub struct ChainStart {
 /// A cut that a commit makes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppliedCut {
-    pub cut: Cut,
+    pub cut: ChainCut,
     /// `None` if no root is made.
     pub start: Option<ChainStart>,
 }
@@ -143,7 +141,7 @@ impl TableMetadata {
 
         // No chain is longer than the list: a damaged one that runs in a circle ends.
         let mut chain: Vec<&Snapshot> =
-            std::iter::successors(self.current(), parent).take(self.snapshots.len()).collect();
+            std::iter::successors(self.current_snapshot(), parent).take(self.snapshots.len()).collect();
         chain.reverse();
         chain
     }
@@ -162,13 +160,13 @@ impl TableMetadata {
     }
 
     /// Drops the snapshots that need not stay. With a cut, the chain begins at its root, or at a missing parent if there is none.
-    pub fn expire(&mut self, now_ms: i64, retention: &Retention, cut: Option<&AppliedCut>) {
+    pub fn expire(&mut self, now_ms: i64, retention: &SnapshotRetention, cut: Option<&AppliedCut>) {
         if let Some(applied) = cut {
             self.begin_chain(applied);
         }
         self.separate_times();
 
-        let chain_len_max = if retention.all_ms == 0 { retention.min } else { usize::MAX };
+        let chain_len_max = if retention.all_ms == 0 { retention.min_snapshots } else { usize::MAX };
         let before_ms = cut.map_or(i64::MIN, |applied| applied.cut.before_ms);
         let mut kept_ids = self.kept_for_time_travel(now_ms, retention, before_ms);
         kept_ids.extend(self.chain().iter().rev().take(chain_len_max).map(|snapshot| snapshot.snapshot_id));
@@ -186,7 +184,12 @@ impl TableMetadata {
     }
 
     /// The ids of the snapshots that stay even outside the chain. None of them is older than `before_ms`.
-    fn kept_for_time_travel(&self, now_ms: i64, retention: &Retention, before_ms: i64) -> BTreeSet<i64> {
+    fn kept_for_time_travel(
+        &self,
+        now_ms: i64,
+        retention: &SnapshotRetention,
+        before_ms: i64,
+    ) -> BTreeSet<i64> {
         let may_stay = |snapshot: &Snapshot| snapshot.timestamp_ms >= before_ms;
         let mut kept_ids = BTreeSet::new();
 
@@ -246,7 +249,7 @@ impl TableMetadata {
 
     /// Puts a root in the place of the snapshot that it stands in for.
     fn begin_chain(&mut self, applied: &AppliedCut) {
-        let cut_id = applied.cut.at;
+        let cut_id = applied.cut.snapshot_id;
         let Some(position) = self.snapshots.iter().position(|snapshot| snapshot.snapshot_id == cut_id) else {
             return;
         };
@@ -316,13 +319,13 @@ impl TableMetadata {
     }
 
     /// Whether the metadata leaves a quarter of its limit free, so that the next commits need not shrink it again.
-    fn is_well_below_limit(&self, retention: &Retention) -> bool {
-        serde_json::to_vec(self).is_ok_and(|bytes| bytes.len() <= retention.bytes / 4 * 3)
+    fn is_well_below_limit(&self, retention: &SnapshotRetention) -> bool {
+        serde_json::to_vec(self).is_ok_and(|bytes| bytes.len() <= retention.metadata_bytes_max / 4 * 3)
     }
 
     /// Expires more snapshots before the chain, until the metadata is well below its limit. If that is not enough, it changes
     /// nothing and returns false.
-    fn shrink_before_root(&mut self, now_ms: i64, retention: &Retention) -> bool {
+    fn shrink_before_root(&mut self, now_ms: i64, retention: &SnapshotRetention) -> bool {
         if self.before_root().is_empty() {
             return false;
         }
@@ -333,7 +336,7 @@ impl TableMetadata {
             let hourly_ms = retention.hourly_ms / 4 * quarters;
 
             let mut trial = self.clone();
-            trial.expire(now_ms, &Retention { all_ms, hourly_ms, ..*retention }, None);
+            trial.expire(now_ms, &SnapshotRetention { all_ms, hourly_ms, ..*retention }, None);
             if trial.is_well_below_limit(retention) {
                 *self = trial;
                 return true;
@@ -346,11 +349,13 @@ impl TableMetadata {
     /// oversized metadata is trimmed at once.
     pub fn to_bytes_within(
         &mut self,
-        retention: &Retention,
-    ) -> Result<(Vec<u8>, Option<Cut>), serde_json::Error> {
+        retention: &SnapshotRetention,
+    ) -> Result<(Vec<u8>, Option<ChainCut>), serde_json::Error> {
         let now_ms = self.last_updated_ms;
         let mut bytes = serde_json::to_vec(self)?;
-        if bytes.len() > retention.bytes && retention.all_ms > 0 && self.shrink_before_root(now_ms, retention)
+        if bytes.len() > retention.metadata_bytes_max
+            && retention.all_ms > 0
+            && self.shrink_before_root(now_ms, retention)
         {
             bytes = serde_json::to_vec(self)?;
         }
@@ -365,9 +370,9 @@ impl TableMetadata {
     }
 
     /// Where to cut the chain, if a cut is due.
-    fn cut_due(&self, now_ms: i64, retention: &Retention, metadata_bytes: usize) -> Option<Cut> {
+    fn cut_due(&self, now_ms: i64, retention: &SnapshotRetention, metadata_bytes: usize) -> Option<ChainCut> {
         let chain = self.chain();
-        if metadata_bytes > retention.bytes {
+        if metadata_bytes > retention.metadata_bytes_max {
             return self.cut_for_size(now_ms, retention, &chain);
         }
         if retention.all_ms == 0 {
@@ -377,11 +382,16 @@ impl TableMetadata {
     }
 
     /// The cut that keeps the longest chain with the metadata well below its limit, or else the deepest one.
-    fn cut_for_size(&self, now_ms: i64, retention: &Retention, chain: &[&Snapshot]) -> Option<Cut> {
+    fn cut_for_size(
+        &self,
+        now_ms: i64,
+        retention: &SnapshotRetention,
+        chain: &[&Snapshot],
+    ) -> Option<ChainCut> {
         let mut deepest = None;
         for step in shrink_steps(now_ms, retention, chain.len()) {
             let Some(&snapshot) = chain.iter().nth_back(step.chain_len) else { continue };
-            let cut = Cut::new(snapshot.snapshot_id, step.before_ms);
+            let cut = ChainCut::new(snapshot.snapshot_id, step.before_ms);
 
             // Only the size matters here, so a copy of the snapshot serves as its root.
             let root = Snapshot { snapshot_id: 0, parent_snapshot_id: None, ..snapshot.clone() };
@@ -398,8 +408,8 @@ impl TableMetadata {
 }
 
 /// The ways to shrink metadata whose chain has `len` snapshots, the mildest first.
-fn shrink_steps(now_ms: i64, retention: &Retention, len: usize) -> Vec<ShrinkStep> {
-    let min_len = retention.min.max(1);
+fn shrink_steps(now_ms: i64, retention: &SnapshotRetention, len: usize) -> Vec<ShrinkStep> {
+    let min_len = retention.min_snapshots.max(1);
     let mut steps = Vec::new();
 
     // First only the chain gets shorter.
@@ -425,8 +435,8 @@ fn shrink_steps(now_ms: i64, retention: &Retention, len: usize) -> Vec<ShrinkSte
 }
 
 /// The cut at the newest snapshot that is too old for the chain, if enough are or the chain lacks a root.
-fn cut_for_age(now_ms: i64, retention: &Retention, chain: &[&Snapshot]) -> Option<Cut> {
-    let beyond_minimum = chain.iter().take(chain.len().saturating_sub(retention.min.max(1)));
+fn cut_for_age(now_ms: i64, retention: &SnapshotRetention, chain: &[&Snapshot]) -> Option<ChainCut> {
+    let beyond_minimum = chain.iter().take(chain.len().saturating_sub(retention.min_snapshots.max(1)));
     let old_count = beyond_minimum.take_while(|snapshot| snapshot.age_ms(now_ms) > retention.all_ms).count();
 
     // A root replaces one snapshot and costs an entry for every file of the table, so do not cut for only a few.
@@ -439,11 +449,11 @@ fn cut_for_age(now_ms: i64, retention: &Retention, chain: &[&Snapshot]) -> Optio
     // The newest snapshot has not been stored yet.
     let (_, stored) = chain.split_last()?;
     let snapshot = stored.get(old_count.saturating_sub(1))?;
-    Some(Cut::new(snapshot.snapshot_id, i64::MIN))
+    Some(ChainCut::new(snapshot.snapshot_id, i64::MIN))
 }
 
 /// Where a chain is to begin because the files there are complete, and those before are not.
-fn cut_for_completed_files(chain: &[&Snapshot]) -> Option<Cut> {
+fn cut_for_completed_files(chain: &[&Snapshot]) -> Option<ChainCut> {
     // The newest snapshot has not been stored yet.
     let (_, stored) = chain.split_last()?;
     let marked = stored.iter().rposition(|snapshot| snapshot.summary.contains_key(COMPLETED))?;
@@ -451,8 +461,8 @@ fn cut_for_completed_files(chain: &[&Snapshot]) -> Option<Cut> {
     // If the marked snapshot is an append, the files were already complete at its parent.
     let first_complete = if stored.get(marked)?.is_append() { marked.checked_sub(1)? } else { marked };
     let up_to_cut = stored.get(..=first_complete)?;
-    let cut = Cut::new(up_to_cut.last()?.snapshot_id, i64::MIN);
-    Some(Cut { is_complete: true, last: last_append_with_rows(up_to_cut), ..cut })
+    let cut = ChainCut::new(up_to_cut.last()?.snapshot_id, i64::MIN);
+    Some(ChainCut { is_complete: true, last_append_id: last_append_with_rows(up_to_cut), ..cut })
 }
 
 /// The id of the newest snapshot that added rows, unless a later one has changed or removed any.

@@ -1,8 +1,8 @@
 //! Histories of tables over days, judged as readers judge them: by the log, and along the chain.
 
-use super::super::metadata::{Append, ROOT};
+use super::super::metadata::{ROOT, SnapshotAppend};
 use super::*;
-use crate::columns::{Column, Columns, Kind};
+use crate::columns::{Column, ColumnKind, Columns};
 
 const SECOND_MS: i64 = 1_000;
 const MINUTE_MS: i64 = 60 * SECOND_MS;
@@ -11,10 +11,10 @@ fn new_table() -> TableMetadata {
     TableMetadata::new("0a1b2c3d-0000-4000-8000-000000000001", "file:///lake/lipno/t", 1_000, "t", "id")
 }
 
-fn append(n: i64, now_ms: i64) -> Append {
+fn append(n: i64, now_ms: i64) -> SnapshotAppend {
     // Ids as long as real ones.
     let snapshot_id = i64::MAX / 2 + n;
-    Append {
+    SnapshotAppend {
         snapshot_id,
         now_ms,
         manifest_list: format!(
@@ -24,17 +24,18 @@ fn append(n: i64, now_ms: i64) -> Append {
         rows: 10,
         bytes: 100,
         offsets: BTreeMap::from([(0, n * 10), (7, 3)]),
-        ..Append::default()
+        ..SnapshotAppend::default()
     }
 }
 
 const AT: Option<&str> = Some("file:///lake/lipno/t/metadata/00001-0a1b2c3d.json");
 
 /// What the committer does when a cut is due; the length of the metadata.
-fn cut(table: &mut TableMetadata, keep: &Retention) -> usize {
+fn cut(table: &mut TableMetadata, keep: &SnapshotRetention) -> usize {
     let (bytes, due) = table.to_bytes_within(keep).unwrap();
     let Some(due) = due else { return bytes.len() };
-    let old = table.snapshots.iter().find(|snapshot| snapshot.snapshot_id == due.at).unwrap().clone();
+    let old =
+        table.snapshots.iter().find(|snapshot| snapshot.snapshot_id == due.snapshot_id).unwrap().clone();
     let summary = [("operation", "append"), ("total-records", "1000000"), (ROOT, "1")];
     let root = Snapshot {
         snapshot_id: old.snapshot_id ^ (1 << 61),
@@ -53,7 +54,7 @@ fn cut(table: &mut TableMetadata, keep: &Retention) -> usize {
 /// Commits at these intervals for so long, with the largest metadata that a commit left.
 fn history(every_ms: i64, for_ms: i64, looks: i64) -> (TableMetadata, usize) {
     let mut table = new_table();
-    let keep = Retention::default();
+    let keep = SnapshotRetention::default();
     let mut largest = 0;
     for n in 1..=for_ms / every_ms {
         table = table.append(&append(n, n * every_ms), AT, &keep);
@@ -119,10 +120,10 @@ fn commits_of_a_second_each_keep_as_many_as_there_is_room_for() {
 #[test]
 fn many_partitions_cost_no_history() {
     let mut table = new_table();
-    let keep = Retention::default();
+    let keep = SnapshotRetention::default();
     let before = |n: i64| (0..10_000).map(|p| (p, 1_000_000 * n)).collect::<BTreeMap<i32, i64>>();
     for n in 1..=300 {
-        table = table.append(&Append { offsets: before(n), ..append(n, n * MINUTE_MS) }, AT, &keep);
+        table = table.append(&SnapshotAppend { offsets: before(n), ..append(n, n * MINUTE_MS) }, AT, &keep);
         if n % 20 == 0 {
             assert!(cut(&mut table, &keep) <= METADATA_BYTES_MAX);
         }
@@ -133,18 +134,18 @@ fn many_partitions_cost_no_history() {
 
 #[test]
 fn schemas_that_keep_changing_take_the_room_of_snapshots() {
-    let keep = Retention::default();
+    let keep = SnapshotRetention::default();
     let column = |i: i32| Column {
         id: 100 + i,
         name: format!("a_column_with_a_name_{i}"),
         path: vec![format!("a_column_with_a_name_{i}")],
-        kind: Kind::Long,
+        kind: ColumnKind::Long,
         ..Column::default()
     };
     let mut table = new_table();
     for n in 1..=256i64 {
         let columns = Columns::new((0..n as i32).map(column).collect());
-        table = table.append(&Append { columns, ..append(n, n * 10_000) }, AT, &keep);
+        table = table.append(&SnapshotAppend { columns, ..append(n, n * 10_000) }, AT, &keep);
         let bytes = cut(&mut table, &keep);
         assert!(bytes <= METADATA_BYTES_MAX, "{n}: {bytes}");
         assert_eq!(table.chain()[0].parent_snapshot_id, None);
@@ -155,7 +156,7 @@ fn schemas_that_keep_changing_take_the_room_of_snapshots() {
 
 #[test]
 fn a_table_among_very_many_has_a_small_file() {
-    let keep = Retention::default().of_one(10_000);
+    let keep = SnapshotRetention::default().shared_among(10_000);
     let mut table = new_table();
     for n in 1..=3 * 24 * 60 {
         table = table.append(&append(n, n * MINUTE_MS), AT, &keep);
@@ -165,12 +166,12 @@ fn a_table_among_very_many_has_a_small_file() {
     }
     assert!(table.chain().len() >= 60, "{}", table.chain().len());
     assert!(as_of(&table, table.last_updated_ms - 71 * HOUR_MS).is_some());
-    assert_eq!(Retention::default().of_one(10), Retention::default());
+    assert_eq!(SnapshotRetention::default().shared_among(10), SnapshotRetention::default());
 }
 
 #[test]
 fn tables_of_earlier_releases_get_their_log_and_a_root() {
-    let keep = Retention::default();
+    let keep = SnapshotRetention::default();
     let mut table = new_table();
     for n in 1..=200 {
         table = table.append(&append(n, n * 20 * MINUTE_MS), None, &keep);
@@ -194,14 +195,14 @@ fn tables_of_earlier_releases_get_their_log_and_a_root() {
 
 #[test]
 fn few_commits_all_stay_and_the_current_one_always() {
-    let keep = Retention::default();
+    let keep = SnapshotRetention::default();
     let mut table = new_table();
     for n in 1..=20 {
         table = table.append(&append(n, n * 40 * 24 * HOUR_MS), None, &keep);
         cut(&mut table, &keep);
     }
     assert_eq!(table.snapshots.len(), 20, "however old");
-    let nothing = Retention { all_ms: 0, min: 0, hourly_ms: 0, ..keep };
+    let nothing = SnapshotRetention { all_ms: 0, min_snapshots: 0, hourly_ms: 0, ..keep };
     table.expire(i64::MAX, &nothing, None);
     assert_eq!(
         table.snapshots.iter().map(|snapshot| snapshot.snapshot_id).collect::<Vec<_>>(),
@@ -212,7 +213,7 @@ fn few_commits_all_stay_and_the_current_one_always() {
 #[test]
 fn a_time_that_may_be_asked_for_has_what_was_there_then() {
     let mut table = new_table();
-    let keep = Retention::default();
+    let keep = SnapshotRetention::default();
 
     // Thirty commits each night, as a nightly job makes them.
     for n in 0..30 * 10 {
@@ -233,7 +234,7 @@ fn a_time_that_may_be_asked_for_has_what_was_there_then() {
 
 #[test]
 fn no_two_snapshots_share_a_time_whatever_the_clock_does() {
-    let keep = Retention::default();
+    let keep = SnapshotRetention::default();
     let begin = 1_800_000_000_000;
 
     // DuckDB sorts the log by time, and leaves equal ones in any order.
@@ -247,7 +248,7 @@ fn no_two_snapshots_share_a_time_whatever_the_clock_does() {
     for back in [30 * SECOND_MS, HOUR_MS] {
         let table = table.clone().append(&append(21, begin - back), AT, &keep);
         assert!(is_ordered(&table), "{back}");
-        assert_eq!(as_of(&table, begin - back), table.current(), "{back}");
+        assert_eq!(as_of(&table, begin - back), table.current_snapshot(), "{back}");
     }
 
     for snapshot in &mut table.snapshots {

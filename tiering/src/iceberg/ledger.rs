@@ -12,7 +12,7 @@
 use super::manifest::{DataFile, ManifestFile};
 use super::metadata::TableMetadata;
 use super::schema::{self, PARTITION_FIELD_ID, SORT_ORDER_ID, SPEC_ID};
-use super::spec::{Field, SortKey, SortOrder, Spec};
+use super::spec::{PartitionField, PartitionSpec, SortKey, SortOrder};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -24,42 +24,40 @@ const FORMER_MAX: usize = 64;
 
 /// A table's partition fields, still without ids, and its sort keys. Both are empty for a table that is not arranged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: TableLayout
-pub struct Layout {
-    pub fields: Vec<Field>,
+pub struct TableLayout {
+    pub fields: Vec<PartitionField>,
     pub keys: Vec<SortKey>,
 }
 
 /// The partition specs and sort orders that users have chosen for a table, and the ids given out so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: LayoutLedger
-pub struct Ledger {
+pub struct LayoutLedger {
     /// Each spec with the sequence number of the last snapshot that has a manifest of it. The pairs are stored as JSON arrays.
-    specs: Vec<(Spec, i64)>,
+    specs: Vec<(PartitionSpec, i64)>,
     orders: Vec<SortOrder>,
     /// Current and former partition fields, the most recently used one last.
-    fields: Vec<Field>,
+    fields: Vec<PartitionField>,
     last_spec_id: i32,
     last_order_id: i32,
 }
 
 /// Whether two partition fields apply the same transform to the same column.
-fn is_alike(one: &Field, other: &Field) -> bool {
+fn is_alike(one: &PartitionField, other: &PartitionField) -> bool {
     one.source == other.source && one.transform == other.transform
 }
 
 /// Whether a schema gives the field's name to another column, such as the one that its own has replaced.
-fn is_name_taken(field: &Field, schemas: &[Value]) -> bool {
+fn is_name_taken(field: &PartitionField, schemas: &[Value]) -> bool {
     let mut columns = schemas.iter().filter_map(|schema| schema["fields"].as_array()).flatten();
     columns.any(|column| column["name"] == field.name && column["id"] != field.source)
 }
 
-impl Ledger {
-    fn all_specs(&self) -> impl Iterator<Item = &Spec> {
+impl LayoutLedger {
+    fn all_specs(&self) -> impl Iterator<Item = &PartitionSpec> {
         self.specs.iter().map(|(spec, _)| spec)
     }
 
-    pub fn spec(&self, id: i32) -> Option<&Spec> {
+    pub fn spec(&self, id: i32) -> Option<&PartitionSpec> {
         self.all_specs().find(|spec| spec.id == id)
     }
 
@@ -80,7 +78,7 @@ impl Ledger {
     }
 
     /// Gives a partition field its former id or else a new one, and a name that no other column in `schemas` has.
-    fn register_field(&mut self, field: &mut Field, schemas: &[Value], last_field_id: &mut i32) {
+    fn register_field(&mut self, field: &mut PartitionField, schemas: &[Value], last_field_id: &mut i32) {
         let position = self.fields.iter().position(|former| is_alike(former, field));
         let former = position.map(|position| self.fields.remove(position));
 
@@ -99,7 +97,12 @@ impl Ledger {
     }
 
     /// Returns the id of the spec with these fields, which is added if it is new. `schemas` are all that the table keeps.
-    fn register_spec(&mut self, wanted: &[Field], schemas: &[Value], last_field_id: &mut i32) -> i32 {
+    fn register_spec(
+        &mut self,
+        wanted: &[PartitionField],
+        schemas: &[Value],
+        last_field_id: &mut i32,
+    ) -> i32 {
         if wanted.is_empty() {
             return SPEC_ID;
         }
@@ -113,7 +116,7 @@ impl Ledger {
         }
 
         self.last_spec_id += 1;
-        self.specs.push((Spec { id: self.last_spec_id, fields }, 0));
+        self.specs.push((PartitionSpec { id: self.last_spec_id, fields }, 0));
         self.last_spec_id
     }
 
@@ -162,12 +165,12 @@ impl Ledger {
 
 impl TableMetadata {
     /// Reads the ledger from the table's properties; `None` for a table that was never to be arranged.
-    pub fn ledger(&self) -> Result<Option<Ledger>, serde_json::Error> {
+    pub fn ledger(&self) -> Result<Option<LayoutLedger>, serde_json::Error> {
         self.properties.get(PROPERTY).map(|text| serde_json::from_str(text)).transpose()
     }
 
     /// Whether the default spec and order are those of `wanted`.
-    pub fn has_layout(&self, ledger: &Ledger, wanted: &Layout) -> bool {
+    pub fn has_layout(&self, ledger: &LayoutLedger, wanted: &TableLayout) -> bool {
         let fields = ledger.spec(self.default_spec_id).map_or(&[][..], |spec| &spec.fields);
         fields.len() == wanted.fields.len()
             && fields.iter().zip(&wanted.fields).all(|(field, wanted)| is_alike(field, wanted))
@@ -178,14 +181,14 @@ impl TableMetadata {
     /// stays. `added` are the commit's files, and `manifests` are all of its snapshot.
     pub(super) fn update_layout(
         &mut self,
-        wanted: Option<&Layout>,
+        wanted: Option<&TableLayout>,
         added: &[DataFile],
         manifests: &[ManifestFile],
     ) -> Result<(), serde_json::Error> {
-        let needs_ledger = wanted.is_some_and(|wanted| *wanted != Layout::default());
+        let needs_ledger = wanted.is_some_and(|wanted| *wanted != TableLayout::default());
         let mut ledger = match self.ledger()? {
             Some(ledger) => ledger,
-            None if needs_ledger => Ledger::default(),
+            None if needs_ledger => LayoutLedger::default(),
             None => return Ok(()),
         };
 
@@ -216,7 +219,7 @@ impl TableMetadata {
     }
 
     /// Stores the ledger as a property, and lists its specs and orders after the built-in one of each.
-    fn store_ledger(&mut self, ledger: &Ledger) -> Result<(), serde_json::Error> {
+    fn store_ledger(&mut self, ledger: &LayoutLedger) -> Result<(), serde_json::Error> {
         self.partition_specs.truncate(1);
         for spec in ledger.all_specs() {
             self.partition_specs.push(json!({ "spec-id": spec.id, "fields": spec.fields_json() }));
@@ -233,25 +236,30 @@ impl TableMetadata {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::columns::{Column, Columns, Kind};
-    use crate::iceberg::expire::Retention;
-    use crate::iceberg::metadata::Append;
+    use crate::columns::{Column, ColumnKind, Columns};
+    use crate::iceberg::expire::SnapshotRetention;
+    use crate::iceberg::metadata::SnapshotAppend;
     use crate::iceberg::transform::Transform;
 
-    fn by(sources: &[i32], sorted: &[i32]) -> Layout {
-        let field = |source: &i32| Field {
+    fn by(sources: &[i32], sorted: &[i32]) -> TableLayout {
+        let field = |source: &i32| PartitionField {
             id: 0,
             name: format!("c{source}"),
             source: *source,
-            kind: Kind::Long,
+            kind: ColumnKind::Long,
             transform: Transform::Identity,
         };
         let keys = sorted.iter().map(|source| SortKey { source: *source, is_descending: true }).collect();
-        Layout { fields: sources.iter().map(field).collect(), keys }
+        TableLayout { fields: sources.iter().map(field).collect(), keys }
     }
 
     /// Commits with these columns and with manifests of these specs. The table keeps two snapshots.
-    fn commit(table: TableMetadata, wanted: Option<Layout>, columns: &[i32], specs: &[i32]) -> TableMetadata {
+    fn commit(
+        table: TableMetadata,
+        wanted: Option<TableLayout>,
+        columns: &[i32],
+        specs: &[i32],
+    ) -> TableMetadata {
         let one = |id: &i32| Column {
             id: *id,
             name: format!("c{id}"),
@@ -260,9 +268,10 @@ mod tests {
         };
         let n = table.next_sequence();
         let columns = Columns::new(columns.iter().map(one).collect());
-        let keep = Retention { all_ms: 0, min: 2, hourly_ms: 0, ..Retention::default() };
+        let keep =
+            SnapshotRetention { all_ms: 0, min_snapshots: 2, hourly_ms: 0, ..SnapshotRetention::default() };
         let mut table = table.append(
-            &Append { snapshot_id: n, now_ms: n * 1_000, columns, ..Append::default() },
+            &SnapshotAppend { snapshot_id: n, now_ms: n * 1_000, columns, ..SnapshotAppend::default() },
             None,
             &keep,
         );
@@ -279,7 +288,7 @@ mod tests {
     fn a_spec_leaves_with_its_last_snapshot_and_its_field_keeps_its_id() {
         let all = [100, 101];
         let mut table =
-            commit(TableMetadata::new("u", "l", 0, "t", "id"), Some(Layout::default()), &all, &[0]);
+            commit(TableMetadata::new("u", "l", 0, "t", "id"), Some(TableLayout::default()), &all, &[0]);
         assert_eq!(table.ledger().unwrap(), None);
         table = commit(table, Some(by(&[100], &[])), &all, &[0, 1]);
         assert_eq!(
@@ -295,7 +304,7 @@ mod tests {
             table.partition_specs[2]["fields"].as_array().unwrap().iter().map(|f| f["field-id"].clone());
         assert_eq!((table.default_spec_id, Vec::from_iter(ids)), (3, vec![json!(1002), json!(1001)]));
         assert!(table.has_layout(&table.ledger().unwrap().unwrap(), &by(&[101, 100], &[])));
-        assert_eq!(commit(table, Some(Layout::default()), &all, &[2]).default_spec_id, 0);
+        assert_eq!(commit(table, Some(TableLayout::default()), &all, &[2]).default_spec_id, 0);
     }
 
     #[test]

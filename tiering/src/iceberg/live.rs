@@ -8,8 +8,8 @@
 //!
 //! Pure; called by the loads of the crate `lake`.
 
-use super::commit::{Base, Object, sync_marker};
-use super::manifest::{self, DataFile, Entry, ManifestFile};
+use super::commit::{CommitBase, MetadataObject, sync_marker};
+use super::manifest::{self, DataFile, ManifestEntry, ManifestFile};
 use super::metadata::{MAIN, OFFSETS, STARTS, Snapshot, SnapshotRef, TableMetadata, offsets_text};
 use crate::layout;
 use bytes::Bytes;
@@ -20,8 +20,7 @@ const PAST_MS: i64 = 3_600_000;
 
 /// What a live table adds to its committed version.
 #[derive(Clone, Debug, Default)]
-// RENAME: LiveAddition
-pub struct Addition {
+pub struct LiveAddition {
     /// The committed table's place below the lake's root.
     pub location: String,
     /// The committed table's name in the catalog.
@@ -38,18 +37,16 @@ pub struct Addition {
 
 /// One state of a live table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: LiveTableState
-pub struct State {
+pub struct LiveTableState {
     /// The URI of a metadata file with the same rows.
     pub location: String,
     pub metadata: Bytes,
     /// The objects to store, in any order, before the metadata is given out.
-    pub objects: Vec<Object>,
+    pub objects: Vec<MetadataObject>,
 }
 
 /// Drops all of a table's history, and the schemas that only the history needs.
-// RENAME: drop_history
-pub fn without_history(table: &mut TableMetadata) {
+pub fn drop_history(table: &mut TableMetadata) {
     table.schemas.retain(|schema| schema["schema-id"] == table.current_schema_id);
     table.snapshots.retain(|snapshot| Some(snapshot.snapshot_id) == table.current_snapshot_id);
     table.snapshot_log = Vec::new();
@@ -57,7 +54,7 @@ pub fn without_history(table: &mut TableMetadata) {
 }
 
 /// Builds the state of a live table from its committed version `base`, which has no history.
-pub fn state(base: &Base, addition: &Addition) -> Result<State, serde_json::Error> {
+pub fn state(base: &CommitBase, addition: &LiveAddition) -> Result<LiveTableState, serde_json::Error> {
     let mut table = base.table.clone();
     let comment =
         format!("A live table has no history. For time travel and streams, use {}.", addition.committed_name);
@@ -68,7 +65,7 @@ pub fn state(base: &Base, addition: &Addition) -> Result<State, serde_json::Erro
 
     let mut objects = Vec::new();
     let adds_nothing = addition.files.is_empty() && base.table.offsets().as_ref() == Some(&addition.offsets);
-    let (snapshot_id, manifest_list) = match base.table.current() {
+    let (snapshot_id, manifest_list) = match base.table.current_snapshot() {
         Some(committed) if adds_nothing => (committed.snapshot_id, committed.manifest_list.clone()),
         _ => {
             table.last_sequence_number += 1;
@@ -90,25 +87,25 @@ pub fn state(base: &Base, addition: &Addition) -> Result<State, serde_json::Erro
 
     let metadata = Bytes::from(serde_json::to_vec(&table)?);
     if objects.is_empty()
-        && let Some(location) = base.at.clone()
+        && let Some(location) = base.metadata_uri.clone()
     {
-        return Ok(State { location, metadata, objects });
+        return Ok(LiveTableState { location, metadata, objects });
     }
 
     // The metadata is also stored, because Spark's executors read the file.
     let path = layout::live_object(&addition.location, &addition.uuid, ".metadata.json");
     let location = object_uri(base, addition, &path);
-    objects.push(Object { path, bytes: metadata.clone() });
-    Ok(State { location, metadata, objects })
+    objects.push(MetadataObject { path, bytes: metadata.clone() });
+    Ok(LiveTableState { location, metadata, objects })
 }
 
-fn object_uri(base: &Base, addition: &Addition, path: &str) -> String {
+fn object_uri(base: &CommitBase, addition: &LiveAddition, path: &str) -> String {
     let within_table = path.strip_prefix(&addition.location).unwrap_or(path);
     format!("{}{within_table}", base.table.location)
 }
 
 /// The summary of the live snapshot, whose totals count the committed files and the live ones.
-fn summary(committed: &TableMetadata, addition: &Addition) -> BTreeMap<String, String> {
+fn summary(committed: &TableMetadata, addition: &LiveAddition) -> BTreeMap<String, String> {
     let mut summary = BTreeMap::from([
         ("operation".into(), "overwrite".into()),
         (OFFSETS.into(), offsets_text(&addition.offsets)),
@@ -129,23 +126,24 @@ fn summary(committed: &TableMetadata, addition: &Addition) -> BTreeMap<String, S
 
 /// Adds the manifest of the live files, if there are any, and the manifest list to `objects`. Returns the list's URI.
 fn add_manifests(
-    base: &Base,
-    addition: &Addition,
-    objects: &mut Vec<Object>,
+    base: &CommitBase,
+    addition: &LiveAddition,
+    objects: &mut Vec<MetadataObject>,
 ) -> Result<String, serde_json::Error> {
-    let Addition { location, uuid, .. } = addition;
+    let LiveAddition { location, uuid, .. } = addition;
     let snapshot_id = addition.snapshot_id;
     let sequence = base.table.next_sequence();
 
     let mut manifests = Vec::new();
-    let entries: Vec<Entry> = addition.files.iter().map(|file| Entry::added(file, snapshot_id)).collect();
+    let entries: Vec<ManifestEntry> =
+        addition.files.iter().map(|file| ManifestEntry::added(file, snapshot_id)).collect();
     if !entries.is_empty() {
         let schema = base.table.schema_for_manifests()?;
         let path = layout::live_object(location, uuid, "-m0.avro");
         let uri = object_uri(base, addition, &path);
         let bytes = manifest::write(&entries, schema, sync_marker(uuid, 0));
-        manifests.push(ManifestFile::of(uri, bytes.len(), &entries, snapshot_id, sequence));
-        objects.push(Object { path, bytes: bytes.into() });
+        manifests.push(ManifestFile::from_entries(uri, bytes.len(), &entries, snapshot_id, sequence));
+        objects.push(MetadataObject { path, bytes: bytes.into() });
     }
     manifests.extend_from_slice(&base.manifests);
 
@@ -153,6 +151,6 @@ fn add_manifests(
     let uri = object_uri(base, addition, &path);
     let offsets = [(OFFSETS.to_string(), offsets_text(&addition.offsets))].into();
     let bytes = manifest::write_list(&manifests, snapshot_id, None, sequence, sync_marker(uuid, 1), &offsets);
-    objects.push(Object { path, bytes: bytes.into() });
+    objects.push(MetadataObject { path, bytes: bytes.into() });
     Ok(uri)
 }

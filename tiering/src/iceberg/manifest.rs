@@ -12,10 +12,10 @@
 
 use super::avro::{AvroDecoder, AvroEncoder, AvroError, read_file, write_file};
 use super::schema;
-use super::spec::{FieldSummary, Partition, Spec};
+use super::spec::{FieldSummary, FilePartition, PartitionSpec};
 use super::transform;
-use crate::columns::Kind;
-use crate::layout::ArrangedName;
+use crate::columns::ColumnKind;
+use crate::layout::ArrangedFileName;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ use std::sync::{Arc, LazyLock};
 /// The `day` of a file in a table without partitions.
 pub const NO_DAY: i32 = i32::MIN;
 
-/// Key in the header of a manifest of a user's spec: that `Spec` as JSON, because Iceberg's own keys lack the types.
+/// Key in the header of a manifest of a user's spec: that `PartitionSpec` as JSON, because Iceberg's own keys lack the types.
 const SPEC: &str = "lipno.spec";
 
 /// The `content` of a data file, and of a manifest of data files. Other values stand for delete files.
@@ -32,8 +32,7 @@ const CONTENT_DATA: i32 = 0;
 
 /// What the snapshot that wrote a manifest did with the file of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: EntryStatus
-pub enum Status {
+pub enum EntryStatus {
     Existing = 0,
     Added = 1,
     Deleted = 2,
@@ -56,7 +55,7 @@ pub struct DataFile {
     pub splits: Vec<i64>,
     /// `None`: it is of spec 0. Like `order`, it is not sent to other brokers, which get only ordered files.
     #[serde(skip)]
-    pub partition: Option<Partition>,
+    pub partition: Option<FilePartition>,
     /// The id of its sort order; `None` for that of Kafka partition and offset.
     #[serde(skip)]
     pub order: Option<i32>,
@@ -65,7 +64,7 @@ pub struct DataFile {
 impl DataFile {
     /// Whether the file was written by `crate::arrange`, and so shares its ranges of offsets with other files.
     pub fn is_arranged(&self) -> bool {
-        ArrangedName::parse(&self.path).is_some()
+        ArrangedFileName::parse(&self.path).is_some()
     }
 
     pub fn spec_id(&self) -> i32 {
@@ -74,45 +73,44 @@ impl DataFile {
 }
 
 /// The spec of a manifest's files, unless that is spec 0.
-fn spec_of(entries: &[Entry]) -> Option<&Spec> {
+fn spec_of(entries: &[ManifestEntry]) -> Option<&PartitionSpec> {
     Some(&entries.first()?.file.partition.as_ref()?.spec)
 }
 
 /// The summary of each partition field over the entries of one manifest.
-fn summaries(entries: &[Entry]) -> Vec<FieldSummary> {
+fn summaries(entries: &[ManifestEntry]) -> Vec<FieldSummary> {
     let Some(spec) = spec_of(entries) else { return day_summaries(entries) };
 
     let mut summaries = Vec::new();
     for (position, field) in spec.fields.iter().enumerate() {
         let values = entries.iter().filter_map(|entry| entry.file.partition.as_ref()?.values.get(position));
-        summaries.push(FieldSummary::of(field.result(), values));
+        summaries.push(FieldSummary::of(field.result_kind(), values));
     }
     summaries
 }
 
 /// The summaries for spec 0: one of the append days, or none in a table without partitions.
-fn day_summaries(entries: &[Entry]) -> Vec<FieldSummary> {
+fn day_summaries(entries: &[ManifestEntry]) -> Vec<FieldSummary> {
     let days = entries.iter().map(|entry| entry.file.day).filter(|day| *day != NO_DAY);
-    let days: Vec<_> = days.map(|day| transform::Value::Number(day.into())).collect();
-    if days.is_empty() { Vec::new() } else { vec![FieldSummary::of(Kind::Date, days.iter())] }
+    let days: Vec<_> = days.map(|day| transform::Datum::Number(day.into())).collect();
+    if days.is_empty() { Vec::new() } else { vec![FieldSummary::of(ColumnKind::Date, days.iter())] }
 }
 
 /// A data file in a manifest. A number that is `None` is inherited from what the manifest list says of the manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: ManifestEntry
-pub struct Entry {
-    pub status: Status,
+pub struct ManifestEntry {
+    pub status: EntryStatus,
     pub snapshot_id: Option<i64>,
     pub sequence_number: Option<i64>,
     pub file_sequence_number: Option<i64>,
     pub file: DataFile,
 }
 
-impl Entry {
+impl ManifestEntry {
     /// The entry of a file that a snapshot adds.
-    pub fn added(file: &DataFile, snapshot_id: i64) -> Entry {
-        Entry {
-            status: Status::Added,
+    pub fn added(file: &DataFile, snapshot_id: i64) -> ManifestEntry {
+        ManifestEntry {
+            status: EntryStatus::Added,
             snapshot_id: Some(snapshot_id),
             sequence_number: None,
             file_sequence_number: None,
@@ -233,7 +231,7 @@ static LIST_SCHEMA: LazyLock<String> = LazyLock::new(|| list_schema().to_string(
 enum Partitioning {
     Unpartitioned,
     ByAppendDay,
-    ByUserSpec(Arc<Spec>),
+    ByUserSpec(Arc<PartitionSpec>),
 }
 
 impl Partitioning {
@@ -243,9 +241,9 @@ impl Partitioning {
             return Ok(if has_fields { Partitioning::ByAppendDay } else { Partitioning::Unpartitioned });
         };
 
-        let spec: Arc<Spec> =
+        let spec: Arc<PartitionSpec> =
             serde_json::from_slice(json).map_err(|error| AvroError(format!("{SPEC}: {error}")))?;
-        if spec.fields.iter().any(|field| Kind::from_name(&field.kind.to_string()).is_none()) {
+        if spec.fields.iter().any(|field| ColumnKind::from_name(&field.kind.to_string()).is_none()) {
             return Err(AvroError(format!("{SPEC} has an unknown type")));
         }
         Ok(Partitioning::ByUserSpec(spec))
@@ -325,9 +323,9 @@ fn read_data_file(decoder: &mut AvroDecoder<'_>, partitioning: &Partitioning) ->
             let values =
                 spec.fields.iter().map(|field| field.read_value(decoder)).collect::<Result<_, _>>()?;
             // Such an entry has no append day, but the file's name does.
-            let name =
-                ArrangedName::parse(&path).ok_or_else(|| AvroError(format!("{path} is no arranged file")))?;
-            (name.day.0, Some(Partition { spec: spec.clone(), values }))
+            let name = ArrangedFileName::parse(&path)
+                .ok_or_else(|| AvroError(format!("{path} is no arranged file")))?;
+            (name.day.0, Some(FilePartition { spec: spec.clone(), values }))
         }
         Partitioning::ByAppendDay => (decoder.optional(AvroDecoder::int)?.unwrap_or_default(), None),
         Partitioning::Unpartitioned => (NO_DAY, None),
@@ -349,7 +347,7 @@ fn read_data_file(decoder: &mut AvroDecoder<'_>, partitioning: &Partitioning) ->
     })
 }
 
-fn write_entry(encoder: &mut AvroEncoder, entry: &Entry) {
+fn write_entry(encoder: &mut AvroEncoder, entry: &ManifestEntry) {
     encoder.int(entry.status as i32);
     encoder.optional(entry.snapshot_id, AvroEncoder::long);
     encoder.optional(entry.sequence_number, AvroEncoder::long);
@@ -357,14 +355,17 @@ fn write_entry(encoder: &mut AvroEncoder, entry: &Entry) {
     write_data_file(encoder, &entry.file);
 }
 
-fn read_entry(decoder: &mut AvroDecoder<'_>, partitioning: &Partitioning) -> Result<Entry, AvroError> {
+fn read_entry(
+    decoder: &mut AvroDecoder<'_>,
+    partitioning: &Partitioning,
+) -> Result<ManifestEntry, AvroError> {
     let status = match decoder.int()? {
-        0 => Status::Existing,
-        1 => Status::Added,
-        2 => Status::Deleted,
+        0 => EntryStatus::Existing,
+        1 => EntryStatus::Added,
+        2 => EntryStatus::Deleted,
         other => return Err(AvroError(format!("status {other}"))),
     };
-    Ok(Entry {
+    Ok(ManifestEntry {
         status,
         snapshot_id: decoder.optional(AvroDecoder::long)?,
         sequence_number: decoder.optional(AvroDecoder::long)?,
@@ -374,7 +375,7 @@ fn read_entry(decoder: &mut AvroDecoder<'_>, partitioning: &Partitioning) -> Res
 }
 
 /// The first entries that fit into `bytes_max` uncompressed, at least one, and the rest.
-pub(super) fn split(entries: &[Entry], bytes_max: usize) -> (&[Entry], &[Entry]) {
+pub(super) fn split(entries: &[ManifestEntry], bytes_max: usize) -> (&[ManifestEntry], &[ManifestEntry]) {
     let mut encoder = AvroEncoder::default();
     for (position, entry) in entries.iter().enumerate() {
         write_entry(&mut encoder, entry);
@@ -386,7 +387,7 @@ pub(super) fn split(entries: &[Entry], bytes_max: usize) -> (&[Entry], &[Entry])
 }
 
 /// Encodes a manifest. `table_schema` is the table's current schema in JSON; `sync` must be unique to this file.
-pub fn write(entries: &[Entry], table_schema: &Value, sync: [u8; 16]) -> Vec<u8> {
+pub fn write(entries: &[ManifestEntry], table_schema: &Value, sync: [u8; 16]) -> Vec<u8> {
     let mut encoder = AvroEncoder::default();
     for entry in entries {
         write_entry(&mut encoder, entry);
@@ -425,7 +426,7 @@ pub fn write(entries: &[Entry], table_schema: &Value, sync: [u8; 16]) -> Vec<u8>
 }
 
 /// The entries of a manifest that `write` made.
-pub fn read(bytes: &[u8]) -> Result<Vec<Entry>, AvroError> {
+pub fn read(bytes: &[u8]) -> Result<Vec<ManifestEntry>, AvroError> {
     let file = read_file(bytes)?;
     let partitioning = Partitioning::from_header(&file.meta)?;
 
@@ -435,11 +436,10 @@ pub fn read(bytes: &[u8]) -> Result<Vec<Entry>, AvroError> {
 
 impl ManifestFile {
     /// What a manifest list says of a manifest with these entries.
-    // RENAME: from_entries
-    pub fn of(
+    pub fn from_entries(
         path: String,
         bytes: usize,
-        entries: &[Entry],
+        entries: &[ManifestEntry],
         snapshot_id: i64,
         sequence_number: i64,
     ) -> ManifestFile {
@@ -456,14 +456,14 @@ impl ManifestFile {
 
         for entry in entries {
             let (files, rows) = match entry.status {
-                Status::Added => (&mut manifest.added_files, &mut manifest.added_rows),
-                Status::Existing => (&mut manifest.existing_files, &mut manifest.existing_rows),
-                Status::Deleted => (&mut manifest.deleted_files, &mut manifest.deleted_rows),
+                EntryStatus::Added => (&mut manifest.added_files, &mut manifest.added_rows),
+                EntryStatus::Existing => (&mut manifest.existing_files, &mut manifest.existing_rows),
+                EntryStatus::Deleted => (&mut manifest.deleted_files, &mut manifest.deleted_rows),
             };
             *files += 1;
             *rows += entry.file.rows;
 
-            if entry.status != Status::Deleted {
+            if entry.status != EntryStatus::Deleted {
                 let entry_sequence = entry.sequence_number.unwrap_or(sequence_number);
                 manifest.min_sequence_number = manifest.min_sequence_number.min(entry_sequence);
             }
@@ -615,11 +615,12 @@ mod tests {
             )
     }
 
-    fn entry() -> impl Strategy<Value = Entry> {
-        let status = prop::sample::select(vec![Status::Existing, Status::Added, Status::Deleted]);
+    fn entry() -> impl Strategy<Value = ManifestEntry> {
+        let status =
+            prop::sample::select(vec![EntryStatus::Existing, EntryStatus::Added, EntryStatus::Deleted]);
         let id = || prop::option::of(any::<i64>());
         (status, id(), id(), id(), file()).prop_map(
-            |(status, snapshot_id, sequence_number, file_sequence_number, file)| Entry {
+            |(status, snapshot_id, sequence_number, file_sequence_number, file)| ManifestEntry {
                 status,
                 snapshot_id,
                 sequence_number,
@@ -634,7 +635,7 @@ mod tests {
         fn manifests_are_read_back(entries in prop::collection::vec(entry(), 0..5)) {
             let bytes = write(&entries, &schema::table(0, &crate::columns::Columns::default()), [3; 16]);
             prop_assert_eq!(read(&bytes).unwrap(), entries.clone());
-            let listed = ManifestFile::of("m".into(), bytes.len(), &entries, 7, 9);
+            let listed = ManifestFile::from_entries("m".into(), bytes.len(), &entries, 7, 9);
             let says = [("said".to_string(), "so".to_string())].into();
             let list = write_list(std::slice::from_ref(&listed), 7, None, 9, [4; 16], &says);
             prop_assert_eq!(read_list(&list).unwrap(), vec![listed]);
@@ -655,7 +656,7 @@ mod tests {
     /// Engines open no manifest for a day that its list does not name.
     #[test]
     fn a_list_names_all_days_of_a_manifest() {
-        let entry = |day, status| Entry {
+        let entry = |day, status| ManifestEntry {
             status,
             snapshot_id: Some(1),
             sequence_number: Some(3),
@@ -663,12 +664,12 @@ mod tests {
             file: DataFile { day, rows: 2, ..DataFile::default() },
         };
         let entries = [
-            entry(5, Status::Added),
-            entry(9, Status::Existing),
-            entry(2, Status::Existing),
-            entry(7, Status::Deleted),
+            entry(5, EntryStatus::Added),
+            entry(9, EntryStatus::Existing),
+            entry(2, EntryStatus::Existing),
+            entry(7, EntryStatus::Deleted),
         ];
-        let m = ManifestFile::of("m".into(), 1, &entries, 1, 8);
+        let m = ManifestFile::from_entries("m".into(), 1, &entries, 1, 8);
         assert_eq!(
             m.summaries,
             [FieldSummary { has_nulls: false, lower: Some(vec![2, 0, 0, 0]), upper: Some(vec![9, 0, 0, 0]) }]

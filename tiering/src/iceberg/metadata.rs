@@ -9,7 +9,7 @@
 //!
 //! Called by commits and by table maintenance.
 
-use super::expire::{AppliedCut, Retention};
+use super::expire::{AppliedCut, SnapshotRetention};
 use super::schema;
 use crate::columns::Columns;
 use serde::{Deserialize, Serialize};
@@ -135,8 +135,7 @@ pub struct MetadataLog {
 
 /// The snapshot that a commit adds to the metadata. `files`, `rows` and `bytes` count the added data files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: SnapshotAppend
-pub struct Append {
+pub struct SnapshotAppend {
     /// A random id that the table has never used.
     pub snapshot_id: i64,
     pub now_ms: i64,
@@ -159,7 +158,7 @@ pub struct Append {
     pub cut: Option<AppliedCut>,
 }
 
-impl Append {
+impl SnapshotAppend {
     /// The name that Iceberg's table spec has for this kind of commit.
     fn operation(&self) -> &'static str {
         if self.removed.files <= 0 {
@@ -288,8 +287,7 @@ impl TableMetadata {
     }
 
     /// The current snapshot; `None` before the first commit.
-    // RENAME: current_snapshot
-    pub fn current(&self) -> Option<&Snapshot> {
+    pub fn current_snapshot(&self) -> Option<&Snapshot> {
         self.snapshot_by_id(self.current_snapshot_id?)
     }
 
@@ -322,7 +320,7 @@ impl TableMetadata {
 
     /// A count in the current snapshot's summary, or 0 without one.
     pub(super) fn total(&self, key: &str) -> i64 {
-        self.current().and_then(|snapshot| snapshot.summary_value(key)?.parse().ok()).unwrap_or(0)
+        self.current_snapshot().and_then(|snapshot| snapshot.summary_value(key)?.parse().ok()).unwrap_or(0)
     }
 
     /// The values of `OFFSETS` and, if there are any, of `STARTS` after a commit with these offsets.
@@ -368,7 +366,7 @@ impl TableMetadata {
     }
 
     /// The summary of the snapshot that `append` adds, still without its offsets.
-    fn next_summary(&self, append: &Append) -> BTreeMap<String, String> {
+    fn next_summary(&self, append: &SnapshotAppend) -> BTreeMap<String, String> {
         let mut summary = BTreeMap::from([("operation".to_string(), append.operation().to_string())]);
 
         for (subject, added, removed_key, removed) in [
@@ -423,9 +421,9 @@ impl TableMetadata {
     /// The table with one more snapshot and without the expired ones. `metadata_uri` is where this metadata was read from.
     pub fn append(
         mut self,
-        append: &Append,
+        append: &SnapshotAppend,
         metadata_uri: Option<&str>,
-        retention: &Retention,
+        retention: &SnapshotRetention,
     ) -> TableMetadata {
         self.correct_future_times(append.now_ms);
         if let Some(uri) = metadata_uri {
@@ -433,7 +431,7 @@ impl TableMetadata {
         }
 
         // Brokers' clocks differ, but the table's time must advance with each snapshot.
-        let step_ms = if self.current().is_some() { 1 } else { 0 };
+        let step_ms = if self.current_snapshot().is_some() { 1 } else { 0 };
         let now_ms = append.now_ms.max(self.last_updated_ms.saturating_add(step_ms));
 
         // The offsets are also in the properties, so that another engine's snapshot expiry cannot lose them.
@@ -461,14 +459,14 @@ impl TableMetadata {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::columns::{Column, Kind};
+    use crate::columns::{Column, ColumnKind};
 
     fn new_table() -> TableMetadata {
         TableMetadata::new("0a1b2c3d-0000-4000-8000-000000000001", "file:///lake/lipno/t", 1_000, "t", "id")
     }
 
-    fn append(n: i64, now_ms: i64) -> Append {
-        Append {
+    fn append(n: i64, now_ms: i64) -> SnapshotAppend {
+        SnapshotAppend {
             snapshot_id: n,
             now_ms,
             manifest_list: format!(
@@ -478,18 +476,18 @@ mod tests {
             rows: 10,
             bytes: 100,
             offsets: BTreeMap::from([(0, n * 10), (7, 3)]),
-            ..Append::default()
+            ..SnapshotAppend::default()
         }
     }
 
     #[test]
     fn a_commit_moves_offsets_totals_and_sequence() {
-        let keep = Retention::default();
+        let keep = SnapshotRetention::default();
         let one = new_table().append(&append(1, 2_000), None, &keep);
         let two = one.append(&append(2, 1_500), Some("m1"), &keep);
-        assert_eq!(two.current().unwrap().parent_snapshot_id, Some(1));
+        assert_eq!(two.current_snapshot().unwrap().parent_snapshot_id, Some(1));
         assert_eq!((two.last_sequence_number, two.last_updated_ms), (2, 2_001), "time does not go back");
-        assert_eq!(two.current().unwrap().summary["total-records"], "20");
+        assert_eq!(two.current_snapshot().unwrap().summary["total-records"], "20");
         assert_eq!(two.offsets(), Some(BTreeMap::from([(0, 20), (7, 3)])));
         assert_eq!(two.metadata_log[0].metadata_file, "m1");
         let text = serde_json::to_string(&two).unwrap();
@@ -500,7 +498,7 @@ mod tests {
 
     #[test]
     fn a_clock_that_was_ahead_hides_nothing() {
-        let keep = Retention::default();
+        let keep = SnapshotRetention::default();
         let at = |ms: i64| CLOCK_MIN_MS + ms;
         let mut table = new_table().append(&append(1, at(5_000_000)), Some("m1"), &keep);
         table = table.append(&append(2, at(9_000_000)), Some("m2"), &keep);
@@ -521,15 +519,17 @@ mod tests {
                 id: 100 + i,
                 name: format!("c{i}"),
                 path: vec![format!("c{i}")],
-                kind: Kind::Long,
+                kind: ColumnKind::Long,
                 ..Column::default()
             };
             Columns::new((0..n).map(one).collect())
         };
-        let keep = Retention { all_ms: 0, min: 2, hourly_ms: 0, ..Retention::default() };
+        let keep =
+            SnapshotRetention { all_ms: 0, min_snapshots: 2, hourly_ms: 0, ..SnapshotRetention::default() };
         let mut table = new_table();
         for (n, c) in [(1, 0), (2, 2), (3, 2), (4, 3)] {
-            table = table.append(&Append { columns: columns(c), ..append(n, n * 1_000) }, None, &keep);
+            table =
+                table.append(&SnapshotAppend { columns: columns(c), ..append(n, n * 1_000) }, None, &keep);
         }
         assert_eq!((table.current_schema_id, table.last_column_id), (2, 102));
         let of_snapshots: Vec<i32> = table.snapshots.iter().map(|s| s.schema_id).collect();
@@ -542,17 +542,18 @@ mod tests {
             &json!({"id": 102, "name": "c2", "required": false, "type": "long"})
         );
         assert!(table.properties[NAME_MAPPING].contains("\"c2\""));
-        let fewer = table.clone().append(&Append { columns: columns(2), ..append(5, 5_000) }, None, &keep);
+        let fewer =
+            table.clone().append(&SnapshotAppend { columns: columns(2), ..append(5, 5_000) }, None, &keep);
         assert_eq!((fewer.current_schema_id, fewer.last_column_id), (1, 102), "ids are never used again");
     }
 
     #[test]
     fn operations_are_what_the_specification_calls_them() {
-        let keep = Retention::default();
+        let keep = SnapshotRetention::default();
         let of = |files, removed, is_overwrite| {
             let removed = RemovedTotals { files: removed, ..RemovedTotals::default() };
-            let a = Append { files, removed, is_overwrite, ..append(1, 2_000) };
-            new_table().append(&a, None, &keep).current().unwrap().summary["operation"].clone()
+            let a = SnapshotAppend { files, removed, is_overwrite, ..append(1, 2_000) };
+            new_table().append(&a, None, &keep).current_snapshot().unwrap().summary["operation"].clone()
         };
         assert_eq!(of(1, 0, false), "append");
         assert_eq!(of(1, 8, false), "replace", "a merge");
@@ -562,19 +563,19 @@ mod tests {
 
     #[test]
     fn older_snapshots_say_little_and_offsets_where_they_can_be_found() {
-        let keep = Retention::default();
+        let keep = SnapshotRetention::default();
         let many: BTreeMap<i32, i64> = (0..100).map(|p| (p, 1)).collect();
         let mut table = new_table();
         for n in 1..=3 {
             let offsets = if n == 2 { many.clone() } else { [(0, n)].into() };
-            table = table.append(&Append { offsets, ..append(n, n * 1_000) }, None, &keep);
+            table = table.append(&SnapshotAppend { offsets, ..append(n, n * 1_000) }, None, &keep);
         }
         let says = |i: usize, key: &str| table.snapshots[i].summary.get(key).map(String::as_str);
         assert_eq!((says(0, OFFSETS), says(1, OFFSETS), says(2, OFFSETS)), (Some("0:1"), None, Some("0:3")));
         assert_eq!((says(1, "added-data-files"), says(1, "total-records")), (Some("1"), Some("20")));
         assert_eq!((says(1, "total-files-size"), says(2, "total-files-size")), (None, Some("300")));
         // The lists of an earlier release do not have them.
-        let mut old = new_table().append(&Append { offsets: many, ..append(1, 1_000) }, None, &keep);
+        let mut old = new_table().append(&SnapshotAppend { offsets: many, ..append(1, 1_000) }, None, &keep);
         old.properties.remove(LISTED);
         let next = old.append(&append(2, 2_000), None, &keep);
         assert!(next.snapshots[0].summary[OFFSETS].len() > OFFSETS_BYTES_MAX);

@@ -11,56 +11,49 @@
 //! Pure; called by `commit` with what the committer has read.
 
 use super::avro::AvroError;
-use super::commit::{Base, CommitBuilder};
-use super::expire::{ChainStart, Cut};
-use super::manifest::{self, DataFile, Entry, ManifestFile};
+use super::commit::{CommitBase, CommitBuilder};
+use super::expire::{ChainCut, ChainStart};
+use super::manifest::{self, DataFile, ManifestEntry, ManifestFile};
 use super::metadata::{OFFSETS, ROOT, STARTS, Snapshot};
 use crate::layout;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Where a chain is to end, and what the table had there.
 #[derive(Clone, Debug, PartialEq)]
-// RENAME: RootPlan
-pub struct Root {
-    pub cut: Cut,
+pub struct RootPlan {
+    pub cut: ChainCut,
     /// `None` if the snapshot at the cut is unreadable. The chain then ends without a root, and the next commit makes one.
-    // RENAME: at_cut
-    pub then: Option<Then>,
+    pub at_cut: Option<TableAtCut>,
 }
 
 /// The table's state in the snapshot that a root stands in for.
 #[derive(Clone, Debug, Default, PartialEq)]
-// RENAME: TableAtCut
-pub struct Then {
+pub struct TableAtCut {
     pub files: Vec<DataFile>,
     /// The offset keys in the header of that snapshot's manifest list.
     pub offsets: BTreeMap<String, String>,
     /// `None` if the rows of the last append before the cut have been merged with other rows since.
-    // RENAME: last_append
-    pub last: Option<Last>,
+    pub last_append: Option<LastAppend>,
 }
 
 /// The last snapshot that added rows before a cut. It stays in the chain as the root's child.
 #[derive(Clone, Debug, Default, PartialEq)]
-// RENAME: LastAppend
-pub struct Last {
+pub struct LastAppend {
     /// The files that hold its rows at the cut, in the order in which it added them.
     pub files: Vec<DataFile>,
     /// The rest of its manifest list, which shows what the table had then.
-    // RENAME: other_manifests
-    pub others: Vec<ManifestFile>,
+    pub other_manifests: Vec<ManifestFile>,
     /// The offset keys in the header of its manifest list.
     pub offsets: BTreeMap<String, String>,
     /// The offset keys of the snapshot before it.
-    // RENAME: parent_offsets
-    pub before: BTreeMap<String, String>,
+    pub parent_offsets: BTreeMap<String, String>,
 }
 
 /// The append that stays in the chain directly after a root.
 #[derive(Clone, Copy)]
 struct RootChild<'a> {
     snapshot: &'a Snapshot,
-    content: &'a Last,
+    content: &'a LastAppend,
 }
 
 /// A snapshot id from the last 16 hex digits of a commit's UUID: positive, and not that of the commit's own snapshot.
@@ -71,20 +64,20 @@ fn root_snapshot_id(uuid: &str) -> i64 {
 }
 
 /// How many files of a snapshot the table still has in the manifests that added them.
-fn files_in_original_manifests(base: &Base, snapshot: &Snapshot) -> i64 {
+fn files_in_original_manifests(base: &CommitBase, snapshot: &Snapshot) -> i64 {
     let original =
         base.manifests.iter().filter(|manifest| manifest.added_snapshot_id == snapshot.snapshot_id);
     original.map(|manifest| i64::from(manifest.added_files)).sum()
 }
 
 /// True if the table still has all manifests in which a snapshot added its files: no file was replaced.
-fn is_untouched(base: &Base, snapshot: &Snapshot) -> bool {
+fn is_untouched(base: &CommitBase, snapshot: &Snapshot) -> bool {
     snapshot.summary.get("added-data-files") == Some(&files_in_original_manifests(base, snapshot).to_string())
 }
 
 /// False if `last_append` would get new manifests while the list of an append after the cut may name a former one. An
 /// incremental scan would then read its rows twice.
-fn may_stay_in_chain(base: &Base, cut_snapshot: &Snapshot, last_append: &Snapshot) -> bool {
+fn may_stay_in_chain(base: &CommitBase, cut_snapshot: &Snapshot, last_append: &Snapshot) -> bool {
     if is_untouched(base, last_append) {
         return true;
     }
@@ -96,9 +89,13 @@ fn may_stay_in_chain(base: &Base, cut_snapshot: &Snapshot, last_append: &Snapsho
 }
 
 /// The last append before the cut, if it can stay in the chain.
-fn find_child<'a>(plan: &'a Root, base: &'a Base, cut_snapshot: &Snapshot) -> Option<RootChild<'a>> {
-    let content = plan.then.as_ref()?.last.as_ref()?;
-    let snapshot = base.table.snapshot_by_id(plan.cut.last?)?;
+fn find_child<'a>(
+    plan: &'a RootPlan,
+    base: &'a CommitBase,
+    cut_snapshot: &Snapshot,
+) -> Option<RootChild<'a>> {
+    let content = plan.at_cut.as_ref()?.last_append.as_ref()?;
+    let snapshot = base.table.snapshot_by_id(plan.cut.last_append_id?)?;
     may_stay_in_chain(base, cut_snapshot, snapshot).then_some(RootChild { snapshot, content })
 }
 
@@ -121,8 +118,8 @@ impl CommitBuilder<'_> {
         snapshot: &Snapshot,
         files: impl IntoIterator<Item = &'f DataFile>,
     ) -> Vec<ManifestFile> {
-        let entries: Vec<Entry> =
-            files.into_iter().map(|file| Entry::added(file, snapshot.snapshot_id)).collect();
+        let entries: Vec<ManifestEntry> =
+            files.into_iter().map(|file| ManifestEntry::added(file, snapshot.snapshot_id)).collect();
         self.add_manifests(&entries, snapshot.snapshot_id, snapshot.sequence_number)
     }
 
@@ -147,9 +144,9 @@ impl CommitBuilder<'_> {
 
     /// Adds a root's manifests and manifest list to the objects, and those of its child snapshot if that gets other files.
     /// Returns `None` if the table's state at the cut is unknown.
-    pub(super) fn add_root(&mut self, plan: &Root, base: &Base) -> Option<ChainStart> {
-        let at_cut = plan.then.as_ref()?;
-        let cut_snapshot = base.table.snapshot_by_id(plan.cut.at)?;
+    pub(super) fn add_root(&mut self, plan: &RootPlan, base: &CommitBase) -> Option<ChainStart> {
+        let at_cut = plan.at_cut.as_ref()?;
+        let cut_snapshot = base.table.snapshot_by_id(plan.cut.snapshot_id)?;
         let child = find_child(plan, base, cut_snapshot);
 
         // The child adds its own rows, so the root's files and offsets exclude them.
@@ -157,18 +154,18 @@ impl CommitBuilder<'_> {
         let child_paths: BTreeSet<&str> = child_files.map(|file| file.path.as_str()).collect();
         let files: Vec<&DataFile> =
             at_cut.files.iter().filter(|file| !child_paths.contains(file.path.as_str())).collect();
-        let offsets = child.map_or(&at_cut.offsets, |child| &child.content.before);
+        let offsets = child.map_or(&at_cut.offsets, |child| &child.content.parent_offsets);
 
         // Times and numbers never go back along the chain, so a root with a child starts from the child's.
         let template = child.map_or(cut_snapshot, |child| child.snapshot);
         // Give the root the time of its rows. With a later one, a stream that starts in between would take them all for new.
-        let same_rows_id = child.map_or(plan.cut.last, |child| child.snapshot.parent_snapshot_id);
+        let same_rows_id = child.map_or(plan.cut.last_append_id, |child| child.snapshot.parent_snapshot_id);
         let same_rows = same_rows_id.and_then(|id| base.table.snapshot_by_id(id));
         let mut root = Snapshot {
             timestamp_ms: same_rows.unwrap_or(template).timestamp_ms,
             snapshot_id: root_snapshot_id(&self.addition.uuid),
             parent_snapshot_id: None,
-            summary: root_summary(&files, plan.cut.at),
+            summary: root_summary(&files, plan.cut.snapshot_id),
             ..template.clone()
         };
 
@@ -179,14 +176,14 @@ impl CommitBuilder<'_> {
     }
 
     /// The snapshot of a root's child, with a new manifest list if any of its files was replaced.
-    fn relist_child(&mut self, child: RootChild<'_>, root_id: i64, base: &Base) -> Snapshot {
+    fn relist_child(&mut self, child: RootChild<'_>, root_id: i64, base: &CommitBase) -> Snapshot {
         let RootChild { snapshot, content } = child;
         if is_untouched(base, snapshot) {
             return snapshot.clone();
         }
 
         let mut manifests = self.add_manifests_of(snapshot, &content.files);
-        manifests.extend_from_slice(&content.others);
+        manifests.extend_from_slice(&content.other_manifests);
 
         // Only the list names the root as parent yet: expiry still needs the former parent.
         let reparented = Snapshot { parent_snapshot_id: Some(root_id), ..snapshot.clone() };

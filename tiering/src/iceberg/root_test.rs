@@ -1,15 +1,15 @@
 //! Histories as readers of changes see them: from the start, after a pause, and when older rows get more values.
 
-use super::super::commit::{Addition, Base, Prepared, append, to_merge};
-use super::super::expire::{AppliedCut, Retention};
+use super::super::commit::{CommitBase, CommitInput, PreparedCommit, append, manifests_to_merge};
+use super::super::expire::{AppliedCut, SnapshotRetention};
 use super::super::metadata::{COMPLETED, TableMetadata};
 use super::*;
-use crate::iceberg::manifest::Status;
+use crate::iceberg::manifest::EntryStatus;
 use bytes::Bytes;
 
 /// A table whose files are named after the commits that their rows came with.
 struct Table {
-    base: Base,
+    base: CommitBase,
     stored: BTreeMap<String, Bytes>,
     roots: usize,
     is_overwrite: bool,
@@ -17,7 +17,8 @@ struct Table {
     keeps_manifests: bool,
 }
 
-const KEEP: Retention = Retention { all_ms: 40, min: 3, hourly_ms: 0, bytes: 1_000_000 };
+const KEEP: SnapshotRetention =
+    SnapshotRetention { all_ms: 40, min_snapshots: 3, hourly_ms: 0, metadata_bytes_max: 1_000_000 };
 
 fn file(commits: &[i64]) -> DataFile {
     let names: Vec<String> = commits.iter().map(i64::to_string).collect();
@@ -30,36 +31,42 @@ fn file(commits: &[i64]) -> DataFile {
 
 impl Table {
     fn new(table: TableMetadata) -> Table {
-        let base = Base { table, at: None, manifests: vec![] };
+        let base = CommitBase { table, metadata_uri: None, manifests: vec![] };
         Table { base, stored: BTreeMap::new(), roots: 0, is_overwrite: false, keeps_manifests: false }
     }
 
-    fn entries(&self, path: &str) -> Vec<Entry> {
+    fn entries(&self, path: &str) -> Vec<ManifestEntry> {
         manifest::read(&self.stored[path]).unwrap()
     }
 
     fn live(&self, snapshot: &Snapshot) -> Vec<DataFile> {
         let list = manifest::read_list(&self.stored[&snapshot.manifest_list]).unwrap();
         let entries = list.iter().flat_map(|manifest| self.entries(&manifest.path));
-        entries.filter(|entry| entry.status != Status::Deleted).map(|entry| entry.file).collect()
+        entries.filter(|entry| entry.status != EntryStatus::Deleted).map(|entry| entry.file).collect()
     }
 
     /// What a snapshot added, as it is today: files are named after the commits of their rows.
-    fn last(&self, id: i64, today: &[DataFile]) -> Option<Last> {
+    fn last(&self, id: i64, today: &[DataFile]) -> Option<LastAppend> {
         let snapshot = self.base.table.snapshots.iter().find(|snapshot| snapshot.snapshot_id == id)?;
         let list = manifest::read_list(&self.stored[&snapshot.manifest_list]).unwrap();
         let (own, others): (Vec<_>, Vec<_>) = list.into_iter().partition(|manifest| {
             manifest.added_snapshot_id == id
-                && self.entries(&manifest.path).iter().any(|entry| entry.status == Status::Added)
+                && self.entries(&manifest.path).iter().any(|entry| entry.status == EntryStatus::Added)
         });
         let added = own.iter().flat_map(|manifest| self.entries(&manifest.path));
-        let find = |entry: Entry| today.iter().find(|f| f.path.trim_end_matches("+full") == entry.file.path);
+        let find =
+            |entry: ManifestEntry| today.iter().find(|f| f.path.trim_end_matches("+full") == entry.file.path);
         let files: Option<Vec<DataFile>> = added.map(|entry| find(entry).cloned()).collect();
         let says = |snapshot: &Snapshot| offsets_of(&self.stored[&snapshot.manifest_list], snapshot).unwrap();
         let before =
             self.base.table.snapshots.iter().find(|b| Some(b.snapshot_id) == snapshot.parent_snapshot_id);
         let before = before.map(says).unwrap_or_default();
-        Some(Last { files: files?, others, offsets: says(snapshot), before })
+        Some(LastAppend {
+            files: files?,
+            other_manifests: others,
+            offsets: says(snapshot),
+            parent_offsets: before,
+        })
     }
 
     fn commit(&mut self, n: i64, files: Vec<DataFile>, removed: &[DataFile]) {
@@ -75,12 +82,13 @@ impl Table {
 
     fn commit_as(&mut self, n: i64, files: Vec<DataFile>, removed: &[DataFile], completes: bool) {
         let all = self.base.manifests.iter().map(|manifest| manifest.path.clone());
-        let is_removed = |entry: &Entry| removed.iter().any(|f| f.path == entry.file.path);
+        let is_removed = |entry: &ManifestEntry| removed.iter().any(|f| f.path == entry.file.path);
         let all =
             all.filter(|manifest| !self.keeps_manifests || self.entries(manifest).iter().any(is_removed));
-        let touched = if removed.is_empty() { to_merge(&self.base.manifests) } else { all.collect() };
+        let touched =
+            if removed.is_empty() { manifests_to_merge(&self.base.manifests) } else { all.collect() };
         let removed = removed.iter().map(|f| f.path.clone()).collect();
-        let mut a = Addition {
+        let mut a = CommitInput {
             location: "t".into(),
             location_uri: "file:///t".into(),
             uuid: format!("0a1b2c3d-0000-4000-8000-{n:012}"),
@@ -88,23 +96,28 @@ impl Table {
             now_ms: n,
             merged: touched.into_iter().map(|manifest| (manifest.clone(), self.entries(&manifest))).collect(),
             offsets: [(0, n)].into(),
-            keep: KEEP,
+            retention: KEEP,
             files,
             removed,
             completes,
             is_overwrite: self.is_overwrite,
-            ..Addition::default()
+            ..CommitInput::default()
         };
 
-        let mut built: Prepared = append(&self.base, &a).unwrap();
+        let mut built: PreparedCommit = append(&self.base, &a).unwrap();
         if let Some(cut) = built.cut {
-            let old =
-                self.base.table.snapshots.iter().find(|snapshot| snapshot.snapshot_id == cut.at).unwrap();
+            let old = self
+                .base
+                .table
+                .snapshots
+                .iter()
+                .find(|snapshot| snapshot.snapshot_id == cut.snapshot_id)
+                .unwrap();
             let offsets = offsets_of(&self.stored[&old.manifest_list], old).unwrap();
-            assert_eq!(offsets[OFFSETS], format!("0:{}", cut.at));
+            assert_eq!(offsets[OFFSETS], format!("0:{}", cut.snapshot_id));
             let files = self.live(old);
-            let last = cut.last.and_then(|id| self.last(id, &files));
-            a.root = Some(Root { cut, then: Some(Then { files, offsets, last }) });
+            let last = cut.last_append_id.and_then(|id| self.last(id, &files));
+            a.root = Some(RootPlan { cut, at_cut: Some(TableAtCut { files, offsets, last_append: last }) });
             built = append(&self.base, &a).unwrap();
             self.roots += 1;
         }
@@ -128,7 +141,7 @@ impl Table {
             .map(|manifest| manifest.path)
             .collect();
         let entries = paths.iter().flat_map(|path| self.entries(path));
-        entries.filter(|entry| entry.status == Status::Added).map(|entry| entry.file.rows).sum()
+        entries.filter(|entry| entry.status == EntryStatus::Added).map(|entry| entry.file.rows).sum()
     }
 
     /// A commit that gives the files of these commits the values that they lack.
@@ -149,8 +162,8 @@ impl Table {
         for snapshot in chain[begin..].iter().filter(|snapshot| snapshot.summary["operation"] == "append") {
             let list = manifest::read_list(&self.stored[&snapshot.manifest_list]).unwrap();
             let own = list.iter().filter(|manifest| manifest.added_snapshot_id == snapshot.snapshot_id);
-            let entries: Vec<Entry> = own.flat_map(|manifest| self.entries(&manifest.path)).collect();
-            let added = entries.iter().filter(|entry| entry.status == Status::Added);
+            let entries: Vec<ManifestEntry> = own.flat_map(|manifest| self.entries(&manifest.path)).collect();
+            let added = entries.iter().filter(|entry| entry.status == EntryStatus::Added);
             let files: Vec<&str> =
                 added.map(|entry| entry.file.path.trim_start_matches("file:///t/")).collect();
             assert_eq!(files.len().to_string(), snapshot.summary["added-data-files"]);
@@ -258,7 +271,7 @@ fn without_the_files_of_then_the_next_commit_makes_the_root() {
         table.commit(n, vec![file(&[n])], &[]);
     }
     let oldest = table.base.table.chain()[3].snapshot_id;
-    let cut = Cut::new(oldest, i64::MIN);
+    let cut = ChainCut::new(oldest, i64::MIN);
     table.base.table.expire(60, &KEEP, Some(&AppliedCut { cut, start: None }));
     assert!(table.base.table.chain()[0].parent_snapshot_id.is_some());
     table.commit(61, vec![file(&[61])], &[]);
@@ -373,7 +386,7 @@ fn manifests_of_added_files_of_merges_and_of_roots_are_bounded() {
         assert!(super::super::avro::read_file(bytes).unwrap().records.len() <= 8 << 20, "{path}");
         assert!(layout::is_manifest(path), "a sweep knows {path}");
     }
-    assert!(to_merge(&vec![first; 100]).is_empty(), "full ones stay, however well they are packed");
+    assert!(manifests_to_merge(&vec![first; 100]).is_empty(), "full ones stay, however well they are packed");
 }
 
 #[test]

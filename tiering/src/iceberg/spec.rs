@@ -5,8 +5,8 @@
 use super::avro::{AvroDecoder, AvroEncoder, AvroError};
 use super::schema::id_by_name;
 use super::stats::{decode_decimal, encode_decimal};
-use super::transform::{HOUR_US, Transform, Value};
-use crate::columns::Kind;
+use super::transform::{Datum, HOUR_US, Transform};
+use crate::columns::ColumnKind;
 use chrono::{DateTime, NaiveDate};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -18,22 +18,20 @@ pub const UNSORTED: i32 = 0;
 
 /// One field of a partition spec: a transform of a column.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: PartitionField
-pub struct Field {
+pub struct PartitionField {
     pub id: i32,
     pub name: String,
     /// The id of the column that is transformed.
     pub source: i32,
     /// The type of the column that is transformed.
-    pub kind: Kind,
+    pub kind: ColumnKind,
     pub transform: Transform,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-// RENAME: PartitionSpec
-pub struct Spec {
+pub struct PartitionSpec {
     pub id: i32,
-    pub fields: Vec<Field>,
+    pub fields: Vec<PartitionField>,
 }
 
 /// A column to sort by, given by its id. Nulls count as the smallest values.
@@ -52,10 +50,9 @@ pub struct SortOrder {
 
 /// The partition of a data file, with a value for each field of its spec.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: FilePartition
-pub struct Partition {
-    pub spec: Arc<Spec>,
-    pub values: Vec<Value<'static>>,
+pub struct FilePartition {
+    pub spec: Arc<PartitionSpec>,
+    pub values: Vec<Datum<'static>>,
 }
 
 /// What a manifest list says of one partition field in a manifest. Bounds are in Iceberg's binary form.
@@ -68,9 +65,12 @@ pub struct FieldSummary {
 
 impl FieldSummary {
     /// Summarises the values that the files of a manifest have for one partition field.
-    pub fn of<'a, 'b: 'a>(kind: Kind, values: impl Iterator<Item = &'a Value<'b>> + Clone) -> FieldSummary {
-        let has_nulls = values.clone().any(|value| *value == Value::Null);
-        let non_null = values.filter(|value| **value != Value::Null);
+    pub fn of<'a, 'b: 'a>(
+        kind: ColumnKind,
+        values: impl Iterator<Item = &'a Datum<'b>> + Clone,
+    ) -> FieldSummary {
+        let has_nulls = values.clone().any(|value| *value == Datum::Null);
+        let non_null = values.filter(|value| **value != Datum::Null);
         FieldSummary {
             has_nulls: has_nulls && !wrong::is(Rule::SummaryWithoutNulls),
             lower: non_null.clone().min().and_then(|value| value.bound(kind)),
@@ -100,11 +100,10 @@ fn show_decimal(unscaled: i128, scale: u8) -> Option<String> {
     Some(format!("{sign}{whole}.{fraction:0width$}", width = usize::from(scale)))
 }
 
-impl Field {
+impl PartitionField {
     /// The type of the field's partition values.
-    // RENAME: result_kind
-    pub fn result(&self) -> Kind {
-        self.transform.result(self.kind).unwrap_or(self.kind)
+    pub fn result_kind(&self) -> ColumnKind {
+        self.transform.result_kind(self.kind).unwrap_or(self.kind)
     }
 
     /// The field's name with only the characters that Avro allows.
@@ -126,72 +125,74 @@ impl Field {
 
     /// The Avro type of the field's partition values.
     pub(super) fn avro_type(&self) -> serde_json::Value {
-        match self.result() {
-            Kind::Date => json!({ "type": "int", "logicalType": "date" }),
-            kind @ (Kind::Timestamp | Kind::Timestamptz) => json!({
-                "type": "long", "logicalType": "timestamp-micros", "adjust-to-utc": kind == Kind::Timestamptz,
+        match self.result_kind() {
+            ColumnKind::Date => json!({ "type": "int", "logicalType": "date" }),
+            kind @ (ColumnKind::Timestamp | ColumnKind::Timestamptz) => json!({
+                "type": "long", "logicalType": "timestamp-micros", "adjust-to-utc": kind == ColumnKind::Timestamptz,
             }),
-            Kind::Decimal(precision, scale) => json!({
+            ColumnKind::Decimal(precision, scale) => json!({
                 "type": "fixed", "name": format!("decimal_{}", self.id), "size": decimal_bytes(precision),
                 "logicalType": "decimal", "precision": precision, "scale": scale,
             }),
-            Kind::Binary => json!("bytes"),
+            ColumnKind::Binary => json!("bytes"),
             kind => json!(kind.to_string()),
         }
     }
 
     /// Writes a partition value into a manifest entry.
-    pub(super) fn write_value(&self, encoder: &mut AvroEncoder, value: &Value<'_>) {
-        let non_null = (*value != Value::Null).then_some(value);
-        encoder.optional(non_null, |encoder, value| match (value, self.result()) {
-            (Value::Null, _) => {}
-            (Value::Bytes(bytes), _) => encoder.bytes(bytes),
-            (Value::Number(number), Kind::Boolean) => encoder.bool(*number != 0),
-            (Value::Number(number), Kind::Decimal(precision, _)) => {
+    pub(super) fn write_value(&self, encoder: &mut AvroEncoder, value: &Datum<'_>) {
+        let non_null = (*value != Datum::Null).then_some(value);
+        encoder.optional(non_null, |encoder, value| match (value, self.result_kind()) {
+            (Datum::Null, _) => {}
+            (Datum::Bytes(bytes), _) => encoder.bytes(bytes),
+            (Datum::Number(number), ColumnKind::Boolean) => encoder.bool(*number != 0),
+            (Datum::Number(number), ColumnKind::Decimal(precision, _)) => {
                 let unused_bytes = size_of::<i128>() - decimal_bytes(precision);
                 encoder.buffer.extend(number.to_be_bytes().into_iter().skip(unused_bytes));
             }
-            (Value::Number(number), _) => encoder.long(*number as i64),
+            (Datum::Number(number), _) => encoder.long(*number as i64),
         });
     }
 
     /// Reads a partition value from a manifest entry.
-    pub(super) fn read_value(&self, decoder: &mut AvroDecoder<'_>) -> Result<Value<'static>, AvroError> {
-        let value = decoder.optional(|decoder| match self.result() {
-            Kind::String | Kind::Binary => Ok(Value::Bytes(decoder.owned_bytes()?.into())),
-            Kind::Boolean => Ok(Value::Number(decoder.bool()?.into())),
-            Kind::Decimal(precision, _) => {
+    pub(super) fn read_value(&self, decoder: &mut AvroDecoder<'_>) -> Result<Datum<'static>, AvroError> {
+        let value = decoder.optional(|decoder| match self.result_kind() {
+            ColumnKind::String | ColumnKind::Binary => Ok(Datum::Bytes(decoder.owned_bytes()?.into())),
+            ColumnKind::Boolean => Ok(Datum::Number(decoder.bool()?.into())),
+            ColumnKind::Decimal(precision, _) => {
                 let bytes = decoder.take(decimal_bytes(precision))?;
                 let bad_size = || AvroError(format!("a decimal has {} bytes", bytes.len()));
-                Ok(Value::Number(decode_decimal(bytes).ok_or_else(bad_size)?))
+                Ok(Datum::Number(decode_decimal(bytes).ok_or_else(bad_size)?))
             }
-            _ => Ok(Value::Number(decoder.long()?.into())),
+            _ => Ok(Datum::Number(decoder.long()?.into())),
         })?;
-        Ok(value.unwrap_or(Value::Null))
+        Ok(value.unwrap_or(Datum::Null))
     }
 
     /// A partition value as people read it; `None` for null.
-    pub fn show(&self, value: &Value<'_>) -> Option<String> {
+    pub fn show(&self, value: &Datum<'_>) -> Option<String> {
         match value {
-            Value::Null => None,
-            Value::Bytes(text) if self.kind == Kind::String => Some(String::from_utf8_lossy(text).into()),
-            Value::Bytes(bytes) => Some(hex::encode(bytes)),
-            Value::Number(number) => Some(self.show_number(*number)),
+            Datum::Null => None,
+            Datum::Bytes(text) if self.kind == ColumnKind::String => {
+                Some(String::from_utf8_lossy(text).into())
+            }
+            Datum::Bytes(bytes) => Some(hex::encode(bytes)),
+            Datum::Number(number) => Some(self.show_number(*number)),
         }
     }
 
     /// Shows a number as the time, boolean or decimal that it stands for, or else as it is.
     fn show_number(&self, number: i128) -> String {
-        let shown = match (self.transform, self.result()) {
+        let shown = match (self.transform, self.result_kind()) {
             (Transform::Year, _) => Some((1970 + number).to_string()),
             (Transform::Month, _) => {
                 Some(format!("{}-{:02}", 1970 + number.div_euclid(12), number.rem_euclid(12) + 1))
             }
             (Transform::Hour, _) => show_time(number * i128::from(HOUR_US)),
-            (_, Kind::Date) => NaiveDate::from_epoch_days(number as i32).map(|date| date.to_string()),
-            (_, Kind::Timestamp | Kind::Timestamptz) => show_time(number),
-            (_, Kind::Boolean) => Some((number != 0).to_string()),
-            (_, Kind::Decimal(_, scale @ 1..)) => show_decimal(number, scale),
+            (_, ColumnKind::Date) => NaiveDate::from_epoch_days(number as i32).map(|date| date.to_string()),
+            (_, ColumnKind::Timestamp | ColumnKind::Timestamptz) => show_time(number),
+            (_, ColumnKind::Boolean) => Some((number != 0).to_string()),
+            (_, ColumnKind::Decimal(_, scale @ 1..)) => show_decimal(number, scale),
             _ => None,
         };
         shown.unwrap_or_else(|| number.to_string())
@@ -207,10 +208,10 @@ impl Field {
     }
 }
 
-impl Spec {
+impl PartitionSpec {
     /// The spec's fields in Iceberg's JSON.
     pub fn fields_json(&self) -> serde_json::Value {
-        self.fields.iter().map(Field::json).collect()
+        self.fields.iter().map(PartitionField::json).collect()
     }
 }
 
@@ -245,31 +246,31 @@ mod tests {
 
     #[test]
     fn values_are_read_back_and_shown() {
-        let number = Value::Number;
+        let number = Datum::Number;
         for (kind, transform, value, shown) in [
-            (Kind::Decimal(9, 2), Transform::Identity, number(-5), "-0.05"),
+            (ColumnKind::Decimal(9, 2), Transform::Identity, number(-5), "-0.05"),
             (
-                Kind::Decimal(38, 0),
+                ColumnKind::Decimal(38, 0),
                 Transform::Truncate(10),
                 number(-(10i128.pow(37))),
                 &format!("-1{:037}", 0),
             ),
-            (Kind::Boolean, Transform::Identity, number(1), "true"),
-            (Kind::Timestamptz, Transform::Month, number(-1), "1969-12"),
-            (Kind::Timestamptz, Transform::Hour, number(-1), "1969-12-31 23:00:00"),
-            (Kind::Timestamp, Transform::Day, number(1), "1970-01-02"),
-            (Kind::String, Transform::Bucket(9), number(8), "8"),
-            (Kind::Binary, Transform::Identity, Value::Bytes(vec![0, 255].into()), "00ff"),
+            (ColumnKind::Boolean, Transform::Identity, number(1), "true"),
+            (ColumnKind::Timestamptz, Transform::Month, number(-1), "1969-12"),
+            (ColumnKind::Timestamptz, Transform::Hour, number(-1), "1969-12-31 23:00:00"),
+            (ColumnKind::Timestamp, Transform::Day, number(1), "1970-01-02"),
+            (ColumnKind::String, Transform::Bucket(9), number(8), "8"),
+            (ColumnKind::Binary, Transform::Identity, Datum::Bytes(vec![0, 255].into()), "00ff"),
         ] {
-            let field = Field { id: 1001, name: "1 x".into(), source: 100, kind, transform };
+            let field = PartitionField { id: 1001, name: "1 x".into(), source: 100, kind, transform };
             let mut encoder = AvroEncoder::default();
             field.write_value(&mut encoder, &value);
-            field.write_value(&mut encoder, &Value::Null);
+            field.write_value(&mut encoder, &Datum::Null);
 
             let mut decoder = AvroDecoder::new(&encoder.buffer);
             assert_eq!(
                 [field.read_value(&mut decoder).unwrap(), field.read_value(&mut decoder).unwrap()],
-                [value.clone(), Value::Null]
+                [value.clone(), Datum::Null]
             );
             assert_eq!(
                 (field.show(&value).unwrap().as_str(), field.avro_name().as_str()),
@@ -281,14 +282,14 @@ mod tests {
 
     #[test]
     fn a_summary_tells_of_nulls_and_bounds_the_rest() {
-        let values = [Value::Number(3), Value::Null, Value::Number(-1)];
+        let values = [Datum::Number(3), Datum::Null, Datum::Number(-1)];
         let due = FieldSummary { has_nulls: true, lower: Some(vec![255; 4]), upper: Some(vec![3, 0, 0, 0]) };
-        assert_eq!(FieldSummary::of(Kind::Int, values.iter()), due);
+        assert_eq!(FieldSummary::of(ColumnKind::Int, values.iter()), due);
         assert_eq!(
-            FieldSummary::of(Kind::Int, [Value::Null].iter()),
+            FieldSummary::of(ColumnKind::Int, [Datum::Null].iter()),
             FieldSummary { has_nulls: true, ..FieldSummary::default() }
         );
         wrong::set(Some(Rule::SummaryWithoutNulls), None);
-        assert_ne!(FieldSummary::of(Kind::Int, values.iter()), due);
+        assert_ne!(FieldSummary::of(ColumnKind::Int, values.iter()), due);
     }
 }

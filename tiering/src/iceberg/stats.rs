@@ -251,13 +251,13 @@ mod tests {
     use crate::columns::Columns;
     use crate::iceberg::schema::id_by_name;
     use crate::schema;
-    use crate::write::parquet::FileBuilder;
+    use crate::write::parquet::DataFileBuilder;
     use protocol::ids::{TopicId, Uuid};
     use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 
     #[test]
     fn a_file_is_described_by_its_footer() {
-        let mut file = FileBuilder::new(TopicId(Uuid([1; 16])), 3, 0, &Columns::default()).unwrap();
+        let mut file = DataFileBuilder::new(TopicId(Uuid([1; 16])), 3, 0, &Columns::default()).unwrap();
         let mut b = BatchBuilder::new(Codec::None);
         for i in 0..10 {
             let key = (i % 2 == 0).then_some(&b"k"[..]);
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn zeros_of_both_signs_are_inside() {
-        use crate::columns::{Column, Kind};
+        use crate::columns::{Column, ColumnKind};
         use arrow_array::{ArrayRef, Float64Array, StringArray};
         use std::sync::Arc;
         let column = |id, name: &str, kind| Column {
@@ -320,8 +320,9 @@ mod tests {
             kind,
             ..Column::default()
         };
-        let columns = Columns::new(vec![column(100, "d", Kind::Double), column(101, "s", Kind::String)]);
-        let mut file = FileBuilder::new(TopicId(Uuid([1; 16])), 3, 0, &columns).unwrap();
+        let columns =
+            Columns::new(vec![column(100, "d", ColumnKind::Double), column(101, "s", ColumnKind::String)]);
+        let mut file = DataFileBuilder::new(TopicId(Uuid([1; 16])), 3, 0, &columns).unwrap();
         let mut b = BatchBuilder::new(Codec::None);
         for _ in 0..3 {
             b.push(NewRecord::default());
@@ -331,7 +332,7 @@ mod tests {
         rows.push(&BatchHeader::read(&batch).unwrap(), &batch, 5_000);
         let d: ArrayRef = Arc::new(Float64Array::from(vec![Some(0.0), None, Some(-0.0)]));
         let s: ArrayRef = Arc::new(StringArray::from(vec![Some("z\u{fc}rich"), Some(""), None]));
-        let typed = crate::write::rows::Typed { columns: vec![d, s], ..Default::default() };
+        let typed = crate::write::rows::TypedColumns { columns: vec![d, s], ..Default::default() };
         file.write(rows.take().unwrap(), Some(typed), &[]).unwrap();
         let entry = data_file("file:///x.parquet".into(), 0, 1, &file.finish(3).unwrap().footer);
         assert_eq!(entry.lower[&100], (-0.0f64).to_le_bytes());
@@ -353,7 +354,7 @@ mod tests {
         assert_eq!(double(0.5, 0.9).with(double(0.1, 0.7)), Some(double(0.1, 0.9)));
         assert_eq!(double(0.1, 0.7).with(double(0.5, 0.9)), Some(double(0.1, 0.9)));
 
-        let mut file = FileBuilder::new(TopicId(Uuid([1; 16])), 3, 0, &Columns::default()).unwrap();
+        let mut file = DataFileBuilder::new(TopicId(Uuid([1; 16])), 3, 0, &Columns::default()).unwrap();
         for n in 0..3 {
             let mut b = BatchBuilder::new(Codec::None).placed(n * 100_000, 0);
             for i in 0..100_000i64 {

@@ -4,7 +4,7 @@
 //! round down, also below zero.
 
 use super::stats::encode_decimal;
-use crate::columns::Kind;
+use crate::columns::ColumnKind;
 use chrono::{Datelike, NaiveDate};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -13,10 +13,9 @@ use wrong::Rule;
 
 pub(super) const HOUR_US: i64 = 3_600_000_000;
 
-/// A value of a column or of a partition field. Its `Kind` says what it means.
+/// A value of a column or of a partition field. Its `ColumnKind` says what it means.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-// RENAME: Datum
-pub enum Value<'a> {
+pub enum Datum<'a> {
     Null,
     /// An integer, a boolean as 0 or 1, a decimal without its point, a date in days, or a time in microseconds.
     Number(i128),
@@ -24,24 +23,26 @@ pub enum Value<'a> {
     Bytes(Cow<'a, [u8]>),
 }
 
-impl Value<'_> {
-    pub fn into_owned(self) -> Value<'static> {
+impl Datum<'_> {
+    pub fn into_owned(self) -> Datum<'static> {
         match self {
-            Value::Null => Value::Null,
-            Value::Number(number) => Value::Number(number),
-            Value::Bytes(bytes) => Value::Bytes(Cow::Owned(bytes.into_owned())),
+            Datum::Null => Datum::Null,
+            Datum::Number(number) => Datum::Number(number),
+            Datum::Bytes(bytes) => Datum::Bytes(Cow::Owned(bytes.into_owned())),
         }
     }
 
     /// Iceberg's binary form of a single value; `None` for null.
-    pub fn bound(&self, kind: Kind) -> Option<Vec<u8>> {
+    pub fn bound(&self, kind: ColumnKind) -> Option<Vec<u8>> {
         Some(match (self, kind) {
-            (Value::Null, _) => return None,
-            (Value::Bytes(bytes), _) => bytes.to_vec(),
-            (Value::Number(number), Kind::Boolean) => vec![*number as u8],
-            (Value::Number(number), Kind::Int | Kind::Date) => (*number as i32).to_le_bytes().into(),
-            (Value::Number(number), Kind::Decimal(..)) => encode_decimal(*number),
-            (Value::Number(number), _) => (*number as i64).to_le_bytes().into(),
+            (Datum::Null, _) => return None,
+            (Datum::Bytes(bytes), _) => bytes.to_vec(),
+            (Datum::Number(number), ColumnKind::Boolean) => vec![*number as u8],
+            (Datum::Number(number), ColumnKind::Int | ColumnKind::Date) => {
+                (*number as i32).to_le_bytes().into()
+            }
+            (Datum::Number(number), ColumnKind::Decimal(..)) => encode_decimal(*number),
+            (Datum::Number(number), _) => (*number as i64).to_le_bytes().into(),
         })
     }
 }
@@ -94,12 +95,12 @@ fn murmur3(bytes: &[u8]) -> u32 {
 }
 
 /// The hash by which a value gets its bucket, as in appendix B of the table spec.
-fn hash(kind: Kind, value: &Value<'_>) -> u32 {
+fn hash(kind: ColumnKind, value: &Datum<'_>) -> u32 {
     match (value, kind) {
-        (Value::Null, _) => 0,
-        (Value::Bytes(bytes), _) => murmur3(bytes),
-        (Value::Number(number), Kind::Decimal(..)) => murmur3(&encode_decimal(*number)),
-        (Value::Number(number), _) => murmur3(&(*number as i64).to_le_bytes()),
+        (Datum::Null, _) => 0,
+        (Datum::Bytes(bytes), _) => murmur3(bytes),
+        (Datum::Number(number), ColumnKind::Decimal(..)) => murmur3(&encode_decimal(*number)),
+        (Datum::Number(number), _) => murmur3(&(*number as i64).to_le_bytes()),
     }
 }
 
@@ -111,8 +112,8 @@ fn floor_div(number: i64, unit: i64) -> i64 {
 
 /// The first `width` code points of a string, or bytes of anything else.
 #[inline]
-fn truncate_bytes(kind: Kind, bytes: Cow<'_, [u8]>, width: usize) -> Option<Cow<'_, [u8]>> {
-    let continues_code_point = |byte: u8| kind == Kind::String && byte & 0xc0 == 0x80;
+fn truncate_bytes(kind: ColumnKind, bytes: Cow<'_, [u8]>, width: usize) -> Option<Cow<'_, [u8]>> {
+    let continues_code_point = |byte: u8| kind == ColumnKind::String && byte & 0xc0 == 0x80;
     let mut starts = bytes.iter().enumerate().filter(|(_, byte)| !continues_code_point(**byte));
     let end = starts.nth(width).map_or(bytes.len(), |(position, _)| position);
 
@@ -123,58 +124,59 @@ fn truncate_bytes(kind: Kind, bytes: Cow<'_, [u8]>, width: usize) -> Option<Cow<
 }
 
 /// Whether a column of this kind can hold the number.
-fn fits(kind: Kind, number: i128) -> bool {
+fn fits(kind: ColumnKind, number: i128) -> bool {
     match kind {
-        Kind::Int | Kind::Date => i32::try_from(number).is_ok(),
-        Kind::Decimal(precision, _) => number.unsigned_abs() < 10u128.pow(precision.into()),
+        ColumnKind::Int | ColumnKind::Date => i32::try_from(number).is_ok(),
+        ColumnKind::Decimal(precision, _) => number.unsigned_abs() < 10u128.pow(precision.into()),
         _ => i64::try_from(number).is_ok(),
     }
 }
 
 impl Transform {
     /// The kind of its results; `None` if it takes no column of this kind.
-    // RENAME: result_kind
-    pub fn result(self, source: Kind) -> Option<Kind> {
-        let is_exact = !source.is_container() && !matches!(source, Kind::Float | Kind::Double);
-        let has_day = source.is_timestamp() || source == Kind::Date;
+    pub fn result_kind(self, source: ColumnKind) -> Option<ColumnKind> {
+        let is_exact = !source.is_container() && !matches!(source, ColumnKind::Float | ColumnKind::Double);
+        let has_day = source.is_timestamp() || source == ColumnKind::Date;
         match self {
             Transform::Identity => is_exact.then_some(source),
-            Transform::Year | Transform::Month => has_day.then_some(Kind::Int),
-            Transform::Day => has_day.then_some(Kind::Date),
-            Transform::Hour => source.is_timestamp().then_some(Kind::Int),
-            Transform::Bucket(_) => (is_exact && source != Kind::Boolean).then_some(Kind::Int),
-            Transform::Truncate(_) => (is_exact && source != Kind::Boolean && !has_day).then_some(source),
+            Transform::Year | Transform::Month => has_day.then_some(ColumnKind::Int),
+            Transform::Day => has_day.then_some(ColumnKind::Date),
+            Transform::Hour => source.is_timestamp().then_some(ColumnKind::Int),
+            Transform::Bucket(_) => (is_exact && source != ColumnKind::Boolean).then_some(ColumnKind::Int),
+            Transform::Truncate(_) => {
+                (is_exact && source != ColumnKind::Boolean && !has_day).then_some(source)
+            }
         }
     }
 
     /// The partition value of a value of this kind; `None` if the result's type cannot hold it.
     #[inline]
-    pub fn apply<'a>(self, kind: Kind, value: Value<'a>) -> Option<Value<'a>> {
+    pub fn apply<'a>(self, kind: ColumnKind, value: Datum<'a>) -> Option<Datum<'a>> {
         match (self, value) {
-            (Transform::Identity, value) | (_, value @ Value::Null) => Some(value),
+            (Transform::Identity, value) | (_, value @ Datum::Null) => Some(value),
             (Transform::Bucket(count), value) => {
                 let non_negative_hash = hash(kind, &value) & i32::MAX as u32;
-                Some(Value::Number(non_negative_hash.checked_rem(count)?.into()))
+                Some(Datum::Number(non_negative_hash.checked_rem(count)?.into()))
             }
-            (Transform::Truncate(width), Value::Number(number)) => {
+            (Transform::Truncate(width), Datum::Number(number)) => {
                 let truncated = number - number.checked_rem_euclid(width.into())?;
-                fits(kind, truncated).then_some(Value::Number(truncated))
+                fits(kind, truncated).then_some(Datum::Number(truncated))
             }
-            (Transform::Truncate(width), Value::Bytes(bytes)) => {
-                truncate_bytes(kind, bytes, width as usize).map(Value::Bytes)
+            (Transform::Truncate(width), Datum::Bytes(bytes)) => {
+                truncate_bytes(kind, bytes, width as usize).map(Datum::Bytes)
             }
-            (_, Value::Number(time)) => Some(Value::Number(self.units_since_1970(kind, time as i64)?.into())),
-            (_, Value::Bytes(_)) => None,
+            (_, Datum::Number(time)) => Some(Datum::Number(self.units_since_1970(kind, time as i64)?.into())),
+            (_, Datum::Bytes(_)) => None,
         }
     }
 
     /// The years, months, days or hours since 1970. `time` is in days for a date, and otherwise in microseconds.
-    fn units_since_1970(self, kind: Kind, time: i64) -> Option<i32> {
+    fn units_since_1970(self, kind: ColumnKind, time: i64) -> Option<i32> {
         if self == Transform::Hour {
             return floor_div(time, HOUR_US).try_into().ok();
         }
 
-        let day = if kind == Kind::Date { time } else { floor_div(time, 24 * HOUR_US) };
+        let day = if kind == ColumnKind::Date { time } else { floor_div(time, 24 * HOUR_US) };
         let day = i32::try_from(day).ok()?;
         let date = || NaiveDate::from_epoch_days(day);
         match self {
@@ -189,8 +191,8 @@ impl Transform {
 mod tests {
     use super::*;
 
-    fn text(text: &str) -> Value<'_> {
-        Value::Bytes(text.as_bytes().into())
+    fn text(text: &str) -> Datum<'_> {
+        Datum::Bytes(text.as_bytes().into())
     }
 
     /// The values of the table spec's appendix B.
@@ -198,39 +200,39 @@ mod tests {
     fn hashes_are_those_of_the_specification() {
         let time = 1_510_871_468_000_000;
         for (kind, value, due) in [
-            (Kind::Int, Value::Number(34), 2_017_239_379),
-            (Kind::Long, Value::Number(34), 2_017_239_379),
-            (Kind::Decimal(4, 2), Value::Number(1420), -500_754_589),
-            (Kind::Date, Value::Number(17_486), -653_330_422),
-            (Kind::Timestamp, Value::Number(time), -2_047_944_441),
-            (Kind::Timestamptz, Value::Number(time + 1), -1_207_196_810),
-            (Kind::String, text("iceberg"), 1_210_000_089),
-            (Kind::Binary, text("\0\x01\x02\x03"), -188_683_207),
+            (ColumnKind::Int, Datum::Number(34), 2_017_239_379),
+            (ColumnKind::Long, Datum::Number(34), 2_017_239_379),
+            (ColumnKind::Decimal(4, 2), Datum::Number(1420), -500_754_589),
+            (ColumnKind::Date, Datum::Number(17_486), -653_330_422),
+            (ColumnKind::Timestamp, Datum::Number(time), -2_047_944_441),
+            (ColumnKind::Timestamptz, Datum::Number(time + 1), -1_207_196_810),
+            (ColumnKind::String, text("iceberg"), 1_210_000_089),
+            (ColumnKind::Binary, text("\0\x01\x02\x03"), -188_683_207),
         ] {
             assert_eq!(hash(kind, &value).cast_signed(), due, "{kind}");
-            let bucket = Value::Number(((due & i32::MAX) % 100).into());
+            let bucket = Datum::Number(((due & i32::MAX) % 100).into());
             assert_eq!(Transform::Bucket(100).apply(kind, value), Some(bucket), "{kind}");
         }
     }
 
     #[test]
     fn truncation_is_that_of_the_specification() {
-        let number = |kind, width, n| Transform::Truncate(width).apply(kind, Value::Number(n));
-        assert_eq!(number(Kind::Int, 10, 1), Some(Value::Number(0)));
-        assert_eq!(number(Kind::Long, 10, -1), Some(Value::Number(-10)));
-        assert_eq!(number(Kind::Decimal(4, 2), 50, 1065), Some(Value::Number(1050)));
-        assert_eq!(number(Kind::Long, 10, i64::MIN.into()), None);
-        assert_eq!(number(Kind::Decimal(2, 0), 50, -99), None);
+        let number = |kind, width, n| Transform::Truncate(width).apply(kind, Datum::Number(n));
+        assert_eq!(number(ColumnKind::Int, 10, 1), Some(Datum::Number(0)));
+        assert_eq!(number(ColumnKind::Long, 10, -1), Some(Datum::Number(-10)));
+        assert_eq!(number(ColumnKind::Decimal(4, 2), 50, 1065), Some(Datum::Number(1050)));
+        assert_eq!(number(ColumnKind::Long, 10, i64::MIN.into()), None);
+        assert_eq!(number(ColumnKind::Decimal(2, 0), 50, -99), None);
         let cut = |kind, value| Transform::Truncate(3).apply(kind, text(value));
-        assert_eq!(cut(Kind::String, "iceberg"), Some(text("ice")));
-        assert_eq!(cut(Kind::String, "\u{e4}\u{1f600}\u{df}x"), Some(text("\u{e4}\u{1f600}\u{df}")));
-        assert_eq!(cut(Kind::Binary, "\u{e4}bc"), Some(text("\u{e4}b")));
-        assert_eq!(cut(Kind::String, ""), Some(text("")));
+        assert_eq!(cut(ColumnKind::String, "iceberg"), Some(text("ice")));
+        assert_eq!(cut(ColumnKind::String, "\u{e4}\u{1f600}\u{df}x"), Some(text("\u{e4}\u{1f600}\u{df}")));
+        assert_eq!(cut(ColumnKind::Binary, "\u{e4}bc"), Some(text("\u{e4}b")));
+        assert_eq!(cut(ColumnKind::String, ""), Some(text("")));
     }
 
     fn parts(us: i64) -> [Option<i32>; 4] {
         [Transform::Year, Transform::Month, Transform::Day, Transform::Hour]
-            .map(|transform| transform.units_since_1970(Kind::Timestamptz, us))
+            .map(|transform| transform.units_since_1970(ColumnKind::Timestamptz, us))
     }
 
     #[test]
@@ -241,8 +243,8 @@ mod tests {
         assert_eq!(parts(-365 * 24 * HOUR_US), [-1, -12, -365, -8_760].map(Some));
         assert_eq!(parts(-365 * 24 * HOUR_US - 1), [-2, -13, -366, -8_761].map(Some));
         assert_eq!(parts(i64::MAX), [None, None, Some(106_751_991), None]);
-        assert_eq!(Transform::Month.units_since_1970(Kind::Date, -1), Some(-1));
-        assert_eq!(Transform::Hour.apply(Kind::Timestamp, Value::Null), Some(Value::Null));
+        assert_eq!(Transform::Month.units_since_1970(ColumnKind::Date, -1), Some(-1));
+        assert_eq!(Transform::Hour.apply(ColumnKind::Timestamp, Datum::Null), Some(Datum::Null));
         wrong::set(Some(Rule::TransformRoundsToZero), None);
         assert_ne!(parts(-1), [Some(-1); 4]);
     }

@@ -4,11 +4,11 @@
 //! `kafka_value`.
 
 use super::event::{ChangeEvent, ChangeOp};
-use super::feed::{ChangeFeed, Source};
+use super::feed::{ChangeFeed, ChangeSource};
 use super::files::{self, ReadColumns};
 use super::placeholder::Placeholders;
 use super::shaping::StateShaper;
-use super::{ChangePosition, KeyRank, Saved, StateRow, rank};
+use super::{ChangePosition, KeyRank, StateCheckpoint, StateRow, rank};
 use crate::LakeError;
 use crate::iceberg::manifest::DataFile;
 use crate::write::cast::as_type;
@@ -24,8 +24,7 @@ const EXAMPLES_MAX: usize = 5;
 
 /// What the comparison of a state table with its topic's table has found.
 #[derive(Clone, Debug, Default, Serialize)]
-// RENAME: StateTableReport
-pub struct Report {
+pub struct StateTableReport {
     pub table: String,
     pub rows: u64,
     /// Rows whose last change the topic's table no longer has.
@@ -35,7 +34,7 @@ pub struct Report {
     pub examples: Vec<String>,
 }
 
-impl Report {
+impl StateTableReport {
     fn differs(&mut self, why: impl FnOnce() -> String) {
         self.different += 1;
         if self.examples.len() < EXAMPLES_MAX {
@@ -45,10 +44,9 @@ impl Report {
 }
 
 /// A version of a state table, which has the changes up to `offsets`.
-// RENAME: StateTableVersion
-pub struct State<'a> {
+pub struct StateTableVersion<'a> {
     pub location: &'a str,
-    pub saved: Saved,
+    pub saved: StateCheckpoint,
     /// The files of its snapshot.
     pub listed: Vec<DataFile>,
     pub offsets: &'a BTreeMap<i32, i64>,
@@ -75,7 +73,7 @@ fn hash(bytes: &[u8]) -> u64 {
 }
 
 impl LastChange {
-    fn of(event: &ChangeEvent, state: &State<'_>, placeholders: &Placeholders) -> LastChange {
+    fn of(event: &ChangeEvent, state: &StateTableVersion<'_>, placeholders: &Placeholders) -> LastChange {
         // Once old rows have gone, the table is not computed again when a schema decodes more.
         let is_decoded_alike = event.schema.is_none() || state.starts.is_empty();
         let tells_value = is_decoded_alike && !placeholders.may_be_in(&event.row);
@@ -108,10 +106,10 @@ impl LastChange {
 
 /// Reads the topic's table, and finds the last change of each key of this round. It also checks the last truncate.
 async fn last_changes(
-    source: &Source<'_>,
-    state: &State<'_>,
+    source: &ChangeSource<'_>,
+    state: &StateTableVersion<'_>,
     is_in_round: impl Fn(&KeyRank) -> bool,
-    report: &mut Report,
+    report: &mut StateTableReport,
 ) -> Result<BTreeMap<KeyRank, LastChange>, LakeError> {
     let mut feed = ChangeFeed::new(source, |_| true).await?;
     let placeholders = Placeholders::new(&source.placeholder);
@@ -153,7 +151,12 @@ async fn last_changes(
     Ok(changes)
 }
 
-fn compare_row(row: &StateRow, last: Option<LastChange>, state: &State<'_>, report: &mut Report) {
+fn compare_row(
+    row: &StateRow,
+    last: Option<LastChange>,
+    state: &StateTableVersion<'_>,
+    report: &mut StateTableReport,
+) {
     let StateRow { partition, offset, .. } = *row;
     report.rows += 1;
 
@@ -167,7 +170,12 @@ fn compare_row(row: &StateRow, last: Option<LastChange>, state: &State<'_>, repo
 }
 
 /// Compares the typed columns of a batch, which come first in it, with those that were decoded from its values just now.
-fn compare_typed_columns(path: &str, batch: &RecordBatch, decoded: &[ArrayRef], report: &mut Report) {
+fn compare_typed_columns(
+    path: &str,
+    batch: &RecordBatch,
+    decoded: &[ArrayRef],
+    report: &mut StateTableReport,
+) {
     let stored = batch.columns().iter().zip(batch.schema_ref().fields());
     for (expected, (column, field)) in decoded.iter().zip(stored) {
         let is_equal = as_type(column, expected.data_type()).is_ok_and(|column| *column == **expected);
@@ -178,7 +186,7 @@ fn compare_typed_columns(path: &str, batch: &RecordBatch, decoded: &[ArrayRef], 
 }
 
 /// Whether the snapshot has exactly the files that the saved ranges of keys name.
-fn lists_saved_files(source: &Source<'_>, state: &State<'_>) -> bool {
+fn lists_saved_files(source: &ChangeSource<'_>, state: &StateTableVersion<'_>) -> bool {
     let mut listed: Vec<String> = state.listed.iter().map(|file| file.path.clone()).collect();
     let mut saved: Vec<String> =
         state.saved.paths(state.location).map(|path| source.store.uri(&path)).collect();
@@ -188,7 +196,7 @@ fn lists_saved_files(source: &Source<'_>, state: &State<'_>) -> bool {
 }
 
 /// How many rounds it takes to compare about `KEYS_AT_ONCE` keys in each.
-fn round_count(source: &Source<'_>, state: &State<'_>) -> u64 {
+fn round_count(source: &ChangeSource<'_>, state: &StateTableVersion<'_>) -> u64 {
     // Deleted keys take room, too, and only the topic's rows tell how many there may be.
     let row_count = |files: &[DataFile]| files.iter().map(|file| file.rows).sum::<i64>();
     let estimated_keys = row_count(&state.listed).max(row_count(&source.files) / 8);
@@ -196,14 +204,19 @@ fn round_count(source: &Source<'_>, state: &State<'_>) -> u64 {
 }
 
 /// Compares a state table with its topic's table. An error means that there is no verdict.
-pub async fn check(source: &Source<'_>, state: &State<'_>) -> Result<Report, LakeError> {
-    let mut report = Report::default();
+pub async fn check(
+    source: &ChangeSource<'_>,
+    state: &StateTableVersion<'_>,
+) -> Result<StateTableReport, LakeError> {
+    let mut report = StateTableReport::default();
     if !lists_saved_files(source, state) {
         report.differs(|| "its snapshot lists other files than its ranges of keys".into());
     }
     match state.saved.open_all(source.store, state.location).await {
         Ok(()) => {}
-        Err(LakeError::Damaged(why)) => return Ok(Report { different: 1, examples: vec![why], ..report }),
+        Err(LakeError::Damaged(why)) => {
+            return Ok(StateTableReport { different: 1, examples: vec![why], ..report });
+        }
         Err(error) => return Err(error),
     }
 

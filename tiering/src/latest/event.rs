@@ -3,9 +3,9 @@
 //! Invariant: a value that cannot be decoded still replaces its key's row, so that no older row looks current.
 
 use super::{ChangePosition, KeyBytes, KeyRank, StateRow, rank};
-use crate::columns::framing::{Part, Schemas};
-use crate::columns::observed::Used;
-use crate::columns::{Framing, Name, Side};
+use crate::columns::framing::{RecordPart, SideSchemas};
+use crate::columns::observed::UsedSchema;
+use crate::columns::{Framing, RecordSide, SchemaName};
 use crate::row_error::{AND, CHANGE_ERROR_PREFIX, UNDECODED_PREFIX};
 use schemas::json::Json;
 use schemas::tape::{Cell, Tape};
@@ -40,15 +40,15 @@ pub(super) struct ChangeEvent {
     /// For a half of a changed key: what both halves have in common.
     pub pair: Option<i64>,
     /// The type of the row.
-    pub schema: Option<Used>,
+    pub schema: Option<UsedSchema>,
     /// The value came in Debezium's envelope.
     pub is_debezium: bool,
 }
 
 /// The parts of a record that an event is decoded from.
 pub(super) struct RawRecord<'a> {
-    pub key: Option<Part<'a>>,
-    pub value: Option<Part<'a>>,
+    pub key: Option<RecordPart<'a>>,
+    pub value: Option<RecordPart<'a>>,
     /// The record has one of the headers `KEY_CHANGE_HEADERS`.
     pub is_key_change: bool,
 }
@@ -245,7 +245,7 @@ impl ChangeEvent {
             if !matches!(types.get(root), Type::Struct(_)) {
                 text = format!("{{\"value\":{text}}}");
             }
-            self.schema = Some(Used { side: Side::Value, schema, root });
+            self.schema = Some(UsedSchema { side: RecordSide::Value, schema, root });
         }
 
         self.row.value = text.into();
@@ -281,13 +281,13 @@ pub(super) struct EventReader {
 
 impl EventReader {
     /// Decodes a key or a value by its schema, if it has one. JSON stays text.
-    fn decode<'a>(&mut self, schemas: &Schemas, part: Part<'a>) -> Result<Payload<'a>, String> {
+    fn decode<'a>(&mut self, schemas: &SideSchemas, part: RecordPart<'a>) -> Result<Payload<'a>, String> {
         // With a schema for unframed bytes, what looks like a registry's frame is part of the payload.
         let plain_name = schemas.plain.at(part.append_us);
         let framed = if plain_name.is_some() { None } else { part.framed };
-        let name = plain_name.cloned().or(framed.map(|framed| Name::Tag(framed.tag)));
+        let name = plain_name.cloned().or(framed.map(|framed| SchemaName::Tag(framed.tag)));
         let Some(known) = name.and_then(|name| schemas.known.get(&name)) else {
-            return Ok(self.decode_without_schema(Part { framed, ..part }));
+            return Ok(self.decode_without_schema(RecordPart { framed, ..part }));
         };
         if let (schemas::Format::Json, Some(framed)) = (known.source.format, framed) {
             return framed.payload().map(Payload::Bytes);
@@ -307,7 +307,7 @@ impl EventReader {
     }
 
     /// Unwraps Kafka Connect's `{"schema": ..., "payload": ...}`, or JSON in a frame. Other bytes stay as they are.
-    fn decode_without_schema<'a>(&mut self, part: Part<'a>) -> Payload<'a> {
+    fn decode_without_schema<'a>(&mut self, part: RecordPart<'a>) -> Payload<'a> {
         if let Some(payload) = InlineDecoder::untyped(part.bytes) {
             return Payload::Bytes(payload.into());
         }
@@ -328,7 +328,7 @@ impl EventReader {
     }
 
     /// The bytes that identify a key. The same key has other bytes after its schema has changed, so keys are compared decoded.
-    fn read_key(&mut self, schemas: &Schemas, part: Part<'_>) -> Vec<u8> {
+    fn read_key(&mut self, schemas: &SideSchemas, part: RecordPart<'_>) -> Vec<u8> {
         // A new field of Protobuf's has a default in all keys that do not set it.
         self.tape.omits_defaults = true;
         let payload = self.decode(schemas, part);
@@ -358,8 +358,8 @@ impl EventReader {
     fn read_value(
         &mut self,
         event: &mut ChangeEvent,
-        schemas: &Schemas,
-        value: Part<'_>,
+        schemas: &SideSchemas,
+        value: RecordPart<'_>,
         is_key_change: bool,
     ) {
         match self.decode(schemas, value) {

@@ -3,19 +3,19 @@
 use super::event::{ChangeEvent, EventReader, KEY_CHANGE_HEADERS, RawRecord};
 use super::fold::PartitionEvents;
 use super::{ChangePosition, StateRow};
-use crate::columns::learn::{Learner, Needs, Registry};
-use crate::columns::{Columns, Format, Framing, KeyFormat, Side};
+use crate::columns::learn::{SchemaLearner, SchemaNeeds, TopicSchemaSource};
+use crate::columns::{Columns, Format, Framing, KeyFormat, RecordSide};
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::id_of;
-use crate::layout::FileName;
+use crate::layout::OrderedFileName;
 use crate::pool::StopFlag;
 use crate::rewrite::fill::records;
 use crate::row_error;
 use crate::store::Store;
-use crate::verify::Input;
+use crate::verify::ParquetInput;
 use crate::write::parquet::batch_rows;
-use crate::write::shared::{self, Span};
+use crate::write::shared::{self, PartitionSpan};
 use crate::{LakeError, schema};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMicrosecondType};
@@ -48,8 +48,7 @@ const COLUMNS: [&str; 8] = [
 ];
 
 /// One version of a topic's table.
-// RENAME: ChangeSource
-pub struct Source<'a> {
+pub struct ChangeSource<'a> {
     pub store: &'a Arc<Store>,
     pub files: Vec<DataFile>,
     /// The next offset of each partition.
@@ -60,7 +59,7 @@ pub struct Source<'a> {
     /// The table has typed columns of values, so a value that is no JSON object is bad.
     pub has_columns: bool,
     /// The registry that is asked for schemas that the files do not have.
-    pub registry: Option<Arc<dyn Registry>>,
+    pub registry: Option<Arc<dyn TopicSchemaSource>>,
     /// The value of `lake.latest.placeholder`.
     pub placeholder: String,
     pub stop: &'a StopFlag,
@@ -69,18 +68,18 @@ pub struct Source<'a> {
 /// A range of one partition's offsets, and the file that has it.
 #[derive(Clone)]
 struct FileRange {
-    span: Span,
+    span: PartitionSpan,
     path: String,
 }
 
 /// Reads events from one version of a topic's table.
 pub(super) struct ChangeFeed<'a> {
-    source: &'a Source<'a>,
+    source: &'a ChangeSource<'a>,
     /// The ranges of each partition, in the order of their offsets.
     ranges: BTreeMap<i32, Vec<FileRange>>,
     /// Keys and values count in any case, whatever columns the topic's table has.
     format: Format,
-    learner: Option<Learner>,
+    learner: Option<SchemaLearner>,
     reader: EventReader,
     /// Some file was skipped, because it had not kept its values.
     pub has_skipped: bool,
@@ -131,7 +130,7 @@ fn ends_before(group: &RowGroupMetaData, offset: i64) -> bool {
 
 /// Reads the columns that events are made of, and skips the row groups that end before `offset`.
 fn batches_from(
-    builder: ParquetRecordBatchReaderBuilder<Input>,
+    builder: ParquetRecordBatchReaderBuilder<ParquetInput>,
     offset: i64,
 ) -> Result<ParquetRecordBatchReader, LakeError> {
     let groups = builder.metadata().row_groups().iter().enumerate();
@@ -151,19 +150,19 @@ fn batches_from(
 impl<'a> ChangeFeed<'a> {
     /// Reads the footer of each shared file that is wanted.
     pub async fn new(
-        source: &'a Source<'a>,
+        source: &'a ChangeSource<'a>,
         is_wanted: impl Fn(&DataFile) -> bool,
     ) -> Result<ChangeFeed<'a>, LakeError> {
         let mut ranges: BTreeMap<i32, Vec<FileRange>> = BTreeMap::new();
         for file in source.files.iter().filter(|file| is_wanted(file)) {
             let foreign = || LakeError::Damaged(format!("{} is no file of ours", file.path));
             let path = source.store.path_of(&file.path).ok_or_else(foreign)?;
-            let name = FileName::parse(&path).ok_or_else(foreign)?;
+            let name = OrderedFileName::parse(&path).ok_or_else(foreign)?;
 
             let spans = if name.is_shared() {
-                shared::spans(source.store, &path).await?
+                shared::read_file_spans(source.store, &path).await?
             } else {
-                vec![Span { partition: name.partition, base: name.base, end: name.end, rows: 0 }]
+                vec![PartitionSpan { partition: name.partition, base: name.base, end: name.end, rows: 0 }]
             };
             for span in spans {
                 ranges.entry(span.partition).or_default().push(FileRange { span, path: path.clone() });
@@ -180,7 +179,7 @@ impl<'a> ChangeFeed<'a> {
             source,
             ranges,
             format,
-            learner: source.registry.clone().map(Learner::new),
+            learner: source.registry.clone().map(SchemaLearner::new),
             reader: EventReader::default(),
             has_skipped: false,
         })
@@ -220,7 +219,7 @@ impl<'a> ChangeFeed<'a> {
                 continue;
             }
 
-            let mut framing = self.framing(Provenance::of(builder.metadata()));
+            let mut framing = self.framing(Provenance::from_footer(builder.metadata()));
             for batch in batches_from(builder, offsets.start)? {
                 if self.source.stop.is_set() {
                     return Err(LakeError::Stopped);
@@ -256,8 +255,8 @@ impl<'a> ChangeFeed<'a> {
         let mut framing = provenance.framing;
         let configured = self.format.framing(&Columns::default(), true);
 
-        for side in Side::BOTH {
-            let may_step_in = side == Side::Key || provenance.format.is_none();
+        for side in RecordSide::BOTH {
+            let may_step_in = side == RecordSide::Key || provenance.format.is_none();
             if may_step_in && framing.side(side).plain.schemas.is_empty() {
                 framing.side_mut(side).plain = configured.side(side).plain.clone();
             }
@@ -283,7 +282,7 @@ impl<'a> ChangeFeed<'a> {
 
         // Ask the registry for the schemas that these records name and the file does not have.
         if let Some(learner) = &mut self.learner {
-            let mut needs = Needs::default();
+            let mut needs = SchemaNeeds::default();
             needs.add(framing, &records, |index| is_wanted(index) && !columns.is_undecodable_batch(index));
             learner.learn(&self.format, framing, needs, |_| false).await?;
         }
@@ -301,8 +300,8 @@ impl<'a> ChangeFeed<'a> {
             let part =
                 |side| if columns.is_undecodable_batch(index) { None } else { records.part(side, index) };
             let record = RawRecord {
-                key: part(Side::Key),
-                value: part(Side::Value),
+                key: part(RecordSide::Key),
+                value: part(RecordSide::Value),
                 is_key_change: records.headers.is_some_and(|headers| has_key_change_header(headers, index)),
             };
             let mut event = ChangeEvent { row, ..ChangeEvent::default() };

@@ -6,8 +6,8 @@ use crate::columns::Columns;
 use crate::row_error::{self, RowReason};
 use crate::schema::{self, LATEST};
 use crate::store::Store;
-use crate::write::parquet::{PROPERTIES, Pieces, batch_rows, options};
-use crate::write::rows::{Typed, merged, texts};
+use crate::write::parquet::{FilePieces, WRITER_PROPERTIES, batch_rows, writer_options};
+use crate::write::rows::{TypedColumns, merge_row_texts, sparse_text_column};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{
@@ -119,28 +119,28 @@ fn utc_timestamps(micros: impl Iterator<Item = Option<i64>>) -> ArrayRef {
 /// A file under construction.
 pub(super) struct StateFileWriter {
     schema: SchemaRef,
-    parquet: ArrowWriter<Pieces>,
+    parquet: ArrowWriter<FilePieces>,
 }
 
 impl StateFileWriter {
     pub fn new(columns: &Columns) -> Result<StateFileWriter, ParquetError> {
         let schema = Arc::new(Schema::new(schema::of_latest(columns)));
-        let properties = PROPERTIES.clone().into_builder().set_sorting_columns(None).build();
-        let options = options(&schema)?.with_properties(properties);
+        let properties = WRITER_PROPERTIES.clone().into_builder().set_sorting_columns(None).build();
+        let options = writer_options(&schema)?.with_properties(properties);
         Ok(StateFileWriter {
-            parquet: ArrowWriter::try_new_with_options(Pieces::default(), schema.clone(), options)?,
+            parquet: ArrowWriter::try_new_with_options(FilePieces::default(), schema.clone(), options)?,
             schema,
         })
     }
 
     /// Appends rows, with the typed columns that were decoded from their values.
-    pub fn write(&mut self, rows: &[StateRow], typed: Typed) -> Result<(), ParquetError> {
+    pub fn write(&mut self, rows: &[StateRow], typed: TypedColumns) -> Result<(), ParquetError> {
         let change_errors = rows
             .iter()
             .enumerate()
             .filter_map(|(index, row)| Some(RowReason { row: index, text: row.error.clone()? }))
             .collect();
-        let errors = merged(change_errors, merged(typed.problems, typed.notes));
+        let errors = merge_row_texts(change_errors, merge_row_texts(typed.problems, typed.notes));
         let lsns = rows.iter().map(|row| (row.position.lsn != 0).then_some(row.position.lsn));
 
         // The order is that of `schema::LATEST`.
@@ -150,7 +150,7 @@ impl StateFileWriter {
             utc_timestamps(rows.iter().map(|row| row.timestamp_us)),
             utc_timestamps(rows.iter().map(|row| Some(row.position.time_us))),
             Arc::new(Int64Array::from_iter(lsns)),
-            texts(rows.len(), errors),
+            sparse_text_column(rows.len(), errors),
             Arc::new(StringArray::from_iter(rows.iter().map(|row| std::str::from_utf8(&row.key).ok()))),
             Arc::new(BinaryArray::from_iter_values(rows.iter().map(|row| &row.key))),
             Arc::new(BinaryArray::from_iter_values(rows.iter().map(|row| &row.value))),

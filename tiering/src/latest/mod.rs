@@ -29,9 +29,9 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, VecDeque};
 
-pub use feed::Source;
+pub use feed::ChangeSource;
 
-/// The table property that has `Saved`.
+/// The table property that has `StateCheckpoint`.
 pub const PROPERTY: &str = "lipno.latest";
 /// The bytes of a key that decide its order. A hash stands for the others.
 const ORDERED_BYTES: usize = 48;
@@ -138,8 +138,7 @@ mod as_base64 {
 
 /// What a version of a state table keeps for the next run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-// RENAME: StateCheckpoint
-pub struct Saved {
+pub struct StateCheckpoint {
     memory: FoldMemory,
     parts: Vec<StateFile>,
     /// All columns that the table has or had since its columns were last replaced.
@@ -154,16 +153,16 @@ pub struct Saved {
     is_debezium: bool,
 }
 
-impl Saved {
+impl StateCheckpoint {
     /// Reads the table's property. Fails with `Damaged` if that is not ours.
-    pub fn of(table: &TableMetadata) -> Result<Saved, LakeError> {
-        let Some(text) = table.properties.get(PROPERTY) else { return Ok(Saved::default()) };
+    pub fn of(table: &TableMetadata) -> Result<StateCheckpoint, LakeError> {
+        let Some(text) = table.properties.get(PROPERTY) else { return Ok(StateCheckpoint::default()) };
         serde_json::from_str(text).map_err(|e| LakeError::Damaged(format!("{PROPERTY}: {e}")))
     }
 
     /// The state before the first record. Ids of columns are not used again.
-    pub fn emptied(&self) -> Saved {
-        Saved { last_id: self.last_id, ..Saved::default() }
+    pub fn emptied(&self) -> StateCheckpoint {
+        StateCheckpoint { last_id: self.last_id, ..StateCheckpoint::default() }
     }
 
     /// Whether it lacks the changes of some records.

@@ -3,12 +3,12 @@
 //! All files must have the same columns, but any row may bring a new one. A *pass* over the files in which that happens is
 //! void, and the next one writes all files.
 
-use super::feed::Source;
+use super::feed::ChangeSource;
 use super::files::{self, BATCH_ROWS, ReadColumns, StateFileWriter};
 use super::fold::TouchedRows;
-use super::run::{Before, rank_bounds};
+use super::run::{StateBeforeRun, rank_bounds};
 use super::shaping::StateShaper;
-use super::{KeyRank, Saved, StateFile, StateRow, rank};
+use super::{KeyRank, StateCheckpoint, StateFile, StateRow, rank};
 use crate::columns::Columns;
 use crate::iceberg::manifest::{DataFile, NO_DAY};
 use crate::iceberg::stats;
@@ -22,7 +22,7 @@ const BATCH_BYTES: usize = 4 << 20;
 const PASSES_MAX: usize = 8;
 
 pub(super) struct RewrittenTable {
-    pub saved: Saved,
+    pub saved: StateCheckpoint,
     pub columns: Columns,
     pub added: Vec<DataFile>,
 }
@@ -36,10 +36,10 @@ enum PassScope {
 
 /// Stores the files that `rows` change. `saved` is the state after the changes, and is returned with the new files and columns.
 pub(super) async fn rewrite_files(
-    source: &Source<'_>,
-    before: &Before<'_>,
+    source: &ChangeSource<'_>,
+    before: &StateBeforeRun<'_>,
     shaping: StateShaper,
-    saved: Saved,
+    saved: StateCheckpoint,
     rows: &TouchedRows,
 ) -> Result<RewrittenTable, LakeError> {
     let was_truncated = saved.memory.floor != before.saved.memory.floor;
@@ -86,10 +86,10 @@ struct Pass {
 }
 
 struct Rewriter<'a> {
-    source: &'a Source<'a>,
-    before: &'a Before<'a>,
+    source: &'a ChangeSource<'a>,
+    before: &'a StateBeforeRun<'a>,
     shaping: StateShaper,
-    saved: Saved,
+    saved: StateCheckpoint,
     /// Counts over all passes, so that no name is used twice.
     files_stored: usize,
     pass: Pass,

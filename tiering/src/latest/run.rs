@@ -3,17 +3,17 @@
 //! Invariant: its memory is bounded by `RUN_BYTES` of changes, as many of the rows that they replace, and one file.
 
 use super::event::ChangeEvent;
-use super::feed::{ChangeFeed, EVENT_BYTES, Source};
+use super::feed::{ChangeFeed, ChangeSource, EVENT_BYTES};
 use super::files::{self, ReadColumns};
 use super::fold::{self, TouchedRows};
 use super::placeholder::Placeholders;
 use super::rewrite::{RewrittenTable, rewrite_files};
 use super::shaping::StateShaper;
-use super::{KeyRank, Saved, StateFile, StateRow, rank};
+use super::{KeyRank, StateCheckpoint, StateFile, StateRow, rank};
 use crate::columns::Columns;
 use crate::iceberg::manifest::DataFile;
 use crate::store::Store;
-use crate::write::convert::Attempts;
+use crate::write::convert::AttemptedPaths;
 use crate::{LakeError, layout};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -24,10 +24,9 @@ use std::ops::{Bound, Range};
 const RUN_BYTES: usize = 128 << 20;
 
 /// The state table before a run.
-// RENAME: StateBeforeRun
-pub struct Before<'a> {
+pub struct StateBeforeRun<'a> {
     pub location: &'a str,
-    pub saved: Saved,
+    pub saved: StateCheckpoint,
     /// The next offset of each partition.
     pub offsets: BTreeMap<i32, i64>,
     /// Shared files of the topic's table that have no records from these offsets on.
@@ -38,14 +37,13 @@ pub struct Before<'a> {
     pub seen: &'a Mutex<BTreeMap<i64, i64>>,
     /// A random text that makes the names of the new files unique.
     pub uuid: String,
-    pub attempts: &'a Attempts,
+    pub attempts: &'a AttemptedPaths,
     pub now_ms: i64,
 }
 
 /// The state table after a run, for the caller to commit.
-// RENAME: StateAfterRun
-pub struct After {
-    pub saved: Saved,
+pub struct StateAfterRun {
+    pub saved: StateCheckpoint,
     pub offsets: BTreeMap<i32, i64>,
     pub columns: Columns,
     pub added: Vec<DataFile>,
@@ -53,7 +51,7 @@ pub struct After {
     pub has_more: bool,
 }
 
-impl Saved {
+impl StateCheckpoint {
     /// The paths of its files.
     pub fn paths<'a>(&'a self, location: &'a str) -> impl Iterator<Item = String> + 'a {
         self.parts.iter().map(move |file| file.path(location))
@@ -96,8 +94,8 @@ struct ReadyChanges {
 /// Reads about `bytes` of events, in equal shares of the partitions that are behind, and keeps those that need not wait.
 async fn read_changes(
     feed: &mut ChangeFeed<'_>,
-    source: &Source<'_>,
-    before: &Before<'_>,
+    source: &ChangeSource<'_>,
+    before: &StateBeforeRun<'_>,
     bytes: usize,
 ) -> Result<ReadyChanges, LakeError> {
     let mut behind = source.offsets.clone();
@@ -128,8 +126,8 @@ async fn read_changes(
 
 /// Reads the current rows of the events' keys; `None` if they have more than `bytes_max`.
 async fn read_touched_rows(
-    source: &Source<'_>,
-    before: &Before<'_>,
+    source: &ChangeSource<'_>,
+    before: &StateBeforeRun<'_>,
     events: &[Vec<ChangeEvent>],
     bytes_max: usize,
 ) -> Result<Option<TouchedRows>, LakeError> {
@@ -177,8 +175,8 @@ async fn read_touched_rows(
 /// Reads changes and the rows that they touch. Small changes may touch large rows, so it takes ever fewer until these fit.
 async fn read_within_memory(
     feed: &mut ChangeFeed<'_>,
-    source: &Source<'_>,
-    before: &Before<'_>,
+    source: &ChangeSource<'_>,
+    before: &StateBeforeRun<'_>,
 ) -> Result<(ReadyChanges, TouchedRows), LakeError> {
     let mut change_bytes = RUN_BYTES;
     loop {
@@ -196,7 +194,7 @@ async fn read_within_memory(
 }
 
 /// Stores the files that the next records change.
-pub async fn run(source: &Source<'_>, before: Before<'_>) -> Result<After, LakeError> {
+pub async fn run(source: &ChangeSource<'_>, before: StateBeforeRun<'_>) -> Result<StateAfterRun, LakeError> {
     let mut feed = ChangeFeed::new(source, |file| !before.done.contains(&file.path)).await?;
     let (changes, mut rows) = read_within_memory(&mut feed, source, &before).await?;
     let ReadyChanges { events, offsets, has_more } = changes;
@@ -211,5 +209,5 @@ pub async fn run(source: &Source<'_>, before: Before<'_>) -> Result<After, LakeE
 
     let RewrittenTable { saved, columns, added } =
         rewrite_files(source, &before, shaping, saved, &rows).await?;
-    Ok(After { saved, offsets, columns, added, has_more })
+    Ok(StateAfterRun { saved, offsets, columns, added, has_more })
 }

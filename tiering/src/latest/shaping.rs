@@ -3,18 +3,18 @@
 //! Invariant: a new column is complete at once, because the caller writes all files again when `shown` has changed.
 
 use super::event::ChangeEvent;
-use super::{Saved, Source, StateRow};
+use super::{ChangeSource, StateCheckpoint, StateRow};
 use crate::LakeError;
-use crate::columns::declare::{Table, declared};
+use crate::columns::declare::{DeclaringTable, declared_columns};
 use crate::columns::explicit::Pinned;
-use crate::columns::observed::Used;
+use crate::columns::observed::UsedSchema;
 use crate::columns::path::is_step;
 use crate::columns::{
-    BadRecords, Change, Column, ColumnSource, Columns, Decoder, FIRST_ID, Format, Kind, Passed, Shaper,
-    Tally, ValueFormat,
+    BadRecords, Column, ColumnKind, ColumnSource, Columns, ColumnsChange, FIRST_ID, Format, PassedPaths,
+    PathTally, RecordDecoder, RowShaper, ValueFormat,
 };
 use crate::row_error;
-use crate::write::rows::{Rows, Typed};
+use crate::write::rows::{RecordRows, TypedColumns};
 use arrow_array::BinaryArray;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -24,16 +24,16 @@ const ROUNDS_MAX: usize = 32;
 
 struct ColumnState {
     columns: Columns,
-    passed: Passed,
+    passed: PassedPaths,
     /// The last column id that was given out.
     last_id: i32,
 }
 
-/// A state table's columns during a run. Clones share them, so that what a `Shaper` adds can be saved.
+/// A state table's columns during a run. Clones share them, so that what a `RowShaper` adds can be saved.
 #[derive(Clone)]
 struct SharedColumns {
     state: Arc<Mutex<ColumnState>>,
-    tally: Arc<Mutex<Tally>>,
+    tally: Arc<Mutex<PathTally>>,
 }
 
 /// A column apart from all ids.
@@ -41,14 +41,14 @@ struct SharedColumns {
 struct ColumnOutline {
     full_name: String,
     keys: Vec<String>,
-    kind: Kind,
+    kind: ColumnKind,
 }
 
 impl SharedColumns {
     fn new(columns: Vec<Column>, last_id: i32) -> SharedColumns {
         let state = ColumnState {
             columns: Columns::new(columns),
-            passed: Passed::default(),
+            passed: PassedPaths::default(),
             last_id: last_id.max(FIRST_ID - 1),
         };
         SharedColumns { state: Arc::new(Mutex::new(state)), tally: Arc::default() }
@@ -59,7 +59,7 @@ impl SharedColumns {
     }
 
     /// Applies a change to the columns. New ones get the next ids, and are complete at once.
-    fn grow(&self, change: &Change, passed: &Passed) -> (Columns, Passed) {
+    fn grow(&self, change: &ColumnsChange, passed: &PassedPaths) -> (Columns, PassedPaths) {
         let mut state = self.state.lock();
         let grown = state.columns.with_sorts(&change.sorts).unwrap_or_else(|| state.columns.clone());
         let grown = grown.left_out(&change.left_out).with(&change.new, state.last_id + 1);
@@ -75,10 +75,10 @@ impl SharedColumns {
     }
 
     /// Adds columns until these schemas need no more.
-    fn declare(&self, format: &Format, schemas: &[Used]) {
+    fn declare(&self, format: &Format, schemas: &[UsedSchema]) {
         for _ in 0..ROUNDS_MAX {
             let (columns, passed) = self.columns();
-            let table = Table {
+            let table = DeclaringTable {
                 format,
                 all: &columns,
                 passed: &passed,
@@ -87,7 +87,7 @@ impl SharedColumns {
                 keeps_json: true,
             };
 
-            let new_columns = declared(table, schemas).new;
+            let new_columns = declared_columns(table, schemas).new;
             if new_columns.is_empty() {
                 return;
             }
@@ -107,7 +107,7 @@ impl SharedColumns {
     }
 
     /// The columns of this schema alone. They keep their ids if nothing else changes, because new ids write all files again.
-    fn replaced(self, newest: Used) -> SharedColumns {
+    fn replaced(self, newest: UsedSchema) -> SharedColumns {
         let replacement = SharedColumns::new(Vec::new(), self.state.lock().last_id);
         replacement.declare(&Format::default(), &[newest]);
         if replacement.outlines() == self.outlines() { self } else { replacement }
@@ -115,12 +115,12 @@ impl SharedColumns {
 }
 
 impl ColumnSource for SharedColumns {
-    fn columns(&self) -> (Columns, Passed) {
+    fn columns(&self) -> (Columns, PassedPaths) {
         let state = self.state.lock();
         (state.columns.clone(), state.passed.clone())
     }
 
-    fn tally(&self) -> Arc<Mutex<Tally>> {
+    fn tally(&self) -> Arc<Mutex<PathTally>> {
         self.tally.clone()
     }
 
@@ -136,9 +136,9 @@ impl ColumnSource for SharedColumns {
     async fn add(
         &self,
         _have: usize,
-        change: Change,
-        passed: &Passed,
-    ) -> Result<(Columns, Passed), LakeError> {
+        change: ColumnsChange,
+        passed: &PassedPaths,
+    ) -> Result<(Columns, PassedPaths), LakeError> {
         Ok(self.grow(&change, passed))
     }
 
@@ -152,8 +152,8 @@ impl ColumnSource for SharedColumns {
 /// Where the types of the columns come from.
 enum Typing {
     /// The JSON was made from values of these types, so it is converted back to them.
-    Declared(Columns, Box<Decoder>),
-    Inferred(Box<Shaper<SharedColumns>>),
+    Declared(Columns, Box<RecordDecoder>),
+    Inferred(Box<RowShaper<SharedColumns>>),
 }
 
 /// Decodes the values of a state table's rows into typed columns.
@@ -177,7 +177,7 @@ fn relative_to_after(mut pinned: Pinned) -> Pinned {
 }
 
 /// The topic's format, adapted to inferring columns from rows whose framing and envelopes are gone.
-fn format_for_inference(source: &Source<'_>, saved: &Saved) -> Format {
+fn format_for_inference(source: &ChangeSource<'_>, saved: &StateCheckpoint) -> Format {
     let topic = &*source.format;
     let value = match &topic.value {
         ValueFormat::Auto if !source.has_columns => ValueFormat::Auto,
@@ -198,19 +198,19 @@ fn format_for_inference(source: &Source<'_>, saved: &Saved) -> Format {
     }
 }
 
-fn is_same_type(left: &Used, right: &Used) -> bool {
+fn is_same_type(left: &UsedSchema, right: &UsedSchema) -> bool {
     Arc::ptr_eq(&left.schema, &right.schema) && left.root == right.root
 }
 
 impl StateShaper {
     /// The columns after these events. Debezium's newest schema replaces them, as in its source; other schemas add to them.
     pub fn new<'a>(
-        saved: &mut Saved,
-        source: &Source<'_>,
+        saved: &mut StateCheckpoint,
+        source: &ChangeSource<'_>,
         events: impl Iterator<Item = &'a ChangeEvent>,
     ) -> StateShaper {
         let mut newest_of_debezium = None;
-        let mut other_schemas: Vec<Used> = Vec::new();
+        let mut other_schemas: Vec<UsedSchema> = Vec::new();
         for event in events {
             saved.is_debezium |= event.is_debezium;
             let Some(schema) = &event.schema else { continue };
@@ -236,11 +236,11 @@ impl StateShaper {
             let as_declared =
                 |column: &Column| Column { is_asked: true, is_declared: true, ..column.clone() };
             let shown = Columns::new(current.living().map(as_declared).collect());
-            let decoder = Decoder::json(&shown, false).closed();
+            let decoder = RecordDecoder::json(&shown, false).ignoring_unknown_keys();
             Typing::Declared(shown, Box::new(decoder))
         } else {
             let format = format_for_inference(source, saved);
-            Typing::Inferred(Box::new(Shaper::new(Arc::new(format), columns.clone())))
+            Typing::Inferred(Box::new(RowShaper::new(Arc::new(format), columns.clone())))
         };
         StateShaper { columns, typing }
     }
@@ -254,14 +254,14 @@ impl StateShaper {
     }
 
     /// Whether the files of that version have these columns.
-    pub fn has_columns_of(&self, saved: &Saved) -> bool {
+    pub fn has_columns_of(&self, saved: &StateCheckpoint) -> bool {
         let in_files = saved.columns.iter().filter(|column| saved.shown.contains(&column.id));
         let in_files = in_files.map(|column| (column.id, &column.name, column.reading));
         let shown = self.shown().list().iter().map(|column| (column.id, &column.name, column.reading));
         shown.eq(in_files)
     }
 
-    pub fn save(&self, saved: &mut Saved) {
+    pub fn save(&self, saved: &mut StateCheckpoint) {
         let state = self.columns.state.lock();
         saved.columns = state.columns.list().to_vec();
         saved.last_id = state.last_id;
@@ -269,22 +269,22 @@ impl StateShaper {
     }
 
     /// Decodes the rows' values. This may change `shown`.
-    pub async fn typed(&mut self, rows: &[StateRow]) -> Result<Typed, LakeError> {
+    pub async fn typed(&mut self, rows: &[StateRow]) -> Result<TypedColumns, LakeError> {
         let values =
             BinaryArray::from_iter(rows.iter().map(|row| (!row.is_undecoded()).then_some(&row.value)));
         match &mut self.typing {
             Typing::Declared(_, decoder) => {
                 decoder.decode(&values, |_| true);
                 let decoded = decoder.finish().map_err(LakeError::damaged)?;
-                Ok(Typed {
+                Ok(TypedColumns {
                     columns: decoded.columns,
                     problems: row_error::from_problems(decoded.problems),
                     notes: decoded.notes,
-                    ..Typed::default()
+                    ..TypedColumns::default()
                 })
             }
             Typing::Inferred(shaper) => {
-                let typed = shaper.shape(&Rows::of_values(values)).await;
+                let typed = shaper.shape(&RecordRows::of_values(values)).await;
                 typed.map(Option::unwrap_or_default).map_err(|e| LakeError::Retry(e.to_string()))
             }
         }
@@ -294,20 +294,20 @@ impl StateShaper {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::columns::Side;
+    use crate::columns::RecordSide;
     use schemas::Schema;
 
-    fn used(fields: &[(&str, &str)]) -> Used {
+    fn used(fields: &[(&str, &str)]) -> UsedSchema {
         let fields =
             Vec::from_iter(fields.iter().map(|(name, ty)| format!("{{'name':'{name}','type':{ty}}}")));
         let text =
             format!("{{'type':'record','name':'R','fields':[{}]}}", fields.join(",")).replace('\'', "\"");
         let schema = Arc::new(Schema::parse(&schemas::Source::new(schemas::Format::Avro, text)).unwrap());
-        Used { side: Side::Value, root: schema.root("").unwrap().ty, schema }
+        UsedSchema { side: RecordSide::Value, root: schema.root("").unwrap().ty, schema }
     }
 
     /// The names and types after these runs, in a table whose earlier columns had the ids up to `last_id`.
-    fn after<'a>(runs: impl Iterator<Item = &'a [Used]>, last_id: i32) -> Vec<String> {
+    fn after<'a>(runs: impl Iterator<Item = &'a [UsedSchema]>, last_id: i32) -> Vec<String> {
         let columns = SharedColumns::new(Vec::new(), last_id);
         for schemas in runs {
             columns.declare(&Format::default(), schemas);

@@ -5,14 +5,14 @@
 //! skips epochs, and leaves a note in the table's folder of where it did.
 
 use crate::LakeError::{self, Damaged};
-use crate::arrange::input::{self, Footer};
-use crate::arrange::partition::places;
+use crate::arrange::input::{self, DataFileFooter};
+use crate::arrange::partition::partitions_and_offsets;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::id_by_name;
-use crate::layout::{self, ArrangedName, Day, FileName};
+use crate::layout::{self, ArrangedFileName, Day, OrderedFileName};
 use crate::read::METADATA_BYTES_MAX;
 use crate::schema::{LEADER_EPOCH, OFFSET, PARTITION};
-use crate::store::{Found, Store};
+use crate::store::{ListedObject, Store};
 use crate::write::parquet::TOPIC_ID;
 use arrow_array::RecordBatch;
 use arrow_array::cast::AsArray;
@@ -74,7 +74,7 @@ impl RestorePoints {
         let bytes = serde_json::to_vec(self).map_err(LakeError::damaged)?;
 
         store.put_over(&path, bytes.into()).await?;
-        Ok(store.settle(&[&path]).await?)
+        Ok(store.make_durable(&[&path]).await?)
     }
 }
 
@@ -107,9 +107,9 @@ impl TableHistory {
     }
 
     /// Whether an object may have abandoned rows. Its end is read, unless its name tells.
-    pub async fn abandons(&self, store: &Store, object: &Found) -> Result<bool, LakeError> {
-        let name = FileName::parse(&object.path);
-        let day = name.map(|name| name.day).or_else(|| Some(ArrangedName::parse(&object.path)?.day));
+    pub async fn abandons(&self, store: &Store, object: &ListedObject) -> Result<bool, LakeError> {
+        let name = OrderedFileName::parse(&object.path);
+        let day = name.map(|name| name.day).or_else(|| Some(ArrangedFileName::parse(&object.path)?.day));
         let Some(day) = day else { return Ok(false) };
 
         // Without points the topic is newer than the restore, and may have got the folder of one that no save names.
@@ -129,10 +129,10 @@ impl TableHistory {
     }
 
     /// Reads a data file to find out whether it is of another topic, or has a row that this history lacks.
-    async fn lacks_rows_of(&self, store: &Store, object: &Found, day: Day) -> Result<bool, LakeError> {
+    async fn lacks_rows_of(&self, store: &Store, object: &ListedObject, day: Day) -> Result<bool, LakeError> {
         let file =
             DataFile { path: store.uri(&object.path), bytes: object.bytes as i64, ..DataFile::default() };
-        let footer = Footer::read(store, &file).await?;
+        let footer = DataFileFooter::read(store, &file).await?;
 
         let is_foreign = footer.pair(TOPIC_ID).is_some_and(|id| self.topics.iter().all(|own| own != id));
         if is_foreign || self.restores.points.is_empty() {
@@ -146,7 +146,7 @@ impl TableHistory {
                 batch.column_by_name(LEADER_EPOCH).and_then(|column| column.as_primitive_opt::<Int32Type>());
             let epochs = epochs.ok_or_else(|| input::damaged(&file, "it has no leader epochs"))?;
 
-            let mut rows = places(batch)?.zip(epochs.values());
+            let mut rows = partitions_and_offsets(batch)?.zip(epochs.values());
             lacks_any |=
                 rows.any(|(record, epoch)| self.lacks_record(day, record.partition, record.offset, *epoch));
             Ok(())

@@ -9,7 +9,7 @@
 //!
 //! Called by `sweep`.
 
-use crate::iceberg::manifest::{self, Status};
+use crate::iceberg::manifest::{self, EntryStatus};
 use crate::iceberg::metadata::{Snapshot, TableMetadata};
 use crate::orphans::kept::KeptVersions;
 use crate::orphans::sweep::{SweepError, read};
@@ -38,8 +38,7 @@ struct CachedManifest {
 
 /// What earlier sweeps have read of one table's manifest lists and manifests.
 #[derive(Default)]
-// RENAME: SweepCache
-pub struct Seen {
+pub struct SweepCache {
     table_uuid: String,
     /// Hashes of the manifest lists already read. Not snapshot ids, because a snapshot may get another list.
     lists: BTreeSet<u64>,
@@ -64,7 +63,7 @@ impl ReferencedObjects<'_> {
     }
 }
 
-impl Seen {
+impl SweepCache {
     /// About how many bytes of memory the cache takes.
     pub fn bytes(&self) -> usize {
         let manifests = self.manifests.values().map(|manifest| 64 + manifest.files.len() * 8);
@@ -90,7 +89,7 @@ impl Seen {
     ) -> Result<ReferencedObjects<'a>, SweepError> {
         if self.table_uuid != table.table_uuid {
             let kept = std::mem::take(&mut self.kept);
-            *self = Seen { table_uuid: table.table_uuid.clone(), kept, ..Seen::default() };
+            *self = SweepCache { table_uuid: table.table_uuid.clone(), kept, ..SweepCache::default() };
         }
         self.read_new_snapshots(store, &table.snapshots, stop).await?;
         self.retain_snapshots(&table.snapshots);
@@ -195,6 +194,6 @@ async fn read_manifest(store: &Store, uri: String) -> Result<ManifestHashes, Swe
     let bytes = read(store, &uri).await?;
     let entries = manifest::read(&bytes).map_err(|e| SweepError::Unreadable(uri.clone(), e.to_string()))?;
 
-    let live = entries.iter().filter(|entry| entry.status != Status::Deleted);
+    let live = entries.iter().filter(|entry| entry.status != EntryStatus::Deleted);
     Ok(ManifestHashes { uri: hash(&uri), files: live.map(|entry| hash(&entry.file.path)).collect() })
 }

@@ -14,10 +14,10 @@
 //! Called by table maintenance on a thread of the pool.
 
 use crate::iceberg::metadata::TableMetadata;
-use crate::layout::{self, ArrangedName, FileName};
-use crate::orphans::seen::Seen;
+use crate::layout::{self, ArrangedFileName, OrderedFileName};
+use crate::orphans::seen::SweepCache;
 use crate::pool::StopFlag;
-use crate::store::{Found, Store, StoreError};
+use crate::store::{ListedObject, Store, StoreError};
 use std::collections::BTreeSet;
 
 /// No manifest, list or metadata file is larger.
@@ -35,8 +35,7 @@ pub enum SweepError {
 
 /// Minimum ages of the objects that may be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: SweepAges
-pub struct Ages {
+pub struct SweepAges {
     /// The age from which an object that nothing refers to is removed: `lake.orphan.age.ms`.
     pub orphan_ms: i64,
     /// The age from which the metadata file of an earlier version is removed.
@@ -45,16 +44,14 @@ pub struct Ages {
 
 /// How much a sweep has removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-// RENAME: SweepTotals
-pub struct Swept {
+pub struct SweepTotals {
     pub objects: u64,
     pub bytes: u64,
 }
 
 /// The versions of a table that a sweep must leave readable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: NeededVersions
-pub struct Current {
+pub struct NeededVersions {
     /// The table's version and the path of its metadata file, from the Raft record.
     pub version: u64,
     pub metadata: String,
@@ -63,8 +60,7 @@ pub struct Current {
 }
 
 /// True if an object that nothing refers to may be removed at `now_ms`. Pure.
-// RENAME: is_removable
-pub fn may_go(object: &Found, now_ms: i64, ages: &Ages, current_version: u64) -> bool {
+pub fn is_removable(object: &ListedObject, now_ms: i64, ages: &SweepAges, current_version: u64) -> bool {
     let age_ms = now_ms.saturating_sub(object.modified_ms);
     if let Some(version) = layout::parse_metadata_file(&object.path) {
         // A version above the current one may be about to be proposed.
@@ -72,8 +68,8 @@ pub fn may_go(object: &Found, now_ms: i64, ages: &Ages, current_version: u64) ->
         return age_ms >= age_ms_min;
     }
 
-    let is_data = FileName::parse(&object.path).is_some()
-        || ArrangedName::parse(&object.path).is_some()
+    let is_data = OrderedFileName::parse(&object.path).is_some()
+        || ArrangedFileName::parse(&object.path).is_some()
         || layout::is_latest_file(&object.path);
     age_ms >= ages.orphan_ms && (is_data || layout::is_manifest(&object.path))
 }
@@ -87,17 +83,16 @@ pub(crate) async fn read(store: &Store, uri: &str) -> Result<bytes::Bytes, Sweep
 
 /// The `candidates` that are old enough, not held, and not needed by the version `current`. The caller must list them first,
 /// collect `held` next, and read the version last.
-// RENAME: unused_objects
-pub async fn unused(
+pub async fn unused_objects(
     store: &Store,
-    mut candidates: Vec<Found>,
+    mut candidates: Vec<ListedObject>,
     held: &BTreeSet<String>,
-    current: Option<Current>,
-    (now_ms, ages): (i64, &Ages),
-    (cache, stop): (&mut Seen, &StopFlag),
-) -> Result<Vec<Found>, SweepError> {
-    let Some(Current { version, metadata, kept }) = current else { return Ok(Vec::new()) };
-    candidates.retain(|object| may_go(object, now_ms, ages, version));
+    current: Option<NeededVersions>,
+    (now_ms, ages): (i64, &SweepAges),
+    (cache, stop): (&mut SweepCache, &StopFlag),
+) -> Result<Vec<ListedObject>, SweepError> {
+    let Some(NeededVersions { version, metadata, kept }) = current else { return Ok(Vec::new()) };
+    candidates.retain(|object| is_removable(object, now_ms, ages, version));
     if candidates.is_empty() {
         return Ok(candidates);
     }

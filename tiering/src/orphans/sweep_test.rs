@@ -1,23 +1,23 @@
 //! What goes and what stays, on tables with many versions.
 
 use super::*;
-use crate::iceberg::commit::{Addition, Base, append, to_merge};
-use crate::iceberg::expire::Retention;
+use crate::iceberg::commit::{CommitBase, CommitInput, append, manifests_to_merge};
+use crate::iceberg::expire::SnapshotRetention;
 use crate::iceberg::manifest::{self, DataFile};
 use crate::layout::Day;
-use crate::store::Evidence;
+use crate::store::RemovalEvidence;
 use bytes::Bytes;
 use std::sync::Arc;
 
-const AGES: Ages = Ages { orphan_ms: 1_000_000, former_ms: 100_000 };
+const AGES: SweepAges = SweepAges { orphan_ms: 1_000_000, former_ms: 100_000 };
 
 struct TestTable {
     _dir: tempfile::TempDir,
     store: Arc<Store>,
-    base: Base,
+    base: CommitBase,
     version: u64,
-    keep: Retention,
-    seen: Seen,
+    keep: SnapshotRetention,
+    seen: SweepCache,
     kept: Vec<String>,
 }
 
@@ -26,9 +26,10 @@ impl TestTable {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
         let table = TableMetadata::new("u", &store.uri("ns/t"), 0, "t", "id");
-        let base = Base { table, at: None, manifests: vec![] };
-        let keep = Retention { all_ms: 0, min: 2, hourly_ms: 0, ..Retention::default() };
-        TestTable { _dir: dir, store, base, version: 0, keep, seen: Seen::default(), kept: Vec::new() }
+        let base = CommitBase { table, metadata_uri: None, manifests: vec![] };
+        let keep =
+            SnapshotRetention { all_ms: 0, min_snapshots: 2, hourly_ms: 0, ..SnapshotRetention::default() };
+        TestTable { _dir: dir, store, base, version: 0, keep, seen: SweepCache::default(), kept: Vec::new() }
     }
 
     async fn put(&self, path: &str) {
@@ -38,17 +39,18 @@ impl TestTable {
     async fn commit(&mut self) -> String {
         self.version += 1;
         let n = self.version as i64;
-        let name = FileName { day: Day(1), partition: 0, base: n - 1, end: n, leader_epoch: 0, random: 1 };
+        let name =
+            OrderedFileName { day: Day(1), partition: 0, base: n - 1, end: n, leader_epoch: 0, random: 1 };
         let path = name.path("ns/t");
         self.put(&path).await;
         let file = DataFile { path: self.store.uri(&path), day: 1, rows: 1, bytes: 1, ..Default::default() };
 
         let mut merged = std::collections::BTreeMap::new();
-        for uri in to_merge(&self.base.manifests) {
+        for uri in manifests_to_merge(&self.base.manifests) {
             let entries = manifest::read(&read(&self.store, &uri).await.unwrap()).unwrap();
             merged.insert(uri, entries);
         }
-        let addition = Addition {
+        let addition = CommitInput {
             merged,
             location: "ns/t".into(),
             location_uri: self.store.uri("ns/t"),
@@ -58,8 +60,8 @@ impl TestTable {
             now_ms: n,
             files: vec![file],
             offsets: [(0, n)].into(),
-            keep: self.keep,
-            ..Addition::default()
+            retention: self.keep,
+            ..CommitInput::default()
         };
 
         let prepared = append(&self.base, &addition).unwrap();
@@ -70,21 +72,21 @@ impl TestTable {
         path
     }
 
-    fn current(&self) -> Option<Current> {
-        let metadata = self.store.path_of(self.base.at.as_ref()?)?;
-        Some(Current { version: self.version, metadata, kept: self.kept.clone() })
+    fn current(&self) -> Option<NeededVersions> {
+        let metadata = self.store.path_of(self.base.metadata_uri.as_ref()?)?;
+        Some(NeededVersions { version: self.version, metadata, kept: self.kept.clone() })
     }
 
-    async fn sweep(&mut self, now_ms: i64, held: &[&str]) -> Result<Swept, SweepError> {
+    async fn sweep(&mut self, now_ms: i64, held: &[&str]) -> Result<SweepTotals, SweepError> {
         let held = held.iter().map(ToString::to_string).collect();
         let listed = self.store.list_all("ns/t").await?;
         let current = self.current();
         let reading = (&mut self.seen, &StopFlag::default());
 
-        let mut swept = Swept::default();
-        for file in unused(&self.store, listed, &held, current, (now_ms, &AGES), reading).await? {
-            self.store.delete(&Evidence::attest(&self.store), &file.path).await?;
-            swept = Swept { objects: swept.objects + 1, bytes: swept.bytes + file.bytes };
+        let mut swept = SweepTotals::default();
+        for file in unused_objects(&self.store, listed, &held, current, (now_ms, &AGES), reading).await? {
+            self.store.delete(&RemovalEvidence::attest(&self.store), &file.path).await?;
+            swept = SweepTotals { objects: swept.objects + 1, bytes: swept.bytes + file.bytes };
         }
         Ok(swept)
     }
@@ -118,7 +120,7 @@ async fn only_old_things_of_ours_that_nothing_names_go() {
     let now_ms = lake.newest_ms().await;
 
     // Everything is young.
-    assert_eq!(lake.sweep(now_ms, &[]).await.unwrap(), Swept::default());
+    assert_eq!(lake.sweep(now_ms, &[]).await.unwrap(), SweepTotals::default());
     assert_eq!(lake.paths().await, all);
 
     // Old enough for a former version's metadata file, for nothing else.
@@ -135,7 +137,7 @@ async fn only_old_things_of_ours_that_nothing_names_go() {
     assert!(left.contains(held) && foreign.iter().all(|file| left.contains(*file)));
     assert!(data.iter().all(|path| left.contains(path)), "every row is live");
     assert_eq!(left.iter().filter(|path| path.contains("/snap-")).count(), 2);
-    assert_eq!(lake.sweep(now_ms + 2_000_000, &[held]).await.unwrap(), Swept::default());
+    assert_eq!(lake.sweep(now_ms + 2_000_000, &[held]).await.unwrap(), SweepTotals::default());
 }
 
 #[tokio::test]
@@ -149,8 +151,9 @@ async fn what_is_committed_and_let_go_while_the_sweep_begins_stays() {
     // The held names are collected before the version is read, so one of the two has the file.
     for (held, current) in [([committed_now.clone()].into(), before), (BTreeSet::new(), lake.current())] {
         let listed = lake.store.list_all("ns/t").await.unwrap();
-        let reading = (&mut Seen::default(), &StopFlag::default());
-        let found = unused(&lake.store, listed, &held, current, (now_ms, &AGES), reading).await.unwrap();
+        let reading = (&mut SweepCache::default(), &StopFlag::default());
+        let found =
+            unused_objects(&lake.store, listed, &held, current, (now_ms, &AGES), reading).await.unwrap();
         assert!(found.iter().all(|file| file.path != committed_now));
     }
 }
@@ -161,8 +164,11 @@ async fn a_table_that_cannot_be_read_loses_nothing() {
     lake.commit().await;
     lake.commit().await;
     let now_ms = lake.newest_ms().await + 10_000_000;
-    let list = lake.base.table.current().unwrap().manifest_list.clone();
-    lake.store.delete(&Evidence::attest(&lake.store), &lake.store.path_of(&list).unwrap()).await.unwrap();
+    let list = lake.base.table.current_snapshot().unwrap().manifest_list.clone();
+    lake.store
+        .delete(&RemovalEvidence::attest(&lake.store), &lake.store.path_of(&list).unwrap())
+        .await
+        .unwrap();
     let all = lake.paths().await;
     let e = lake.sweep(now_ms, &[]).await.unwrap_err();
     assert!(e.to_string().contains(&list), "{e}");
@@ -173,16 +179,16 @@ async fn a_table_that_cannot_be_read_loses_nothing() {
 async fn sweeps_one_after_the_other_keep_what_one_alone_would() {
     let mut lake = TestTable::new();
     let mut data = Vec::new();
-    lake.keep.min = 5;
+    lake.keep.min_snapshots = 5;
     for _ in 0..80 {
         data.push(lake.commit().await);
         let now_ms = lake.newest_ms().await + 2_000_000;
         lake.sweep(now_ms, &[]).await.unwrap();
         let left = lake.paths().await;
         if data.len() % 16 == 0 {
-            lake.seen = Seen::default();
+            lake.seen = SweepCache::default();
         }
-        assert_eq!(lake.sweep(now_ms, &[]).await.unwrap(), Swept::default());
+        assert_eq!(lake.sweep(now_ms, &[]).await.unwrap(), SweepTotals::default());
         assert!(data.iter().all(|path| left.contains(path)), "every row is live");
         let lists = left.iter().filter(|path| path.contains("/snap-")).count();
         assert_eq!(lists, data.len().min(5));
@@ -195,7 +201,7 @@ async fn sweeps_one_after_the_other_keep_what_one_alone_would() {
 #[tokio::test]
 async fn a_snapshot_that_got_another_list_keeps_what_that_one_names() {
     let mut lake = TestTable::new();
-    lake.keep.min = 5;
+    lake.keep.min_snapshots = 5;
     lake.commit().await;
     lake.commit().await;
 
@@ -232,7 +238,7 @@ async fn a_snapshot_that_got_another_list_keeps_what_that_one_names() {
     assert!(left.contains(&list) && left.contains(&own), "the snapshot can still be read");
 
     // As after a restart: nothing is known, and everything can be read.
-    lake.seen = Seen::default();
+    lake.seen = SweepCache::default();
     lake.sweep(now_ms, &[]).await.unwrap();
 }
 
@@ -240,7 +246,7 @@ async fn a_snapshot_that_got_another_list_keeps_what_that_one_names() {
 async fn a_version_that_an_outer_catalog_names_stays_readable() {
     let mut lake = TestTable::new();
     lake.commit().await;
-    let named = lake.base.at.clone().unwrap();
+    let named = lake.base.metadata_uri.clone().unwrap();
     let list = lake.base.table.snapshots[0].manifest_list.clone();
     let manifest = lake.base.manifests[0].path.clone();
     let needed = [&named, &list, &manifest].map(|uri| lake.store.path_of(uri).unwrap());
@@ -259,8 +265,8 @@ async fn a_version_that_an_outer_catalog_names_stays_readable() {
     assert!(needed.iter().all(|path| left.contains(path)), "{left:?}");
 
     // Without its manifest the version is lost, and only its metadata file stays.
-    lake.store.delete(&Evidence::attest(&lake.store), &needed[2]).await.unwrap();
-    lake.seen = Seen::default();
+    lake.store.delete(&RemovalEvidence::attest(&lake.store), &needed[2]).await.unwrap();
+    lake.seen = SweepCache::default();
     assert_eq!(lake.sweep(now_ms, &[]).await.unwrap().objects, 1);
     lake.kept.clear();
     assert_eq!(lake.sweep(now_ms, &[]).await.unwrap().objects, 1);

@@ -76,8 +76,7 @@ impl StopFlag {
 }
 
 /// Runs each job on a thread of its own, and limits how many run at once.
-// RENAME: JobPool
-pub struct Pool {
+pub struct JobPool {
     conversion_slots: Arc<Semaphore>,
     /// How many conversion slots there are, free or taken.
     size: u32,
@@ -92,16 +91,15 @@ pub struct Pool {
 }
 
 /// The right to run one job, and the lowest priority that the job may get.
-// RENAME: JobSlot
-pub struct Slot {
+pub struct JobSlot {
     _permit: OwnedSemaphorePermit,
     job: Arc<JobState>,
     priority_min: ThreadPriority,
 }
 
-impl Slot {
-    fn new(permit: OwnedSemaphorePermit, priority_min: ThreadPriority) -> Slot {
-        Slot { _permit: permit, job: Arc::default(), priority_min }
+impl JobSlot {
+    fn new(permit: OwnedSemaphorePermit, priority_min: ThreadPriority) -> JobSlot {
+        JobSlot { _permit: permit, job: Arc::default(), priority_min }
     }
 
     /// Somebody waits for the job, so it runs at ordinary priority.
@@ -116,10 +114,9 @@ const TASK_THREADS: usize = 4;
 /// Threads of low priority for tasks that wait for the store most of the time: commits of tables. Started when first
 /// needed.
 #[derive(Default)]
-// RENAME: CommitRuntime
-pub struct Tasks(OnceLock<Option<Runtime>>);
+pub struct CommitRuntime(OnceLock<Option<Runtime>>);
 
-impl Tasks {
+impl CommitRuntime {
     /// The runtime to spawn on; the caller's own if no thread can be started.
     pub fn handle(&self) -> Handle {
         match self.0.get_or_init(|| Self::start().ok()) {
@@ -139,7 +136,7 @@ impl Tasks {
     }
 }
 
-impl Drop for Tasks {
+impl Drop for CommitRuntime {
     fn drop(&mut self) {
         // A runtime must not be waited for on a thread of another one.
         if let Some(Some(runtime)) = self.0.take() {
@@ -150,8 +147,7 @@ impl Drop for Tasks {
 
 /// Starts a thread for each core to read tables for consumers. They give way to the threads that serve clients, but get a quarter
 /// of a busy core, because a consumer waits for them.
-// RENAME: reader_runtime
-pub fn readers() -> io::Result<Runtime> {
+pub fn reader_runtime() -> io::Result<Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .thread_name("lake-read")
         .on_thread_start(|| scheduler::set_priority(ThreadPriority::Middle))
@@ -159,11 +155,11 @@ pub fn readers() -> io::Result<Runtime> {
         .build()
 }
 
-impl Pool {
-    pub fn new(size: u32) -> Pool {
+impl JobPool {
+    pub fn new(size: u32) -> JobPool {
         let size = size.max(1);
         let slots = |count: u32| Arc::new(Semaphore::new(count as usize));
-        Pool {
+        JobPool {
             conversion_slots: slots(size),
             size,
             maintenance: slots(1),
@@ -175,19 +171,18 @@ impl Pool {
     }
 
     /// A pool for one job at a time that shares this pool's CPU priority state.
-    // RENAME: side_pool
-    pub fn beside(&self) -> Pool {
-        Pool { share: self.share.clone(), ..Pool::new(1) }
+    pub fn side_pool(&self) -> JobPool {
+        JobPool { share: self.share.clone(), ..JobPool::new(1) }
     }
 
     /// A pool for jobs that rows or a query wait for. Such a job cannot be restarted when it starves, so it has the priority of
     /// the thread that calls `run`.
-    pub fn awaited(size: u32) -> Pool {
-        Pool { priority_min: ThreadPriority::Ordinary, ..Pool::new(size) }
+    pub fn awaited(size: u32) -> JobPool {
+        JobPool { priority_min: ThreadPriority::Ordinary, ..JobPool::new(size) }
     }
 
     /// Like `stop_flag`, but also set if the slot's job starves. For a job that is restarted after it was stopped.
-    pub fn stop_flag_of(&self, slot: &Slot) -> StopFlag {
+    pub fn stop_flag_of(&self, slot: &JobSlot) -> StopFlag {
         let mut watched_jobs = self.watched_jobs.lock();
         watched_jobs.retain(|job| job.strong_count() > 0);
         watched_jobs.push(Arc::downgrade(&slot.job));
@@ -214,16 +209,16 @@ impl Pool {
     }
 
     /// A free slot, if there is one and the pool is not stopping.
-    pub fn slot(&self) -> Option<Slot> {
+    pub fn slot(&self) -> Option<JobSlot> {
         if self.stop.is_set() {
             return None;
         }
         let permit = self.conversion_slots.clone().try_acquire_owned().ok()?;
-        Some(Slot::new(permit, self.priority_min))
+        Some(JobSlot::new(permit, self.priority_min))
     }
 
     /// Waits for a free slot; `None` if the pool is stopping.
-    pub async fn next_slot(&self) -> Option<Slot> {
+    pub async fn next_slot(&self) -> Option<JobSlot> {
         self.wait_for_slot(&self.conversion_slots, self.priority_min).await
     }
 
@@ -231,24 +226,23 @@ impl Pool {
     ///
     /// Its job never gets the idle class, because it runs for seconds or minutes. Linux would take its core for free and wake the
     /// machine's other programs there, but let them wait for its time slice if they are in another session or cgroup.
-    // RENAME: maintenance_slot
-    pub async fn upkeep_slot(&self) -> Option<Slot> {
+    pub async fn maintenance_slot(&self) -> Option<JobSlot> {
         self.wait_for_slot(&self.maintenance, self.priority_min.max(ThreadPriority::Low)).await
     }
 
-    async fn wait_for_slot(&self, slots: &Arc<Semaphore>, priority_min: ThreadPriority) -> Option<Slot> {
+    async fn wait_for_slot(&self, slots: &Arc<Semaphore>, priority_min: ThreadPriority) -> Option<JobSlot> {
         // The semaphore is never closed.
         let permit = slots.clone().acquire_owned().await.ok()?;
         if self.stop.is_set() {
             return None;
         }
-        Some(Slot::new(permit, priority_min))
+        Some(JobSlot::new(permit, priority_min))
     }
 
     /// Like `run`, and waits for the job's result. The job goes on if the caller stops waiting.
     pub async fn result_of<T: Send + 'static>(
         &self,
-        slot: Slot,
+        slot: JobSlot,
         job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
     ) -> Result<T, LakeError> {
         let (sender, receiver) = oneshot::channel();
@@ -258,7 +252,7 @@ impl Pool {
     }
 
     /// Runs a job to its end on a thread of its own.
-    pub fn run<F>(&self, slot: Slot, job: impl FnOnce() -> F + Send + 'static) -> io::Result<()>
+    pub fn run<F>(&self, slot: JobSlot, job: impl FnOnce() -> F + Send + 'static) -> io::Result<()>
     where
         F: Future<Output = ()>,
     {
@@ -344,8 +338,8 @@ mod tests {
     const BATCH_CLASS: i32 = 3;
 
     /// A pool that has seen idle time.
-    fn idle_pool() -> Pool {
-        let pool = Pool::new(1);
+    fn idle_pool() -> JobPool {
+        let pool = JobPool::new(1);
         pool.share.lock().record_job(ThreadPriority::Low, 1_000, 0);
         pool
     }
@@ -387,7 +381,7 @@ mod tests {
         pool.stop().await;
         assert_eq!(rx.try_recv(), Ok(-1), "stop waits for the job");
         assert!(pool.slot().is_none(), "and nothing starts any more");
-        assert!(pool.upkeep_slot().await.is_none(), "of either kind");
+        assert!(pool.maintenance_slot().await.is_none(), "of either kind");
     }
 
     #[cfg(target_os = "linux")]
@@ -412,12 +406,14 @@ mod tests {
                 break;
             }
         }
-        assert!(!pool.stop_flag().is_set() && pool.beside().share.lock().priority() > ThreadPriority::Idle);
+        assert!(
+            !pool.stop_flag().is_set() && pool.side_pool().share.lock().priority() > ThreadPriority::Idle
+        );
     }
 
     #[tokio::test]
     async fn a_job_that_rows_wait_for_does_not_rely_on_idle_time() {
-        let pool = Pool { share: idle_pool().share, ..Pool::awaited(1) };
+        let pool = JobPool { share: idle_pool().share, ..JobPool::awaited(1) };
         let (tx, rx) = std::sync::mpsc::channel();
         let nice = || rustix::process::getpriority_process(None).unwrap();
         pool.run(pool.slot().unwrap(), move || async move { tx.send((nice(), class())).unwrap() }).unwrap();
@@ -430,13 +426,13 @@ mod tests {
     #[tokio::test]
     async fn maintenance_stays_out_of_the_idle_class() {
         let pool = idle_pool();
-        let seen = pool.result_of(pool.upkeep_slot().await.unwrap(), async || Ok(class())).await;
+        let seen = pool.result_of(pool.maintenance_slot().await.unwrap(), async || Ok(class())).await;
         assert_eq!(seen, Ok(if cfg!(target_os = "linux") { BATCH_CLASS } else { 0 }));
     }
 
     #[tokio::test]
     async fn tasks_are_nice_too_and_may_outlive_their_owner() {
-        let tasks = Tasks::default();
+        let tasks = CommitRuntime::default();
         let seen =
             tasks.handle().spawn(async { (class(), tokio::task::spawn_blocking(class).await.unwrap()) });
         let batch = if cfg!(target_os = "linux") { BATCH_CLASS } else { 0 };
@@ -447,7 +443,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_job_that_hears_nothing_from_its_store_does_not_hold_the_stop_up() {
-        let pool = Pool::new(1);
+        let pool = JobPool::new(1);
         let slot = pool.slot().unwrap();
         pool.run(slot, std::future::pending).unwrap();
         pool.stop().await;
@@ -456,8 +452,8 @@ mod tests {
 
     #[tokio::test]
     async fn upkeep_takes_no_slot_of_conversions() {
-        let pool = Pool::new(1);
-        let maintenance = pool.upkeep_slot().await.unwrap();
+        let pool = JobPool::new(1);
+        let maintenance = pool.maintenance_slot().await.unwrap();
         assert!(pool.slot().is_some(), "a conversion need not wait for it");
         let stop = pool.stop_flag();
         let (tx, rx) = std::sync::mpsc::channel();

@@ -1,24 +1,24 @@
 //! Checks a data file, and describes it by its own footer.
 
 use crate::LakeError::{self, Damaged};
-use crate::arrange::Work;
-use crate::arrange::input::{self, Footer};
+use crate::arrange::RewriteContext;
+use crate::arrange::input::{self, DataFileFooter};
 use crate::cold::seal;
 use crate::columns::VALUE_REST;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
-use crate::layout::{ArrangedName, FileName};
+use crate::layout::{ArrangedFileName, OrderedFileName};
 use crate::schema;
-use crate::store::Found;
+use crate::store::ListedObject;
 use crate::write::parquet::{DROPPED, TOPIC_ID};
-use crate::write::shared::Span;
+use crate::write::shared::PartitionSpan;
 
 /// A data file that is sound.
 #[derive(Clone, Debug)]
 pub struct InspectedFile {
     /// Its manifest entry, without the partition values and the sort order of an arranged file.
     pub entry: DataFile,
-    pub spans: Vec<Span>,
+    pub spans: Vec<PartitionSpan>,
     /// The id of the topic that it was written for.
     pub topic: Option<String>,
     /// `lake.bad.records=drop` has left records of its ranges out.
@@ -28,14 +28,14 @@ pub struct InspectedFile {
 }
 
 /// Reads a whole ordered or arranged file. Fails with `Damaged` unless it is sound.
-pub async fn inspect(work: Work<'_>, object: &Found) -> Result<InspectedFile, LakeError> {
+pub async fn inspect(work: RewriteContext<'_>, object: &ListedObject) -> Result<InspectedFile, LakeError> {
     let uri = work.store.uri(&object.path);
-    let name = FileName::parse(&uri);
-    let day = name.map(|name| name.day).or_else(|| Some(ArrangedName::parse(&uri)?.day));
+    let name = OrderedFileName::parse(&uri);
+    let day = name.map(|name| name.day).or_else(|| Some(ArrangedFileName::parse(&uri)?.day));
     let day = day.ok_or_else(|| Damaged(format!("{uri} is no data file")))?;
 
     let unread = DataFile { path: uri.clone(), bytes: object.bytes as i64, ..DataFile::default() };
-    let footer = Footer::read(work.store, &unread).await?;
+    let footer = DataFileFooter::read(work.store, &unread).await?;
     let entry = stats::data_file(uri, day.0, unread.bytes, &footer.metadata);
     let spans = footer.ranges(&entry)?;
 
@@ -56,7 +56,7 @@ pub async fn inspect(work: Work<'_>, object: &Found) -> Result<InspectedFile, La
         input::open(work.store, work.spill, &entry, work.stop).await?;
     } else {
         // Without checksums, only decoding shows damage.
-        let columns = schema::with(&Default::default());
+        let columns = schema::with_typed_columns(&Default::default());
         let read = input::read_all(work, std::slice::from_ref(&entry), &columns, &mut |_, _| Ok(())).await;
         read.map_err(|failure| failure.why)?;
     }

@@ -12,20 +12,20 @@ mod tally;
 
 pub use cut::cut;
 pub use inspect::{InspectedFile, inspect};
-pub use tally::{Position, RowTally, tally};
+pub use tally::{RowPosition, RowTally, tally};
 
 use crate::LakeError;
-use crate::arrange::{Work, restore};
+use crate::arrange::{RewriteContext, restore};
 use crate::iceberg::manifest::DataFile;
 
 /// Groups arranged files by day, columns and decoding, and keeps their order.
-pub async fn lots(work: Work<'_>, files: &[DataFile]) -> Result<Vec<Vec<DataFile>>, LakeError> {
+pub async fn lots(work: RewriteContext<'_>, files: &[DataFile]) -> Result<Vec<Vec<DataFile>>, LakeError> {
     let lots = restore::split_into_lots(work, files).await?;
     Ok(lots.into_iter().map(|lot| lot.files).collect())
 }
 
 /// Turns one of `lots` into ordered files. It may have a merged file beside its inputs: each offset is taken from the first.
-pub async fn order(work: Work<'_>, files: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
+pub async fn order(work: RewriteContext<'_>, files: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
     let mut seen = tally::SeenOffsets::default();
     let mut ordered = Vec::new();
 

@@ -1,8 +1,8 @@
 //! Sums up rows by ranges of offsets. The sums are those of `cold::rows`, so they cover what a consumer gets.
 
 use crate::LakeError::{self, Damaged};
-use crate::arrange::partition::{RecordPosition, places};
-use crate::arrange::{Work, input};
+use crate::arrange::partition::{RecordPosition, partitions_and_offsets};
+use crate::arrange::{RewriteContext, input};
 use crate::cold::rows::{OTHER_COLUMNS, RecordColumns};
 use crate::iceberg::manifest::DataFile;
 use crate::schema;
@@ -14,8 +14,7 @@ use std::collections::BTreeMap;
 
 /// An offset of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-// RENAME: RowPosition
-pub struct Position {
+pub struct RowPosition {
     pub partition: i32,
     pub offset: i64,
 }
@@ -45,22 +44,22 @@ impl SeenOffsets {
             *word |= 1 << (offset & 63);
             Some(*word != before)
         };
-        let wanted: BooleanArray = places(batch)?.map(is_new).collect();
+        let wanted: BooleanArray = partitions_and_offsets(batch)?.map(is_new).collect();
         filter_record_batch(batch, &wanted).map_err(LakeError::damaged)
     }
 }
 
 /// Adds each row to the tally of the last bound that is not above it. Returns `None` if the batch lacks a column.
 fn add_rows(
-    tallies: &mut BTreeMap<Position, RowTally>,
-    bounds: &[Position],
+    tallies: &mut BTreeMap<RowPosition, RowTally>,
+    bounds: &[RowPosition],
     batch: &RecordBatch,
 ) -> Option<()> {
     let rows = RecordColumns::of(batch)?;
     let times = batch.column_by_name(schema::APPEND_TIME)?.as_primitive_opt::<TimestampMicrosecondType>()?;
 
     for (row, (&offset, append_us)) in rows.times.offsets.iter().zip(times.values()).enumerate() {
-        let position = Position { partition: rows.partition(row)?, offset };
+        let position = RowPosition { partition: rows.partition(row)?, offset };
         let before = bounds.partition_point(|bound| *bound <= position).checked_sub(1);
         let Some(bound) = before.and_then(|index| bounds.get(index)) else { continue };
 
@@ -77,17 +76,17 @@ fn add_rows(
 
 /// Sums up the rows from each of the ascending `bounds` to the next. Of several rows with one offset only the first counts.
 pub async fn tally(
-    work: Work<'_>,
+    work: RewriteContext<'_>,
     files: &[DataFile],
-    bounds: &[Position],
-) -> Result<BTreeMap<Position, RowTally>, LakeError> {
+    bounds: &[RowPosition],
+) -> Result<BTreeMap<RowPosition, RowTally>, LakeError> {
     let mut seen = SeenOffsets::default();
     let mut tallies = BTreeMap::new();
     let mut each = |_: &DataFile, batch: RecordBatch| {
         add_rows(&mut tallies, bounds, &seen.new_rows(&batch)?).ok_or_else(|| Damaged(OTHER_COLUMNS.into()))
     };
 
-    let columns = schema::with(&Default::default());
+    let columns = schema::with_typed_columns(&Default::default());
     input::read_all(work, files, &columns, &mut each).await.map_err(|failure| failure.why)?;
     Ok(tallies)
 }

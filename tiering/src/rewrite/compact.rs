@@ -8,17 +8,17 @@
 //!
 //! Called by table maintenance on a thread of the pool.
 
-use crate::cold::rows::{DIFFER, Sums};
+use crate::cold::rows::{RowSums, SUMS_DIFFER};
 use crate::columns::Columns;
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
-use crate::layout::{Day, FileName};
+use crate::layout::{Day, OrderedFileName};
 use crate::pool::StopFlag;
 use crate::rewrite::dropped_records;
 use crate::store::{PutError, Store, StoreError};
-use crate::write::convert::Attempts;
-use crate::write::parquet::{DROPPED, FileBuilder, Finished, batch_rows};
+use crate::write::convert::AttemptedPaths;
+use crate::write::parquet::{DROPPED, DataFileBuilder, FinishedFile, batch_rows};
 use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use ::parquet::errors::ParquetError;
 use ::parquet::file::reader::ChunkReader;
@@ -73,8 +73,7 @@ impl CompactError {
 }
 
 /// The size class of a file: 0 below `SMALLEST_CLASS`, and one more for each factor of `MERGE_AT`.
-// RENAME: size_class
-pub(crate) fn class(bytes: i64) -> u32 {
+pub(crate) fn size_class(bytes: i64) -> u32 {
     let mut class = 0;
     let mut limit = SMALLEST_CLASS;
     while bytes >= limit {
@@ -85,27 +84,26 @@ pub(crate) fn class(bytes: i64) -> u32 {
 }
 
 /// A data file with what its name says.
-// RENAME: NamedFile
-pub type Named = (FileName, DataFile);
+pub type NamedFile = (OrderedFileName, DataFile);
 
 /// The files for the next merge, in offset order; `None` if none is due. `today` is the day that still grows. Files whose URI is
 /// in `apart` are never merged.
-pub fn plan(files: &[Named], today: Day, apart: &BTreeSet<String>) -> Option<Vec<Named>> {
+pub fn plan(files: &[NamedFile], today: Day, apart: &BTreeSet<String>) -> Option<Vec<NamedFile>> {
     choose(files, today, apart, |earlier, later| !earlier.is_shared() && earlier.end == later.base)
 }
 
 /// Like `plan`, for dead letters, which most ranges do not have. They are neighbours if they lie within the range of one data
 /// file, or between the same two, so that a merged file never crosses the boundary of a data file.
 pub fn plan_dead(
-    dead: &[Named],
-    files: &[Named],
+    dead: &[NamedFile],
+    files: &[NamedFile],
     today: Day,
     apart: &BTreeSet<String>,
-) -> Option<Vec<Named>> {
-    let mut data_files: Vec<&FileName> = files.iter().map(|(name, _)| name).collect();
+) -> Option<Vec<NamedFile>> {
+    let mut data_files: Vec<&OrderedFileName> = files.iter().map(|(name, _)| name).collect();
     data_files.sort_by_key(|name| (name.partition, name.base, name.end));
 
-    let place = |name: &FileName| DeadLetterPlace::find(name, &data_files);
+    let place = |name: &OrderedFileName| DeadLetterPlace::find(name, &data_files);
     choose(dead, today, apart, |earlier, later| {
         earlier.end <= later.base && place(earlier).is_some_and(|shared| place(later) == Some(shared))
     })
@@ -120,7 +118,7 @@ enum DeadLetterPlace {
 
 impl DeadLetterPlace {
     /// Returns `None` if `dead` crosses the boundary of a data file. `data_files` are sorted by partition and offset.
-    fn find(dead: &FileName, data_files: &[&FileName]) -> Option<DeadLetterPlace> {
+    fn find(dead: &OrderedFileName, data_files: &[&OrderedFileName]) -> Option<DeadLetterPlace> {
         let in_same_partition =
             |position: usize| data_files.get(position).filter(|file| file.partition == dead.partition);
         let next =
@@ -140,12 +138,12 @@ impl DeadLetterPlace {
 
 /// The first files that are worth merging. `follows` tells by their offsets whether two files are neighbours.
 fn choose(
-    files: &[Named],
+    files: &[NamedFile],
     today: Day,
     apart: &BTreeSet<String>,
-    follows: impl Fn(&FileName, &FileName) -> bool,
-) -> Option<Vec<Named>> {
-    let mut sorted: Vec<&Named> = files.iter().collect();
+    follows: impl Fn(&OrderedFileName, &OrderedFileName) -> bool,
+) -> Option<Vec<NamedFile>> {
+    let mut sorted: Vec<&NamedFile> = files.iter().collect();
     sorted.sort_by_key(|(name, _)| (name.partition, name.base));
 
     let mut mergeable_runs = sorted.chunk_by(|(name, file), (next_name, next_file)| {
@@ -165,12 +163,12 @@ fn is_small(file: &DataFile) -> bool {
 }
 
 /// The first run of these neighbours whose sizes make a merge worthwhile.
-fn choose_by_size(neighbours: &[&Named], today: Day) -> Option<Vec<Named>> {
+fn choose_by_size(neighbours: &[&NamedFile], today: Day) -> Option<Vec<NamedFile>> {
     // While a day still grows, only files of one size class are merged, so that a large one is not rewritten again and again.
     let is_day_over = neighbours.first().is_some_and(|(name, _)| name.day < today);
     let files_needed = if is_day_over { 2 } else { MERGE_AT };
     let runs = neighbours.chunk_by(|(_, file), (_, next)| {
-        is_small(file) == is_small(next) && (is_day_over || class(file.bytes) == class(next.bytes))
+        is_small(file) == is_small(next) && (is_day_over || size_class(file.bytes) == size_class(next.bytes))
     });
 
     for run in runs {
@@ -196,10 +194,10 @@ pub async fn merge(
     store: &Arc<Store>,
     topic: TopicId,
     location: &str,
-    inputs: &[Named],
+    inputs: &[NamedFile],
     columns: &Columns,
     random: u32,
-    attempts: &Attempts,
+    attempts: &AttemptedPaths,
     stop: &StopFlag,
 ) -> Result<DataFile, CompactError> {
     let (Some((first, first_file)), Some((last, _))) = (inputs.first(), inputs.last()) else {
@@ -214,7 +212,7 @@ pub async fn merge(
 
     let columns = columns.of_file(|id: i32| first_file.value_counts.contains_key(&id));
     let failed = |error: ParquetError| CompactError::Parquet(location.to_string(), error);
-    let mut output = FileBuilder::new(topic, first.partition, first.base, &columns).map_err(failed)?;
+    let mut output = DataFileBuilder::new(topic, first.partition, first.base, &columns).map_err(failed)?;
 
     let mut provenance = None;
     let mut dropped = 0;
@@ -229,14 +227,14 @@ pub async fn merge(
     }
 
     for (key, value) in provenance.iter().flat_map(Provenance::pairs) {
-        output.say(key, value);
+        output.add_footer_pair(key, value);
     }
     if dropped > 0 {
-        output.say(DROPPED, dropped.to_string());
+        output.add_footer_pair(DROPPED, dropped.to_string());
     }
-    let Finished { parts, leader_epoch, footer, .. } = output.finish(last.end).map_err(failed)?;
+    let FinishedFile { parts, leader_epoch, footer, .. } = output.finish(last.end).map_err(failed)?;
 
-    let name = FileName { end: last.end, leader_epoch, random, ..*first };
+    let name = OrderedFileName { end: last.end, leader_epoch, random, ..*first };
     let path = name.path(location);
     let bytes: usize = parts.iter().map(|part| part.len()).sum();
     attempts.lock().push(path.clone());
@@ -254,7 +252,7 @@ struct InputFooter {
 async fn copy_file(
     store: &Store,
     path: &str,
-    output: &mut FileBuilder,
+    output: &mut DataFileBuilder,
     stop: &StopFlag,
 ) -> Result<InputFooter, CompactError> {
     let gone = || CompactError::Gone(path.to_string());
@@ -277,17 +275,18 @@ async fn copy_file(
 fn copy_rows<T: ChunkReader + 'static>(
     input: T,
     path: &str,
-    output: &mut FileBuilder,
+    output: &mut DataFileBuilder,
     stop: &StopFlag,
 ) -> Result<InputFooter, CompactError> {
     let broken = |error: ParquetError| CompactError::Parquet(path.to_string(), error);
     let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(broken)?;
     let footer = builder.metadata();
-    let input_footer = InputFooter { provenance: Provenance::of(footer), dropped: dropped_records(footer) };
+    let input_footer =
+        InputFooter { provenance: Provenance::from_footer(footer), dropped: dropped_records(footer) };
     let batch_size = batch_rows(footer, BATCH_ROWS);
 
     // The output's sums also cover the inputs before this one.
-    let mut expected_sums = Sums::of_footer(footer);
+    let mut expected_sums = RowSums::of_footer(footer);
     if let Some(sums) = &mut expected_sums {
         sums.join(output.sums());
     }
@@ -297,12 +296,12 @@ fn copy_rows<T: ChunkReader + 'static>(
             return Err(CompactError::Stopped);
         }
         let batch = batch.map_err(|error| CompactError::Arrow(path.to_string(), error))?;
-        output.write_again(&batch).map_err(broken)?;
+        output.write_existing_rows(&batch).map_err(broken)?;
     }
 
     // Without this check the merged file would have valid checksums for damaged rows.
     if expected_sums.is_some_and(|sums| sums != *output.sums()) {
-        return Err(broken(ParquetError::General(DIFFER.into())));
+        return Err(broken(ParquetError::General(SUMS_DIFFER.into())));
     }
     Ok(input_footer)
 }
@@ -311,13 +310,14 @@ fn copy_rows<T: ChunkReader + 'static>(
 mod tests {
     use super::*;
 
-    fn file(partition: i32, day: i32, base: i64, end: i64, bytes: i64, columns: i32) -> Named {
-        let name = FileName { day: Day(day), partition, base, end, leader_epoch: 0, random: base as u32 };
+    fn file(partition: i32, day: i32, base: i64, end: i64, bytes: i64, columns: i32) -> NamedFile {
+        let name =
+            OrderedFileName { day: Day(day), partition, base, end, leader_epoch: 0, random: base as u32 };
         let value_counts = (100..100 + columns).map(|id| (id, 1)).collect();
         (name, DataFile { bytes, value_counts, path: name.path("ns/t"), ..DataFile::default() })
     }
 
-    fn planned(files: &[Named]) -> Option<Vec<i64>> {
+    fn planned(files: &[NamedFile]) -> Option<Vec<i64>> {
         plan(files, Day(10), &BTreeSet::new()).map(|p| p.iter().map(|(n, _)| n.base).collect())
     }
 
@@ -358,7 +358,7 @@ mod tests {
 
     #[test]
     fn dead_letters_are_merged_within_the_range_of_one_file() {
-        let plan = |dead: &[Named], files: &[Named]| {
+        let plan = |dead: &[NamedFile], files: &[NamedFile]| {
             let chosen = plan_dead(dead, files, Day(10), &BTreeSet::new())?;
             Some(chosen.iter().map(|(n, _)| n.base).collect::<Vec<_>>())
         };
@@ -389,7 +389,7 @@ mod tests {
         data.path = store.uri(&data.path);
         let topic = TopicId(protocol::ids::Uuid([7; 16]));
         let columns = Columns::default();
-        let attempts = Attempts::default();
+        let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         let inputs = [(name, data.clone())];
         let merged = merge(&store, topic, "ns/t", &inputs, &columns, 1, &attempts, &stop).await;

@@ -7,18 +7,18 @@
 //!
 //! Called by the rebuild of a table, on a thread of its own.
 
-use crate::columns::{ColumnSource, Columns, Shaper};
+use crate::columns::{ColumnSource, Columns, RowShaper};
 use crate::footer::Provenance;
-use crate::layout::FileName;
+use crate::layout::OrderedFileName;
 use crate::pool::StopFlag;
 use crate::rewrite::compact::{BATCH_ROWS, INPUT_BYTES_MAX};
 use crate::rewrite::dropped_records;
 use crate::schema;
 use crate::store::{Store, StoreError};
-use crate::write::convert::{Attempts, Conversion, ConvertError, Converted, Range};
+use crate::write::convert::{AttemptedPaths, ConversionRange, ConvertError, ConvertedRange, RangeConverter};
 use crate::write::parquet::batch_rows;
-use crate::write::rows::Rows;
-use crate::write::shared::{self, Span};
+use crate::write::rows::RecordRows;
+use crate::write::shared::{self, PartitionSpan};
 use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use ::parquet::errors::ParquetError;
 use ::parquet::file::reader::ChunkReader;
@@ -47,16 +47,16 @@ pub enum RetypeError {
 /// Rewrites the file's rows that are in `range`, which ends where the file, or its part for this partition, ends. Returns `None`
 /// if the file has no raw values. `columns` are all typed columns of the table.
 pub async fn retype<S: ColumnSource>(
-    range: &Range,
+    range: &ConversionRange,
     path: &str,
     columns: &Columns,
-    shaper: Shaper<S>,
+    shaper: RowShaper<S>,
     store: &Arc<Store>,
-    attempts: &Attempts,
+    attempts: &AttemptedPaths,
     stop: &StopFlag,
-) -> Result<Option<Converted>, RetypeError> {
-    let name = FileName::parse(path).ok_or_else(|| StoreError::NotOurs(path.to_string()))?;
-    let conversion = Conversion::new(range, shaper, store, attempts);
+) -> Result<Option<ConvertedRange>, RetypeError> {
+    let name = OrderedFileName::parse(path).ok_or_else(|| StoreError::NotOurs(path.to_string()))?;
+    let conversion = RangeConverter::new(range, shaper, store, attempts);
     let rest_column = columns.rest().map(|(_, column)| column.name.as_str());
     let job = RetypeJob { path, name, range, rest_column, stop };
 
@@ -78,8 +78,8 @@ pub async fn retype<S: ColumnSource>(
 
 struct RetypeJob<'a> {
     path: &'a str,
-    name: FileName,
-    range: &'a Range,
+    name: OrderedFileName,
+    range: &'a ConversionRange,
     /// The name of the column that only files without raw values have.
     rest_column: Option<&'a str>,
     stop: &'a StopFlag,
@@ -90,8 +90,8 @@ impl RetypeJob<'_> {
     async fn run<T: ChunkReader + 'static, S: ColumnSource>(
         &self,
         input: T,
-        mut conversion: Conversion<'_, S>,
-    ) -> Result<Option<Converted>, RetypeError> {
+        mut conversion: RangeConverter<'_, S>,
+    ) -> Result<Option<ConvertedRange>, RetypeError> {
         let broken = |error: ParquetError| RetypeError::Parquet(self.path.to_string(), error);
         let mut builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(broken)?;
         if self.rest_column.is_some_and(|name| builder.schema().column_with_name(name).is_some()) {
@@ -99,11 +99,12 @@ impl RetypeJob<'_> {
         }
 
         let footer = builder.metadata();
-        conversion.begin_file(self.name.day, dropped_records(footer), Provenance::of(footer));
+        conversion.begin_file(self.name.day, dropped_records(footer), Provenance::from_footer(footer));
         let batch_size = batch_rows(footer, BATCH_ROWS);
         if self.name.is_shared() {
-            let spans = shared::of_footer(footer).unwrap_or_default();
-            builder = builder.with_row_selection(shared::rows_of(&spans, |span| self.overlaps_range(span)));
+            let spans = shared::spans_of_footer(footer).unwrap_or_default();
+            builder = builder
+                .with_row_selection(shared::select_span_rows(&spans, |span| self.overlaps_range(span)));
         }
 
         for batch in builder.with_batch_size(batch_size).build().map_err(broken)? {
@@ -116,7 +117,8 @@ impl RetypeJob<'_> {
                 continue;
             }
 
-            let rows = Rows::of_file(&batch).ok_or_else(|| RetypeError::Columns(self.path.to_string()))?;
+            let rows =
+                RecordRows::of_file(&batch).ok_or_else(|| RetypeError::Columns(self.path.to_string()))?;
             conversion.add_rows(rows).await?;
         }
 
@@ -124,7 +126,7 @@ impl RetypeJob<'_> {
         Ok(Some(conversion.finish().await?))
     }
 
-    fn overlaps_range(&self, span: &Span) -> bool {
+    fn overlaps_range(&self, span: &PartitionSpan) -> bool {
         span.partition == self.range.id.partition.0
             && span.base < self.range.to
             && self.range.start < span.end

@@ -6,7 +6,7 @@
 //! - The client is made by the first call.
 
 use super::endpoints::Endpoints;
-use super::settings::{Environment, S3Settings, checked_url};
+use super::settings::{AwsEnvironment, S3Settings, checked_url};
 use super::wire::Connector;
 use super::{Bucket, StoreError};
 use crate::LakeError::{self, Refused, Retry};
@@ -28,8 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 
 /// One HTTP request.
-// RENAME: ServiceCall
-pub struct Call<'a> {
+pub struct ServiceCall<'a> {
     pub method: &'static str,
     pub url: &'a str,
     /// Names are in lower case.
@@ -40,8 +39,7 @@ pub struct Call<'a> {
 }
 
 /// The answer to one HTTP request.
-// RENAME: ServiceReply
-pub struct Reply {
+pub struct ServiceReply {
     pub status: u16,
     /// The header `x-amzn-ErrorType`.
     pub error_type: Option<String>,
@@ -57,8 +55,7 @@ pub struct SessionKey {
 }
 
 /// The client for the services beside a bucket: Glue, STS and REST catalogs.
-// RENAME: ServiceClient
-pub struct Calls {
+pub struct ServiceClient {
     pub bucket: Bucket,
     pub region: String,
     /// The S3 endpoint, unless it is AWS's own.
@@ -72,7 +69,7 @@ pub struct Calls {
 
 /// Sends calls with the bucket's proxy and certificates, also those that get its keys.
 pub(super) struct CallSender {
-    env: Environment,
+    env: AwsEnvironment,
     connector: Connector,
     client: OnceLock<HttpClient>,
 }
@@ -89,20 +86,20 @@ fn no_answer(url: &str, cause: &dyn std::error::Error) -> LakeError {
     Retry(format!("no answer from {url}: {}", with_causes(cause)))
 }
 
-impl Calls {
+impl ServiceClient {
     pub(super) fn new(
         bucket: &Bucket,
         settings: &S3Settings,
         builder: AmazonS3Builder,
         keys: AwsCredentialProvider,
         sender: Arc<CallSender>,
-    ) -> Calls {
+    ) -> ServiceClient {
         let endpoints = settings.endpoints.clone();
         let region = settings.region.clone();
         let is_outside_aws =
             |url: &String| !url.contains(".amazonaws.com") && *url != endpoints.at_aws("s3", &region);
         let other_store = settings.endpoint.clone().filter(is_outside_aws);
-        Calls { bucket: bucket.clone(), region, other_store, endpoints, builder, keys, sender }
+        ServiceClient { bucket: bucket.clone(), region, other_store, endpoints, builder, keys, sender }
     }
 
     /// The endpoint of a service such as `glue` that a config names, or else a variable or the profile.
@@ -128,7 +125,7 @@ impl Calls {
     }
 
     /// Returns any answer, whatever its status. After `Retry` it is unknown whether the call took effect.
-    pub async fn send(&self, call: Call<'_>) -> Result<Reply, LakeError> {
+    pub async fn send(&self, call: ServiceCall<'_>) -> Result<ServiceReply, LakeError> {
         if call.signed_for.is_none() {
             return self.sender.send(call, None).await;
         }
@@ -157,7 +154,7 @@ impl Calls {
 }
 
 impl CallSender {
-    pub fn new(env: &Environment, connector: Connector) -> CallSender {
+    pub fn new(env: &AwsEnvironment, connector: Connector) -> CallSender {
         CallSender { env: env.clone(), connector, client: OnceLock::new() }
     }
 
@@ -179,7 +176,7 @@ impl CallSender {
         Ok(self.client.get_or_init(|| client))
     }
 
-    fn build_request(call: Call<'_>, key: Option<&AwsCredential>) -> Result<HttpRequest, LakeError> {
+    fn build_request(call: ServiceCall<'_>, key: Option<&AwsCredential>) -> Result<HttpRequest, LakeError> {
         let invalid = |what: &str| Refused(format!("{what} cannot be sent in an HTTP request"));
         let mut request = HttpRequest::new(call.body.into());
         // The signer would panic on a URL that does not parse.
@@ -202,7 +199,11 @@ impl CallSender {
     }
 
     /// Sends a call once, and returns any answer, whatever its status. `key` signs it, if the call asks for a signature.
-    pub async fn send(&self, call: Call<'_>, key: Option<&AwsCredential>) -> Result<Reply, LakeError> {
+    pub async fn send(
+        &self,
+        call: ServiceCall<'_>,
+        key: Option<&AwsCredential>,
+    ) -> Result<ServiceReply, LakeError> {
         let url = call.url;
         match tokio::time::timeout(TIMEOUT, self.exchange(call, key)).await {
             Ok(reply) => reply,
@@ -210,7 +211,11 @@ impl CallSender {
         }
     }
 
-    async fn exchange(&self, call: Call<'_>, key: Option<&AwsCredential>) -> Result<Reply, LakeError> {
+    async fn exchange(
+        &self,
+        call: ServiceCall<'_>,
+        key: Option<&AwsCredential>,
+    ) -> Result<ServiceReply, LakeError> {
         let url = call.url;
         let request = CallSender::build_request(call, key)?;
         let client = self.client().map_err(|e| Refused(e.to_string()))?;
@@ -227,7 +232,7 @@ impl CallSender {
         }
 
         let error_type = head.headers.get("x-amzn-errortype").and_then(|value| value.to_str().ok());
-        Ok(Reply {
+        Ok(ServiceReply {
             status: head.status.as_u16(),
             error_type: error_type.map(str::to_string),
             body: bytes.into(),

@@ -5,10 +5,10 @@
 //! - A program that hangs is killed.
 //! - A container's token travels without TLS only to loopback and to the agents of ECS and EKS.
 
-use super::calls::{Call, CallSender};
+use super::calls::{CallSender, ServiceCall};
 use super::endpoints::Endpoints;
 use super::profile::{BYTES_MAX, read_text};
-use super::settings::{AccessKey, Environment};
+use super::settings::{AccessKey, AwsEnvironment};
 use super::sources::{FULL_URI, KeySource, RELATIVE_URI, SsoRole, StsRole, TOKEN_FILE};
 use bytes::Bytes;
 use chrono::{DateTime, NaiveDateTime};
@@ -99,7 +99,7 @@ struct StsResult {
 
 /// All that is needed to get a key from any `KeySource`.
 pub(super) struct KeyIssuers {
-    pub env: Environment,
+    pub env: AwsEnvironment,
     pub region: String,
     pub endpoints: Endpoints,
     pub sender: Arc<CallSender>,
@@ -138,7 +138,7 @@ impl KeyIssuers {
     }
 
     /// Sends a call and returns the answer's body. A status other than 2xx is an error that quotes the start of the body.
-    async fn fetch(&self, call: Call<'_>, key: Option<&AwsCredential>) -> Result<Bytes, String> {
+    async fn fetch(&self, call: ServiceCall<'_>, key: Option<&AwsCredential>) -> Result<Bytes, String> {
         let reply = self.sender.send(call, key).await.map_err(|e| e.to_string())?;
         if (200..300).contains(&reply.status) {
             return Ok(reply.body);
@@ -150,7 +150,8 @@ impl KeyIssuers {
     }
 
     async fn get(&self, url: &str, headers: Vec<(&'static str, String)>) -> Result<Bytes, String> {
-        self.fetch(Call { method: "GET", url, headers, body: String::new(), signed_for: None }, None).await
+        self.fetch(ServiceCall { method: "GET", url, headers, body: String::new(), signed_for: None }, None)
+            .await
     }
 
     /// Asks STS for a role's key. `action` has the request's own parameters, and `key` signs it.
@@ -172,7 +173,8 @@ impl KeyIssuers {
         let headers = vec![("content-type", "application/x-www-form-urlencoded".into())];
         let signed_for = key.map(|_| ("sts", self.region.as_str()));
 
-        let answer = self.fetch(Call { method: "POST", url: &url, headers, body, signed_for }, key).await?;
+        let answer =
+            self.fetch(ServiceCall { method: "POST", url: &url, headers, body, signed_for }, key).await?;
         let answer: StsResponse = quick_xml::de::from_str(&String::from_utf8_lossy(&answer))
             .map_err(|_| format!("the answer of {url} has no key: is it an STS?"))?;
         answer.result.credentials.into_key()

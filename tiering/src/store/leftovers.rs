@@ -144,7 +144,7 @@ mod tests {
         store.remove_folders("t").await.unwrap();
         assert_eq!(store.list("t").await.unwrap().folders, ["t/a"]);
 
-        store.delete(&crate::store::Evidence::attest(&store), "t/a/object").await.unwrap();
+        store.delete(&crate::store::RemovalEvidence::attest(&store), "t/a/object").await.unwrap();
         for _ in 0..2 {
             store.remove_folders("t").await.unwrap();
         }

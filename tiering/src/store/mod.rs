@@ -45,10 +45,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-pub use calls::{Call, Calls, Reply, SessionKey};
-pub use removal::Evidence;
+pub use calls::{ServiceCall, ServiceClient, ServiceReply, SessionKey};
+pub use removal::RemovalEvidence;
 pub use s3::{Bucket, S3Config, bucket_of};
-pub use settings::{Environment, ForClients, checked_url};
+pub use settings::{AwsEnvironment, ClientStoreProperties, checked_url};
 
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
@@ -83,16 +83,14 @@ pub enum PutError {
 
 /// What lies directly below a prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: FolderListing
-pub struct Listing {
+pub struct FolderListing {
     pub folders: Vec<String>,
     pub objects: Vec<String>,
 }
 
 /// An object that a listing found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-// RENAME: ListedObject
-pub struct Found {
+pub struct ListedObject {
     pub path: String,
     pub bytes: u64,
     /// When the object was last written, by the store's clock.
@@ -204,11 +202,11 @@ impl Store {
 
     /// Opens a prefix of a bucket, without sending a request: see `probe`.
     pub fn open_s3(bucket: &Bucket, config: &S3Config) -> Result<Store, StoreError> {
-        Store::open_s3_in(bucket, config, &Environment::of_process())
+        Store::open_s3_in(bucket, config, &AwsEnvironment::of_process())
     }
 
     /// Like `open_s3`, with the variables in `env` instead of those of the process.
-    pub fn open_s3_in(bucket: &Bucket, config: &S3Config, env: &Environment) -> Result<Store, StoreError> {
+    pub fn open_s3_in(bucket: &Bucket, config: &S3Config, env: &AwsEnvironment) -> Result<Store, StoreError> {
         let clients = s3::BucketClients::new(bucket, config, env)?;
         let s3 = S3Backend { uri: bucket.uri(), clients, needs_condition: AtomicBool::new(false) };
         Ok(Store::new(Backend::S3(Box::new(s3))))
@@ -258,7 +256,7 @@ impl Store {
     }
 
     /// The client for Glue, STS and REST catalogs, which shares the bucket's keys; `None` for a folder.
-    pub fn calls(&self) -> Option<Arc<Calls>> {
+    pub fn calls(&self) -> Option<Arc<ServiceClient>> {
         match &self.backend {
             Backend::Local(_) => None,
             Backend::S3(s3) => Some(s3.clients.calls.clone()),
@@ -350,7 +348,7 @@ impl Store {
     /// Stores an object under a name that is not taken.
     pub async fn put(&self, path: &str, parts: Vec<Bytes>) -> Result<(), PutError> {
         self.write(path, parts).await?;
-        self.settle(&[path]).await
+        self.make_durable(&[path]).await
     }
 
     /// The first half of a put: the object is durable only after `settle`.
@@ -390,8 +388,7 @@ impl Store {
     }
 
     /// Returns when written objects are durable.
-    // RENAME: make_durable
-    pub async fn settle(&self, paths: &[&str]) -> Result<(), PutError> {
+    pub async fn make_durable(&self, paths: &[&str]) -> Result<(), PutError> {
         let Some(local) = self.folder() else { return Ok(()) };
         let files = paths.iter().map(|path| local.root.join(path)).collect();
         local.make_durable(files).await.map_err(|e| PutError::Unknown(e.to_string()))
@@ -437,30 +434,30 @@ impl Store {
     }
 
     /// Folders and objects directly below `prefix`; nothing if it does not exist.
-    pub async fn list(&self, prefix: &str) -> Result<Listing, StoreError> {
+    pub async fn list(&self, prefix: &str) -> Result<FolderListing, StoreError> {
         let name = ObjectPath::parse(prefix).map_err(Error::from)?;
         let found = match self.objects().await?.list_with_delimiter(Some(&name)).await {
             Ok(found) => found,
-            Err(Error::NotFound { .. }) => return Ok(Listing::default()),
+            Err(Error::NotFound { .. }) => return Ok(FolderListing::default()),
             Err(e) => return Err(e.into()),
         };
 
-        Ok(Listing {
+        Ok(FolderListing {
             folders: found.common_prefixes.iter().map(|folder| folder.to_string()).collect(),
             objects: found.objects.iter().map(|object| object.location.to_string()).collect(),
         })
     }
 
     /// Every object below `prefix`.
-    pub async fn list_all(&self, prefix: &str) -> Result<Vec<Found>, StoreError> {
+    pub async fn list_all(&self, prefix: &str) -> Result<Vec<ListedObject>, StoreError> {
         let name = ObjectPath::parse(prefix).map_err(Error::from)?;
-        let describe = |object: ObjectMeta| Found {
+        let describe = |object: ObjectMeta| ListedObject {
             path: object.location.to_string(),
             bytes: object.size,
             modified_ms: object.last_modified.timestamp_millis(),
         };
         let objects = self.objects().await?;
-        let listed: Result<Vec<Found>, Error> =
+        let listed: Result<Vec<ListedObject>, Error> =
             objects.list(Some(&name)).map_ok(describe).try_collect().await;
 
         match listed {

@@ -1,4 +1,4 @@
-//! The one place that removes or moves objects of the lake. Each call takes fresh `Evidence`.
+//! The one place that removes or moves objects of the lake. Each call takes fresh `RemovalEvidence`.
 
 use super::{Store, StoreError, run_blocking, sync};
 use crate::LakeError;
@@ -15,16 +15,15 @@ const RENEWED_AFTER: Duration = Duration::from_secs(10);
 
 /// Says that the lake is the one that the cluster remembers, and that no newer copy of the cluster has written it.
 #[derive(Clone, Debug)]
-// RENAME: RemovalEvidence
-pub struct Evidence {
+pub struct RemovalEvidence {
     root: String,
     seen_at: Instant,
 }
 
-impl Evidence {
+impl RemovalEvidence {
     /// Vouches for the lake. Only code that has just checked it may call this; `tests/tidy` lists the callers.
-    pub fn attest(store: &Store) -> Evidence {
-        Evidence { root: store.uri(""), seen_at: Instant::now() }
+    pub fn attest(store: &Store) -> RemovalEvidence {
+        RemovalEvidence { root: store.uri(""), seen_at: Instant::now() }
     }
 
     /// Whether the evidence is so young that it need not be renewed yet.
@@ -34,7 +33,7 @@ impl Evidence {
 }
 
 impl Store {
-    fn check_evidence(&self, evidence: &Evidence) -> Result<(), StoreError> {
+    fn check_evidence(&self, evidence: &RemovalEvidence) -> Result<(), StoreError> {
         self.check_writable()?;
         if evidence.root != self.uri("") || evidence.seen_at.elapsed() >= VALID_FOR {
             return Err(StoreError::Refused("nothing is removed before the lake is checked again".into()));
@@ -43,7 +42,7 @@ impl Store {
     }
 
     /// Removes an object for good; one that is not there is removed already.
-    pub async fn delete(&self, evidence: &Evidence, path: &str) -> Result<(), StoreError> {
+    pub async fn delete(&self, evidence: &RemovalEvidence, path: &str) -> Result<(), StoreError> {
         self.check_evidence(evidence)?;
 
         let name = ObjectPath::parse(path).map_err(Error::from)?;
@@ -68,11 +67,11 @@ impl Store {
         if !is_test_file {
             return Err(StoreError::NotOurs(path.into()));
         }
-        self.delete(&Evidence::attest(self), path).await
+        self.delete(&RemovalEvidence::attest(self), path).await
     }
 
     /// Removes objects in as few requests as possible, without waiting until that is durable.
-    pub async fn delete_all(&self, evidence: &Evidence, paths: Vec<String>) -> Result<(), StoreError> {
+    pub async fn delete_all(&self, evidence: &RemovalEvidence, paths: Vec<String>) -> Result<(), StoreError> {
         self.check_evidence(evidence)?;
 
         let names: Result<Vec<ObjectPath>, _> = paths.iter().map(ObjectPath::parse).collect();
@@ -89,7 +88,7 @@ impl Store {
     }
 
     /// Gives an object another name, and replaces one that has it. In S3 that is a copy and a delete. It is not synced.
-    pub async fn rename(&self, evidence: &Evidence, from: &str, to: &str) -> Result<(), LakeError> {
+    pub async fn rename(&self, evidence: &RemovalEvidence, from: &str, to: &str) -> Result<(), LakeError> {
         self.check_evidence(evidence)?;
 
         let parse = |path: &str| ObjectPath::parse(path).map_err(|e| StoreError::from(Error::from(e)));

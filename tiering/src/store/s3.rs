@@ -8,10 +8,10 @@
 //!
 //! Called by `Store::open_s3`.
 
-use super::calls::{CallSender, Calls, with_causes};
+use super::calls::{CallSender, ServiceClient, with_causes};
 use super::demands::BucketDemands;
 use super::issuers::KeyIssuers;
-use super::settings::{AccessKey, Environment, S3Settings};
+use super::settings::{AccessKey, AwsEnvironment, S3Settings};
 use super::wire::{Connector, REQUEST_TIMEOUT};
 use super::{StoreError, identity};
 use crate::claim;
@@ -104,7 +104,7 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// A placeholder for a store that is opened only for its `Calls`. No request goes to it, and no URL can name it.
+    /// A placeholder for a store that is opened only for its `ServiceClient`. No request goes to it, and no URL can name it.
     pub fn unused() -> Bucket {
         Bucket { name: "no".into(), prefix: String::new() }
     }
@@ -204,7 +204,7 @@ pub(super) struct BucketClients {
     escaped: Option<EscapedPrefix>,
     /// Whether the lake lies under the escaped prefix. The first request finds that out.
     is_escaped: OnceCell<bool>,
-    pub calls: Arc<Calls>,
+    pub calls: Arc<ServiceClient>,
     pub demands: Arc<BucketDemands>,
     _io: IoThread,
 }
@@ -222,7 +222,11 @@ impl Drop for IoThread {
 }
 
 impl BucketClients {
-    pub fn new(bucket: &Bucket, config: &S3Config, env: &Environment) -> Result<BucketClients, StoreError> {
+    pub fn new(
+        bucket: &Bucket,
+        config: &S3Config,
+        env: &AwsEnvironment,
+    ) -> Result<BucketClients, StoreError> {
         let settings = S3Settings::new(bucket, config, env)?;
         let failed = |source| StoreError::Io { path: "the thread for S3".into(), source };
         let io = tokio::runtime::Builder::new_multi_thread()
@@ -275,7 +279,7 @@ impl BucketClients {
             verbatim: whole_bucket.below(&prefix),
             escaped,
             is_escaped: OnceCell::new(),
-            calls: Arc::new(Calls::new(bucket, &settings, builder, keys, sender)),
+            calls: Arc::new(ServiceClient::new(bucket, &settings, builder, keys, sender)),
             demands,
             _io: io,
         })
@@ -315,7 +319,7 @@ impl BucketClients {
 }
 
 /// A provider that always gives this key. Warns if the key is temporary.
-fn fixed_keys(key: &AccessKey, env: &Environment) -> AwsCredentialProvider {
+fn fixed_keys(key: &AccessKey, env: &AwsEnvironment) -> AwsCredentialProvider {
     if key.token.is_some() {
         let end = env.get("AWS_CREDENTIAL_EXPIRATION").unwrap_or("some hours after they were made");
         tracing::warn!(
@@ -327,9 +331,9 @@ fn fixed_keys(key: &AccessKey, env: &Environment) -> AwsCredentialProvider {
     Arc::new(StaticCredentialProvider::new(AwsCredential::from(key.clone())))
 }
 
-pub(super) fn issuers(settings: &S3Settings, env: &Environment, connector: &Connector) -> KeyIssuers {
+pub(super) fn issuers(settings: &S3Settings, env: &AwsEnvironment, connector: &Connector) -> KeyIssuers {
     // Without variables, the instance is the only source of keys that a client knows.
-    let instance = client_builder(&Bucket::unused(), settings, &Environment::default());
+    let instance = client_builder(&Bucket::unused(), settings, &AwsEnvironment::default());
     KeyIssuers {
         env: env.clone(),
         region: settings.region.clone(),
@@ -371,7 +375,7 @@ fn is_set_by_broker(key: &AmazonS3ConfigKey) -> bool {
 }
 
 /// Passes on the variables that name an option of the client, such as proxy settings. An invalid HTTP option is left out.
-fn with_variables(mut builder: AmazonS3Builder, env: &Environment) -> AmazonS3Builder {
+fn with_variables(mut builder: AmazonS3Builder, env: &AwsEnvironment) -> AmazonS3Builder {
     for (name, value) in env.iter() {
         let Ok(key) = name.to_ascii_lowercase().parse::<AmazonS3ConfigKey>() else { continue };
         if is_set_by_broker(&key) {
@@ -389,7 +393,7 @@ fn with_variables(mut builder: AmazonS3Builder, env: &Environment) -> AmazonS3Bu
 }
 
 /// The builder for a bucket's clients. Variables override its defaults, and `settings` override the variables.
-fn client_builder(bucket: &Bucket, settings: &S3Settings, env: &Environment) -> AmazonS3Builder {
+fn client_builder(bucket: &Bucket, settings: &S3Settings, env: &AwsEnvironment) -> AmazonS3Builder {
     let defaults = AmazonS3Builder::new()
         .with_config(AmazonS3ConfigKey::StsEndpoint, settings.endpoints.at_aws("sts", &settings.region))
         .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::ConnectTimeout), seconds(CONNECT_TIMEOUT));

@@ -9,10 +9,10 @@ use tokio::time::Instant;
 
 const BUCKET: &str = "lakes";
 
-fn env(pairs: &[(&str, &str)]) -> Environment {
+fn env(pairs: &[(&str, &str)]) -> AwsEnvironment {
     // Nothing that a test forgets may ask for an instance's role.
     let safe = ("AWS_EC2_METADATA_DISABLED", "true");
-    Environment::of(pairs.iter().chain([&safe]).map(|(name, value)| (name.to_string(), value.to_string())))
+    AwsEnvironment::of(pairs.iter().chain([&safe]).map(|(name, value)| (name.to_string(), value.to_string())))
 }
 
 fn bucket(prefix: &str) -> Bucket {
@@ -37,7 +37,7 @@ async fn put(store: &Arc<Store>, path: &str) -> Result<(), PutError> {
     store.put(path, vec![Bytes::from_static(b"hello "), Bytes::from_static(b"lake")]).await
 }
 
-fn uncached_keys(env: &Environment) -> RenewedKeys {
+fn uncached_keys(env: &AwsEnvironment) -> RenewedKeys {
     let settings = settings::S3Settings::new(&bucket("x"), &S3Config::default(), env).unwrap();
     let connector = wire::Connector::new(tokio::runtime::Handle::current(), None);
     RenewedKeys::new(
@@ -251,8 +251,8 @@ async fn the_bucket_is_in_the_host_or_in_the_path() {
         put(&store, "a").await.unwrap();
         let seen = last_request(&mock);
         assert_eq!((seen.host.as_str(), seen.path.as_str()), (host, path), "{endpoint}");
-        store.delete(&crate::store::Evidence::attest(&store), "a").await.unwrap();
-        let told_to = ForClients::new(&bucket("x"), &config, &env(&proxy)).unwrap();
+        store.delete(&crate::store::RemovalEvidence::attest(&store), "a").await.unwrap();
+        let told_to = ClientStoreProperties::new(&bucket("x"), &config, &env(&proxy)).unwrap();
         assert_eq!(told_to.settings["s3.endpoint"], told, "{endpoint}");
         assert_eq!(told_to.settings["s3.path-style-access"], path_style.to_string());
     }
@@ -396,7 +396,7 @@ async fn a_move_needs_no_copy_and_a_short_object_and_a_denial_are_told_from_an_o
     mock.needs_condition();
     let store = open("x", &config(&mock), &[]);
     store.put("a", vec!["rows".into()]).await.unwrap();
-    store.rename(&crate::store::Evidence::attest(&store), "a", "b").await.unwrap();
+    store.rename(&crate::store::RemovalEvidence::attest(&store), "a", "b").await.unwrap();
     assert_eq!(
         (store.get("a", 10).await.unwrap(), store.get("b", 10).await.unwrap()),
         (None, Some("rows".into()))
@@ -412,7 +412,7 @@ async fn a_move_needs_no_copy_and_a_short_object_and_a_denial_are_told_from_an_o
 #[test]
 fn clients_are_told_where_the_store_is_and_only_keys_that_last() {
     let told = |config: &S3Config, variables: &[(&str, &str)]| {
-        ForClients::new(&bucket("x"), config, &env(variables)).unwrap()
+        ClientStoreProperties::new(&bucket("x"), config, &env(variables)).unwrap()
     };
     let keys = [("AWS_ACCESS_KEY_ID", "k"), ("AWS_SECRET_ACCESS_KEY", "s")];
     let found = told(&S3Config::default(), &keys);

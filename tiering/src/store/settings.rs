@@ -22,21 +22,20 @@ const DEFAULT_REGION: &str = "us-east-1";
 
 /// The variables that say something about S3: `AWS_*` and `HOME`, those that are empty left out.
 #[derive(Clone, Default)]
-// RENAME: AwsEnvironment
-pub struct Environment(BTreeMap<String, String>);
+pub struct AwsEnvironment(BTreeMap<String, String>);
 
-impl Environment {
-    pub fn of_process() -> Environment {
+impl AwsEnvironment {
+    pub fn of_process() -> AwsEnvironment {
         // Not `vars`, which panics at a variable that is no text.
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-        Environment::of(variables)
+        AwsEnvironment::of(variables)
     }
 
-    pub fn of(variables: impl IntoIterator<Item = (String, String)>) -> Environment {
+    pub fn of(variables: impl IntoIterator<Item = (String, String)>) -> AwsEnvironment {
         let is_relevant = |name: &str| name.starts_with("AWS_") || name == "HOME";
         let variables = variables.into_iter().map(|(name, value)| (name, value.trim().to_string()));
-        Environment(variables.filter(|(name, value)| is_relevant(name) && !value.is_empty()).collect())
+        AwsEnvironment(variables.filter(|(name, value)| is_relevant(name) && !value.is_empty()).collect())
     }
 
     pub fn get(&self, name: &str) -> Option<&str> {
@@ -115,7 +114,7 @@ pub(super) struct S3Settings {
 }
 
 impl S3Settings {
-    pub fn new(bucket: &Bucket, config: &S3Config, env: &Environment) -> Result<S3Settings, StoreError> {
+    pub fn new(bucket: &Bucket, config: &S3Config, env: &AwsEnvironment) -> Result<S3Settings, StoreError> {
         let profiles = Profiles::read(env, KeyRules::Aws);
         let endpoints = Endpoints::new(env, &profiles);
 
@@ -178,7 +177,7 @@ impl S3Settings {
 }
 
 /// The S3 endpoint that the config names, or else a variable.
-fn explicit_endpoint(config: &S3Config, env: &Environment) -> Result<Option<String>, StoreError> {
+fn explicit_endpoint(config: &S3Config, env: &AwsEnvironment) -> Result<Option<String>, StoreError> {
     if let Some(url) = &config.endpoint {
         return checked_url("lake.s3.endpoint", url).map(Some);
     }
@@ -191,14 +190,14 @@ fn explicit_endpoint(config: &S3Config, env: &Environment) -> Result<Option<Stri
 }
 
 /// Whether the config, or else a variable, asks for the bucket in the path; `None` if neither says.
-fn explicit_path_style(config: &S3Config, env: &Environment) -> Option<bool> {
+fn explicit_path_style(config: &S3Config, env: &AwsEnvironment) -> Option<bool> {
     const VIRTUAL_HOSTED: &str = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST";
     let by_variable = env.get(VIRTUAL_HOSTED).map(|_| !env.is_on(VIRTUAL_HOSTED));
     config.path_style.or(by_variable)
 }
 
 /// Checks the URLs that are passed on as they are, to `object_store` or to clients of the catalog.
-fn check_other_urls(config: &S3Config, env: &Environment) -> Result<(), StoreError> {
+fn check_other_urls(config: &S3Config, env: &AwsEnvironment) -> Result<(), StoreError> {
     for name in ["AWS_ENDPOINT_URL_STS", "AWS_METADATA_ENDPOINT"] {
         if let Some(url) = env.get(name) {
             checked_url(name, url)?;
@@ -218,7 +217,11 @@ fn check_other_urls(config: &S3Config, env: &Environment) -> Result<(), StoreErr
     Ok(())
 }
 
-fn resolve_region(config: &S3Config, env: &Environment, profiles: &Profiles) -> Result<String, StoreError> {
+fn resolve_region(
+    config: &S3Config,
+    env: &AwsEnvironment,
+    profiles: &Profiles,
+) -> Result<String, StoreError> {
     let by_variable = env.get("AWS_REGION").or(env.get("AWS_DEFAULT_REGION"));
     // A setup that keeps its identity keeps the region of that profile, too.
     let earlier_profiles = Profiles::read(env, KeyRules::Earlier);
@@ -281,7 +284,7 @@ fn is_valid_host(host: &str) -> bool {
 }
 
 /// The key that the config or the variables give; `None` if they have neither an id nor a secret.
-fn fixed_key(config: &S3Config, env: &Environment) -> Result<Option<AccessKey>, StoreError> {
+fn fixed_key(config: &S3Config, env: &AwsEnvironment) -> Result<Option<AccessKey>, StoreError> {
     let id_of_env = env.get("AWS_ACCESS_KEY_ID");
     let secret_of_env = env.get("AWS_SECRET_ACCESS_KEY");
     let token = env.get("AWS_SESSION_TOKEN").or(env.get("AWS_TOKEN")).map(str::to_string);
@@ -315,7 +318,7 @@ fn fixed_key(config: &S3Config, env: &Environment) -> Result<Option<AccessKey>, 
 }
 
 /// The address of the instance's metadata service, if a setting names one or asks for IPv6.
-fn instance_endpoint(env: &Environment, profiles: &Profiles) -> Result<Option<String>, StoreError> {
+fn instance_endpoint(env: &AwsEnvironment, profiles: &Profiles) -> Result<Option<String>, StoreError> {
     let named =
         env.get("AWS_METADATA_ENDPOINT").or(env.or_profile(profiles, "ec2_metadata_service_endpoint"));
     let mode = env.or_profile(profiles, "ec2_metadata_service_endpoint_mode");
@@ -325,17 +328,20 @@ fn instance_endpoint(env: &Environment, profiles: &Profiles) -> Result<Option<St
 
 /// The store's settings for clients of the catalog, under Iceberg's property names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: ClientStoreProperties
-pub struct ForClients {
+pub struct ClientStoreProperties {
     /// Where the store is. A client's own settings may differ.
     pub settings: BTreeMap<String, String>,
     /// The key, if there is one that does not expire.
     pub key: BTreeMap<String, String>,
 }
 
-impl ForClients {
+impl ClientStoreProperties {
     /// Fails if the settings are invalid; then the store does not open either.
-    pub fn new(bucket: &Bucket, config: &S3Config, env: &Environment) -> Result<ForClients, StoreError> {
+    pub fn new(
+        bucket: &Bucket,
+        config: &S3Config,
+        env: &AwsEnvironment,
+    ) -> Result<ClientStoreProperties, StoreError> {
         let S3Settings { endpoint, region, path_style, key: access_key, .. } =
             S3Settings::new(bucket, config, env)?;
 
@@ -364,6 +370,6 @@ impl ForClients {
             key.insert("s3.access-key-id".into(), id);
             key.insert("s3.secret-access-key".into(), secret);
         }
-        Ok(ForClients { settings, key })
+        Ok(ClientStoreProperties { settings, key })
     }
 }

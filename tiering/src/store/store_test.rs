@@ -51,10 +51,10 @@ async fn objects_come_and_go() {
     store.put_over("ns/t/hint", Bytes::from_static(b"2")).await.unwrap();
     assert_eq!(store.get("ns/t/hint", 10).await.unwrap().unwrap(), "2");
 
-    store.delete(&crate::store::Evidence::attest(&store), name).await.unwrap();
-    store.delete(&crate::store::Evidence::attest(&store), name).await.unwrap();
+    store.delete(&crate::store::RemovalEvidence::attest(&store), name).await.unwrap();
+    store.delete(&crate::store::RemovalEvidence::attest(&store), name).await.unwrap();
     assert!(!dir.path().join("new/lake").join(name).exists());
-    assert_eq!(store.list("ns/none").await.unwrap(), Listing::default());
+    assert_eq!(store.list("ns/none").await.unwrap(), FolderListing::default());
 }
 
 #[tokio::test]

@@ -7,14 +7,14 @@ use super::found::{DataFileRows, FooterFacts, RowBatch};
 use super::lacking::LackingColumns;
 use super::row::{ErrorNote, RecordContent, ValueVerdict, decode_again, differing_columns, typed_difference};
 use super::wanted::ExpectedRow;
-use super::{Input, Partition, VerifyError};
+use super::{ParquetInput, VerifyError, VerifyScope};
 use crate::LakeError::{self, Damaged, Stopped};
-use crate::arrange::keys::Keyer;
-use crate::arrange::output::Placed;
-use crate::arrange::sort::{Sorted, Sorter};
-use crate::arrange::{Sizes, input};
-use crate::columns::{Columns, Format, Records};
-use crate::iceberg::ledger::Ledger;
+use crate::arrange::keys::SortKeyEncoder;
+use crate::arrange::output::PlacementCheck;
+use crate::arrange::sort::{RowSorter, SortedRows};
+use crate::arrange::{RewriteSizes, input};
+use crate::columns::{Columns, Format, RecordArrays};
+use crate::iceberg::ledger::LayoutLedger;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::SORT_ORDER_ID;
 use crate::pool::StopFlag;
@@ -84,7 +84,7 @@ impl RowMark {
 
 /// The marks of all arranged files, by partition and offset.
 pub(super) struct SortedMarks {
-    sorted: Sorted,
+    sorted: SortedRows,
     /// The marks that were taken from `sorted` and not yet handed out, the next one last.
     pending: Vec<RowMark>,
     /// The partition that was asked for last.
@@ -138,7 +138,7 @@ fn check_rows(
     // A row that stands for an undecodable batch has that batch as its value.
     let record_value = |row| batch.value(row).filter(|_| !batch.parsed_error(row).is_batch);
     let values: BinaryArray = (0..batch.len()).map(record_value).collect();
-    let records = Records { values: &values, ..batch.records() };
+    let records = RecordArrays { values: &values, ..batch.records() };
     if let Some(lacking) = lacking
         && let Some(name) = lacking.first_with_values(&records)
     {
@@ -150,7 +150,7 @@ fn check_rows(
     let differing = differing_columns(batch, &decoded, file);
     for (row, row_flags) in flags.iter_mut().enumerate() {
         let verdict = decoded.verdict(row);
-        let has_wrong_error = !file.provenance.is_old && !is_error_right(batch, row, verdict);
+        let has_wrong_error = !file.provenance.has_v1_rules && !is_error_right(batch, row, verdict);
         if has_wrong_error || !verdict.has_schema_id(batch.schema_id(row)) {
             *row_flags |= WRONG_NOTE;
         }
@@ -191,13 +191,13 @@ struct MarkCollector<'a> {
     columns: &'a Columns,
     format: &'a Format,
     is_stopped: &'a dyn Fn() -> bool,
-    sorter: Sorter<'a>,
+    sorter: RowSorter<'a>,
     footer_with_drops: Option<FooterFacts>,
 }
 
 impl MarkCollector<'_> {
     /// `placement` checks that the rows are in the file's partition and sort order.
-    fn add_file(&mut self, input: Input, mut placement: Placed) -> Result<(), LakeError> {
+    fn add_file(&mut self, input: ParquetInput, mut placement: PlacementCheck) -> Result<(), LakeError> {
         let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(LakeError::damaged)?;
         let footer = FooterFacts::read(builder.metadata(), builder.schema(), self.columns)?;
         let mut file = footer.all_rows(builder)?;
@@ -221,14 +221,14 @@ impl MarkCollector<'_> {
 /// The arranged files of a version of a table. They are read once if the partitions are compared in ascending order.
 pub struct ArrangedFiles {
     files: Vec<DataFile>,
-    ledger: Ledger,
+    ledger: LayoutLedger,
     /// A folder for the marks that do not fit into memory.
     spill: PathBuf,
     marks: Mutex<Option<SortedMarks>>,
 }
 
 impl ArrangedFiles {
-    pub fn new(files: Vec<DataFile>, ledger: Ledger, spill: PathBuf) -> ArrangedFiles {
+    pub fn new(files: Vec<DataFile>, ledger: LayoutLedger, spill: PathBuf) -> ArrangedFiles {
         ArrangedFiles { files, ledger, spill, marks: Mutex::default() }
     }
 
@@ -236,7 +236,7 @@ impl ArrangedFiles {
     pub(super) async fn lock_marks(
         &self,
         store: &Store,
-        scope: &Partition<'_>,
+        scope: &VerifyScope<'_>,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<MutexGuard<'_, Option<SortedMarks>>, VerifyError> {
         let mut guard = self.marks.lock().await;
@@ -252,11 +252,16 @@ impl ArrangedFiles {
     async fn read_marks(
         &self,
         store: &Store,
-        scope: &Partition<'_>,
+        scope: &VerifyScope<'_>,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<SortedMarks, VerifyError> {
         let never_set = StopFlag::default();
-        let sorter = Sorter::new(Arc::new(Keyer::default()), &self.spill, Sizes::default().run, &never_set);
+        let sorter = RowSorter::new(
+            Arc::new(SortKeyEncoder::default()),
+            &self.spill,
+            RewriteSizes::default().run,
+            &never_set,
+        );
         let mut collector = MarkCollector {
             columns: scope.columns,
             format: scope.format,
@@ -266,12 +271,12 @@ impl ArrangedFiles {
         };
 
         let mut lost = Vec::new();
-        for group in input::groups(&self.files) {
+        for group in input::data_file_groups(&self.files) {
             let opened =
                 join_all(group.iter().map(|file| input::open(store, &self.spill, file, &never_set))).await;
             for (file, input) in group.into_iter().zip(opened) {
                 let sort_keys = self.ledger.keys(file.order.unwrap_or(SORT_ORDER_ID));
-                let placement = Placed::new(file, sort_keys);
+                let placement = PlacementCheck::new(file, sort_keys);
                 let added = input.and_then(|input| {
                     collector.add_file(input, placement).map_err(|why| LakeError::at(&file.path, why))
                 });

@@ -10,9 +10,9 @@ use super::row::{
     RecordContent, ValueVerdict, decode_again, differing_columns, frozen_difference, typed_difference,
 };
 use super::shared::SharedFilePart;
-use super::wanted::{AppendTime, ExpectedRow, ExpectedRows, Source};
-use super::{Partition, Report, VerifyError};
-use crate::columns::{BadRecords, Decoder, Records};
+use super::wanted::{AppendTime, ExpectedRow, ExpectedRows, VerifyLog};
+use super::{VerifyError, VerifyReport, VerifyScope};
+use crate::columns::{BadRecords, RecordArrays, RecordDecoder};
 use crate::layout::Day;
 use arrow_array::BinaryArray;
 use storage::machine::roll::append_time;
@@ -46,9 +46,9 @@ impl RowPlace {
 
 /// The running comparison of one partition with its log.
 pub struct PartitionComparison<'a, S> {
-    scope: &'a Partition<'a>,
+    scope: &'a VerifyScope<'a>,
     log: ExpectedRows<S>,
-    pub report: Report,
+    pub report: VerifyReport,
     /// The offset of the last row; -1 before the first.
     last_offset: i64,
     /// The append time that the rows have reached; `i64::MIN` before the first.
@@ -58,7 +58,7 @@ pub struct PartitionComparison<'a, S> {
     /// The partition's dead letters in offset order.
     dead_letters: Vec<DeadLetter>,
     /// Tells whether a record without a row parses.
-    parser: Option<Decoder>,
+    parser: Option<RecordDecoder>,
     /// The rows of arranged files, which take their turns between those of ordered ones.
     marks: Option<&'a mut SortedMarks>,
     is_stopped: &'a dyn Fn() -> bool,
@@ -66,11 +66,11 @@ pub struct PartitionComparison<'a, S> {
     progress: &'a mut dyn FnMut(u64),
 }
 
-impl<'a, S: Source> PartitionComparison<'a, S> {
+impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
     pub fn new(
-        scope: &'a Partition<'a>,
+        scope: &'a VerifyScope<'a>,
         source: S,
-        report: Report,
+        report: VerifyReport,
         dead_letters: Vec<DeadLetter>,
         marks: Option<&'a mut SortedMarks>,
         is_stopped: &'a dyn Fn() -> bool,
@@ -151,7 +151,7 @@ impl<'a, S: Source> PartitionComparison<'a, S> {
         // The typed columns are decoded from the log's values, because the file may not have kept them.
         let values: BinaryArray =
             expected_rows.iter().map(|expected| expected.as_ref()?.record_value()).collect();
-        let records = Records { values: &values, ..batch.records() };
+        let records = RecordArrays { values: &values, ..batch.records() };
         if let Some(lacking) = lacking
             && let Some(name) = lacking.first_with_values(&records)
         {
@@ -171,7 +171,7 @@ impl<'a, S: Source> PartitionComparison<'a, S> {
             let Some(expected) = expected else { continue };
             let mut verdict =
                 decoded.as_ref().map_or(ValueVerdict::default(), |decoded| decoded.verdict(row));
-            if file.provenance.is_old {
+            if file.provenance.has_v1_rules {
                 verdict.allow_for_format_1(batch, row);
             }
 
@@ -341,7 +341,7 @@ impl<'a, S: Source> PartitionComparison<'a, S> {
     }
 
     /// Accounts for what is left after the last ordered file: arranged rows, records and dead letters.
-    pub fn finish(mut self) -> Result<Report, VerifyError> {
+    pub fn finish(mut self) -> Result<VerifyReport, VerifyError> {
         while self.compare_arranged_rows(i64::MAX, MARKS_AT_ONCE)? {
             self.check_stop()?;
             (self.progress)(self.report.rows);

@@ -1,8 +1,8 @@
 //! Reads a partition's dead letters, so that `verify` can match them with the records that have no row.
 
-use super::found::{DataFileRows, OpenError, RowBatch, SizedFile, at_once, path_of};
+use super::found::{DataFileRows, OpenError, RowBatch, SizedFile, fetch_groups, path_of};
 use super::row::RecordContent;
-use super::{Partition, Report, VerifyError};
+use super::{VerifyError, VerifyReport, VerifyScope};
 use crate::store::Store;
 
 /// What is kept in memory of one dead letter: 24 bytes.
@@ -17,8 +17,8 @@ pub struct DeadLetter {
 /// Reads the dead letters that are to be compared, in offset order. Files that cannot be opened go into `report`.
 pub async fn read(
     store: &Store,
-    scope: &Partition<'_>,
-    report: &mut Report,
+    scope: &VerifyScope<'_>,
+    report: &mut VerifyReport,
 ) -> Result<Vec<DeadLetter>, VerifyError> {
     let mut paths_and_sizes = Vec::new();
     for file in scope.dead {
@@ -26,7 +26,7 @@ pub async fn read(
     }
 
     let mut letters = Vec::new();
-    for group in at_once(paths_and_sizes) {
+    for group in fetch_groups(paths_and_sizes) {
         let paths: Vec<&str> = group.iter().map(String::as_str).collect();
         for opened in DataFileRows::open_all(store, &paths, scope.columns).await {
             match opened {
@@ -45,7 +45,7 @@ pub async fn read(
     Ok(letters)
 }
 
-fn add_letters(batch: &RowBatch, scope: &Partition<'_>, letters: &mut Vec<DeadLetter>) {
+fn add_letters(batch: &RowBatch, scope: &VerifyScope<'_>, letters: &mut Vec<DeadLetter>) {
     for (row, &offset) in batch.offsets.iter().enumerate() {
         if !scope.skips(offset) {
             let content_hash = RecordContent::hash_of_row(batch, row, offset);

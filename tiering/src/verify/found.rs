@@ -7,10 +7,10 @@
 //!
 //! Called by `verify`.
 
-use super::Input;
+use super::ParquetInput;
 use super::wanted::{BatchProducer, RecordHeader, RecordTime};
 use crate::LakeError::{self, Damaged};
-use crate::columns::{Columns, Decoder, Records};
+use crate::columns::{Columns, RecordArrays, RecordDecoder};
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{id_of, ids};
@@ -45,9 +45,9 @@ pub struct DataFileRows {
     /// The typed columns that the file has.
     pub columns: Columns,
     /// Decodes values into `columns`.
-    pub decoder: Option<Decoder>,
+    pub decoder: Option<RecordDecoder>,
     /// Tells whether a value parses, and so whether its record may have been dropped.
-    pub parser: Option<Decoder>,
+    pub parser: Option<RecordDecoder>,
     /// How many records were dropped because they did not parse.
     pub dropped: u64,
     pub provenance: Provenance,
@@ -68,8 +68,7 @@ pub struct SizedFile<T> {
 }
 
 /// Splits files into groups that are fetched together.
-// RENAME: fetch_groups
-pub fn at_once<T>(files: Vec<SizedFile<T>>) -> Vec<Vec<T>> {
+pub fn fetch_groups<T>(files: Vec<SizedFile<T>>) -> Vec<Vec<T>> {
     let mut groups: Vec<Vec<T>> = Vec::new();
     let mut group_bytes = 0_i64;
     for SizedFile { file, bytes } in files {
@@ -124,16 +123,16 @@ impl DataFileRows {
 pub async fn open(
     store: &Store,
     path: &str,
-) -> Result<Result<ParquetRecordBatchReaderBuilder<Input>, LakeError>, StoreError> {
+) -> Result<Result<ParquetRecordBatchReaderBuilder<ParquetInput>, LakeError>, StoreError> {
     let gone = || Ok(Err(Damaged(format!("{path} is missing"))));
     let input = match store.local_path(path) {
-        Some(local) => match File::open(local).and_then(Input::local) {
+        Some(local) => match File::open(local).and_then(ParquetInput::local) {
             Ok(input) => input,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return gone(),
             Err(source) => return Err(StoreError::Io { path: path.to_string(), source }),
         },
         None => match store.get(path, FILE_BYTES_MAX).await? {
-            Some(bytes) => Input::Fetched(bytes),
+            Some(bytes) => ParquetInput::Fetched(bytes),
             None => return gone(),
         },
     };
@@ -162,20 +161,20 @@ impl FooterFacts {
             typed_columns.push(column.clone());
         }
 
-        let provenance = Provenance::of(footer);
+        let provenance = Provenance::from_footer(footer);
         let columns = provenance.columns(typed_columns.into_iter());
         Ok(FooterFacts { columns, provenance, dropped: dropped_records(footer) })
     }
 
     /// A decoder that tells which values the file's writer could not parse.
-    pub fn parser(&self) -> Option<Decoder> {
+    pub fn parser(&self) -> Option<RecordDecoder> {
         self.provenance.decoder(&self.columns)?.ok()
     }
 
     /// Prepares all rows of the file for comparison.
     pub fn all_rows(
         &self,
-        builder: ParquetRecordBatchReaderBuilder<Input>,
+        builder: ParquetRecordBatchReaderBuilder<ParquetInput>,
     ) -> Result<DataFileRows, LakeError> {
         let batch_size = batch_rows(builder.metadata(), BATCH_ROWS);
         let reader = builder.with_batch_size(batch_size).build().map_err(LakeError::damaged)?;
@@ -186,7 +185,7 @@ impl FooterFacts {
     pub fn rows(&self, reader: BatchReader) -> Result<DataFileRows, LakeError> {
         let new_decoder = || self.provenance.decoder(&self.columns).transpose().map_err(LakeError::damaged);
         // A file of format version 1 without typed columns records only how its dropped values were decoded.
-        let only_parses = self.provenance.is_old && self.columns.is_empty();
+        let only_parses = self.provenance.has_v1_rules && self.columns.is_empty();
         Ok(DataFileRows {
             reader,
             columns: self.columns.clone(),
@@ -246,9 +245,9 @@ impl RowBatch {
     }
 
     /// The rows as a decoder takes them.
-    pub fn records(&self) -> Records<'_> {
+    pub fn records(&self) -> RecordArrays<'_> {
         let headers = self.arrow.column_by_name(schema::HEADERS).and_then(|column| column.as_list_opt());
-        Records { values: &self.values, keys: Some(&self.keys), headers, append_us: &self.append_us }
+        RecordArrays { values: &self.values, keys: Some(&self.keys), headers, append_us: &self.append_us }
     }
 
     /// Finds a typed column by its id, because names may have moved since the file was written.

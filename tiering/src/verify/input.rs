@@ -51,42 +51,43 @@ impl Read for DiskReader {
 }
 
 /// The bytes of a Parquet file, on a disk or in memory.
-// RENAME: ParquetInput
-pub enum Input {
+pub enum ParquetInput {
     OnDisk(DiskReader),
     Fetched(Bytes),
 }
 
-impl Input {
+impl ParquetInput {
     /// A file of a lake in a folder.
-    pub fn local(file: File) -> io::Result<Input> {
+    pub fn local(file: File) -> io::Result<ParquetInput> {
         let len = file.metadata()?.len();
-        Ok(Input::OnDisk(DiskReader { file: DiskFile::Lake(file).into(), len, position: 0 }))
+        Ok(ParquetInput::OnDisk(DiskReader { file: DiskFile::Lake(file).into(), len, position: 0 }))
     }
 
     /// The finished copy of an object.
-    pub fn spilled(copy: Spill) -> io::Result<Input> {
+    pub fn spilled(copy: Spill) -> io::Result<ParquetInput> {
         let len = copy.file().metadata()?.len();
-        Ok(Input::OnDisk(DiskReader { file: DiskFile::Copy(copy).into(), len, position: 0 }))
+        Ok(ParquetInput::OnDisk(DiskReader { file: DiskFile::Copy(copy).into(), len, position: 0 }))
     }
 }
 
-impl Length for Input {
+impl Length for ParquetInput {
     fn len(&self) -> u64 {
         match self {
-            Input::OnDisk(file) => file.len,
-            Input::Fetched(bytes) => Length::len(bytes),
+            ParquetInput::OnDisk(file) => file.len,
+            ParquetInput::Fetched(bytes) => Length::len(bytes),
         }
     }
 }
 
-impl ChunkReader for Input {
+impl ChunkReader for ParquetInput {
     type T = Box<dyn Read>;
 
     fn get_read(&self, start: u64) -> Result<Box<dyn Read>> {
         Ok(match self {
-            Input::OnDisk(file) => Box::new(BufReader::with_capacity(HEADER_BYTES, file.reader(start))),
-            Input::Fetched(bytes) => Box::new(bytes.get_read(start)?),
+            ParquetInput::OnDisk(file) => {
+                Box::new(BufReader::with_capacity(HEADER_BYTES, file.reader(start)))
+            }
+            ParquetInput::Fetched(bytes) => Box::new(bytes.get_read(start)?),
         })
     }
 
@@ -98,12 +99,12 @@ impl ChunkReader for Input {
             )));
         }
         match self {
-            Input::OnDisk(file) => {
+            ParquetInput::OnDisk(file) => {
                 let mut bytes = vec![0; length];
                 file.reader(start).read_exact(&mut bytes)?;
                 Ok(bytes.into())
             }
-            Input::Fetched(bytes) => bytes.get_bytes(start, length),
+            ParquetInput::Fetched(bytes) => bytes.get_bytes(start, length),
         }
     }
 }
@@ -118,8 +119,9 @@ mod tests {
         let all = Vec::from_iter((0..1_000u16).flat_map(u16::to_le_bytes));
         let mut copy = Spill::create(&std::env::temp_dir()).unwrap();
         copy.write_all(&all).unwrap();
-        let local = Input::local(copy.file().try_clone().unwrap()).unwrap();
-        for input in &[local, Input::spilled(copy).unwrap(), Input::Fetched(all.clone().into())] {
+        let local = ParquetInput::local(copy.file().try_clone().unwrap()).unwrap();
+        for input in &[local, ParquetInput::spilled(copy).unwrap(), ParquetInput::Fetched(all.clone().into())]
+        {
             let mut reader = input.get_read(5).unwrap();
             let mut read = vec![0; 3];
             reader.read_exact(&mut read).unwrap();

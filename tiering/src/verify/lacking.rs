@@ -3,7 +3,7 @@
 //! Called by `verify` for files that are older than some of the table's columns.
 
 use super::found::DataFileRows;
-use crate::columns::{Column, Columns, Decoder, Format, Records, ValueFormat};
+use crate::columns::{Column, Columns, Format, RecordArrays, RecordDecoder, ValueFormat};
 use crate::iceberg::schema::{children, id_of};
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef};
@@ -14,7 +14,7 @@ pub struct LackingColumns {
     ids: Vec<i32>,
     /// The lacking columns and the containers that they are in.
     columns: Columns,
-    decoder: Decoder,
+    decoder: RecordDecoder,
 }
 
 /// Whether the table says that every file has this column's values, and those of the containers around it.
@@ -27,7 +27,9 @@ impl LackingColumns {
     pub fn of_file(file: &DataFileRows, table: &Columns, format: &Format) -> Option<LackingColumns> {
         // Format version 1 put a value into one column of several, and nothing says whether undecoded values were CSV.
         let provenance = &file.provenance;
-        if provenance.is_old || (provenance.is_unread() && matches!(format.value, ValueFormat::Csv(_))) {
+        if provenance.has_v1_rules
+            || (provenance.is_undecoded() && matches!(format.value, ValueFormat::Csv(_)))
+        {
             return None;
         }
 
@@ -45,12 +47,12 @@ impl LackingColumns {
         let columns = table.trees_of(&lacking);
         let mut provenance = provenance.clone();
         provenance.add(columns.list(), format);
-        let decoder = provenance.decoder(&columns)?.ok()?.closed();
+        let decoder = provenance.decoder(&columns)?.ok()?.ignoring_unknown_keys();
         Some(LackingColumns { ids: lacking.iter().map(|column| column.id).collect(), columns, decoder })
     }
 
     /// The name of a lacking column that would have a value for one of these records.
-    pub fn first_with_values(&mut self, records: &Records<'_>) -> Option<String> {
+    pub fn first_with_values(&mut self, records: &RecordArrays<'_>) -> Option<String> {
         self.decoder.decode_records(records, |_| true);
         let arrays = self.decoder.finish().ok()?.columns;
 

@@ -20,14 +20,14 @@ mod shared;
 mod wanted;
 
 pub use arranged::ArrangedFiles;
-pub(crate) use found::{SizedFile, at_once, open};
-pub(crate) use input::Input;
+pub(crate) use found::{SizedFile, fetch_groups, open};
+pub(crate) use input::ParquetInput;
 pub use shared::SharedFiles;
-pub use wanted::Source;
+pub use wanted::VerifyLog;
 
 use crate::columns::{Columns, Format};
 use crate::iceberg::manifest::DataFile;
-use crate::layout::FileName;
+use crate::layout::OrderedFileName;
 use crate::store::{Store, StoreError};
 use comparison::PartitionComparison;
 use found::{DataFileRows, OpenError, path_of};
@@ -52,8 +52,7 @@ pub enum VerifyError {
 }
 
 /// What is compared: one partition of one version of a table.
-// RENAME: VerifyScope
-pub struct Partition<'a> {
+pub struct VerifyScope<'a> {
     pub partition: i32,
     /// The first offset of the log.
     pub start: i64,
@@ -77,7 +76,7 @@ pub struct Partition<'a> {
     pub shared_ms: Option<i64>,
 }
 
-impl Partition<'_> {
+impl VerifyScope<'_> {
     /// Whether only a part of the partition is compared, and this offset is outside it.
     fn skips(&self, offset: i64) -> bool {
         self.is_part && !(self.start..self.end).contains(&offset)
@@ -86,8 +85,7 @@ impl Partition<'_> {
 
 /// The result of comparing one partition with its log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-// RENAME: VerifyReport
-pub struct Report {
+pub struct VerifyReport {
     pub partition: i32,
     /// Offsets that were compared with the log: [start, end).
     pub start: i64,
@@ -115,7 +113,7 @@ pub struct Report {
     pub examples: Vec<String>,
 }
 
-impl Report {
+impl VerifyReport {
     pub fn is_ok(&self) -> bool {
         self.missing == 0 && self.duplicated == 0 && self.different == 0 && self.lost_files == 0
     }
@@ -139,7 +137,7 @@ impl Report {
 
 /// A data file with the rows of one partition in offset order.
 struct OrderedFile {
-    name: FileName,
+    name: OrderedFileName,
     path: String,
 }
 
@@ -148,28 +146,28 @@ fn groups_in_offset_order(store: &Store, files: &[DataFile]) -> Result<Vec<Vec<O
     let mut files_and_sizes = Vec::new();
     for file in files {
         let path = path_of(store, file)?;
-        let name = FileName::parse(&path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
+        let name = OrderedFileName::parse(&path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
         files_and_sizes.push(SizedFile { file: OrderedFile { name, path }, bytes: file.bytes });
     }
 
     files_and_sizes.sort_by_key(|SizedFile { file, .. }| (file.name.base, file.name.end));
-    Ok(at_once(files_and_sizes))
+    Ok(fetch_groups(files_and_sizes))
 }
 
 /// Compares one partition with its log, which `source` reads. `progress` is told how many rows have been read.
 pub async fn verify(
     store: &Store,
-    scope: &Partition<'_>,
-    source: impl Source,
+    scope: &VerifyScope<'_>,
+    source: impl VerifyLog,
     is_stopped: impl Fn() -> bool,
     mut progress: impl FnMut(u64),
-) -> Result<Report, VerifyError> {
-    let mut report = Report {
+) -> Result<VerifyReport, VerifyError> {
+    let mut report = VerifyReport {
         partition: scope.partition,
         start: scope.start,
         end: scope.end,
         gaps: scope.gaps.to_vec(),
-        ..Report::default()
+        ..VerifyReport::default()
     };
     let groups = groups_in_offset_order(store, scope.files)?;
     let dead_letters = dead_letters::read(store, scope, &mut report).await?;

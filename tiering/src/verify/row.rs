@@ -4,7 +4,7 @@
 
 use super::found::{DataFileRows, RowBatch};
 use super::wanted::{BatchProducer, ExpectedRow, RecordHeader, RecordTime};
-use crate::columns::{Columns, Kind, Records};
+use crate::columns::{ColumnKind, Columns, RecordArrays};
 use crate::row_error::{self, AND};
 use crate::write::cast::as_type;
 use crate::write::rows::{KEY_WAS_NULL, VALUE_WAS_NULL};
@@ -126,7 +126,7 @@ impl ExpectedColumns {
 }
 
 /// Decodes records as the file's writer did; `None` if the file has no decoder or that fails.
-pub fn decode_again(records: &Records<'_>, file: &mut DataFileRows) -> Option<ExpectedColumns> {
+pub fn decode_again(records: &RecordArrays<'_>, file: &mut DataFileRows) -> Option<ExpectedColumns> {
     let decoder = file.decoder.as_mut()?;
     decoder.decode_records(records, |_| true);
     let decoded = decoder.finish().ok()?;
@@ -226,7 +226,7 @@ pub fn differing_columns(
         // Skip text derived from numbers or times, which may be formatted differently, and `value_rest`, which is not updated
         // when columns are added.
         let is_stale_rest = column.path.is_empty() && !derived_ids.is_empty();
-        let has_text = column.kind == Kind::String || column.kind.is_container();
+        let has_text = column.kind == ColumnKind::String || column.kind.is_container();
         if is_stale_rest || (derived_ids.contains(&column.id) && has_text) {
             continue;
         }
@@ -250,7 +250,7 @@ pub fn typed_difference(
 ) -> Option<&'static str> {
     for DifferingColumn { stored, expected } in columns {
         // By the rules of format version 1 a value went into only one column of several.
-        let may_be_elsewhere = file.provenance.is_old && (stored.is_null(row) || expected.is_null(row));
+        let may_be_elsewhere = file.provenance.has_v1_rules && (stored.is_null(row) || expected.is_null(row));
         let is_same = stored.data_type() == expected.data_type()
             && (may_be_elsewhere || stored.slice(row, 1).to_data() == expected.slice(row, 1).to_data());
         if !is_same {

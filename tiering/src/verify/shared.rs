@@ -7,13 +7,13 @@
 //! Called by `verify`.
 
 use super::found::{DataFileRows, FooterFacts, open, path_of};
-use super::{Input, VerifyError};
+use super::{ParquetInput, VerifyError};
 use crate::LakeError::{self, Damaged};
 use crate::columns::Columns;
 use crate::iceberg::manifest::DataFile;
-use crate::layout::{Day, FileName};
+use crate::layout::{Day, OrderedFileName};
 use crate::store::Store;
-use crate::write::shared::{Span, of_footer, rows_of};
+use crate::write::shared::{PartitionSpan, select_span_rows, spans_of_footer};
 use arrow_array::RecordBatch;
 use arrow_select::concat::concat_batches;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
@@ -36,7 +36,7 @@ pub struct SharedFiles {
 #[derive(Default)]
 struct RowCache {
     /// The offset ranges of each file, once read; empty for an unreadable file.
-    spans: Option<Vec<Vec<Span>>>,
+    spans: Option<Vec<Vec<PartitionSpan>>>,
     /// The partitions whose rows are loaded.
     partitions: Range<i32>,
     parts: BTreeMap<i32, Vec<Arc<SharedFilePart>>>,
@@ -84,13 +84,12 @@ impl SharedFiles {
     }
 
     /// A set that has only the file at this position.
-    // RENAME: only_file
-    pub fn one(&self, position: usize) -> SharedFiles {
+    pub fn only_file(&self, position: usize) -> SharedFiles {
         SharedFiles::new(self.files.get(position).cloned().into_iter().collect())
     }
 
     /// The offset ranges of each file; none for an unreadable one.
-    pub async fn spans(&self, store: &Store) -> Result<Vec<Vec<Span>>, VerifyError> {
+    pub async fn spans(&self, store: &Store) -> Result<Vec<Vec<PartitionSpan>>, VerifyError> {
         let mut cache = self.cache.lock().await;
         self.load_spans(&mut cache, store).await?;
         Ok(cache.spans.clone().unwrap_or_default())
@@ -125,7 +124,7 @@ impl SharedFiles {
         let mut spans_by_file = Vec::with_capacity(self.files.len());
         for file in &self.files {
             let spans = match open(store, &path_of(store, file)?).await? {
-                Ok(builder) => of_footer(builder.metadata()).unwrap_or_default(),
+                Ok(builder) => spans_of_footer(builder.metadata()).unwrap_or_default(),
                 Err(_) => Vec::new(),
             };
             spans_by_file.push(spans);
@@ -135,7 +134,7 @@ impl SharedFiles {
     }
 
     /// The partitions from `first` on whose rows fit into the cache, and `first` in any case.
-    fn partitions_that_fit(&self, spans_by_file: &[Vec<Span>], first: i32) -> Range<i32> {
+    fn partitions_that_fit(&self, spans_by_file: &[Vec<PartitionSpan>], first: i32) -> Range<i32> {
         let mut bytes_by_partition: BTreeMap<i32, u64> = BTreeMap::new();
         for (file, spans) in self.files.iter().zip(spans_by_file) {
             let bytes_per_row = u64::try_from(file.bytes / file.rows.max(1)).unwrap_or(0) + 1;
@@ -166,7 +165,7 @@ impl SharedFiles {
         cache.lost.clear();
         let spans_by_file = cache.spans.as_deref().unwrap_or_default();
         let partitions = self.partitions_that_fit(spans_by_file, first_partition);
-        let is_wanted = |span: &Span| partitions.contains(&span.partition);
+        let is_wanted = |span: &PartitionSpan| partitions.contains(&span.partition);
 
         for (file, spans) in self.files.iter().zip(spans_by_file) {
             // A file with unknown ranges may have rows of any partition, so it is opened and reported each time.
@@ -201,17 +200,19 @@ impl SharedFiles {
 
 /// Reads the rows of some of a file's ranges. `spans` are all of them, in the order of its rows.
 fn read_parts(
-    builder: ParquetRecordBatchReaderBuilder<Input>,
+    builder: ParquetRecordBatchReaderBuilder<ParquetInput>,
     path: &str,
     columns: &Columns,
-    spans: &[Span],
-    is_wanted: impl Fn(&Span) -> bool,
+    spans: &[PartitionSpan],
+    is_wanted: impl Fn(&PartitionSpan) -> bool,
 ) -> Result<Vec<SharedFilePart>, LakeError> {
     let footer = Arc::new(FooterFacts::read(builder.metadata(), builder.schema(), columns)?);
-    let day = FileName::parse(path).map_or(Day(0), |name| name.day);
+    let day = OrderedFileName::parse(path).map_or(Day(0), |name| name.day);
 
-    let reader =
-        builder.with_row_selection(rows_of(spans, &is_wanted)).build().map_err(LakeError::damaged)?;
+    let reader = builder
+        .with_row_selection(select_span_rows(spans, &is_wanted))
+        .build()
+        .map_err(LakeError::damaged)?;
     let batches = reader.collect::<Result<Vec<_>, _>>().map_err(LakeError::damaged)?;
     let Some(first) = batches.first() else { return Ok(Vec::new()) };
     let selected = concat_batches(&first.schema(), &batches).map_err(LakeError::damaged)?;

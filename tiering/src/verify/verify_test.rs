@@ -1,13 +1,13 @@
 //! Tables that are right are found right, and each kind of planted fault is found and named.
 
 use super::*;
-use crate::columns::{BadRecords, OwnColumns, Shaper};
+use crate::columns::{BadRecords, InMemoryColumnSource, RowShaper};
 use crate::iceberg::stats;
 use crate::layout::Day;
 use crate::pool::StopFlag;
 use crate::rewrite::retype::retype;
-use crate::write::convert::{Attempts, Converted, Range, convert};
-use crate::write::parquet::FileBuilder;
+use crate::write::convert::{AttemptedPaths, ConversionRange, ConvertedRange, convert};
+use crate::write::parquet::DataFileBuilder;
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition, Uuid};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use std::cell::{Cell, RefCell};
@@ -26,7 +26,7 @@ struct ShrinkingLog<'a> {
     loses: Option<(usize, i64)>,
 }
 
-impl Source for ShrinkingLog<'_> {
+impl VerifyLog for ShrinkingLog<'_> {
     fn start(&self) -> i64 {
         self.start.get()
     }
@@ -45,7 +45,7 @@ struct World {
     dead: RefCell<Vec<DataFile>>,
     _dir: tempfile::TempDir,
     store: Arc<Store>,
-    columns: OwnColumns,
+    columns: InMemoryColumnSource,
     /// (next offset, bytes)
     log: Vec<(i64, Vec<u8>)>,
     rt: tokio::runtime::Runtime,
@@ -64,7 +64,7 @@ impl World {
             dead: RefCell::default(),
             _dir: dir,
             store,
-            columns: OwnColumns::default(),
+            columns: InMemoryColumnSource::default(),
             log: Vec::new(),
             rt,
             format,
@@ -112,34 +112,48 @@ impl World {
         Ok(next.map(|(_, b)| Chunk::new(b.clone().into(), vec![(0, 1_000)])))
     }
 
-    fn convert(&self, start: i64, to: i64) -> Converted {
+    fn convert(&self, start: i64, to: i64) -> ConvertedRange {
         let random = NEXT.fetch_add(1, Relaxed);
-        let range =
-            Range { location: "ns/t".into(), id: ID, base: start, start, to, append_floor_ms: 0, random };
-        let shaper = Shaper::new(Arc::new(self.format.clone()), &self.columns);
-        let attempts = Attempts::default();
+        let range = ConversionRange {
+            location: "ns/t".into(),
+            id: ID,
+            base: start,
+            start,
+            to,
+            append_floor_ms: 0,
+            random,
+        };
+        let shaper = RowShaper::new(Arc::new(self.format.clone()), &self.columns);
+        let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         let read = |at| self.read(at);
         self.rt.block_on(convert(&range, shaper, read, &self.store, &attempts, &stop)).unwrap()
     }
 
     /// The rows of a file, written again.
-    fn retype(&self, file: &DataFile) -> Option<Converted> {
+    fn retype(&self, file: &DataFile) -> Option<ConvertedRange> {
         let path = self.store.path_of(&file.path).unwrap();
-        let name = FileName::parse(&path).unwrap();
+        let name = OrderedFileName::parse(&path).unwrap();
         let random = NEXT.fetch_add(1, Relaxed);
         let start = name.base;
         let to = name.end;
-        let range =
-            Range { location: "ns/t".into(), id: ID, base: start, start, to, append_floor_ms: 0, random };
-        let shaper = Shaper::new(Arc::new(self.format.clone()), &self.columns);
+        let range = ConversionRange {
+            location: "ns/t".into(),
+            id: ID,
+            base: start,
+            start,
+            to,
+            append_floor_ms: 0,
+            random,
+        };
+        let shaper = RowShaper::new(Arc::new(self.format.clone()), &self.columns);
         let columns = crate::columns::ColumnSource::columns(&&self.columns).0;
-        let attempts = Attempts::default();
+        let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         self.rt.block_on(retype(&range, &path, &columns, shaper, &self.store, &attempts, &stop)).unwrap()
     }
 
-    fn verify(&self, files: &[DataFile], gaps: &[(i64, i64)], start: i64) -> Report {
+    fn verify(&self, files: &[DataFile], gaps: &[(i64, i64)], start: i64) -> VerifyReport {
         self.verify_range(files, gaps, (start, self.end()), false)
     }
 
@@ -149,12 +163,12 @@ impl World {
         gaps: &[(i64, i64)],
         (start, end): (i64, i64),
         is_part: bool,
-    ) -> Report {
+    ) -> VerifyReport {
         let columns = crate::columns::ColumnSource::columns(&&self.columns).0;
         let format = &self.format;
         let dead = &*self.dead.borrow();
         let shared = &SharedFiles::default();
-        let scope = Partition {
+        let scope = VerifyScope {
             partition: 2,
             start,
             end,
@@ -242,8 +256,9 @@ fn planted_faults_are_found() {
     let half = world.log[1].0;
     let a = world.convert(0, half);
     let b = world.convert(half, end);
-    let all = |parts: &[&Converted]| parts.iter().flat_map(|c| c.data.clone()).collect::<Vec<DataFile>>();
-    let n = |report: &Report| (report.missing, report.duplicated, report.different);
+    let all =
+        |parts: &[&ConvertedRange]| parts.iter().flat_map(|c| c.data.clone()).collect::<Vec<DataFile>>();
+    let n = |report: &VerifyReport| (report.missing, report.duplicated, report.different);
     assert_eq!(n(&world.verify(&all(&[&a, &b]), &[], 0)), (0, 0, 0));
     let report = world.verify(&all(&[&b]), &[], 0);
     assert_eq!((n(&report), report.examples[0].as_str()), ((a.rows, 0, 0), "offset 0 is missing"));
@@ -253,7 +268,7 @@ fn planted_faults_are_found() {
     // A file that the table names and that is gone.
     world
         .rt
-        .block_on(world.store.delete(&crate::store::Evidence::attest(&world.store), &b.files[0]))
+        .block_on(world.store.delete(&crate::store::RemovalEvidence::attest(&world.store), &b.files[0]))
         .unwrap();
     let lost = world.verify(&all(&[&a, &b]), &[], 0);
     assert!(lost.missing > 0 && lost.examples[0].contains(&b.files[0]), "{lost:?}");
@@ -269,12 +284,18 @@ fn rows_that_differ_are_found() {
         let mut append = 1_000;
         change(&mut bytes, &mut append);
         let h = BatchHeader::read(&bytes).unwrap();
-        let mut file = FileBuilder::new(ID.topic, 2, 0, &Columns::default()).unwrap();
+        let mut file = DataFileBuilder::new(ID.topic, 2, 0, &Columns::default()).unwrap();
         file.push(&h, &bytes, append).unwrap();
         let done = file.finish(world.log[0].0).unwrap();
         let random = NEXT.fetch_add(1, Relaxed);
-        let name =
-            FileName { day: Day(0), partition: 2, base: 0, end: world.log[0].0, leader_epoch: 3, random };
+        let name = OrderedFileName {
+            day: Day(0),
+            partition: 2,
+            base: 0,
+            end: world.log[0].0,
+            leader_epoch: 3,
+            random,
+        };
         let path = name.path("ns/t");
         world.rt.block_on(world.store.put(&path, done.parts)).unwrap();
         let rest = world.convert(world.log[0].0, world.end());
@@ -399,7 +420,8 @@ fn files_that_keep_the_values_can_be_written_again_in_every_format() {
                 let report = world.verify(&new.data, &[], 0);
                 assert!(report.is_ok(), "{name}: {report:?}");
                 assert_eq!((report.undecodable, report.end), (1, world.end()), "{name}");
-                let told = |f: &DataFile| FileName::parse(&world.store.path_of(&f.path).unwrap()).unwrap();
+                let told =
+                    |f: &DataFile| OrderedFileName::parse(&world.store.path_of(&f.path).unwrap()).unwrap();
                 assert_eq!(
                     (told(&new.data[0]).base, told(&new.data[0]).day),
                     (told(file).base, told(file).day)
@@ -430,6 +452,6 @@ fn small_files_are_fetched_a_few_at_once_and_large_ones_alone() {
     let mut files: Vec<(usize, i64)> = (0..10).map(|n| (n, 1_000)).collect();
     files.extend([(10, 20 << 20), (11, 20 << 20), (12, 500 << 20), (13, 1), (14, 1)]);
     let files = files.into_iter().map(|(file, bytes)| super::found::SizedFile { file, bytes }).collect();
-    let cut = super::found::at_once(files);
+    let cut = super::found::fetch_groups(files);
     assert_eq!(cut, [(0..8).collect(), vec![8, 9, 10], vec![11], vec![12], vec![13, 14]] as [Vec<usize>; 5]);
 }

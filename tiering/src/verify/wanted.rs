@@ -8,7 +8,7 @@
 //! Called by `verify`.
 
 use super::VerifyError;
-use crate::columns::framing::Part;
+use crate::columns::framing::RecordPart;
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::{BatchHeader, Codec, HEADER_LEN, RecordIter};
 use schemas::frame::{Framed, VALUE_HEADER};
@@ -70,10 +70,10 @@ pub struct AppendTime {
 
 impl ExpectedRow {
     /// The record's value as a decoder takes it, with what tells its schema.
-    pub fn value_part(&self) -> Option<Part<'_>> {
+    pub fn value_part(&self) -> Option<RecordPart<'_>> {
         let bytes = self.value.as_deref()?;
         let schema_header = self.headers.iter().rfind(|header| header.name == VALUE_HEADER.as_bytes());
-        Some(Part {
+        Some(RecordPart {
             bytes,
             framed: Framed::of(bytes, schema_header.and_then(|header| header.value.as_deref())),
             append_us: self.appended.latest_ms.saturating_mul(1000),
@@ -87,15 +87,14 @@ impl ExpectedRow {
 }
 
 /// A log that may lose its oldest records while it is read.
-// RENAME: VerifyLog
-pub trait Source {
+pub trait VerifyLog {
     /// First offset that there still is.
     fn start(&self) -> i64;
     /// Whole batches from the one that holds `from`, or the first after it.
     fn read(&mut self, from: i64) -> Result<Option<Chunk>, LogError>;
 }
 
-impl<S: Source + ?Sized> Source for &mut S {
+impl<S: VerifyLog + ?Sized> VerifyLog for &mut S {
     fn start(&self) -> i64 {
         (**self).start()
     }
@@ -116,7 +115,7 @@ pub struct ExpectedRows<S> {
     appended: AppendTime,
 }
 
-impl<S: Source> ExpectedRows<S> {
+impl<S: VerifyLog> ExpectedRows<S> {
     pub fn new(source: S, start: i64, end: i64) -> ExpectedRows<S> {
         ExpectedRows {
             source,

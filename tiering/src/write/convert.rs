@@ -9,16 +9,16 @@
 //!
 //! Runs on a thread of the pool.
 
-use crate::columns::{BadRecords, ColumnSource, Columns, ShapeError, Shaper};
+use crate::columns::{BadRecords, ColumnSource, Columns, RowShaper, ShapeError};
 use crate::crash_points;
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
-use crate::layout::{self, Day, FileName};
+use crate::layout::{self, Day, OrderedFileName};
 use crate::pool::StopFlag;
 use crate::store::{PutError, Store};
-use crate::write::parquet::{DROPPED, ENCODE_BYTES, FileBuilder, Finished};
-use crate::write::rows::{RowBuilder, Rows, Typed};
+use crate::write::parquet::{DROPPED, DataFileBuilder, ENCODE_BYTES, FinishedFile};
+use crate::write::rows::{RecordRows, RowBuilder, TypedColumns};
 use ::parquet::errors::ParquetError;
 use arrow_schema::ArrowError;
 use parking_lot::Mutex;
@@ -59,8 +59,7 @@ pub enum ConvertError {
 
 /// The offsets of one partition that are to be converted, and where their files go.
 #[derive(Clone, Debug)]
-// RENAME: ConversionRange
-pub struct Range {
+pub struct ConversionRange {
     /// The table's place below the lake's root.
     pub location: String,
     pub id: TopicPartition,
@@ -77,12 +76,11 @@ pub struct Range {
 
 /// The stored result of a conversion.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-// RENAME: ConvertedRange
-pub struct Converted {
+pub struct ConvertedRange {
     pub start: i64,
     /// Where the conversion ended: at the range's end, or earlier at a limit on its size.
     pub end: i64,
-    /// The offsets that its files cover; empty, at `Range::base`, without a file.
+    /// The offsets that its files cover; empty, at `ConversionRange::base`, without a file.
     pub covers: std::ops::Range<i64>,
     /// If the caller has proven the files against the log: each leader epoch in the range, with its first offset.
     pub proof: Option<Vec<(i32, i64)>>,
@@ -101,8 +99,7 @@ pub struct Converted {
 }
 
 /// Names that may exist in the store because of a range.
-// RENAME: AttemptedPaths
-pub type Attempts = Arc<Mutex<Vec<String>>>;
+pub type AttemptedPaths = Arc<Mutex<Vec<String>>>;
 
 /// A record batch in a chunk of the log.
 pub(crate) struct ChunkBatch<'a> {
@@ -137,12 +134,11 @@ pub(super) fn check_batch_offsets(header: &BatchHeader, next_offset: i64, end: i
 }
 
 /// The files under construction for one range.
-// RENAME: RangeConverter
-pub(crate) struct Conversion<'a, S> {
-    range: &'a Range,
+pub(crate) struct RangeConverter<'a, S> {
+    range: &'a ConversionRange,
     store: &'a Arc<Store>,
-    attempts: &'a Attempts,
-    shaper: Shaper<S>,
+    attempts: &'a AttemptedPaths,
+    shaper: RowShaper<S>,
     /// The rows that are not in a file yet.
     buffered: RowBuilder,
     /// The day of the buffered rows and of the open files.
@@ -157,20 +153,20 @@ pub(crate) struct Conversion<'a, S> {
     dropped_provenance: Option<Provenance>,
 
     /// The open file for the table of dead letters, which gets the records that did not parse.
-    dead_letters: Option<FileBuilder>,
+    dead_letters: Option<DataFileBuilder>,
     dead_letters_start: i64,
 
     /// All offsets below this one are buffered or in a file.
     next_offset: i64,
     log_bytes: u64,
-    result: Converted,
+    result: ConvertedRange,
 }
 
 struct OpenFile {
     columns: Columns,
     /// How the file's rows were decoded, if they were.
     provenance: Option<Provenance>,
-    builder: FileBuilder,
+    builder: DataFileBuilder,
 }
 
 struct StoredFile {
@@ -181,14 +177,14 @@ struct StoredFile {
 
 /// Converts `range` into stored files. `read` gives batches from an offset on, below the range's end.
 pub async fn convert<S: ColumnSource>(
-    range: &Range,
-    shaper: Shaper<S>,
+    range: &ConversionRange,
+    shaper: RowShaper<S>,
     mut read: impl FnMut(i64) -> Result<Option<Chunk>, LogError>,
     store: &Arc<Store>,
-    attempts: &Attempts,
+    attempts: &AttemptedPaths,
     stop: &StopFlag,
-) -> Result<Converted, ConvertError> {
-    let mut conversion = Conversion::new(range, shaper, store, attempts);
+) -> Result<ConvertedRange, ConvertError> {
+    let mut conversion = RangeConverter::new(range, shaper, store, attempts);
     while conversion.next_offset < range.to && !conversion.is_full() {
         if stop.is_set() {
             return Err(ConvertError::Stopped);
@@ -200,14 +196,14 @@ pub async fn convert<S: ColumnSource>(
     conversion.finish().await
 }
 
-impl<'a, S: ColumnSource> Conversion<'a, S> {
+impl<'a, S: ColumnSource> RangeConverter<'a, S> {
     pub(crate) fn new(
-        range: &'a Range,
-        shaper: Shaper<S>,
+        range: &'a ConversionRange,
+        shaper: RowShaper<S>,
         store: &'a Arc<Store>,
-        attempts: &'a Attempts,
-    ) -> Conversion<'a, S> {
-        Conversion {
+        attempts: &'a AttemptedPaths,
+    ) -> RangeConverter<'a, S> {
+        RangeConverter {
             range,
             store,
             attempts,
@@ -222,7 +218,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
             dead_letters_start: range.start,
             next_offset: range.start,
             log_bytes: 0,
-            result: Converted {
+            result: ConvertedRange {
                 start: range.start,
                 append_floor_ms: range.append_floor_ms,
                 ..Default::default()
@@ -231,7 +227,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
     }
 
     /// Stores the open files and ends the range.
-    pub(crate) async fn finish(mut self) -> Result<Converted, ConvertError> {
+    pub(crate) async fn finish(mut self) -> Result<ConvertedRange, ConvertError> {
         self.flush_and_close_files().await?;
 
         self.result.dropped += self.file_dropped;
@@ -249,7 +245,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
     }
 
     /// Adds rows of an existing file. If the open file is full, they begin a new one.
-    pub(crate) async fn add_rows(&mut self, rows: Rows) -> Result<(), ConvertError> {
+    pub(crate) async fn add_rows(&mut self, rows: RecordRows) -> Result<(), ConvertError> {
         if self.is_full() {
             self.close_file(rows.first_offset().unwrap_or(self.next_offset)).await?;
         }
@@ -323,7 +319,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
         self.write_in_slices(rows).await
     }
 
-    async fn write_in_slices(&mut self, rows: Rows) -> Result<(), ConvertError> {
+    async fn write_in_slices(&mut self, rows: RecordRows) -> Result<(), ConvertError> {
         if rows.len() <= SHAPED_ROWS_MAX {
             return self.decode_and_write(rows).await;
         }
@@ -335,7 +331,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
     }
 
     /// Decodes the typed columns of rows, and adds the rows to the open file or to a new one.
-    async fn decode_and_write(&mut self, rows: Rows) -> Result<(), ConvertError> {
+    async fn decode_and_write(&mut self, rows: RecordRows) -> Result<(), ConvertError> {
         let typed = self.shaper.shape(&rows).await?;
         let columns = self.shaper.columns().clone();
         let provenance = typed.is_some().then(|| self.shaper.provenance());
@@ -366,12 +362,16 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
         Ok(OpenFile { columns, provenance, builder })
     }
 
-    fn new_builder(&self, start: i64, columns: &Columns) -> Result<FileBuilder, ParquetError> {
-        FileBuilder::new(self.range.id.topic, self.range.id.partition.0, start, columns)
+    fn new_builder(&self, start: i64, columns: &Columns) -> Result<DataFileBuilder, ParquetError> {
+        DataFileBuilder::new(self.range.id.topic, self.range.id.partition.0, start, columns)
     }
 
     /// Drops or dead-letters the rows that did not parse, as `lake.bad.records` says. Returns the rows to leave out.
-    fn set_bad_rows_aside(&mut self, rows: &Rows, typed: Option<&Typed>) -> Result<Vec<usize>, ConvertError> {
+    fn set_bad_rows_aside(
+        &mut self,
+        rows: &RecordRows,
+        typed: Option<&TypedColumns>,
+    ) -> Result<Vec<usize>, ConvertError> {
         let bad_rows = self.shaper.set_aside(typed);
         if bad_rows.is_empty() {
             return Ok(bad_rows);
@@ -412,7 +412,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
         let dropped = std::mem::take(&mut self.file_dropped);
         self.result.dropped += dropped;
         if dropped > 0 {
-            builder.say(DROPPED, dropped.to_string());
+            builder.add_footer_pair(DROPPED, dropped.to_string());
         }
 
         let stored = self.store_file(builder, self.file_start, end, &self.range.location).await?;
@@ -439,15 +439,16 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
     /// Completes a file that covers the offsets [base, end), and stores it in the table at `location`.
     async fn store_file(
         &self,
-        builder: FileBuilder,
+        builder: DataFileBuilder,
         base: i64,
         end: i64,
         location: &str,
     ) -> Result<StoredFile, ConvertError> {
-        let Finished { parts, rows, leader_epoch, footer } = builder.finish(end)?;
+        let FinishedFile { parts, rows, leader_epoch, footer } = builder.finish(end)?;
         let bytes: usize = parts.iter().map(|part| part.len()).sum();
         let partition = self.range.id.partition.0;
-        let name = FileName { day: self.day, partition, base, end, leader_epoch, random: self.range.random };
+        let name =
+            OrderedFileName { day: self.day, partition, base, end, leader_epoch, random: self.range.random };
         let path = name.path(location);
 
         // The name is noted before the object can exist, so that the caller can remove it after a failure.

@@ -1,7 +1,7 @@
 //! Batches -> Parquet -> read back equals the records, and the files are what lake readers rely on.
 
-use crate::columns::{Format, OwnColumns, Shaper};
-use crate::layout::{Day, FileName};
+use crate::columns::{Format, InMemoryColumnSource, RowShaper};
+use crate::layout::{Day, OrderedFileName};
 use crate::pool::StopFlag;
 use crate::schema;
 use crate::store::Store;
@@ -55,8 +55,7 @@ pub(crate) struct TestRecord {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-// RENAME: TestBatchKind
-pub(crate) enum Kind {
+pub(crate) enum TestBatchKind {
     Data,
     Control,
     BadCrc,
@@ -67,9 +66,8 @@ pub(crate) enum Kind {
 }
 
 #[derive(Clone, Debug)]
-// RENAME: TestBatch
-pub(crate) struct Batch {
-    pub kind: Kind,
+pub(crate) struct TestBatch {
+    pub kind: TestBatchKind,
     pub codec: Codec,
     pub gap: i64,
     pub epoch_step: i32,
@@ -80,8 +78,7 @@ pub(crate) struct Batch {
 
 /// A log of batches with what its rows must be.
 #[derive(Default)]
-// RENAME: TestLog
-pub(crate) struct Log {
+pub(crate) struct TestLog {
     /// (base, next, append time, bytes)
     pub batches: Vec<(i64, i64, i64, Bytes)>,
     rows: Vec<Row>,
@@ -113,19 +110,19 @@ fn crc32c_of(bytes: &[u8]) -> u32 {
     !crc
 }
 
-impl Log {
-    pub fn new(append_ms: i64) -> Log {
-        Log { append_ms, append_floor_ms: append_ms, ..Log::default() }
+impl TestLog {
+    pub fn new(append_ms: i64) -> TestLog {
+        TestLog { append_ms, append_floor_ms: append_ms, ..TestLog::default() }
     }
 
-    pub fn push(&mut self, batch: &Batch) {
+    pub fn push(&mut self, batch: &TestBatch) {
         let base = self.end + batch.gap;
         self.epoch += batch.epoch_step;
         self.append_ms += batch.append_step_ms;
         self.append_floor_ms = self.append_floor_ms.max(self.append_ms);
 
         let mut builder = BatchBuilder::new(batch.codec).placed(base, self.epoch);
-        if batch.kind == Kind::Control {
+        if batch.kind == TestBatchKind::Control {
             builder = builder.control();
         }
         if let Some((id, epoch, sequence)) = batch.producer {
@@ -144,16 +141,16 @@ impl Log {
 
         let mut bytes = builder.finish().unwrap().to_vec();
         match batch.kind {
-            Kind::BadCrc => *bytes.last_mut().unwrap() ^= 1,
-            Kind::NotTheCodec => {
+            TestBatchKind::BadCrc => *bytes.last_mut().unwrap() ^= 1,
+            TestBatchKind::NotTheCodec => {
                 bytes[22] = (bytes[22] & !7) | if batch.codec == Codec::Gzip { 4 } else { 1 };
                 fix_crc(&mut bytes);
             }
-            Kind::OneTooFew => {
+            TestBatchKind::OneTooFew => {
                 bytes[57..61].copy_from_slice(&(batch.records.len() as i32 + 1).to_be_bytes());
                 fix_crc(&mut bytes);
             }
-            Kind::Data | Kind::Control => {}
+            TestBatchKind::Data | TestBatchKind::Control => {}
         }
 
         let header = BatchHeader::read(&bytes).unwrap();
@@ -162,7 +159,7 @@ impl Log {
         self.batches.push((base, self.end, self.append_ms, bytes.into()));
     }
 
-    fn expect(&mut self, batch: &Batch, header: &BatchHeader, bytes: &[u8]) {
+    fn expect(&mut self, batch: &TestBatch, header: &BatchHeader, bytes: &[u8]) {
         let common = Row {
             offset: header.base_offset,
             append_time: self.append_floor_ms * 1000,
@@ -173,22 +170,24 @@ impl Log {
             ..Row::default()
         };
         match batch.kind {
-            Kind::Control => {}
-            Kind::BadCrc | Kind::NotTheCodec | Kind::OneTooFew => {
+            TestBatchKind::Control => {}
+            TestBatchKind::BadCrc | TestBatchKind::NotTheCodec | TestBatchKind::OneTooFew => {
                 self.rows.push(Row { value: Some(bytes.to_vec()), has_error: true, ..common });
             }
-            Kind::Data => self.rows.extend(batch.records.iter().enumerate().map(|(index, record)| {
-                let micros = record.timestamp.checked_mul(1000);
-                Row {
-                    offset: header.base_offset + index as i64,
-                    timestamp: micros.filter(|_| record.timestamp != -1),
-                    key: record.key.clone(),
-                    value: record.value.clone(),
-                    headers: record.headers.clone(),
-                    has_error: micros.is_none(),
-                    ..common.clone()
-                }
-            })),
+            TestBatchKind::Data => {
+                self.rows.extend(batch.records.iter().enumerate().map(|(index, record)| {
+                    let micros = record.timestamp.checked_mul(1000);
+                    Row {
+                        offset: header.base_offset + index as i64,
+                        timestamp: micros.filter(|_| record.timestamp != -1),
+                        key: record.key.clone(),
+                        value: record.value.clone(),
+                        headers: record.headers.clone(),
+                        has_error: micros.is_none(),
+                        ..common.clone()
+                    }
+                }))
+            }
         }
     }
 
@@ -226,28 +225,27 @@ impl Log {
 }
 
 /// A store in its own folder.
-// RENAME: TestStore
-pub(crate) struct Place {
+pub(crate) struct TestStore {
     pub dir: tempfile::TempDir,
     pub store: Arc<Store>,
-    pub columns: OwnColumns,
+    pub columns: InMemoryColumnSource,
     pub rt: tokio::runtime::Runtime,
 }
 
-impl Place {
-    pub fn new() -> Place {
+impl TestStore {
+    pub fn new() -> TestStore {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
-        Place {
+        TestStore {
             dir,
             store,
-            columns: OwnColumns::default(),
+            columns: InMemoryColumnSource::default(),
             rt: tokio::runtime::Builder::new_current_thread().build().unwrap(),
         }
     }
 
-    pub fn convert(&self, log: &Log, start: i64, floor: i64) -> Result<Converted, ConvertError> {
-        let range = Range {
+    pub fn convert(&self, log: &TestLog, start: i64, floor: i64) -> Result<ConvertedRange, ConvertError> {
+        let range = ConversionRange {
             location: "ns/t".into(),
             id: ID,
             base: start,
@@ -256,10 +254,10 @@ impl Place {
             append_floor_ms: floor,
             random: 0xfeed,
         };
-        let attempts = Attempts::default();
+        let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         // Values that are no JSON objects stay as they are, whatever the format.
-        let shaper = Shaper::new(Arc::new(Format::default()), &self.columns);
+        let shaper = RowShaper::new(Arc::new(Format::default()), &self.columns);
         let read = |at| log.read(at, log.end);
         let done = self.rt.block_on(convert(&range, shaper, read, &self.store, &attempts, &stop))?;
         assert_eq!(*attempts.lock(), done.files, "every name was announced");
@@ -358,17 +356,17 @@ fn records() -> impl Strategy<Value = Vec<TestRecord>> {
     prop::collection::vec(record, 1..12)
 }
 
-pub(crate) fn batches() -> impl Strategy<Value = Batch> {
+pub(crate) fn batches() -> impl Strategy<Value = TestBatch> {
     let kind = prop_oneof![
-        8 => Just(Kind::Data), 1 => Just(Kind::Control), 1 => Just(Kind::BadCrc), 1 => Just(Kind::NotTheCodec),
-        1 => Just(Kind::OneTooFew),
+        8 => Just(TestBatchKind::Data), 1 => Just(TestBatchKind::Control), 1 => Just(TestBatchKind::BadCrc), 1 => Just(TestBatchKind::NotTheCodec),
+        1 => Just(TestBatchKind::OneTooFew),
     ];
     let codec = prop::sample::select(vec![Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd]);
     let append = prop_oneof![8 => 0i64..2_000, 1 => -5_000i64..0, 1 => Just(3 * 86_400_000)];
     let producer = prop::option::of((0i64..9, 0i16..3, 0i32..100));
     let gap = prop_oneof![8 => Just(0), 1 => 1i64..100];
     (kind, codec, gap, 0i32..2, append, producer, records()).prop_map(
-        |(kind, codec, gap, epoch_step, append_step_ms, producer, records)| Batch {
+        |(kind, codec, gap, epoch_step, append_step_ms, producer, records)| TestBatch {
             kind,
             codec,
             gap,
@@ -384,14 +382,14 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 150, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
     fn what_is_read_back_is_what_was_produced(batches in prop::collection::vec(batches(), 1..14), cut in 0i64..8) {
-        let mut log = Log::new(EVENING);
+        let mut log = TestLog::new(EVENING);
         for batch in &batches {
             log.push(batch);
         }
 
         // A log start may lie inside a batch.
         let start = cut.min(log.end - 1);
-        let place = Place::new();
+        let place = TestStore::new();
         let before = log.batches.iter().filter(|(_, next, _, _)| *next <= start).map(|(_, _, ms, _)| *ms);
         let done = place.convert(&log, start, before.fold(EVENING, i64::max)).unwrap();
         prop_assert_eq!((done.start, done.end), (start, log.end));
@@ -399,7 +397,7 @@ proptest! {
         let mut at = start;
         let mut rows = Vec::new();
         for path in &done.files {
-            let name = FileName::parse(path).unwrap();
+            let name = OrderedFileName::parse(path).unwrap();
             prop_assert_eq!(name.base, at, "files tile the range");
             at = name.end;
             let of_file = place.rows(path);
@@ -419,7 +417,7 @@ proptest! {
     }
 }
 
-pub(crate) fn plain(append_step_ms: i64, values: &[&str]) -> Batch {
+pub(crate) fn plain(append_step_ms: i64, values: &[&str]) -> TestBatch {
     let records = values
         .iter()
         .map(|value| TestRecord {
@@ -429,8 +427,8 @@ pub(crate) fn plain(append_step_ms: i64, values: &[&str]) -> Batch {
             headers: vec![("h".into(), None)],
         })
         .collect();
-    Batch {
-        kind: Kind::Data,
+    TestBatch {
+        kind: TestBatchKind::Data,
         codec: Codec::None,
         gap: 0,
         epoch_step: 0,
@@ -442,11 +440,11 @@ pub(crate) fn plain(append_step_ms: i64, values: &[&str]) -> Batch {
 
 #[test]
 fn a_range_over_midnight_is_one_file_per_day() {
-    let mut log = Log::new(EVENING);
+    let mut log = TestLog::new(EVENING);
     log.push(&plain(0, &["a", "b"]));
-    log.push(&Batch { epoch_step: 2, ..plain(500, &["c"]) });
-    log.push(&Batch { gap: 10, ..plain(5_000, &["d"]) });
-    let place = Place::new();
+    log.push(&TestBatch { epoch_step: 2, ..plain(500, &["c"]) });
+    log.push(&TestBatch { gap: 10, ..plain(5_000, &["d"]) });
+    let place = TestStore::new();
     let done = place.convert(&log, 0, 0).unwrap();
     let zeros = |n: i64| format!("{n:020}");
     assert_eq!(
@@ -469,7 +467,7 @@ fn a_range_over_midnight_is_one_file_per_day() {
     assert_eq!(done.append_floor_ms, EVENING + 5_500);
 
     // The next range goes on from there, whatever the clock says.
-    let mut next = Log { end: 14, ..Log::new(EVENING) };
+    let mut next = TestLog { end: 14, ..TestLog::new(EVENING) };
     next.push(&plain(0, &["e"]));
     let done = place.convert(&next, 14, done.append_floor_ms).unwrap();
     assert!(done.files[0].contains("dt=2026-03-10"), "{:?}", done.files);
@@ -477,9 +475,9 @@ fn a_range_over_midnight_is_one_file_per_day() {
 
 #[test]
 fn columns_and_field_ids_are_frozen() {
-    let mut log = Log::new(EVENING);
+    let mut log = TestLog::new(EVENING);
     log.push(&plain(0, &["a"]));
-    let place = Place::new();
+    let place = TestStore::new();
     let file = &place.convert(&log, 0, 0).unwrap().files[0];
 
     let metadata = place.metadata(file);
@@ -528,13 +526,13 @@ impl std::io::Write for StringWriter<'_> {
 
 #[test]
 fn pages_encodings_and_statistics_are_as_designed() {
-    let mut log = Log::new(EVENING);
+    let mut log = TestLog::new(EVENING);
     let values: Vec<String> = (0..500).map(|i| format!("value {i}")).collect();
     let texts: Vec<&str> = values.iter().map(String::as_str).collect();
     for _ in 0..40 {
         log.push(&plain(1, &texts));
     }
-    let place = Place::new();
+    let place = TestStore::new();
     let done = place.convert(&log, 0, 0).unwrap();
     assert_eq!((done.rows, done.files.len()), (20_000, 1));
 
@@ -576,12 +574,12 @@ fn pages_encodings_and_statistics_are_as_designed() {
 #[test]
 fn a_range_ends_early_at_the_bound_and_never_skips() {
     // 160 batches of 1 MiB that compress to nothing.
-    let mut log = Log::new(EVENING);
+    let mut log = TestLog::new(EVENING);
     let value = "x".repeat(1 << 20);
     for _ in 0..160 {
         log.push(&plain(0, &[&value]));
     }
-    let place = Place::new();
+    let place = TestStore::new();
     let first = place.convert(&log, 0, 0).unwrap();
     assert!(first.end > 100 && first.end < 160, "{}", first.end);
     let second = place.convert(&log, first.end, 0).unwrap();
@@ -595,8 +593,8 @@ fn a_range_ends_early_at_the_bound_and_never_skips() {
 
 #[test]
 fn only_control_batches_give_no_file() {
-    let mut log = Log::new(EVENING);
-    log.push(&Batch { kind: Kind::Control, ..plain(0, &["x"]) });
-    let done = Place::new().convert(&log, 0, 0).unwrap();
+    let mut log = TestLog::new(EVENING);
+    log.push(&TestBatch { kind: TestBatchKind::Control, ..plain(0, &["x"]) });
+    let done = TestStore::new().convert(&log, 0, 0).unwrap();
     assert_eq!((done.end, done.rows, done.files.len()), (1, 0, 0));
 }

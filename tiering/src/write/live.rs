@@ -8,9 +8,9 @@
 //! Runs on a thread of a pool. Live files are never merged, filled or verified, so their footers say nothing of their rows.
 
 use super::convert::{ChunkBatch, ConvertError, SHAPED_ROWS_MAX, batches, check_batch_offsets};
-use super::parquet::{ENCODE_BYTES, FileBuilder, Finished};
+use super::parquet::{DataFileBuilder, ENCODE_BYTES, FinishedFile};
 use super::rows::RowBuilder;
-use crate::columns::{ColumnSource, Shaper};
+use crate::columns::{ColumnSource, RowShaper};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
 use crate::layout::{Day, SHARED};
@@ -47,23 +47,21 @@ impl Span {
 
 /// More than this many bytes are left to an ordinary commit. It counts for the log and also for the rows, because a log may be
 /// compressed.
-// RENAME: LIVE_BYTES_MAX
-pub const BYTES_MAX: u64 = 64 << 20;
+pub const LIVE_BYTES_MAX: u64 = 64 << 20;
 
 /// A live file that is not stored yet. Its description has no path.
-// RENAME: EncodedLiveFile
-pub struct Encoded {
+pub struct EncodedLiveFile {
     pub file: DataFile,
     pub parts: Vec<Bytes>,
 }
 
 struct LiveEncoder<S> {
     topic: TopicId,
-    shaper: Shaper<S>,
+    shaper: RowShaper<S>,
     /// The rows that are not in a file yet.
     buffered: RowBuilder,
     buffered_day: Day,
-    files: BTreeMap<Day, FileBuilder>,
+    files: BTreeMap<Day, DataFileBuilder>,
     /// What the rows that are in files took in memory.
     flushed_bytes: u64,
 }
@@ -73,10 +71,10 @@ struct LiveEncoder<S> {
 pub async fn encode<S: ColumnSource>(
     topic: TopicId,
     spans: &mut [Span],
-    shaper: Shaper<S>,
+    shaper: RowShaper<S>,
     read: impl Fn(usize, i64) -> Result<Option<Chunk>, LogError>,
     stop: &StopFlag,
-) -> Result<Option<Vec<Encoded>>, ConvertError> {
+) -> Result<Option<Vec<EncodedLiveFile>>, ConvertError> {
     let mut encoder = LiveEncoder {
         topic,
         shaper,
@@ -87,7 +85,7 @@ pub async fn encode<S: ColumnSource>(
     };
 
     for (index, span) in spans.iter_mut().enumerate() {
-        encoder.buffered.begin(span.partition, span.start);
+        encoder.buffered.begin_partition(span.partition, span.start);
         let mut offset = span.start;
         while offset < span.end {
             if stop.is_set() {
@@ -120,7 +118,7 @@ impl<S: ColumnSource> LiveEncoder<S> {
             if day != self.buffered_day || self.buffered.bytes() >= ENCODE_BYTES {
                 self.flush().await?;
             }
-            if self.flushed_bytes > BYTES_MAX {
+            if self.flushed_bytes > LIVE_BYTES_MAX {
                 return Ok(None);
             }
 
@@ -155,7 +153,7 @@ impl<S: ColumnSource> LiveEncoder<S> {
             let file = match self.files.entry(self.buffered_day) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {
-                    entry.insert(FileBuilder::new(self.topic, SHARED, 0, self.shaper.columns())?)
+                    entry.insert(DataFileBuilder::new(self.topic, SHARED, 0, self.shaper.columns())?)
                 }
             };
             file.write(rows, typed, &bad_rows)?;
@@ -164,16 +162,16 @@ impl<S: ColumnSource> LiveEncoder<S> {
     }
 
     /// Completes the files that have rows.
-    fn finish_files(self) -> Result<Vec<Encoded>, ConvertError> {
+    fn finish_files(self) -> Result<Vec<EncodedLiveFile>, ConvertError> {
         let mut encoded = Vec::new();
         for (day, builder) in self.files {
             if builder.rows() == 0 {
                 continue;
             }
-            let Finished { parts, footer, .. } = builder.finish(0)?;
+            let FinishedFile { parts, footer, .. } = builder.finish(0)?;
             let bytes: usize = parts.iter().map(Bytes::len).sum();
             let file = stats::data_file(String::new(), day.0, bytes as i64, &footer);
-            encoded.push(Encoded { file, parts });
+            encoded.push(EncodedLiveFile { file, parts });
         }
         Ok(encoded)
     }

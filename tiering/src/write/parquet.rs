@@ -11,7 +11,7 @@
 //!
 //! Called by `convert`.
 
-use crate::cold::rows::{ALL, OTHER_COLUMNS, SUMS, Sums};
+use crate::cold::rows::{ALL_OFFSETS, OTHER_COLUMNS, RowSums, SUMS};
 use crate::cold::seal;
 use crate::columns::Columns;
 use crate::footer::Provenance;
@@ -21,7 +21,7 @@ use crate::row_error::RowReason;
 use crate::schema;
 use crate::write::cast::as_type;
 use crate::write::encode::RowGroupWriter;
-use crate::write::rows::{EpochStart, RowBuilder, Rows, Typed, note_epoch};
+use crate::write::rows::{EpochStart, RecordRows, RowBuilder, TypedColumns, note_epoch};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};
 use arrow_array::{ArrowPrimitiveType, RecordBatch, UInt32Array};
@@ -67,12 +67,10 @@ pub const WRITER_VERSION: &str = "lipno.writer.version";
 pub const DROPPED: &str = "lipno.rows.dropped";
 
 /// The writer's settings for a file in the order of (partition, offset).
-// RENAME: WRITER_PROPERTIES
-pub(crate) static PROPERTIES: LazyLock<WriterProperties> = LazyLock::new(properties);
+pub(crate) static WRITER_PROPERTIES: LazyLock<WriterProperties> = LazyLock::new(properties);
 
 /// The writer's settings for an arranged file, which must not claim the order of offsets.
-// RENAME: ARRANGED_WRITER_PROPERTIES
-pub(crate) static ARRANGED: LazyLock<WriterProperties> =
+pub(crate) static ARRANGED_WRITER_PROPERTIES: LazyLock<WriterProperties> =
     LazyLock::new(|| properties().into_builder().set_sorting_columns(None).build());
 
 /// The path of the `key` or the `value` of a record's headers.
@@ -146,19 +144,18 @@ fn mean_row_bytes(group: &RowGroupMetaData) -> i64 {
 
 /// Where the writer's bytes go: pieces that never grow, so that nothing is copied twice.
 #[derive(Default)]
-// RENAME: FilePieces
-pub(crate) struct Pieces {
+pub(crate) struct FilePieces {
     full: Vec<Bytes>,
     open: Vec<u8>,
 }
 
-impl Pieces {
+impl FilePieces {
     pub(crate) fn into_parts(self) -> Vec<Bytes> {
         self.full.into_iter().chain([self.open.into()]).collect()
     }
 }
 
-impl Write for Pieces {
+impl Write for FilePieces {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if self.open.capacity() == 0 {
             self.open.reserve_exact(PIECE_BYTES);
@@ -178,8 +175,7 @@ impl Write for Pieces {
 }
 
 /// A complete Parquet file in memory.
-// RENAME: FinishedFile
-pub struct Finished {
+pub struct FinishedFile {
     pub parts: Vec<Bytes>,
     pub rows: usize,
     /// The file's metadata, from which its manifest entry is made.
@@ -189,8 +185,7 @@ pub struct Finished {
 }
 
 /// A Parquet data file under construction.
-// RENAME: DataFileBuilder
-pub struct FileBuilder {
+pub struct DataFileBuilder {
     topic: TopicId,
     partition: i32,
     start: i64,
@@ -201,7 +196,7 @@ pub struct FileBuilder {
     rows: usize,
     epochs: Vec<EpochStart>,
     footer_pairs: Vec<(&'static str, String)>,
-    sums: Sums,
+    sums: RowSums,
 }
 
 /// The library stores a decimal of one digit in 64 bits, but Iceberg's specification asks for 32, and Spark and Trino warn.
@@ -222,17 +217,15 @@ fn with_iceberg_decimals(parquet_type: &TypePtr) -> TypePtr {
 }
 
 /// How every data file with these columns is written.
-// RENAME: writer_options
-pub(crate) fn options(schema: &Schema) -> Result<ArrowWriterOptions, ParquetError> {
+pub(crate) fn writer_options(schema: &Schema) -> Result<ArrowWriterOptions, ParquetError> {
     let root = ArrowSchemaConverter::new().schema_root("kafka").convert(schema)?.root_schema_ptr();
     let options =
         ArrowWriterOptions::new().with_parquet_schema(SchemaDescriptor::new(with_iceberg_decimals(&root)));
-    Ok(options.with_properties(PROPERTIES.clone()).with_skip_arrow_metadata(true))
+    Ok(options.with_properties(WRITER_PROPERTIES.clone()).with_skip_arrow_metadata(true))
 }
 
 /// A batch of another file with the same columns, in the order and with the names and types of `schema`.
-// RENAME: conform_batch
-pub(crate) fn conformed(schema: &Arc<Schema>, batch: &RecordBatch) -> Result<RecordBatch, ParquetError> {
+pub(crate) fn conform_batch(schema: &Arc<Schema>, batch: &RecordBatch) -> Result<RecordBatch, ParquetError> {
     // Match by field id: a reader gives the columns in the file's order, and their names may have moved since.
     let field_ids = batch.schema_ref().fields().iter().map(|field| id_of(field));
     let arrays_by_id: BTreeMap<i32, _> = field_ids.zip(batch.columns()).collect();
@@ -252,16 +245,16 @@ fn column_values<'a, T: ArrowPrimitiveType>(batch: &'a RecordBatch, name: &str) 
     Some(batch.column_by_name(name)?.as_primitive_opt::<T>()?.values())
 }
 
-impl FileBuilder {
+impl DataFileBuilder {
     /// A file for rows from offset `start` on, with these typed columns.
     pub fn new(
         topic: TopicId,
         partition: i32,
         start: i64,
         columns: &Columns,
-    ) -> Result<FileBuilder, ParquetError> {
-        let schema = schema::with(columns);
-        FileBuilder::with_options(topic, partition, start, options(&schema)?, schema)
+    ) -> Result<DataFileBuilder, ParquetError> {
+        let schema = schema::with_typed_columns(columns);
+        DataFileBuilder::with_options(topic, partition, start, writer_options(&schema)?, schema)
     }
 
     /// An arranged file. The columns with the ids in `sorted` get bounds for each page, so that readers can skip pages.
@@ -269,16 +262,16 @@ impl FileBuilder {
         topic: TopicId,
         columns: &Columns,
         sorted: &[i32],
-    ) -> Result<FileBuilder, ParquetError> {
-        let schema = schema::with(columns);
-        let mut properties = ARRANGED.clone().into_builder();
+    ) -> Result<DataFileBuilder, ParquetError> {
+        let schema = schema::with_typed_columns(columns);
+        let mut properties = ARRANGED_WRITER_PROPERTIES.clone().into_builder();
         for field in schema.fields().iter().filter(|field| sorted.contains(&id_of(field))) {
             let path = ColumnPath::from(field.name().as_str());
             properties = properties.set_column_statistics_enabled(path, EnabledStatistics::Page);
         }
 
-        let arranged_options = options(&schema)?.with_properties(properties.build());
-        FileBuilder::with_options(topic, SHARED, 0, arranged_options, schema)
+        let arranged_options = writer_options(&schema)?.with_properties(properties.build());
+        DataFileBuilder::with_options(topic, SHARED, 0, arranged_options, schema)
     }
 
     fn with_options(
@@ -287,9 +280,9 @@ impl FileBuilder {
         start: i64,
         options: ArrowWriterOptions,
         schema: Arc<Schema>,
-    ) -> Result<FileBuilder, ParquetError> {
+    ) -> Result<DataFileBuilder, ParquetError> {
         let writer = RowGroupWriter::new(schema.clone(), options)?;
-        Ok(FileBuilder {
+        Ok(DataFileBuilder {
             topic,
             partition,
             start,
@@ -299,13 +292,12 @@ impl FileBuilder {
             rows: 0,
             epochs: Vec::new(),
             footer_pairs: Vec::new(),
-            sums: Sums::default(),
+            sums: RowSums::default(),
         })
     }
 
     /// Adds a key-value pair to the footer.
-    // RENAME: add_footer_pair
-    pub fn say(&mut self, key: &'static str, value: String) {
+    pub fn add_footer_pair(&mut self, key: &'static str, value: String) {
         self.footer_pairs.push((key, value));
     }
 
@@ -322,7 +314,12 @@ impl FileBuilder {
     }
 
     /// Adds rows with their typed columns, except the rows in `dropped`, which is sorted.
-    pub fn write(&mut self, rows: Rows, typed: Option<Typed>, dropped: &[usize]) -> Result<(), ParquetError> {
+    pub fn write(
+        &mut self,
+        rows: RecordRows,
+        typed: Option<TypedColumns>,
+        dropped: &[usize],
+    ) -> Result<(), ParquetError> {
         for start in rows.epochs() {
             note_epoch(&mut self.epochs, start.epoch, start.offset);
         }
@@ -338,7 +335,7 @@ impl FileBuilder {
     /// Adds only the rows in the sorted list `wanted`, with their values and problems, to a file without typed columns.
     pub fn write_only(
         &mut self,
-        rows: Rows,
+        rows: RecordRows,
         problems: Vec<RowReason>,
         wanted: &[usize],
     ) -> Result<(), ParquetError> {
@@ -346,15 +343,14 @@ impl FileBuilder {
             note_epoch(&mut self.epochs, start.epoch, start.offset);
         }
 
-        let typed = Typed { problems, ..Typed::default() };
+        let typed = TypedColumns { problems, ..TypedColumns::default() };
         let batch = rows.finish(&self.schema, Some(typed))?;
         let stays = (0..batch.num_rows()).map(|row| Some(wanted.binary_search(&row).is_ok()));
         self.append(&filter_record_batch(&batch, &stays.collect())?)
     }
 
     /// Adds rows of another file with the same columns.
-    // RENAME: write_existing_rows
-    pub fn write_again(&mut self, batch: &RecordBatch) -> Result<(), ParquetError> {
+    pub fn write_existing_rows(&mut self, batch: &RecordBatch) -> Result<(), ParquetError> {
         let batch = self.adopt_batch(batch)?;
         self.append(&batch)
     }
@@ -383,13 +379,13 @@ impl FileBuilder {
                 note_epoch(&mut self.epochs, *epoch, *offset);
             }
         }
-        conformed(&self.schema, batch)
+        conform_batch(&self.schema, batch)
     }
 
     /// Adds rows that have the file's schema.
     pub(crate) fn append(&mut self, batch: &RecordBatch) -> Result<(), ParquetError> {
         self.rows += batch.num_rows();
-        self.sums.add(batch, &ALL).ok_or_else(|| ParquetError::General(OTHER_COLUMNS.into()))?;
+        self.sums.add(batch, &ALL_OFFSETS).ok_or_else(|| ParquetError::General(OTHER_COLUMNS.into()))?;
 
         self.writer.write(batch)?;
         if self.writer.group_bytes() >= ROW_GROUP_BYTES_MAX {
@@ -400,7 +396,7 @@ impl FileBuilder {
     }
 
     /// The row count and checksum of each partition so far.
-    pub(crate) fn sums(&self) -> &Sums {
+    pub(crate) fn sums(&self) -> &RowSums {
         &self.sums
     }
 
@@ -414,7 +410,7 @@ impl FileBuilder {
     }
 
     /// Completes the file, which covers the offsets [start, end).
-    pub fn finish(mut self, end: i64) -> Result<Finished, ParquetError> {
+    pub fn finish(mut self, end: i64) -> Result<FinishedFile, ParquetError> {
         let mut pairs = vec![
             (TOPIC_ID, self.topic.to_string()),
             (SUMS, self.sums.text()),
@@ -437,7 +433,7 @@ impl FileBuilder {
 
         self.writer.end_group()?;
         let (footer, parts) = seal::finish(&mut self.writer.file)?;
-        Ok(Finished {
+        Ok(FinishedFile {
             parts,
             rows: self.rows,
             footer,
@@ -449,7 +445,7 @@ impl FileBuilder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::columns::{Column, Kind};
+    use crate::columns::{Column, ColumnKind};
     use arrow_array::{ArrayRef, Float64Array, StringArray};
     use protocol::ids::Uuid;
     use protocol::records::{BatchBuilder, Codec, NewRecord};
@@ -463,8 +459,9 @@ mod tests {
             kind,
             ..Column::default()
         };
-        let columns = Columns::new(vec![column(100, "d", Kind::Double), column(101, "s", Kind::String)]);
-        let mut file = FileBuilder::new(TopicId(Uuid([1; 16])), 3, 0, &columns).unwrap();
+        let columns =
+            Columns::new(vec![column(100, "d", ColumnKind::Double), column(101, "s", ColumnKind::String)]);
+        let mut file = DataFileBuilder::new(TopicId(Uuid([1; 16])), 3, 0, &columns).unwrap();
         let mut builder = BatchBuilder::new(Codec::None);
         // More distinct values than a dictionary takes.
         let row_count = 40_000;
@@ -483,7 +480,7 @@ mod tests {
             Arc::new((0..row_count).map(|row| Some(row as f64 / 3.0)).collect::<Float64Array>());
         let strings: ArrayRef =
             Arc::new((0..row_count).map(|row| Some(row.to_string())).collect::<StringArray>());
-        let typed = Typed { columns: vec![doubles, strings], ..Default::default() };
+        let typed = TypedColumns { columns: vec![doubles, strings], ..Default::default() };
         file.write(rows.take().unwrap(), Some(typed), &[]).unwrap();
 
         let known = [Encoding::PLAIN, Encoding::RLE, Encoding::RLE_DICTIONARY, Encoding::PLAIN_DICTIONARY];
@@ -508,7 +505,7 @@ mod tests {
             rows.push(&BatchHeader::read(&batch).unwrap(), &batch, 5_000);
             rows.take().unwrap().finish(&schema::TABLE, None).unwrap()
         };
-        let mut file = FileBuilder::new(TopicId(Uuid([1; 16])), SHARED, 0, &Columns::default()).unwrap();
+        let mut file = DataFileBuilder::new(TopicId(Uuid([1; 16])), SHARED, 0, &Columns::default()).unwrap();
         file.write_sorted(&[rows(2, 0), rows(1, 10), rows(1, 0)]).unwrap();
         let parts = file.finish(1).unwrap().parts;
         let bytes: Bytes = parts.iter().flat_map(|part| part.to_vec()).collect::<Vec<u8>>().into();

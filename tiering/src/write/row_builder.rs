@@ -1,6 +1,6 @@
 //! Reads the records of Kafka batches into Arrow columns, by the invariants that `rows` states.
 
-use super::rows::Rows;
+use super::rows::RecordRows;
 use crate::LakeError::{self, Damaged};
 use crate::row_error::{self, AND, RowReason};
 use crate::schema;
@@ -163,8 +163,7 @@ impl RowBuilder {
     }
 
     /// Rows of another partition follow, from this offset on.
-    // RENAME: begin_partition
-    pub fn begin(&mut self, partition: i32, start_offset: i64) {
+    pub fn begin_partition(&mut self, partition: i32, start_offset: i64) {
         self.earlier_partitions.resize(self.rows(), self.partition);
         self.partition = partition;
         self.start_offset = start_offset;
@@ -329,13 +328,13 @@ impl RowBuilder {
     }
 
     /// Returns the rows so far and resets the builder, keeping its capacity.
-    pub fn take(&mut self) -> Result<Rows, ArrowError> {
+    pub fn take(&mut self) -> Result<RecordRows, ArrowError> {
         let mut partitions = std::mem::take(&mut self.earlier_partitions);
         partitions.resize(self.rows(), self.partition);
         let timestamps: TimestampMicrosecondArray = self.timestamp.take()?;
         let append_times = TimestampMicrosecondArray::from(take_and_reserve(&mut self.append_time));
 
-        Ok(Rows {
+        Ok(RecordRows {
             partition: Arc::new(Int32Array::from(partitions)),
             offsets: take_and_reserve(&mut self.offset).into(),
             timestamp: Arc::new(timestamps.with_timezone("UTC")),

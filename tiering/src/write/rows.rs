@@ -13,7 +13,7 @@
 //!
 //! Called by `convert`.
 
-use crate::columns::Records;
+use crate::columns::RecordArrays;
 use crate::row_error::{self, RowError, RowReason};
 use crate::schema;
 use crate::write::cast::as_type;
@@ -24,8 +24,8 @@ use arrow_schema::{ArrowError, DataType, Schema};
 use std::sync::Arc;
 
 pub use crate::write::row_builder::RowBuilder;
-pub use crate::write::typed::Typed;
-pub(crate) use crate::write::typed::{merged, numbers, texts};
+pub use crate::write::typed::TypedColumns;
+pub(crate) use crate::write::typed::{merge_row_texts, schema_id_column, sparse_text_column};
 
 /// In a file that does not keep raw values, this bit of `kafka_attributes` says that the record's value was null.
 pub const VALUE_WAS_NULL: i32 = 1 << 16;
@@ -49,8 +49,7 @@ pub(super) fn note_epoch(starts: &mut Vec<EpochStart>, epoch: i32, offset: i64) 
 
 /// Records in the columns that every topic table has. Their values may still become typed columns.
 #[derive(Clone)]
-// RENAME: RecordRows
-pub struct Rows {
+pub struct RecordRows {
     pub(super) partition: ArrayRef,
     pub(super) offsets: Int64Array,
     pub(super) timestamp: ArrayRef,
@@ -70,12 +69,12 @@ pub struct Rows {
     pub(super) headers: ArrayRef,
 }
 
-impl Rows {
+impl RecordRows {
     /// Rows that have nothing but values, and are only to be decoded.
-    pub(crate) fn of_values(value: BinaryArray) -> Rows {
+    pub(crate) fn of_values(value: BinaryArray) -> RecordRows {
         let len = value.len();
         let nulls = || arrow_array::new_null_array(&DataType::Null, len);
-        Rows {
+        RecordRows {
             partition: nulls(),
             offsets: Int64Array::new_null(len),
             timestamp: nulls(),
@@ -115,12 +114,12 @@ impl Rows {
     }
 
     /// The columns that a decoder reads.
-    pub fn records(&self) -> Records<'_> {
+    pub fn records(&self) -> RecordArrays<'_> {
         let append_us: &[i64] = match self.append_time.as_primitive_opt::<TimestampMicrosecondType>() {
             Some(times) => times.values(),
             None => &[],
         };
-        Records {
+        RecordArrays {
             values: &self.value,
             keys: self.key.as_binary_opt(),
             headers: self.headers.as_list_opt(),
@@ -129,11 +128,11 @@ impl Rows {
     }
 
     /// Some of the rows, without a copy of what they hold.
-    pub fn slice(&self, from: usize, len: usize) -> Rows {
+    pub fn slice(&self, from: usize, len: usize) -> RecordRows {
         let to = from + len;
         let is_inside = |row: &usize| (from..to).contains(row);
         let errors = self.errors.iter().filter(|error| is_inside(&error.row));
-        Rows {
+        RecordRows {
             partition: self.partition.slice(from, len),
             offsets: self.offsets.slice(from, len),
             timestamp: self.timestamp.slice(from, len),
@@ -183,7 +182,7 @@ impl Rows {
 
     /// Reads rows back from a file with raw values, to give them other typed columns; `None` if a column is missing or has the
     /// wrong type. Errors about values are dropped, because decoding finds them again.
-    pub fn of_file(batch: &RecordBatch) -> Option<Rows> {
+    pub fn of_file(batch: &RecordBatch) -> Option<RecordRows> {
         let column = |name: &str, data_type: &DataType| as_type(batch.column_by_name(name)?, data_type).ok();
         let ints = |name: &str| Some(column(name, &DataType::Int32)?.as_primitive::<Int32Type>().clone());
 
@@ -201,7 +200,7 @@ impl Rows {
             }
         }
 
-        Some(Rows {
+        Some(RecordRows {
             partition: column(schema::PARTITION, &DataType::Int32)?,
             offsets: column(schema::OFFSET, &DataType::Int64)?.as_primitive::<Int64Type>().clone(),
             timestamp: column(schema::TIMESTAMP, &schema::timestamp())?,
@@ -221,14 +220,18 @@ impl Rows {
     }
 
     /// The rows as one Arrow batch of a file with the typed columns that were decoded.
-    pub fn finish(mut self, schema: &Arc<Schema>, typed: Option<Typed>) -> Result<RecordBatch, ArrowError> {
+    pub fn finish(
+        mut self,
+        schema: &Arc<Schema>,
+        typed: Option<TypedColumns>,
+    ) -> Result<RecordBatch, ArrowError> {
         let row_count = self.len();
         let typed = typed.unwrap_or_default();
         if !typed.keeps_values {
             self.flag_null_keys_and_values();
             self.drop_decoded_values(&typed);
         }
-        let errors = row_error::join(self.errors, merged(typed.problems, typed.notes));
+        let errors = row_error::join(self.errors, merge_row_texts(typed.problems, typed.notes));
 
         let mut columns: Vec<ArrayRef> = vec![
             self.partition,
@@ -241,8 +244,8 @@ impl Rows {
             self.producer_id,
             self.producer_epoch,
             self.base_sequence,
-            numbers(row_count, &typed.schema_ids),
-            texts(row_count, errors),
+            schema_id_column(row_count, &typed.schema_ids),
+            sparse_text_column(row_count, errors),
         ];
         columns.extend(typed.columns);
         columns.extend([self.key, Arc::new(self.value), self.headers]);
@@ -262,7 +265,7 @@ impl Rows {
     }
 
     /// Makes the raw values null, except where they did not decode or `typed` asks to keep them.
-    fn drop_decoded_values(&mut self, typed: &Typed) {
+    fn drop_decoded_values(&mut self, typed: &TypedColumns) {
         let mut kept_rows: Vec<usize> = typed.problems.iter().map(|problem| problem.row).collect();
         kept_rows.extend(&self.undecodable);
         kept_rows.extend(&typed.kept);

@@ -9,8 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The result of decoding values into typed columns.
-// RENAME: TypedColumns
-pub struct Typed {
+pub struct TypedColumns {
     pub columns: Vec<ArrayRef>,
     /// Rows that could not be decoded, and why, in order.
     pub problems: Vec<RowReason>,
@@ -26,9 +25,9 @@ pub struct Typed {
     pub keeps_values: bool,
 }
 
-impl Default for Typed {
+impl Default for TypedColumns {
     fn default() -> Self {
-        Typed {
+        TypedColumns {
             columns: Vec::new(),
             problems: Vec::new(),
             rows_without_schema: BTreeSet::new(),
@@ -41,8 +40,7 @@ impl Default for Typed {
 }
 
 /// Merges two lists of texts that are sorted by row, joining the texts of the same row.
-// RENAME: merge_row_texts
-pub(crate) fn merged(mut entries: Vec<RowReason>, more: Vec<RowReason>) -> Vec<RowReason> {
+pub(crate) fn merge_row_texts(mut entries: Vec<RowReason>, more: Vec<RowReason>) -> Vec<RowReason> {
     if entries.is_empty() {
         return more;
     }
@@ -62,8 +60,7 @@ pub(crate) fn merged(mut entries: Vec<RowReason>, more: Vec<RowReason>) -> Vec<R
 }
 
 /// A text column with these schema ids, which are sorted by row, and null in all other rows.
-// RENAME: schema_id_column
-pub(crate) fn numbers(row_count: usize, schema_ids: &[RowSchemaId]) -> ArrayRef {
+pub(crate) fn schema_id_column(row_count: usize, schema_ids: &[RowSchemaId]) -> ArrayRef {
     if schema_ids.is_empty() {
         return new_null_array(&DataType::Utf8, row_count);
     }
@@ -88,8 +85,7 @@ pub(crate) fn numbers(row_count: usize, schema_ids: &[RowSchemaId]) -> ArrayRef 
 }
 
 /// A column with these texts, which are sorted by row, and null in all other rows.
-// RENAME: sparse_text_column
-pub(crate) fn texts(row_count: usize, entries: Vec<RowReason>) -> ArrayRef {
+pub(crate) fn sparse_text_column(row_count: usize, entries: Vec<RowReason>) -> ArrayRef {
     if entries.is_empty() {
         return new_null_array(&DataType::Utf8, row_count);
     }

@@ -171,7 +171,7 @@ impl Definition {
             Allowed::SortBy => wish::sort_by(value).err(),
             Allowed::CsvHeader => {
                 let format = CsvFormat { header: value.to_string(), ..CsvFormat::default() };
-                columns::Decoder::csv(&Columns::default(), false, &format).err().map(|e| e.to_string())
+                columns::RecordDecoder::csv(&Columns::default(), false, &format).err().map(|e| e.to_string())
             }
             Allowed::CsvDelimiter => unless(
                 delimiter(value).is_some(),
@@ -181,9 +181,10 @@ impl Definition {
                 value == columns::NO_QUOTE || matches!(value.as_bytes(), [b] if b.is_ascii_punctuation()),
                 "must be none, or one ASCII punctuation mark",
             ),
-            Allowed::Earlier => {
-                unless(columns::Plain::of("", value, "").is_some(), "must be a list of SUBJECT:VERSION@MS")
-            }
+            Allowed::Earlier => unless(
+                columns::ConfiguredSchemas::from_configs("", value, "").is_some(),
+                "must be a list of SUBJECT:VERSION@MS",
+            ),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::table::columns;
 use crate::table::job::TableJob;
-use crate::table::machine::exclusion::Mark;
+use crate::table::machine::exclusion::TableMark;
 use lipno_broker::config::topic::TopicConfig;
 use metadata::LakeTable;
 use parking_lot::Mutex;
@@ -10,16 +10,15 @@ use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{self, Damaged};
-use tiering::arrange::plan::{self, Files};
-use tiering::columns::{Column, Columns, Role};
+use tiering::arrange::plan::{self, FilesByLayout};
+use tiering::columns::{Column, ColumnRole, Columns};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::{SPEC_ID, id_by_name};
 
 /// How far a table is partitioned and sorted.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-// RENAME: ArrangeStatus
-pub struct Status {
+pub struct ArrangeStatus {
     /// The table's version that the numbers are of.
     pub version: u64,
     /// The ordered files, if the topic's configs ask for arranging.
@@ -41,7 +40,7 @@ pub struct Status {
 }
 
 /// The status of each arranged table that this broker owns.
-pub(crate) type ArrangeStatuses = Mutex<BTreeMap<TopicId, Status>>;
+pub(crate) type ArrangeStatuses = Mutex<BTreeMap<TopicId, ArrangeStatus>>;
 
 /// The count of unfit rows by column id and by file, because it takes a read of the file.
 pub(super) type UnfitCounts = BTreeMap<(i32, String), u64>;
@@ -50,18 +49,23 @@ fn bytes(files: &[DataFile]) -> i64 {
     files.iter().map(|file| file.bytes).sum()
 }
 
-impl Status {
+impl ArrangeStatus {
     /// Stops naming a rebuild as the obstacle once it has ended, because its command returns before the owner looks again.
-    pub(crate) fn without_ended_rebuild(mut self, table: Option<&LakeTable>) -> Status {
+    pub(crate) fn without_ended_rebuild(mut self, table: Option<&LakeTable>) -> ArrangeStatus {
         let has_rebuild = table.is_some_and(|table| table.rebuild.is_some());
-        if !has_rebuild && self.waits_because.as_deref() == Some(Mark::RebuildBegun.reason()) {
+        if !has_rebuild && self.waits_because.as_deref() == Some(TableMark::RebuildBegun.reason()) {
             self.waits_because = None;
         }
         self
     }
 
     /// Counts a table's files. `spec_id` is its current partition spec.
-    pub(super) fn of(table: &LakeTable, config: &TopicConfig, files: &Files, spec_id: i32) -> Status {
+    pub(super) fn of(
+        table: &LakeTable,
+        config: &TopicConfig,
+        files: &FilesByLayout,
+        spec_id: i32,
+    ) -> ArrangeStatus {
         let waiting = if config.lake_layout.is_empty() { &[][..] } else { &files.ordered };
         let in_current_spec =
             || files.arranged.iter().filter(|file| spec_id != SPEC_ID && plan::spec_id(file) == spec_id);
@@ -77,7 +81,7 @@ impl Status {
             )
         });
 
-        Status {
+        ArrangeStatus {
             version: table.version,
             waiting_files: waiting.len(),
             waiting_bytes: bytes(waiting),
@@ -87,13 +91,13 @@ impl Status {
             rest_rows,
             log_bytes: bytes(&files.log),
             warnings: too_many.into_iter().collect(),
-            ..Status::default()
+            ..ArrangeStatus::default()
         }
     }
 }
 
 /// What is left to do until a column can get another type.
-fn cure(table_columns: &Columns, column: &Column, config: &TopicConfig, files: &Files) -> String {
+fn cure(table_columns: &Columns, column: &Column, config: &TopicConfig, files: &FilesByLayout) -> String {
     let specs = files.arranged.iter().filter_map(|file| Some(&file.partition.as_ref()?.spec));
     let has_files = specs.flat_map(|spec| &spec.fields).any(|field| field.source == column.id);
 
@@ -114,7 +118,8 @@ fn cure(table_columns: &Columns, column: &Column, config: &TopicConfig, files: &
 }
 
 fn unfit_warning(table_columns: &Columns, column: &Column, count: u64, cure: &str) -> String {
-    let text = table_columns.living().find(|other| other.role == Role::Text && other.path == column.path);
+    let text =
+        table_columns.living().find(|other| other.role == ColumnRole::Text && other.path == column.path);
     format!(
         "{} is null in {count} rows whose values do not fit its type {}, which it keeps because files are partitioned by it; the values \
          are in {}. {cure}",
@@ -127,11 +132,11 @@ fn unfit_warning(table_columns: &Columns, column: &Column, count: u64, cure: &st
 /// Warns of partition columns, whose types are fixed: of values that do not fit them, and of configs that cannot apply.
 /// `known` caches the counts; those of files that have left the table are dropped.
 pub(super) async fn add_unfit(
-    status: &mut Status,
+    status: &mut ArrangeStatus,
     job: &TableJob<'_>,
     table: &LakeTable,
     config: &TopicConfig,
-    files: &Files,
+    files: &FilesByLayout,
     known: &mut UnfitCounts,
 ) -> Result<(), LakeError> {
     let table_columns = columns::of_table(table);

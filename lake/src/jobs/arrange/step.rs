@@ -1,8 +1,8 @@
 //! One piece of an owner's work on an arranged table. Each ends with one commit, so that any owner can go on from there.
 
-use super::status::{self, Status, UnfitCounts};
-use crate::table::job::{Change, TableJob};
-use crate::table::machine::exclusion::Work;
+use super::status::{self, ArrangeStatus, UnfitCounts};
+use crate::table::job::{FileReplacement, TableJob};
+use crate::table::machine::exclusion::TableWork;
 use crate::table::marks::TableMarks;
 use crate::table::{columns, configs, files, record};
 use lipno_broker::config::topic::TopicConfig;
@@ -11,14 +11,14 @@ use metadata::{Checked, ColdTopic, Image, LakeTable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict};
-use tiering::arrange::plan::{self, Files, Next};
-use tiering::arrange::{self, Arranged, Failure, SPILL_BYTES, Target};
-use tiering::iceberg::ledger::Ledger;
+use tiering::arrange::plan::{self, FilesByLayout, NextLot};
+use tiering::arrange::{self, ArrangeFailure, ArrangeOutcome, ArrangeTarget, SPILL_BYTES};
+use tiering::iceberg::ledger::LayoutLedger;
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::iceberg::spec::SortOrder;
-use tiering::layout::{Day, FileName};
-use tiering::write::shared::Span;
+use tiering::layout::{Day, OrderedFileName};
+use tiering::write::shared::PartitionSpan;
 use wrong::Rule;
 
 const DAY_MS: i64 = 86_400_000;
@@ -48,7 +48,7 @@ pub(super) struct ArrangeStep<'a> {
 
 pub(super) struct StepOutcome {
     /// The table's state before the step.
-    pub status: Status,
+    pub status: ArrangeStatus,
     /// The wall time at which the next step is due.
     pub due_ms: i64,
 }
@@ -71,7 +71,7 @@ enum WorkLeft {
 }
 
 /// Whether consumers may read any of these offsets.
-fn is_read(cold: &ColdTopic, ranges: &[Span]) -> bool {
+fn is_read(cold: &ColdTopic, ranges: &[PartitionSpan]) -> bool {
     ranges
         .iter()
         .any(|span| cold.partition(span.partition).is_none_or(|partition| span.end > partition.first))
@@ -92,7 +92,7 @@ impl ArrangeStep<'_> {
         listed.extend(uris(&files.arranged));
         self.memory.apart.retain(|uri, _| listed.contains(uri));
 
-        let mut status = Status::of(self.table, self.config, &files, metadata.default_spec_id);
+        let mut status = ArrangeStatus::of(self.table, self.config, &files, metadata.default_spec_id);
         let left = self.work(&metadata, &files).await?;
         status::add_unfit(&mut status, self.job, self.table, self.config, &files, &mut self.memory.unfit)
             .await?;
@@ -120,7 +120,7 @@ impl ArrangeStep<'_> {
     /// Why no file may be replaced now, if that is so.
     fn obstacle(&self) -> Option<&'static str> {
         let TableJob { broker, lake, topic, .. } = *self.job;
-        if let Some(mark) = TableMarks::of(broker, lake, self.image, topic).obstacle(Work::Arrange) {
+        if let Some(mark) = TableMarks::of(broker, lake, self.image, topic).obstacle(TableWork::Arrange) {
             return Some(mark.reason());
         }
 
@@ -134,7 +134,7 @@ impl ArrangeStep<'_> {
     }
 
     /// Does the first that is needed: commit a new layout, update `<table>_log`, merge arranged files, arrange ordered ones.
-    async fn work(&mut self, metadata: &TableMetadata, files: &Files) -> Result<WorkLeft, LakeError> {
+    async fn work(&mut self, metadata: &TableMetadata, files: &FilesByLayout) -> Result<WorkLeft, LakeError> {
         if let Some(why) = self.obstacle() {
             self.memory.met_obstacle = true;
             return Ok(WorkLeft::Waits(why.into()));
@@ -150,7 +150,7 @@ impl ArrangeStep<'_> {
         let Some(wanted) = wanted else { return Ok(WorkLeft::Until(i64::MAX)) };
         // Every commit makes the wanted layout the default, and gives it its ids.
         if wanted.as_ref().is_ok_and(|wanted| !metadata.has_layout(&ledger, wanted)) {
-            job.commit(Change::default()).await?;
+            job.commit(FileReplacement::default()).await?;
             return Ok(WorkLeft::More);
         }
 
@@ -174,10 +174,10 @@ impl ArrangeStep<'_> {
         let tomorrow_ms = (i64::from(today.0) + 1) * DAY_MS;
         match (wanted, files.next(now_ms, layout_config.interval_ms, &apart)) {
             (Err(why), _) => Ok(WorkLeft::Waits(why)),
-            (_, Next::At(due_ms)) if !layout_config.is_empty() => {
+            (_, NextLot::At(due_ms)) if !layout_config.is_empty() => {
                 Ok(WorkLeft::Until(due_ms.min(tomorrow_ms)))
             }
-            (_, Next::Lot(lot)) if !layout_config.is_empty() => {
+            (_, NextLot::Lot(lot)) if !layout_config.is_empty() => {
                 let spec = ledger.spec(metadata.default_spec_id).cloned().map(Arc::new);
                 let has_same_day_and_spec = |file: &&DataFile| {
                     lot.first().is_some_and(|first| first.day == file.day)
@@ -185,7 +185,7 @@ impl ArrangeStep<'_> {
                 };
                 let existing = partitions(files.arranged.iter().filter(has_same_day_and_spec));
                 let room = layout_config.partitions_max.saturating_sub(existing.len());
-                self.arrange(&lot, &Target { spec, order, existing, room }).await?;
+                self.arrange(&lot, &ArrangeTarget { spec, order, existing, room }).await?;
                 Ok(WorkLeft::More)
             }
             _ => Ok(WorkLeft::Until(tomorrow_ms)),
@@ -193,7 +193,7 @@ impl ArrangeStep<'_> {
     }
 
     /// Brings `<table>_log` one step closer to what is needed. Returns false if it is that already.
-    async fn update_log_table(&self, files: &Files) -> Result<bool, LakeError> {
+    async fn update_log_table(&self, files: &FilesByLayout) -> Result<bool, LakeError> {
         if logs_all(self.image, self.config) {
             let Some(day) = files.unlogged_days().first().copied() else { return Ok(false) };
             self.job.restore_order(self.table, files, day).await?;
@@ -203,7 +203,8 @@ impl ArrangeStep<'_> {
         // Only the oldest day, so that few footers are read.
         let oldest = files.log.iter().map(|file| file.day).min();
         let candidates = files.log.iter().filter(|file| {
-            Some(file.day) == oldest || FileName::parse(&file.path).is_some_and(|name| !name.is_shared())
+            Some(file.day) == oldest
+                || OrderedFileName::parse(&file.path).is_some_and(|name| !name.is_shared())
         });
         let FilesByDemand { unread, unread_ends, .. } =
             self.split_by_demand(candidates.cloned().collect()).await?;
@@ -211,7 +212,7 @@ impl ArrangeStep<'_> {
             return Ok(false);
         }
 
-        self.commit(Change::of(Vec::new(), uris(&unread)), unread_ends).await?;
+        self.commit(FileReplacement::of(Vec::new(), uris(&unread)), unread_ends).await?;
         Ok(true)
     }
 
@@ -223,8 +224,10 @@ impl ArrangeStep<'_> {
 
         let mut split = FilesByDemand::default();
         for file in files {
-            let ranges = match FileName::parse(&file.path).filter(|name| !name.is_shared()) {
-                Some(FileName { partition, base, end, .. }) => vec![Span { partition, base, end, rows: 0 }],
+            let ranges = match OrderedFileName::parse(&file.path).filter(|name| !name.is_shared()) {
+                Some(OrderedFileName { partition, base, end, .. }) => {
+                    vec![PartitionSpan { partition, base, end, rows: 0 }]
+                }
                 // Consumers may read every offset, so the footer need not be fetched.
                 None if cold.partitions.iter().all(|partition| partition.first == 0) => {
                     split.still_read.push(file);
@@ -247,12 +250,16 @@ impl ArrangeStep<'_> {
     }
 
     /// Writes the rows of `inputs` in the target's layout. `None` if an input is damaged; later steps leave that file alone.
-    async fn rewrite(&mut self, inputs: &[DataFile], target: &Target) -> Result<Option<Arranged>, LakeError> {
+    async fn rewrite(
+        &mut self,
+        inputs: &[DataFile],
+        target: &ArrangeTarget,
+    ) -> Result<Option<ArrangeOutcome>, LakeError> {
         let columns = columns::of_table(self.table);
         match arrange::arrange(self.job.work(&self.table.location, &columns), inputs, target).await {
             Ok(done) => Ok(Some(done)),
-            Err(Failure { why, input: None }) => Err(why),
-            Err(Failure { why, input: Some(uri) }) => {
+            Err(ArrangeFailure { why, input: None }) => Err(why),
+            Err(ArrangeFailure { why, input: Some(uri) }) => {
                 // An unreadable file is no damage if the table no longer lists it.
                 let current =
                     self.job.broker.metadata.image().lake.get(&self.job.topic).cloned().unwrap_or_default();
@@ -272,8 +279,10 @@ impl ArrangeStep<'_> {
     }
 
     /// Replaces ordered files with arranged ones, and copies those that are still read by offset to `<table>_log`.
-    async fn arrange(&mut self, lot: &[DataFile], target: &Target) -> Result<(), LakeError> {
-        let Some(Arranged { taken, mut files }) = self.rewrite(lot, target).await? else { return Ok(()) };
+    async fn arrange(&mut self, lot: &[DataFile], target: &ArrangeTarget) -> Result<(), LakeError> {
+        let Some(ArrangeOutcome { taken, mut files }) = self.rewrite(lot, target).await? else {
+            return Ok(());
+        };
         let remove = uris(&taken);
         let split = if logs_all(self.image, self.config) {
             FilesByDemand { still_read: taken, ..FilesByDemand::default() }
@@ -287,31 +296,37 @@ impl ArrangeStep<'_> {
             files.extend(arrange::copy_bare(self.job.work(&location, &columns), &split.still_read).await?);
         }
 
-        self.commit(Change::of(files, remove), split.unread_ends).await
+        self.commit(FileReplacement::of(files, remove), split.unread_ends).await
     }
 
     /// Compacts arranged files within the partitions that they have.
     async fn merge(
         &mut self,
         inputs: &[DataFile],
-        ledger: &Ledger,
+        ledger: &LayoutLedger,
         order: SortOrder,
     ) -> Result<(), LakeError> {
         let spec = inputs.first().and_then(|first| ledger.spec(plan::spec_id(first))).cloned().map(Arc::new);
-        let target = Target { spec, order, existing: partitions(inputs.iter()), room: 0 };
-        let Some(Arranged { taken, files }) = self.rewrite(inputs, &target).await? else { return Ok(()) };
+        let target = ArrangeTarget { spec, order, existing: partitions(inputs.iter()), room: 0 };
+        let Some(ArrangeOutcome { taken, files }) = self.rewrite(inputs, &target).await? else {
+            return Ok(());
+        };
 
         // The others of their partitions were decoded otherwise, and the next step merges those.
         if files.len() >= taken.len() {
             self.memory.apart.extend(taken.into_iter().map(|file| (file.path, None)));
             return Ok(());
         }
-        self.commit(Change::of(files, uris(&taken)), BTreeMap::new()).await
+        self.commit(FileReplacement::of(files, uris(&taken)), BTreeMap::new()).await
     }
 
     /// Commits a change that gives up the ordered files below `unread_ends`.
     /// Raft refuses it if the topic has become cold since the step began, because then it lacks the copies.
-    async fn commit(&self, change: Change, unread_ends: BTreeMap<i32, i64>) -> Result<(), LakeError> {
+    async fn commit(
+        &self,
+        change: FileReplacement,
+        unread_ends: BTreeMap<i32, i64>,
+    ) -> Result<(), LakeError> {
         let unordered = Some(unread_ends.into_iter().collect());
         let checked = self.cold().map(|_| Checked { unordered, ..Checked::default() });
         let since =
@@ -331,7 +346,7 @@ impl ArrangeStep<'_> {
 /// The distinct Iceberg partitions of these files.
 fn partitions<'a>(
     files: impl Iterator<Item = &'a DataFile>,
-) -> BTreeSet<Vec<tiering::iceberg::transform::Value<'static>>> {
+) -> BTreeSet<Vec<tiering::iceberg::transform::Datum<'static>>> {
     files.filter_map(|file| Some(file.partition.as_ref()?.values.clone())).collect()
 }
 

@@ -8,16 +8,16 @@
 
 use super::{ColdTables, IndexedTable, is_expired, random_for_file_name};
 use crate::table::files::{self, bound, named};
-use crate::table::job::{Change, TableJob};
-use crate::table::logs::{self, Log};
+use crate::table::job::{FileReplacement, TableJob};
+use crate::table::logs::{self, SourceLog};
 use crate::table::record;
 use lipno_broker::topics::TopicEntry;
 use metadata::{ColdChange, ColdPartition, ColdTopic, Command, First, LakeTable, Proven};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Refused, Retry};
-use tiering::cold::{self, Compared, Entry, Files, Piece};
-use tiering::write::shared::Span;
+use tiering::cold::{self, ColdFileCache, ColdFileEntry, ComparedLog, FilePiece};
+use tiering::write::shared::PartitionSpan;
 use tiering::{arrange, schema};
 
 /// About the bytes of files that one round proves.
@@ -34,9 +34,9 @@ enum ProofPurpose {
 }
 
 struct ChosenFile {
-    entry: Arc<Entry>,
+    entry: Arc<ColdFileEntry>,
     /// The ranges of its new footer, if it needs one.
-    new_spans: Option<Vec<Span>>,
+    new_spans: Option<Vec<PartitionSpan>>,
 }
 
 /// What one round proves of a partition.
@@ -56,7 +56,7 @@ struct BackwardWalk {
 struct ProofRound<'a> {
     job: &'a TableJob<'a>,
     indexed: Arc<IndexedTable>,
-    files: Files,
+    files: ColdFileCache,
     /// Below these offsets the table lacks records.
     floors: BTreeMap<i32, i64>,
     /// The files to prove, by path.
@@ -92,7 +92,7 @@ pub(super) async fn round(
     let mut round = ProofRound {
         job,
         indexed,
-        files: Files::default(),
+        files: ColdFileCache::default(),
         floors,
         chosen: BTreeMap::new(),
         chosen_bytes: 0,
@@ -183,7 +183,7 @@ impl ProofRound<'_> {
     async fn plan(
         &mut self,
         topic: &TopicEntry,
-        log: &Log,
+        log: &SourceLog,
         cold_partition: &ColdPartition,
         wants_history: bool,
     ) -> Result<Option<PlannedStep>, LakeError> {
@@ -243,7 +243,7 @@ impl ProofRound<'_> {
         &mut self,
         partition: i32,
         cold_partition: &ColdPartition,
-        pieces: &[Piece],
+        pieces: &[FilePiece],
         target: i64,
         is_in_log: bool,
     ) -> Result<BackwardWalk, LakeError> {
@@ -298,7 +298,7 @@ impl ProofRound<'_> {
     async fn seal_chosen_files(&self) -> Result<(), LakeError> {
         let job = self.job;
         let store = &*job.store;
-        let mut change = Change::default();
+        let mut change = FileReplacement::default();
 
         for ChosenFile { entry, new_spans } in self.chosen.values() {
             let Some(spans) = new_spans else {
@@ -323,7 +323,7 @@ impl ProofRound<'_> {
     async fn compare_with_logs(
         &self,
         tables: &ColdTables,
-        steps: &mut [(&Log, Proven)],
+        steps: &mut [(&SourceLog, Proven)],
     ) -> Result<(), LakeError> {
         let job = self.job;
         let store = &*job.store;
@@ -341,8 +341,11 @@ impl ProofRound<'_> {
             let mut pieces = indexed.index.pieces(store, &self.files, step.partition, &|_| true).await?;
             pieces.retain(|piece| piece.span.base < offsets.end && offsets.start < piece.span.end);
             let read = |from| log.chunk_at(from, committed);
-            let log =
-                Compared { offsets: offsets.start..offsets.end.min(committed), read: &read, has_lost: true };
+            let log = ComparedLog {
+                offsets: offsets.start..offsets.end.min(committed),
+                read: &read,
+                has_lost: true,
+            };
 
             let proven = cold::prove(store, &self.files, &pieces, log, job.stop).await;
             let proven = proven.map_err(|error| match error {

@@ -4,26 +4,26 @@
 //! that a read has failed on are looked at.
 
 use super::{ColdTables, random_for_file_name};
-use crate::table::checks::Fresh;
+use crate::table::checks::UncommittedFiles;
 use crate::table::files::data_files;
-use crate::table::job::{Change, TableJob};
+use crate::table::job::{FileReplacement, TableJob};
 use crate::table::loss::{self, with_advice};
 use crate::table::shaper::TableColumns;
-use crate::table::state::lost::Harm;
+use crate::table::state::lost::TableDamage;
 use crate::table::{columns, logs};
 use lipno_broker::topics::TopicEntry;
 use metadata::Checked;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Stopped};
-use tiering::cold::{Entry, File};
+use tiering::cold::{ColdFile, ColdFileEntry};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
-use tiering::write::convert::{Range, convert};
+use tiering::write::convert::{ConversionRange, convert};
 
 /// Reads a file against its checksums, at most `rate` bytes a second.
-async fn scan(job: &TableJob<'_>, entry: &Entry, rate: Option<u64>) -> Result<(), LakeError> {
-    let file = File::open(&job.store, entry).await?;
+async fn scan(job: &TableJob<'_>, entry: &ColdFileEntry, rate: Option<u64>) -> Result<(), LakeError> {
+    let file = ColdFile::open(&job.store, entry).await?;
     let mut position = 0;
 
     while let Some(next) = file.scan(&job.store, position).await? {
@@ -46,8 +46,8 @@ pub(super) async fn check_files(
 ) -> Result<(), LakeError> {
     let Some(table) = job.broker.metadata.image().lake.get(&job.topic).cloned() else { return Ok(()) };
     let files = data_files(&job.store, &table).await?;
-    let mut entries: Vec<(Entry, &DataFile)> =
-        files.iter().filter_map(|file| Some((Entry::of(&job.store, file, None)?, file))).collect();
+    let mut entries: Vec<(ColdFileEntry, &DataFile)> =
+        files.iter().filter_map(|file| Some((ColdFileEntry::of(&job.store, file, None)?, file))).collect();
     tables.with_troubles(job.topic, |troubles| {
         troubles.damaged.retain(|path, _| entries.iter().any(|(entry, _)| entry.path == *path))
     });
@@ -77,7 +77,7 @@ pub(super) async fn check_files(
                 let text = format!("{why}, and it cannot be written again: {e}");
                 let text = with_advice(&job.broker.metadata.image(), job.topic, &text);
                 let is_given_up = loss::is_given_up(&job.broker.metadata.image(), job.topic, file);
-                let harm = Harm { why: text.clone(), is_given_up };
+                let harm = TableDamage { why: text.clone(), is_given_up };
                 let before = tables
                     .with_troubles(job.topic, |troubles| troubles.damaged.insert(entry.path.clone(), harm));
                 if before.is_none() {
@@ -89,7 +89,7 @@ pub(super) async fn check_files(
     Ok(())
 }
 
-fn check_log_has(log: &logs::Log, from: i64) -> Result<(), LakeError> {
+fn check_log_has(log: &logs::SourceLog, from: i64) -> Result<(), LakeError> {
     const LACKS: &str = "the log no longer has its records. Put it back from a backup or an earlier version";
     if log.unbroken_from() <= from { Ok(()) } else { Err(Refused(LACKS.into())) }
 }
@@ -104,7 +104,7 @@ fn append_time_ms(bounds: &BTreeMap<i32, Vec<u8>>) -> Option<i64> {
 async fn rewrite(
     job: &TableJob<'_>,
     topic: &TopicEntry,
-    entry: &Entry,
+    entry: &ColdFileEntry,
     file: &DataFile,
 ) -> Result<(), LakeError> {
     let table = job.broker.metadata.image().lake.get(&job.topic).cloned().unwrap_or_default();
@@ -126,7 +126,7 @@ async fn rewrite(
     let append_floor_ms = append_time_ms(&file.lower).unwrap_or(0);
     let last_ms = append_time_ms(&file.upper).unwrap_or(i64::MAX);
     let random = random_for_file_name(job.broker);
-    let mut range = Range {
+    let mut range = ConversionRange {
         location: table.location.clone(),
         id: log.id,
         base: name.base,
@@ -138,7 +138,7 @@ async fn rewrite(
     let read = |from| log.chunk_at(from, name.end).map(|chunk| chunk.map(|chunk| chunk.appended_by(last_ms)));
     let source = TableColumns { broker: job.broker.clone(), lake: job.lake.clone(), topic: job.topic };
     let format = columns::format_of(job.broker, job.topic);
-    let mut change = Change::default();
+    let mut change = FileReplacement::default();
 
     job.lake.schemas.search_again(job.topic);
     while range.start < name.end {
@@ -168,7 +168,9 @@ async fn rewrite(
                 .await?;
     }
 
-    Fresh::new(&job.store, &change.add).prove(name.partition, name.base..name.end, &read, job.stop).await?;
+    UncommittedFiles::new(&job.store, &change.add)
+        .prove(name.partition, name.base..name.end, &read, job.stop)
+        .await?;
     change.remove.insert(file.path.clone());
     if !job.commit_checked(change, Some(Checked::default())).await? {
         return Err(Refused("other commits were faster each time".into()));

@@ -19,7 +19,7 @@ pub(crate) mod verify;
 
 use crate::table::files::{data_files, index_of};
 use crate::table::lake::Lake;
-use crate::table::state::lost::Harm;
+use crate::table::state::lost::TableDamage;
 use lipno_broker::broker::Broker;
 use metadata::{ColdTopic, Image, LakeTable};
 use parking_lot::Mutex;
@@ -27,8 +27,8 @@ use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use tiering::LakeError;
-use tiering::cold::{Entry, Files, Index};
-use tiering::pool::Pool;
+use tiering::cold::{ColdFileCache, ColdFileEntry, ColdIndex};
+use tiering::pool::JobPool;
 use tiering::store::Store;
 use tokio::runtime::Runtime;
 
@@ -39,7 +39,7 @@ const INDEX_KEPT_MS: i64 = 60_000;
 pub(crate) struct IndexedTable {
     pub table: Arc<LakeTable>,
     pub cold: Option<Arc<ColdTopic>>,
-    pub index: Index,
+    pub index: ColdIndex,
 }
 
 #[derive(Default)]
@@ -65,7 +65,7 @@ struct TableTroubles {
     /// Why this broker keeps records that are due for release.
     release: Option<String>,
     /// By their paths, the files that could not be written again.
-    damaged: BTreeMap<String, Harm>,
+    damaged: BTreeMap<String, TableDamage>,
     /// Paths that a read has failed on.
     suspects: BTreeSet<String>,
 }
@@ -74,11 +74,11 @@ struct TableTroubles {
 pub struct ColdTables {
     lake: Arc<Lake>,
     /// Proves older files, one table at a time.
-    pub(crate) proofs: Pool,
+    pub(crate) proofs: JobPool,
     /// Scans files for damage, one table at a time.
-    pub(crate) scans: Pool,
+    pub(crate) scans: JobPool,
     indexes: Mutex<BTreeMap<TopicId, CachedIndex>>,
-    pub(crate) files: Files,
+    pub(crate) files: ColdFileCache,
     troubles: Mutex<BTreeMap<TopicId, TableTroubles>>,
     buffers: buffers::WindowBuffers,
     /// The logs that are set aside on this broker, as of the last look.
@@ -100,10 +100,10 @@ impl ColdTables {
     pub(crate) fn new(lake: &Arc<Lake>) -> ColdTables {
         ColdTables {
             lake: lake.clone(),
-            proofs: lake.pool.beside(),
-            scans: lake.pool.beside(),
+            proofs: lake.pool.side_pool(),
+            scans: lake.pool.side_pool(),
             indexes: Mutex::default(),
-            files: Files::default(),
+            files: ColdFileCache::default(),
             troubles: Mutex::default(),
             buffers: buffers::WindowBuffers::default(),
             set_aside: Mutex::default(),
@@ -180,6 +180,6 @@ fn random_for_file_name(broker: &Broker) -> u32 {
 }
 
 /// Whether a file is older than `retention_ms`. A negative retention keeps everything.
-fn is_expired(entry: &Entry, retention_ms: i64, now_ms: i64) -> bool {
+fn is_expired(entry: &ColdFileEntry, retention_ms: i64, now_ms: i64) -> bool {
     retention_ms >= 0 && now_ms.saturating_sub(entry.age_ms) > retention_ms
 }

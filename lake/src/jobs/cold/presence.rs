@@ -19,14 +19,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Damaged, Retry};
-use tiering::cold::{Files, Index, Piece};
+use tiering::cold::{ColdFileCache, ColdIndex, FilePiece};
 use tiering::store::Store;
 
 const REQUESTS_AT_ONCE: usize = 16;
 /// How long one table may take.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// What is sent to another broker, which reads it as a `service::questions::Question`.
+/// What is sent to another broker, which reads it as a `service::questions::LakeQuestion`.
 #[derive(Serialize)]
 pub(crate) enum PresenceMessage {
     Files(TopicId, Vec<PartitionRange>),
@@ -87,7 +87,7 @@ pub(crate) async fn check_here(
     let files = data_files(&store, table).await.inspect_err(|_| tables.lake.lost.suspect(topic))?;
     let index = index_of(&store, table, &files, None);
     let search =
-        FileSearch { broker, tables, store: &store, image: &image, index, footers: Files::default() };
+        FileSearch { broker, tables, store: &store, image: &image, index, footers: ColdFileCache::default() };
 
     let mut presences = Vec::new();
     for range in ranges {
@@ -101,8 +101,8 @@ struct FileSearch<'a> {
     tables: &'a ColdTables,
     store: &'a Store,
     image: &'a Image,
-    index: Index,
-    footers: Files,
+    index: ColdIndex,
+    footers: ColdFileCache,
 }
 
 impl FileSearch<'_> {
@@ -110,7 +110,7 @@ impl FileSearch<'_> {
     async fn listed_in_table(
         &self,
         range: &PartitionRange,
-        unseen: &mut Vec<Piece>,
+        unseen: &mut Vec<FilePiece>,
     ) -> Result<RangePresence, LakeError> {
         let mut end = range.offsets.start;
         let is_proven = self.image.open_cold(range.id).is_some_and(|cold| cold.proven_from <= end);
@@ -154,7 +154,7 @@ impl FileSearch<'_> {
             self.store.get_range(&piece.entry.path, piece.entry.bytes.saturating_sub(1)..piece.entry.bytes)
         }));
         let mut last_bytes = futures::stream::iter(requests).buffered(REQUESTS_AT_ONCE);
-        for Piece { entry, span } in &pieces {
+        for FilePiece { entry, span } in &pieces {
             let lack = match last_bytes.next().await.transpose()?.flatten() {
                 Some(byte) if !byte.is_empty() => continue,
                 Some(_) => format!("{} is shorter than its manifest says", entry.path),

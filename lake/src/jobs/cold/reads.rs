@@ -25,7 +25,7 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tiering::LakeError::{self, Damaged, Retry, Stopped};
-use tiering::cold::{self, Batches, Entry, Piece};
+use tiering::cold::{self, ColdFileEntry, FilePiece, RebuiltBatches};
 use tiering::store::Store;
 
 /// How long a read may take, and how long it waits for an image in which the table has its offset.
@@ -36,7 +36,7 @@ const BYTES_PER_FILE: usize = 128 << 10;
 /// The size of a window that another broker reads.
 const REMOTE_BYTES: usize = 1 << 20;
 
-/// What is sent to another broker, which reads it as a `service::questions::Question`.
+/// What is sent to another broker, which reads it as a `service::questions::LakeQuestion`.
 #[derive(Serialize)]
 pub(crate) enum ReadMessage {
     Cold(ReadQuestion),
@@ -111,7 +111,7 @@ impl Tables for ReadHook {
 
 impl ColdTables {
     fn readers(&self) -> Result<&tokio::runtime::Handle, LakeError> {
-        let runtime = self.readers.get_or_init(tiering::pool::readers).as_ref();
+        let runtime = self.readers.get_or_init(tiering::pool::reader_runtime).as_ref();
         runtime
             .map(|runtime| runtime.handle())
             .map_err(|e| Retry(format!("no thread to read tables could be started: {e}")))
@@ -259,7 +259,7 @@ impl TableReader {
 
         let image = self.image_with(id, offset).await?;
         let buffer = self.tables.buffers.take(bytes + bytes / 4);
-        let batches = tokio::sync::Mutex::new(Batches::within(offset, buffer));
+        let batches = tokio::sync::Mutex::new(RebuiltBatches::within(offset, buffer));
         let mut next_offset = offset;
         let mut bytes_read = 0;
 
@@ -301,7 +301,7 @@ impl TableReader {
         indexed: Arc<IndexedTable>,
         id: TopicPartition,
         bytes: usize,
-        batches: &tokio::sync::Mutex<Batches>,
+        batches: &tokio::sync::Mutex<RebuiltBatches>,
     ) -> Result<(), LakeError> {
         let mut batches = batches.lock().await;
         let files = &self.tables.files;
@@ -320,7 +320,7 @@ impl TableReader {
     }
 
     /// Adds the piece's offsets to an error. A damaged file is also reported to the table's owner.
-    fn piece_failed(&self, id: TopicPartition, piece: &Piece, why: LakeError) -> LakeError {
+    fn piece_failed(&self, id: TopicPartition, piece: &FilePiece, why: LakeError) -> LakeError {
         if matches!(why, Damaged(_)) {
             suspect(&self.broker, &self.tables, id.topic, &piece.entry);
         }
@@ -355,7 +355,7 @@ impl TableReader {
         since_ms: Option<i64>,
     ) -> Result<Option<Timed>, LakeError> {
         let files = &self.tables.files;
-        let may_have = |entry: &Entry| entry.newest_ms >= since_ms.unwrap_or(0);
+        let may_have = |entry: &ColdFileEntry| entry.newest_ms >= since_ms.unwrap_or(0);
         let (mut pieces, lost) = match indexed.index.pieces(&store, files, id.partition.0, &may_have).await {
             // A lost shared file does not matter if the record comes before its offsets.
             Err(Damaged(_)) if since_ms.is_some() => {
@@ -406,7 +406,7 @@ impl TableReader {
         indexed: &IndexedTable,
         id: TopicPartition,
         offsets: &Range<i64>,
-    ) -> Result<(Vec<Piece>, Option<LakeError>), LakeError> {
+    ) -> Result<(Vec<FilePiece>, Option<LakeError>), LakeError> {
         let image = self.broker.metadata.image();
         let mut pieces = Vec::new();
         let mut next_offset = offsets.start;
@@ -431,7 +431,7 @@ impl TableReader {
 }
 
 /// Has the table's owner check a file, and write it again if it can.
-pub(super) fn suspect(broker: &Arc<Broker>, tables: &ColdTables, topic: TopicId, entry: &Entry) {
+pub(super) fn suspect(broker: &Arc<Broker>, tables: &ColdTables, topic: TopicId, entry: &ColdFileEntry) {
     tables.lake.lost.suspect(topic);
     let broker = broker.clone();
     let path = entry.path.clone();

@@ -1,7 +1,7 @@
 //! What is on disk and what is cold, for `lipno lake status`, the console and the metrics.
 
 use super::ColdTables;
-use crate::table::no_answer::NoAnswer;
+use crate::table::no_answer::TableRequestError;
 use lipno_broker::broker::Broker;
 use lipno_broker::replicas::Replica;
 use lipno_broker::topics::TopicEntry;
@@ -117,9 +117,12 @@ pub fn unwell(broker: &Broker, tables: &ColdTables) -> Vec<String> {
 }
 
 /// Asks the table's owner to move `first` back as far as `retention.ms` and the files allow. The status shows how far it is.
-pub async fn open_history(broker: &Broker, topic: &TopicEntry) -> Result<(), NoAnswer> {
+pub async fn open_history(broker: &Broker, topic: &TopicEntry) -> Result<(), TableRequestError> {
     let not_cold = || {
-        NoAnswer::Refused(format!("topic {} is not cold: set remote.storage.enable=true first", topic.name))
+        TableRequestError::Refused(format!(
+            "topic {} is not cold: set remote.storage.enable=true first",
+            topic.name
+        ))
     };
     if !broker.metadata.image().supports(metadata::COLD_LEVEL) {
         return Err(not_cold());
@@ -128,6 +131,6 @@ pub async fn open_history(broker: &Broker, topic: &TopicEntry) -> Result<(), NoA
     match broker.metadata.propose(Command::Cold { topic: topic.id, change: ColdChange::WantHistory }).await {
         Ok(Outcome::Refused(_)) => Err(not_cold()),
         Ok(_) => Ok(()),
-        Err(e) => Err(NoAnswer::Unavailable(e.to_string())),
+        Err(e) => Err(TableRequestError::Unavailable(e.to_string())),
     }
 }

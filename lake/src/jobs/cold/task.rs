@@ -6,7 +6,7 @@
 
 use super::{ColdTables, adopt, is_expired, mend, status};
 use crate::table::job::TableJob;
-use crate::table::machine::exclusion::Work;
+use crate::table::machine::exclusion::TableWork;
 use crate::table::marks::TableMarks;
 use crate::table::removal::unproposed::JobFiles;
 use crate::table::{record, role};
@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Stopped};
-use tiering::pool::Pool;
+use tiering::pool::JobPool;
 use tokio::time::sleep;
 
 const TICK: Duration = Duration::from_millis(250);
@@ -91,7 +91,7 @@ fn set_gauges(broker: &Broker, image: &Image) {
 async fn run_on_pool(
     broker: &Arc<Broker>,
     tables: &Arc<ColdTables>,
-    pool: &Pool,
+    pool: &JobPool,
     topic: &Arc<TopicEntry>,
     work: ColdWork,
 ) -> Result<bool, LakeError> {
@@ -237,7 +237,8 @@ async fn raise_first(broker: &Broker, tables: &ColdTables, topic: &TopicEntry) -
     let image = broker.metadata.image();
     let store = tables.lake.store()?;
     let now = broker.agreed_now();
-    let may_expire = TableMarks::of(broker, &tables.lake, &image, topic.id).allow(Work::ExpireColdRecords);
+    let may_expire =
+        TableMarks::of(broker, &tables.lake, &image, topic.id).allow(TableWork::ExpireColdRecords);
     let Some(cold) = image.cold.get(&topic.id).filter(|_| may_expire && image.lake.contains_key(&topic.id))
     else {
         return Ok(());

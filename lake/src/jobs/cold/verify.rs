@@ -5,9 +5,9 @@ use lipno_broker::broker::Broker;
 use protocol::ids::TopicPartition;
 use std::collections::BTreeSet;
 use tiering::LakeError::{self, Damaged, Stopped};
-use tiering::cold::{self, Piece};
+use tiering::cold::{self, FilePiece};
 use tiering::pool::StopFlag;
-use tiering::verify::Report;
+use tiering::verify::VerifyReport;
 
 const EXAMPLES_MAX: u64 = 10;
 
@@ -17,10 +17,10 @@ pub(crate) async fn add_proven(
     broker: &Broker,
     tables: &ColdTables,
     id: TopicPartition,
-    mut report: Report,
+    mut report: VerifyReport,
     sound: &mut BTreeSet<String>,
     is_stopped: &impl Fn() -> bool,
-) -> Result<Report, LakeError> {
+) -> Result<VerifyReport, LakeError> {
     let image = broker.metadata.image();
     let store = tables.lake.store()?;
     let Some(partition) = image.open_cold(id) else { return Ok(report) };
@@ -33,7 +33,7 @@ pub(crate) async fn add_proven(
     let mut offset = partition.proven_from.max(partition.blank_to).max(partition.expired_to);
     let mut unproven = 0;
 
-    for Piece { entry, span } in pieces {
+    for FilePiece { entry, span } in pieces {
         if span.end <= offset {
             unproven += span.rows;
             continue;

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 
 /// The state tables of this broker that lack changes.
 #[derive(Default)]
-// RENAME: StateTableBacklogs
-pub struct Behind(Mutex<BTreeMap<TopicId, Backlog>>);
+pub struct StateTableBacklogs(Mutex<BTreeMap<TopicId, Backlog>>);
 
 /// How long one state table has been behind, and why.
 pub(super) struct Backlog {
@@ -17,7 +16,7 @@ pub(super) struct Backlog {
     pub error: Option<String>,
 }
 
-impl Behind {
+impl StateTableBacklogs {
     pub(crate) fn error(&self, topic: TopicId) -> Option<String> {
         self.0.lock().get(&topic)?.error.clone()
     }

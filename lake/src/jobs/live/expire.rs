@@ -11,8 +11,11 @@ use lipno_broker::broker::Broker;
 use tiering::{LakeError, layout};
 
 /// Deletes what is old enough below a table's `location`. Returns the milliseconds until the next object is due, if any is left.
-// RENAME: delete_old_objects
-pub async fn old_objects(broker: &Broker, lake: &Lake, location: &str) -> Result<Option<i64>, LakeError> {
+pub async fn delete_old_objects(
+    broker: &Broker,
+    lake: &Lake,
+    location: &str,
+) -> Result<Option<i64>, LakeError> {
     let store = lake.store()?;
     let now_ms = broker.clock.now().wall_ms;
     let prefix = layout::live_prefix(location);

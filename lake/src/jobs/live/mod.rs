@@ -13,7 +13,7 @@ mod machine;
 mod round;
 pub(crate) mod writer;
 
-pub use tiering::iceberg::live::State;
+pub use tiering::iceberg::live::LiveTableState;
 
 use crate::table::lake::Lake;
 use crate::table::names::name_of;
@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Retry};
-use tiering::pool::Pool;
+use tiering::pool::JobPool;
 use tokio::time::Instant;
 
 /// The first and the longest wait before a load tries again.
@@ -37,8 +37,7 @@ const TABLES_MAX: usize = 256;
 
 /// One of a topic's tables.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-// RENAME: TopicTableKind
-pub enum Rows {
+pub enum TopicTableKind {
     Records,
     /// Dead letters get no live files, so a load commits what is new.
     DeadLetters,
@@ -48,9 +47,9 @@ pub enum Rows {
     Log,
 }
 
-impl Rows {
+impl TopicTableKind {
     pub fn is_live(self) -> bool {
-        matches!(self, Rows::Records | Rows::DeadLetters)
+        matches!(self, TopicTableKind::Records | TopicTableKind::DeadLetters)
     }
 }
 
@@ -62,20 +61,23 @@ struct CacheEntry {
 }
 
 /// The live tables that this broker was asked for.
-// RENAME: LiveTables
-pub struct Live {
+pub struct LiveTables {
     lake: Arc<Lake>,
-    tables: Mutex<BTreeMap<(TopicId, Rows), CacheEntry>>,
-    pub(crate) pool: Arc<Pool>,
+    tables: Mutex<BTreeMap<(TopicId, TopicTableKind), CacheEntry>>,
+    pub(crate) pool: Arc<JobPool>,
 }
 
-impl Live {
-    pub(crate) fn new(lake: &Arc<Lake>, cores: usize) -> Live {
-        Live { lake: lake.clone(), tables: Mutex::default(), pool: Arc::new(Pool::awaited(cores as u32 / 2)) }
+impl LiveTables {
+    pub(crate) fn new(lake: &Arc<Lake>, cores: usize) -> LiveTables {
+        LiveTables {
+            lake: lake.clone(),
+            tables: Mutex::default(),
+            pool: Arc::new(JobPool::awaited(cores as u32 / 2)),
+        }
     }
 
     /// The cached state of a table. In a full cache, a new one evicts the least recently used that no load holds.
-    fn table(&self, id: (TopicId, Rows), now_ms: i64) -> Arc<tokio::sync::Mutex<CachedTable>> {
+    fn table(&self, id: (TopicId, TopicTableKind), now_ms: i64) -> Arc<tokio::sync::Mutex<CachedTable>> {
         let mut tables = self.tables.lock();
         if tables.len() >= TABLES_MAX && !tables.contains_key(&id) {
             let idle = tables.iter().filter(|(_, entry)| Arc::strong_count(&entry.table) == 1);
@@ -98,7 +100,7 @@ impl Live {
 
     /// Why this broker's last load of a topic's live table failed, if it did.
     pub fn error(&self, topic: TopicId) -> Option<String> {
-        self.tables.lock().get(&(topic, Rows::Records))?.error.clone()
+        self.tables.lock().get(&(topic, TopicTableKind::Records))?.error.clone()
     }
 }
 
@@ -108,7 +110,12 @@ pub fn namespace(namespace: &str) -> String {
 }
 
 /// The live table of a topic as it is now. Waits for `lake.live.wait.ms` at most; an error says what it waited for.
-pub async fn load(broker: &Arc<Broker>, live: &Live, topic: TopicId, rows: Rows) -> Result<State, LakeError> {
+pub async fn load(
+    broker: &Arc<Broker>,
+    live: &LiveTables,
+    topic: TopicId,
+    rows: TopicTableKind,
+) -> Result<LiveTableState, LakeError> {
     let began = Instant::now();
     let wait_ms = broker.config.lake.live_wait_ms;
     let until = began + Duration::from_millis(wait_ms);
@@ -154,7 +161,7 @@ pub async fn load(broker: &Arc<Broker>, live: &Live, topic: TopicId, rows: Rows)
 async fn keep_trying(
     round: LoadRound,
     table: Arc<tokio::sync::Mutex<CachedTable>>,
-) -> Result<State, LakeError> {
+) -> Result<LiveTableState, LakeError> {
     let mut pause = RETRY_MIN;
     loop {
         match round.run(&table).await {

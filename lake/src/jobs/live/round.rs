@@ -9,8 +9,8 @@
 //! Called by `load`, which tries again after `Retry` and `Conflict`.
 
 use super::machine::{CommittedVersion, LiveMachine, LoadPlan, REUSE_MS, ReadableRange};
-use super::writer::{self, ConversionOutcome, LiveMessage, Question, UnstoredObject};
-use super::{Rows, State};
+use super::writer::{self, ConversionOutcome, LiveMessage, LiveQuestion, UnstoredObject};
+use super::{LiveTableState, TopicTableKind};
 use crate::table::commit::objects;
 use crate::table::lake::Lake;
 use crate::table::names::{snapshot_id, uuid_text};
@@ -29,12 +29,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
 use tiering::columns::{Columns, Format};
-use tiering::iceberg::commit::Base;
-use tiering::iceberg::live::{self, Addition};
+use tiering::iceberg::commit::CommitBase;
+use tiering::iceberg::live::{self, LiveAddition};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::ids_in;
 use tiering::layout;
-use tiering::pool::Pool;
+use tiering::pool::JobPool;
 use tiering::store::Store;
 use tiering::write::live::Span;
 use tokio::time::Instant;
@@ -51,7 +51,7 @@ pub(super) struct CachedTable {
     machine: LiveMachine<DataFile>,
     made_for: FileSettings,
     /// The newest committed version that was read, without its history.
-    base: Option<Arc<Base>>,
+    base: Option<Arc<CommitBase>>,
     /// The last state that was given out.
     served: Option<ServedSnapshot>,
     /// The version after which an ordinary commit was asked for.
@@ -69,7 +69,7 @@ struct FileSettings {
 struct ServedSnapshot {
     made_ms: i64,
     content: SnapshotContent,
-    state: State,
+    state: LiveTableState,
 }
 
 #[derive(PartialEq)]
@@ -97,9 +97,9 @@ pub(super) struct LoadRound {
     pub broker: Arc<Broker>,
     pub lake: Arc<Lake>,
     /// Converts the new records.
-    pub pool: Arc<Pool>,
+    pub pool: Arc<JobPool>,
     pub topic: TopicId,
-    pub rows: Rows,
+    pub rows: TopicTableKind,
     pub until: Instant,
     /// What to report if the time runs out.
     pub awaited: Arc<Mutex<String>>,
@@ -126,7 +126,7 @@ impl LoadRound {
     }
 
     /// Makes one attempt to load the table with all records that consumers can read now.
-    pub async fn run(&self, table: &tokio::sync::Mutex<CachedTable>) -> Result<State, LakeError> {
+    pub async fn run(&self, table: &tokio::sync::Mutex<CachedTable>) -> Result<LiveTableState, LakeError> {
         let mut ends = self.ends().await?;
         let read_ms = self.broker.clock.mono_ms();
         let table = &mut *self.step("an earlier load of the table has not ended", table.lock()).await;
@@ -161,7 +161,7 @@ impl LoadRound {
     async fn ask<T: DeserializeOwned>(
         &self,
         to: BrokerId,
-        question: Question,
+        question: LiveQuestion,
         wait: Duration,
     ) -> Result<T, LakeError> {
         if self.broker.metadata.image().level < MOVES_LEVEL {
@@ -196,7 +196,7 @@ impl LoadRound {
             if leader == self.broker.me {
                 Ok(writer::ends(&self.broker, self.topic).await)
             } else {
-                self.ask::<PartitionEnds>(leader, Question::Ends, SOON).await
+                self.ask::<PartitionEnds>(leader, LiveQuestion::Ends, SOON).await
             }
         };
         let asked = try_join_all(leaders.into_iter().map(ends_on));
@@ -282,7 +282,7 @@ impl LoadRound {
         record: TableRecord,
         mut plan: LoadPlan<DataFile>,
         ends: &PartitionEnds,
-    ) -> Result<State, LakeError> {
+    ) -> Result<LiveTableState, LakeError> {
         if self.lake.is_drill {
             return Err(Refused(
                 "the topic has records that were written in this drill, and a drill writes no table".into(),
@@ -297,8 +297,11 @@ impl LoadRound {
         let shown: BTreeSet<i64> = base.table.current_schema().map(ids_in).into_iter().flatten().collect();
         let active = record.format.active(&record.columns);
         let is_shown = active.list().iter().all(|column| shown.contains(&column.id.into()));
-        let objects =
-            if is_shown && self.rows == Rows::Records { self.convert(&mut plan).await? } else { None };
+        let objects = if is_shown && self.rows == TopicTableKind::Records {
+            self.convert(&mut plan).await?
+        } else {
+            None
+        };
         self.check_leaders(ends)?;
 
         if let Some(objects) = objects {
@@ -353,7 +356,7 @@ impl LoadRound {
                 return writer::convert(&self.broker, &self.lake, &self.pool, self.topic, spans).await;
             }
             // Another broker stores its files before it answers.
-            let outcome = self.ask(id, Question::Convert(spans), wait).await?;
+            let outcome = self.ask(id, LiveQuestion::Convert(spans), wait).await?;
             Ok((outcome, Vec::new()))
         };
 
@@ -388,7 +391,7 @@ impl LoadRound {
                 if id == broker.me {
                     return writer::commit(&broker, topic, &to).await;
                 }
-                let question = LiveMessage::Live(topic, Question::Commit(to));
+                let question = LiveMessage::Live(topic, LiveQuestion::Commit(to));
                 if let Err(why) = ask::one::<()>(&broker, id, &question, 3 * SOON).await {
                     tracing::debug!("lake: a commit for a live table may not come: {why}");
                 }
@@ -436,7 +439,7 @@ impl LoadRound {
 
     /// The record of the table's dead letters, if it has any and this load is for them.
     fn dead_letters<'a>(&self, record: &'a TableRecord) -> Option<&'a DeadLetters> {
-        record.table.dead_letters.as_ref().filter(|_| self.rows == Rows::DeadLetters)
+        record.table.dead_letters.as_ref().filter(|_| self.rows == TopicTableKind::DeadLetters)
     }
 
     async fn store(&self, record: &TableRecord) -> Result<Arc<Store>, LakeError> {
@@ -446,12 +449,16 @@ impl LoadRound {
     }
 
     /// The committed version that the record names.
-    async fn base(&self, table: &mut CachedTable, record: &TableRecord) -> Result<Arc<Base>, LakeError> {
+    async fn base(
+        &self,
+        table: &mut CachedTable,
+        record: &TableRecord,
+    ) -> Result<Arc<CommitBase>, LakeError> {
         let dead_letters = self.dead_letters(record).map(record::as_table);
         let committed = dead_letters.as_ref().unwrap_or(&record.table);
         let store = self.store(record).await?;
         if let Some(base) = &table.base
-            && base.at == Some(store.uri(&committed.metadata))
+            && base.metadata_uri == Some(store.uri(&committed.metadata))
             && table.served.is_some()
         {
             return Ok(base.clone());
@@ -459,7 +466,7 @@ impl LoadRound {
 
         let load = objects::load(&store, &self.broker, self.topic, &committed.table, committed);
         let mut base = self.step(STORE_IS_SILENT, load).await?;
-        live::without_history(&mut base.table);
+        live::drop_history(&mut base.table);
         Ok(table.base.insert(Arc::new(base)).clone())
     }
 
@@ -470,24 +477,24 @@ impl LoadRound {
         record: &TableRecord,
         plan: LoadPlan<DataFile>,
         files: Vec<UnstoredObject>,
-    ) -> Result<State, LakeError> {
+    ) -> Result<LiveTableState, LakeError> {
         let base = self.base(table, record).await?;
         let now = self.broker.clock.now();
         if self.lake.is_drill
-            && base.table.current().is_none()
-            && let Some(location) = base.at.clone()
+            && base.table.current_snapshot().is_none()
+            && let Some(location) = base.metadata_uri.clone()
         {
             // A snapshot would need a manifest list, which a drill cannot store.
             let metadata =
                 serde_json::to_vec(&base.table).map_err(|error| Damaged(error.to_string()))?.into();
-            return Ok(State { location, metadata, objects: Vec::new() });
+            return Ok(LiveTableState { location, metadata, objects: Vec::new() });
         }
 
         let offsets = match self.rows {
-            Rows::Records if !self.lake.is_drill => plan.offsets.clone(),
+            TopicTableKind::Records if !self.lake.is_drill => plan.offsets.clone(),
             _ => base.table.offsets().unwrap_or_default(),
         };
-        let uris = base.at.iter().chain(plan.files().map(|file| &file.path)).cloned().collect();
+        let uris = base.metadata_uri.iter().chain(plan.files().map(|file| &file.path)).cloned().collect();
         let content = SnapshotContent { uris, offsets: offsets.clone() };
         if let Some(served) = &table.served
             && served.content == content
@@ -497,7 +504,7 @@ impl LoadRound {
         }
 
         let name = self.dead_letters(record).map_or(&record.table.table, |dead| &dead.table);
-        let addition = Addition {
+        let addition = LiveAddition {
             location: record.table.location.clone(),
             committed_name: format!("{}.{}", self.lake.namespace, name),
             uuid: uuid_text(&self.broker),

@@ -9,7 +9,7 @@
 
 use super::machine::{LivePart, ReadableRange};
 use crate::table::columns::format_of;
-use crate::table::lake::{FULL, Lake};
+use crate::table::lake::{DISK_FULL, Lake};
 use crate::table::names::uuid_text;
 use crate::table::progress::append_ms_before;
 use crate::table::record::has_offsets;
@@ -30,12 +30,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Refused, Retry, Stopped};
-use tiering::columns::{Change, ColumnSource, Columns, Passed, ShapeError, Tally};
+use tiering::columns::{ColumnSource, Columns, ColumnsChange, PassedPaths, PathTally, ShapeError};
 use tiering::iceberg::manifest::DataFile;
 use tiering::layout;
-use tiering::pool::{Pool, StopFlag};
+use tiering::pool::{JobPool, StopFlag};
 use tiering::write::convert::ConvertError;
-use tiering::write::live::{BYTES_MAX, Encoded, Span};
+use tiering::write::live::{EncodedLiveFile, LIVE_BYTES_MAX, Span};
 use tokio::time::Instant;
 
 /// How often a follower's high watermark is checked.
@@ -43,10 +43,10 @@ const WATERMARK_POLL: Duration = Duration::from_millis(1);
 /// How often the progress of a commit is checked.
 const COMMIT_POLL: Duration = Duration::from_millis(20);
 
-/// What is sent to another broker, which reads it as a `service::questions::Question`.
+/// What is sent to another broker, which reads it as a `service::questions::LakeQuestion`.
 #[derive(Serialize)]
 pub(crate) enum LiveMessage {
-    Live(TopicId, Question),
+    Live(TopicId, LiveQuestion),
 }
 
 /// An object that is still to be stored.
@@ -58,8 +58,7 @@ pub struct UnstoredObject {
 
 /// A question for a live table. Each variant's comment names the type of its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-// RENAME: LiveQuestion
-pub enum Question {
+pub enum LiveQuestion {
     /// The `ReadableRange` of each partition that the broker is sure to lead.
     Ends,
     /// `ConversionOutcome`, once the files are stored.
@@ -82,20 +81,20 @@ pub enum ConversionOutcome {
 pub async fn answer(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
-    pool: &Pool,
+    pool: &JobPool,
     topic: TopicId,
-    question: Question,
+    question: LiveQuestion,
 ) -> Result<(Value, Bytes), AskError> {
     match question {
-        Question::Ends => plain(ends(broker, topic).await),
-        Question::Convert(spans) => {
+        LiveQuestion::Ends => plain(ends(broker, topic).await),
+        LiveQuestion::Convert(spans) => {
             let _held = lake.held.job(topic);
             let (outcome, files) = convert(broker, lake, pool, topic, spans).await?;
             let stored = tokio::time::timeout(2 * SOON, store(broker, lake, files)).await;
             stored.map_err(|_| AskError::refused("the lake's store does not answer"))??;
             plain(outcome)
         }
-        Question::Commit(offsets) => {
+        LiveQuestion::Commit(offsets) => {
             commit(broker, topic, &offsets).await;
             plain(())
         }
@@ -145,7 +144,7 @@ pub async fn commit(broker: &Broker, topic: TopicId, offsets: &[(i32, i64)]) {
 /// Stores objects at once. They are not synced, because no broker gives them out after a crash.
 pub async fn store(broker: &Broker, lake: &Lake, objects: Vec<UnstoredObject>) -> Result<(), LakeError> {
     if !objects.is_empty() && lake.must_pause() {
-        return Err(Refused(FULL.into()));
+        return Err(Refused(DISK_FULL.into()));
     }
 
     let store = lake.store()?;
@@ -192,7 +191,7 @@ async fn wait_until_readable(replica: &Replica, span: &Span, until: Instant) -> 
 pub async fn convert(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
-    pool: &Pool,
+    pool: &JobPool,
     topic: TopicId,
     mut spans: Vec<Span>,
 ) -> Result<(ConversionOutcome, Vec<UnstoredObject>), LakeError> {
@@ -237,7 +236,7 @@ pub async fn convert(
 
     let mut files = Vec::with_capacity(encoded.len());
     let mut unstored = Vec::with_capacity(encoded.len());
-    for Encoded { file, parts } in encoded {
+    for EncodedLiveFile { file, parts } in encoded {
         let path = layout::live_object(&table.location, &uuid_text(broker), ".parquet");
         files.push(DataFile { path: store.uri(&path), ..file });
         unstored.push(UnstoredObject { path, parts });
@@ -258,14 +257,14 @@ async fn encode(
     replicas: &[Arc<Replica>],
     spans: &mut [Span],
     stop: &StopFlag,
-) -> Result<Option<Vec<Encoded>>, LakeError> {
+) -> Result<Option<Vec<EncodedLiveFile>>, LakeError> {
     let mut bytes = 0;
     for (replica, span) in replicas.iter().zip(&mut *spans) {
         // A read error is reported by the conversion.
-        bytes += replica.reader().available(span.start, span.end, BYTES_MAX + 1).unwrap_or(0);
+        bytes += replica.reader().available(span.start, span.end, LIVE_BYTES_MAX + 1).unwrap_or(0);
         span.append_ms = span.append_ms.or_else(|| Some(append_ms_before(replica, span.start)));
     }
-    if bytes > BYTES_MAX {
+    if bytes > LIVE_BYTES_MAX {
         return Ok(None);
     }
 
@@ -294,17 +293,17 @@ struct FrozenColumns {
     table: TableColumns,
     columns: Columns,
     /// The paths that have got no column.
-    passed: Passed,
+    passed: PassedPaths,
     /// A copy, because the commit of these rows counts them again.
-    tally: Arc<Mutex<Tally>>,
+    tally: Arc<Mutex<PathTally>>,
 }
 
 impl ColumnSource for FrozenColumns {
-    fn columns(&self) -> (Columns, Passed) {
+    fn columns(&self) -> (Columns, PassedPaths) {
         (self.columns.clone(), self.passed.clone())
     }
 
-    fn tally(&self) -> Arc<Mutex<Tally>> {
+    fn tally(&self) -> Arc<Mutex<PathTally>> {
         self.tally.clone()
     }
 
@@ -319,9 +318,9 @@ impl ColumnSource for FrozenColumns {
     async fn add(
         &self,
         _have: usize,
-        change: Change,
-        passed: &Passed,
-    ) -> Result<(Columns, Passed), LakeError> {
+        change: ColumnsChange,
+        passed: &PassedPaths,
+    ) -> Result<(Columns, PassedPaths), LakeError> {
         let is_unchanged = change.new.is_empty() && change.left_out.is_empty() && change.sorts.is_empty();
         if !is_unchanged {
             return Err(Conflict("the records need other columns".into()));

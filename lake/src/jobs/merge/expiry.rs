@@ -1,14 +1,14 @@
 //! Chooses the files that `lake.retention.ms` removes. Pure; called by `merge`.
 
 use super::files::VersionFiles;
-use crate::table::job::Change;
+use crate::table::job::FileReplacement;
 use metadata::ColdTopic;
 use std::collections::BTreeMap;
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
-use tiering::layout::FileName;
-use tiering::rewrite::compact::Named;
-use tiering::write::shared::Span;
+use tiering::layout::OrderedFileName;
+use tiering::rewrite::compact::NamedFile;
+use tiering::write::shared::PartitionSpan;
 
 /// The append time in a file's lower or upper bounds, in microseconds: that of its oldest or its newest row.
 fn append_us(bounds: &BTreeMap<i32, Vec<u8>>) -> Option<i64> {
@@ -23,7 +23,7 @@ pub(super) fn is_older(file: &DataFile, before_us: i64) -> bool {
 
 /// Lowers the retention cutoff `before_us` to the first row of each shared file that stays. A shared file is removed only as a
 /// whole, and a partition loses rows only from its start, so all later rows must stay too.
-fn kept_from(files: &[Named], before_us: i64) -> i64 {
+fn kept_from(files: &[NamedFile], before_us: i64) -> i64 {
     let mut cutoff_us = before_us;
     loop {
         let stays = files.iter().filter(|(name, file)| name.is_shared() && !is_older(file, cutoff_us));
@@ -37,7 +37,11 @@ fn kept_from(files: &[Named], before_us: i64) -> i64 {
 
 /// Finds the files whose newest row is past the retention: the oldest files of each partition, up to an offset that no file
 /// straddles. `spans` has the ranges of shared files.
-pub(super) fn too_old(files: &VersionFiles, before_us: i64, spans: &BTreeMap<String, Vec<Span>>) -> Change {
+pub(super) fn too_old(
+    files: &VersionFiles,
+    before_us: i64,
+    spans: &BTreeMap<String, Vec<PartitionSpan>>,
+) -> FileReplacement {
     let before_us = kept_from(&files.table, before_us);
     let unshared = files.table.iter().filter(|(name, _)| !name.is_shared());
     let rows = unshared.map(|(name, file)| PartitionFile { name, file, is_dead_letters: false });
@@ -45,7 +49,7 @@ pub(super) fn too_old(files: &VersionFiles, before_us: i64, spans: &BTreeMap<Str
     let mut sorted: Vec<PartitionFile<'_>> = rows.chain(dead).collect();
     sorted.sort_by_key(|entry| (entry.name.partition, entry.name.base));
 
-    let mut change = Change::default();
+    let mut change = FileReplacement::default();
     for partition in sorted.chunk_by(|left, right| left.name.partition == right.name.partition) {
         for entry in expired_prefix(partition, before_us) {
             let remove = if entry.is_dead_letters { &mut change.dead_remove } else { &mut change.remove };
@@ -65,7 +69,7 @@ pub(super) fn too_old(files: &VersionFiles, before_us: i64, spans: &BTreeMap<Str
 
 /// A file with the rows or the dead letters of a single partition.
 struct PartitionFile<'a> {
-    name: &'a FileName,
+    name: &'a OrderedFileName,
     file: &'a DataFile,
     is_dead_letters: bool,
 }
@@ -86,7 +90,7 @@ fn expired_prefix<'a>(files: &'a [PartitionFile<'a>], before_us: i64) -> &'a [Pa
 }
 
 /// Notes that the table has no rows of the partition below `offset` after the change.
-fn raise_start(change: &mut Change, partition: i32, offset: i64) {
+fn raise_start(change: &mut FileReplacement, partition: i32, offset: i64) {
     let start = change.starts.entry(partition).or_default();
     *start = (*start).max(offset);
 }
@@ -122,7 +126,7 @@ pub(super) fn may_be_read(cold: &ColdTopic, partition: i32, end: i64) -> bool {
 pub(super) fn unread_before(
     files: &VersionFiles,
     before_us: i64,
-    spans: &BTreeMap<String, Vec<Span>>,
+    spans: &BTreeMap<String, Vec<PartitionSpan>>,
     cold: &ColdTopic,
 ) -> i64 {
     let needed = files.table.iter().filter(|(name, file)| {

@@ -1,33 +1,33 @@
 //! The files that merges and expiry choose from.
 
 use crate::table::files::named_one;
-use crate::table::job::Change;
+use crate::table::job::FileReplacement;
 use std::collections::BTreeSet;
 use tiering::iceberg::manifest::DataFile;
-use tiering::rewrite::compact::Named;
+use tiering::rewrite::compact::NamedFile;
 use tiering::store::Store;
 
 /// All files of a version of the table, and of its dead letters.
 #[derive(Default)]
 pub(super) struct VersionFiles {
     /// The files whose rows are in offset order, with those of `<table>_log`.
-    pub table: Vec<Named>,
+    pub table: Vec<NamedFile>,
     /// The files of the dead letters.
-    pub dead: Vec<Named>,
+    pub dead: Vec<NamedFile>,
     pub arranged: Vec<DataFile>,
 }
 
 impl VersionFiles {
     /// Whether all files that the change removes are still there.
-    pub fn has_inputs_of(&self, change: &Change) -> bool {
-        let has_all = |files: &[Named], removed: &BTreeSet<String>| {
+    pub fn has_inputs_of(&self, change: &FileReplacement) -> bool {
+        let has_all = |files: &[NamedFile], removed: &BTreeSet<String>| {
             files.iter().filter(|(_, file)| removed.contains(&file.path)).count() == removed.len()
         };
         has_all(&self.table, &change.remove) && has_all(&self.dead, &change.dead_remove)
     }
 
     /// The files as they will be once the change is committed.
-    pub fn after(mut self, change: &Change, store: &Store) -> VersionFiles {
+    pub fn after(mut self, change: &FileReplacement, store: &Store) -> VersionFiles {
         let kinds = [
             (&mut self.table, &change.add, &change.remove),
             (&mut self.dead, &change.dead_add, &change.dead_remove),

@@ -12,9 +12,9 @@ mod files;
 
 use crate::table::configs::{self, may_share};
 use crate::table::files::{by_kind, named, named_one};
-use crate::table::job::{Change, TableJob};
+use crate::table::job::{FileReplacement, TableJob};
 use crate::table::lake::Lake;
-use crate::table::machine::exclusion::Work;
+use crate::table::machine::exclusion::TableWork;
 use crate::table::marks::TableMarks;
 use crate::table::removal::unproposed::JobFiles;
 use crate::table::{columns, record, role};
@@ -30,7 +30,7 @@ use tiering::LakeError::{self, Stopped};
 use tiering::columns::Columns;
 use tiering::layout::{Day, location_of};
 use tiering::pool::StopFlag;
-use tiering::rewrite::compact::{CompactError, Named, merge, plan, plan_dead};
+use tiering::rewrite::compact::{CompactError, NamedFile, merge, plan, plan_dead};
 use tiering::write::shared;
 
 /// The most changes to one table in one pass, so that other tables get their turn.
@@ -38,8 +38,7 @@ const CHANGES_MAX: usize = 16;
 
 /// What was done to a table.
 #[derive(Clone, Debug, Default)]
-// RENAME: MergeOutcome
-pub struct Merged {
+pub struct MergeOutcome {
     /// How many files were merged into others.
     pub merged: u64,
     /// How many files the retention removed.
@@ -47,14 +46,13 @@ pub struct Merged {
     /// There is more to do.
     pub is_unfinished: bool,
     /// URIs of files that cannot be merged with their neighbours. The next pass skips them.
-    // RENAME: unmergeable
-    pub apart: BTreeSet<String>,
+    pub unmergeable: BTreeSet<String>,
 }
 
 /// Bytes that are merged before they are committed, because each commit adds a snapshot that the metadata keeps for a day.
 const COMMIT_BYTES: i64 = 128 << 20;
 
-/// Merges and expires files, up to `CHANGES_MAX` changes. `apart` is the `Merged::apart` of the last pass. Fails with `Stopped`
+/// Merges and expires files, up to `CHANGES_MAX` changes. `apart` is the `MergeOutcome::apart` of the last pass. Fails with `Stopped`
 /// if the broker stops.
 pub async fn merge_and_expire(
     broker: &Arc<Broker>,
@@ -62,7 +60,7 @@ pub async fn merge_and_expire(
     topic: TopicId,
     apart: BTreeSet<String>,
     stop: &StopFlag,
-) -> Result<Merged, LakeError> {
+) -> Result<MergeOutcome, LakeError> {
     let store = lake.store()?;
     let held = JobFiles::new(broker, lake, topic);
     let job = TableJob {
@@ -80,7 +78,7 @@ pub async fn merge_and_expire(
 
 /// The files that one merge turns into a single file.
 struct MergeInputs {
-    files: Vec<Named>,
+    files: Vec<NamedFile>,
     are_dead_letters: bool,
 }
 
@@ -91,10 +89,10 @@ struct Merger<'a> {
 
 impl Merger<'_> {
     /// Each step commits an expiry or does one merge. Merges are collected, and committed once they reach `COMMIT_BYTES`.
-    async fn run(&self, apart: BTreeSet<String>) -> Result<Merged, LakeError> {
+    async fn run(&self, apart: BTreeSet<String>) -> Result<MergeOutcome, LakeError> {
         let apart_before = apart.len();
-        let mut done = Merged { apart, ..Merged::default() };
-        let mut merges = Change::default();
+        let mut done = MergeOutcome { unmergeable: apart, ..MergeOutcome::default() };
+        let mut merges = FileReplacement::default();
 
         for _ in 0..CHANGES_MAX {
             let image = self.job.broker.metadata.image();
@@ -108,14 +106,14 @@ impl Merger<'_> {
             let files = self.files(table).await?;
             if !files.has_inputs_of(&merges) {
                 // A rebuild has replaced what was merged.
-                merges = Change::default();
+                merges = FileReplacement::default();
             }
 
             let marks = TableMarks::of(self.job.broker, self.job.lake, &image, self.job.topic);
-            let may_expire = merges.is_empty() && marks.allow(Work::ExpireRows);
+            let may_expire = merges.is_empty() && marks.allow(TableWork::ExpireRows);
             let expired = match self.retention_ms().filter(|_| may_expire) {
                 Some(ms) => self.expired(&files, now_ms.saturating_sub(ms).saturating_mul(1000)).await?,
-                None => Change::default(),
+                None => FileReplacement::default(),
             };
             let expired_count = (expired.remove.len() + expired.dead_remove.len()) as u64;
             if expired_count > 0 && self.state_table_has_read(table, &expired) {
@@ -127,7 +125,7 @@ impl Merger<'_> {
             }
 
             let files = files.after(&merges, &self.job.store);
-            let Some(inputs) = self.next_inputs(table, &marks, &files, Day::of_ms(now_ms), &done.apart)
+            let Some(inputs) = self.next_inputs(table, &marks, &files, Day::of_ms(now_ms), &done.unmergeable)
             else {
                 self.commit_merges(merges).await?;
                 return Ok(done);
@@ -135,7 +133,7 @@ impl Merger<'_> {
             match self.merge(table, &inputs).await {
                 Ok(change) => {
                     done.merged += (change.remove.len() + change.dead_remove.len()) as u64;
-                    merges.and(change);
+                    merges.add_merge(change);
                     if merges.bytes() >= COMMIT_BYTES
                         && !self.commit_merges(std::mem::take(&mut merges)).await?
                     {
@@ -145,18 +143,18 @@ impl Merger<'_> {
                 Err(CompactError::Stopped) => return Err(Stopped),
                 Err(error) => {
                     // The bad file stays as it is, and the others are merged around it.
-                    done.apart.insert(self.blame_input(&table.table, &inputs, error)?);
+                    done.unmergeable.insert(self.blame_input(&table.table, &inputs, error)?);
                 }
             }
         }
 
-        let has_progressed = done.merged + done.expired > 0 || done.apart.len() > apart_before;
+        let has_progressed = done.merged + done.expired > 0 || done.unmergeable.len() > apart_before;
         done.is_unfinished = self.commit_merges(merges).await? && has_progressed;
         Ok(done)
     }
 
     /// Whether the topic's state table, if it is to have one, has read all rows that are about to expire.
-    fn state_table_has_read(&self, table: &LakeTable, expired: &Change) -> bool {
+    fn state_table_has_read(&self, table: &LakeTable, expired: &FileReplacement) -> bool {
         if !configs::wants_latest(self.job.broker, self.job.topic) {
             return true;
         }
@@ -169,7 +167,7 @@ impl Merger<'_> {
     }
 
     /// The change that removes the files past the retention.
-    async fn expired(&self, files: &VersionFiles, before_us: i64) -> Result<Change, LakeError> {
+    async fn expired(&self, files: &VersionFiles, before_us: i64) -> Result<FileReplacement, LakeError> {
         if !files.arranged.is_empty() {
             return self.expired_day(files, before_us).await;
         }
@@ -179,7 +177,7 @@ impl Merger<'_> {
             files.table.iter().filter(|(name, file)| name.is_shared() && is_older(file, before_us))
         {
             let path = self.job.store.path_of(&file.path).unwrap_or_default();
-            let file_spans = shared::spans(&self.job.store, &path).await?;
+            let file_spans = shared::read_file_spans(&self.job.store, &path).await?;
             spans.insert(file.path.clone(), file_spans);
         }
 
@@ -189,28 +187,28 @@ impl Merger<'_> {
     }
 
     /// The change that removes an arranged table's oldest day. It loses whole days, because its files share their offsets.
-    async fn expired_day(&self, files: &VersionFiles, before_us: i64) -> Result<Change, LakeError> {
+    async fn expired_day(&self, files: &VersionFiles, before_us: i64) -> Result<FileReplacement, LakeError> {
         let Some(DayFiles { rows, dead }) = oldest_day(files, before_us) else {
-            return Ok(Change::default());
+            return Ok(FileReplacement::default());
         };
         let ranges = tiering::arrange::ranges(&self.job.store, &[&rows[..], &dead].concat()).await?;
         let cold = self.job.broker.metadata.image().cold.get(&self.job.topic).cloned();
         if let Some(cold) = cold
             && ranges.iter().any(|span| may_be_read(&cold, span.partition, span.end))
         {
-            return Ok(Change::default());
+            return Ok(FileReplacement::default());
         }
 
-        Ok(Change {
+        Ok(FileReplacement {
             remove: rows.into_iter().map(|file| file.path).collect(),
             dead_remove: dead.into_iter().map(|file| file.path).collect(),
             starts: ranges.iter().map(|span| (span.partition, span.end)).collect(),
-            ..Change::default()
+            ..FileReplacement::default()
         })
     }
 
     /// Returns false if appends won, or if the inputs were rebuilt or given columns meanwhile. The next pass then merges again.
-    async fn commit_merges(&self, merges: Change) -> Result<bool, LakeError> {
+    async fn commit_merges(&self, merges: FileReplacement) -> Result<bool, LakeError> {
         if merges.is_empty() {
             return Ok(true);
         }
@@ -242,17 +240,17 @@ impl Merger<'_> {
         if self.job.lake.must_pause() {
             return None;
         }
-        if !marks.allow(Work::Merge) {
+        if !marks.allow(TableWork::Merge) {
             return None;
         }
 
-        let is_own = |(_, file): &Named| location_of(&file.path) == self.job.store.uri(&table.location);
+        let is_own = |(_, file): &NamedFile| location_of(&file.path) == self.job.store.uri(&table.location);
         let (own, copies): (Vec<_>, Vec<_>) = files.table.iter().cloned().partition(is_own);
-        let choose_from = |files: &[Named]| {
+        let choose_from = |files: &[NamedFile]| {
             shared::plan(files, today, apart, may_share(self.job.broker, self.job.topic))
                 .or_else(|| plan(files, today, apart))
         };
-        let may_merge_beside = marks.allow(Work::MergeBeside);
+        let may_merge_beside = marks.allow(TableWork::MergeBeside);
         if let Some(files) = choose_from(&own) {
             return Some(MergeInputs { files, are_dead_letters: false });
         }
@@ -285,7 +283,7 @@ impl Merger<'_> {
     }
 
     /// Merges the inputs into one stored file.
-    async fn merge(&self, table: &LakeTable, inputs: &MergeInputs) -> Result<Change, CompactError> {
+    async fn merge(&self, table: &LakeTable, inputs: &MergeInputs) -> Result<FileReplacement, CompactError> {
         let TableJob { broker, topic, stop, .. } = self.job;
         let TableJob { store, attempts, .. } = &self.job;
         let files = &inputs.files;
@@ -306,9 +304,9 @@ impl Merger<'_> {
 
         let add = vec![merged];
         if inputs.are_dead_letters {
-            Ok(Change { dead_add: add, dead_remove: remove, ..Change::default() })
+            Ok(FileReplacement { dead_add: add, dead_remove: remove, ..FileReplacement::default() })
         } else {
-            Ok(Change { add, remove, ..Change::default() })
+            Ok(FileReplacement { add, remove, ..FileReplacement::default() })
         }
     }
 
@@ -345,13 +343,14 @@ mod tests {
     use super::*;
     use tiering::iceberg::manifest::DataFile;
     use tiering::iceberg::schema::id_by_name;
-    use tiering::layout::FileName;
+    use tiering::layout::OrderedFileName;
 
     #[test]
     fn only_what_is_old_as_a_whole_goes_and_only_from_the_start() {
         let append_time = id_by_name(tiering::schema::APPEND_TIME);
         let file = |partition, base: i64, youngest: i64| {
-            let name = FileName { day: Day(0), partition, base, end: base + 10, leader_epoch: 0, random: 0 };
+            let name =
+                OrderedFileName { day: Day(0), partition, base, end: base + 10, leader_epoch: 0, random: 0 };
             let upper = [(append_time, youngest.to_le_bytes().to_vec())].into();
             (name, DataFile { path: name.path("ns/t"), upper, ..DataFile::default() })
         };
@@ -361,18 +360,18 @@ mod tests {
         let change = too_old(&files, 180, &BTreeMap::new());
         assert_eq!(change.starts, [(0, 10), (2, 15)].into(), "not behind one that stays");
         assert_eq!(change.remove.len(), 2);
-        assert_eq!(too_old(&files, 0, &BTreeMap::new()), Change::default());
+        assert_eq!(too_old(&files, 0, &BTreeMap::new()), FileReplacement::default());
     }
 
     #[test]
     fn dead_letters_go_with_the_rows_around_them() {
         let append_time = id_by_name(tiering::schema::APPEND_TIME);
         let file = |base: i64, end: i64, youngest: i64| {
-            let name = FileName { day: Day(0), partition: 0, base, end, leader_epoch: 0, random: 0 };
+            let name = OrderedFileName { day: Day(0), partition: 0, base, end, leader_epoch: 0, random: 0 };
             let upper = [(append_time, youngest.to_le_bytes().to_vec())].into();
             (name, DataFile { path: format!("{base}-{end}"), upper, ..DataFile::default() })
         };
-        let gone = |table: &[Named], dead: &[Named]| {
+        let gone = |table: &[NamedFile], dead: &[NamedFile]| {
             let change = too_old(
                 &VersionFiles { table: table.to_vec(), dead: dead.to_vec(), ..VersionFiles::default() },
                 100,
@@ -395,15 +394,19 @@ mod tests {
     #[test]
     fn merges_of_merges_are_one_change() {
         let file = |name: &str| DataFile { path: name.into(), bytes: 1, ..DataFile::default() };
-        let merge = |to: &str, of: &[&str]| Change {
+        let merge = |to: &str, of: &[&str]| FileReplacement {
             add: vec![file(to)],
             remove: of.iter().map(|name| name.to_string()).collect(),
-            ..Change::default()
+            ..FileReplacement::default()
         };
         let mut all = merge("ab", &["a", "b"]);
-        all.and(merge("cd", &["c", "d"]));
-        all.and(merge("abcd", &["ab", "cd"]));
-        all.and(Change { dead_add: vec![file("xy")], dead_remove: ["x".into()].into(), ..Change::default() });
+        all.add_merge(merge("cd", &["c", "d"]));
+        all.add_merge(merge("abcd", &["ab", "cd"]));
+        all.add_merge(FileReplacement {
+            dead_add: vec![file("xy")],
+            dead_remove: ["x".into()].into(),
+            ..FileReplacement::default()
+        });
         assert_eq!(all.add, [file("abcd")]);
         assert_eq!(all.remove, ["a", "b", "c", "d"].map(String::from).into());
         assert_eq!((all.bytes(), all.dead_add.len(), all.dead_remove.len()), (2, 1, 1));
@@ -415,7 +418,8 @@ mod tests {
     fn what_came_after_the_rows_of_a_shared_file_stays_as_long_as_that_does() {
         let append_time = id_by_name(tiering::schema::APPEND_TIME);
         let file = |partition, base: i64, oldest: i64, youngest: i64| {
-            let name = FileName { day: Day(0), partition, base, end: base + 10, leader_epoch: 0, random: 0 };
+            let name =
+                OrderedFileName { day: Day(0), partition, base, end: base + 10, leader_epoch: 0, random: 0 };
             let bound = |us: i64| [(append_time, us.to_le_bytes().to_vec())].into();
             let lower = bound(oldest);
             let upper = bound(youngest);

@@ -4,7 +4,7 @@
 //!
 //! Runs beside the loop of `task`, and before entries are removed.
 
-use super::{Kind, Outer, names};
+use super::{CatalogKind, OuterCatalog, names};
 use futures::future::join_all;
 use lipno_broker::broker::Broker;
 use lipno_broker::peer::ask::{self, SOON};
@@ -12,7 +12,7 @@ use metadata::lake::owners;
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
-/// What is sent to another broker, which reads it as a `service::questions::Question`.
+/// What is sent to another broker, which reads it as a `service::questions::LakeQuestion`.
 #[derive(Serialize)]
 pub(crate) enum PublishMessage {
     Publishing,
@@ -20,18 +20,17 @@ pub(crate) enum PublishMessage {
 
 /// What a broker's configs say about publishing.
 #[derive(Debug, Serialize, Deserialize)]
-// RENAME: PublishSettings
-pub struct Configured {
+pub struct PublishSettings {
     /// The broker's outer catalogs, by their names in messages.
     places: Vec<String>,
     /// The broker's `lake.publish`.
     by_default: bool,
 }
 
-impl Configured {
-    pub fn of(broker: &Broker) -> Configured {
-        let places = Kind::all(&broker.config.lake).map(|(_, place)| place).collect();
-        Configured { places, by_default: names::by_default(broker) }
+impl PublishSettings {
+    pub fn of(broker: &Broker) -> PublishSettings {
+        let places = CatalogKind::all(&broker.config.lake).map(|(_, place)| place).collect();
+        PublishSettings { places, by_default: names::by_default(broker) }
     }
 }
 
@@ -48,11 +47,11 @@ pub(super) struct ConfigDisagreement {
 
 impl ConfigDisagreement {
     /// Asks all other writers for their configs, and compares them with this broker's.
-    pub async fn find(broker: &Broker, outer: &Outer) -> ConfigDisagreement {
+    pub async fn find(broker: &Broker, outer: &OuterCatalog) -> ConfigDisagreement {
         let others: Vec<BrokerId> =
             owners::writers(&broker.metadata.image()).filter(|id| *id != broker.me).collect();
         let ask =
-            async |id| (id, ask::one::<Configured>(broker, id, &PublishMessage::Publishing, SOON).await);
+            async |id| (id, ask::one::<PublishSettings>(broker, id, &PublishMessage::Publishing, SOON).await);
 
         let mut disagreement = ConfigDisagreement::default();
         for (id, theirs) in join_all(others.into_iter().map(ask)).await {

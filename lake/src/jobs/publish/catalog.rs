@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError;
 use tiering::iceberg::metadata::TableMetadata;
-use tiering::store::{Call, Calls, Reply, Store};
+use tiering::store::{ServiceCall, ServiceClient, ServiceReply, Store};
 use tokio::time::Instant;
 
 /// The most characters of a catalog's message that are kept.
@@ -61,7 +61,7 @@ pub trait Catalog {
 /// One broker's rate-limited connection to one catalog, with what tells this cluster's entries from others'.
 pub struct CatalogConnection {
     pub store: Arc<Store>,
-    pub calls: Arc<Calls>,
+    pub calls: Arc<ServiceClient>,
     pub cluster_id: String,
     /// The clusters that this one was restored from. Their entries are its own.
     pub former_clusters: Vec<String>,
@@ -75,7 +75,7 @@ pub struct CatalogConnection {
 }
 
 impl CatalogConnection {
-    pub fn new(store: Arc<Store>, calls: Arc<Calls>, image: &metadata::Image) -> CatalogConnection {
+    pub fn new(store: Arc<Store>, calls: Arc<ServiceClient>, image: &metadata::Image) -> CatalogConnection {
         CatalogConnection {
             store,
             calls,
@@ -89,7 +89,7 @@ impl CatalogConnection {
     }
 
     /// Sends a call once its turn has come.
-    pub async fn send(&self, call: Call<'_>) -> Result<Reply, LakeError> {
+    pub async fn send(&self, call: ServiceCall<'_>) -> Result<ServiceReply, LakeError> {
         let now_ms = i64::try_from(self.began.elapsed().as_millis()).unwrap_or(i64::MAX);
         let turn_ms = self.pace.borrow_mut().turn(now_ms);
         tokio::time::sleep_until(self.began + Duration::from_millis(turn_ms.unsigned_abs())).await;
@@ -105,8 +105,7 @@ impl CatalogConnection {
 }
 
 /// A catalog's message as one line of bounded length.
-// RENAME: one_line_message
-pub fn words(text: &str) -> String {
+pub fn one_line_message(text: &str) -> String {
     // After this, AWS repeats the signed request, which has the broker's session token.
     let text = text.split("The Canonical String").next().unwrap_or_default();
     let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());

@@ -28,33 +28,32 @@ use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use tiering::orphans::sweep::Ages;
+use tiering::orphans::sweep::SweepAges;
 
 /// The protocol of an outer catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-// RENAME: CatalogKind
-pub enum Kind {
+pub enum CatalogKind {
     Glue,
     Rest,
 }
 
-impl Kind {
+impl CatalogKind {
     /// The catalog's name in metrics.
     pub fn word(self) -> &'static str {
         match self {
-            Kind::Glue => "glue",
-            Kind::Rest => "rest",
+            CatalogKind::Glue => "glue",
+            CatalogKind::Rest => "rest",
         }
     }
 
     /// The outer catalogs that these configs name, each with the words for it in messages.
-    fn all(config: &LakeConfig) -> impl Iterator<Item = (Kind, String)> {
-        let glue = config.glue.as_ref().map(|glue| (Kind::Glue, format!("Glue database {}", glue.database)));
-        let rest = config
-            .rest
-            .as_ref()
-            .map(|rest| (Kind::Rest, format!("namespace {} of {}", rest.namespace.join("."), rest.url)));
+    fn all(config: &LakeConfig) -> impl Iterator<Item = (CatalogKind, String)> {
+        let glue =
+            config.glue.as_ref().map(|glue| (CatalogKind::Glue, format!("Glue database {}", glue.database)));
+        let rest = config.rest.as_ref().map(|rest| {
+            (CatalogKind::Rest, format!("namespace {} of {}", rest.namespace.join("."), rest.url))
+        });
         glue.into_iter().chain(rest)
     }
 }
@@ -68,9 +67,8 @@ struct CatalogFailure {
 }
 
 /// What this broker knows of one outer catalog.
-// RENAME: OuterCatalog
-pub struct Outer {
-    kind: Kind,
+pub struct OuterCatalog {
+    kind: CatalogKind,
     /// The catalog's name in messages, such as "Glue database shop".
     place: String,
     /// When the tables that this broker owns are published.
@@ -79,11 +77,11 @@ pub struct Outer {
     disagreement: Mutex<agreement::ConfigDisagreement>,
 }
 
-impl Outer {
-    pub(crate) fn all(config: &LakeConfig) -> Vec<Outer> {
+impl OuterCatalog {
+    pub(crate) fn all(config: &LakeConfig) -> Vec<OuterCatalog> {
         let schedule = || Mutex::new(PublishSchedule::new(config.publish_interval_ms));
-        Kind::all(config)
-            .map(|(kind, place)| Outer {
+        CatalogKind::all(config)
+            .map(|(kind, place)| OuterCatalog {
                 kind,
                 place,
                 schedule: schedule(),
@@ -95,12 +93,11 @@ impl Outer {
 }
 
 /// The URIs of the metadata files that a sweep of the table at `location` must keep. `None` if the sweep must be put off.
-// RENAME: files_to_keep
-pub(crate) fn kept(
+pub(crate) fn files_to_keep(
     broker: &Broker,
-    outers: &[Outer],
+    outers: &[OuterCatalog],
     (topic, location): (TopicId, &str),
-    ages: &Ages,
+    ages: &SweepAges,
 ) -> Option<Vec<String>> {
     let image = broker.metadata.image();
     let entries = if outers.is_empty() { Vec::new() } else { names::of_topic(broker, &image, topic) };

@@ -5,7 +5,7 @@
 //! Called by `lipno lake status`, `lipno cluster status` and the metrics.
 
 use super::machine::{EntryFailure, EntryProgress};
-use super::{Kind, Outer, names};
+use super::{CatalogKind, OuterCatalog, names};
 use lipno_broker::broker::Broker;
 use metadata::Image;
 use protocol::ids::TopicId;
@@ -18,9 +18,8 @@ const BEHIND_MS: i64 = 900_000;
 
 /// The entry of a table, or of its dead letters, in one outer catalog.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-// RENAME: CatalogEntryStatus
-pub struct Published {
-    pub catalog: Kind,
+pub struct CatalogEntryStatus {
+    pub catalog: CatalogKind,
     pub name: String,
     /// The URI of the metadata file that the entry named when it was last seen.
     pub metadata: Option<String>,
@@ -33,15 +32,15 @@ pub struct Published {
 /// An outer catalog, as the asked broker sees it.
 #[derive(Clone, Debug, Serialize)]
 pub struct CatalogStatus {
-    pub catalog: Kind,
+    pub catalog: CatalogKind,
     /// The catalog's name in messages, such as "Glue database shop".
     pub place: String,
     /// A wrong key, region or right, or why old entries cannot be removed.
     pub error: Option<String>,
 }
 
-pub fn catalogs(outers: &[Outer]) -> Vec<CatalogStatus> {
-    let error = |outer: &Outer| {
+pub fn catalogs(outers: &[OuterCatalog]) -> Vec<CatalogStatus> {
+    let error = |outer: &OuterCatalog| {
         let failure = outer.failure.lock().clone().map(|failure| failure.why);
         failure.or_else(|| outer.disagreement.lock().sentences(&outer.place).next())
     };
@@ -51,9 +50,9 @@ pub fn catalogs(outers: &[Outer]) -> Vec<CatalogStatus> {
         .collect()
 }
 
-fn entry_status(outer: &Outer, name: &str, progress: EntryProgress) -> Published {
+fn entry_status(outer: &OuterCatalog, name: &str, progress: EntryProgress) -> CatalogEntryStatus {
     let error = progress.failure.map(|failure| failure.why);
-    Published {
+    CatalogEntryStatus {
         catalog: outer.kind,
         name: name.into(),
         metadata: progress.file,
@@ -63,7 +62,12 @@ fn entry_status(outer: &Outer, name: &str, progress: EntryProgress) -> Published
 }
 
 /// The entries of a topic's tables, if this broker owns them.
-pub(crate) fn of_topic(broker: &Broker, outers: &[Outer], image: &Image, topic: TopicId) -> Vec<Published> {
+pub(crate) fn of_topic(
+    broker: &Broker,
+    outers: &[OuterCatalog],
+    image: &Image,
+    topic: TopicId,
+) -> Vec<CatalogEntryStatus> {
     if outers.is_empty() || metadata::lake::owners::owner(image, topic) != Some(broker.me) {
         return Vec::new();
     }
@@ -87,9 +91,9 @@ pub(crate) fn of_topic(broker: &Broker, outers: &[Outer], image: &Image, topic: 
 /// Adds the entries that this broker's configs call for, but of which the table's owner has said nothing.
 pub(crate) fn add_missing(
     broker: &Broker,
-    outers: &[Outer],
+    outers: &[OuterCatalog],
     (image, topic): (&Image, TopicId),
-    entries: &mut Vec<Published>,
+    entries: &mut Vec<CatalogEntryStatus>,
 ) {
     for outer in outers {
         if entries.iter().any(|entry| entry.catalog == outer.kind) {
@@ -111,8 +115,8 @@ pub(crate) fn add_missing(
 /// Collects what `pick` returns for the entry of each table that this broker owns, in each catalog.
 fn filter_map_entries<T>(
     broker: &Broker,
-    outers: &[Outer],
-    pick: impl Fn(&Outer, &str, EntryProgress) -> Option<T>,
+    outers: &[OuterCatalog],
+    pick: impl Fn(&OuterCatalog, &str, EntryProgress) -> Option<T>,
 ) -> Vec<T> {
     let now_ms = broker.clock.mono_ms();
     let mut picked = Vec::new();
@@ -125,7 +129,7 @@ fn filter_map_entries<T>(
 }
 
 /// The largest lag in one catalog among the tables that this broker owns.
-pub fn lag_ms(broker: &Broker, outers: &[Outer], kind: Kind) -> i64 {
+pub fn lag_ms(broker: &Broker, outers: &[OuterCatalog], kind: CatalogKind) -> i64 {
     let lags = filter_map_entries(broker, outers, |outer, _, progress| {
         (outer.kind == kind).then_some(progress.lag_ms)
     });
@@ -133,7 +137,7 @@ pub fn lag_ms(broker: &Broker, outers: &[Outer], kind: Kind) -> i64 {
 }
 
 /// A sentence for each entry or catalog that needs an operator.
-pub fn troubles(broker: &Broker, outers: &[Outer]) -> Vec<String> {
+pub fn troubles(broker: &Broker, outers: &[OuterCatalog]) -> Vec<String> {
     let why_slow = if broker.metadata.image().saves.is_on {
         "its commits are not saved, or the broker has too many busy tables"
     } else {
@@ -160,7 +164,7 @@ pub fn troubles(broker: &Broker, outers: &[Outer]) -> Vec<String> {
 }
 
 /// A sentence for each other broker whose configs differ.
-pub fn disagreements(outers: &[Outer]) -> Vec<String> {
+pub fn disagreements(outers: &[OuterCatalog]) -> Vec<String> {
     outers
         .iter()
         .flat_map(|outer| Vec::from_iter(outer.disagreement.lock().sentences(&outer.place)))
@@ -169,7 +173,7 @@ pub fn disagreements(outers: &[Outer]) -> Vec<String> {
 
 /// Says how many tables this broker's configs have published, and where.
 pub fn note(broker: &Broker, image: &Image) -> Option<String> {
-    let places: Vec<String> = Kind::all(&broker.config.lake).map(|(_, place)| place).collect();
+    let places: Vec<String> = CatalogKind::all(&broker.config.lake).map(|(_, place)| place).collect();
     if places.is_empty() {
         return None;
     }

@@ -14,7 +14,7 @@ use super::machine::{
 };
 use super::names::{self, PublishedTable};
 use super::rest::RestCatalog;
-use super::{CatalogFailure, Kind, Outer, strays};
+use super::{CatalogFailure, CatalogKind, OuterCatalog, strays};
 use crate::table::lake::Lake;
 use futures::StreamExt;
 use futures::future::join_all;
@@ -45,7 +45,7 @@ const TAKEN: &str =
     "the name is taken by a table outside of this lake, which stays as it is: remove or rename that one";
 
 /// Runs until it is aborted. Ends at once if no outer catalog is configured.
-pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, outers: Arc<[Outer]>) {
+pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, outers: Arc<[OuterCatalog]>) {
     if outers.is_empty() {
         return;
     }
@@ -68,20 +68,20 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, outers: Arc<[Outer]>) {
     }
 }
 
-fn cannot_start(broker: &Broker, outers: &[Outer], error: &std::io::Error) {
+fn cannot_start(broker: &Broker, outers: &[OuterCatalog], error: &std::io::Error) {
     for outer in outers {
         outer.fail(broker, &Refused(format!("its thread cannot start: {error}")));
     }
 }
 
-async fn serve(broker: &Broker, lake: &Lake, outer: &Outer) {
+async fn serve(broker: &Broker, lake: &Lake, outer: &OuterCatalog) {
     if let Err(why) = connect_and_publish(broker, lake, outer).await {
         outer.fail(broker, &why);
     }
 }
 
 /// Makes the client of one catalog, and runs its loop until the metadata stops.
-async fn connect_and_publish(broker: &Broker, lake: &Lake, outer: &Outer) -> Result<(), LakeError> {
+async fn connect_and_publish(broker: &Broker, lake: &Lake, outer: &OuterCatalog) -> Result<(), LakeError> {
     let store = lake.store()?;
     let config = &broker.config.lake;
     let calls = store.calls().ok_or_else(|| Refused("the lake is not in S3".into()))?;
@@ -89,10 +89,10 @@ async fn connect_and_publish(broker: &Broker, lake: &Lake, outer: &Outer) -> Res
     connection.namespaces.borrow_mut().insert(lake.namespace.clone());
 
     match (outer.kind, &config.glue, &config.rest) {
-        (Kind::Glue, Some(glue), _) => {
+        (CatalogKind::Glue, Some(glue), _) => {
             Publisher::run(broker, outer, &connection, GlueCatalog::new(&connection, glue)?).await
         }
-        (Kind::Rest, _, Some(rest)) => {
+        (CatalogKind::Rest, _, Some(rest)) => {
             Publisher::run(broker, outer, &connection, RestCatalog::new(broker, lake, &connection, rest))
                 .await
         }
@@ -101,7 +101,7 @@ async fn connect_and_publish(broker: &Broker, lake: &Lake, outer: &Outer) -> Res
     Ok(())
 }
 
-impl Outer {
+impl OuterCatalog {
     /// Keeps a failure that is not one table's for the status, and logs it unless it is the same as before.
     pub(super) fn fail(&self, broker: &Broker, why: &LakeError) {
         let why = why.to_string();
@@ -125,7 +125,7 @@ struct SyncedEntry {
 /// The loop of one catalog.
 pub(super) struct Publisher<'a, C> {
     pub broker: &'a Broker,
-    pub outer: &'a Outer,
+    pub outer: &'a OuterCatalog,
     pub catalog: C,
     connection: &'a CatalogConnection,
     /// The topics of all published tables of the cluster, by their entries' names, as of the last look.
@@ -141,7 +141,7 @@ pub(super) fn random(broker: &Broker) -> u64 {
 }
 
 impl<'a, C: Catalog> Publisher<'a, C> {
-    async fn run(broker: &'a Broker, outer: &'a Outer, connection: &'a CatalogConnection, catalog: C) {
+    async fn run(broker: &'a Broker, outer: &'a OuterCatalog, connection: &'a CatalogConnection, catalog: C) {
         let publisher = Publisher {
             broker,
             outer,
@@ -341,7 +341,7 @@ impl<'a, C: Catalog> Publisher<'a, C> {
 
     fn report_undone_commit(&self, name: &str, found: &LoadedEntry) {
         self.broker.metrics.lake.undid_foreign_commit();
-        let path = catalog::words(&found.location);
+        let path = catalog::one_line_message(&found.location);
         tracing::warn!(
             "lake: table {name} in {} had a version that this cluster has not committed, which is now replaced: {path}. Only \
              brokers may write these tables",

@@ -8,33 +8,33 @@
 use super::{RebuildError, RebuildJob};
 use crate::table::columns;
 use crate::table::files::{self, bound};
-use crate::table::job::{Progress, TableJob};
+use crate::table::job::{JobProgress, TableJob};
 use metadata::LakeTable;
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{self, Conflict, Damaged};
-use tiering::arrange::plan::Files;
+use tiering::arrange::plan::FilesByLayout;
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::{Day, FileName};
-use tiering::rewrite::compact::Named;
+use tiering::layout::{Day, OrderedFileName};
+use tiering::rewrite::compact::NamedFile;
 use tiering::schema::{APPEND_TIME, OFFSET, PARTITION};
-use tiering::write::shared::Span;
+use tiering::write::shared::PartitionSpan;
 
 /// What a rebuild remembers of a table's arranged files.
 #[derive(Default)]
 pub(super) struct ArrangedDays {
     /// The ranges of days by the URIs of their files, because it takes all of their footers to know them.
-    ranges: BTreeMap<Vec<String>, Vec<Span>>,
+    ranges: BTreeMap<Vec<String>, Vec<PartitionSpan>>,
     /// The URIs of the arranged files and their copies whose rows are all rebuilt when a pass ends.
     pub passed: BTreeSet<String>,
 }
 
 /// The URIs of a table's arranged files and of their copies.
-pub(super) fn uris(files: &Files) -> BTreeSet<String> {
+pub(super) fn uris(files: &FilesByLayout) -> BTreeSet<String> {
     files.arranged.iter().chain(&files.log).map(|file| file.path.clone()).collect()
 }
 
 /// Ranges that hold all rows of files whose footers cannot all be read.
-fn ranges_by_bounds(files: &[DataFile], table: &LakeTable) -> Vec<Span> {
+fn ranges_by_bounds(files: &[DataFile], table: &LakeTable) -> Vec<PartitionSpan> {
     let span_of = |(partition, committed): (&i32, &i64)| {
         let may_have_partition = |file: &&DataFile| {
             bound(&file.lower, PARTITION) <= Some((*partition).into())
@@ -50,19 +50,24 @@ fn ranges_by_bounds(files: &[DataFile], table: &LakeTable) -> Vec<Span> {
             .filter(may_have_partition)
             .map(|file| bound(&file.upper, OFFSET).unwrap_or(i64::MAX))
             .max()?;
-        Some(Span { partition: *partition, base, end: last.saturating_add(1).min(*committed), rows: 0 })
+        Some(PartitionSpan {
+            partition: *partition,
+            base,
+            end: last.saturating_add(1).min(*committed),
+            rows: 0,
+        })
     };
 
     table.offsets.iter().filter_map(span_of).filter(|span| span.base < span.end).collect()
 }
 
-impl<P: FnMut(Progress)> RebuildJob<'_, P> {
+impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     /// Entries that represent the arranged days as if they were ordered files: their copies, or else one for each range.
     pub(super) async fn stand_ins(
         &mut self,
         table: &LakeTable,
-        files: &Files,
-    ) -> Result<Vec<Named>, RebuildError> {
+        files: &FilesByLayout,
+    ) -> Result<Vec<NamedFile>, RebuildError> {
         let rest_column = columns::of_table(table).rest().map(|(_, rest)| rest.id);
         let mut stand_ins = Vec::new();
         let unlogged = files.unlogged_days();
@@ -72,8 +77,9 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
             if !unlogged.contains(&day)
                 && copies().all(|file| rest_column.is_none_or(|id| !file.value_counts.contains_key(&id)))
             {
-                stand_ins
-                    .extend(copies().filter_map(|file| Some((FileName::parse(&file.path)?, file.clone()))));
+                stand_ins.extend(
+                    copies().filter_map(|file| Some((OrderedFileName::parse(&file.path)?, file.clone()))),
+                );
                 continue;
             }
 
@@ -91,7 +97,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
             let Some(youngest) = day_files.iter().max_by_key(|file| bound(&file.upper, APPEND_TIME)) else {
                 continue;
             };
-            let name = |span: &Span| FileName {
+            let name = |span: &PartitionSpan| OrderedFileName {
                 day: Day(day),
                 partition: span.partition,
                 base: span.base,

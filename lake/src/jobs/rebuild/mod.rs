@@ -22,9 +22,9 @@ mod view;
 pub(crate) use types::rebuild;
 
 use crate::table::files::named;
-use crate::table::job::{Change, Progress, TableJob};
+use crate::table::job::{FileReplacement, JobProgress, TableJob};
 use crate::table::lake::Lake;
-use crate::table::logs::{self, Log};
+use crate::table::logs::{self, SourceLog};
 use crate::table::names::name_of;
 use crate::table::record::{accepted, rebuild_as_table};
 use crate::table::removal::unproposed::JobFiles;
@@ -40,14 +40,14 @@ use shadow::UnrecordedRanges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry, Stopped};
-use tiering::columns::{AnyColumns, Format, Shaper};
-use tiering::iceberg::commit::Base;
+use tiering::columns::{AnyColumnSource, Format, RowShaper};
+use tiering::iceberg::commit::CommitBase;
 use tiering::iceberg::manifest::DataFile;
 use tiering::pool::StopFlag;
-use tiering::rewrite::compact::{CompactError, Named};
+use tiering::rewrite::compact::{CompactError, NamedFile};
 use tiering::rewrite::retype::{RetypeError, retype};
 use tiering::store::Store;
-use tiering::write::convert::{Attempts, Converted, Range, convert};
+use tiering::write::convert::{AttemptedPaths, ConversionRange, ConvertedRange, convert};
 use tiering::write::shared::extract;
 use view::{ArrangedFiles, TableView};
 
@@ -59,8 +59,7 @@ const BEGINNINGS: usize = 5;
 
 /// The result of a rebuild.
 #[derive(Clone, Debug, Default, Serialize)]
-// RENAME: RebuildReport
-pub struct Rebuilt {
+pub struct RebuildReport {
     pub topic: String,
     pub table: String,
     /// The table's version with the new files.
@@ -108,17 +107,17 @@ struct RebuildJob<'a, P> {
     lake: &'a Arc<Lake>,
     store: Arc<Store>,
     topic: &'a Arc<TopicEntry>,
-    logs: Arc<[Log]>,
+    logs: Arc<[SourceLog]>,
     /// The writer term in which this attempt began.
     term: u64,
     format: Arc<Format>,
     /// The names of the files that this rebuild stores, which sweeps leave alone.
-    attempts: Attempts,
+    attempts: AttemptedPaths,
     stop: &'a StopFlag,
     /// The record of the shadow table, which has the new files until the swap. Its offsets include the `held` ranges.
     shadow: LakeRebuild,
     /// The shadow table's metadata after the last checkpoint.
-    base: Option<Arc<Base>>,
+    base: Option<Arc<CommitBase>>,
     held: UnrecordedRanges,
     arranged: arranged::ArrangedDays,
     /// The append time that each partition's rebuilt rows have reached.
@@ -136,14 +135,14 @@ async fn rewrite(
     topic: &Arc<TopicEntry>,
     stop: &StopFlag,
     is_stopped: impl Fn() -> bool,
-    mut progress: impl FnMut(Progress),
-) -> Result<Rebuilt, LakeError> {
+    mut progress: impl FnMut(JobProgress),
+) -> Result<RebuildReport, LakeError> {
     // Held until the end: a stored file is protected first by its held name, and later by the Raft record.
     let held = lake.held.rebuild(topic.id);
     lake.schemas.search_again(topic.id);
 
     let mut begun = 0;
-    let mut earlier_logs = Arc::<[Log]>::default();
+    let mut earlier_logs = Arc::<[SourceLog]>::default();
     loop {
         let mut found_hole = false;
         let outcome = match begin(broker, lake, topic, stop, held.names.clone(), &mut progress).await {
@@ -151,7 +150,8 @@ async fn rewrite(
                 for (log, earlier) in job.logs.iter().zip(earlier_logs.iter()) {
                     log.learn_from(earlier);
                 }
-                let known_holes = |logs: &[Log]| Vec::from_iter(logs.iter().map(Log::known_holes_end));
+                let known_holes =
+                    |logs: &[SourceLog]| Vec::from_iter(logs.iter().map(SourceLog::known_holes_end));
                 let holes_before = known_holes(&job.logs);
 
                 let outcome = job.run(&is_stopped).await;
@@ -174,7 +174,7 @@ async fn rewrite(
                 // A lost file looks like one that a merge has replaced, so find out which it is.
                 lake.lost.suspect(topic.id);
                 let table = broker.metadata.image().lake.get(&topic.id).cloned().unwrap_or_default();
-                break Err(match loss::of(&*lake.store()?, &table).await? {
+                break Err(match loss::find_loss(&*lake.store()?, &table).await? {
                     Some(loss) => Damaged(format!(
                         "{}, and the rebuild needs such a file. Restore it from a backup, run `lipno lake repair {}`, or end the \
                          rebuild with --cancel",
@@ -222,12 +222,12 @@ fn random_suffix(broker: &Broker) -> u32 {
 }
 
 /// Proposes the start of a rebuild, and makes a job for the one that the table's record then has.
-async fn begin<'a, P: FnMut(Progress)>(
+async fn begin<'a, P: FnMut(JobProgress)>(
     broker: &'a Arc<Broker>,
     lake: &'a Arc<Lake>,
     topic: &'a Arc<TopicEntry>,
     stop: &'a StopFlag,
-    attempts: Attempts,
+    attempts: AttemptedPaths,
     progress: P,
 ) -> Result<RebuildJob<'a, P>, LakeError> {
     let image = broker.metadata.image();
@@ -276,9 +276,9 @@ async fn begin<'a, P: FnMut(Progress)>(
     })
 }
 
-impl<P: FnMut(Progress)> RebuildJob<'_, P> {
+impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     /// Rebuilds all rows and swaps the files; catches up and tries again if the table has moved on meanwhile.
-    async fn run(&mut self, is_stopped: impl Fn() -> bool) -> Result<Rebuilt, RebuildError> {
+    async fn run(&mut self, is_stopped: impl Fn() -> bool) -> Result<RebuildReport, RebuildError> {
         for pass in 0..TRIES {
             self.lake.held.set_catching_up(self.topic.id, pass > 0);
             // Record the progress even after a failure.
@@ -352,7 +352,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     /// Reports progress; `partition` counts from 1.
     fn report_progress(&mut self, partition: usize) {
         let partitions = self.topic.count() as usize;
-        (self.progress)(Progress { partition, partitions, rows: self.rows });
+        (self.progress)(JobProgress { partition, partitions, rows: self.rows });
     }
 
     /// The table's newest record in the cluster's metadata.
@@ -368,7 +368,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     }
 
     /// Rebuilds one range of a partition and passes it to `keep`; returns false if none is left.
-    async fn step(&mut self, view: &TableView, log: &Log) -> Result<bool, RebuildError> {
+    async fn step(&mut self, view: &TableView, log: &SourceLog) -> Result<bool, RebuildError> {
         let partition = log.partition();
         let Some(known) = view.partitions.get(&partition) else { return Ok(false) };
 
@@ -388,7 +388,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     }
 
     /// What is to be rebuilt next in a log's partition, given the progress so far.
-    fn next_range(&self, known: &next::PartitionFiles, log: &Log) -> NextRange {
+    fn next_range(&self, known: &next::PartitionFiles, log: &SourceLog) -> NextRange {
         let rebuilt_to = self.shadow.offsets.get(&log.partition()).copied();
         let has_switched_to_log = self.shadow.log_from.contains_key(&log.partition());
         next(known, log.unbroken_from(), rebuilt_to, has_switched_to_log)
@@ -398,7 +398,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     async fn rebuild_from_log(
         &mut self,
         view: &TableView,
-        log: &Log,
+        log: &SourceLog,
         start: i64,
         to: i64,
     ) -> Result<(), RebuildError> {
@@ -416,8 +416,8 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     async fn rebuild_from_file(
         &mut self,
         view: &TableView,
-        log: &Log,
-        source: &Named,
+        log: &SourceLog,
+        source: &NamedFile,
         start: i64,
         to: i64,
     ) -> Result<(), RebuildError> {
@@ -451,14 +451,14 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     }
 
     /// Describes the conversion of the offsets [start, to) of a log's partition.
-    fn range(&self, table: &LakeTable, log: &Log, start: i64, to: i64) -> Range {
+    fn range(&self, table: &LakeTable, log: &SourceLog, start: i64, to: i64) -> ConversionRange {
         let random = random_suffix(self.broker);
         let floor = self.append_floors_ms.get(&log.partition()).copied().unwrap_or(0);
 
         // A cold table's files leave no hole, so the new one covers from where the last one ends.
         let last_end = self.cold_ends.as_ref().and_then(|ends| ends.get(&log.partition()));
         let base = last_end.map_or(start, |end| start.min(*end));
-        Range {
+        ConversionRange {
             location: table.location.clone(),
             id: log.id,
             base,
@@ -469,7 +469,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
         }
     }
 
-    fn shaper(&self) -> Shaper<AnyColumns> {
+    fn shaper(&self) -> RowShaper<AnyColumnSource> {
         let source =
             TableColumns { broker: self.broker.clone(), lake: self.lake.clone(), topic: self.topic.id };
         source.shaper_of_old_rows(self.format.clone(), self.stop)
@@ -479,10 +479,10 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     async fn read_log(
         &self,
         view: &TableView,
-        log: &Log,
+        log: &SourceLog,
         start: i64,
         to: i64,
-    ) -> Result<Option<Converted>, RebuildError> {
+    ) -> Result<Option<ConvertedRange>, RebuildError> {
         let range = self.range_of_log(view, log, start, to, log.glance(start, to)?.append_ms_before);
         let read = |from| view.chunk_at(log, from, to);
         let done = convert(&range, self.shaper(), &read, &self.store, &self.attempts, self.stop).await;
@@ -493,7 +493,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     }
 
     /// Copies a partition's rows unchanged out of a shared file that lacks the records' values.
-    async fn extract(&self, table: &LakeTable, source: &Named) -> Result<DataFile, RebuildError> {
+    async fn extract(&self, table: &LakeTable, source: &NamedFile) -> Result<DataFile, RebuildError> {
         let random = random_suffix(self.broker);
         let columns = columns::of_table(table);
         let topic = self.topic.id;
@@ -510,11 +510,11 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     async fn read_file(
         &self,
         table: &LakeTable,
-        log: &Log,
+        log: &SourceLog,
         file: &DataFile,
         start: i64,
         to: i64,
-    ) -> Result<Option<Converted>, RebuildError> {
+    ) -> Result<Option<ConvertedRange>, RebuildError> {
         let path = self
             .store
             .path_of(&file.path)
@@ -531,7 +531,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     }
 
     /// The rebuild's own files.
-    async fn files(&self) -> Result<Vec<Named>, RebuildError> {
+    async fn files(&self) -> Result<Vec<NamedFile>, RebuildError> {
         if self.shadow.metadata.is_empty() {
             return Ok(Vec::new());
         }
@@ -542,7 +542,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     async fn expired_files(
         &self,
         view: &TableView,
-        rebuilt_files: &[Named],
+        rebuilt_files: &[NamedFile],
     ) -> Result<BTreeSet<String>, RebuildError> {
         let ranges = self.split_shared(rebuilt_files.to_vec()).await?.ranges;
         let mut with_expired_rows = BTreeSet::new();
@@ -579,7 +579,7 @@ pub(crate) async fn begin_history(broker: &Arc<Broker>, lake: &Arc<Lake>, topic:
         stop,
     };
 
-    if let Err(why) = job.commit(Change::default()).await
+    if let Err(why) = job.commit(FileReplacement::default()).await
         && why != LakeError::Stopped
     {
         let table = name_of(&broker.metadata.image(), topic);

@@ -9,15 +9,15 @@
 
 use std::collections::BTreeSet;
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::FileName;
+use tiering::layout::OrderedFileName;
 
 /// A partition of a version of the table.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionFiles {
     /// Its data files, in the order of their offsets.
-    pub files: Vec<(FileName, DataFile)>,
+    pub files: Vec<(OrderedFileName, DataFile)>,
     /// Its files of dead letters, in the same order.
-    pub dead: Vec<(FileName, DataFile)>,
+    pub dead: Vec<(OrderedFileName, DataFile)>,
     /// Next offset of the table.
     pub committed: i64,
     /// First offset that `lake.retention.ms` left in the table.
@@ -40,7 +40,7 @@ pub enum NextRange {
 }
 
 /// Whether one of these files has offsets both below `offset` and from it on.
-fn any_straddles(files: &[(FileName, DataFile)], offset: i64) -> bool {
+fn any_straddles(files: &[(OrderedFileName, DataFile)], offset: i64) -> bool {
     files.iter().any(|(name, _)| name.base < offset && offset < name.end)
 }
 
@@ -111,7 +111,8 @@ pub fn exchange(
         }
     }
 
-    let is_replaced = |name: &FileName| name.end <= to && log_from.is_some_and(|from| name.base >= from);
+    let is_replaced =
+        |name: &OrderedFileName| name.end <= to && log_from.is_some_and(|from| name.base >= from);
     replaced.dead_removed =
         known.dead.iter().filter(|(name, _)| is_replaced(name)).map(|(_, file)| file.path.clone()).collect();
     Ok(replaced)
@@ -122,8 +123,8 @@ mod tests {
     use super::*;
     use tiering::layout::Day;
 
-    fn file(base: i64, end: i64) -> (FileName, DataFile) {
-        let name = FileName { day: Day(1), partition: 0, base, end, leader_epoch: 0, random: 0 };
+    fn file(base: i64, end: i64) -> (OrderedFileName, DataFile) {
+        let name = OrderedFileName { day: Day(1), partition: 0, base, end, leader_epoch: 0, random: 0 };
         (name, DataFile { path: format!("{base}-{end}"), ..DataFile::default() })
     }
 

@@ -5,24 +5,24 @@
 use super::next::{self, ReplacedFiles, SwapObstacle};
 use super::proof::ColdCoverage;
 use super::view::ArrangedFiles;
-use super::{MERGED, RebuildError, RebuildJob, Rebuilt, TableView, cancel};
-use crate::table::commit::answer::Answer;
-use crate::table::commit::propose::{Ended, propose};
-use crate::table::commit::{self, Stored, Write};
-use crate::table::job::Progress;
+use super::{MERGED, RebuildError, RebuildJob, RebuildReport, TableView, cancel};
+use crate::table::commit::answer::CommitOutcome;
+use crate::table::commit::propose::{CompletedRebuild, propose};
+use crate::table::commit::{self, StoredTableVersion, VersionInput};
+use crate::table::job::JobProgress;
 use crate::table::removal::evidence;
 use crate::table::{pauses, version_hint};
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{Refused, Retry};
 use tiering::iceberg::manifest::DataFile;
-use tiering::rewrite::compact::Named;
+use tiering::rewrite::compact::NamedFile;
 
 /// The most attempts at the commit while appends wait.
 const ATTEMPTS: usize = 4;
 
 /// How one attempt at the commit ended.
 enum SwapOutcome {
-    Done(Rebuilt),
+    Done(RebuildReport),
     /// Some files of the table have both rebuilt rows and others.
     Short,
     /// Another commit was faster.
@@ -36,7 +36,7 @@ struct AddedFiles {
     dead: Vec<DataFile>,
 }
 
-impl<P: FnMut(Progress)> RebuildJob<'_, P> {
+impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     /// The files to remove from the table, over all partitions. `None` if some of their rows are not rebuilt yet.
     fn replaced_files(
         &self,
@@ -77,7 +77,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     async fn added_files(
         &self,
         view: &TableView,
-        rebuilt_files: Vec<Named>,
+        rebuilt_files: Vec<NamedFile>,
     ) -> Result<AddedFiles, RebuildError> {
         let table_files = view.partitions.values().flat_map(|known| &known.files);
         let listed: BTreeSet<&str> = table_files.map(|(_, file)| file.path.as_str()).collect();
@@ -103,9 +103,9 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     pub(super) async fn swap(
         &mut self,
         is_stopped: &impl Fn() -> bool,
-    ) -> Result<Option<Rebuilt>, RebuildError> {
+    ) -> Result<Option<RebuildReport>, RebuildError> {
         // Make appends wait, because otherwise the swap would never win on a table with constant commits.
-        let turn = self.lake.turn(self.topic.id);
+        let turn = self.lake.commit_lock(self.topic.id);
         let _own_appends_wait = turn.write().await;
         let mut pauses = Vec::new();
 
@@ -140,7 +140,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
         removed.extend(view.arranged.iter().cloned());
         let AddedFiles { files, dead } = self.added_files(&view, rebuilt_files).await?;
 
-        let mut report = Rebuilt {
+        let mut report = RebuildReport {
             topic: self.topic.name.to_string(),
             table: view.table.table.clone(),
             version: view.table.version,
@@ -160,7 +160,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
             ColdCoverage::HasHole => return Ok(SwapOutcome::Short),
         };
         let is_cold = checked.is_some();
-        let write = Write {
+        let write = VersionInput {
             broker: self.broker.clone(),
             store: self.store.clone(),
             attempts: self.attempts.clone(),
@@ -193,11 +193,15 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     }
 
     /// Proposes the version with the new files; returns false if another commit was faster.
-    async fn propose_swap(&self, stored: Stored, kept_files: usize) -> Result<bool, RebuildError> {
+    async fn propose_swap(
+        &self,
+        stored: StoredTableVersion,
+        kept_files: usize,
+    ) -> Result<bool, RebuildError> {
         let beside = stored.beside();
-        let Stored { base, metadata, bytes, dead_letters, .. } = stored;
+        let StoredTableVersion { base, metadata, bytes, dead_letters, .. } = stored;
         let saw_all = kept_files == 0 && self.format.sees_all();
-        let ends = Some(Ended { location: self.shadow.location.clone(), saw_all });
+        let ends = Some(CompletedRebuild { location: self.shadow.location.clone(), saw_all });
         let topic = self.topic.id;
         let path = metadata.clone();
         let answer =
@@ -205,21 +209,21 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
 
         let record = self.record()?;
         match answer {
-            Answer::Conflict => return Ok(false),
-            Answer::Refused => {
+            CommitOutcome::Conflict => return Ok(false),
+            CommitOutcome::Refused => {
                 self.may_go_on(&|| false)?;
                 return Err(Refused(
                     "the commit of the new files was refused; the broker's log has the reason".into(),
                 )
                 .into());
             }
-            Answer::Unknown if record.metadata != metadata && record.rebuild.is_some() => {
+            CommitOutcome::Unknown if record.metadata != metadata && record.rebuild.is_some() => {
                 return Err(Retry(
                     "it is unknown whether the new files were committed. Run it again to continue".into(),
                 )
                 .into());
             }
-            Answer::Unknown | Answer::Done => {}
+            CommitOutcome::Unknown | CommitOutcome::Done => {}
         }
 
         if record.metadata == metadata {

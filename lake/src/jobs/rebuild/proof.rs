@@ -3,15 +3,15 @@
 //! Invariant: each new file is compared with the log or with the file that it was made from, and the files leave no hole.
 
 use super::{RebuildError, RebuildJob, TableView};
-use crate::table::checks::{self, Fresh};
-use crate::table::job::Progress;
-use crate::table::logs::Log;
+use crate::table::checks::{self, UncommittedFiles};
+use crate::table::job::JobProgress;
+use crate::table::logs::SourceLog;
 use metadata::Checked;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use tiering::iceberg::manifest::DataFile;
-use tiering::rewrite::compact::Named;
-use tiering::write::convert::Converted;
+use tiering::rewrite::compact::NamedFile;
+use tiering::write::convert::ConvertedRange;
 
 /// Whether the files after a swap would cover all offsets that consumers may read.
 pub(super) enum ColdCoverage {
@@ -22,12 +22,12 @@ pub(super) enum ColdCoverage {
     HasHole,
 }
 
-impl<P: FnMut(Progress)> RebuildJob<'_, P> {
+impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     /// The next file of a partition begins where the rebuild's last one ends, or where the table's first one begins.
     pub(super) async fn resume_ends(
         &mut self,
         view: &TableView,
-        rebuilt_files: &[Named],
+        rebuilt_files: &[NamedFile],
     ) -> Result<(), RebuildError> {
         if self.cold_ends.is_none() {
             return Ok(());
@@ -49,10 +49,14 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     }
 
     /// For a cold table, compares new files with the log that they were converted from.
-    pub(super) async fn prove_from_log(&mut self, log: &Log, done: &Converted) -> Result<(), RebuildError> {
+    pub(super) async fn prove_from_log(
+        &mut self,
+        log: &SourceLog,
+        done: &ConvertedRange,
+    ) -> Result<(), RebuildError> {
         let Some(ends) = &mut self.cold_ends else { return Ok(()) };
         let read = |from| log.chunk_at(from, done.end);
-        Fresh::new(&self.store, &done.data)
+        UncommittedFiles::new(&self.store, &done.data)
             .prove(log.partition(), done.start..done.end, &read, self.stop)
             .await?;
 
@@ -70,7 +74,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
         new: &[DataFile],
     ) -> Result<(), RebuildError> {
         let Some(ends) = &mut self.cold_ends else { return Ok(()) };
-        let after = Fresh::new(&self.store, new).pieces(partition).await?;
+        let after = UncommittedFiles::new(&self.store, new).pieces(partition).await?;
         if let Some(last) = after.last() {
             ends.insert(partition, last.span.end);
         }
@@ -83,7 +87,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
         {
             let old: Vec<DataFile> =
                 view.cold_files.iter().filter(|file| file.path == old.path).cloned().collect();
-            let before = Fresh::new(&self.store, &old).pieces(partition).await?;
+            let before = UncommittedFiles::new(&self.store, &old).pieces(partition).await?;
             tiering::cold::check_same(&self.store, &before, &after, offsets, self.stop).await?;
         }
         Ok(())

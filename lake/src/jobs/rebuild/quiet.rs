@@ -7,25 +7,25 @@
 use super::next::NextRange;
 use super::{RebuildError, RebuildJob, TableView};
 use crate::table::configs::may_share;
-use crate::table::job::Progress;
-use crate::table::logs::Log;
+use crate::table::job::JobProgress;
+use crate::table::logs::SourceLog;
 use metadata::RebuildStep;
-use tiering::write::convert::{Attempts, Range};
-use tiering::write::shared::{Many, RANGES_MIN, convert_many};
+use tiering::write::convert::{AttemptedPaths, ConversionRange};
+use tiering::write::shared::{RANGES_MIN, SharedConversion, convert_many};
 
 /// Ranges that are offered for one file.
 const RANGES_MAX: usize = 1_024;
 
 /// A partition's range that is still to be rebuilt, entirely from the log.
 struct SmallRange<'a> {
-    log: &'a Log,
+    log: &'a SourceLog,
     start: i64,
     to: i64,
     /// Append time of the record before the first range.
     before_ms: i64,
 }
 
-impl<P: FnMut(Progress)> RebuildJob<'_, P> {
+impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     /// Rebuilds as many quiet partitions as can share files.
     pub(super) async fn rebuild_quiet_partitions(
         &mut self,
@@ -50,7 +50,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     }
 
     /// A partition's next range, if it comes from the log and is small enough to share a file.
-    fn small_range<'a>(&self, view: &TableView, log: &'a Log) -> Option<SmallRange<'a>> {
+    fn small_range<'a>(&self, view: &TableView, log: &'a SourceLog) -> Option<SmallRange<'a>> {
         let known = view.partitions.get(&log.partition())?;
         let NextRange::Log { start, to } = self.next_range(known, log) else { return None };
 
@@ -65,11 +65,11 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
         view: &TableView,
         small: Vec<SmallRange<'a>>,
     ) -> Result<Vec<SmallRange<'a>>, RebuildError> {
-        let ranges: Vec<Range> = small
+        let ranges: Vec<ConversionRange> = small
             .iter()
             .map(|range| self.range_of_log(view, range.log, range.start, range.to, range.before_ms))
             .collect();
-        let attempts: Vec<Attempts> = vec![self.attempts.clone(); small.len()];
+        let attempts: Vec<AttemptedPaths> = vec![self.attempts.clone(); small.len()];
         let read = |index: usize, from| match small.get(index) {
             Some(range) => view.chunk_at(range.log, from, range.to),
             None => Ok(None),
@@ -79,7 +79,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
         let done =
             convert_many(&ranges, self.shaper(), &read, &self.store, &attempts, self.stop, now_ms).await;
         // The error will recur, and be reported, when each range gets its own file.
-        let Ok(Many { parts }) = done else { return Ok(Vec::new()) };
+        let Ok(SharedConversion { parts }) = done else { return Ok(Vec::new()) };
         // The log has turned out to lack records, so they must come from the table's files.
         if small.iter().any(|range| range.log.unbroken_from() > range.start) {
             return Ok(Vec::new());

@@ -9,15 +9,15 @@
 
 use super::{RebuildError, RebuildJob};
 use crate::table::commit::objects;
-use crate::table::job::Progress;
+use crate::table::job::JobProgress;
 use crate::table::names::uuid_text;
 use crate::table::record::{accepted, rebuild_as_table};
 use crate::table::{columns, role};
 use metadata::{Command, RebuildStep};
 use std::sync::Arc;
 use tiering::LakeError::Conflict;
-use tiering::iceberg::commit::{Addition, to_merge};
-use tiering::iceberg::expire::Retention;
+use tiering::iceberg::commit::{CommitInput, manifests_to_merge};
+use tiering::iceberg::expire::SnapshotRetention;
 use tiering::iceberg::manifest::DataFile;
 use tiering::read;
 
@@ -33,7 +33,7 @@ pub struct UnrecordedRanges {
     bytes: i64,
 }
 
-impl<P: FnMut(Progress)> RebuildJob<'_, P> {
+impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     /// Holds rebuilt ranges with all of their files, and records them once enough have accumulated.
     pub(super) async fn keep(
         &mut self,
@@ -73,11 +73,11 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
                 Arc::new(loaded.await?)
             }
         };
-        let merged = read::entries(&self.store, to_merge(&base.manifests)).await?;
+        let merged = read::entries(&self.store, manifests_to_merge(&base.manifests)).await?;
 
         let id = self.broker.fresh_uuid().0;
         let snapshot_id = i64::from_be_bytes(*id.first_chunk().unwrap_or(&[0; 8])) & i64::MAX;
-        let addition = Addition {
+        let addition = CommitInput {
             location: self.shadow.location.clone(),
             location_uri: self.store.uri(&self.shadow.location),
             version: self.shadow.version + 1,
@@ -88,9 +88,14 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
             offsets: self.shadow.offsets.clone(),
             columns: columns::of_table(&table),
             // The shadow table needs no time travel.
-            keep: Retention { all_ms: 0, min: 1, hourly_ms: 0, ..Retention::default() },
+            retention: SnapshotRetention {
+                all_ms: 0,
+                min_snapshots: 1,
+                hourly_ms: 0,
+                ..SnapshotRetention::default()
+            },
             merged,
-            ..Addition::default()
+            ..CommitInput::default()
         };
         let (metadata, next) = objects::store_all(&self.store, &self.attempts, base, addition).await?;
 

@@ -10,15 +10,15 @@
 //! Called by the rebuild.
 
 use super::{RebuildError, RebuildJob, TableView};
-use crate::table::job::Progress;
-use crate::table::logs::Log;
+use crate::table::job::JobProgress;
+use crate::table::logs::SourceLog;
 use std::collections::BTreeMap;
 use storage::LogError;
 use storage::read::Chunk;
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
-use tiering::rewrite::compact::Named;
-use tiering::write::convert::Range;
+use tiering::rewrite::compact::NamedFile;
+use tiering::write::convert::ConversionRange;
 
 /// Append time of a file's newest row.
 pub(super) fn youngest_ms(file: &DataFile) -> Option<i64> {
@@ -27,7 +27,7 @@ pub(super) fn youngest_ms(file: &DataFile) -> Option<i64> {
 }
 
 /// The `youngest_ms` of each file, by its URI.
-pub(super) fn youngest_by_uri(files: &[Named]) -> BTreeMap<String, i64> {
+pub(super) fn youngest_by_uri(files: &[NamedFile]) -> BTreeMap<String, i64> {
     files.iter().filter_map(|(_, file)| Some((file.path.clone(), youngest_ms(file)?))).collect()
 }
 
@@ -42,7 +42,7 @@ impl TableView {
     fn limits(&self, partition: i32, from: i64) -> impl Iterator<Item = AppendTimeLimit> {
         let last_ms = self.last_append_ms.get(&partition).copied();
         // Only a shared lake has `last_ms`, and only there do the old files limit the times.
-        let files: &[Named] = match self.partitions.get(&partition) {
+        let files: &[NamedFile] = match self.partitions.get(&partition) {
             Some(known) if last_ms.is_some() => &known.files,
             _ => &[],
         };
@@ -57,7 +57,7 @@ impl TableView {
     }
 
     /// The next batches in the offsets [from, to) of this version, with append times capped by `limits`.
-    pub(super) fn chunk_at(&self, log: &Log, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
+    pub(super) fn chunk_at(&self, log: &SourceLog, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
         // After an unclean election the log may have nothing of a file's offsets.
         for AppendTimeLimit { end, last_ms } in self.limits(log.partition(), from) {
             let chunk = log.chunk_at(from, end.min(to))?;
@@ -69,30 +69,30 @@ impl TableView {
     }
 }
 
-impl<P: FnMut(Progress)> RebuildJob<'_, P> {
+impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     /// A range to convert from the log. `before_ms` is the append time of the record before it.
     pub(super) fn range_of_log(
         &self,
         view: &TableView,
-        log: &Log,
+        log: &SourceLog,
         start: i64,
         to: i64,
         before_ms: i64,
-    ) -> Range {
+    ) -> ConversionRange {
         let range = self.range(&view.table, log, start, to);
         let file_limit_ms =
             view.limits(log.partition(), start).next().map_or(i64::MAX, |limit| limit.last_ms);
         let partition_limit_ms = view.last_append_ms.get(&log.partition()).copied().unwrap_or(i64::MAX);
 
         let append_floor_ms = range.append_floor_ms.max(before_ms.min(file_limit_ms)).min(partition_limit_ms);
-        Range { append_floor_ms, ..range }
+        ConversionRange { append_floor_ms, ..range }
     }
 
     /// In a shared lake, continues from the append times in the files of an earlier attempt, which may have read another replica.
     pub(super) async fn resume_times(
         &mut self,
         view: &TableView,
-        rebuilt_files: Vec<Named>,
+        rebuilt_files: Vec<NamedFile>,
     ) -> Result<(), RebuildError> {
         if view.last_append_ms.is_empty() || !self.append_floors_ms.is_empty() {
             return Ok(());

@@ -6,10 +6,10 @@
 //!
 //! Called by the HTTP API, on a low-priority thread.
 
-use super::Rebuilt;
+use super::RebuildReport;
 use crate::table::columns::{files, format_of};
 use crate::table::fill::FillOlderFiles;
-use crate::table::job::Progress;
+use crate::table::job::JobProgress;
 use crate::table::lake::Lake;
 use crate::table::role;
 use crate::table::shaper::TableColumns;
@@ -18,8 +18,8 @@ use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Damaged, Retry};
-use tiering::columns::anew::{self, Paths};
-use tiering::columns::{ColumnSource, Format, Observed};
+use tiering::columns::anew::{self, ValuePaths};
+use tiering::columns::{ColumnSource, Format, ObservedValues};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
 use tiering::pool::StopFlag;
@@ -39,8 +39,8 @@ pub(crate) async fn rebuild(
     fill_older_files: &FillOlderFiles,
     stop: &StopFlag,
     is_stopped: impl Fn() -> bool,
-    progress: impl FnMut(Progress),
-) -> Result<Rebuilt, LakeError> {
+    progress: impl FnMut(JobProgress),
+) -> Result<RebuildReport, LakeError> {
     if let Some(why) = role::unread(&broker.metadata.image(), topic.id) {
         return Err(Retry(why));
     }
@@ -73,9 +73,9 @@ async fn bytes_of(store: &Store, file: &DataFile) -> Result<Bytes, LakeError> {
 }
 
 /// The paths whose columns were written under other configs.
-async fn outdated(table: &TableColumns, format: &Format) -> Result<Paths, LakeError> {
+async fn outdated(table: &TableColumns, format: &Format) -> Result<ValuePaths, LakeError> {
     let (columns, _) = table.columns();
-    let mut paths = Paths::new();
+    let mut paths = ValuePaths::new();
     if columns.is_empty() || !format.raw || !format.sees_all() {
         return Ok(paths);
     }
@@ -92,7 +92,7 @@ async fn outdated(table: &TableColumns, format: &Format) -> Result<Paths, LakeEr
     for file in files.iter().step_by(stride) {
         // A damaged file may be the reason for the rebuild.
         if let Ok(bytes) = bytes_of(&store, file).await {
-            paths.extend(anew::outdated(format, &columns, bytes).unwrap_or_default());
+            paths.extend(anew::outdated_paths(format, &columns, bytes).unwrap_or_default());
         }
     }
     Ok(paths)
@@ -102,14 +102,14 @@ async fn outdated(table: &TableColumns, format: &Format) -> Result<Paths, LakeEr
 async fn retype(
     table: &TableColumns,
     format: &Format,
-    paths: &Paths,
+    paths: &ValuePaths,
     fill_older_files: &FillOlderFiles,
     is_stopped: impl Fn() -> bool,
 ) -> Result<(), LakeError> {
     let store = table.lake.store()?;
-    let mut observed = Observed::default();
+    let mut observed = ObservedValues::default();
     for file in files(&table.broker, &store, table.topic).await? {
-        let sorts = anew::sorts(format, paths, bytes_of(&store, &file).await?);
+        let sorts = anew::count_sorts(format, paths, bytes_of(&store, &file).await?);
         observed.add(sorts.map_err(|error| Damaged(format!("{}: {error}", file.path)))?);
         if is_stopped() {
             return Err(Retry("it was interrupted".into()));

@@ -3,15 +3,15 @@
 use super::next::PartitionFiles;
 use super::{RebuildError, RebuildJob, arranged, times};
 use crate::table::files::{self, named};
-use crate::table::job::Progress;
+use crate::table::job::JobProgress;
 use crate::table::record;
 use metadata::LakeTable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::FileName;
-use tiering::rewrite::compact::Named;
-use tiering::write::shared::{self, SharedError};
+use tiering::layout::OrderedFileName;
+use tiering::rewrite::compact::NamedFile;
+use tiering::write::shared::{self, SharedFileError};
 
 /// A version of the table, and what is known of each partition.
 pub(super) struct TableView {
@@ -38,14 +38,14 @@ pub(super) enum ArrangedFiles {
 
 /// Files, listed once for each range of offsets that they have.
 pub(super) struct FileRanges {
-    pub ranges: Vec<Named>,
+    pub ranges: Vec<NamedFile>,
     /// How many ranges each shared file has, by its URI.
     shared: BTreeMap<String, usize>,
 }
 
 /// Files by their partition, in the order of their offsets.
-fn by_partition(files: Vec<Named>) -> BTreeMap<i32, Vec<Named>> {
-    let mut partitions: BTreeMap<i32, Vec<Named>> = BTreeMap::new();
+fn by_partition(files: Vec<NamedFile>) -> BTreeMap<i32, Vec<NamedFile>> {
+    let mut partitions: BTreeMap<i32, Vec<NamedFile>> = BTreeMap::new();
     for (name, file) in files {
         partitions.entry(name.partition).or_default().push((name, file));
     }
@@ -55,7 +55,7 @@ fn by_partition(files: Vec<Named>) -> BTreeMap<i32, Vec<Named>> {
     partitions
 }
 
-impl<P: FnMut(Progress)> RebuildJob<'_, P> {
+impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     /// Reads the table's newest version.
     pub(super) async fn view(&mut self, arranged_files: ArrangedFiles) -> Result<TableView, RebuildError> {
         let image = self.broker.metadata.image();
@@ -68,10 +68,10 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
         }
 
         let listed = files::by_kind(&self.store, &table).await?;
-        let mut files: Vec<Named> = listed
+        let mut files: Vec<NamedFile> = listed
             .ordered
             .iter()
-            .filter_map(|file| Some((FileName::parse(&file.path)?, file.clone())))
+            .filter_map(|file| Some((OrderedFileName::parse(&file.path)?, file.clone())))
             .collect();
         if arranged_files == ArrangedFiles::AsStandIns {
             files.extend(self.stand_ins(&table, &listed).await?);
@@ -110,7 +110,7 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
     }
 
     /// Lists a file that several partitions share once for each of its ranges, and any other file as it is.
-    pub(super) async fn split_shared(&self, files: Vec<Named>) -> Result<FileRanges, RebuildError> {
+    pub(super) async fn split_shared(&self, files: Vec<NamedFile>) -> Result<FileRanges, RebuildError> {
         let mut ranges = Vec::with_capacity(files.len());
         let mut shared = BTreeMap::new();
         for (name, file) in files {
@@ -120,14 +120,15 @@ impl<P: FnMut(Progress)> RebuildJob<'_, P> {
             }
 
             let path = self.store.path_of(&file.path).unwrap_or_default();
-            let spans = match shared::spans(&self.store, &path).await {
-                Err(SharedError::Gone(_)) => return Err(RebuildError::Merged),
+            let spans = match shared::read_file_spans(&self.store, &path).await {
+                Err(SharedFileError::Gone(_)) => return Err(RebuildError::Merged),
                 found => found?,
             };
 
             shared.insert(file.path.clone(), spans.len());
             for span in spans {
-                let range = FileName { partition: span.partition, base: span.base, end: span.end, ..name };
+                let range =
+                    OrderedFileName { partition: span.partition, base: span.base, end: span.end, ..name };
                 // The file's other fields are left out, because they cover all of its partitions.
                 ranges.push((range, DataFile { path: file.path.clone(), ..DataFile::default() }));
             }

@@ -5,10 +5,10 @@ use crate::table::job::TableJob;
 use crate::table::names::random;
 use std::collections::BTreeMap;
 use tiering::LakeError::{self, Damaged};
-use tiering::cold::{self, Entry, File};
+use tiering::cold::{self, ColdFile, ColdFileEntry};
 use tiering::iceberg::manifest::DataFile;
 use tiering::layout;
-use tiering::write::shared::Span;
+use tiering::write::shared::PartitionSpan;
 
 /// The offsets that a table's files must cover, and the gaps that they may leave.
 pub(super) struct OffsetCoverage<'a> {
@@ -23,12 +23,12 @@ pub(super) struct OffsetCoverage<'a> {
 /// An ordered file, with what its footer says.
 struct CoveringFile<'a> {
     file: &'a mut DataFile,
-    entry: Entry,
-    spans: Vec<Span>,
+    entry: ColdFileEntry,
+    spans: Vec<PartitionSpan>,
     is_sealed: bool,
 }
 
-fn range_of(span: &Span) -> OffsetRange {
+fn range_of(span: &PartitionSpan) -> OffsetRange {
     OffsetRange { partition: span.partition, start: span.base, end: span.end }
 }
 
@@ -42,8 +42,8 @@ impl OffsetCoverage<'_> {
         let TableJob { broker, store, attempts, stop, .. } = self.job;
         let mut ordered = Vec::new();
         for file in files {
-            let Some(entry) = Entry::of(store, file, None) else { continue };
-            let footer = File::open(store, &entry).await?;
+            let Some(entry) = ColdFileEntry::of(store, file, None) else { continue };
+            let footer = ColdFile::open(store, &entry).await?;
             ordered.push(CoveringFile {
                 file,
                 entry,
@@ -54,8 +54,9 @@ impl OffsetCoverage<'_> {
         let mut holes = self.holes(ordered.iter().flat_map(|file| &file.spans).map(range_of).collect())?;
 
         for CoveringFile { file, entry, mut spans, is_sealed } in ordered {
-            let is_read =
-                |span: &Span| self.wanted.get(&span.partition).is_some_and(|wanted| span.end > wanted.start);
+            let is_read = |span: &PartitionSpan| {
+                self.wanted.get(&span.partition).is_some_and(|wanted| span.end > wanted.start)
+            };
             let location = self.copies_to.unwrap_or(layout::location_of(&entry.path));
             let mut needs_new_footer =
                 location != layout::location_of(&entry.path) || (!is_sealed && spans.iter().any(is_read));

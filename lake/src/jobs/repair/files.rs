@@ -2,24 +2,24 @@
 //!
 //! Invariant: no object is removed, moved or replaced.
 
-use super::Purpose;
+use super::RepairPurpose;
 use super::choose::{SourceChoice, SourceShape};
 use super::plan::{OffsetRange, RepairPlan};
 use super::survey::{RowSource, TableSurvey};
-use crate::table::checks::Fresh;
+use crate::table::checks::UncommittedFiles;
 use crate::table::columns;
 use crate::table::job::TableJob;
-use crate::table::logs::Log;
+use crate::table::logs::SourceLog;
 use crate::table::names::random;
 use crate::table::shaper::TableColumns;
 use protocol::ids::{PartitionIndex, TopicPartition};
 use tiering::LakeError::{self, Conflict, Damaged};
-use tiering::columns::{AnyColumns, Columns, Shaper};
+use tiering::columns::{AnyColumnSource, Columns, RowShaper};
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::{self, FileName};
+use tiering::layout::{self, OrderedFileName};
 use tiering::rewrite::retype::retype;
-use tiering::write::convert::{Range, convert};
-use tiering::write::shared::Span;
+use tiering::write::convert::{ConversionRange, convert};
+use tiering::write::shared::PartitionSpan;
 use tiering::{arrange, cold, repair};
 
 /// The files of a table, of its `<table>_log` and of its dead letters.
@@ -48,7 +48,7 @@ pub(super) struct FileMaker<'a> {
 impl FileMaker<'_> {
     /// Collects the arranged files that stay, then the planned ranges from other files, then those from the logs.
     /// For a new topic, whole files are still those of the old table: `cover` copies them.
-    pub async fn make(&self, logs: &[Log]) -> Result<NextFiles, LakeError> {
+    pub async fn make(&self, logs: &[SourceLog]) -> Result<NextFiles, LakeError> {
         let survey = self.survey;
         let stays = |file: &&DataFile| survey.keeps_arranged(file.day);
         let arranged = survey.own.remains.listed.values().filter(|file| file.is_arranged());
@@ -89,7 +89,7 @@ impl FileMaker<'_> {
         source: &RowSource,
         ranges: &[OffsetRange],
     ) -> Result<(), LakeError> {
-        let is_mend = self.survey.purpose == Purpose::Mend;
+        let is_mend = self.survey.purpose == RepairPurpose::Mend;
         let mut files: Vec<DataFile> = source.entries().cloned().collect();
         if source.is_dead_letters {
             if is_mend {
@@ -128,15 +128,17 @@ impl FileMaker<'_> {
         let forgets_dropped = dropped == DroppedRecords::Forget;
         let mut trimmed = Vec::new();
         for file in files {
-            let spans = match FileName::parse(&file.path).filter(|name| !name.is_shared()) {
-                Some(FileName { partition, base, end, .. }) => vec![Span { partition, base, end, rows: 0 }],
+            let spans = match OrderedFileName::parse(&file.path).filter(|name| !name.is_shared()) {
+                Some(OrderedFileName { partition, base, end, .. }) => {
+                    vec![PartitionSpan { partition, base, end, rows: 0 }]
+                }
                 None => arrange::ranges(&self.job.store, std::slice::from_ref(file)).await?,
             };
-            let parts: Vec<Span> = spans.iter().flat_map(|span| parts_of(*span, ranges)).collect();
+            let parts: Vec<PartitionSpan> = spans.iter().flat_map(|span| parts_of(*span, ranges)).collect();
             let may_stay = match self.survey.purpose {
-                Purpose::Mend => layout::location_of(&file.path) == self.job.store.uri(location),
-                Purpose::Revive => !forgets_dropped,
-                Purpose::LostAndFound | Purpose::Stray => false,
+                RepairPurpose::Mend => layout::location_of(&file.path) == self.job.store.uri(location),
+                RepairPurpose::Revive => !forgets_dropped,
+                RepairPurpose::LostAndFound | RepairPurpose::Stray => false,
             };
             if may_stay && parts == spans {
                 trimmed.push(file.clone());
@@ -153,8 +155,8 @@ impl FileMaker<'_> {
         Ok(trimmed)
     }
 
-    fn conversion(&self, range: OffsetRange) -> Range {
-        Range {
+    fn conversion(&self, range: OffsetRange) -> ConversionRange {
+        ConversionRange {
             location: self.location.to_string(),
             id: TopicPartition { topic: self.job.topic, partition: PartitionIndex(range.partition) },
             base: range.start,
@@ -165,7 +167,7 @@ impl FileMaker<'_> {
         }
     }
 
-    fn shaper(&self) -> Shaper<AnyColumns> {
+    fn shaper(&self) -> RowShaper<AnyColumnSource> {
         let TableJob { broker, lake, topic, stop, .. } = *self.job;
         let table = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
         table.shaper_of_old_rows(columns::format_of(broker, topic), stop)
@@ -176,7 +178,7 @@ impl FileMaker<'_> {
         let TableJob { store, attempts, stop, .. } = self.job;
         let undecodable = || Damaged(format!("{}: it cannot be decoded again", bare.path));
         let (path, name) =
-            store.path_of(&bare.path).zip(FileName::parse(&bare.path)).ok_or_else(undecodable)?;
+            store.path_of(&bare.path).zip(OrderedFileName::parse(&bare.path)).ok_or_else(undecodable)?;
 
         let range =
             self.conversion(OffsetRange { partition: name.partition, start: name.base, end: name.end });
@@ -217,7 +219,7 @@ impl FileMaker<'_> {
     async fn add_from_log(
         &self,
         next: &mut NextFiles,
-        log: &Log,
+        log: &SourceLog,
         range: OffsetRange,
     ) -> Result<(), LakeError> {
         let TableJob { store, attempts, stop, .. } = self.job;
@@ -227,7 +229,7 @@ impl FileMaker<'_> {
         let read =
             |from| log.chunk_at(from, end).map(|chunk| chunk.map(|chunk| chunk.appended_by(*times.end())));
 
-        let mut left = Range { to: end, append_floor_ms: *times.start(), ..self.conversion(range) };
+        let mut left = ConversionRange { to: end, append_floor_ms: *times.start(), ..self.conversion(range) };
         let mut made = NextFiles::default();
         while left.start < end {
             let done = convert(&left, self.shaper(), &read, store, attempts, stop).await;
@@ -236,7 +238,7 @@ impl FileMaker<'_> {
             }
 
             let done = done?;
-            left = Range {
+            left = ConversionRange {
                 base: done.covers.end,
                 start: done.end,
                 append_floor_ms: done.append_floor_ms,
@@ -246,7 +248,9 @@ impl FileMaker<'_> {
             made.dead.extend(done.dead);
         }
         if self.is_cold(range.partition) {
-            Fresh::new(store, &made.own).prove(range.partition, range.start..end, &read, stop).await?;
+            UncommittedFiles::new(store, &made.own)
+                .prove(range.partition, range.start..end, &read, stop)
+                .await?;
         }
 
         next.own.extend(self.trim(&made.own, &[range], self.location, DroppedRecords::Remember).await?);
@@ -261,7 +265,7 @@ fn left_log(range: OffsetRange) -> LakeError {
 }
 
 /// Where the batch ends that has a range's last offset. A log gives only whole batches, but a file may end within one.
-fn batch_end(log: &Log, range: OffsetRange, committed: i64) -> Result<i64, LakeError> {
+fn batch_end(log: &SourceLog, range: OffsetRange, committed: i64) -> Result<i64, LakeError> {
     let chunk = log
         .chunk_at(range.end - 1, committed)
         .map_err(|error| Conflict(format!("reading {range} from the log: {error}")))?;
@@ -270,8 +274,12 @@ fn batch_end(log: &Log, range: OffsetRange, committed: i64) -> Result<i64, LakeE
 }
 
 /// The intersections of a span with `ranges`.
-fn parts_of(span: Span, ranges: &[OffsetRange]) -> impl Iterator<Item = Span> {
+fn parts_of(span: PartitionSpan, ranges: &[OffsetRange]) -> impl Iterator<Item = PartitionSpan> {
     let own = ranges.iter().filter(move |range| range.partition == span.partition);
-    own.map(move |range| Span { base: span.base.max(range.start), end: span.end.min(range.end), ..span })
-        .filter(|part| part.base < part.end)
+    own.map(move |range| PartitionSpan {
+        base: span.base.max(range.start),
+        end: span.end.min(range.end),
+        ..span
+    })
+    .filter(|part| part.base < part.end)
 }

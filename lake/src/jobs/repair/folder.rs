@@ -2,16 +2,16 @@
 
 use super::choose::FileStanding;
 use super::remains::MetadataRemains;
-use super::{Purpose, RepairJob, stray};
+use super::{RepairJob, RepairPurpose, stray};
 use crate::table::removal::door::restored_history;
 use futures::{StreamExt, stream};
 use metadata::{COLUMN_ID_FIRST, LakeTable};
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{self, Damaged};
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::{self, ArrangedName, FileName};
+use tiering::layout::{self, ArrangedFileName, OrderedFileName};
 use tiering::repair::{self, InspectedFile};
-use tiering::store::Found;
+use tiering::store::ListedObject;
 
 const FILES_AT_ONCE: usize = 4;
 
@@ -50,8 +50,8 @@ pub(super) fn is_uncommitted(table: &LakeTable, file: &InspectedFile) -> bool {
     file.spans.iter().any(|span| table.offsets.get(&span.partition) < Some(&span.end))
 }
 
-fn is_data_file(object: &Found) -> bool {
-    FileName::parse(&object.path).is_some() || ArrangedName::parse(&object.path).is_some()
+fn is_data_file(object: &ListedObject) -> bool {
+    OrderedFileName::parse(&object.path).is_some() || ArrangedFileName::parse(&object.path).is_some()
 }
 
 impl RepairJob<'_> {
@@ -62,7 +62,7 @@ impl RepairJob<'_> {
             self.job.attempts.lock().extend(objects.into_iter().map(|object| object.path));
         }
         // A sweep that began earlier may still remove some. It has this slot until it ends.
-        self.job.lake.pool.upkeep_slot().await.map(drop).ok_or(LakeError::Stopped)
+        self.job.lake.pool.maintenance_slot().await.map(drop).ok_or(LakeError::Stopped)
     }
 
     /// Reads the folder of `own`, which is `table` itself, its dead letters or its `<table>_log`.
@@ -74,7 +74,7 @@ impl RepairJob<'_> {
         let store = self.job.store.clone();
         let mut folder = TableFolder::default();
         let mut objects = store.list_all(&own.location).await?;
-        if self.purpose == Purpose::LostAndFound {
+        if self.purpose == RepairPurpose::LostAndFound {
             objects = self.late_files(own, objects).await?;
         }
         if !self.purpose.has_only_files() {
@@ -111,7 +111,11 @@ impl RepairJob<'_> {
     }
 
     /// Those of a table's `objects` that have arrived after a restore left their rows out, and that no sweep has moved yet.
-    async fn late_files(&self, table: &LakeTable, objects: Vec<Found>) -> Result<Vec<Found>, LakeError> {
+    async fn late_files(
+        &self,
+        table: &LakeTable,
+        objects: Vec<ListedObject>,
+    ) -> Result<Vec<ListedObject>, LakeError> {
         let store = &self.job.store;
         let history = restored_history(&self.job.broker.metadata.image(), store, self.job.topic).await?;
         let Some(history) = history else { return Ok(Vec::new()) };
@@ -127,7 +131,7 @@ impl RepairJob<'_> {
     }
 
     /// Reads the objects that no earlier survey has read. No sweep that begins from now on removes them.
-    async fn inspect_all(&mut self, objects: &[Found]) -> Result<(), LakeError> {
+    async fn inspect_all(&mut self, objects: &[ListedObject]) -> Result<(), LakeError> {
         let unread: Vec<_> =
             objects.iter().filter(|object| !self.inspected.contains_key(&object.path)).collect();
         self.job.attempts.lock().extend(unread.iter().map(|object| object.path.clone()));
@@ -148,8 +152,8 @@ impl RepairJob<'_> {
     }
 
     /// The ids of the topics whose files belong to the table.
-    fn topics_of_files(&self, table: &LakeTable, objects: &[Found]) -> BTreeSet<String> {
-        if self.purpose != Purpose::Stray {
+    fn topics_of_files(&self, table: &LakeTable, objects: &[ListedObject]) -> BTreeSet<String> {
+        if self.purpose != RepairPurpose::Stray {
             return table
                 .repair
                 .former_topics
@@ -165,10 +169,14 @@ impl RepairJob<'_> {
     }
 
     /// What was read of an object. The error says why it is not a sound file of one of `topics`.
-    fn sound_file_of(&self, topics: &BTreeSet<String>, object: &Found) -> Result<InspectedFile, String> {
+    fn sound_file_of(
+        &self,
+        topics: &BTreeSet<String>,
+        object: &ListedObject,
+    ) -> Result<InspectedFile, String> {
         let file = self.inspected.get(&object.path).ok_or("it was not read")?.clone()?;
         match file.topic.as_ref().filter(|id| !topics.is_empty() && !topics.contains(*id)) {
-            Some(_) if self.purpose == Purpose::LostAndFound => Err(format!(
+            Some(_) if self.purpose == RepairPurpose::LostAndFound => Err(format!(
                 "it is of another topic; see `lipno lake repair NEW --from-folder {}`",
                 layout::lost_and_found(stray::home(layout::location_of(&object.path)))
             )),
@@ -183,7 +191,7 @@ impl RepairJob<'_> {
         table: &LakeTable,
         own: &LakeTable,
         remains: &MetadataRemains,
-        object: &Found,
+        object: &ListedObject,
         mut file: InspectedFile,
     ) -> Result<CandidateFile, String> {
         let home = object.path.strip_prefix(&layout::lost_and_found("")).unwrap_or(&object.path);
@@ -196,8 +204,10 @@ impl RepairJob<'_> {
                 file.entry = DataFile { path: file.entry.path, ..listed.clone() };
                 FileStanding::Listed
             }
-            None if is_aside || self.purpose == Purpose::LostAndFound => FileStanding::Doubtful,
-            None if self.purpose != Purpose::Stray && is_uncommitted(table, &file) => FileStanding::Doubtful,
+            None if is_aside || self.purpose == RepairPurpose::LostAndFound => FileStanding::Doubtful,
+            None if self.purpose != RepairPurpose::Stray && is_uncommitted(table, &file) => {
+                FileStanding::Doubtful
+            }
             None => FileStanding::Unlisted,
         };
 

@@ -16,7 +16,7 @@ use metadata::{Command, DeadLetters, LakeRepair, RepairedTable};
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{self, Conflict};
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::{self, FileName};
+use tiering::layout::{self, OrderedFileName};
 
 const ATTEMPTS: usize = 5;
 /// The most names of lost files that one repair puts into the cluster's metadata.
@@ -46,7 +46,7 @@ impl RepairJob<'_> {
         on_mended: impl FnOnce(),
     ) -> Result<RepairReport, LakeError> {
         let TableJob { broker, lake, topic, .. } = *self.job;
-        let turn = lake.turn(topic);
+        let turn = lake.commit_lock(topic);
         let _own_appends_wait = turn.write().await;
         let _others_wait = pauses::ask_for(broker, lake, topic).await;
         lake.schemas.search_again(topic);
@@ -152,7 +152,7 @@ impl RepairJob<'_> {
 
         // Somebody may put a lost file back. The sweep knows those of one partition by the offsets in their names.
         let lost = survey.own.lost.iter().filter(|_| !report.missing.is_empty()).map(|file| &file.path);
-        let nameless = lost.filter(|uri| FileName::parse(uri).is_none_or(|name| name.is_shared()));
+        let nameless = lost.filter(|uri| OrderedFileName::parse(uri).is_none_or(|name| name.is_shared()));
         kept.extend(nameless.take(LOST_NAMES_MAX).filter_map(path_of));
 
         for file in files.own.iter().chain(&files.copies).chain(&files.dead) {

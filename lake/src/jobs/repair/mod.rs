@@ -30,7 +30,7 @@ pub use report::{FileCounts, KeptFile, MissingRange, RepairOutcome, RepairReport
 
 use crate::table::job::TableJob;
 use crate::table::lake::Lake;
-use crate::table::logs::Log;
+use crate::table::logs::SourceLog;
 use crate::table::removal::{door, evidence};
 use crate::table::{columns, role};
 use lipno_broker::broker::Broker;
@@ -42,11 +42,10 @@ use std::sync::Arc;
 use tiering::LakeError::{self, Refused, Stopped};
 use tiering::layout;
 use tiering::pool::StopFlag;
-use tiering::repair::{InspectedFile, Position, RowTally};
+use tiering::repair::{InspectedFile, RowPosition, RowTally};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: RepairPurpose
-pub enum Purpose {
+pub enum RepairPurpose {
     /// Repair the table of a topic that still has its logs.
     Mend,
     /// Make a new topic from the table of another one, which may be deleted.
@@ -57,10 +56,10 @@ pub enum Purpose {
     Stray,
 }
 
-impl Purpose {
+impl RepairPurpose {
     /// Whether the cluster knows neither the offsets nor the columns of the files.
     fn has_only_files(self) -> bool {
-        matches!(self, Purpose::LostAndFound | Purpose::Stray)
+        matches!(self, RepairPurpose::LostAndFound | RepairPurpose::Stray)
     }
 }
 
@@ -68,9 +67,9 @@ impl Purpose {
 pub struct RepairRequest {
     /// The topic whose table is read. With a `folder` it is an id that no topic has.
     pub topic: TopicId,
-    /// For `Purpose::Stray`, the table's path below the lake's root.
+    /// For `RepairPurpose::Stray`, the table's path below the lake's root.
     pub folder: Option<String>,
-    pub purpose: Purpose,
+    pub purpose: RepairPurpose,
     /// The name of the topic that has the records afterwards.
     pub name: String,
     pub accepts_gaps: bool,
@@ -81,15 +80,15 @@ pub struct RepairRequest {
 /// One run of a repair, with what its surveys have read so far.
 struct RepairJob<'a> {
     job: &'a TableJob<'a>,
-    purpose: Purpose,
-    /// Stands in for the table's record, with `Purpose::Stray`.
+    purpose: RepairPurpose,
+    /// Stands in for the table's record, with `RepairPurpose::Stray`.
     stray: Option<Arc<LakeTable>>,
     is_stopped: &'a dyn Fn() -> bool,
-    logs: Vec<Log>,
+    logs: Vec<SourceLog>,
     /// By their paths, the data files that were read, or why they are damaged.
     inspected: BTreeMap<String, Result<InspectedFile, String>>,
     /// The rows that each source has of each range, by the URIs of the source's files.
-    tallied: BTreeMap<Vec<String>, BTreeMap<Position, RowTally>>,
+    tallied: BTreeMap<Vec<String>, BTreeMap<RowPosition, RowTally>>,
     /// The URIs of the manifests and manifest lists that were read.
     sound_metadata: BTreeSet<String>,
 }
@@ -118,7 +117,7 @@ pub(crate) async fn run(
     };
     let table =
         stray.as_ref().or(image.lake.get(&topic)).ok_or_else(|| Refused("the topic has no table".into()))?;
-    if request.purpose != Purpose::Mend {
+    if request.purpose != RepairPurpose::Mend {
         // Check the name first, because the survey reads all files.
         revive::place(broker, &request.name, 1)?;
     }
@@ -147,10 +146,10 @@ pub(crate) async fn run(
     let plan = RepairPlan::of(&survey);
     let report = RepairReport::of(&job.store, request, &survey, &plan);
 
-    if request.purpose == Purpose::LostAndFound {
+    if request.purpose == RepairPurpose::LostAndFound {
         lake.findings.late_files.lock().remove(&topic);
     }
-    if request.purpose != Purpose::Mend && report.rows == 0 {
+    if request.purpose != RepairPurpose::Mend && report.rows == 0 {
         return Err(nothing_to_bring_back(&report));
     }
     if !report.faults.is_empty() {
@@ -163,7 +162,7 @@ pub(crate) async fn run(
     // First, because an older broker could not read the command.
     columns::raise(broker, REPAIR_LEVEL).await?;
     door::note_fork(broker, lake, topic).await?;
-    if request.purpose == Purpose::Mend {
+    if request.purpose == RepairPurpose::Mend {
         return repair.mend(request, on_mended).await;
     }
     repair.revive(&request.name, &survey, &plan).await?;

@@ -3,7 +3,7 @@
 //! Offsets without a row are normal: transaction markers, aborted and dropped records. They count as missing only if the rows
 //! that were found do not add up to those that the table had, or if a cold table must cover them.
 
-use super::Purpose;
+use super::RepairPurpose;
 use super::choose::{FileStanding, RangeOffer, SourceChoice, SourceShape, choose};
 use super::folder::TableFolder;
 use super::survey::{PartitionFacts, RowSource, TableSurvey};
@@ -11,8 +11,8 @@ use crate::table::files::bound;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::iceberg::manifest::DataFile;
-use tiering::layout::FileName;
-use tiering::repair::{Position, RowTally};
+use tiering::layout::OrderedFileName;
+use tiering::repair::{RowPosition, RowTally};
 use tiering::schema::{OFFSET, PARTITION};
 
 /// The offsets [start, end) of a partition.
@@ -28,13 +28,13 @@ impl OffsetRange {
         self.end - self.start
     }
 
-    pub(super) fn position(&self) -> Position {
-        Position { partition: self.partition, offset: self.start }
+    pub(super) fn position(&self) -> RowPosition {
+        RowPosition { partition: self.partition, offset: self.start }
     }
 
     /// Whether a file may have had some of these offsets, by its manifest entry.
     fn may_be_in(&self, file: &DataFile) -> bool {
-        if let Some(name) = FileName::parse(&file.path).filter(|name| !name.is_shared()) {
+        if let Some(name) = OrderedFileName::parse(&file.path).filter(|name| !name.is_shared()) {
             return name.partition == self.partition && name.base < self.end && self.start < name.end;
         }
         let overlaps = |column, first: i64, last: i64| {
@@ -127,7 +127,7 @@ type Covering<'a> = Vec<(usize, &'a RowSource)>;
 
 impl RepairPlan {
     pub fn of(survey: &TableSurvey) -> RepairPlan {
-        let mut covering = BTreeMap::<Position, Covering<'_>>::new();
+        let mut covering = BTreeMap::<RowPosition, Covering<'_>>::new();
         for (index, source) in survey.sources.iter().enumerate() {
             for start in source.tallies.keys() {
                 covering.entry(*start).or_default().push((index, source));
@@ -177,7 +177,8 @@ impl RepairPlan {
         let is_committed = Some(&range.end) <= survey.table.offsets.get(&range.partition);
         let is_tail = is_committed && range.start >= facts.wanted.end.max(facts.wanted.start);
         if !is_wanted && !is_tail && !is_listed_in(&covering) {
-            if range.start >= facts.in_log.end.max(facts.wanted.end) && survey.purpose == Purpose::Mend {
+            if range.start >= facts.in_log.end.max(facts.wanted.end) && survey.purpose == RepairPurpose::Mend
+            {
                 for (index, _) in covering {
                     self.keep(index, format!("it has {range}, which neither the table nor the log has"));
                 }
@@ -189,7 +190,7 @@ impl RepairPlan {
         let must_be_covered = is_wanted && range.start >= facts.covered_from();
         // For a new topic, rows without values are as good as lost.
         let lacks_values =
-            survey.purpose != Purpose::Mend && covering.iter().any(|(_, source)| !source.has_values);
+            survey.purpose != RepairPurpose::Mend && covering.iter().any(|(_, source)| !source.has_values);
         let is_suspect = is_wanted && (was_gap || lacks_values || range.may_be_lost_from(&survey.own));
         let is_in_log = facts.in_log.contains(&range.start);
 
@@ -250,7 +251,7 @@ impl RepairPlan {
         range: OffsetRange,
         covering: &Covering<'_>,
     ) -> Vec<RangeOffer> {
-        let is_for_consumers = survey.purpose != Purpose::Mend || range.start >= facts.covered_from();
+        let is_for_consumers = survey.purpose != RepairPurpose::Mend || range.start >= facts.covered_from();
         let listed_lots = covering
             .iter()
             .filter(|(_, source)| {

@@ -6,9 +6,9 @@ use crate::table::record;
 use metadata::LakeTable;
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::LakeError::{self, Damaged, Refused};
-use tiering::iceberg::manifest::{DataFile, Status};
+use tiering::iceberg::manifest::{DataFile, EntryStatus};
 use tiering::iceberg::metadata::TableMetadata;
-use tiering::store::{Found, Store};
+use tiering::store::{ListedObject, Store};
 use tiering::{layout, read};
 
 #[derive(Default)]
@@ -30,7 +30,7 @@ impl MetadataRemains {
     pub async fn read(
         store: &Store,
         table: &LakeTable,
-        objects: &[Found],
+        objects: &[ListedObject],
     ) -> Result<MetadataRemains, LakeError> {
         let mut remains = MetadataRemains::default();
         if table.metadata.is_empty() {
@@ -54,7 +54,7 @@ impl MetadataRemains {
         if self.lists_all {
             return Some(self.listed.values().map(|file| file.rows).sum());
         }
-        let snapshot = self.metadata.as_ref().filter(|_| self.is_current)?.current()?;
+        let snapshot = self.metadata.as_ref().filter(|_| self.is_current)?.current_snapshot()?;
         snapshot.summary.get("total-records")?.parse().ok()
     }
 
@@ -71,7 +71,7 @@ impl MetadataRemains {
 
     async fn read_manifests(&mut self, store: &Store, metadata: &TableMetadata) -> Result<(), LakeError> {
         let faults_before = self.faults.len();
-        let manifests = match metadata.current() {
+        let manifests = match metadata.current_snapshot() {
             Some(snapshot) => self.unless_lost(read::manifests(store, snapshot).await)?,
             None => None,
         };
@@ -82,7 +82,7 @@ impl MetadataRemains {
                 .unwrap_or_default()
                 .into_values()
                 .flatten()
-                .filter(|entry| entry.status != Status::Deleted);
+                .filter(|entry| entry.status != EntryStatus::Deleted);
             self.listed.extend(live.map(|entry| (entry.file.path.clone(), entry.file)));
         }
         self.lists_all = self.faults.len() == faults_before;
@@ -140,7 +140,7 @@ async fn copy_of_current(store: &Store, table: &LakeTable) -> Result<Option<Tabl
     let Some(version) = layout::parse_metadata_file(&table.metadata) else { return Ok(None) };
     let copy = other_version(store, table, &layout::metadata_copy(&table.location, version)).await?;
     Ok(copy.filter(|copy| {
-        copy.current()
+        copy.current_snapshot()
             .is_some_and(|snapshot| layout::is_same_commit(&table.metadata, &snapshot.manifest_list))
     }))
 }
@@ -149,7 +149,7 @@ async fn copy_of_current(store: &Store, table: &LakeTable) -> Result<Option<Tabl
 async fn newest_older(
     store: &Store,
     table: &LakeTable,
-    objects: &[Found],
+    objects: &[ListedObject],
 ) -> Result<Option<TableMetadata>, LakeError> {
     let current = layout::parse_metadata_file(&table.metadata).unwrap_or(0);
     let versions: BTreeSet<_> = objects

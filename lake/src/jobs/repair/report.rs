@@ -4,7 +4,7 @@ use super::choose::{SourceChoice, SourceShape};
 use super::folder::is_uncommitted;
 use super::plan::{OffsetRange, RepairPlan};
 use super::survey::TableSurvey;
-use super::{Purpose, RepairRequest};
+use super::{RepairPurpose, RepairRequest};
 use crate::table::{columns, fill};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -83,7 +83,7 @@ impl RepairReport {
             outcome: RepairOutcome::Planned,
             table: survey.table.table.clone(),
             location: store.uri(&survey.table.location),
-            new_topic: (survey.purpose != Purpose::Mend).then(|| request.name.clone()),
+            new_topic: (survey.purpose != RepairPurpose::Mend).then(|| request.name.clone()),
             faults: faults.chain(survey.lost_state.as_ref().map(|state| &state.why)).cloned().collect(),
             files: count_files(survey, plan),
             rows: plan.ranges.iter().map(|planned| planned.rows.rows()).sum(),
@@ -111,7 +111,7 @@ impl RepairReport {
             && report.gaps_closed.is_empty()
             && report.kept.iter().filter_map(|kept| store.path_of(&kept.file)).all(is_safe);
         let loses_keys = survey.lost_state.is_some() && lacks_changes(survey);
-        if is_whole && survey.purpose == Purpose::Mend {
+        if is_whole && survey.purpose == RepairPurpose::Mend {
             report.outcome = RepairOutcome::Whole;
         } else if (loses_keys || !report.missing.is_empty()) && !request.accepts_gaps {
             report.outcome = RepairOutcome::HasGaps;
@@ -205,7 +205,7 @@ fn notes_on_new_topic(name: &str, survey: &TableSurvey, plan: &RepairPlan) -> Ve
     let table = &survey.table;
     let mut notes =
         vec![format!("{name} is a cold topic with retention.ms=-1, and has none of the old topic's configs")];
-    if survey.purpose == Purpose::Revive && survey.first_offsets.iter().any(|first| *first > 0) {
+    if survey.purpose == RepairPurpose::Revive && survey.first_offsets.iter().any(|first| *first > 0) {
         notes.push(format!(
             "consumers begin where those of the old topic did. `lipno lake history {name}` opens older rows, also deleted ones"
         ));
@@ -223,7 +223,7 @@ fn notes_on_new_topic(name: &str, survey: &TableSurvey, plan: &RepairPlan) -> Ve
                 .into(),
         );
     }
-    if survey.purpose == Purpose::Stray {
+    if survey.purpose == RepairPurpose::Stray {
         notes.push("a folder does not tell where consumers began, so they also get rows that DeleteRecords or retention.ms had hidden".into());
     }
 

@@ -7,7 +7,7 @@ use super::files::FileMaker;
 use super::plan::{OffsetRange, PlannedRange, RepairPlan, joined};
 use super::survey::TableSurvey;
 use super::version::FreshVersion;
-use super::{Purpose, RepairJob};
+use super::{RepairJob, RepairPurpose};
 use crate::table::job::TableJob;
 use crate::table::{columns, record, role};
 use lipno_broker::broker::Broker;
@@ -67,11 +67,11 @@ fn first_offsets(
 fn record_of(survey: &TableSurvey, extents: &BTreeMap<i32, OffsetRange>) -> LakeTable {
     let ends = extents.values().map(|extent| (extent.partition, extent.end));
     let mut table = match survey.purpose {
-        Purpose::Stray => {
+        RepairPurpose::Stray => {
             let offsets = survey.partitions.iter().map(|(partition, facts)| (*partition, facts.wanted.end));
             LakeTable { offsets: offsets.collect(), ..LakeTable::default() }
         }
-        Purpose::LostAndFound => LakeTable { offsets: ends.clone().collect(), ..LakeTable::default() },
+        RepairPurpose::LostAndFound => LakeTable { offsets: ends.clone().collect(), ..LakeTable::default() },
         _ => LakeTable {
             offsets: survey.table.offsets.clone(),
             columns: survey.table.columns.clone(),
@@ -149,7 +149,7 @@ async fn copy_table(
     let mut files = FileMaker { job, survey, plan, location }.make(&[]).await?.own;
 
     let mut gaps = plan.ranges_where(PlannedRange::is_gap);
-    if survey.purpose == Purpose::Revive {
+    if survey.purpose == RepairPurpose::Revive {
         for (&partition, &committed) in &new.table.offsets {
             let older = survey.table.gaps_of_log(partition).filter(|(_, end)| *end <= committed);
             gaps.extend(older.map(|(start, end)| OffsetRange { partition, start, end }));

@@ -29,7 +29,7 @@ pub(super) fn record(lake: &Lake, image: &Image, folder: &str) -> Result<LakeTab
 
     let is_own = namespace == lake.namespace
         || image.lake.values().any(|table| layout::namespace(&table.location) == namespace);
-    if !is_own || !layout::is_plain(name) {
+    if !is_own || !layout::is_plain_name(name) {
         return Err(Refused(format!(
             "--from-folder needs a table's folder in a namespace of this cluster, such as {}/orders",
             lake.namespace
@@ -57,7 +57,7 @@ pub(super) async fn offsets(store: &Store, location: &str) -> Result<StrayOffset
         *noted = start.max(*noted);
     }
 
-    let ends = metadata.current().and_then(|snapshot| parse_offsets(snapshot.summary.get(OFFSETS)?));
+    let ends = metadata.current_snapshot().and_then(|snapshot| parse_offsets(snapshot.summary.get(OFFSETS)?));
     Ok(StrayOffsets { ends: ends.unwrap_or_default(), ..known })
 }
 

@@ -5,9 +5,9 @@
 use super::choose::{FileStanding, SourceShape};
 use super::folder::{CandidateFile, TableFolder};
 use super::remains::MetadataRemains;
-use super::{Purpose, RepairJob, stray};
+use super::{RepairJob, RepairPurpose, stray};
 use crate::table::files::bound;
-use crate::table::logs::{self, Log};
+use crate::table::logs::{self, SourceLog};
 use crate::table::{columns, expired, record};
 use metadata::{ColdPartition, Image, LakeTable};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,11 +15,11 @@ use std::ops::Range;
 use std::sync::Arc;
 use tiering::LakeError::{self, Damaged, Refused};
 use tiering::iceberg::manifest::DataFile;
-use tiering::latest::Saved;
-use tiering::layout::{self, FileName};
-use tiering::repair::{self, Position, RowTally};
+use tiering::latest::StateCheckpoint;
+use tiering::layout::{self, OrderedFileName};
+use tiering::repair::{self, RowPosition, RowTally};
 use tiering::schema;
-use tiering::write::shared::Span;
+use tiering::write::shared::PartitionSpan;
 
 /// An ordered file, or a lot of arranged ones.
 pub(super) struct RowSource {
@@ -29,7 +29,7 @@ pub(super) struct RowSource {
     /// Its rows have their records' values, which those of `lake.format=typed` do not.
     pub has_values: bool,
     /// The ranges that it covers, by their starts.
-    pub tallies: BTreeMap<Position, RowTally>,
+    pub tallies: BTreeMap<RowPosition, RowTally>,
 }
 
 impl RowSource {
@@ -52,8 +52,9 @@ impl RowSource {
 
     /// The leader epoch of its last range that has rows of this partition.
     pub fn last_epoch(&self, partition: i32) -> i32 {
-        let own =
-            self.tallies.range(Position { partition, offset: 0 }..Position { partition, offset: i64::MAX });
+        let own = self
+            .tallies
+            .range(RowPosition { partition, offset: 0 }..RowPosition { partition, offset: i64::MAX });
         own.rev().find(|(_, tally)| tally.rows > 0).map_or(0, |(_, tally)| tally.epoch)
     }
 
@@ -61,7 +62,7 @@ impl RowSource {
         self.files.iter().any(|candidate| candidate.file.has_dropped)
     }
 
-    fn spans(&self) -> impl Iterator<Item = &Span> {
+    fn spans(&self) -> impl Iterator<Item = &PartitionSpan> {
         self.files.iter().flat_map(|candidate| &candidate.file.spans)
     }
 }
@@ -95,7 +96,7 @@ pub(super) struct LostState {
 
 /// All that a repair's plan is made from.
 pub(super) struct TableSurvey {
-    pub purpose: Purpose,
+    pub purpose: RepairPurpose,
     pub table: Arc<LakeTable>,
     /// The folder of the table itself.
     pub own: TableFolder,
@@ -106,14 +107,14 @@ pub(super) struct TableSurvey {
     pub lost_state: Option<LostState>,
     /// Below these offsets, rows have expired.
     pub starts: BTreeMap<i32, i64>,
-    /// For `Purpose::Revive`, where consumers of the old topic begin in each partition.
+    /// For `RepairPurpose::Revive`, where consumers of the old topic begin in each partition.
     pub first_offsets: Vec<i64>,
-    /// For `Purpose::Revive`, the offsets of the old topic that its table does not have yet.
+    /// For `RepairPurpose::Revive`, the offsets of the old topic that its table does not have yet.
     pub lag: i64,
     pub partitions: BTreeMap<i32, PartitionFacts>,
     pub sources: Vec<RowSource>,
     /// Where ranges begin and end.
-    pub bounds: BTreeSet<Position>,
+    pub bounds: BTreeSet<RowPosition>,
 }
 
 impl TableSurvey {
@@ -124,7 +125,7 @@ impl TableSurvey {
     /// Whether the arranged files of a day and their copies stay as they are. Those of other days become ordered files again.
     pub fn keeps_arranged(&self, day: i32) -> bool {
         // A file of dead letters may begin on an earlier day than that of its rows.
-        self.purpose == Purpose::Mend
+        self.purpose == RepairPurpose::Mend
             && self.dead.lost.is_empty()
             && self.folders().iter().all(|folder| folder.is_whole_on(day))
     }
@@ -176,17 +177,17 @@ impl TableSurvey {
     }
 
     /// Every offset at which a file, a log, a gap or a history begins or ends. Between two of them, one decision fits all rows.
-    fn find_bounds(&self) -> BTreeSet<Position> {
+    fn find_bounds(&self) -> BTreeSet<RowPosition> {
         let mut bounds = BTreeSet::new();
         let mut add = |partition, offsets: &[i64]| {
-            bounds.extend(offsets.iter().map(|&offset| Position { partition, offset }))
+            bounds.extend(offsets.iter().map(|&offset| RowPosition { partition, offset }))
         };
 
         for span in self.sources.iter().flat_map(RowSource::spans) {
             add(span.partition, &[span.base, span.end]);
         }
         for lost in self.folders().iter().flat_map(|folder| &folder.lost) {
-            let Some(name) = FileName::parse(&lost.path) else { continue };
+            let Some(name) = OrderedFileName::parse(&lost.path) else { continue };
             add(name.partition, &[name.base, name.end]);
         }
 
@@ -242,10 +243,10 @@ impl RepairJob<'_> {
 
         survey.sources = self.sources(&survey).await?;
         survey.find_partitions(&image, self);
-        if self.purpose == Purpose::Revive {
+        if self.purpose == RepairPurpose::Revive {
             self.find_live_offsets(&image, &mut survey).await?;
         }
-        if self.purpose == Purpose::Stray {
+        if self.purpose == RepairPurpose::Stray {
             survey.want_stray(stray::offsets(&self.job.store, &survey.table.location).await?);
         }
 
@@ -274,8 +275,8 @@ impl RepairJob<'_> {
     /// Finds the logs of a table to mend. Fails while a partition is offline, because its records would be taken for lost.
     async fn find_logs(&mut self) -> Result<(), LakeError> {
         let topic = self.job.broker.topics.by_id(self.job.topic);
-        if let Some(topic) = topic.filter(|_| self.purpose == Purpose::Mend) {
-            let found: Vec<Log> = logs::all(self.job.broker, self.job.lake, &topic).await?;
+        if let Some(topic) = topic.filter(|_| self.purpose == RepairPurpose::Mend) {
+            let found: Vec<SourceLog> = logs::all(self.job.broker, self.job.lake, &topic).await?;
             for (log, earlier) in found.iter().zip(&self.logs) {
                 log.learn_from(earlier);
             }
@@ -291,7 +292,7 @@ impl RepairJob<'_> {
             return Ok(());
         };
         let mut logs = logs::all(self.job.broker, self.job.lake, &topic).await?;
-        logs.sort_by_key(Log::partition);
+        logs.sort_by_key(SourceLog::partition);
 
         for log in logs {
             let cold = image.cold.get(&topic.id).and_then(|cold| cold.partition(log.partition()));
@@ -342,7 +343,7 @@ impl RepairJob<'_> {
 
     /// Checks the topic's state table; `None` if it has none or that is sound.
     async fn lost_state(&mut self, table: &LakeTable) -> Result<Option<LostState>, LakeError> {
-        let Some(state) = table.latest.as_ref().filter(|_| self.purpose == Purpose::Mend) else {
+        let Some(state) = table.latest.as_ref().filter(|_| self.purpose == RepairPurpose::Mend) else {
             return Ok(None);
         };
         let store = &self.job.store;
@@ -350,7 +351,7 @@ impl RepairJob<'_> {
         let mut remains = MetadataRemains::read(store, &record::latest_as_table(state), &objects).await?;
 
         if let Some(metadata) = remains.metadata.as_ref().filter(|_| remains.is_current) {
-            match async { Saved::of(metadata)?.open_all(store, &state.location).await }.await {
+            match async { StateCheckpoint::of(metadata)?.open_all(store, &state.location).await }.await {
                 Err(Damaged(why)) => remains.faults.push(why),
                 opened => opened?,
             }
@@ -422,12 +423,12 @@ impl RepairJob<'_> {
     async fn tally(
         &mut self,
         source: &RowSource,
-        bounds: &BTreeSet<Position>,
-    ) -> Result<BTreeMap<Position, RowTally>, LakeError> {
-        let within = |&Span { partition, base, end, .. }: &Span| {
-            bounds.range(Position { partition, offset: base }..Position { partition, offset: end })
+        bounds: &BTreeSet<RowPosition>,
+    ) -> Result<BTreeMap<RowPosition, RowTally>, LakeError> {
+        let within = |&PartitionSpan { partition, base, end, .. }: &PartitionSpan| {
+            bounds.range(RowPosition { partition, offset: base }..RowPosition { partition, offset: end })
         };
-        let starts: BTreeSet<Position> = source.spans().flat_map(within).copied().collect();
+        let starts: BTreeSet<RowPosition> = source.spans().flat_map(within).copied().collect();
 
         let uris: Vec<String> = source.entries().map(|file| file.path.clone()).collect();
         if let Some(known) = self.tallied.get(&uris).filter(|known| known.keys().eq(&starts)) {

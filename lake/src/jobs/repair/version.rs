@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::LakeError;
 use tiering::columns::Columns;
-use tiering::iceberg::commit::{Addition, Base};
+use tiering::iceberg::commit::{CommitBase, CommitInput};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::metadata::TableMetadata;
 
@@ -49,7 +49,7 @@ impl FreshVersion<'_> {
             metadata_log: Vec::new(),
             ..former
         };
-        let addition = Addition {
+        let addition = CommitInput {
             location: self.location.to_string(),
             location_uri,
             version: self.table.version + 1,
@@ -60,10 +60,10 @@ impl FreshVersion<'_> {
             starts: self.starts,
             offsets: self.table.offsets.clone(),
             columns: shown(&self.columns, &table, self.former.is_none()),
-            ..Addition::default()
+            ..CommitInput::default()
         };
 
-        let base = Arc::new(Base { table, at: None, manifests: Vec::new() });
+        let base = Arc::new(CommitBase { table, metadata_uri: None, manifests: Vec::new() });
         let (metadata, _) = store_all(&job.store, &job.attempts, base, addition).await?;
         Ok(metadata.path)
     }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: high watermarks are read after the group offsets, so that all that a group had produced by its commit is below them.
 
-use crate::table::saves::format::{GroupOffset, Offsets};
+use crate::table::saves::format::{GroupOffset, GroupOffsetsPart};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use lipno_broker::broker::Broker;
@@ -24,16 +24,15 @@ use tiering::LakeError::{self, Retry};
 pub const KEPT_TOPICS: [&str; 2] = [metadata::registry::TOPIC, SQL_TOPIC];
 pub const SQL_TOPIC: &str = "_lipno_sql";
 
-/// What is sent to another broker, which reads it as a `service::questions::Question`.
+/// What is sent to another broker, which reads it as a `service::questions::LakeQuestion`.
 #[derive(Serialize)]
 pub(crate) enum GatherMessage {
-    Saves(Question),
+    Saves(GatherQuestion),
 }
 
 /// What the broker that saves asks each broker. Each variant names the type of its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-// RENAME: GatherQuestion
-pub enum Question {
+pub enum GatherQuestion {
     /// `Vec<GroupOffset>` of the groups that the broker coordinates.
     Groups,
     /// `Vec<Mark>` of the partitions that it leads.
@@ -42,11 +41,11 @@ pub enum Question {
     Records(TopicId, i64),
 }
 
-pub async fn answer(broker: &Arc<Broker>, question: Question) -> Result<(Value, Bytes), AskError> {
+pub async fn answer(broker: &Arc<Broker>, question: GatherQuestion) -> Result<(Value, Bytes), AskError> {
     match question {
-        Question::Groups => plain(groups(broker).await?),
-        Question::Marks => plain(own_marks(broker)),
-        Question::Records(topic, from) => records(broker, topic, from).await,
+        GatherQuestion::Groups => plain(groups(broker).await?),
+        GatherQuestion::Marks => plain(own_marks(broker)),
+        GatherQuestion::Records(topic, from) => records(broker, topic, from).await,
     }
 }
 
@@ -132,7 +131,7 @@ async fn records(broker: &Broker, topic: TopicId, from: i64) -> Result<(Value, B
 pub(super) async fn ask<T: DeserializeOwned>(
     broker: &Arc<Broker>,
     to: BrokerId,
-    question: Question,
+    question: GatherQuestion,
 ) -> Result<(T, Bytes), LakeError> {
     if to != broker.me {
         return Ok(ask::with_bytes(broker, to, &GatherMessage::Saves(question), SOON).await?);
@@ -144,7 +143,7 @@ pub(super) async fn ask<T: DeserializeOwned>(
 
 async fn ask_live_brokers<T: DeserializeOwned>(
     broker: &Arc<Broker>,
-    question: Question,
+    question: GatherQuestion,
 ) -> Result<Vec<T>, LakeError> {
     let image = broker.metadata.image();
     let live = image
@@ -156,7 +155,7 @@ async fn ask_live_brokers<T: DeserializeOwned>(
 
 /// Collects the offsets of all groups, and then the high watermarks. Fails while a coordinator is missing or moves,
 /// because a restore would lose its groups.
-pub(super) async fn offsets(broker: &Arc<Broker>) -> Result<Offsets, LakeError> {
+pub(super) async fn offsets(broker: &Arc<Broker>) -> Result<GroupOffsetsPart, LakeError> {
     let leaders = || {
         let image = broker.metadata.image();
         let partitions = image.topic(OFFSETS_TOPIC)?.partitions.iter();
@@ -165,14 +164,14 @@ pub(super) async fn offsets(broker: &Arc<Broker>) -> Result<Offsets, LakeError> 
 
     let before = leaders();
     let at_ms = broker.clock.now().wall_ms;
-    let groups = ask_live_brokers(broker, Question::Groups).await?;
+    let groups = ask_live_brokers(broker, GatherQuestion::Groups).await?;
     if before != leaders() || before.iter().flatten().any(|(leader, _)| leader.is_none()) {
         return Err(Retry("a group coordinator is missing or has moved".into()));
     }
-    Ok(Offsets { at_ms, groups, marks: marks(broker).await? })
+    Ok(GroupOffsetsPart { at_ms, groups, marks: marks(broker).await? })
 }
 
 /// Collects the high watermarks from the leaders of all partitions.
 pub(super) async fn marks(broker: &Arc<Broker>) -> Result<Vec<Mark>, LakeError> {
-    ask_live_brokers(broker, Question::Marks).await
+    ask_live_brokers(broker, GatherQuestion::Marks).await
 }

@@ -4,10 +4,10 @@
 //! - Group offsets are read before the commits, so the tables have reached them.
 //! - All of it takes `lake.saves.stop.wait.ms` at most, whatever the store does.
 
-use super::{Saves, gather};
+use super::{SaveState, gather};
 use crate::table::lake::Lake;
 use crate::table::names::name_of;
-use crate::table::saves::format::Offsets;
+use crate::table::saves::format::GroupOffsetsPart;
 use crate::table::{record, saves};
 use futures::future::join_all;
 use lipno_broker::broker::Broker;
@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// How often the write task is woken, and the groups are asked again.
 const POLL: Duration = Duration::from_millis(20);
 
-/// What is sent to another broker, which reads it as a `service::questions::Question`.
+/// What is sent to another broker, which reads it as a `service::questions::LakeQuestion`.
 #[derive(Serialize)]
 pub(crate) enum StopMessage {
     Stop(StopQuestion),
@@ -43,20 +43,20 @@ pub enum StopQuestion {
 /// What a clean stop adds to the next save.
 #[derive(Clone)]
 pub(super) struct StopNotes {
-    pub offsets: Option<Offsets>,
+    pub offsets: Option<GroupOffsetsPart>,
     /// No broker takes records any more.
     pub is_last_broker: bool,
 }
 
 /// The part of a lone broker's last save that waits until its clients are gone.
 pub struct LastSave {
-    offsets: Option<Offsets>,
+    offsets: Option<GroupOffsetsPart>,
     patience: Duration,
 }
 
 /// Begins the last save, while the broker still serves. In a cluster it does all the work and returns `None`, because
 /// the brokers may be stopping together, and nothing is committed without a quorum.
-pub async fn begin(broker: &Arc<Broker>, saving: &Saves) -> Option<LastSave> {
+pub async fn begin(broker: &Arc<Broker>, saving: &SaveState) -> Option<LastSave> {
     let image = broker.metadata.image();
     let patience = Duration::from_millis(broker.config.lake.stop_wait_ms);
     let can_save = image.saves.is_on
@@ -89,7 +89,7 @@ pub async fn begin(broker: &Arc<Broker>, saving: &Saves) -> Option<LastSave> {
 
 impl LastSave {
     /// Commits the remaining records and saves. Call it once no client can write any more.
-    pub async fn finish(mut self, broker: &Arc<Broker>, saving: &Saves) {
+    pub async fn finish(mut self, broker: &Arc<Broker>, saving: &SaveState) {
         let saved = async {
             if let Some(offsets) = &mut self.offsets {
                 offsets.marks = gather::marks(broker).await?;
@@ -109,7 +109,7 @@ impl LastSave {
 
 pub(crate) async fn answer(
     broker: &Arc<Broker>,
-    saving: &Saves,
+    saving: &SaveState,
     question: StopQuestion,
 ) -> Result<(), AskError> {
     match question {
@@ -124,7 +124,7 @@ pub(crate) async fn answer(
 }
 
 /// Collects the group offsets. It tries again until `patience` is over, because a coordinator may still be loading.
-async fn read_offsets(broker: &Arc<Broker>, patience: Duration) -> Option<Offsets> {
+async fn read_offsets(broker: &Arc<Broker>, patience: Duration) -> Option<GroupOffsetsPart> {
     let read = async {
         loop {
             match gather::offsets(broker).await {
@@ -139,7 +139,7 @@ async fn read_offsets(broker: &Arc<Broker>, patience: Duration) -> Option<Offset
 /// Has all writers commit, then waits for a save with `notes`. A failed commit is reported only after the save.
 async fn commit_and_save(
     broker: &Broker,
-    saving: &Saves,
+    saving: &SaveState,
     notes: StopNotes,
     patience: Duration,
 ) -> Result<(), LakeError> {

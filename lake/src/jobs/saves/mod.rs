@@ -31,8 +31,7 @@ struct SaveFailure {
 }
 
 /// What this broker has for storing saves.
-// RENAME: SaveState
-pub struct Saves {
+pub struct SaveState {
     lake: Arc<Lake>,
     /// The cluster's secret.
     secret: Secret,
@@ -43,9 +42,9 @@ pub struct Saves {
     stop_notes: Mutex<Option<last::StopNotes>>,
 }
 
-impl Saves {
-    pub(crate) fn new(lake: &Arc<Lake>, secret: Secret) -> Saves {
-        Saves {
+impl SaveState {
+    pub(crate) fn new(lake: &Arc<Lake>, secret: Secret) -> SaveState {
+        SaveState {
             lake: lake.clone(),
             secret,
             failure: Mutex::default(),
@@ -63,8 +62,7 @@ impl Saves {
 }
 
 #[derive(Clone, Debug, Serialize)]
-// RENAME: SaveStatus
-pub struct Status {
+pub struct SaveStatus {
     /// The number of the last save that counts; 0 before the first.
     pub number: u64,
     pub age_ms: i64,
@@ -75,14 +73,14 @@ pub struct Status {
 }
 
 /// The state of the cluster's saves. `None` if they are off, and in a drill.
-pub fn status(broker: &Broker, saving: &Saves) -> Option<Status> {
+pub fn status(broker: &Broker, saving: &SaveState) -> Option<SaveStatus> {
     let saves = broker.metadata.image().saves.clone();
     if !saves.is_on || saving.lake.is_drill {
         return None;
     }
 
     let error = saving.failure(broker.clock.mono_ms(), 0);
-    Some(Status {
+    Some(SaveStatus {
         number: saves.number,
         age_ms: age_ms(broker, saving),
         replaced_by: saves.replaced_by.clone(),
@@ -121,7 +119,7 @@ pub fn notes(broker: &Broker, image: &Image) -> Vec<String> {
 }
 
 /// The time since the last save, or since the first one was due.
-fn age_ms(broker: &Broker, saving: &Saves) -> i64 {
+fn age_ms(broker: &Broker, saving: &SaveState) -> i64 {
     let saves = broker.metadata.image().saves.clone();
     let now_ms = broker.clock.now().wall_ms;
     let since_ms = if saves.number > 0 { saves.at_ms } else { *saving.on_since_ms.get_or_init(|| now_ms) };

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a takeover counts only if it directly follows the saves that were read, and a listing shows no later one.
 
-use crate::table::saves::format::{self, Notes, Offsets, Save};
+use crate::table::saves::format::{self, GroupOffsetsPart, Save, SaveNotes};
 use bytes::Bytes;
 use lipno_broker::config::Secret;
 use metadata::lake::{restore, saved};
@@ -11,15 +11,14 @@ use protocol::ids::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Damaged};
-use tiering::store::{Evidence, PutError, Store};
+use tiering::store::{PutError, RemovalEvidence, Store};
 use tiering::{claim, layout};
 
 /// Saves that are read at once.
 const AT_ONCE: usize = 32;
 
 /// The saves of a namespace, as far as they were read.
-// RENAME: SaveReader
-pub struct Reader {
+pub struct SaveReader {
     pub store: Arc<Store>,
     pub namespace: String,
     /// The saves by their numbers, with `None` for one that is torn or damaged.
@@ -27,10 +26,9 @@ pub struct Reader {
 }
 
 /// The newest save that can be put together from a whole one and the changes after it.
-// RENAME: NewestSave
-pub struct Newest {
+pub struct NewestSave {
     pub head: SaveHead,
-    pub notes: Notes,
+    pub notes: SaveNotes,
     /// The cluster's metadata, without its secrets until `unlock`.
     pub image: Image,
     secrets: Bytes,
@@ -38,7 +36,7 @@ pub struct Newest {
     pub top: u64,
 }
 
-impl Newest {
+impl NewestSave {
     /// The warning for the operator, if later saves cannot be read.
     pub fn damage(&self) -> Option<String> {
         (self.top > self.head.number).then(|| {
@@ -61,7 +59,7 @@ impl Newest {
 #[derive(Clone, Default)]
 pub struct PastSave {
     pub head: SaveHead,
-    pub notes: Notes,
+    pub notes: SaveNotes,
     /// The cluster's metadata, without its secrets.
     pub image: Image,
     /// False if a save that it follows is lost. The image then has only what has changed since.
@@ -81,13 +79,13 @@ impl PastSave {
     }
 }
 
-impl Reader {
-    pub fn new(store: Arc<Store>, namespace: &str) -> Reader {
-        Reader { store, namespace: namespace.into(), loaded: BTreeMap::new() }
+impl SaveReader {
+    pub fn new(store: Arc<Store>, namespace: &str) -> SaveReader {
+        SaveReader { store, namespace: namespace.into(), loaded: BTreeMap::new() }
     }
 
     /// The newest save that can be put together; `None` if there are no saves. After `Conflict`, ask again.
-    pub async fn newest(&mut self) -> Result<Option<Newest>, LakeError> {
+    pub async fn newest(&mut self) -> Result<Option<NewestSave>, LakeError> {
         let mut numbers = format::numbers(&self.store, &self.namespace).await?;
         numbers.sort_unstable();
         let Some(top) = numbers.last().copied() else { return Ok(None) };
@@ -146,14 +144,14 @@ impl Reader {
     }
 
     /// Reads the group offsets in the part with this name.
-    pub async fn offsets(&self, name: &str) -> Result<Offsets, LakeError> {
+    pub async fn offsets(&self, name: &str) -> Result<GroupOffsetsPart, LakeError> {
         serde_json::from_slice(&format::part(&self.store, &self.namespace, name).await?)
             .map_err(|e| Damaged(format!("{name}: {e}")))
     }
 
     /// The evidence for moving files: the caller's own save, with the number `takeover`, is still the newest.
-    pub async fn evidence(&self, takeover: u64) -> Result<Evidence, LakeError> {
-        let evidence = Evidence::attest(&self.store);
+    pub async fn evidence(&self, takeover: u64) -> Result<RemovalEvidence, LakeError> {
+        let evidence = RemovalEvidence::attest(&self.store);
         if format::numbers(&self.store, &self.namespace).await?.into_iter().max() != Some(takeover) {
             return Err(LakeError::Refused("another restore has taken the lake over meanwhile".into()));
         }
@@ -165,7 +163,7 @@ impl Reader {
         &self,
         top: u64,
         image: &mut Image,
-        notes: &Notes,
+        notes: &SaveNotes,
         secret: &Secret,
         (id, at_ms): (Uuid, i64),
     ) -> Result<(), LakeError> {
@@ -205,10 +203,10 @@ fn directly_follows(later: &SaveHead, earlier: &SaveHead) -> bool {
 }
 
 /// Builds the image from a chain that has the newest save first, and a whole one last.
-fn apply_chain(chain: Vec<Save>, top: u64) -> Result<Newest, LakeError> {
-    let mut newest = Newest {
+fn apply_chain(chain: Vec<Save>, top: u64) -> Result<NewestSave, LakeError> {
+    let mut newest = NewestSave {
         head: SaveHead::default(),
-        notes: Notes::default(),
+        notes: SaveNotes::default(),
         image: Image::default(),
         secrets: Bytes::new(),
         top,

@@ -3,7 +3,7 @@
 //! Invariant: a scheduled table also keeps the last run whose rows are in its table, and all later ones, because a restore goes
 //! back to that run.
 
-use super::gather::{Question, SQL_TOPIC, ask};
+use super::gather::{GatherQuestion, SQL_TOPIC, ask};
 use crate::table::saves::format::BYTES_MAX;
 use lipno_broker::broker::Broker;
 use metadata::Image;
@@ -166,7 +166,7 @@ impl KeptRecords {
         };
 
         loop {
-            let asked = ask::<(i64, i64)>(broker, leader, Question::Records(topic.id, self.next)).await;
+            let asked = ask::<(i64, i64)>(broker, leader, GatherQuestion::Records(topic.id, self.next)).await;
             let ((next, end), batches) =
                 asked.map_err(|e| LakeError::at(format_args!("reading the topic {name}"), e))?;
             if !batches.is_empty() && self.bytes() > BYTES_MAX / 2 {

@@ -8,13 +8,13 @@
 
 use super::gather::{self, KEPT_TOPICS};
 use super::records::KeptRecords;
-use super::{SaveFailure, Saves};
+use super::{SaveFailure, SaveState};
 use crate::table::lake::Lake;
 use crate::table::names::uuid_text;
 use crate::table::record::accepted;
 use crate::table::removal::{door, evidence};
 use crate::table::saves;
-use crate::table::saves::format::{self, Notes, Offsets, Save};
+use crate::table::saves::format::{self, GroupOffsetsPart, Save, SaveNotes};
 use crate::table::state::findings::LakeStanding;
 use crate::table::{role, version_hint};
 use futures::StreamExt;
@@ -48,7 +48,7 @@ const HINTS_AT_ONCE: usize = 16;
 /// A save that is in the lake, but may not count yet.
 struct StoredSave {
     image: Arc<Image>,
-    notes: Notes,
+    notes: SaveNotes,
     /// It has the whole image, not only the changes since the save before.
     is_whole: bool,
 }
@@ -56,7 +56,7 @@ struct StoredSave {
 /// What this broker remembers from one save to the next, while it is the one that saves.
 struct SaveTask<'a> {
     broker: &'a Arc<Broker>,
-    saving: &'a Saves,
+    saving: &'a SaveState,
     saver: Saver,
     /// The namespace that has the cluster's saves.
     line: String,
@@ -69,19 +69,19 @@ struct SaveTask<'a> {
     /// The image of the last save that counted.
     last: Option<Arc<Image>>,
     /// The notes of the last save that counted, or else of the newest one in the lake.
-    notes: Notes,
+    notes: SaveNotes,
     last_whole_number: u64,
     /// When the last whole save was made, on the monotonic clock.
     last_whole_ms: i64,
     /// The records of each of `KEPT_TOPICS`.
     records: [KeptRecords; 2],
     /// The group offsets that were stored last.
-    offsets: Option<Offsets>,
+    offsets: Option<GroupOffsetsPart>,
     offsets_due_ms: i64,
 }
 
 /// Runs until the broker stops.
-pub async fn run(broker: Arc<Broker>, saving: Arc<Saves>) {
+pub async fn run(broker: Arc<Broker>, saving: Arc<SaveState>) {
     tokio::join!(
         measure_age(&broker, &saving),
         keep_saving(&broker, &saving),
@@ -90,7 +90,7 @@ pub async fn run(broker: Arc<Broker>, saving: Arc<Saves>) {
     );
 }
 
-async fn measure_age(broker: &Broker, saving: &Saves) {
+async fn measure_age(broker: &Broker, saving: &SaveState) {
     SAVE_AGE.gauge(&[]).set(0.0);
 
     loop {
@@ -113,7 +113,7 @@ fn should_turn_on(broker: &Broker, image: &Image) -> bool {
 }
 
 /// Turns saves on if they are configured, and stores them whenever this broker is the one that saves.
-async fn keep_saving(broker: &Arc<Broker>, saving: &Saves) {
+async fn keep_saving(broker: &Arc<Broker>, saving: &SaveState) {
     let interval = Duration::from_millis(broker.config.lake.save_interval_ms);
     let mut images = broker.metadata.images();
     while images.wait_for(|image| is_saver(broker, image) || should_turn_on(broker, image)).await.is_ok() {
@@ -139,7 +139,7 @@ async fn keep_saving(broker: &Arc<Broker>, saving: &Saves) {
 }
 
 impl<'a> SaveTask<'a> {
-    fn new(broker: &'a Arc<Broker>, saving: &'a Saves) -> SaveTask<'a> {
+    fn new(broker: &'a Arc<Broker>, saving: &'a SaveState) -> SaveTask<'a> {
         SaveTask {
             broker,
             saving,
@@ -149,7 +149,7 @@ impl<'a> SaveTask<'a> {
             is_chain_broken: false,
             unnamed_parts: Vec::new(),
             last: None,
-            notes: Notes::default(),
+            notes: SaveNotes::default(),
             last_whole_number: 0,
             last_whole_ms: 0,
             records: Default::default(),
@@ -318,7 +318,7 @@ impl<'a> SaveTask<'a> {
     }
 
     /// Adds the group offsets to `notes` if they are due. A save goes on without them, because releases wait for it.
-    async fn add_offsets(&mut self, store: &Store, notes: &mut Notes) -> Result<(), LakeError> {
+    async fn add_offsets(&mut self, store: &Store, notes: &mut SaveNotes) -> Result<(), LakeError> {
         let now_ms = self.broker.clock.mono_ms();
         let interval_ms = self.broker.config.lake.offsets_interval_ms;
         let stop_notes = self.saving.stop_notes.lock().clone();
@@ -357,7 +357,7 @@ impl<'a> SaveTask<'a> {
     }
 
     /// Names the parts with the records of `KEPT_TOPICS` in `notes`, and stores those that have changed.
-    async fn add_records(&mut self, store: &Store, notes: &mut Notes) -> Result<(), LakeError> {
+    async fn add_records(&mut self, store: &Store, notes: &mut SaveNotes) -> Result<(), LakeError> {
         notes.records.clear();
         for (index, name) in KEPT_TOPICS.into_iter().enumerate() {
             let Some(records) = self.records.get(index).filter(|records| !records.is_empty()) else {

@@ -1,9 +1,9 @@
 //! The write task's commits of rows: the files behind the ranges of a table's commit machine, and what a commit waits for.
 
 use super::machine::commit::{CommitMachine, CommitPiece, TableRecord};
-use crate::table::commit::answer::Answer;
-use crate::table::commit::propose::Beside;
-use crate::table::commit::{Known, Stored, Write, write};
+use crate::table::commit::answer::CommitOutcome;
+use crate::table::commit::propose::CommitExtras;
+use crate::table::commit::{CachedVersion, StoredTableVersion, VersionInput, write};
 use crate::table::fill::FillOlderFiles;
 use crate::table::lake::Lake;
 use crate::table::removal::unproposed;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tiering::LakeError::{self, Conflict};
 use tiering::iceberg::manifest::DataFile;
 use tiering::store::Store;
-use tiering::write::convert::Attempts;
+use tiering::write::convert::AttemptedPaths;
 use tokio::sync::{RwLock, Semaphore};
 
 /// Why a version with rows for the lost table is not stored. It is no failure, because the rows are converted again.
@@ -79,9 +79,9 @@ pub struct TableCommits {
     /// At least one range was added.
     pub had_rows: bool,
     /// The last version that this broker committed.
-    known: Option<Known>,
+    known: Option<CachedVersion>,
     /// The version that is stored but not known to be committed.
-    stored: Option<Stored>,
+    stored: Option<StoredTableVersion>,
     /// Data files of each partition's range, and of its dead letters.
     files: BTreeMap<i32, RangeFiles>,
     origins: BTreeMap<i32, RangeOrigin>,
@@ -129,8 +129,8 @@ impl TableCommits {
     }
 
     /// Notes the result of a proposal.
-    pub fn answered(&mut self, answer: Answer) {
-        self.conflicts = if answer == Answer::Conflict { self.conflicts.saturating_add(1) } else { 0 };
+    pub fn answered(&mut self, answer: CommitOutcome) {
+        self.conflicts = if answer == CommitOutcome::Conflict { self.conflicts.saturating_add(1) } else { 0 };
     }
 
     /// Whether other brokers have won so often that they must pause for this broker's next version.
@@ -158,10 +158,10 @@ impl TableCommits {
         &mut self,
         broker: &Arc<Broker>,
         store: Arc<Store>,
-        attempts: Attempts,
+        attempts: AttemptedPaths,
         topic: TopicId,
         pieces: Vec<CommitPiece>,
-    ) -> Write {
+    ) -> VersionInput {
         let terms =
             pieces.iter().filter_map(|piece| self.origins.get(&piece.partition)).map(|origin| origin.term);
         self.term = terms.min().unwrap_or_else(|| role::term(broker));
@@ -172,7 +172,7 @@ impl TableCommits {
         let name = self.name.clone();
         let known = self.known.clone();
 
-        Write {
+        VersionInput {
             broker: broker.clone(),
             store,
             attempts,
@@ -192,15 +192,15 @@ impl TableCommits {
     }
 
     /// What the proposal of the stored version carries besides the path `metadata` and the offsets.
-    pub fn beside(&self, metadata: &str) -> Beside {
+    pub fn beside(&self, metadata: &str) -> CommitExtras {
         self.stored
             .as_ref()
             .filter(|stored| stored.metadata == metadata)
-            .map(Stored::beside)
+            .map(StoredTableVersion::beside)
             .unwrap_or_default()
     }
 
-    pub fn stored(&mut self, stored: Stored) {
+    pub fn stored(&mut self, stored: StoredTableVersion) {
         self.stored = Some(stored);
     }
 
@@ -208,7 +208,7 @@ impl TableCommits {
     /// the dead letters, for `version_hint`.
     pub fn take_committed(&mut self, metadata: &str) -> Option<CommittedMetadata> {
         let stored = self.stored.take_if(|stored| stored.metadata == metadata)?;
-        self.known = Some(Known { metadata: stored.metadata, base: Arc::new(stored.next) });
+        self.known = Some(CachedVersion { metadata: stored.metadata, base: Arc::new(stored.next) });
         Some(CommittedMetadata { bytes: stored.bytes, dead_letters: stored.dead_letters })
     }
 }
@@ -221,8 +221,8 @@ pub async fn write_rows(
     turn: &RwLock<()>,
     writes: &Semaphore,
     CommitStanding { is_starved, generation }: CommitStanding,
-    mut version: Write,
-) -> Result<Stored, LakeError> {
+    mut version: VersionInput,
+) -> Result<StoredTableVersion, LakeError> {
     let topic = version.topic;
     let check_generation = || {
         if record::is_past(&broker.metadata.image(), topic, generation) {
@@ -250,5 +250,5 @@ pub async fn write_rows(
 
     // Check again, because `write` read the record anew and the table may have begun again in between.
     check_generation()?;
-    Ok(Stored { pause, ..stored? })
+    Ok(StoredTableVersion { pause, ..stored? })
 }

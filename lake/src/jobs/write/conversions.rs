@@ -8,8 +8,8 @@
 //! Called by the lake write task, which decides what is converted.
 
 use super::machine::upload;
-use crate::table::checks::Fresh;
-use crate::table::commit::answer::Answer;
+use crate::table::checks::UncommittedFiles;
+use crate::table::commit::answer::CommitOutcome;
 use crate::table::configs::may_share;
 use crate::table::lake::Lake;
 use crate::table::progress::append_ms_before;
@@ -24,25 +24,25 @@ use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tiering::LakeError::{self, Stopped};
-use tiering::columns::{AnyColumns, Shaper};
-use tiering::pool::{Slot, StopFlag};
+use tiering::columns::{AnyColumnSource, RowShaper};
+use tiering::pool::{JobSlot, StopFlag};
 use tiering::store::Store;
-use tiering::write::convert::{Attempts, Converted, Range, convert};
-use tiering::write::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN, convert_many};
+use tiering::write::convert::{AttemptedPaths, ConversionRange, ConvertedRange, convert};
+use tiering::write::shared::{RANGE_BYTES_MAX, RANGES_MIN, SharedConversion, convert_many};
 use tokio::sync::mpsc;
 
 /// The result of background work, sent to the lake write task.
 pub enum WriteReport {
     Event(TopicPartition, upload::Event),
     /// A conversion succeeded; the result includes the append time that it reached.
-    Converted(TopicPartition, Converted),
+    Converted(TopicPartition, ConvertedRange),
     /// Ranges of one table were converted into one file, which the first range holds.
-    Shared(Vec<(TopicPartition, Converted)>),
+    Shared(Vec<(TopicPartition, ConvertedRange)>),
     Table(TopicId, Result<(), LakeError>),
     /// The result of storing a version of a table.
-    Written(TopicId, Result<Box<commit::Stored>, LakeError>),
+    Written(TopicId, Result<Box<commit::StoredTableVersion>, LakeError>),
     /// The result of proposing a version.
-    Commit(TopicId, Answer),
+    Commit(TopicId, CommitOutcome),
 }
 
 pub async fn send(to: &mpsc::Sender<WriteReport>, report: WriteReport) {
@@ -114,22 +114,30 @@ impl ConversionOrder {
         bytes.is_ok_and(|bytes| bytes < RANGE_BYTES_MAX)
     }
 
-    fn range(&self, report: &ConversionReport) -> Range {
+    fn range(&self, report: &ConversionReport) -> ConversionRange {
         let random = u32::from_be_bytes(*report.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
         // Append times continue from the previous row, even across a restart.
         let append_floor_ms =
             self.append_floor_ms.unwrap_or_else(|| append_ms_before(&self.replica, self.start));
         let ConversionOrder { base, start, to, .. } = *self;
-        Range { location: self.location.clone(), id: report.id, base, start, to, append_floor_ms, random }
+        ConversionRange {
+            location: self.location.clone(),
+            id: report.id,
+            base,
+            start,
+            to,
+            append_floor_ms,
+            random,
+        }
     }
 
     /// Adds the proof to the result of the conversion, if the range needs one. `files` has those of the range.
     async fn proven(
         &self,
-        files: &Fresh<'_>,
-        mut converted: Converted,
+        files: &UncommittedFiles<'_>,
+        mut converted: ConvertedRange,
         stop: &StopFlag,
-    ) -> Result<Converted, LakeError> {
+    ) -> Result<ConvertedRange, LakeError> {
         if self.needs_proof {
             let read = |from| chunk_at(&self.replica, from, self.to);
             converted.proof = Some(
@@ -174,7 +182,7 @@ impl ConversionJob {
     /// Converts the ranges on a thread of the pool.
     pub fn run(
         self,
-        slot: Slot,
+        slot: JobSlot,
         broker: &Arc<Broker>,
         lake: &Arc<Lake>,
         reports: &mpsc::Sender<WriteReport>,
@@ -269,9 +277,10 @@ async fn fill_shared_file(lake: &Arc<Lake>, orders: Vec<PendingRange>, stop: &St
     let topic = first.report.id.topic;
     let Ok(store) = lake.store() else { return orders };
 
-    let ranges: Vec<Range> =
+    let ranges: Vec<ConversionRange> =
         orders.iter().map(|PendingRange { order, report }| order.range(report)).collect();
-    let attempts: Vec<Attempts> = orders.iter().map(|pending| pending.report.attempts.clone()).collect();
+    let attempts: Vec<AttemptedPaths> =
+        orders.iter().map(|pending| pending.report.attempts.clone()).collect();
     let read = |index: usize, from| match orders.get(index) {
         Some(PendingRange { order, .. }) => chunk_at(&order.replica, from, order.to),
         None => Ok(None),
@@ -282,7 +291,7 @@ async fn fill_shared_file(lake: &Arc<Lake>, orders: Vec<PendingRange>, stop: &St
 
     // After a panic or an error the ranges are converted one by one, which finds the range at fault.
     let parts = match AssertUnwindSafe(converted).catch_unwind().await {
-        Ok(Ok(Many { parts })) => all_proven(&store, &orders, parts, stop).await,
+        Ok(Ok(SharedConversion { parts })) => all_proven(&store, &orders, parts, stop).await,
         _ => None,
     };
     let Some(parts) = parts else {
@@ -296,7 +305,7 @@ async fn fill_shared_file(lake: &Arc<Lake>, orders: Vec<PendingRange>, stop: &St
 }
 
 /// Sends one report for all ranges that have a part in a shared file; returns the ranges that have none.
-async fn report_shared(orders: Vec<PendingRange>, parts: Vec<Option<Converted>>) -> Vec<PendingRange> {
+async fn report_shared(orders: Vec<PendingRange>, parts: Vec<Option<ConvertedRange>>) -> Vec<PendingRange> {
     let mut converted = Vec::new();
     let mut left = Vec::new();
     let mut reports = Vec::new();
@@ -326,11 +335,11 @@ async fn report_shared(orders: Vec<PendingRange>, parts: Vec<Option<Converted>>)
 async fn all_proven(
     store: &Store,
     orders: &[PendingRange],
-    parts: Vec<Option<Converted>>,
+    parts: Vec<Option<ConvertedRange>>,
     stop: &StopFlag,
-) -> Option<Vec<Option<Converted>>> {
+) -> Option<Vec<Option<ConvertedRange>>> {
     let data: Vec<_> = parts.iter().flatten().flat_map(|part| part.data.clone()).collect();
-    let files = Fresh::new(store, &data);
+    let files = UncommittedFiles::new(store, &data);
 
     let mut proven = Vec::with_capacity(parts.len());
     for (PendingRange { order, .. }, part) in orders.iter().zip(parts) {
@@ -343,7 +352,7 @@ async fn all_proven(
 }
 
 /// The shaper that maps the topic's records to its table's columns.
-fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Shaper<AnyColumns> {
+fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> RowShaper<AnyColumnSource> {
     let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
     source.shaper(columns::format_of(broker, topic), std::convert::identity)
 }
@@ -354,7 +363,7 @@ async fn convert_alone(
     lake: &Arc<Lake>,
     order: ConversionOrder,
     stop: &StopFlag,
-) -> Result<Converted, LakeError> {
+) -> Result<ConvertedRange, LakeError> {
     if stop.is_set() {
         return Err(Stopped);
     }
@@ -365,7 +374,7 @@ async fn convert_alone(
     let read = |from| chunk_at(&order.replica, from, to);
 
     let converted = convert(&range, shaper, &read, &store, &report.attempts, stop).await?;
-    order.proven(&Fresh::new(&store, &converted.data), converted, stop).await
+    order.proven(&UncommittedFiles::new(&store, &converted.data), converted, stop).await
 }
 
 /// Reports how a conversion ended, even if its thread dies.
@@ -373,7 +382,7 @@ struct ConversionReport {
     id: TopicPartition,
     broker: Arc<Broker>,
     lake: Arc<Lake>,
-    attempts: Attempts,
+    attempts: AttemptedPaths,
     reports: mpsc::Sender<WriteReport>,
     is_sent: bool,
 }
@@ -398,7 +407,7 @@ impl ConversionReport {
         WriteReport::Event(self.id, upload::Event::ConvertFailed { leftovers: self.attempts.lock().clone() })
     }
 
-    async fn send(mut self, result: Result<Converted, LakeError>) {
+    async fn send(mut self, result: Result<ConvertedRange, LakeError>) {
         self.is_sent = true;
         let report = match result {
             Ok(converted) => WriteReport::Converted(self.id, converted),

@@ -13,7 +13,7 @@ use protocol::ids::{BrokerId, LeaderEpoch, TopicId};
 use std::sync::Arc;
 use std::time::Instant;
 use tiering::columns::BadRecords;
-use tiering::write::convert::Converted;
+use tiering::write::convert::ConvertedRange;
 
 /// The longest wait for a table's first rows, because a user may be looking for them.
 const FIRST_MS: i64 = 5_000;
@@ -91,7 +91,7 @@ impl PartitionUpload {
     }
 
     /// Takes the files and the proof out of the result of a conversion.
-    pub fn take_result(&mut self, broker: &Broker, converted: &mut Converted) {
+    pub fn take_result(&mut self, broker: &Broker, converted: &mut ConvertedRange) {
         let rows = LakeRows {
             base: converted.covers.start,
             end: converted.covers.end,

@@ -3,7 +3,7 @@
 //! Invariant: in a folder that is not shared, nothing is written into a table while it has files at or past its committed offsets.
 
 use crate::table::lake::Lake;
-use crate::table::machine::exclusion::Work;
+use crate::table::machine::exclusion::TableWork;
 use crate::table::marks::TableMarks;
 use crate::table::names::name_of;
 use crate::table::removal::door::TableRemoval;
@@ -75,7 +75,7 @@ pub(crate) async fn clean(
     table: &LakeTable,
 ) -> Result<(), LakeError> {
     let store = lake.store_of(image, layout::namespace(&table.location)).await?;
-    if !TableMarks::of(broker, lake, image, topic).allow(Work::RemoveOrphans) || !store.is_folder() {
+    if !TableMarks::of(broker, lake, image, topic).allow(TableWork::RemoveOrphans) || !store.is_folder() {
         return Ok(());
     }
     let Some(_alone) = role::alone(broker, lake).await else { return Ok(()) };

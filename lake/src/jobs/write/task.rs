@@ -20,7 +20,7 @@ use crate::table::commit::FILES_GONE;
 use crate::table::commit::propose::propose;
 use crate::table::fill::FillOlderFiles;
 use crate::table::lake::Lake;
-use crate::table::state::held::TABLE;
+use crate::table::state::held::METADATA_PARTITION;
 use crate::table::{role, version_hint};
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
@@ -31,7 +31,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict};
 use tiering::crash_points;
-use tiering::write::convert::Converted;
+use tiering::write::convert::ConvertedRange;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
@@ -238,7 +238,7 @@ impl WriteTask {
     }
 
     /// Hands ranges that share a file to their table's commits, all at once. The first range holds the file.
-    fn take_shared(&mut self, parts: Vec<(TopicPartition, Converted)>) {
+    fn take_shared(&mut self, parts: Vec<(TopicPartition, ConvertedRange)>) {
         let Some(&(holder, _)) = parts.first() else { return };
         let range_count = parts.len();
 
@@ -262,7 +262,7 @@ impl WriteTask {
         }
     }
 
-    fn take_converted(&mut self, id: TopicPartition, mut converted: Converted) {
+    fn take_converted(&mut self, id: TopicPartition, mut converted: ConvertedRange) {
         if let Some(part) = self.parts.get_mut(&id) {
             part.take_result(&self.broker, &mut converted);
         }
@@ -301,12 +301,12 @@ impl WriteTask {
 
         match action {
             commit::Action::Write(pieces) => {
-                let attempts = self.lake.held.range(TopicPartition { topic, partition: TABLE });
+                let attempts = self.lake.held.range(TopicPartition { topic, partition: METADATA_PARTITION });
                 let write = self
                     .lake
                     .store()
                     .map(|store| table.prepare_write(&broker, store, attempts, topic, pieces));
-                let turn = self.lake.turn(topic);
+                let turn = self.lake.commit_lock(topic);
                 let lake = self.lake.clone();
                 let writes = self.writes.clone();
                 let fill = self.fill_older_files.clone();

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use sts::Sts;
 use tiering::LakeError::{self, Refused, Retry};
-use tiering::store::{Calls, SessionKey};
+use tiering::store::{ServiceClient, SessionKey};
 use tiering::{claim, layout};
 use tokio::sync::OnceCell;
 
@@ -31,8 +31,7 @@ const WAIT: Duration = Duration::from_secs(10);
 const FAILED_MS: i64 = 1_000;
 
 /// A key for one table.
-// RENAME: TableAccessKey
-pub struct Key {
+pub struct TableAccessKey {
     pub key: SessionKey,
     /// In milliseconds since 1970.
     pub expires_ms: i64,
@@ -40,8 +39,7 @@ pub struct Key {
 
 /// Who gets a key for which table. The topic is part of it, because a dropped table's folder may go to another one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-// RENAME: KeyRecipient
-pub struct Reader {
+pub struct KeyRecipient {
     pub principal: Arc<str>,
     pub topic: TopicId,
     /// The table's folder, below the lake's root.
@@ -52,7 +50,7 @@ struct CachedKey {
     /// The monotonic time until which the key is given out.
     until_ms: i64,
     /// Loads that come at once share one call of STS.
-    slot: Arc<OnceCell<Arc<Key>>>,
+    slot: Arc<OnceCell<Arc<TableAccessKey>>>,
 }
 
 struct KeyFailure {
@@ -61,20 +59,19 @@ struct KeyFailure {
 }
 
 /// Makes and caches keys that read one table.
-// RENAME: KeyVendor
-pub struct Vendor {
+pub struct KeyVendor {
     sts: Sts,
-    calls: Arc<Calls>,
-    keys: Mutex<BTreeMap<Reader, CachedKey>>,
+    calls: Arc<ServiceClient>,
+    keys: Mutex<BTreeMap<KeyRecipient, CachedKey>>,
     /// Set once the store was seen to enforce a key's policy.
     is_checked: OnceCell<()>,
     /// Why the last key could not be made, and when.
     failure: Mutex<Option<KeyFailure>>,
 }
 
-impl Vendor {
-    pub(crate) fn new(config: &VendingConfig, calls: Arc<Calls>) -> Result<Vendor, LakeError> {
-        Ok(Vendor {
+impl KeyVendor {
+    pub(crate) fn new(config: &VendingConfig, calls: Arc<ServiceClient>) -> Result<KeyVendor, LakeError> {
+        Ok(KeyVendor {
             sts: Sts::new(config, &calls)?,
             calls,
             keys: Mutex::default(),
@@ -89,7 +86,7 @@ impl Vendor {
     }
 
     /// The cache's slot for a reader's key. It is empty if a new key has to be made.
-    fn slot(&self, reader: &Reader, now_ms: i64) -> Arc<OnceCell<Arc<Key>>> {
+    fn slot(&self, reader: &KeyRecipient, now_ms: i64) -> Arc<OnceCell<Arc<TableAccessKey>>> {
         let mut keys = self.keys.lock();
         if let Some(cached) = keys.get(reader)
             && now_ms < cached.until_ms
@@ -117,10 +114,10 @@ impl Vendor {
     pub async fn key(
         &self,
         broker: &Broker,
-        reader: &Reader,
+        reader: &KeyRecipient,
         file: &str,
-        record: impl FnOnce(&Key) -> Result<(), LakeError>,
-    ) -> Result<Arc<Key>, LakeError> {
+        record: impl FnOnce(&TableAccessKey) -> Result<(), LakeError>,
+    ) -> Result<Arc<TableAccessKey>, LakeError> {
         let make = async || {
             let key = self.make(broker, reader, Some(file)).await?;
             record(&key).map(|()| Arc::new(key))
@@ -129,7 +126,12 @@ impl Vendor {
     }
 
     /// Asks STS for a key. It is tried on `file`, unless an earlier key has passed that check.
-    async fn make(&self, broker: &Broker, reader: &Reader, file: Option<&str>) -> Result<Key, LakeError> {
+    async fn make(
+        &self,
+        broker: &Broker,
+        reader: &KeyRecipient,
+        file: Option<&str>,
+    ) -> Result<TableAccessKey, LakeError> {
         if let Some(failure) = self.failure.lock().as_ref()
             && broker.clock.mono_ms() - failure.mono_ms < FAILED_MS
         {
@@ -159,7 +161,7 @@ impl Vendor {
     }
 
     /// Checks that a key reads this object of its table, and not the namespace's marker.
-    async fn check(&self, key: &Key, file: &str) -> Result<(), LakeError> {
+    async fn check(&self, key: &TableAccessKey, file: &str) -> Result<(), LakeError> {
         let may_read = async |path| {
             self.calls
                 .may_read(&key.key, path)
@@ -182,10 +184,10 @@ impl Vendor {
 }
 
 /// Makes a key that nobody gets, so that a wrong role or right is named at the start. Tries again until that works.
-pub(crate) async fn try_out(broker: Arc<Broker>, lake: Arc<Lake>, vendor: Arc<Vendor>) {
+pub(crate) async fn try_out(broker: Arc<Broker>, lake: Arc<Lake>, vendor: Arc<KeyVendor>) {
     // No table has this folder, because theirs have no `-`.
     let location = layout::location(&lake.namespace, "check-of-rights");
-    let reader = Reader { principal: "broker".into(), topic: TopicId::default(), location };
+    let reader = KeyRecipient { principal: "broker".into(), topic: TopicId::default(), location };
 
     let mut failures = 0_u32;
     loop {

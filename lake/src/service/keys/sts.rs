@@ -2,13 +2,13 @@
 //!
 //! Invariant: a key can do only what both the role and the policy allow, so the policy alone bounds it.
 
-use super::Key;
-use crate::jobs::publish::catalog::words;
+use super::TableAccessKey;
+use crate::jobs::publish::catalog::one_line_message;
 use lipno_broker::config::catalogs::VendingConfig;
 use serde::Deserialize;
 use serde_json::json;
 use tiering::LakeError::{self, Refused, Retry};
-use tiering::store::{Bucket, Call, Calls, SessionKey};
+use tiering::store::{Bucket, ServiceCall, ServiceClient, SessionKey};
 
 /// The most characters of a session's name.
 const SESSION_MAX: usize = 64;
@@ -91,7 +91,7 @@ fn escape_non_ascii(json: &str) -> String {
     escaped
 }
 
-fn parse_key(body: &str) -> Option<Key> {
+fn parse_key(body: &str) -> Option<TableAccessKey> {
     let credentials =
         quick_xml::de::from_str::<AssumeRoleResponse>(body).ok()?.assume_role_result.credentials;
     let expires_ms =
@@ -104,11 +104,11 @@ fn parse_key(body: &str) -> Option<Key> {
     let fits = [&id, &secret, &token]
         .iter()
         .all(|part| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_graphic()));
-    fits.then_some(Key { key: SessionKey { id, secret, token }, expires_ms })
+    fits.then_some(TableAccessKey { key: SessionKey { id, secret, token }, expires_ms })
 }
 
 impl Sts {
-    pub fn new(config: &VendingConfig, calls: &Calls) -> Result<Sts, LakeError> {
+    pub fn new(config: &VendingConfig, calls: &ServiceClient) -> Result<Sts, LakeError> {
         let named = calls.endpoint(("lake.s3.sts.endpoint", config.sts_endpoint.as_deref()), "sts")?;
         let url = match (named.or_else(|| calls.other_store.clone()), &config.role_arn) {
             (Some(url), _) => url,
@@ -125,10 +125,10 @@ impl Sts {
     /// A key that reads the objects below `location`.
     pub async fn assume_role(
         &self,
-        calls: &Calls,
+        calls: &ServiceClient,
         principal: &str,
         location: &str,
-    ) -> Result<Key, LakeError> {
+    ) -> Result<TableAccessKey, LakeError> {
         let role = self.role_arn.as_deref();
         let partition = role
             .and_then(|arn| arn.split(':').nth(1))
@@ -144,7 +144,8 @@ impl Sts {
 
         let headers = vec![("content-type", "application/x-www-form-urlencoded".into())];
         let signed_for = Some(("sts", calls.region.as_str()));
-        let reply = calls.send(Call { method: "POST", url: &self.url, headers, body, signed_for }).await?;
+        let reply =
+            calls.send(ServiceCall { method: "POST", url: &self.url, headers, body, signed_for }).await?;
 
         let body = String::from_utf8_lossy(&reply.body);
         if reply.status == 200 {
@@ -155,7 +156,7 @@ impl Sts {
         let StsError { code, message } = quick_xml::de::from_str::<ErrorResponse>(&body)
             .map(|response| response.error)
             .unwrap_or_default();
-        let said = words(&if code.is_empty() {
+        let said = one_line_message(&if code.is_empty() {
             format!("status {}: {body}", reply.status)
         } else {
             format!("{code}: {message}")

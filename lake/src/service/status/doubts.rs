@@ -3,7 +3,7 @@
 //! Invariant: a command keeps the other columns of `lake.columns`, and users' text in it stays text in a shell.
 
 use serde::Serialize;
-use tiering::columns::{Columns, Doubt, Format, Repair, ValueFormat};
+use tiering::columns::{ColumnDoubt, Columns, DoubtRepair, Format, ValueFormat};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct DoubtfulColumn {
@@ -24,19 +24,19 @@ fn repair_command(topic: &str, config: &str, value: &str) -> String {
 /// The doubtful columns of a topic's table.
 pub fn of(topic: &str, format: &Format, columns: &Columns) -> Vec<DoubtfulColumn> {
     let has_decimal_mark = matches!(&format.value, ValueFormat::Csv(csv) if csv.decimal.is_some());
-    let with_repair = |Doubt { column, mut text, repair }| {
+    let with_repair = |ColumnDoubt { column, mut text, repair }| {
         let repair = match repair {
-            Repair::Type(id, other) => {
-                repair_command(topic, "lake.columns", &format.naming(columns, id, &other)?)
+            DoubtRepair::Type(id, other) => {
+                repair_command(topic, "lake.columns", &format.columns_config_with(columns, id, &other)?)
             }
-            Repair::Decimal(_) if has_decimal_mark => return None,
-            Repair::Decimal(mark) => {
+            DoubtRepair::Decimal(_) if has_decimal_mark => return None,
+            DoubtRepair::Decimal(mark) => {
                 text.push_str(
                     ". If it is right, do nothing, because lake.csv.decimal holds for every column",
                 );
                 repair_command(topic, "lake.csv.decimal", &mark.to_string())
             }
-            Repair::Name => "compare its name in lake.columns with the keys of the records".into(),
+            DoubtRepair::Name => "compare its name in lake.columns with the keys of the records".into(),
         };
         Some(DoubtfulColumn { column, why: text, repair })
     };

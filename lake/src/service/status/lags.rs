@@ -10,9 +10,9 @@
 
 use super::obstacles;
 use crate::jobs::cold::status::ColdUsage;
-use crate::jobs::publish::status::Published;
+use crate::jobs::publish::status::CatalogEntryStatus;
 use crate::jobs::{arrange, cold, publish};
-use crate::service::questions::Question;
+use crate::service::questions::LakeQuestion;
 use crate::service::state::LakeService;
 use crate::service::status;
 use crate::table::lake::Lake;
@@ -52,7 +52,7 @@ pub struct TableLag {
     pub why: Option<String>,
     /// From the table's owner. Older releases do not send it.
     #[serde(default)]
-    pub published: Vec<Published>,
+    pub published: Vec<CatalogEntryStatus>,
     #[serde(default)]
     pub latest_error: Option<String>,
     #[serde(default)]
@@ -60,7 +60,7 @@ pub struct TableLag {
     #[serde(default)]
     pub cold_error: Option<String>,
     #[serde(default)]
-    pub arranged: Option<arrange::status::Status>,
+    pub arranged: Option<arrange::status::ArrangeStatus>,
 }
 
 impl TableLag {
@@ -113,7 +113,7 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, request: &LagRequest) -
     }
 
     let columns = table.map(|table| columns::of_table(table)).unwrap_or_default();
-    lag.keys_without_column = status::crowded(lake, &entry, &columns);
+    lag.keys_without_column = status::keys_without_column(lake, &entry, &columns);
     if !wants(&entry) {
         return lag;
     }
@@ -201,7 +201,7 @@ pub async fn all(
         let found = if id == broker.me {
             here(broker, service, requests).await
         } else {
-            ask::one(broker, id, &Question::Lags(requests), SOON).await.map_err(LakeError::from)
+            ask::one(broker, id, &LakeQuestion::Lags(requests), SOON).await.map_err(LakeError::from)
         };
         let lags = found.unwrap_or_else(|why| {
             let why = Some(format!("the lag of the partitions on broker {} is not known: {why}", id.0));

@@ -8,9 +8,9 @@
 //! Spawned by `service::start`. Code that fails to read a table calls `suspect`.
 
 use crate::table::lake::Lake;
-use crate::table::loss::{self, Loss, with_advice};
+use crate::table::loss::{self, TableLoss, with_advice};
 use crate::table::role;
-use crate::table::state::lost::Harm;
+use crate::table::state::lost::TableDamage;
 use lipno_broker::broker::Broker;
 use lipno_broker::lake::wants;
 use metadata::LakeTable;
@@ -57,18 +57,18 @@ async fn probe_metadata_files(
 async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
     let Some(seen) = active_table(broker, topic) else { return lake.lost.forget(topic) };
     // An unreachable store is a separate problem, so the table's entry stays as it was.
-    let Ok(loss) = loss::of(store, &seen).await else { return };
+    let Ok(loss) = loss::find_loss(store, &seen).await else { return };
 
     match loss {
         None => lake.lost.forget(topic),
-        Some(Loss { why, files, .. })
+        Some(TableLoss { why, files, .. })
             if active_table(broker, topic).is_some_and(|now| now.version == seen.version) =>
         {
             let image = broker.metadata.image();
             let why = with_advice(&image, topic, &why);
             let is_given_up =
                 !files.is_empty() && files.iter().all(|file| loss::is_given_up(&image, topic, file));
-            if lake.lost.confirm(topic, Harm { why: why.clone(), is_given_up }) {
+            if lake.lost.confirm(topic, TableDamage { why: why.clone(), is_given_up }) {
                 tracing::warn!("lake: table {} lacks files: {why}", seen.table);
             }
         }

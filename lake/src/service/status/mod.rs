@@ -11,7 +11,7 @@ pub(crate) mod lags;
 pub(crate) mod lost;
 mod obstacles;
 
-use crate::jobs::publish::status::{CatalogStatus, Published, add_missing, catalogs};
+use crate::jobs::publish::status::{CatalogEntryStatus, CatalogStatus, add_missing, catalogs};
 use crate::jobs::{arrange, cold, latest, saves};
 use crate::service::sharing;
 use crate::service::state::LakeService;
@@ -30,13 +30,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Retry};
-use tiering::columns::{COLUMNS_MAX, Column, Columns, Format, Kind, Nesting, Role, ValueFormat};
+use tiering::columns::{COLUMNS_MAX, Column, ColumnKind, ColumnRole, Columns, Format, Nesting, ValueFormat};
 use tiering::iceberg::metadata::TableMetadata;
 
 /// One table in `lipno lake status`.
 #[derive(Clone, Debug, Default, Serialize)]
-// RENAME: TableStatus
-pub struct Status {
+pub struct TableStatus {
     /// None for a table whose topic is gone.
     pub topic: Option<String>,
     /// The deleted topic whose log stays until this table has its records.
@@ -74,13 +73,13 @@ pub struct Status {
     pub last_commit_ms: Option<i64>,
     pub dead_letters: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub latest: Option<latest::Status>,
+    pub latest: Option<latest::StateTableStatus>,
     /// Only for a cold topic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cold: Option<cold::status::ColdStatus>,
     /// Only for a table that is or was to be partitioned or sorted, and once its owner has looked at it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub arranged: Option<arrange::status::Status>,
+    pub arranged: Option<arrange::status::ArrangeStatus>,
     /// Ranges of offsets that the log had lost before they were converted, or that a repair gave up.
     pub gaps: usize,
     /// What keeps new records out of the table, and why its metadata could not be read.
@@ -88,12 +87,12 @@ pub struct Status {
     /// Why this broker's last load of the live table failed, if it did within the last minutes.
     pub live_error: Option<String>,
     /// Its entries, and those of its dead letters, in outer catalogs.
-    pub published: Vec<Published>,
+    pub published: Vec<CatalogEntryStatus>,
     /// The metadata could not be read, so rows, files, bytes and snapshots are unknown and given as 0.
     pub size_unknown: bool,
 }
 
-impl Status {
+impl TableStatus {
     fn add_error(&mut self, why: String) {
         self.error = Some(match self.error.take() {
             Some(other) if other != why => format!("{other}; {why}"),
@@ -104,9 +103,8 @@ impl Status {
 
 /// The status of the requested tables, and what applies to all of them.
 #[derive(Clone, Debug, Serialize)]
-// RENAME: LakeOverview
-pub struct Overview {
-    pub tables: Vec<Status>,
+pub struct LakeOverview {
+    pub tables: Vec<TableStatus>,
     /// The live brokers that write the lake.
     pub writers: Vec<i32>,
     /// Why the store cannot be written or read, or which brokers do not reach it.
@@ -116,18 +114,17 @@ pub struct Overview {
     /// Why this broker cannot make keys for single tables.
     pub keys_error: Option<String>,
     /// Null without saves.
-    pub saves: Option<saves::Status>,
+    pub saves: Option<saves::SaveStatus>,
 }
 
 /// Whether more columns may be added to a table automatically.
 fn has_room(columns: &Columns, columns_max: usize) -> bool {
-    columns.outer().filter(|column| !column.path.is_empty() && column.role != Role::List).count()
+    columns.living_roots().filter(|column| !column.path.is_empty() && column.role != ColumnRole::List).count()
         < columns_max.min(COLUMNS_MAX)
 }
 
 /// How many keys got no column because of the column limit, if the table is still at that limit.
-// RENAME: keys_without_column
-pub fn crowded(lake: &Lake, topic: &TopicEntry, columns: &Columns) -> usize {
+pub fn keys_without_column(lake: &Lake, topic: &TopicEntry, columns: &Columns) -> usize {
     if has_room(columns, topic.config.load().lake_format.columns_max) {
         0
     } else {
@@ -152,15 +149,15 @@ fn needs_types_level(format: &Format) -> bool {
 }
 
 /// The part of a table's status that is known without the store.
-fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: TableLag) -> Status {
-    let mut status = Status { topic_id: id.to_string(), mode: "off", ..Status::default() };
+fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: TableLag) -> TableStatus {
+    let mut status = TableStatus { topic_id: id.to_string(), mode: "off", ..TableStatus::default() };
     let table = image.lake.get(&id);
     let columns = table.map(|table| columns::of_table(table)).unwrap_or_default();
     if let Some(table) = table {
         status.table.clone_from(&table.table);
         status.location.clone_from(&table.location);
         status.version = table.version;
-        status.columns = columns.outer().count();
+        status.columns = columns.living_roots().count();
         status.columns_incomplete = incomplete(&columns);
         status.gaps = table.gaps.values().map(Vec::len).sum();
     }
@@ -219,7 +216,7 @@ const REPLACED: &str = "the schema registry has another schema under an id than 
 fn format_warning(format: &Format, columns: &Columns) -> Option<&'static str> {
     let is_bare = format.typed && !columns.living().any(|column| !column.path.is_empty() && !column.is_key());
     let has_path =
-        |start: &[&str]| columns.outer().any(|column| column.path.iter().take(start.len()).eq(start));
+        |start: &[&str]| columns.living_roots().any(|column| column.path.iter().take(start.len()).eq(start));
 
     match &format.value {
         ValueFormat::Csv(csv) if csv.header.is_empty() => {
@@ -233,10 +230,12 @@ fn format_warning(format: &Format, columns: &Columns) -> Option<&'static str> {
 
 /// Columns that lack some values under their plain name, each with an explanation.
 pub fn incomplete(columns: &Columns) -> BTreeMap<String, String> {
-    let has_text =
-        |column: &Column| columns.living().any(|other| other.role == Role::Text && other.path == column.path);
+    let has_text = |column: &Column| {
+        columns.living().any(|other| other.role == ColumnRole::Text && other.path == column.path)
+    };
     let is_incomplete = |column: &&Column| {
-        column.is_open || (column.role == Role::Plain && column.kind != Kind::String && has_text(column))
+        column.is_open
+            || (column.role == ColumnRole::Plain && column.kind != ColumnKind::String && has_text(column))
     };
 
     let notes = columns.notes();
@@ -249,15 +248,15 @@ pub fn incomplete(columns: &Columns) -> BTreeMap<String, String> {
 
 /// A number from the summary of the current snapshot, or 0 without one.
 fn summary_total(metadata: &TableMetadata, key: &str) -> i64 {
-    metadata.current().and_then(|snapshot| snapshot.summary.get(key)?.parse().ok()).unwrap_or(0)
+    metadata.current_snapshot().and_then(|snapshot| snapshot.summary.get(key)?.parse().ok()).unwrap_or(0)
 }
 
-fn add_metadata(status: &mut Status, metadata: &TableMetadata) {
+fn add_metadata(status: &mut TableStatus, metadata: &TableMetadata) {
     status.rows = summary_total(metadata, "total-records");
     status.files = summary_total(metadata, "total-data-files");
     status.bytes = summary_total(metadata, "total-files-size");
     status.snapshots = metadata.snapshots.len();
-    status.last_commit_ms = metadata.current().map(|snapshot| snapshot.timestamp_ms);
+    status.last_commit_ms = metadata.current_snapshot().map(|snapshot| snapshot.timestamp_ms);
 }
 
 /// How long a status waits for a table's metadata. It is short because the lag, which is known without the store, matters most
@@ -286,7 +285,7 @@ async fn add_size(
     lake: &Lake,
     id: TopicId,
     table: &LakeTable,
-    status: &mut Status,
+    status: &mut TableStatus,
     is_store_away: &mut bool,
 ) {
     let read = async |table: &LakeTable| record::metadata(&*lake.store()?, table).await;
@@ -321,7 +320,7 @@ async fn add_size(
 }
 
 /// The one warning that a table shows, once its size and state table are in `status`.
-fn gravest_warning(broker: &Broker, lake: &Lake, id: TopicId, status: &Status) -> Option<&'static str> {
+fn gravest_warning(broker: &Broker, lake: &Lake, id: TopicId, status: &TableStatus) -> Option<&'static str> {
     if status.latest.as_ref().is_some_and(|latest| status.gaps > 0 || latest.has_gaps) {
         return Some(WRONG_STATE);
     }
@@ -346,7 +345,7 @@ pub async fn status(
     broker: &Arc<Broker>,
     service: &Arc<LakeService>,
     is_wanted: impl Fn(&Image, TopicId) -> bool + Send + 'static,
-) -> Overview {
+) -> LakeOverview {
     let image = broker.metadata.image();
     let topics = image.topics.keys().chain(image.lake.keys()).copied();
     let ids = Vec::from_iter(topics.filter(|id| is_wanted(&image, *id)).collect::<BTreeSet<_>>());
@@ -376,7 +375,7 @@ pub async fn status(
 
     let writers = metadata::lake::owners::writers(&image).map(|id| id.0).collect();
     let keys_error = service.vendor.get().and_then(|vendor| vendor.error());
-    Overview {
+    LakeOverview {
         tables,
         writers,
         store_error,
@@ -399,7 +398,7 @@ mod tests {
 
     #[test]
     fn errors_are_told_once() {
-        let mut status = Status::default();
+        let mut status = TableStatus::default();
         for why in ["no key", "no key", "v1 is missing"] {
             status.add_error(why.into());
         }

@@ -2,8 +2,7 @@
 
 /// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: CommitOutcome
-pub enum Answer {
+pub enum CommitOutcome {
     Done,
     /// Refused: the record is not what the proposal was built on.
     Conflict,

@@ -14,50 +14,48 @@ pub(crate) mod propose;
 
 use crate::table::lake::Lake;
 use crate::table::names::{snapshot_id, uuid_text};
-use crate::table::pauses::Pause;
+use crate::table::pauses::CommitPause;
 use crate::table::removal::{door, evidence};
 use crate::table::{checks, columns, configs, fill};
 use lipno_broker::broker::Broker;
 use metadata::{Checked, DeadLetters, LakeArranged, LakeTable};
 use objects::{find_removed, load, store_all};
 use others::{SideChange, SideTables};
-use propose::Beside;
+use propose::CommitExtras;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Refused};
 use tiering::columns::Columns;
-use tiering::iceberg::commit::{Addition, Base, to_merge};
-use tiering::iceberg::manifest::{DataFile, Status};
+use tiering::iceberg::commit::{CommitBase, CommitInput, manifests_to_merge};
+use tiering::iceberg::manifest::{DataFile, EntryStatus};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::iceberg::schema::ids_in;
 use tiering::import::committed_files;
 use tiering::read;
 use tiering::store::Store;
-use tiering::write::convert::Attempts;
+use tiering::write::convert::AttemptedPaths;
 
 /// Why a version is not stored whose data files went into a place that was not the lake. Its rows are converted again.
 pub(crate) const FILES_GONE: &str = "its new data files are not in the lake";
 
 /// A table's state as of a version.
 #[derive(Clone)]
-// RENAME: CachedVersion
-pub struct Known {
+pub struct CachedVersion {
     pub metadata: String,
-    pub base: Arc<Base>,
+    pub base: Arc<CommitBase>,
 }
 
 /// The input for storing a new version of a table.
-// RENAME: VersionInput
-pub struct Write {
+pub struct VersionInput {
     pub broker: Arc<Broker>,
     pub store: Arc<Store>,
     /// Receives each object's name before the object is stored.
-    pub attempts: Attempts,
+    pub attempts: AttemptedPaths,
     pub topic: TopicId,
     pub name: Arc<str>,
     /// The state after the last commit, if it is cached.
-    pub known: Option<Known>,
+    pub known: Option<CachedVersion>,
     /// The next offset of each partition that gets new rows.
     pub ends: BTreeMap<i32, i64>,
     /// The data files to add. Those in the folder of `<table>_log` go into that table. The same holds for `removed`.
@@ -78,12 +76,11 @@ pub struct Write {
 }
 
 /// A version that is stored and can be proposed.
-// RENAME: StoredTableVersion
-pub struct Stored {
+pub struct StoredTableVersion {
     /// The number of the version that this one was built on.
     pub base: u64,
     pub metadata: String,
-    pub next: Base,
+    pub next: CommitBase,
     /// The metadata file's bytes, for its copy.
     pub bytes: bytes::Bytes,
     /// The new state of the dead letters, and the bytes of its metadata file.
@@ -91,16 +88,16 @@ pub struct Stored {
     /// Columns that no file lacks any more.
     pub settled: Vec<i32>,
     /// Other brokers wait for this version.
-    pub pause: Option<Pause>,
+    pub pause: Option<CommitPause>,
     pub checked: Option<Checked>,
     pub arranged: Option<LakeArranged>,
 }
 
-impl Stored {
+impl StoredTableVersion {
     /// What is proposed with this version besides its rows.
-    pub fn beside(&self) -> Beside {
+    pub fn beside(&self) -> CommitExtras {
         let dead_letters = self.dead_letters.as_ref().map(|(record, _)| record.clone());
-        Beside {
+        CommitExtras {
             dead_letters,
             settled: self.settled.clone(),
             checked: self.checked.clone(),
@@ -110,7 +107,7 @@ impl Stored {
 }
 
 /// Builds and stores a version on top of the record as it is now.
-pub async fn write(lake: &Arc<Lake>, input: Write) -> Result<Stored, LakeError> {
+pub async fn write(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTableVersion, LakeError> {
     let broker = input.broker.clone();
     // A rebuild may be what ends a doubt.
     let is_guarded = !input.is_overwrite;
@@ -136,7 +133,7 @@ pub async fn write(lake: &Arc<Lake>, input: Write) -> Result<Stored, LakeError> 
 }
 
 /// The state of the version that the record names: the cached one if it is still that, else from the store.
-async fn current_base(input: &Write, table: &LakeTable) -> Result<Arc<Base>, LakeError> {
+async fn current_base(input: &VersionInput, table: &LakeTable) -> Result<Arc<CommitBase>, LakeError> {
     // Check that the metadata file still exists, or retention would delete records whose rows are in an unreadable table.
     if let Some(known) = &input.known
         && known.metadata == table.metadata
@@ -149,7 +146,7 @@ async fn current_base(input: &Write, table: &LakeTable) -> Result<Arc<Base>, Lak
 }
 
 /// Stores the next version of the table, and of its dead letters and `<table>_log` if they change.
-async fn store_version(lake: &Arc<Lake>, input: Write) -> Result<Stored, LakeError> {
+async fn store_version(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTableVersion, LakeError> {
     let image = input.broker.metadata.image();
     let table = image.lake.get(&input.topic).ok_or_else(|| Refused("the table was deleted".into()))?;
     let base = current_base(&input, table).await?;
@@ -179,7 +176,7 @@ async fn store_version(lake: &Arc<Lake>, input: Write) -> Result<Stored, LakeErr
             .await?;
     checks::successors(&input.store, &unfilled, &files).await?;
 
-    let mut merged = read::entries(&input.store, to_merge(&base.manifests)).await?;
+    let mut merged = read::entries(&input.store, manifests_to_merge(&base.manifests)).await?;
     find_removed(&input.store, &base, &removed, &mut merged).await?;
 
     let columns = columns::of_table(table);
@@ -187,12 +184,12 @@ async fn store_version(lake: &Arc<Lake>, input: Write) -> Result<Stored, LakeErr
     // These columns stay open, because future rows will lack them.
     let left_out = columns::format_of(&input.broker, input.topic).leaves_out(&columns);
     complete_ids.retain(|id| !left_out.contains(id));
-    let settled = columns.in_turn(&complete_ids);
+    let settled = columns.ready_to_settle(&complete_ids);
 
     let mut offsets = table.offsets.clone();
     offsets.extend(input.ends);
     let keep = input.broker.topics.by_id(input.topic).map(|topic| topic.config.load().lake_snapshots);
-    let addition = Addition {
+    let addition = CommitInput {
         location: table.location.clone(),
         location_uri: input.store.uri(&table.location),
         version: table.version + 1,
@@ -204,7 +201,7 @@ async fn store_version(lake: &Arc<Lake>, input: Write) -> Result<Stored, LakeErr
         starts: input.starts,
         offsets,
         columns: shown(&columns.settled(&settled), &base.table, input.shows_open),
-        keep: keep.unwrap_or_default().of_one(image.lake.len()),
+        retention: keep.unwrap_or_default().shared_among(image.lake.len()),
         merged,
         is_overwrite: input.is_overwrite,
         completes: !base.manifests.is_empty() && (input.is_overwrite || !settled.is_empty()),
@@ -218,7 +215,7 @@ async fn store_version(lake: &Arc<Lake>, input: Write) -> Result<Stored, LakeErr
     let (metadata, next) = store_all(&input.store, &input.attempts, base, addition).await?;
     let arranged = side_tables.arranged(&next.table, log).await?;
 
-    Ok(Stored {
+    Ok(StoredTableVersion {
         base: table.version,
         metadata: metadata.path,
         next,
@@ -242,7 +239,7 @@ pub(crate) fn shown(columns: &Columns, before: &TableMetadata, shows_open: bool)
 /// The columns that no file lacks once `removed` are gone and `added` are there.
 async fn settled(
     store: &Store,
-    base: &Base,
+    base: &CommitBase,
     columns: &Columns,
     removed: &BTreeSet<String>,
     added: &[DataFile],
@@ -260,7 +257,7 @@ async fn settled(
     for manifest in &base.manifests {
         let entries = read::entries(store, vec![manifest.path.clone()]).await?;
         for entry in entries.values().flatten() {
-            if entry.status == Status::Deleted || removed.contains(&entry.file.path) {
+            if entry.status == EntryStatus::Deleted || removed.contains(&entry.file.path) {
                 continue;
             }
 

@@ -8,11 +8,11 @@ use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Damaged, Retry};
-use tiering::iceberg::commit::{Addition, Base, Object, Prepared, append};
-use tiering::iceberg::manifest::{self, Entry, Status};
+use tiering::iceberg::commit::{CommitBase, CommitInput, MetadataObject, PreparedCommit, append};
+use tiering::iceberg::manifest::{self, EntryStatus, ManifestEntry};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::store::Store;
-use tiering::write::convert::Attempts;
+use tiering::write::convert::AttemptedPaths;
 use tiering::{crash_points, read};
 
 /// Reads the state that the record names; a table without a commit begins empty.
@@ -22,25 +22,25 @@ pub(crate) async fn load(
     topic: TopicId,
     name: &str,
     record: &LakeTable,
-) -> Result<Base, LakeError> {
+) -> Result<CommitBase, LakeError> {
     let location = store.uri(&record.location);
     if record.metadata.is_empty() {
         let uuid = uuid_text(broker);
         let now_ms = broker.clock.now().wall_ms;
         let table = TableMetadata::new(&uuid, &location, now_ms, name, &topic.to_string());
-        return Ok(Base { table, at: None, manifests: Vec::new() });
+        return Ok(CommitBase { table, metadata_uri: None, manifests: Vec::new() });
     }
 
     let table = record::metadata(store, record).await?;
-    let manifests = match table.current() {
+    let manifests = match table.current_snapshot() {
         Some(snapshot) => read::manifests(store, snapshot).await?,
         None => Vec::new(),
     };
-    Ok(Base { table, at: Some(store.uri(&record.metadata)), manifests })
+    Ok(CommitBase { table, metadata_uri: Some(store.uri(&record.metadata)), manifests })
 }
 
 /// Builds on a blocking thread, because a table with many snapshots takes milliseconds and clients should not wait for that.
-async fn build(base: Arc<Base>, addition: Arc<Addition>) -> Result<Prepared, LakeError> {
+async fn build(base: Arc<CommitBase>, addition: Arc<CommitInput>) -> Result<PreparedCommit, LakeError> {
     let built = tokio::task::spawn_blocking(move || append(&base, &addition)).await;
     built.map_err(|e| Retry(e.to_string()))?.map_err(|e| Damaged(e.to_string()))
 }
@@ -48,18 +48,18 @@ async fn build(base: Arc<Base>, addition: Arc<Addition>) -> Result<Prepared, Lak
 /// Builds a version and stores its objects, each after those that it names. Returns its metadata file and its state.
 pub(crate) async fn store_all(
     store: &Arc<Store>,
-    attempts: &Attempts,
-    base: Arc<Base>,
-    addition: Addition,
-) -> Result<(Object, Base), LakeError> {
+    attempts: &AttemptedPaths,
+    base: Arc<CommitBase>,
+    addition: CommitInput,
+) -> Result<(MetadataObject, CommitBase), LakeError> {
     let addition = Arc::new(addition);
     let mut built = build(base.clone(), addition.clone()).await?;
     if let Some(cut) = built.cut {
         let root = Some(read::root(store, &base.table, cut).await);
-        built = build(base, Arc::new(Addition { root, ..Arc::unwrap_or_clone(addition) })).await?;
+        built = build(base, Arc::new(CommitInput { root, ..Arc::unwrap_or_clone(addition) })).await?;
     }
 
-    let Prepared { objects, metadata, next, .. } = built;
+    let PreparedCommit { objects, metadata, next, .. } = built;
     let mut paths = Vec::with_capacity(objects.len() + 1);
     for object in objects.into_iter().chain([metadata.clone()]) {
         attempts.lock().push(object.path.clone());
@@ -71,22 +71,26 @@ pub(crate) async fn store_all(
 
     // In a folder the objects are synced together, before the version is proposed.
     let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-    store.settle(&paths).await.map_err(|e| LakeError::at(format_args!("storing {}", metadata.path), e))?;
+    store
+        .make_durable(&paths)
+        .await
+        .map_err(|e| LakeError::at(format_args!("storing {}", metadata.path), e))?;
     Ok((metadata, next))
 }
 
 /// Adds to `merged` the manifests that name the files to remove. Fails if one of the files is no longer in the table.
 pub(super) async fn find_removed(
     store: &Store,
-    base: &Base,
+    base: &CommitBase,
     removed: &BTreeSet<String>,
-    merged: &mut BTreeMap<String, Vec<Entry>>,
+    merged: &mut BTreeMap<String, Vec<ManifestEntry>>,
 ) -> Result<(), LakeError> {
     if removed.is_empty() {
         return Ok(());
     }
 
-    let is_removed = |entry: &&Entry| entry.status != Status::Deleted && removed.contains(&entry.file.path);
+    let is_removed =
+        |entry: &&ManifestEntry| entry.status != EntryStatus::Deleted && removed.contains(&entry.file.path);
     let mut missing = removed.len();
     for manifest in &base.manifests {
         let entries = match merged.get(&manifest.path) {

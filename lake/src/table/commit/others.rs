@@ -10,11 +10,11 @@ use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::columns::Columns;
-use tiering::iceberg::commit::{Addition, to_merge};
+use tiering::iceberg::commit::{CommitInput, manifests_to_merge};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::store::Store;
-use tiering::write::convert::Attempts;
+use tiering::write::convert::AttemptedPaths;
 use tiering::{LakeError, layout, read};
 
 /// What a commit changes in a side table.
@@ -28,7 +28,7 @@ pub(super) struct SideChange {
 pub(super) struct SideTables<'a> {
     pub broker: &'a Broker,
     pub store: &'a Arc<Store>,
-    pub attempts: &'a Attempts,
+    pub attempts: &'a AttemptedPaths,
     pub topic: TopicId,
     pub table: &'a LakeTable,
 }
@@ -52,7 +52,7 @@ impl SideTables<'_> {
     pub async fn dead_letters(
         &self,
         change: SideChange,
-        addition: &Addition,
+        addition: &CommitInput,
     ) -> Result<Option<(DeadLetters, Bytes)>, LakeError> {
         let location = || layout::dead_letters(&self.table.location, &self.topic.to_string());
         self.write(self.table.dead_letters.as_ref(), "dlq", location, change, addition).await
@@ -62,7 +62,7 @@ impl SideTables<'_> {
     pub async fn log(
         &self,
         change: SideChange,
-        addition: &Addition,
+        addition: &CommitInput,
     ) -> Result<Option<DeadLetters>, LakeError> {
         let written = self.write(self.table.log(), "log", || self.log_location(), change, addition).await?;
         Ok(written.map(|(record, _)| record))
@@ -89,7 +89,7 @@ impl SideTables<'_> {
         suffix: &str,
         location: impl FnOnce() -> String,
         SideChange { files, removed }: SideChange,
-        addition: &Addition,
+        addition: &CommitInput,
     ) -> Result<Option<(DeadLetters, Bytes)>, LakeError> {
         if files.is_empty() && removed.is_empty() {
             return Ok(None);
@@ -104,10 +104,10 @@ impl SideTables<'_> {
         let mut side_table = old.cloned().unwrap_or_else(new);
 
         let base = load(store, broker, topic, &side_table.table, &record::as_table(&side_table)).await?;
-        let mut merged = read::entries(store, to_merge(&base.manifests)).await?;
+        let mut merged = read::entries(store, manifests_to_merge(&base.manifests)).await?;
         find_removed(store, &base, &removed, &mut merged).await?;
 
-        let addition = Addition {
+        let addition = CommitInput {
             location: side_table.location.clone(),
             location_uri: store.uri(&side_table.location),
             uuid: uuid_text(broker),

@@ -1,6 +1,6 @@
 //! Proposes a stored version of a table to Raft, and tells what became of it.
 
-use super::answer::Answer;
+use super::answer::CommitOutcome;
 use crate::table::lake::Lake;
 use crate::table::names::name_of;
 use crate::table::role;
@@ -9,12 +9,11 @@ use metadata::lake::owners::{Fate, fate};
 use metadata::{Checked, Command, DeadLetters, LakeArranged, LakeMove, Outcome, Refusal};
 use protocol::ids::TopicId;
 use raft::MetadataError;
-use tiering::columns::ALL;
+use tiering::columns::ALL_PATHS_WORD;
 use tiering::crash_points;
 
 /// The rebuild that a version completes.
-// RENAME: CompletedRebuild
-pub struct Ended {
+pub struct CompletedRebuild {
     pub location: String,
     /// The rebuild has read every key of every row.
     pub saw_all: bool,
@@ -29,11 +28,11 @@ pub async fn propose(
     base: u64,
     metadata: String,
     moves: Vec<LakeMove>,
-    Beside { dead_letters, settled, checked, arranged }: Beside,
-    rebuild: Option<Ended>,
-) -> Answer {
+    CommitExtras { dead_letters, settled, checked, arranged }: CommitExtras,
+    rebuild: Option<CompletedRebuild>,
+) -> CommitOutcome {
     crash_points::reached(crash_points::PROPOSED);
-    let passed_to = rebuild.as_ref().and_then(|rebuild| rebuild.saw_all.then_some(ALL));
+    let passed_to = rebuild.as_ref().and_then(|rebuild| rebuild.saw_all.then_some(ALL_PATHS_WORD));
     let rebuild = rebuild.map(|rebuild| rebuild.location);
     let file = metadata.clone();
     let commit = Command::CommitLakeTable {
@@ -53,10 +52,10 @@ pub async fn propose(
     crash_points::reached(crash_points::APPLIED);
 
     // An earlier copy may have been accepted, whatever the answer to the last one is.
-    if let Ok(role::Answered { outcome, is_repeated: true }) = &answer {
+    if let Ok(role::ProposalAnswer { outcome, is_repeated: true }) = &answer {
         match fate(&broker.metadata.image(), topic, base, &file, Some(outcome)) {
-            Fate::Committed => return Answer::Done,
-            Fate::Open => return Answer::Unknown,
+            Fate::Committed => return CommitOutcome::Done,
+            Fate::Open => return CommitOutcome::Unknown,
             Fate::Lost => {}
         }
     }
@@ -65,7 +64,7 @@ pub async fn propose(
 }
 
 /// Tells what Raft's answer means for a commit, and logs why it did not succeed.
-fn classify(broker: &Broker, topic: TopicId, outcome: Result<Outcome, MetadataError>) -> Answer {
+fn classify(broker: &Broker, topic: TopicId, outcome: Result<Outcome, MetadataError>) -> CommitOutcome {
     let name = || name_of(&broker.metadata.image(), topic);
     match outcome {
         Ok(Outcome::Refused(
@@ -76,7 +75,7 @@ fn classify(broker: &Broker, topic: TopicId, outcome: Result<Outcome, MetadataEr
                 Some(_) => tracing::debug!("lake: table of {}: a commit is repeated, because {e}", name()),
                 None => tracing::info!("lake: table of {}: a commit is repeated, because {e}", name()),
             }
-            Answer::Conflict
+            CommitOutcome::Conflict
         }
         Ok(Outcome::Refused(
             e @ (Refusal::NotLakeWriter(_)
@@ -85,27 +84,26 @@ fn classify(broker: &Broker, topic: TopicId, outcome: Result<Outcome, MetadataEr
             | Refusal::UnknownTopic),
         )) => {
             tracing::info!("lake: table of {}: a commit is given up, because {e}", name());
-            Answer::Refused
+            CommitOutcome::Refused
         }
         Ok(Outcome::Refused(e)) => {
             broker.metrics.lake.failed(&format!("table of {}: a commit was refused: {e}", name()));
-            Answer::Refused
+            CommitOutcome::Refused
         }
-        Ok(_) => Answer::Done,
+        Ok(_) => CommitOutcome::Done,
         Err(e) => {
             broker
                 .metrics
                 .lake
                 .failed(&format!("table of {}: it is unknown whether a commit succeeded: {e}", name()));
-            Answer::Unknown
+            CommitOutcome::Unknown
         }
     }
 }
 
 /// What is proposed with a version besides its rows.
 #[derive(Default)]
-// RENAME: CommitExtras
-pub struct Beside {
+pub struct CommitExtras {
     pub dead_letters: Option<DeadLetters>,
     /// Columns that no file lacks any more.
     pub settled: Vec<i32>,

@@ -1,4 +1,4 @@
-//! Decides which work may run on a table at the same time: a job leaves a `Mark`, and other `Work` waits for it.
+//! Decides which work may run on a table at the same time: a job leaves a `TableMark`, and other `TableWork` waits for it.
 //!
 //! Work that is not named here waits for no mark. New rows, widening, rebuilds and repairs may race any job, because each
 //! commit is a compare-and-set, and the loser tries again. Besides, sweeps, merges and arranging share one slot of the pool,
@@ -6,8 +6,7 @@
 
 /// What a job shows on a table, in the cluster's metadata or in this broker's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: TableMark
-pub enum Mark {
+pub enum TableMark {
     /// The table's record has a rebuild, which runs or was interrupted.
     RebuildBegun,
     /// A rebuild runs on this broker.
@@ -28,8 +27,7 @@ pub enum Mark {
 
 /// What a job wants to do to a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: TableWork
-pub enum Work {
+pub enum TableWork {
     Merge,
     /// Merge the files of its dead letters, or of its `<table>_log`.
     MergeBeside,
@@ -44,56 +42,58 @@ pub enum Work {
     RemoveDropped,
 }
 
-impl Work {
+impl TableWork {
     /// The marks that keep this work from running. Their order decides which one the status names.
-    fn waits_for(self) -> &'static [Mark] {
+    fn waits_for(self) -> &'static [TableMark] {
         match self {
             // A file of rebuilt rows and newer ones cannot be replaced, so on a busy table the rebuild would never end.
-            Work::Merge => &[Mark::RebuildCatchingUp],
+            TableWork::Merge => &[TableMark::RebuildCatchingUp],
             // A rebuild relies on where these files end, also when it is resumed.
-            Work::MergeBeside => &[Mark::RebuildCatchingUp, Mark::RebuildBegun],
+            TableWork::MergeBeside => &[TableMark::RebuildCatchingUp, TableMark::RebuildBegun],
             // Each expired row would make the rebuild start over.
-            Work::ExpireRows => &[Mark::RebuildRunning],
+            TableWork::ExpireRows => &[TableMark::RebuildRunning],
             // They move the same offsets in opposite directions.
-            Work::ExpireColdRecords => &[Mark::OpeningHistory],
+            TableWork::ExpireColdRecords => &[TableMark::OpeningHistory],
             // These jobs read or replace the ordered files that arranging takes away.
-            Work::Arrange => &[Mark::RebuildBegun, Mark::OpeningHistory, Mark::Proving, Mark::Widening],
+            TableWork::Arrange => {
+                &[TableMark::RebuildBegun, TableMark::OpeningHistory, TableMark::Proving, TableMark::Widening]
+            }
             // The files may be those of versions that the cluster has forgotten.
-            Work::RemoveOrphans => &[Mark::Unverified],
+            TableWork::RemoveOrphans => &[TableMark::Unverified],
             // Nothing may be stored after the removal.
-            Work::RemoveDropped => &[Mark::Storing],
+            TableWork::RemoveDropped => &[TableMark::Storing],
         }
     }
 
     /// The mark that keeps this work from a table; `None` if it may run. `has` is asked only for the marks that matter,
     /// because some take time to find.
-    pub fn obstacle(self, has: impl Fn(Mark) -> bool) -> Option<Mark> {
+    pub fn obstacle(self, has: impl Fn(TableMark) -> bool) -> Option<TableMark> {
         self.waits_for().iter().copied().find(|mark| has(*mark))
     }
 }
 
-impl Mark {
+impl TableMark {
     /// Why work waits, in the words of a table's status.
     pub fn reason(self) -> &'static str {
         match self {
-            Mark::RebuildBegun | Mark::RebuildRunning | Mark::RebuildCatchingUp => {
+            TableMark::RebuildBegun | TableMark::RebuildRunning | TableMark::RebuildCatchingUp => {
                 "a rebuild has begun. If it was interrupted, run lipno lake rebuild again, or with --cancel"
             }
-            Mark::Widening => "its older files are getting a new column",
-            Mark::Proving | Mark::OpeningHistory => "its older files are being proven",
-            Mark::Unverified => "lipno lake verify has not passed it",
-            Mark::Storing => "files are still being stored",
+            TableMark::Widening => "its older files are getting a new column",
+            TableMark::Proving | TableMark::OpeningHistory => "its older files are being proven",
+            TableMark::Unverified => "lipno lake verify has not passed it",
+            TableMark::Storing => "files are still being stored",
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Mark::*;
-    use super::Work::*;
+    use super::TableMark::*;
+    use super::TableWork::*;
     use super::*;
 
-    fn waiting(marks: &[Mark]) -> Vec<Work> {
+    fn waiting(marks: &[TableMark]) -> Vec<TableWork> {
         let all = [Merge, MergeBeside, ExpireRows, ExpireColdRecords, Arrange, RemoveOrphans, RemoveDropped];
         all.into_iter().filter(|work| work.obstacle(|mark| marks.contains(&mark)).is_some()).collect()
     }

@@ -15,7 +15,7 @@ use tiering::LakeError::{self, Refused, Stopped};
 use tiering::layout;
 use tiering::orphans::abandoned::{RestorePoints, TableHistory};
 use tiering::pool::StopFlag;
-use tiering::store::{Found, Store};
+use tiering::store::{ListedObject, Store};
 use wrong::Rule;
 
 /// Whether the lake may have versions of this table that no save tells of.
@@ -137,7 +137,7 @@ impl<'a> TableRemoval<'a> {
     }
 
     /// Removes objects for good, but moves those to `lost+found/` whose rows a restore has abandoned.
-    pub async fn remove(&self, objects: Vec<Found>, stop: &StopFlag) -> Result<(), LakeError> {
+    pub async fn remove(&self, objects: Vec<ListedObject>, stop: &StopFlag) -> Result<(), LakeError> {
         let store = self.lake.store()?;
         let mut denial = None;
         for object in objects {
@@ -155,7 +155,7 @@ impl<'a> TableRemoval<'a> {
     }
 
     /// Whether an object may have rows that a restore has abandoned, and is not in `lost+found/` in full yet.
-    async fn is_last_copy(&self, store: &Store, object: &Found) -> Result<bool, LakeError> {
+    async fn is_last_copy(&self, store: &Store, object: &ListedObject) -> Result<bool, LakeError> {
         let Some(history) = &self.history else { return Ok(false) };
 
         // The result of an interrupted copy must not replace the whole file.

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tiering::LakeError::{self, Refused, Retry};
 use tiering::claim;
-use tiering::store::Evidence;
+use tiering::store::RemovalEvidence;
 use tokio::time::Instant;
 
 /// The pause between two looks of `watch`.
@@ -30,7 +30,7 @@ async fn look_now(broker: &Broker, lake: &Lake) -> Result<LastLook, LakeError> {
     }
 
     let store = lake.store()?;
-    let evidence = Evidence::attest(&store);
+    let evidence = RemovalEvidence::attest(&store);
     let standing = Box::pin(look::standing(broker, lake, &store)).await?;
 
     let mut look = LastLook { standing, evidence: None, doubt_ends: began };
@@ -51,7 +51,7 @@ async fn look_now(broker: &Broker, lake: &Lake) -> Result<LastLook, LakeError> {
 }
 
 /// Evidence from a look that begins now. It takes two or three requests.
-pub(crate) async fn fresh(broker: &Broker, lake: &Lake) -> Result<Evidence, LakeError> {
+pub(crate) async fn fresh(broker: &Broker, lake: &Lake) -> Result<RemovalEvidence, LakeError> {
     let look = look_now(broker, lake).await?;
     if let Some(evidence) = look.evidence {
         return Ok(evidence);
@@ -64,7 +64,7 @@ pub(crate) async fn fresh(broker: &Broker, lake: &Lake) -> Result<Evidence, Lake
 }
 
 /// Evidence of the last seconds, for objects that have no record's only copy, and to go on with long work.
-pub(crate) async fn recent(broker: &Broker, lake: &Lake) -> Result<Evidence, LakeError> {
+pub(crate) async fn recent(broker: &Broker, lake: &Lake) -> Result<RemovalEvidence, LakeError> {
     let last = lake.findings.last.lock().as_ref().and_then(|last| last.evidence.clone());
     match last.filter(|evidence| evidence.is_recent() && !broker.metadata.image().is_replaced()) {
         Some(evidence) => Ok(evidence),

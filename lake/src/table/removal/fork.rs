@@ -34,6 +34,6 @@ pub(super) async fn is_forked(broker: &Broker, store: &Store, topic: TopicId) ->
 pub async fn mark_fork(store: &Store, location: &str) -> Result<String, LakeError> {
     let marker = layout::fork_marker(location);
     store.put_over(&marker, FORK_MARKER_TEXT.into()).await?;
-    store.settle(&[&marker]).await?;
+    store.make_durable(&[&marker]).await?;
     Ok(marker)
 }

@@ -5,17 +5,17 @@ use crate::table::record::rebuild_as_table;
 use metadata::LakeTable;
 use std::collections::BTreeSet;
 use tiering::LakeError;
-use tiering::layout::{self, FileName};
+use tiering::layout::{self, OrderedFileName};
 use tiering::store::Store;
 use tiering::write::shared;
 
 /// Whether a file that the table does not use must stay: a repair has said so, or it may fill a gap that was accepted.
 pub(crate) fn is_kept(table: &LakeTable, path: &str) -> bool {
     // A file that reaches past the gap is one that a rebuild has stretched over it.
-    let fills_gap = |name: FileName| {
+    let fills_gap = |name: OrderedFileName| {
         table.repair.gaps_of(name.partition).iter().any(|&(start, end)| start < name.end && name.end <= end)
     };
-    table.repair.kept.contains(path) || FileName::parse(path).is_some_and(fills_gap)
+    table.repair.kept.contains(path) || OrderedFileName::parse(path).is_some_and(fills_gap)
 }
 
 /// The paths of all files for which `is_kept` holds.
@@ -46,7 +46,7 @@ pub async fn is_beyond(store: &Store, table: &LakeTable, object: &str) -> bool {
     if is_kept(table, object) {
         return false;
     }
-    let Some(name) = FileName::parse(object) else { return false };
+    let Some(name) = OrderedFileName::parse(object) else { return false };
 
     let is_above =
         |partition: i32, end: i64| table.offsets.get(&partition).is_none_or(|committed| end > *committed);
@@ -54,6 +54,6 @@ pub async fn is_beyond(store: &Store, table: &LakeTable, object: &str) -> bool {
         return is_above(name.partition, name.end);
     }
 
-    let Ok(spans) = shared::spans(store, object).await else { return false };
+    let Ok(spans) = shared::read_file_spans(store, object).await else { return false };
     spans.iter().any(|span| is_above(span.partition, span.end))
 }

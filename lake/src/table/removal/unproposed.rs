@@ -8,12 +8,12 @@
 use super::evidence;
 use crate::table::lake::Lake;
 use crate::table::names::name_of;
-use crate::table::state::held::Job;
+use crate::table::state::held::HeldJobFiles;
 use lipno_broker::broker::Broker;
 use protocol::ids::TopicId;
 use std::sync::Arc;
 use tiering::LakeError;
-use tiering::write::convert::Attempts;
+use tiering::write::convert::AttemptedPaths;
 
 /// Removes unproposed files in the background, because the store may be the reason why the job has failed.
 pub(crate) fn remove(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId, paths: Vec<String>) {
@@ -43,7 +43,7 @@ pub(crate) struct JobFiles<'a> {
     broker: &'a Arc<Broker>,
     lake: &'a Arc<Lake>,
     topic: TopicId,
-    held: Job<'a>,
+    held: HeldJobFiles<'a>,
 }
 
 impl<'a> JobFiles<'a> {
@@ -51,7 +51,7 @@ impl<'a> JobFiles<'a> {
         JobFiles { broker, lake, topic, held: lake.held.job(topic) }
     }
 
-    pub fn names(&self) -> &Attempts {
+    pub fn names(&self) -> &AttemptedPaths {
         &self.held.names
     }
 }

@@ -29,8 +29,7 @@ pub const BYTES_MAX: usize = 512 << 20;
 
 /// What a save has besides the image.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-// RENAME: SaveNotes
-pub struct Notes {
+pub struct SaveNotes {
     /// The names of the parts with group offsets, oldest first.
     pub offsets: Vec<String>,
     /// By topic, the name of the part with its records.
@@ -89,8 +88,7 @@ pub struct RestoreNote {
 
 /// Committed offsets of groups, and the partitions' log starts and high watermarks as they were read after these.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-// RENAME: GroupOffsetsPart
-pub struct Offsets {
+pub struct GroupOffsetsPart {
     pub at_ms: i64,
     pub groups: Vec<GroupOffset>,
     pub marks: Vec<Mark>,
@@ -103,7 +101,7 @@ pub type GroupOffset = (String, String, i32, i64, i32, String);
 #[derive(Clone)]
 pub struct Save {
     pub head: SaveHead,
-    pub notes: Notes,
+    pub notes: SaveNotes,
     pub changes: Bytes,
     pub secrets: Bytes,
 }
@@ -200,7 +198,7 @@ impl Save {
     /// The object of a save of `image`. It has only the changes since `before`, if that is given.
     pub fn encode(
         head: &SaveHead,
-        notes: &Notes,
+        notes: &SaveNotes,
         image: &Image,
         before: Option<&Image>,
         secret: &Secret,
@@ -235,7 +233,7 @@ impl Save {
         else {
             return Ok(None);
         };
-        let (head, notes): (SaveHead, Notes) =
+        let (head, notes): (SaveHead, SaveNotes) =
             serde_json::from_slice(&head).map_err(|e| Refused(format!("save {number}: {e}")))?;
         Ok((head.number == number).then_some(Save { head, notes, changes, secrets }))
     }

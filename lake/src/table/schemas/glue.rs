@@ -6,10 +6,10 @@ use schemas::frame::uuid_text;
 use schemas::{Format, Source};
 use serde_json::{Value, json};
 use std::sync::Arc;
-use tiering::store::{Bucket, Call, Calls, Store};
+use tiering::store::{Bucket, ServiceCall, ServiceClient, Store};
 
 /// The client that signs requests to AWS. A lake in a folder has none, so it gets one for a bucket that is never called.
-fn signing_client(broker: &Broker, lake: &Lake) -> Result<Arc<Calls>, String> {
+fn signing_client(broker: &Broker, lake: &Lake) -> Result<Arc<ServiceClient>, String> {
     if let Some(calls) = lake.store().ok().and_then(|store| store.calls()) {
         return Ok(calls);
     }
@@ -41,7 +41,7 @@ pub async fn source(broker: &Broker, lake: &Lake, id: [u8; 16]) -> Result<Option
     ];
     let body = json!({ "SchemaVersionId": uuid_text(id) }).to_string();
     let reply = calls
-        .send(Call { method: "POST", url: &url, headers, body, signed_for: Some(("glue", region)) })
+        .send(ServiceCall { method: "POST", url: &url, headers, body, signed_for: Some(("glue", region)) })
         .await
         .map_err(|e| e.to_string())?;
 

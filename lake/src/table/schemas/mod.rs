@@ -25,8 +25,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Damaged, Retry};
-use tiering::columns::learn::{Need, Registry};
-use tiering::columns::{Known, Name, Side};
+use tiering::columns::learn::{SchemaNeed, TopicSchemaSource};
+use tiering::columns::{KnownSchema, RecordSide, SchemaName};
 use tiering::footer::framing_of;
 use tiering::pool::StopFlag;
 use wrong::Rule;
@@ -47,8 +47,8 @@ const LISTINGS_MAX: usize = 4;
 /// What began an outage. Only an answer to this ends it, because other rows may get theirs from the cache.
 #[derive(Clone)]
 enum OutageCause {
-    Schema(Name),
-    Subject(Side),
+    Schema(SchemaName),
+    Subject(RecordSide),
 }
 
 /// Asks until the registry answers, and then ends the topic's outage.
@@ -85,7 +85,11 @@ struct SchemaLookup {
 }
 
 /// Where a table gets its schemas; `None` while older brokers are in the cluster.
-pub fn of_table(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Option<Arc<dyn Registry>> {
+pub fn of_table(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    topic: TopicId,
+) -> Option<Arc<dyn TopicSchemaSource>> {
     of_rows(broker, lake, topic, None)
 }
 
@@ -95,14 +99,14 @@ pub(crate) fn of_rows(
     lake: &Arc<Lake>,
     topic: TopicId,
     rewrite: Option<StopFlag>,
-) -> Option<Arc<dyn Registry>> {
+) -> Option<Arc<dyn TopicSchemaSource>> {
     let lookup =
         SchemaLookup { broker: broker.clone(), lake: lake.clone(), topic, is_for_rows: true, rewrite };
     broker.metadata.image().supports(SCHEMAS_LEVEL).then(|| Arc::new(lookup) as _)
 }
 
 /// Where somebody gets schemas who only looks at a topic's records. Failures begin no outage.
-pub fn of_topic(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Arc<dyn Registry> {
+pub fn of_topic(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Arc<dyn TopicSchemaSource> {
     Arc::new(SchemaLookup {
         broker: broker.clone(),
         lake: lake.clone(),
@@ -133,15 +137,15 @@ impl SchemaLookup {
         }
     }
 
-    async fn fetch(self, name: Name) -> Result<Option<Source>, String> {
+    async fn fetch(self, name: SchemaName) -> Result<Option<Source>, String> {
         let call = match name {
-            Name::Tag(Tag::Glue(id)) => return glue::source(&self.broker, &self.lake, id).await,
+            SchemaName::Tag(Tag::Glue(id)) => return glue::source(&self.broker, &self.lake, id).await,
             _ if self.has_outside() => {
                 return outside::OutsideRegistry::of(&self.broker, &self.lake.schemas)?.source(&name).await;
             }
-            Name::Tag(Tag::Id(id)) => Call::Source(SchemaId::Number(id.cast_signed(), ".".into())),
-            Name::Tag(tag) => Call::Source(SchemaId::Guid(tag.to_string())),
-            Name::Subject(subject, version) => {
+            SchemaName::Tag(Tag::Id(id)) => Call::Source(SchemaId::Number(id.cast_signed(), ".".into())),
+            SchemaName::Tag(tag) => Call::Source(SchemaId::Guid(tag.to_string())),
+            SchemaName::Subject(subject, version) => {
                 Call::SourceOf(subject, version.map_or(VersionSelector::Latest, VersionSelector::Number))
             }
         };
@@ -270,14 +274,14 @@ impl SchemaLookup {
             let Some(topic) = self.broker.topics.by_id(self.topic) else { return true };
             let format = topic.config.load().lake_format.clone();
             let is_named = |name| {
-                Side::BOTH
-                    .iter()
-                    .any(|side| format.plain(*side).schemas.iter().any(|(named, _)| named == name))
+                RecordSide::BOTH.iter().any(|side| {
+                    format.configured_schemas(*side).schemas.iter().any(|(named, _)| named == name)
+                })
             };
 
             match cause {
-                OutageCause::Schema(name @ Name::Subject(..)) if !is_named(name) => true,
-                OutageCause::Schema(name) => self.find(name, Need::default()).await.is_ok(),
+                OutageCause::Schema(name @ SchemaName::Subject(..)) if !is_named(name) => true,
+                OutageCause::Schema(name) => self.find(name, SchemaNeed::default()).await.is_ok(),
                 OutageCause::Subject(side) => self.has_subject(*side).await.is_ok(),
             }
         })
@@ -292,10 +296,10 @@ impl SchemaLookup {
     }
 
     /// Gets a schema from the cache, the registry or the table's files, in this order; `None` if it does not exist.
-    async fn find(&self, name: &Name, need: Need) -> Result<Option<Arc<Known>>, LakeError> {
+    async fn find(&self, name: &SchemaName, need: SchemaNeed) -> Result<Option<Arc<KnownSchema>>, LakeError> {
         let cache = &self.lake.schemas;
         let now = self.broker.clock.now();
-        let is_latest = matches!(name, Name::Subject(_, None));
+        let is_latest = matches!(name, SchemaName::Subject(_, None));
 
         let mut cached = cache.get(name);
         let fresh_ms = if is_latest || need.is_doubted { LATEST_FRESH_MS } else { FRESH_MS };
@@ -330,14 +334,14 @@ impl SchemaLookup {
                     );
                     cache.replaced.lock().insert(self.topic, name.clone());
                 }
-                Known::new(source)
+                KnownSchema::new(source)
             }
             (Ok(None) | Err(_), Some(schema)) => schema,
-            (Ok(None), None) if matches!(name, Name::Subject(..)) => {
+            (Ok(None), None) if matches!(name, SchemaName::Subject(..)) => {
                 return Err(self
                     .note_outage(cause(), format!("{name}, which does not exist: see `lipno schema add`")));
             }
-            (Ok(None), None) if may_lag && !matches!(name, Name::Tag(Tag::Glue(_))) => {
+            (Ok(None), None) if may_lag && !matches!(name, SchemaName::Tag(Tag::Glue(_))) => {
                 return Err(Retry(format!(
                     "rows wait up to a minute for schema {name}, which the registry does not have"
                 )));
@@ -355,7 +359,7 @@ impl SchemaLookup {
     }
 
     /// Whether the topic's keys or values have a subject, or once had one.
-    async fn find_subject(&self, side: Side) -> Result<bool, LakeError> {
+    async fn find_subject(&self, side: RecordSide) -> Result<bool, LakeError> {
         let image = self.broker.metadata.image();
         let cache = &self.lake.schemas;
         let name = match image.closed.get(&self.topic) {
@@ -390,7 +394,7 @@ impl SchemaLookup {
             }
             Err(_) if wrong::is(Rule::OutageIsNoSchema) => Ok(false),
             // Keys that are numbers look like ids. A table's first key columns are filled in for all older rows.
-            Err(_) if side == Side::Key && !self.has_key_columns() => Ok(false),
+            Err(_) if side == RecordSide::Key && !self.has_key_columns() => Ok(false),
             Err(why) => {
                 let known = |cache: &SchemaCache| cache.knows_subject(self.topic, side).then_some(true);
                 self.fall_back_on_files(
@@ -404,16 +408,16 @@ impl SchemaLookup {
     }
 }
 
-impl Registry for SchemaLookup {
-    fn has_subject(&self, side: Side) -> BoxFuture<'_, Result<bool, LakeError>> {
+impl TopicSchemaSource for SchemaLookup {
+    fn has_subject(&self, side: RecordSide) -> BoxFuture<'_, Result<bool, LakeError>> {
         Box::pin(self.find_subject(side))
     }
 
     fn schema<'a>(
         &'a self,
-        name: &'a Name,
-        need: Need,
-    ) -> BoxFuture<'a, Result<Option<Arc<Known>>, LakeError>> {
+        name: &'a SchemaName,
+        need: SchemaNeed,
+    ) -> BoxFuture<'a, Result<Option<Arc<KnownSchema>>, LakeError>> {
         Box::pin(self.find(name, need))
     }
 

@@ -16,7 +16,7 @@ use schemas::{IMPORTS_MAX, SOURCE_BYTES_MAX, Source};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tiering::columns::Name;
+use tiering::columns::SchemaName;
 
 const GUIDS: &str = "schemas/guids/";
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -118,22 +118,22 @@ impl<'a> OutsideRegistry<'a> {
     }
 
     /// Fetches a schema without its imports. Its subject is empty if neither the name nor the answer has one.
-    async fn version(&self, name: &Name) -> Result<Option<Version>, String> {
+    async fn version(&self, name: &SchemaName) -> Result<Option<Version>, String> {
         let path = match name {
-            Name::Tag(Tag::Id(id)) if i32::try_from(*id).is_err() => return Ok(None),
-            Name::Tag(Tag::Id(id)) => format!("schemas/ids/{id}"),
-            Name::Tag(tag) => format!("{GUIDS}{tag}"),
-            Name::Subject(subject, Some(version)) => {
+            SchemaName::Tag(Tag::Id(id)) if i32::try_from(*id).is_err() => return Ok(None),
+            SchemaName::Tag(Tag::Id(id)) => format!("schemas/ids/{id}"),
+            SchemaName::Tag(tag) => format!("{GUIDS}{tag}"),
+            SchemaName::Subject(subject, Some(version)) => {
                 format!("subjects/{}/versions/{version}?deleted=true", escaped(subject))
             }
-            Name::Subject(subject, None) => format!("subjects/{}/versions/latest", escaped(subject)),
+            SchemaName::Subject(subject, None) => format!("subjects/{}/versions/latest", escaped(subject)),
         };
 
         match (self.get::<Version>(&path).await?, name) {
             (Some(found), _) if found.content.schema.is_empty() => {
                 Err("the answer is not a registry's".into())
             }
-            (Some(found), Name::Subject(subject, _)) => {
+            (Some(found), SchemaName::Subject(subject, _)) => {
                 Ok(Some(Version { subject: subject.clone(), ..found }))
             }
             (found, _) => Ok(found),
@@ -147,7 +147,7 @@ impl<'a> OutsideRegistry<'a> {
     }
 
     /// Fetches a schema with all that it imports.
-    pub async fn source(&self, name: &Name) -> Result<Option<Source>, String> {
+    pub async fn source(&self, name: &SchemaName) -> Result<Option<Source>, String> {
         let Some(root) = self.version(name).await? else { return Ok(None) };
         let mut source = Source::new(root.content.schema_type, &root.content.schema);
 
@@ -177,7 +177,7 @@ impl<'a> OutsideRegistry<'a> {
             }
 
             if seen.insert(reference.name.clone()) {
-                let name = Name::Subject(subject, (reference.version > 0).then_some(reference.version));
+                let name = SchemaName::Subject(subject, (reference.version > 0).then_some(reference.version));
                 let Some(version) = self.version(&name).await? else {
                     return Err(format!("it refers to {name}, which does not exist"));
                 };

@@ -5,7 +5,7 @@
 use metadata::LakeTable;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tiering::store::{Evidence, Store};
+use tiering::store::{RemovalEvidence, Store};
 use tiering::{LakeError, crash_points, layout, read};
 use tokio::sync::Mutex;
 
@@ -18,10 +18,9 @@ const REMOVE_EVERY: u64 = 16;
 
 /// The version that was copied last, by the table's location.
 #[derive(Default)]
-// RENAME: VersionCopies
-pub struct Copies(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<u64>>>>);
+pub struct VersionCopies(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<u64>>>>);
 
-impl Copies {
+impl VersionCopies {
     /// Forgets a table's last copied version, because another broker may have removed the table, and a new one at the same
     /// location begins at version 1.
     pub fn forget(&self, table: &LakeTable) {
@@ -40,7 +39,7 @@ impl Copies {
         location: &str,
         version: u64,
         bytes: bytes::Bytes,
-        evidence: impl Future<Output = Result<Evidence, LakeError>>,
+        evidence: impl Future<Output = Result<RemovalEvidence, LakeError>>,
     ) -> Result<(), LakeError> {
         let table_lock = self.0.lock().entry(location.to_string()).or_default().clone();
         let mut last_copied = table_lock.lock().await;
@@ -79,7 +78,7 @@ impl Copies {
         location: &str,
         version: u64,
         bytes: impl AsyncFnOnce() -> Result<bytes::Bytes, LakeError>,
-        evidence: impl Future<Output = Result<Evidence, LakeError>>,
+        evidence: impl Future<Output = Result<RemovalEvidence, LakeError>>,
     ) -> Result<(), LakeError> {
         let table_lock = self.0.lock().entry(location.to_string()).or_default().clone();
         let mut last_copied = table_lock.lock().await;
@@ -126,15 +125,15 @@ async fn is_torn(store: &Store, location: &str, version: u64) -> bool {
 mod tests {
     use super::*;
 
-    async fn seen(store: &Store) -> Result<Evidence, LakeError> {
-        Ok(Evidence::attest(store))
+    async fn seen(store: &Store) -> Result<RemovalEvidence, LakeError> {
+        Ok(RemovalEvidence::attest(store))
     }
 
     #[tokio::test]
     async fn the_hint_never_goes_back() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
-        let copies = Copies::default();
+        let copies = VersionCopies::default();
         for version in [1, 3, 2] {
             copies.copy(&store, "ns/t", version, "{}".into(), seen(&store)).await.unwrap();
         }
@@ -149,13 +148,13 @@ mod tests {
         assert!((65..=80).contains(&oldest) && (oldest..=100).all(there), "{oldest}");
 
         // After a restart: a kill interrupted the copy of version 101.
-        let again = Copies::default();
+        let again = VersionCopies::default();
         let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
         again.catch_up(&store, "ns/t", 101, bytes, seen(&store)).await.unwrap();
         assert_eq!((hint().as_str(), there(101)), ("101", true));
 
         let never = async || Err(LakeError::Refused("it is copied already".into()));
-        Copies::default().catch_up(&store, "ns/t", 101, never, seen(&store)).await.unwrap();
+        VersionCopies::default().catch_up(&store, "ns/t", 101, never, seen(&store)).await.unwrap();
         copies.copy(&store, "ns/t", 102, "{}".into(), seen(&store)).await.unwrap();
         copies.retain(|location| location == "ns/u");
         assert_eq!(hint(), "102");
@@ -167,7 +166,7 @@ mod tests {
     async fn a_hint_that_is_behind_or_gone_is_mended_at_any_look() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
-        let copies = Copies::default();
+        let copies = VersionCopies::default();
         let path = dir.path().join(layout::version_hint("ns/t"));
         let hint = || std::fs::read_to_string(&path).unwrap();
         let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
@@ -182,7 +181,7 @@ mod tests {
         assert_eq!(hint(), "2", "the table was dropped and made anew between two looks");
         let copy = dir.path().join(layout::metadata_copy("ns/t", 2));
         std::fs::write(&copy, "").unwrap();
-        Copies::default().catch_up(&store, "ns/t", 2, bytes, seen(&store)).await.unwrap();
+        VersionCopies::default().catch_up(&store, "ns/t", 2, bytes, seen(&store)).await.unwrap();
         assert_eq!(std::fs::read(&copy).unwrap(), b"{}", "a power cut had kept the hint alone");
     }
 
@@ -190,7 +189,7 @@ mod tests {
     async fn copies_of_versions_that_come_now_and_then_go_as_well() {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::open(dir.path()).unwrap();
-        let copies = Copies::default();
+        let copies = VersionCopies::default();
         // The versions of dead letters have gaps, because only some commits of a table add any.
         for version in (1..400).step_by(2) {
             copies.copy(&store, "ns/t__dlq", version, "{}".into(), seen(&store)).await.unwrap();

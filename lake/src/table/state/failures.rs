@@ -21,8 +21,7 @@ struct TableFailure {
 }
 
 #[derive(Default)]
-// RENAME: LakeFailures
-pub struct Failures {
+pub struct LakeFailures {
     tables: Mutex<BTreeMap<TopicId, TableFailure>>,
     store: Mutex<Option<String>>,
 }
@@ -31,7 +30,7 @@ fn version(image: &Image, topic: TopicId) -> u64 {
     image.lake.get(&topic).map_or(0, |table| table.version)
 }
 
-impl Failures {
+impl LakeFailures {
     /// Keeps a table's failure for the status, in place of its earlier one.
     pub fn keep(&self, image: &Image, topic: TopicId, why: &str) {
         self.insert(image, topic, why, false);
@@ -106,7 +105,7 @@ mod tests {
 
     #[test]
     fn a_failure_is_told_until_a_commit() {
-        let failures = Failures::default();
+        let failures = LakeFailures::default();
         let [a, b] = [1, 2].map(|n| TopicId(Uuid([n; 16])));
         failures.keep(&image(&[(a, 3)]), a, "no bucket");
         assert_eq!(failures.of(&image(&[(a, 3)]), a).as_deref(), Some("no bucket"));
@@ -121,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_store_that_answers_again_has_no_failure() {
-        let failures = Failures::default();
+        let failures = LakeFailures::default();
         assert!(failures.asked_store(Err::<(), _>(LakeError::Retry("away".into()))).is_err());
         assert_eq!(failures.of_store().as_deref(), Some("away"));
         assert_eq!(failures.asked_store(Ok(1)), Ok(1));

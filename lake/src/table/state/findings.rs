@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use tiering::store::Evidence;
+use tiering::store::RemovalEvidence;
 use tokio::time::Instant;
 
 /// What the lake is to this cluster. `line` is the namespace that has its saves.
@@ -26,7 +26,7 @@ pub(crate) enum LakeStanding {
 #[derive(Clone)]
 pub(crate) struct LastLook {
     pub standing: LakeStanding,
-    pub evidence: Option<Evidence>,
+    pub evidence: Option<RemovalEvidence>,
     /// Until then a doubt stands without another look.
     pub doubt_ends: Instant,
 }

@@ -9,15 +9,14 @@
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::write::convert::Attempts;
+use tiering::write::convert::AttemptedPaths;
 
 /// The partition index under which a commit holds the table's metadata objects.
-// RENAME: METADATA_PARTITION
-pub(crate) const TABLE: PartitionIndex = PartitionIndex(-1);
+pub(crate) const METADATA_PARTITION: PartitionIndex = PartitionIndex(-1);
 
 struct JobNames {
     topic: TopicId,
-    names: Attempts,
+    names: AttemptedPaths,
     /// How many names there were at the job's last proposal.
     proposed: usize,
 }
@@ -25,7 +24,7 @@ struct JobNames {
 #[derive(Default)]
 struct HeldNames {
     /// Names stored by conversions of ranges and by their commits.
-    ranges: BTreeMap<TopicPartition, Attempts>,
+    ranges: BTreeMap<TopicPartition, AttemptedPaths>,
     /// Names stored by merges, rebuilds and other jobs that replace files.
     jobs: Vec<JobNames>,
     /// Tables that are being rebuilt now, and whether the rebuild is about to end.
@@ -33,19 +32,17 @@ struct HeldNames {
 }
 
 #[derive(Default)]
-// RENAME: HeldFiles
-pub(crate) struct Held(parking_lot::Mutex<HeldNames>);
+pub(crate) struct HeldFiles(parking_lot::Mutex<HeldNames>);
 
 /// The names of one job, held until this is dropped.
-// RENAME: HeldJobFiles
-pub(crate) struct Job<'a> {
-    held: &'a Held,
+pub(crate) struct HeldJobFiles<'a> {
+    held: &'a HeldFiles,
     rebuilds: Option<TopicId>,
-    pub names: Attempts,
+    pub names: AttemptedPaths,
 }
 
-impl Job<'_> {
-    /// The names that came after the last `Held::mark_proposed`.
+impl HeldJobFiles<'_> {
+    /// The names that came after the last `HeldFiles::mark_proposed`.
     pub fn unproposed(&self) -> Vec<String> {
         let all = self.held.0.lock();
         let Some(job) = all.jobs.iter().find(|job| Arc::ptr_eq(&job.names, &self.names)) else {
@@ -55,7 +52,7 @@ impl Job<'_> {
     }
 }
 
-impl Drop for Job<'_> {
+impl Drop for HeldJobFiles<'_> {
     fn drop(&mut self) {
         let mut all = self.held.0.lock();
         all.jobs.retain(|job| !Arc::ptr_eq(&job.names, &self.names));
@@ -63,10 +60,10 @@ impl Drop for Job<'_> {
     }
 }
 
-impl Held {
+impl HeldFiles {
     /// Starts the list of names for one attempt at a range. It replaces the previous attempt's list.
-    pub fn range(&self, id: TopicPartition) -> Attempts {
-        let names = Attempts::default();
+    pub fn range(&self, id: TopicPartition) -> AttemptedPaths {
+        let names = AttemptedPaths::default();
         self.0.lock().ranges.insert(id, names.clone());
         names
     }
@@ -76,21 +73,21 @@ impl Held {
     }
 
     /// A list for the names of a job that replaces files of a table.
-    pub fn job(&self, topic: TopicId) -> Job<'_> {
-        let names = Attempts::default();
+    pub fn job(&self, topic: TopicId) -> HeldJobFiles<'_> {
+        let names = AttemptedPaths::default();
         self.0.lock().jobs.push(JobNames { topic, names: names.clone(), proposed: 0 });
-        Job { held: self, rebuilds: None, names }
+        HeldJobFiles { held: self, rebuilds: None, names }
     }
 
     /// Notes that a table may from now on refer to any name that a job has so far.
-    pub fn mark_proposed(&self, names: &Attempts) {
+    pub fn mark_proposed(&self, names: &AttemptedPaths) {
         if let Some(job) = self.0.lock().jobs.iter_mut().find(|job| Arc::ptr_eq(&job.names, names)) {
             job.proposed = names.lock().len();
         }
     }
 
     /// Like `job`, for a rebuild. A table has at most one rebuild.
-    pub fn rebuild(&self, topic: TopicId) -> Job<'_> {
+    pub fn rebuild(&self, topic: TopicId) -> HeldJobFiles<'_> {
         let mut job = self.job(topic);
         job.rebuilds = Some(topic);
         self.0.lock().rebuilt.insert(topic, false);
@@ -98,8 +95,7 @@ impl Held {
     }
 
     /// Whether a rebuild of the table is running. A stopped rebuild that waits to be resumed does not count.
-    // RENAME: is_being_rebuilt
-    pub fn is_rebuilt(&self, topic: TopicId) -> bool {
+    pub fn is_being_rebuilt(&self, topic: TopicId) -> bool {
         self.0.lock().rebuilt.contains_key(&topic)
     }
 
@@ -142,7 +138,7 @@ mod tests {
 
     #[test]
     fn a_proposal_covers_the_earlier_names_of_its_own_job() {
-        let held = Held::default();
+        let held = HeldFiles::default();
         let [first, second] = [(); 2].map(|()| held.job(TopicId::default()));
         first.names.lock().push("a".into());
         second.names.lock().push("b".into());
@@ -153,23 +149,23 @@ mod tests {
 
     #[test]
     fn a_job_that_ends_leaves_the_names_of_others() {
-        let held = Held::default();
+        let held = HeldFiles::default();
         let topic = TopicId(Uuid([1; 16]));
         let first = held.job(topic);
         let second = held.rebuild(topic);
-        assert!(held.is_rebuilt(topic) && !held.is_catching_up(topic));
+        assert!(held.is_being_rebuilt(topic) && !held.is_catching_up(topic));
         held.set_catching_up(topic, true);
         assert!(held.is_catching_up(topic));
         first.names.lock().push("a".into());
         second.names.lock().push("b".into());
-        held.range(TopicPartition { topic, partition: TABLE }).lock().push("c".into());
+        held.range(TopicPartition { topic, partition: METADATA_PARTITION }).lock().push("c".into());
         drop(second);
-        assert!(!held.is_rebuilt(topic) && !held.is_catching_up(topic));
+        assert!(!held.is_being_rebuilt(topic) && !held.is_catching_up(topic));
         assert_eq!(held.all(), ["a".to_string(), "c".to_string()].into());
         assert!(held.of(topic) == held.all() && held.of(TopicId::default()).is_empty());
         drop(first);
         assert!(held.has(topic));
-        held.release(TopicPartition { topic, partition: TABLE });
+        held.release(TopicPartition { topic, partition: METADATA_PARTITION });
         assert!(!held.has(topic) && held.all().is_empty());
     }
 }

@@ -5,8 +5,7 @@ use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Files that are missing or damaged.
-// RENAME: TableDamage
-pub(crate) struct Harm {
+pub(crate) struct TableDamage {
     pub why: String,
     /// They have only records that no consumer may read any more, so keeping a log cannot help.
     pub is_given_up: bool,
@@ -14,10 +13,9 @@ pub(crate) struct Harm {
 
 /// The tables that are suspected, each with what it lacks once that is known.
 #[derive(Default)]
-// RENAME: DamagedTables
-pub struct Lost(Mutex<BTreeMap<TopicId, Option<Harm>>>);
+pub struct DamagedTables(Mutex<BTreeMap<TopicId, Option<TableDamage>>>);
 
-impl Lost {
+impl DamagedTables {
     /// Marks a table for the next check, because a part of it could not be read.
     pub fn suspect(&self, topic: TopicId) {
         self.0.lock().entry(topic).or_default();
@@ -29,7 +27,7 @@ impl Lost {
     }
 
     /// Keeps what a check has found. Returns whether the table was not known to lack files before.
-    pub(crate) fn confirm(&self, topic: TopicId, harm: Harm) -> bool {
+    pub(crate) fn confirm(&self, topic: TopicId, harm: TableDamage) -> bool {
         self.0.lock().insert(topic, Some(harm)).flatten().is_none()
     }
 
@@ -50,6 +48,6 @@ impl Lost {
 
     /// Whether a cold topic's logs may have the only copy of records that its table lacks.
     pub fn holds_logs(&self, topic: TopicId) -> bool {
-        matches!(self.0.lock().get(&topic), Some(Some(Harm { is_given_up: false, .. })))
+        matches!(self.0.lock().get(&topic), Some(Some(TableDamage { is_given_up: false, .. })))
     }
 }

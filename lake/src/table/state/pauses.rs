@@ -12,10 +12,9 @@ const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// The pauses that other brokers have asked for, each with its end on the monotonic clock.
 #[derive(Default)]
-// RENAME: RequestedPauses
-pub struct Pauses(Mutex<BTreeMap<(TopicId, u64), i64>>);
+pub struct RequestedPauses(Mutex<BTreeMap<(TopicId, u64), i64>>);
 
-impl Pauses {
+impl RequestedPauses {
     /// Begins, renews or ends a pause.
     pub fn set(&self, topic: TopicId, id: u64, is_over: bool, now_ms: i64) {
         let mut ends = self.0.lock();
@@ -42,7 +41,7 @@ mod tests {
 
     #[test]
     fn a_pause_lasts_until_its_own_end_or_until_it_is_not_renewed() {
-        let pauses = Pauses::default();
+        let pauses = RequestedPauses::default();
         let [a, b] = [1, 2].map(|n| TopicId(Uuid([n; 16])));
         pauses.set(a, 1, false, 0);
         pauses.set(a, 2, false, 10);

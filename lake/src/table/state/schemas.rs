@@ -5,7 +5,7 @@ use protocol::ids::TopicId;
 use schemas::frame::Tag;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
-use tiering::columns::{Framing, Known, Name, Side};
+use tiering::columns::{Framing, KnownSchema, RecordSide, SchemaName};
 
 /// The cache is emptied once it is larger than this.
 const CACHED_BYTES_MAX: usize = 32 << 20;
@@ -16,7 +16,7 @@ const LONG_AGO_MS: i64 = i64::MIN / 2;
 
 #[derive(Clone)]
 pub(in crate::table) struct CachedSchema {
-    pub schema: Arc<Known>,
+    pub schema: Arc<KnownSchema>,
     /// When the registry was last asked for the schema.
     pub asked_ms: i64,
 }
@@ -31,24 +31,24 @@ pub(crate) enum SearchExtent {
 /// What the broker has got from registries. Times are monotonic milliseconds.
 #[derive(Default)]
 pub struct SchemaCache {
-    schemas: Mutex<BTreeMap<Name, CachedSchema>>,
+    schemas: Mutex<BTreeMap<SchemaName, CachedSchema>>,
     /// Whether the registry has, or has had, a subject for a topic's keys or values.
-    pub(in crate::table) subjects: Mutex<BTreeMap<(TopicId, Side), bool>>,
+    pub(in crate::table) subjects: Mutex<BTreeMap<(TopicId, RecordSide), bool>>,
     /// The topics whose files were searched for schemas that their registry lacks.
     pub(in crate::table) searched: Mutex<BTreeMap<TopicId, SearchExtent>>,
     /// The topics whose registry has had another schema under a known id.
-    pub(in crate::table) replaced: Mutex<BTreeMap<TopicId, Name>>,
+    pub(in crate::table) replaced: Mutex<BTreeMap<TopicId, SchemaName>>,
     pub(in crate::table) outside: OnceLock<Result<reqwest::Client, String>>,
     pub(in crate::table) glue: OnceLock<Arc<tiering::store::Store>>,
 }
 
 impl SchemaCache {
-    pub(in crate::table) fn get(&self, name: &Name) -> Option<CachedSchema> {
+    pub(in crate::table) fn get(&self, name: &SchemaName) -> Option<CachedSchema> {
         self.schemas.lock().get(name).cloned()
     }
 
     /// Whether a topic's keys or values are known to have had a subject.
-    pub(in crate::table) fn knows_subject(&self, topic: TopicId, side: Side) -> bool {
+    pub(in crate::table) fn knows_subject(&self, topic: TopicId, side: RecordSide) -> bool {
         self.subjects.lock().get(&(topic, side)) == Some(&true)
     }
 
@@ -70,9 +70,9 @@ impl SchemaCache {
 
     /// Adds the schemas of a file. They count as old, so that the registry is asked first.
     pub(in crate::table) fn add_all(&self, topic: TopicId, framing: &Framing) {
-        for side in Side::BOTH {
+        for side in RecordSide::BOTH {
             for (name, schema) in &framing.side(side).known {
-                if matches!(name, Name::Tag(Tag::Id(_) | Tag::Guid(_))) {
+                if matches!(name, SchemaName::Tag(Tag::Id(_) | Tag::Guid(_))) {
                     self.subjects.lock().insert((topic, side), true);
                 }
                 self.schemas
@@ -83,7 +83,7 @@ impl SchemaCache {
         }
     }
 
-    pub(in crate::table) fn keep(&self, name: &Name, schema: &Arc<Known>, now_ms: i64) {
+    pub(in crate::table) fn keep(&self, name: &SchemaName, schema: &Arc<KnownSchema>, now_ms: i64) {
         let mut schemas = self.schemas.lock();
         if !schemas.contains_key(name) {
             let bytes: usize =

@@ -4,12 +4,12 @@ use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tiering::columns::Tally;
+use tiering::columns::PathTally;
 
 /// Statistics on one table's values that had no column, since the broker started.
 #[derive(Clone, Default)]
 struct TableTally {
-    tally: Arc<Mutex<Tally>>,
+    tally: Arc<Mutex<PathTally>>,
     /// The most keys in one batch that got no column because of the column limit.
     crowded_keys: usize,
     /// How many columns the table had at that batch.
@@ -18,11 +18,10 @@ struct TableTally {
 
 /// The tallies of all tables.
 #[derive(Default)]
-// RENAME: ColumnTallies
-pub struct Tallies(Mutex<BTreeMap<TopicId, TableTally>>);
+pub struct ColumnTallies(Mutex<BTreeMap<TopicId, TableTally>>);
 
-impl Tallies {
-    pub(crate) fn of(&self, topic: TopicId) -> Arc<Mutex<Tally>> {
+impl ColumnTallies {
+    pub(crate) fn of(&self, topic: TopicId) -> Arc<Mutex<PathTally>> {
         self.0.lock().entry(topic).or_default().tally.clone()
     }
 

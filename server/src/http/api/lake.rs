@@ -22,8 +22,8 @@ use lake::jobs::{begin_again, rebuild};
 use lake::service::snapshots::{self, SnapshotEnd};
 use lake::service::state::LakeService;
 use lake::service::{commands, status, verify};
-use lake::table::job::Progress;
-use lake::table::no_answer::NoAnswer;
+use lake::table::job::JobProgress;
+use lake::table::no_answer::TableRequestError;
 use lipno_broker::broker::Broker;
 use lipno_broker::limits;
 use lipno_broker::log_text::logged;
@@ -36,7 +36,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tiering::pool::{Pool, StopFlag};
+use tiering::pool::{JobPool, StopFlag};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -59,13 +59,13 @@ pub struct Api {
 
 /// The long jobs of one kind. One runs at a time, a few wait, and their senders take turns.
 struct Jobs {
-    pool: Arc<Pool>,
+    pool: Arc<JobPool>,
     places: Shares,
     turns: Turns,
 }
 
 impl Jobs {
-    fn on(pool: &Arc<Pool>) -> Arc<Jobs> {
+    fn on(pool: &Arc<JobPool>) -> Arc<Jobs> {
         let places = Shares::new(limits::HTTP_JOBS_MAX, Limit::Jobs);
         Arc::new(Jobs { pool: pool.clone(), places, turns: Turns::new(1, 1) })
     }
@@ -193,12 +193,12 @@ impl IntoResponse for Failure {
     }
 }
 
-impl From<NoAnswer> for Failure {
-    fn from(e: NoAnswer) -> Failure {
+impl From<TableRequestError> for Failure {
+    fn from(e: TableRequestError) -> Failure {
         match e {
-            NoAnswer::NotFound(why) => Failure(StatusCode::NOT_FOUND, why),
-            NoAnswer::Refused(why) => Failure(StatusCode::CONFLICT, why),
-            NoAnswer::Unavailable(why) => unavailable(why),
+            TableRequestError::NotFound(why) => Failure(StatusCode::NOT_FOUND, why),
+            TableRequestError::Refused(why) => Failure(StatusCode::CONFLICT, why),
+            TableRequestError::Unavailable(why) => unavailable(why),
         }
     }
 }
@@ -431,7 +431,7 @@ async fn open_history(
 
 /// A line that the client gets of a long job.
 enum Line {
-    Progress(Progress),
+    Progress(JobProgress),
     Last(serde_json::Value),
 }
 
@@ -448,7 +448,7 @@ impl Listener {
         self.stop.is_set() || self.tell.is_closed()
     }
 
-    fn progress(&self, p: Progress) {
+    fn progress(&self, p: JobProgress) {
         if Instant::now() >= self.next.get() {
             self.next.set(Instant::now() + PROGRESS);
             // A slow client misses some.

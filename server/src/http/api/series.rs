@@ -9,10 +9,10 @@
 use crate::cluster::status::Status;
 use crate::cluster::troubles;
 use crate::sql::{Sql, State};
-use lake::jobs::publish::Kind;
+use lake::jobs::publish::CatalogKind;
 use lake::jobs::publish::status::lag_ms;
 use lake::service::state::LakeService;
-use lake::service::status::crowded;
+use lake::service::status::keys_without_column;
 use lake::table::columns::of_table;
 use lake::table::lake::Lake;
 use lipno_broker::broker::Broker;
@@ -138,9 +138,9 @@ pub fn columns(out: &mut String, broker: &Broker, lake: &Lake, all: &[Arc<TopicE
     let tables: Vec<_> = all.iter().filter_map(|t| Some((t, of_table(image.lake.get(&t.id)?)))).collect();
     type Count = fn(&Lake, &TopicEntry, &Columns) -> usize;
     let series: [(&Metric, Count); 3] = [
-        (&table::LAKE_COLUMNS, |_, _, c| c.outer().count()),
+        (&table::LAKE_COLUMNS, |_, _, c| c.living_roots().count()),
         (&table::LAKE_COLUMNS_INCOMPLETE, |_, _, c| c.living().filter(|c| c.is_open).count()),
-        (&table::LAKE_KEYS_WITHOUT_COLUMN, crowded),
+        (&table::LAKE_KEYS_WITHOUT_COLUMN, keys_without_column),
     ];
     for (metric, count) in series {
         metric.begin(out);
@@ -153,7 +153,7 @@ pub fn columns(out: &mut String, broker: &Broker, lake: &Lake, all: &[Arc<TopicE
 /// How far the entries of this broker's tables in outer catalogs are behind.
 pub fn published(out: &mut String, broker: &Broker, lake: &LakeService) {
     table::LAKE_PUBLISH_LAG.begin(out);
-    for kind in [Kind::Glue, Kind::Rest] {
+    for kind in [CatalogKind::Glue, CatalogKind::Rest] {
         table::LAKE_PUBLISH_LAG.line(out, &[kind.word()], lag_ms(broker, &lake.outers, kind) as f64 / 1000.0);
     }
 }

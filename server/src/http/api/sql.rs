@@ -15,7 +15,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
-use lake::jobs::live::Rows;
+use lake::jobs::live::TopicTableKind;
 use lake::service::state::LakeService;
 use lipno_broker::broker::Broker;
 use lipno_broker::browse::{Content, Message, Query};
@@ -103,7 +103,7 @@ async fn list(State(api): State<Api>, Extension(caller): Extension<Caller>, q: P
     all.sort_by(|a, b| (&a.name, a.version == 0, a.rows).cmp(&(&b.name, b.version == 0, b.rows)));
     all.dedup_by(|a, b| a.name == b.name);
     let mut whole = std::collections::BTreeMap::new();
-    for table in all.iter().filter(|table| table.rows == Rows::Latest && q.flag("columns")) {
+    for table in all.iter().filter(|table| table.rows == TopicTableKind::Latest && q.flag("columns")) {
         let latest = image.lake.get(&table.topic).and_then(|own| own.latest.as_ref());
         if let (Some(latest), Ok(store)) = (latest, api.lake.shared.store()) {
             // Its columns are unknown while the store is away; a query says why.
@@ -116,7 +116,7 @@ async fn list(State(api): State<Api>, Extension(caller): Extension<Caller>, q: P
     }
     let one = |table: &super::catalog::Listed| {
         let may_read = rights::allows_table(caller.access("").quiet(), Op::Read, &image, table.topic).is_ok();
-        let (own, is_records) = (image.lake.get(&table.topic), table.rows == Rows::Records);
+        let (own, is_records) = (image.lake.get(&table.topic), table.rows == TopicTableKind::Records);
         let typed = own
             .filter(|_| q.flag("columns") && may_read && is_records)
             .map(|own| lake::table::columns::of_table(own));
@@ -129,7 +129,7 @@ async fn list(State(api): State<Api>, Extension(caller): Extension<Caller>, q: P
             "name": table.name,
             "topic": image.topics.get(&table.topic).filter(|_| is_records).map(|topic| &topic.name),
             "may_read": may_read,
-            "all_fields": whole.get(&table.topic).filter(|_| table.rows == Rows::Latest && may_read),
+            "all_fields": whole.get(&table.topic).filter(|_| table.rows == TopicTableKind::Latest && may_read),
             "is_new": has_records && own.is_none_or(|own| own.offsets.is_empty()),
             "fields": Vec::from_iter(typed.iter().flat_map(fields).skip(fixed.len())),
         })

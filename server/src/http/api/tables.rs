@@ -13,8 +13,8 @@ use axum::extract::Request;
 use axum::routing::any;
 use axum::{Extension, Router};
 use bytes::Bytes;
-use lake::jobs::live::{self, Rows};
-use lake::service::keys::{Key, Reader};
+use lake::jobs::live::{self, TopicTableKind};
+use lake::service::keys::{KeyRecipient, TableAccessKey};
 use lake::service::state::LakeService;
 use lake::table::lake::Lake;
 use lipno_broker::broker::Broker;
@@ -28,7 +28,7 @@ use std::sync::Arc;
 use tiering::LakeError::{self, Damaged, Retry};
 use tiering::layout::table_name;
 use tiering::read::METADATA_BYTES_MAX;
-use tiering::store::{Environment, ForClients, StoreError, bucket_of};
+use tiering::store::{AwsEnvironment, ClientStoreProperties, StoreError, bucket_of};
 
 struct LakeTables {
     caller: Caller,
@@ -41,7 +41,7 @@ struct LakeTables {
 /// What clients are told of a store in S3, by `lake.catalog.client.config`.
 pub(super) fn for_clients(c: &LakeConfig, uri: &str) -> Result<BTreeMap<String, String>, StoreError> {
     let Some(bucket) = bucket_of(uri) else { return Ok(BTreeMap::new()) };
-    let all = ForClients::new(&bucket?, &c.s3, &Environment::of_process())?;
+    let all = ClientStoreProperties::new(&bucket?, &c.s3, &AwsEnvironment::of_process())?;
     let mut told = all.settings;
     match c.client_config {
         ClientConfig::None => told.clear(),
@@ -71,7 +71,7 @@ pub fn router(broker: &Broker, lake: Arc<LakeService>) -> Router {
 
 impl LakeTables {
     /// Puts a new key into the audit log, by the id under which the store's logs show it.
-    fn record(&self, table: &Listed, key: &Key) -> Result<(), LakeError> {
+    fn record(&self, table: &Listed, key: &TableAccessKey) -> Result<(), LakeError> {
         let image = self.caller.broker.metadata.image();
         let topic = rights::topic_name(&image, table.topic).map_or(&table.name, |name| name);
         let detail =
@@ -95,11 +95,17 @@ pub(super) fn shown(broker: &Broker, lake: &Lake, image: &Image, space: Space) -
     let is_shown = |t: &LakeTable| !t.dropped && (space == Space::Live || !t.metadata.is_empty());
     let mut out = Vec::new();
     for (topic, t) in image.lake.iter().filter(|(_, t)| is_shown(t)) {
-        out.push(listed(*topic, Rows::Records, &t.table, &t.metadata, t.version));
+        out.push(listed(*topic, TopicTableKind::Records, &t.table, &t.metadata, t.version));
         let dead = t.dead_letters.iter();
-        out.extend(dead.map(|d| listed(*topic, Rows::DeadLetters, &d.table, &d.metadata, t.version)));
-        out.extend(t.log().map(|log| listed(*topic, Rows::Log, &log.table, &log.metadata, t.version)));
-        out.extend(t.latest.iter().map(|l| listed(*topic, Rows::Latest, &l.table, &l.metadata, l.version)));
+        out.extend(
+            dead.map(|d| listed(*topic, TopicTableKind::DeadLetters, &d.table, &d.metadata, t.version)),
+        );
+        out.extend(
+            t.log().map(|log| listed(*topic, TopicTableKind::Log, &log.table, &log.metadata, t.version)),
+        );
+        out.extend(
+            t.latest.iter().map(|l| listed(*topic, TopicTableKind::Latest, &l.table, &l.metadata, l.version)),
+        );
     }
     // A query may come right after a topic's first record. Its load waits for the table.
     let new = image.topics.keys().filter(|id| space == Space::Live && !image.lake.contains_key(id));
@@ -107,7 +113,7 @@ pub(super) fn shown(broker: &Broker, lake: &Lake, image: &Image, space: Space) -
     // If several topics map to one name, the topic with exactly that name gets it.
     let mut new: Vec<_> = new.collect();
     new.sort_by_cached_key(|t| table_name(&t.name) != *t.name);
-    out.extend(new.iter().map(|t| listed(t.id, Rows::Records, &table_name(&t.name), "", 0)));
+    out.extend(new.iter().map(|t| listed(t.id, TopicTableKind::Records, &table_name(&t.name), "", 0)));
     out
 }
 
@@ -177,8 +183,9 @@ impl Tables for LakeTables {
             .filter(|path| path.contains('/'))
             .zip(store.path_of(&table.metadata_location));
         let (location, file) = paths.ok_or_else(|| NoKey::Failed(Damaged("it is not in the lake".into())))?;
-        let reader = Reader { principal: self.caller.who.principal.clone(), topic: table.topic, location };
-        let Key { key, expires_ms } = &*vendor
+        let reader =
+            KeyRecipient { principal: self.caller.who.principal.clone(), topic: table.topic, location };
+        let TableAccessKey { key, expires_ms } = &*vendor
             .key(&self.caller.broker, &reader, &file, |key| self.record(table, key))
             .await
             .map_err(NoKey::Failed)?;

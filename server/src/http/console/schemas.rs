@@ -19,8 +19,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tiering::columns::learn::Need;
-use tiering::columns::{Known, Name, Side};
+use tiering::columns::learn::SchemaNeed;
+use tiering::columns::{KnownSchema, RecordSide, SchemaName};
 
 /// Messages are shown without their schemas if those take longer.
 const SCHEMAS_WAIT: Duration = Duration::from_secs(2);
@@ -117,7 +117,7 @@ fn bytes(content: &Content) -> Option<Vec<u8>> {
 
 /// The part as JSON text.
 fn decoded(
-    known: &Known,
+    known: &KnownSchema,
     bytes: &[u8],
     (framed, message): (Option<Framed<'_>>, &str),
     tape: &mut Tape,
@@ -148,20 +148,21 @@ pub(super) async fn with_decoded(
     let (mut out, mut known, mut tape) =
         (Vec::from_iter(messages.iter().map(|m| json!(m))), BTreeMap::new(), Tape::default());
     let until = tokio::time::Instant::now() + SCHEMAS_WAIT;
-    for ((m, json), side) in messages.iter().zip(0..).flat_map(|m| Side::BOTH.map(|side| (m, side))) {
-        let (content, name) = if side == Side::Key { (&m.key, KEY_HEADER) } else { (&m.value, VALUE_HEADER) };
+    for ((m, json), side) in messages.iter().zip(0..).flat_map(|m| RecordSide::BOTH.map(|side| (m, side))) {
+        let (content, name) =
+            if side == RecordSide::Key { (&m.key, KEY_HEADER) } else { (&m.value, VALUE_HEADER) };
         let Some(all) = content.as_ref().and_then(bytes) else { continue };
         let header = m
             .headers
             .iter()
             .rfind(|(key, _)| key.text.as_deref() == Some(name))
             .and_then(|(_, value)| bytes(value.as_ref()?));
-        let (plain, framed) = (format.plain(side), Framed::of(&all, header.as_deref()));
+        let (plain, framed) = (format.configured_schemas(side), Framed::of(&all, header.as_deref()));
         let named = plain.at(m.timestamp.saturating_mul(1000)).cloned();
         let framed = framed.filter(|_| named.is_none());
-        let Some(name) = named.or(framed.map(|framed| Name::Tag(framed.tag))) else { continue };
+        let Some(name) = named.or(framed.map(|framed| SchemaName::Tag(framed.tag))) else { continue };
         if !known.contains_key(&name) && known.len() < SCHEMAS_MAX {
-            let found = tokio::time::timeout_at(until, registry.schema(&name, Need::default())).await;
+            let found = tokio::time::timeout_at(until, registry.schema(&name, SchemaNeed::default())).await;
             known.insert(name.clone(), found.ok().and_then(Result::ok).flatten());
         }
         let (Some(Some(schema)), most) =

@@ -22,7 +22,7 @@ use tiering::LakeError;
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::metadata::Snapshot;
 use tiering::iceberg::schema::id_by_name;
-use tiering::iceberg::spec::Partition;
+use tiering::iceberg::spec::FilePartition;
 
 const TABLE: &str = "/console/v1/tables/{topic}";
 /// The newest snapshots that are listed.
@@ -90,14 +90,14 @@ impl Contents {
 
 /// The largest partitions of the user's specs, and how many there are. A value is null for the rows without one.
 fn partitions(files: &[DataFile]) -> Value {
-    let mut all = BTreeMap::<_, (&Partition, [i64; 3])>::new();
+    let mut all = BTreeMap::<_, (&FilePartition, [i64; 3])>::new();
     for (file, p) in files.iter().filter_map(|file| Some((file, file.partition.as_ref()?))) {
         let (_, [count, rows, bytes]) = all.entry((p.spec.id, &p.values)).or_insert((p, [0; 3]));
         (*count, *rows, *bytes) = (*count + 1, *rows + file.rows, *bytes + file.bytes);
     }
     let mut all = Vec::from_iter(all.into_values());
     all.sort_by_key(|(_, [.., bytes])| -bytes);
-    let one = |(p, [files, rows, bytes]): &(&Partition, [i64; 3])| {
+    let one = |(p, [files, rows, bytes]): &(&FilePartition, [i64; 3])| {
         let fields = p.spec.fields.iter().zip(&p.values);
         let fields = fields.map(
             |(f, value)| json!({ "name": f.name.trim_start_matches("kafka_by_"), "value": f.show(value) }),
@@ -111,7 +111,7 @@ fn partitions(files: &[DataFile]) -> Value {
 async fn contents(lake: &Lake, table: &LakeTable, files: i64) -> Result<Value, LakeError> {
     let store = lake.store()?;
     let metadata = record::metadata(&store, table).await?;
-    let files = match metadata.current() {
+    let files = match metadata.current_snapshot() {
         Some(_) if files > COUNTED_FILES_MAX => None,
         Some(current) => Some(tiering::read::live_files(&store, current).await?),
         None => Some(Vec::new()),

@@ -11,14 +11,14 @@
 //! Called by `json`.
 
 use super::csv_fields::{CsvFieldError, CsvFields, CsvSyntax, without_line_end};
-use super::csv_number::{CsvNumber, Dialect};
+use super::csv_number::{CsvDialect, CsvNumber};
 use super::escapes;
-use super::json::{BATCH_BYTES_MAX, Decoder};
+use super::json::{BATCH_BYTES_MAX, RecordDecoder};
 use super::place::{NOT_COVERED, PendingReason};
-use super::scan::Number;
-use crate::columns::observed::Sort;
-use crate::columns::tree::{ROOT, Tree};
-use crate::columns::value::Value;
+use super::scan::JsonNumber;
+use crate::columns::observed::ValueSort;
+use crate::columns::tree::{KeyTree, ROOT};
+use crate::columns::value::ScannedValue;
 use crate::columns::{cast, time};
 use crate::row_error;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,14 +48,14 @@ pub const NO_QUOTE: &str = "none";
 
 impl CsvFormat {
     /// What the format says about how numbers are written.
-    pub(crate) fn dialect(&self) -> Dialect {
+    pub(crate) fn dialect(&self) -> CsvDialect {
         let delimiter = self.delimiter.unwrap_or_else(|| detect_delimiter(&self.header));
-        Dialect { decimal: self.decimal, delimiter, is_rebuilt: false }
+        CsvDialect { decimal: self.decimal, delimiter, is_rebuilt: false }
     }
 
     /// The sorted names of the fields, without blanks around them; none if the header cannot be used.
     pub(crate) fn names(&self) -> Vec<String> {
-        match CsvReader::new(self, &mut Tree::new(&[])) {
+        match CsvReader::new(self, &mut KeyTree::new(&[])) {
             Ok(reader) => reader.index_by_name.into_keys().collect(),
             Err(_) => Vec::new(),
         }
@@ -74,8 +74,7 @@ impl From<&str> for CsvFormat {
 
 /// Why a header line cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-// RENAME: CsvHeaderError
-pub enum HeaderError {
+pub enum CsvHeaderError {
     #[error("the header is empty")]
     Empty,
     #[error("the header has {0} bytes, more than {HEADER_BYTES_MAX}")]
@@ -130,23 +129,23 @@ fn occurs_outside_quotes(text: &str, wanted: char) -> bool {
     false
 }
 
-fn number_value(number: Number, field: &str) -> Value<'_> {
+fn number_value(number: JsonNumber, field: &str) -> ScannedValue<'_> {
     match number {
-        Number::Int(int) => Value::Int(int, field.as_bytes()),
-        Number::Float(float) => Value::Float(float, field.as_bytes()),
-        Number::Huge => Value::Huge(field),
+        JsonNumber::Int(int) => ScannedValue::Int(int, field.as_bytes()),
+        JsonNumber::Float(float) => ScannedValue::Float(float, field.as_bytes()),
+        JsonNumber::Huge => ScannedValue::Huge(field),
     }
 }
 
 impl CsvReader {
     /// Parses the format's header, and gives each of its names a node in `tree`.
-    pub fn new(format: &CsvFormat, tree: &mut Tree) -> Result<CsvReader, HeaderError> {
+    pub fn new(format: &CsvFormat, tree: &mut KeyTree) -> Result<CsvReader, CsvHeaderError> {
         let header = format.header.strip_prefix(BYTE_ORDER_MARK).unwrap_or(&format.header);
         if header.len() > HEADER_BYTES_MAX {
-            return Err(HeaderError::TooLong(header.len()));
+            return Err(CsvHeaderError::TooLong(header.len()));
         }
         if header.trim().is_empty() {
-            return Err(HeaderError::Empty);
+            return Err(CsvHeaderError::Empty);
         }
 
         let detected = detect_delimiter(header);
@@ -161,11 +160,11 @@ impl CsvReader {
         let mut index_by_name = BTreeMap::new();
         let mut fields = Vec::new();
         for name in CsvFields::new(header, header_syntax) {
-            let untrimmed = name.map_err(HeaderError::Broken)?;
+            let untrimmed = name.map_err(CsvHeaderError::Broken)?;
             // Trim the name, unless the table already has a column for the untrimmed one.
             let name = if tree.known(ROOT, &untrimmed).is_some() { &*untrimmed } else { untrimmed.trim() };
             if index_by_name.insert(name.to_string(), fields.len()).is_some() {
-                return Err(HeaderError::Twice(name.to_string()));
+                return Err(CsvHeaderError::Twice(name.to_string()));
             }
 
             let mut json_key = Vec::new();
@@ -211,25 +210,27 @@ impl CsvReader {
     }
 
     /// The value that a field stands for; `None` for null.
-    fn parse_field<'a>(&self, field: &'a str) -> Option<Value<'a>> {
+    fn parse_field<'a>(&self, field: &'a str) -> Option<ScannedValue<'a>> {
         if field.is_empty() || field == self.null_text {
             return None;
         }
 
         let trimmed = field.trim_ascii();
         Some(match trimmed.as_bytes().first() {
-            Some(b't' | b'T') if trimmed.eq_ignore_ascii_case("true") => Value::Bool(true, field),
-            Some(b'f' | b'F') if trimmed.eq_ignore_ascii_case("false") => Value::Bool(false, field),
+            Some(b't' | b'T') if trimmed.eq_ignore_ascii_case("true") => ScannedValue::Bool(true, field),
+            Some(b'f' | b'F') if trimmed.eq_ignore_ascii_case("false") => ScannedValue::Bool(false, field),
             Some(b'-' | b'+' | b'.' | b',' | b'0'..=b'9') => self.parse_numeric_field(field, trimmed),
-            _ => Value::Plain(field),
+            _ => ScannedValue::Plain(field),
         })
     }
 
     /// The value of a field that begins like a number.
-    fn parse_numeric_field<'a>(&self, field: &'a str, trimmed: &str) -> Value<'a> {
+    fn parse_numeric_field<'a>(&self, field: &'a str, trimmed: &str) -> ScannedValue<'a> {
         // A number as JSON writes it needs no closer look, unless its point may separate thousands.
         if let Some(number) = cast::strict(trimmed)
-            && (matches!(number, Number::Int(_)) || self.point_is_decimal_mark() || !trimmed.contains('.'))
+            && (matches!(number, JsonNumber::Int(_))
+                || self.point_is_decimal_mark()
+                || !trimmed.contains('.'))
         {
             return number_value(number, field);
         }
@@ -246,16 +247,16 @@ impl CsvReader {
             {
                 return number_value(number, field);
             }
-            return Value::Marked(field, decimal_mark);
+            return ScannedValue::Marked(field, decimal_mark);
         }
 
         if after_digits.is_empty() && trimmed.len() > 1 {
             // Digits that are no JSON number have a leading zero or a plus, like postal codes and phone numbers.
-            Value::Code(field)
+            ScannedValue::Code(field)
         } else if trimmed.len() < field.len() && is_date_or_timestamp(trimmed) {
-            Value::Padded(field)
+            ScannedValue::Padded(field)
         } else {
-            Value::Plain(field)
+            ScannedValue::Plain(field)
         }
     }
 
@@ -311,15 +312,15 @@ impl CsvReader {
 }
 
 /// Whether a numeric column would print the value differently from the field's text.
-fn prints_differently(value: &Value<'_>) -> bool {
+fn prints_differently(value: &ScannedValue<'_>) -> bool {
     match value {
-        Value::Int(int, text) => int.to_string().as_bytes() != *text,
-        Value::Float(float, text) => float.to_string().as_bytes() != *text,
+        ScannedValue::Int(int, text) => int.to_string().as_bytes() != *text,
+        ScannedValue::Float(float, text) => float.to_string().as_bytes() != *text,
         _ => false,
     }
 }
 
-impl Decoder {
+impl RecordDecoder {
     /// Decodes one CSV record into the current row, or says why it is none.
     pub(super) fn decode_csv_record(&mut self, text: &str, csv: &mut CsvReader) -> Result<(), String> {
         csv.leftovers.clear();
@@ -341,10 +342,13 @@ impl Decoder {
         if self.is_inexact {
             return false;
         }
-        let Some(number) = self.dialect.and_then(|dialect| CsvNumber::of(field, dialect)) else {
+        let Some(number) = self.dialect.and_then(|dialect| CsvNumber::parse(field, dialect)) else {
             return false;
         };
-        matches!(number.sort, Sort::PointOrGroup | Sort::CommaOrGroup | Sort::Pair | Sort::Power)
+        matches!(
+            number.sort,
+            ValueSort::PointOrGroup | ValueSort::CommaOrGroup | ValueSort::Pair | ValueSort::Power
+        )
     }
 
     /// Gives each field to its columns, and collects those that no column holds as written. Returns the number of fields.
@@ -369,7 +373,7 @@ impl Decoder {
                 csv.leftovers.push(b',');
             }
             csv.leftovers.extend_from_slice(&header_field.json_key);
-            if matches!(value, Value::Int(..) | Value::Float(..)) && !needs_text {
+            if matches!(value, ScannedValue::Int(..) | ScannedValue::Float(..)) && !needs_text {
                 csv.leftovers.extend_from_slice(field.as_bytes());
             } else {
                 escapes::quote(field.as_bytes(), &mut csv.leftovers);

@@ -7,16 +7,15 @@
 //! Called by `convert`.
 
 use crate::columns::cast::{is_mark, marked};
-use crate::columns::kind::Mark;
+use crate::columns::kind::DecimalMark;
 use crate::columns::number::Digits;
-use crate::columns::observed::Sort;
+use crate::columns::observed::ValueSort;
 
 const UNICODE_MINUS: char = '\u{2212}';
 
 /// What a CSV format says about numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: CsvDialect
-pub struct Dialect {
+pub struct CsvDialect {
     /// The decimal mark, if `lake.csv.decimal` sets one.
     pub decimal: Option<char>,
     pub delimiter: char,
@@ -24,22 +23,20 @@ pub struct Dialect {
     pub is_rebuilt: bool,
 }
 
-impl Dialect {
+impl CsvDialect {
     /// The decimal mark of a column whose values do not show it. CSV with semicolons usually has 12,5, other CSV has 12.5.
-    // RENAME: default_mark
-    pub fn usual(self) -> Mark {
+    pub fn default_mark(self) -> DecimalMark {
         let is_comma = match self.decimal {
             Some(mark) => mark == ',',
             None => self.delimiter == ';',
         };
-        if is_comma { Mark::Comma } else { Mark::Point }
+        if is_comma { DecimalMark::Comma } else { DecimalMark::Point }
     }
 
     /// The decimal mark by which a column reads `1.200` and `1,200`: its own if it has exactly one.
-    // RENAME: effective_mark
-    pub fn chosen(self, column_mark: Option<Mark>) -> Mark {
+    pub fn effective_mark(self, column_mark: Option<DecimalMark>) -> DecimalMark {
         match column_mark {
-            None | Some(Mark::Both) => self.usual(),
+            None | Some(DecimalMark::Both) => self.default_mark(),
             Some(mark) => mark,
         }
     }
@@ -52,7 +49,7 @@ pub struct CsvNumber<'a> {
     /// `None`: the column decides.
     decimal_mark: Option<char>,
     /// How sure it is that the field is a number, and which marks it has.
-    pub sort: Sort,
+    pub sort: ValueSort,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -91,7 +88,7 @@ fn is_digits(text: &str) -> bool {
 struct Punctuation {
     /// `None` if the only mark may as well separate thousands.
     decimal_mark: Option<char>,
-    sort: Sort,
+    sort: ValueSort,
 }
 
 /// Judges an unsigned number by its last point or comma; `None` if it has neither. With `may_be_pair`, `2,4` may be a list.
@@ -104,38 +101,37 @@ fn read_punctuation(text: &str, may_be_pair: bool) -> Option<Punctuation> {
 
     // A mark that occurs twice is a group separator.
     if before.contains(last_mark) {
-        let sort = if is_point { Sort::PointGroups } else { Sort::CommaGroups };
+        let sort = if is_point { ValueSort::PointGroups } else { ValueSort::CommaGroups };
         return Some(Punctuation { decimal_mark: Some(other_mark), sort });
     }
     if before.contains(other_mark) {
-        let sort = if is_point { Sort::GroupedNumber } else { Sort::GroupedCommaNumber };
+        let sort = if is_point { ValueSort::GroupedNumber } else { ValueSort::GroupedCommaNumber };
         return Some(Punctuation { decimal_mark: Some(last_mark), sort });
     }
 
     let is_two_parts = is_digits(before) && is_digits(after);
     if is_two_parts && after.len() == 3 && before.len() <= 3 && !before.starts_with('0') {
-        let sort = if is_point { Sort::PointOrGroup } else { Sort::CommaOrGroup };
+        let sort = if is_point { ValueSort::PointOrGroup } else { ValueSort::CommaOrGroup };
         return Some(Punctuation { decimal_mark: None, sort });
     }
 
     // No list has an item such as 05.
     let ends_like_list = after == "0" || !after.starts_with('0');
     let sort = if before.is_empty() {
-        Sort::WeakNumber
+        ValueSort::WeakNumber
     } else if is_point {
-        Sort::Number
+        ValueSort::Number
     } else if may_be_pair && is_two_parts && ends_like_list {
-        Sort::Pair
+        ValueSort::Pair
     } else {
-        Sort::CommaNumber
+        ValueSort::CommaNumber
     };
     Some(Punctuation { decimal_mark: Some(last_mark), sort })
 }
 
 impl<'a> CsvNumber<'a> {
     /// Parses a field; `None` if it cannot be read as a number.
-    // RENAME: parse
-    pub fn of(field: &'a str, dialect: Dialect) -> Option<CsvNumber<'a>> {
+    pub fn parse(field: &'a str, dialect: CsvDialect) -> Option<CsvNumber<'a>> {
         let (sign, unsigned) = split_sign(field.trim_ascii());
         if !unsigned.starts_with(|first: char| first.is_ascii_digit() || first == '.' || first == ',') {
             return None;
@@ -154,32 +150,33 @@ impl<'a> CsvNumber<'a> {
             None => dialect.decimal.or(Some('.')),
         };
 
-        let mut number = CsvNumber { is_negative, unsigned, decimal_mark, sort: Sort::Text };
-        number.sort = number.read(Mark::Point, |digits| Some(number.classify(digits, sign, punctuation)))?;
+        let mut number = CsvNumber { is_negative, unsigned, decimal_mark, sort: ValueSort::Text };
+        number.sort =
+            number.read(DecimalMark::Point, |digits| Some(number.classify(digits, sign, punctuation)))?;
         Some(number)
     }
 
     /// Tells numbers from the codes and texts that look like them.
-    fn classify(&self, digits: Digits<'_>, sign: Sign, punctuation: Option<Punctuation>) -> Sort {
+    fn classify(&self, digits: Digits<'_>, sign: Sign, punctuation: Option<Punctuation>) -> ValueSort {
         let sort_by_size = digits.sort();
         let has_leading_zero = digits.has_leading_zero();
 
-        let is_integer =
-            punctuation.is_none() && matches!(sort_by_size, Sort::Int | Sort::BigInt | Sort::Wide);
+        let is_integer = punctuation.is_none()
+            && matches!(sort_by_size, ValueSort::Int | ValueSort::BigInt | ValueSort::Wide);
         if is_integer && (has_leading_zero || sign == Sign::Plus) {
-            return Sort::Code;
+            return ValueSort::Code;
         }
-        if has_leading_zero || is_ip_address(self.unsigned) || sort_by_size == Sort::Text {
-            return Sort::Text;
+        if has_leading_zero || is_ip_address(self.unsigned) || sort_by_size == ValueSort::Text {
+            return ValueSort::Text;
         }
         if let Some(punctuation) = punctuation {
             return punctuation.sort;
         }
 
-        if sort_by_size == Sort::Number {
+        if sort_by_size == ValueSort::Number {
             // `12E3` may be a code.
             let is_bare_power = self.unsigned.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'e' | b'E'));
-            return if is_bare_power && !self.is_negative { Sort::Power } else { Sort::Number };
+            return if is_bare_power && !self.is_negative { ValueSort::Power } else { ValueSort::Number };
         }
 
         // `602 123 456` may be a phone number, and `(1)` a footnote.
@@ -189,8 +186,9 @@ impl<'a> CsvNumber<'a> {
     }
 
     /// Gives the number's digits to `read`, as a column with this decimal mark understands them.
-    pub fn read<T>(&self, column_mark: Mark, read: impl FnOnce(Digits<'_>) -> Option<T>) -> Option<T> {
-        let decimal_mark = self.decimal_mark.unwrap_or(if column_mark == Mark::Comma { ',' } else { '.' });
+    pub fn read<T>(&self, column_mark: DecimalMark, read: impl FnOnce(Digits<'_>) -> Option<T>) -> Option<T> {
+        let decimal_mark =
+            self.decimal_mark.unwrap_or(if column_mark == DecimalMark::Comma { ',' } else { '.' });
         let read_signed = |plain: &str| read(Digits::parse(plain)?.negated(self.is_negative));
 
         // Any mark but a decimal point must be removed or replaced first.
@@ -208,38 +206,38 @@ mod tests {
 
     #[test]
     fn a_field_says_how_sure_its_number_is() {
-        let dialect = Dialect { decimal: None, delimiter: ',', is_rebuilt: false };
+        let dialect = CsvDialect { decimal: None, delimiter: ',', is_rebuilt: false };
         for (field, sort, cents) in [
-            (" 12 ", Sort::Int, 1_200),
-            ("1'234", Sort::Int, 123_400),
-            ("1,234.50", Sort::GroupedNumber, 123_450),
-            ("\u{2212}45.10", Sort::Number, -4_510),
-            ("(45.10)", Sort::Number, -4_510),
-            ("45.10-", Sort::Number, -4_510),
-            ("1E-2", Sort::Number, 1),
-            ("1.234,50", Sort::GroupedCommaNumber, 123_450),
-            ("3,05", Sort::CommaNumber, 305),
-            ("-2,4", Sort::CommaNumber, -240),
-            ("2,4", Sort::Pair, 240),
-            ("1.200", Sort::PointOrGroup, 120),
-            ("1,200", Sort::CommaOrGroup, 120_000),
-            ("1.234.567", Sort::PointGroups, 123_456_700),
-            ("1\u{a0}200", Sort::WeakInt, 120_000),
-            ("(7)", Sort::WeakInt, -700),
-            ("12E3", Sort::Power, 1_200_000),
-            ("01067", Sort::Code, 106_700),
-            ("192.168.100.101", Sort::Text, 19_216_810_010_100),
-            ("+49", Sort::Code, 4_900),
+            (" 12 ", ValueSort::Int, 1_200),
+            ("1'234", ValueSort::Int, 123_400),
+            ("1,234.50", ValueSort::GroupedNumber, 123_450),
+            ("\u{2212}45.10", ValueSort::Number, -4_510),
+            ("(45.10)", ValueSort::Number, -4_510),
+            ("45.10-", ValueSort::Number, -4_510),
+            ("1E-2", ValueSort::Number, 1),
+            ("1.234,50", ValueSort::GroupedCommaNumber, 123_450),
+            ("3,05", ValueSort::CommaNumber, 305),
+            ("-2,4", ValueSort::CommaNumber, -240),
+            ("2,4", ValueSort::Pair, 240),
+            ("1.200", ValueSort::PointOrGroup, 120),
+            ("1,200", ValueSort::CommaOrGroup, 120_000),
+            ("1.234.567", ValueSort::PointGroups, 123_456_700),
+            ("1\u{a0}200", ValueSort::WeakInt, 120_000),
+            ("(7)", ValueSort::WeakInt, -700),
+            ("12E3", ValueSort::Power, 1_200_000),
+            ("01067", ValueSort::Code, 106_700),
+            ("192.168.100.101", ValueSort::Text, 19_216_810_010_100),
+            ("+49", ValueSort::Code, 4_900),
         ] {
-            let number = CsvNumber::of(field, dialect).unwrap();
+            let number = CsvNumber::parse(field, dialect).unwrap();
             assert_eq!(
-                (number.sort, number.read(Mark::Point, |digits| digits.decimal(14, 2))),
+                (number.sort, number.read(DecimalMark::Point, |digits| digits.decimal(14, 2))),
                 (sort, Some(cents)),
                 "{field}"
             );
         }
         for field in ["", "-", "1.", "1,2,3", "2026-03-01", "12 34", "1.2.3", "-(1)", "1,2.5"] {
-            assert!(CsvNumber::of(field, dialect).is_none(), "{field}");
+            assert!(CsvNumber::parse(field, dialect).is_none(), "{field}");
         }
     }
 }

@@ -7,14 +7,14 @@
 //!
 //! Called by `framed`.
 
-use super::json::Decoder;
+use super::json::RecordDecoder;
 use super::object::read_scalar;
 use super::plan::{ContainerPlan, FieldPlan};
-use super::scan::Scanner;
-use crate::columns::kind::Kind;
-use crate::columns::slots::Fit;
+use super::scan::JsonScanner;
+use crate::columns::kind::ColumnKind;
+use crate::columns::slots::ValueFit;
 use crate::columns::tree::NONE;
-use crate::columns::value::Value;
+use crate::columns::value::ScannedValue;
 use schemas::tape::{Cell, Tape};
 use schemas::types::Types;
 
@@ -55,16 +55,16 @@ fn non_finite_number(cell: Cell) -> Option<f64> {
 }
 
 /// The value that a scalar cell, which is written as `text`, would be in JSON.
-fn scalar_as_json(cell: Cell, text: &str) -> Option<Value<'_>> {
+fn scalar_as_json(cell: Cell, text: &str) -> Option<ScannedValue<'_>> {
     match cell {
         Cell::Bool(_) | Cell::Int(_) | Cell::Decimal(..) | Cell::Float(_) | Cell::Double(_) => {
-            read_scalar(&mut Scanner::new(text)).ok().flatten()
+            read_scalar(&mut JsonScanner::new(text)).ok().flatten()
         }
-        _ => Some(Value::Plain(text)),
+        _ => Some(ScannedValue::Plain(text)),
     }
 }
 
-impl Decoder {
+impl RecordDecoder {
     /// Gives the cell at a position of the tape to the columns of its plan.
     #[inline(always)]
     pub(super) fn put_cell(
@@ -172,14 +172,14 @@ impl Decoder {
 
         // JSON has neither bytes nor NaN, so these two go to the column directly.
         if let Cell::Text(span) = cell
-            && kind == Kind::Binary
+            && kind == ColumnKind::Binary
             && is_inferred
         {
             slot.set_cell(row, Cell::Bytes(span), record.tape);
             return;
         }
         if let Some(number) = non_finite_number(cell)
-            && slot.set_odd(row, number)
+            && slot.set_non_finite(row, number)
         {
             record.is_exact = false;
             return;
@@ -192,19 +192,19 @@ impl Decoder {
             None
         } else if plan.is_json || matches!(cell, Cell::Struct(..) | Cell::List(_) | Cell::Map(_)) {
             reason = record.tape.write_json(record.types, cell, record.scratch).err().map(String::from);
-            Some(Value::Json(record.scratch))
+            Some(ScannedValue::Json(record.scratch))
         } else {
             record.tape.write_text(cell, record.scratch);
             scalar_as_json(cell, record.scratch)
         };
 
         if let Some(value) = value {
-            let fit = if kind.is_container() { Fit::No } else { slot.set(row, value) };
+            let fit = if kind.is_container() { ValueFit::No } else { slot.set(row, value) };
             match fit {
-                Fit::Exact => {}
-                Fit::Null => record.is_exact = false,
-                Fit::Near => reason = Some(slot.target.doubt(value)),
-                Fit::No => {
+                ValueFit::Exact => {}
+                ValueFit::Null => record.is_exact = false,
+                ValueFit::Near => reason = Some(slot.target.doubt(value)),
+                ValueFit::No => {
                     reason = Some(value.refusal(Some(kind)));
                     let is_plain_without_text = self
                         .tree

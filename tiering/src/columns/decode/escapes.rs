@@ -1,6 +1,6 @@
 //! Rewrites JSON text that `scan` has accepted: unescapes and quotes strings, removes spaces, and repairs what is not JSON.
 
-use super::scan::Scanner;
+use super::scan::JsonScanner;
 
 /// The character that an escape stands for, and the number of bytes that the escape takes.
 struct Escape {
@@ -126,7 +126,7 @@ pub fn compact(mut raw: &[u8], out: &mut Vec<u8>) {
 
 /// Appends text that deviates from JSON as valid, compact JSON: bare words become strings, and strings are escaped correctly.
 pub fn mend(raw: &str, out: &mut Vec<u8>) {
-    let mut scanner = Scanner::new(raw);
+    let mut scanner = JsonScanner::new(raw);
     while !scanner.is_at_end() {
         let first = scanner.peek();
         if matches!(first, b'{' | b'}' | b'[' | b']' | b',' | b':') {

@@ -5,12 +5,14 @@
 //! - A bad key is a reason in its row, and never costs the value its columns.
 
 use super::declared::TapeRecord;
-use super::json::{BATCH_BYTES_MAX, Decoder};
+use super::json::{BATCH_BYTES_MAX, RecordDecoder};
 use super::place::PendingReason;
 use super::plan::FieldPlan;
 use crate::columns::format::ValueFormat;
-use crate::columns::framing::{Framing, KeyFormat, Known, Name, Part, Records, Side};
-use crate::columns::observed::{RowSchemaId, SchemaDecodedRow, Used};
+use crate::columns::framing::{
+    Framing, KeyFormat, KnownSchema, RecordArrays, RecordPart, RecordSide, SchemaName,
+};
+use crate::columns::observed::{RowSchemaId, SchemaDecodedRow, UsedSchema};
 use crate::row_error::{NO_RECORD, NO_SCHEMA};
 use arrow_array::Array;
 use schemas::frame::Tag;
@@ -23,9 +25,10 @@ use std::sync::{Arc, LazyLock};
 const PLANS_MAX: usize = 512;
 
 /// A key that is text or a number is decoded as the Avro that it would be.
-static AVRO_STRING: LazyLock<Arc<Known>> =
-    LazyLock::new(|| Known::new(Source::new(Format::Avro, "\"string\"")));
-static AVRO_LONG: LazyLock<Arc<Known>> = LazyLock::new(|| Known::new(Source::new(Format::Avro, "\"long\"")));
+static AVRO_STRING: LazyLock<Arc<KnownSchema>> =
+    LazyLock::new(|| KnownSchema::new(Source::new(Format::Avro, "\"string\"")));
+static AVRO_LONG: LazyLock<Arc<KnownSchema>> =
+    LazyLock::new(|| KnownSchema::new(Source::new(Format::Avro, "\"long\"")));
 
 /// An index into `TapeState::plans`.
 type PlanIndex = usize;
@@ -61,14 +64,14 @@ struct TapeState {
 
 /// A schema with the columns of its fields.
 struct SchemaPlan {
-    source: Used,
+    source: UsedSchema,
     root: FieldPlan,
     is_used_in_batch: bool,
 }
 
 impl SchemaReader {
     /// The schemas that were used since the last call.
-    pub fn take_used(&mut self) -> Vec<Used> {
+    pub fn take_used(&mut self) -> Vec<UsedSchema> {
         let mut used = Vec::new();
         for plan in &mut self.state.plans {
             if plan.is_used_in_batch {
@@ -101,9 +104,9 @@ fn is_printable_text(bytes: &[u8]) -> bool {
     !text.contains(|character: char| character.is_control() && !character.is_whitespace())
 }
 
-impl Decoder {
+impl RecordDecoder {
     /// Makes the decoder use these schemas for the keys and values that have one, in a topic of this format.
-    pub fn framed(mut self, format: &ValueFormat, framing: &Framing) -> Decoder {
+    pub fn framed(mut self, format: &ValueFormat, framing: &Framing) -> RecordDecoder {
         let is_needed = !framing.is_empty()
             || matches!(format, ValueFormat::Registry | ValueFormat::Connect | ValueFormat::Bytes);
         self.schema_reader = is_needed.then(|| {
@@ -117,7 +120,7 @@ impl Decoder {
     }
 
     /// Adds a row for each record. The row is null where the record is not wanted.
-    pub fn decode_records(&mut self, records: &Records<'_>, is_wanted: impl Fn(usize) -> bool) {
+    pub fn decode_records(&mut self, records: &RecordArrays<'_>, is_wanted: impl Fn(usize) -> bool) {
         let Some(mut reader) = self.schema_reader.take() else {
             self.decode(records.values, is_wanted);
             return;
@@ -127,12 +130,12 @@ impl Decoder {
 
         for row in 0..records.values.len() {
             if reads_keys
-                && let Some(key) = records.part(Side::Key, row)
+                && let Some(key) = records.part(RecordSide::Key, row)
                 && is_wanted(row)
             {
                 self.put_key(&mut reader, key);
             }
-            match records.part(Side::Value, row) {
+            match records.part(RecordSide::Value, row) {
                 Some(value) if is_wanted(row) => self.push_framed(&mut reader, value),
                 _ => self.next_row(),
             }
@@ -142,11 +145,11 @@ impl Decoder {
 
     /// Adds a row for a value without key and headers.
     pub fn push(&mut self, value: Option<&[u8]>) {
-        self.push_part(value.map(Part::alone));
+        self.push_part(value.map(RecordPart::alone));
     }
 
     /// Adds a row for a value without its key.
-    pub fn push_part(&mut self, value: Option<Part<'_>>) {
+    pub fn push_part(&mut self, value: Option<RecordPart<'_>>) {
         let Some(value) = value else {
             self.next_row();
             return;
@@ -161,7 +164,13 @@ impl Decoder {
 
     /// Finds or makes the plan for a schema, and marks it as used in this batch.
     #[inline]
-    fn use_plan(&self, state: &mut TapeState, side: Side, schema: &Arc<Schema>, root: u32) -> PlanIndex {
+    fn use_plan(
+        &self,
+        state: &mut TapeState,
+        side: RecordSide,
+        schema: &Arc<Schema>,
+        root: u32,
+    ) -> PlanIndex {
         for (index, plan) in state.plans.iter_mut().enumerate() {
             if Arc::ptr_eq(&plan.source.schema, schema)
                 && plan.source.root == root
@@ -174,7 +183,7 @@ impl Decoder {
 
         // In a full list, the new plan replaces the last one.
         state.plans.truncate(PLANS_MAX - 1);
-        let source = Used { side, schema: schema.clone(), root };
+        let source = UsedSchema { side, schema: schema.clone(), root };
         state.plans.push(SchemaPlan { root: self.plan_schema(&source), source, is_used_in_batch: true });
         state.plans.len() - 1
     }
@@ -184,8 +193,8 @@ impl Decoder {
     fn read_by_schema<'a>(
         &self,
         reader: &mut SchemaReader,
-        side: Side,
-        part: Part<'a>,
+        side: RecordSide,
+        part: RecordPart<'a>,
     ) -> Result<Payload<'a>, String> {
         let schemas = reader.framing.side(side);
         let schema;
@@ -196,7 +205,7 @@ impl Decoder {
             root = schema.root(&schemas.plain.message)?;
             body = Cow::Borrowed(part.bytes);
         } else if let Some(framed) = part.framed
-            && let Some(known) = schemas.known.get(&Name::Tag(framed.tag))
+            && let Some(known) = schemas.known.get(&SchemaName::Tag(framed.tag))
         {
             // JSON needs no schema to be decoded.
             if known.source.format == Format::Json && known.schema().is_err() {
@@ -210,7 +219,7 @@ impl Decoder {
 
         if schema.is_json() {
             // A key's schema is not reported as used, because the members of a key have the types of their values.
-            if side == Side::Value {
+            if side == RecordSide::Value {
                 self.use_plan(&mut reader.state, side, schema, root.ty);
             }
             return Ok(Payload::Json(body));
@@ -221,7 +230,12 @@ impl Decoder {
     }
 
     /// Decodes an envelope of Kafka Connect, which has a schema and a payload, onto the tape.
-    fn read_envelope(&self, state: &mut TapeState, side: Side, json: &[u8]) -> Result<PlanIndex, String> {
+    fn read_envelope(
+        &self,
+        state: &mut TapeState,
+        side: RecordSide,
+        json: &[u8],
+    ) -> Result<PlanIndex, String> {
         let schema = state.inline.envelope(json, &mut state.tape)?;
         Ok(self.use_plan(state, side, &schema, 0))
     }
@@ -229,20 +243,25 @@ impl Decoder {
     /// Decodes a key that is JSON onto the tape, with a schema that is made from its values.
     fn read_json_key(&self, state: &mut TapeState, json: &[u8]) -> Result<PlanIndex, String> {
         let schema = state.inline.object(json, &mut state.tape)?;
-        Ok(self.use_plan(state, Side::Key, &schema, 0))
+        Ok(self.use_plan(state, RecordSide::Key, &schema, 0))
     }
 
-    fn read_avro_key(&self, state: &mut TapeState, known: &Known, avro: &[u8]) -> Result<PlanIndex, String> {
+    fn read_avro_key(
+        &self,
+        state: &mut TapeState,
+        known: &KnownSchema,
+        avro: &[u8],
+    ) -> Result<PlanIndex, String> {
         let schema = known.schema()?;
         let root = schema.root("")?;
         schema.read(root, avro, &mut state.tape)?;
-        Ok(self.use_plan(state, Side::Key, schema, root.ty))
+        Ok(self.use_plan(state, RecordSide::Key, schema, root.ty))
     }
 
     /// Decodes a key onto the tape: by its schema, or else by the topic's key format. `None` if it gets no columns.
-    fn read_key(&self, reader: &mut SchemaReader, key: Part<'_>) -> Result<Option<PlanIndex>, String> {
+    fn read_key(&self, reader: &mut SchemaReader, key: RecordPart<'_>) -> Result<Option<PlanIndex>, String> {
         let bytes = key.bytes;
-        match self.read_by_schema(reader, Side::Key, key)? {
+        match self.read_by_schema(reader, RecordSide::Key, key)? {
             Payload::OnTape(plan) => return Ok(Some(plan)),
             Payload::Json(json) => return self.read_json_key(&mut reader.state, &json).map(Some),
             Payload::NoSchema => {}
@@ -252,7 +271,7 @@ impl Decoder {
         let plan = match reader.framing.key_format {
             KeyFormat::Connect => match InlineDecoder::untyped(bytes) {
                 Some(json) => self.read_json_key(state, json)?,
-                None => self.read_envelope(state, Side::Key, bytes)?,
+                None => self.read_envelope(state, RecordSide::Key, bytes)?,
             },
             KeyFormat::Json => self.read_json_key(state, bytes)?,
             KeyFormat::String => self.read_avro_key(state, &AVRO_STRING, &avro_string(bytes))?,
@@ -272,13 +291,19 @@ impl Decoder {
     }
 
     #[inline]
-    fn read_value<'a>(&self, reader: &mut SchemaReader, value: Part<'a>) -> Result<Payload<'a>, String> {
+    fn read_value<'a>(
+        &self,
+        reader: &mut SchemaReader,
+        value: RecordPart<'a>,
+    ) -> Result<Payload<'a>, String> {
         if !matches!(reader.format, ValueFormat::Connect) {
-            return self.read_by_schema(reader, Side::Value, value);
+            return self.read_by_schema(reader, RecordSide::Value, value);
         }
         match InlineDecoder::untyped(value.bytes) {
             Some(json) => Ok(Payload::Json(json.into())),
-            None => self.read_envelope(&mut reader.state, Side::Value, value.bytes).map(Payload::OnTape),
+            None => {
+                self.read_envelope(&mut reader.state, RecordSide::Value, value.bytes).map(Payload::OnTape)
+            }
         }
     }
 
@@ -293,7 +318,7 @@ impl Decoder {
     }
 
     /// Decodes a key into the current row, and stays in that row.
-    fn put_key(&mut self, reader: &mut SchemaReader, key: Part<'_>) {
+    fn put_key(&mut self, reader: &mut SchemaReader, key: RecordPart<'_>) {
         match self.read_key(reader, key) {
             Ok(Some(plan)) => {
                 if self.reserve_room(&reader.state.tape) {
@@ -317,7 +342,7 @@ impl Decoder {
 
     /// Adds a row for a value that may have a schema.
     #[inline]
-    fn push_framed(&mut self, reader: &mut SchemaReader, value: Part<'_>) {
+    fn push_framed(&mut self, reader: &mut SchemaReader, value: RecordPart<'_>) {
         if reader.format == ValueFormat::Bytes {
             self.next_row();
             return;
@@ -336,7 +361,10 @@ impl Decoder {
                     reader.format == ValueFormat::Registry || !reader.framing.values.known.is_empty();
                 if expects_schemas && value.framed.is_some_and(|framed| !framed.looks_like_json()) {
                     self.rows_without_schema.insert(self.row);
-                    self.push_problem(format!("{NO_SCHEMA}: {}", Name::Tag(schema_id.unwrap_or(Tag::Id(0)))));
+                    self.push_problem(format!(
+                        "{NO_SCHEMA}: {}",
+                        SchemaName::Tag(schema_id.unwrap_or(Tag::Id(0)))
+                    ));
                 } else {
                     self.push_text(value.bytes);
                 }

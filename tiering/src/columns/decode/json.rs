@@ -13,17 +13,17 @@
 //! A batch takes memory for rows times used columns, so decode a few thousand rows at a time. Called by the writers of tables.
 
 use super::csv::CsvReader;
-use super::csv_number::Dialect;
+use super::csv_number::CsvDialect;
 use super::framed::SchemaReader;
 use super::object::LeftoverMember;
 use super::place::PendingReason;
-use crate::columns::builders::Text;
+use crate::columns::builders::TextBuilder;
 use crate::columns::kind::Nesting;
 use crate::columns::list::Columns;
-use crate::columns::observed::{Observed, RowSchemaId, SchemaDecodedRow, Sort};
-use crate::columns::slots::{self, Slot};
+use crate::columns::observed::{ObservedValues, RowSchemaId, SchemaDecodedRow, ValueSort};
+use crate::columns::slots::{self, ColumnSlot};
 use crate::columns::text;
-use crate::columns::tree::Tree;
+use crate::columns::tree::KeyTree;
 use crate::row_error::{NO_RECORD, RowReason};
 use arrow_array::{Array, BinaryArray};
 use arrow_schema::{ArrowError, DataType};
@@ -31,8 +31,8 @@ use schemas::frame::Tag;
 use std::collections::BTreeSet;
 use std::mem::take;
 
-pub use super::csv::{CsvFormat, HeaderError};
-pub use crate::columns::observed::Decoded;
+pub use super::csv::{CsvFormat, CsvHeaderError};
+pub use crate::columns::observed::DecodedBatch;
 
 /// Maximum bytes of values in one batch: the most that an Arrow string array can address.
 pub(super) const BATCH_BYTES_MAX: usize = i32::MAX as usize;
@@ -43,10 +43,10 @@ pub(super) enum RowEvent {
     /// A cell was set.
     Set { slot: u32, row: u32 },
     /// A value found no fitting column at its path.
-    Unfit { node: u32, sort: Sort },
+    Unfit { node: u32, sort: ValueSort },
     /// A watched slot had a value of a new sort.
-    NewSort { slot: u32, sort: Sort },
-    /// The row got an entry in `Decoder::reasons`.
+    NewSort { slot: u32, sort: ValueSort },
+    /// The row got an entry in `RecordDecoder::reasons`.
     Reason { index: u32 },
     /// The event that was here has been taken back.
     Undone,
@@ -65,19 +65,18 @@ struct RootColumn {
 }
 
 /// Turns record keys and values into typed columns, one batch of rows after another.
-// RENAME: RecordDecoder
-pub struct Decoder {
+pub struct RecordDecoder {
     // How to decode.
     pub(super) columns: Columns,
     roots: Vec<RootColumn>,
     /// The tree at the start of each batch, if it is not that of the columns.
-    initial_tree: Option<Tree>,
+    initial_tree: Option<KeyTree>,
     /// Without this reader, values that have no schema are JSON.
     csv: Option<CsvReader>,
     pub(super) schema_reader: Option<Box<SchemaReader>>,
     /// Values are counted, and CSV records are split, by the rules before version 4.
     pub(super) is_inexact: bool,
-    pub(super) dialect: Option<Dialect>,
+    pub(super) dialect: Option<CsvDialect>,
     /// Decides which arrays and objects are surveyed for columns of their own.
     pub(super) nesting: Nesting,
     /// Objects that have one column are sampled, and those that bring new keys are counted.
@@ -91,11 +90,11 @@ pub struct Decoder {
 
     // The current batch.
     /// The paths of the columns, and those seen without a column.
-    pub(crate) tree: Tree,
+    pub(crate) tree: KeyTree,
     /// The builder of each column, in the order of `columns`.
-    pub(crate) slots: Vec<Slot>,
+    pub(crate) slots: Vec<ColumnSlot>,
     /// If asked for, a JSON object for each row with the members that no column took.
-    pub(super) rest: Option<Text>,
+    pub(super) rest: Option<TextBuilder>,
     pub(super) batch_bytes: usize,
     /// The number of rows that decoded.
     pub(super) objects: u64,
@@ -133,9 +132,9 @@ enum TextContent {
     Blank,
 }
 
-impl Decoder {
+impl RecordDecoder {
     /// A decoder for values that are JSON objects. With `keeps_rest` it also returns what no column took.
-    pub fn json(columns: &Columns, keeps_rest: bool) -> Decoder {
+    pub fn json(columns: &Columns, keeps_rest: bool) -> RecordDecoder {
         let mut roots = Vec::new();
         for (slot, column) in columns.list().iter().enumerate() {
             if column.parent.is_none() {
@@ -143,10 +142,10 @@ impl Decoder {
             }
         }
 
-        Decoder {
+        RecordDecoder {
             tree: columns.tree().clone(),
-            slots: columns.list().iter().map(|column| Slot::new(column, columns)).collect(),
-            rest: keeps_rest.then(Text::new),
+            slots: columns.list().iter().map(|column| ColumnSlot::new(column, columns)).collect(),
+            rest: keeps_rest.then(TextBuilder::new),
             columns: columns.clone(),
             roots,
             initial_tree: None,
@@ -177,8 +176,12 @@ impl Decoder {
     }
 
     /// A decoder for values that are one CSV record each, with fields named by the header.
-    pub fn csv(columns: &Columns, keeps_rest: bool, format: &CsvFormat) -> Result<Decoder, HeaderError> {
-        let mut decoder = Decoder::json(columns, keeps_rest).with_dialect(Some(format.dialect()));
+    pub fn csv(
+        columns: &Columns,
+        keeps_rest: bool,
+        format: &CsvFormat,
+    ) -> Result<RecordDecoder, CsvHeaderError> {
+        let mut decoder = RecordDecoder::json(columns, keeps_rest).with_dialect(Some(format.dialect()));
         decoder.csv = Some(CsvReader::new(format, &mut decoder.tree)?);
 
         // The reader refers to the nodes of the header's names, so they must outlive each batch.
@@ -188,26 +191,25 @@ impl Decoder {
     }
 
     /// Makes the decoder count what inference needs to know under this nesting.
-    pub fn inferring(self, nesting: Nesting) -> Decoder {
-        Decoder { nesting, is_inferring: true, ..self }
+    pub fn inferring(self, nesting: Nesting) -> RecordDecoder {
+        RecordDecoder { nesting, is_inferring: true, ..self }
     }
 
     /// Splits CSV records and counts values by the rules before version 4. Each column has its own rules.
-    pub fn inexact(self, is_inexact: bool) -> Decoder {
-        Decoder { is_inexact, ..self }
+    pub fn inexact(self, is_inexact: bool) -> RecordDecoder {
+        RecordDecoder { is_inexact, ..self }
     }
 
     /// Reads numbers as this CSV format has them.
-    pub(crate) fn with_dialect(mut self, dialect: Option<Dialect>) -> Decoder {
+    pub(crate) fn with_dialect(mut self, dialect: Option<CsvDialect>) -> RecordDecoder {
         for slot in &mut self.slots {
             slot.target.dialect = dialect;
         }
-        Decoder { dialect, ..self }
+        RecordDecoder { dialect, ..self }
     }
 
     /// Ignores keys that have no column, for callers that do not need to know them.
-    // RENAME: ignoring_unknown_keys
-    pub fn closed(mut self) -> Decoder {
+    pub fn ignoring_unknown_keys(mut self) -> RecordDecoder {
         self.tree.close();
         self.initial_tree = Some(self.tree.clone());
         self
@@ -255,7 +257,7 @@ impl Decoder {
     }
 
     /// Returns the rows so far and resets the decoder.
-    pub fn finish(&mut self) -> Result<Decoded, ArrowError> {
+    pub fn finish(&mut self) -> Result<DecodedBatch, ArrowError> {
         let rows = take(&mut self.row);
         let mut columns = Vec::with_capacity(self.roots.len());
         for root in &self.roots {
@@ -264,7 +266,7 @@ impl Decoder {
         let rest = self.rest.as_mut().map(|rest| rest.finish(rows)).transpose()?;
 
         self.batch_bytes = 0;
-        Ok(Decoded {
+        Ok(DecodedBatch {
             rows,
             columns,
             rest,
@@ -279,7 +281,7 @@ impl Decoder {
     }
 
     /// Returns what the batch has counted for inference, and resets the tree for the next batch.
-    fn take_observed(&mut self) -> Observed {
+    fn take_observed(&mut self) -> ObservedValues {
         let mut observed = self.tree.observed(take(&mut self.untracked));
         let new_sorts = self.slots.iter_mut().map(|slot| (slot.id, take(&mut slot.taken)));
         observed.taken = new_sorts.filter(|(_, counts)| !counts.is_zero()).collect();
@@ -296,7 +298,7 @@ impl Decoder {
     /// Decodes a JSON or CSV value into the current row. After an error the caller must undo the row.
     fn decode_text(&mut self, value: &[u8]) -> Result<TextContent, String> {
         let is_json = self.csv.is_none();
-        let text::Text { text, schema_id, note } = text::read(value, is_json);
+        let text::ValueText { text, schema_id, note } = text::read(value, is_json);
         self.batch_bytes = self.batch_bytes.saturating_add(text.len());
         if self.batch_bytes > BATCH_BYTES_MAX {
             return Err("the batch is full".into());

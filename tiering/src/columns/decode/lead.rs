@@ -5,8 +5,7 @@ const SHORT_BYTES: usize = 32;
 
 /// The text `"key":`, prepared for a fast comparison with the input.
 #[derive(Clone, Debug)]
-// RENAME: MemberPrefix
-pub struct Lead {
+pub struct MemberPrefix {
     /// The text is empty for a key that needs escapes, and then nothing matches.
     text: Box<[u8]>,
     /// The first `SHORT_BYTES` of the text, padded with zeros.
@@ -20,13 +19,13 @@ fn halves(bytes: &[u8; SHORT_BYTES]) -> [u128; 2] {
     [bytes.first_chunk(), bytes.last_chunk()].map(|half| u128::from_le_bytes(*half.unwrap_or(&[0; 16])))
 }
 
-impl Lead {
+impl MemberPrefix {
     /// Prepares the text for `key`, which is `None` if it needs escapes.
-    pub fn of(key: Option<&str>) -> Lead {
+    pub fn of(key: Option<&str>) -> MemberPrefix {
         let text = key.map(|key| format!("\"{key}\":")).unwrap_or_default().into_bytes();
         let head = halves(&std::array::from_fn(|at| text.get(at).copied().unwrap_or(0)));
         let mask = halves(&std::array::from_fn(|at| if at < text.len() { u8::MAX } else { 0 }));
-        Lead { text: text.into(), head, mask }
+        MemberPrefix { text: text.into(), head, mask }
     }
 
     /// The length of the text, if `input` begins with it.

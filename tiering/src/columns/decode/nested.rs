@@ -8,16 +8,16 @@
 //! Called by `object`.
 
 use super::escapes;
-use super::json::{Decoder, RowEvent};
+use super::json::{RecordDecoder, RowEvent};
 use super::object::{read_json_text, read_scalar};
 use super::place::NOT_COVERED;
-use super::scan::{self, Scanner, SyntaxError};
-use crate::columns::kind::{Kind, Nesting};
+use super::scan::{self, JsonScanner, SyntaxError};
+use crate::columns::kind::{ColumnKind, Nesting};
 use crate::columns::list::DEPTH_MAX;
-use crate::columns::observed::Sort;
+use crate::columns::observed::ValueSort;
 use crate::columns::path::{self, ELEMENT, IN_ARRAY, IN_OBJECT, KEY, LEVELS_MAX, VALUE};
-use crate::columns::tree::{ContainerSlot, NONE, Node};
-use crate::columns::value::Value;
+use crate::columns::tree::{ContainerSlot, KeyNode, NONE};
+use crate::columns::value::ScannedValue;
 use std::collections::BTreeMap;
 
 const CELLS_PER_BYTE: usize = 16;
@@ -26,8 +26,8 @@ const SAMPLED_RECORDS: u64 = 32;
 
 /// Goes through the array or object that begins here. `read_item` must consume one element, or one key with its value.
 fn for_each_item<'a>(
-    scanner: &mut Scanner<'a>,
-    mut read_item: impl FnMut(&mut Scanner<'a>) -> Result<(), SyntaxError>,
+    scanner: &mut JsonScanner<'a>,
+    mut read_item: impl FnMut(&mut JsonScanner<'a>) -> Result<(), SyntaxError>,
 ) -> Result<(), SyntaxError> {
     let is_array = scanner.peek() == b'[';
     let closing = if is_array { b']' } else { b'}' };
@@ -50,7 +50,7 @@ fn for_each_item<'a>(
 }
 
 /// Reads and unescapes a key, and moves on to its value.
-fn read_key(scanner: &mut Scanner<'_>) -> Result<String, SyntaxError> {
+fn read_key(scanner: &mut JsonScanner<'_>) -> Result<String, SyntaxError> {
     scanner.expect_token(b'"', scan::NO_KEY)?;
     let span = scanner.read_string()?.span;
     let mut key = Vec::new();
@@ -90,12 +90,12 @@ struct ContainerMatch {
     is_exact: bool,
 }
 
-impl Decoder {
+impl RecordDecoder {
     /// Decodes the array or object that begins here into every column of its path. True if columns took all of it, or if it
     /// `is_covered` by a column that holds a whole object around it.
     pub(super) fn decode_container(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         node_id: u32,
         depth: u32,
         is_covered: bool,
@@ -140,7 +140,7 @@ impl Decoder {
     #[inline]
     fn fill_matching_containers(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         node_id: u32,
         depth: u32,
     ) -> Result<ContainerMatch, SyntaxError> {
@@ -153,7 +153,7 @@ impl Decoder {
             && let Some(&ContainerSlot { slot: slot_id, inside }) = node.containers.get(position)
         {
             if let Some(slot) = self.slots.get(slot_id as usize)
-                && (slot.target.kind == Kind::List) == is_array
+                && (slot.target.kind == ColumnKind::List) == is_array
             {
                 scanner.at = start;
                 matched.has_column = true;
@@ -166,7 +166,7 @@ impl Decoder {
     }
 
     /// Whether inference may give this path a container column, and so needs to know what its values hold.
-    fn should_survey(&self, node: &Node, is_array: bool, depth: u32) -> bool {
+    fn should_survey(&self, node: &KeyNode, is_array: bool, depth: u32) -> bool {
         if !node.containers.is_empty() || node.is_asked || node.level >= LEVELS_MAX {
             return false;
         }
@@ -181,9 +181,9 @@ impl Decoder {
     }
 
     /// Counts what is in an array or an object, by decoding it below a node that has no columns.
-    fn survey(&mut self, scanner: &mut Scanner<'_>, node_id: u32, depth: u32) -> Result<(), SyntaxError> {
+    fn survey(&mut self, scanner: &mut JsonScanner<'_>, node_id: u32, depth: u32) -> Result<(), SyntaxError> {
         let is_array = scanner.peek() == b'[';
-        self.note_unfit(node_id, if is_array { Sort::Array } else { Sort::Struct });
+        self.note_unfit(node_id, if is_array { ValueSort::Array } else { ValueSort::Struct });
 
         let inside = self.tree.child(node_id, if is_array { IN_ARRAY } else { IN_OBJECT });
         if inside == NONE {
@@ -199,7 +199,7 @@ impl Decoder {
     /// Reads the next value into one container column, whose children are below the node `inside`. True if it took all of it.
     fn fill_container(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         slot_id: u32,
         inside: u32,
         depth: u32,
@@ -213,7 +213,7 @@ impl Decoder {
 
         // An element has at least two bytes with its comma, so narrow ones need no counting.
         let mut count_max = usize::MAX;
-        if cells_per_child > 2 * CELLS_PER_BYTE && kind != Kind::Struct {
+        if cells_per_child > 2 * CELLS_PER_BYTE && kind != ColumnKind::Struct {
             let (span, _) = scanner.skip_value(depth)?;
             count_max = 2 + (span.to - span.from) * CELLS_PER_BYTE / cells_per_child;
             scanner.at = span.from;
@@ -221,11 +221,11 @@ impl Decoder {
 
         let rows = ChildRows { inside, first_row, count_max, depth };
         let children = match kind {
-            Kind::List => self.decode_list(scanner, rows)?,
-            Kind::Map => self.decode_map(scanner, rows)?,
+            ColumnKind::List => self.decode_list(scanner, rows)?,
+            ColumnKind::Map => self.decode_map(scanner, rows)?,
             _ => DecodedChildren { count: 0, is_exact: self.decode_struct(scanner, inside, depth)? },
         };
-        if kind == Kind::Struct && !children.is_exact {
+        if kind == ColumnKind::Struct && !children.is_exact {
             self.note_keys_without_field(inside, log_from);
         }
         if children.count > count_max {
@@ -237,7 +237,7 @@ impl Decoder {
         if let Some(spans) = self.slots.get_mut(slot_id as usize).and_then(|slot| slot.spans()) {
             spans.set(row, children.count);
             self.undo_log.push(RowEvent::Set { slot: slot_id, row: row as u32 });
-            self.note_new_sort(slot_id, Value::Json(""));
+            self.note_new_sort(slot_id, ScannedValue::Json(""));
         }
         Ok(children.is_exact)
     }
@@ -253,14 +253,14 @@ impl Decoder {
 
         if events.iter().any(is_key_without_field) {
             let has_set_field = events.iter().any(RowEvent::is_set);
-            self.note_unfit(inside, if has_set_field { Sort::Object } else { Sort::Struct });
+            self.note_unfit(inside, if has_set_field { ValueSort::Object } else { ValueSort::Struct });
         }
     }
 
     /// Decodes the object that begins here into the fields below the node `inside`. True if they took all of it.
     fn decode_struct(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         inside: u32,
         depth: u32,
     ) -> Result<bool, SyntaxError> {
@@ -271,7 +271,7 @@ impl Decoder {
 
         // Keys that got no node are charged to this struct, not to the whole batch.
         if self.untracked > untracked_before {
-            self.note_unfit(inside, Sort::Text);
+            self.note_unfit(inside, ValueSort::Text);
         }
         self.untracked = untracked_before;
         Ok(is_exact)
@@ -280,7 +280,7 @@ impl Decoder {
     /// Decodes the next value into this row of a list's or map's children. True if columns took all of it.
     fn decode_child(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         node_id: u32,
         row: usize,
         depth: u32,
@@ -303,7 +303,7 @@ impl Decoder {
     /// Decodes the array that begins here into the elements of a list.
     fn decode_list(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         rows: ChildRows,
     ) -> Result<DecodedChildren, SyntaxError> {
         let element_node = self.tree.child(rows.inside, ELEMENT);
@@ -321,7 +321,7 @@ impl Decoder {
     /// Decodes the object that begins here into the entries of a map.
     fn decode_map(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         rows: ChildRows,
     ) -> Result<DecodedChildren, SyntaxError> {
         // A first pass finds the last value of each key, because engines refuse a map that has a key twice.
@@ -341,7 +341,7 @@ impl Decoder {
         let mut is_exact = true;
         for ((key, value_start), row) in entries.iter().take(rows.count_max).zip(rows.first_row..) {
             let outer_row = std::mem::replace(&mut self.row, row);
-            self.place(key_node, Value::Plain(key), NOT_COVERED);
+            self.place(key_node, ScannedValue::Plain(key), NOT_COVERED);
             self.row = outer_row;
 
             scanner.at = *value_start;
@@ -357,13 +357,18 @@ impl Decoder {
         let is_inferred = self.slots.get(slot_id as usize).is_some_and(|slot| !slot.is_asked());
         if self.is_inferring && is_inferred && self.records_seen <= SAMPLED_RECORDS {
             // The text was scanned before, so it has no syntax error.
-            let _ = self.note_keys(&mut Scanner::new(text), node_id, depth);
+            let _ = self.note_keys(&mut JsonScanner::new(text), node_id, depth);
         }
     }
 
     /// Notes for inference the object that begins here and, recursively, its keys that have no column.
-    fn note_keys(&mut self, scanner: &mut Scanner<'_>, node_id: u32, depth: u32) -> Result<(), SyntaxError> {
-        self.note_unfit(node_id, Sort::Object);
+    fn note_keys(
+        &mut self,
+        scanner: &mut JsonScanner<'_>,
+        node_id: u32,
+        depth: u32,
+    ) -> Result<(), SyntaxError> {
+        self.note_unfit(node_id, ValueSort::Object);
         for_each_item(scanner, |scanner| {
             let key = read_key(scanner)?;
             let child = if path::is_step(&key) { NONE } else { self.tree.child_of(node_id, &key, true) };

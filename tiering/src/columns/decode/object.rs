@@ -6,14 +6,14 @@
 //! Called by `json`, which states the invariants, and by `nested` for the fields of structs.
 
 use super::escapes;
-use super::json::{Decoder, RowEvent};
-use super::scan::{self, Number, Scanner, SyntaxError, TextSpan};
+use super::json::{RecordDecoder, RowEvent};
+use super::scan::{self, JsonNumber, JsonScanner, SyntaxError, TextSpan};
 use super::usual::FastPathStop;
-use crate::columns::observed::Sort;
+use crate::columns::observed::ValueSort;
 use crate::columns::path;
-use crate::columns::slots::Fit;
+use crate::columns::slots::ValueFit;
 use crate::columns::tree::{NONE, ROOT};
-use crate::columns::value::Value;
+use crate::columns::value::ScannedValue;
 
 /// A member of the outermost object that no column took, or not all of it.
 #[derive(Clone, Copy)]
@@ -26,40 +26,45 @@ pub(super) struct LeftoverMember {
 }
 
 /// Reads the next value as JSON text.
-pub(super) fn read_json_text<'a>(scanner: &mut Scanner<'a>, depth: u32) -> Result<Value<'a>, SyntaxError> {
+pub(super) fn read_json_text<'a>(
+    scanner: &mut JsonScanner<'a>,
+    depth: u32,
+) -> Result<ScannedValue<'a>, SyntaxError> {
     let (span, form) = scanner.skip_value(depth)?;
-    Ok(Value::json(scanner.text_of(span), form))
+    Ok(ScannedValue::json(scanner.text_of(span), form))
 }
 
 /// Reads the next value, which is no array and no object; `None` for null.
 #[inline]
-pub(super) fn read_scalar<'a>(scanner: &mut Scanner<'a>) -> Result<Option<Value<'a>>, SyntaxError> {
+pub(super) fn read_scalar<'a>(
+    scanner: &mut JsonScanner<'a>,
+) -> Result<Option<ScannedValue<'a>>, SyntaxError> {
     let from = scanner.at;
     let value = match scanner.peek() {
         b'"' => {
             scanner.at += 1;
             let string = scanner.read_string()?;
             let raw = scanner.text_of(string.span);
-            if string.is_escaped { Value::Escaped(raw) } else { Value::Plain(raw) }
+            if string.is_escaped { ScannedValue::Escaped(raw) } else { ScannedValue::Plain(raw) }
         }
         b'-' | b'0'..=b'9' => match scanner.try_number() {
-            Some(Number::Int(int)) => Value::Int(int, scanner.bytes_since(from)),
-            Some(Number::Float(float)) => Value::Float(float, scanner.bytes_since(from)),
-            Some(Number::Huge) => Value::Huge(scanner.text_since(from)),
-            None => Value::Word(scanner.read_bare_word()?),
+            Some(JsonNumber::Int(int)) => ScannedValue::Int(int, scanner.bytes_since(from)),
+            Some(JsonNumber::Float(float)) => ScannedValue::Float(float, scanner.bytes_since(from)),
+            Some(JsonNumber::Huge) => ScannedValue::Huge(scanner.text_since(from)),
+            None => ScannedValue::Word(scanner.read_bare_word()?),
         },
         b'n' if scanner.consume_word(b"null") => return Ok(None),
-        b't' if scanner.consume_word(b"true") => Value::Bool(true, "true"),
-        b'f' if scanner.consume_word(b"false") => Value::Bool(false, "false"),
-        _ => Value::Word(scanner.read_bare_word()?),
+        b't' if scanner.consume_word(b"true") => ScannedValue::Bool(true, "true"),
+        b'f' if scanner.consume_word(b"false") => ScannedValue::Bool(false, "false"),
+        _ => ScannedValue::Word(scanner.read_bare_word()?),
     };
     Ok(Some(value))
 }
 
-impl Decoder {
+impl RecordDecoder {
     /// Decodes a record's value into the current row, or says why it is no JSON object.
     pub(super) fn decode_json_record(&mut self, text: &str) -> Result<(), String> {
-        let mut scanner = Scanner::new(text);
+        let mut scanner = JsonScanner::new(text);
         match scanner.peek_token() {
             b'{' => {}
             b'[' => return Err("it is an array".into()),
@@ -74,7 +79,7 @@ impl Decoder {
         Ok(())
     }
 
-    fn decode_outermost(&mut self, scanner: &mut Scanner<'_>) -> Result<(), SyntaxError> {
+    fn decode_outermost(&mut self, scanner: &mut JsonScanner<'_>) -> Result<(), SyntaxError> {
         let opening_brace = scanner.at;
         let is_covered = self.set_whole_object(scanner, ROOT)?;
 
@@ -84,7 +89,7 @@ impl Decoder {
     }
 
     /// If the path has a column for whole objects, reads the next object into it as JSON text. True if that column took it.
-    fn set_whole_object(&mut self, scanner: &mut Scanner<'_>, node_id: u32) -> Result<bool, SyntaxError> {
+    fn set_whole_object(&mut self, scanner: &mut JsonScanner<'_>, node_id: u32) -> Result<bool, SyntaxError> {
         let Some(node) = self.tree.get(node_id).filter(|node| node.whole != NONE) else { return Ok(false) };
         let slot_id = node.whole;
         let depth = node.depth;
@@ -92,7 +97,7 @@ impl Decoder {
         let from = scanner.at;
         let value = read_json_text(scanner, depth)?;
         let Some(slot) = self.slots.get_mut(slot_id as usize) else { return Ok(false) };
-        if slot.set(self.row, value) != Fit::Exact {
+        if slot.set(self.row, value) != ValueFit::Exact {
             return Ok(false);
         }
 
@@ -105,7 +110,7 @@ impl Decoder {
     /// Decodes the members of the object at the node `object`, from just after its opening brace. True if columns took all of it.
     pub(super) fn decode_members(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         object: u32,
         depth: u32,
         is_covered: bool,
@@ -153,7 +158,7 @@ impl Decoder {
     #[inline]
     fn resolve_key(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         object: u32,
         previous: u32,
     ) -> Result<(u32, TextSpan), SyntaxError> {
@@ -198,7 +203,7 @@ impl Decoder {
     #[inline]
     fn decode_member_value(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         node_id: u32,
         depth: u32,
         is_covered: bool,
@@ -233,7 +238,7 @@ impl Decoder {
     #[inline]
     pub(super) fn decode_value(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         node_id: u32,
         depth: u32,
         is_covered: bool,
@@ -251,7 +256,7 @@ impl Decoder {
     /// whole objects, for string columns, and member by member. True if columns took all of it.
     pub(super) fn decode_flattened_object(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         node_id: u32,
         depth: u32,
         is_covered: bool,
@@ -283,7 +288,7 @@ impl Decoder {
 
         scanner.at = start + 1;
         if !is_covered && !has_columns_below {
-            self.note_unfit(node_id, Sort::Object);
+            self.note_unfit(node_id, ValueSort::Object);
         }
         let log_from = self.undo_log.len();
         let counted_before = self.events_to_count;
@@ -294,7 +299,7 @@ impl Decoder {
 
         // Inference counts the objects that bring new keys.
         if self.is_inferring && has_columns_below && self.events_to_count > counted_before {
-            self.note_unfit(node_id, Sort::Object);
+            self.note_unfit(node_id, ValueSort::Object);
         }
 
         // The path's own columns get the chance to refuse the object, unless columns of nested keys have taken some of it.
@@ -302,7 +307,7 @@ impl Decoder {
             let events = self.undo_log.get(log_from..).unwrap_or_default();
             let is_taken_below = has_columns_below && (is_taken || events.iter().any(RowEvent::is_set));
             if !is_taken_below {
-                self.set_all_columns(node_id, Value::OddJson(scanner.text_since(start)));
+                self.set_all_columns(node_id, ScannedValue::OddJson(scanner.text_since(start)));
             }
         }
         Ok(is_taken)
@@ -317,7 +322,7 @@ impl Decoder {
     }
 
     /// Writes the members that no column took to the row's cell of `rest`, as a valid and compact JSON object.
-    fn write_json_leftovers(&mut self, scanner: &Scanner<'_>) {
+    fn write_json_leftovers(&mut self, scanner: &JsonScanner<'_>) {
         let Some(rest) = &mut self.rest else { return };
         if self.leftovers.iter().all(|member| member.is_undone) {
             return;
@@ -336,7 +341,7 @@ impl Decoder {
 
 impl LeftoverMember {
     /// Appends `"key":value`, which is repaired if the scanner met anything in the record that is not JSON.
-    fn write(&self, scanner: &Scanner<'_>, out: &mut Vec<u8>) {
+    fn write(&self, scanner: &JsonScanner<'_>, out: &mut Vec<u8>) {
         if scanner.deviations() > 0 {
             let quoted_key = TextSpan { from: self.key.from - 1, to: self.key.to + 1 };
             escapes::mend(scanner.text_of(quoted_key), out);

@@ -6,11 +6,11 @@
 //!
 //! Called by the decoders of JSON and CSV.
 
-use super::json::{Decoder, RowEvent};
-use crate::columns::observed::Sort;
-use crate::columns::slots::{Fit, Slot};
+use super::json::{RecordDecoder, RowEvent};
+use crate::columns::observed::ValueSort;
+use crate::columns::slots::{ColumnSlot, ValueFit};
 use crate::columns::tree::NONE;
-use crate::columns::value::Value;
+use crate::columns::value::ScannedValue;
 use crate::row_error::{self, AND, RowReason};
 
 /// Reasons that one row reports; further ones are only counted, unless they are about a column that partitions.
@@ -44,12 +44,17 @@ pub(super) struct Placement {
 }
 
 /// Whether the row gets a reason because this column does not hold the value. `is_plain`: it is its path's main column.
-fn reports_refusal(slot: &Slot, value: Value<'_>, is_plain: bool, has_text_column: bool) -> bool {
+fn reports_refusal(
+    slot: &ColumnSlot,
+    value: ScannedValue<'_>,
+    is_plain: bool,
+    has_text_column: bool,
+) -> bool {
     if slot.is_replaced {
         return false;
     }
     let kind = slot.target.kind;
-    if slot.is_asked() || (matches!(value, Value::Word(_)) && !kind.is_container()) {
+    if slot.is_asked() || (matches!(value, ScannedValue::Word(_)) && !kind.is_container()) {
         return true;
     }
     if !is_plain || slot.is_inexact {
@@ -60,30 +65,30 @@ fn reports_refusal(slot: &Slot, value: Value<'_>, is_plain: bool, has_text_colum
     kind.is_number() || kind.is_container() || value.no_value().is_some() || has_text_column
 }
 
-impl Decoder {
+impl RecordDecoder {
     /// Notes for inference that a value of this sort found no fitting column. It is counted if the row is accepted.
-    pub(super) fn note_unfit(&mut self, node: u32, sort: Sort) {
+    pub(super) fn note_unfit(&mut self, node: u32, sort: ValueSort) {
         self.undo_log.push(RowEvent::Unfit { node, sort });
         self.events_to_count += 1;
     }
 
     /// Notes for inference the value's sort, if its column is watched and has not had that sort.
-    pub(super) fn note_new_sort(&mut self, slot_id: u32, value: Value<'_>) {
-        if let Some(sort) = self.slots.get(slot_id as usize).and_then(|slot| slot.news(value)) {
+    pub(super) fn note_new_sort(&mut self, slot_id: u32, value: ScannedValue<'_>) {
+        if let Some(sort) = self.slots.get(slot_id as usize).and_then(|slot| slot.new_sort(value)) {
             self.undo_log.push(RowEvent::NewSort { slot: slot_id, sort });
             self.events_to_count += 1;
         }
     }
 
     /// The sort under which inference counts the value, by the version of the rules that this decoder follows.
-    pub(super) fn sort_of(&self, value: Value<'_>) -> Sort {
+    pub(super) fn sort_of(&self, value: ScannedValue<'_>) -> ValueSort {
         if self.is_inexact { value.sort() } else { value.exact_sort(self.dialect) }
     }
 
     /// Gives a value to the columns of its path. True if one of them took it, or if it `is_covered` by a column that holds a
     /// whole object around it.
     #[inline]
-    pub(super) fn place(&mut self, node_id: u32, value: Value<'_>, is_covered: bool) -> bool {
+    pub(super) fn place(&mut self, node_id: u32, value: ScannedValue<'_>, is_covered: bool) -> bool {
         let Some(node) = self.tree.get(node_id) else {
             self.untracked += u64::from(!is_covered);
             return is_covered;
@@ -101,7 +106,7 @@ impl Decoder {
 
     /// The slow path of `place`: for a path with several columns or none, and for a value that needs a closer look.
     #[inline(never)]
-    fn place_slowly(&mut self, node_id: u32, value: Value<'_>, is_covered: bool) -> bool {
+    fn place_slowly(&mut self, node_id: u32, value: ScannedValue<'_>, is_covered: bool) -> bool {
         let has_plain_column = self.tree.get(node_id).is_some_and(|node| node.plain != NONE);
         let Placement { is_taken, columns_suffice } = self.set_all_columns(node_id, value);
 
@@ -113,7 +118,7 @@ impl Decoder {
     }
 
     /// Offers a value to every column of its path, and gives the row reasons where one changes or refuses it.
-    pub(super) fn set_all_columns(&mut self, node_id: u32, value: Value<'_>) -> Placement {
+    pub(super) fn set_all_columns(&mut self, node_id: u32, value: ScannedValue<'_>) -> Placement {
         let Some(node) = self.tree.get(node_id) else { return Placement::default() };
         let plain_slot = node.plain;
         let text_slot = node.text;
@@ -134,46 +139,55 @@ impl Decoder {
             let is_plain = slot_id == plain_slot;
 
             let fit = slot.set(self.row, value);
-            if matches!(fit, Fit::Exact | Fit::Near) {
+            if matches!(fit, ValueFit::Exact | ValueFit::Near) {
                 self.undo_log.push(RowEvent::Set { slot: slot_id, row: self.row as u32 });
             }
             match fit {
-                Fit::Exact => is_exact_somewhere = true,
-                Fit::Near if !slot.is_replaced => {
+                ValueFit::Exact => is_exact_somewhere = true,
+                ValueFit::Near if !slot.is_replaced => {
                     let reason = slot.target.doubt(value);
                     self.add_column_reason(slot_id, &reason);
                     is_changed_somewhere = true;
                 }
-                Fit::No if reports_refusal(slot, value, is_plain, text_slot != NONE) => {
+                ValueFit::No if reports_refusal(slot, value, is_plain, text_slot != NONE) => {
                     refusing_slot = slot_id
                 }
-                Fit::Near | Fit::No | Fit::Null => {}
+                ValueFit::Near | ValueFit::No | ValueFit::Null => {}
             }
 
             self.note_new_sort(slot_id, value);
             // A wider type may hold a number, even if the text column beside a narrow one took it.
             columns_suffice |=
-                fit != Fit::No && (is_plain || (slot_id == text_slot && !self.may_widen(value)));
+                fit != ValueFit::No && (is_plain || (slot_id == text_slot && !self.may_widen(value)));
         }
 
-        let is_word_without_column = matches!(value, Value::Word(_)) && column_count == 0 && !is_in_container;
+        let is_word_without_column =
+            matches!(value, ScannedValue::Word(_)) && column_count == 0 && !is_in_container;
         if refusing_slot != NONE || is_word_without_column {
             self.add_refusal(refusing_slot, node_id, value);
-        } else if column_count == 0 && self.slots.get(whole_slot as usize).is_some_and(Slot::is_asked) {
+        } else if column_count == 0 && self.slots.get(whole_slot as usize).is_some_and(ColumnSlot::is_asked) {
             self.add_reason(self.tree.path(node_id).join("."), "it is not an object");
         }
         Placement { is_taken: is_exact_somewhere && !is_changed_somewhere, columns_suffice }
     }
 
     /// Whether the value may be a reason to give its path a column of a wider type.
-    fn may_widen(&self, value: Value<'_>) -> bool {
-        let never = [Sort::Text, Sort::Json, Sort::Code, Sort::Bool, Sort::Int, Sort::Date, Sort::Time];
+    fn may_widen(&self, value: ScannedValue<'_>) -> bool {
+        let never = [
+            ValueSort::Text,
+            ValueSort::Json,
+            ValueSort::Code,
+            ValueSort::Bool,
+            ValueSort::Int,
+            ValueSort::Date,
+            ValueSort::Time,
+        ];
         !never.contains(&self.sort_of(value))
     }
 
     /// Records why a column refused the value, or, for a key without a column, why no column could take it.
     #[cold]
-    fn add_refusal(&mut self, slot_id: u32, node_id: u32, value: Value<'_>) {
+    fn add_refusal(&mut self, slot_id: u32, node_id: u32, value: ScannedValue<'_>) {
         let Some(column) = self.columns.list().get(slot_id as usize) else {
             // The reason must stay in one piece for those who split a row's error.
             let name = self.tree.path(node_id).join(".").replace(AND, ", ");
@@ -181,7 +195,7 @@ impl Decoder {
             return;
         };
 
-        let names_type = column.is_asked || !matches!(value, Value::Word(_));
+        let names_type = column.is_asked || !matches!(value, ScannedValue::Word(_));
         let reason = value.refusal(names_type.then_some(column.kind));
         self.add_column_reason(slot_id, &reason);
     }

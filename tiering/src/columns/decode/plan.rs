@@ -2,11 +2,11 @@
 //!
 //! Called by `framed`; `declared` follows the plans.
 
-use super::json::Decoder;
+use super::json::RecordDecoder;
 use crate::columns::declare::{kind_of, lone_key};
-use crate::columns::framing::Side;
-use crate::columns::kind::Kind;
-use crate::columns::observed::Used;
+use crate::columns::framing::RecordSide;
+use crate::columns::kind::ColumnKind;
+use crate::columns::observed::UsedSchema;
 use crate::columns::path::{ELEMENT, KEY, OF_KEY, VALUE};
 use crate::columns::tree::ROOT;
 use schemas::types::{Type, TypeId, Types};
@@ -66,11 +66,11 @@ impl FieldPlan {
     }
 }
 
-impl Decoder {
+impl RecordDecoder {
     /// Plans the columns of a whole key or value.
-    pub(super) fn plan_schema(&self, used: &Used) -> FieldPlan {
+    pub(super) fn plan_schema(&self, used: &UsedSchema) -> FieldPlan {
         let types = used.schema.types();
-        let side_node = if used.side == Side::Key { self.tree.known(ROOT, OF_KEY) } else { Some(ROOT) };
+        let side_node = if used.side == RecordSide::Key { self.tree.known(ROOT, OF_KEY) } else { Some(ROOT) };
         let node_id = match types.get(used.root) {
             Type::Struct(_) => side_node,
             // Any other type has no field names, so its column is under a fixed key.
@@ -106,8 +106,8 @@ impl Decoder {
                 plan.containers.push(ContainerPlan { slot: slot_id, children: children.plans });
                 plan.is_complete |= children.is_complete && !slot.is_replaced;
             } else {
-                let holds_kind =
-                    column_kind == field_kind || (column_kind == Kind::Long && field_kind == Kind::Int);
+                let holds_kind = column_kind == field_kind
+                    || (column_kind == ColumnKind::Long && field_kind == ColumnKind::Int);
                 // Only the conversion tells a watched column the sorts of its values.
                 let has_own_type = holds_kind && !is_json && !slot.is_watched();
                 plan.whole_columns.push(WholeColumn { slot: slot_id, has_own_type });
@@ -115,7 +115,7 @@ impl Decoder {
             }
         }
 
-        if scope == ColumnScope::TopLevel && field_kind == Kind::Struct {
+        if scope == ColumnScope::TopLevel && field_kind == ColumnKind::Struct {
             let fields = self.plan_struct_fields(types, node_id, type_id, ColumnScope::TopLevel);
             plan.flattened = fields.plans;
             plan.is_complete |= fields.is_complete;
@@ -142,7 +142,7 @@ impl Decoder {
         let kind = kind_of(types.get(type_id));
 
         let mut plans = Vec::new();
-        if kind == Kind::Map
+        if kind == ColumnKind::Map
             && let Some(key_node) = self.tree.known(inside, KEY).and_then(|node_id| self.tree.get(node_id))
             && let Some(&key_slot) = key_node.slots.first()
         {
@@ -150,7 +150,7 @@ impl Decoder {
             plans.push(ChildPlan { index: 0, plan });
         }
 
-        let value_node = self.tree.known(inside, if kind == Kind::List { ELEMENT } else { VALUE });
+        let value_node = self.tree.known(inside, if kind == ColumnKind::List { ELEMENT } else { VALUE });
         let plan = self.plan_field(types, value_node, value_type, scope);
         let is_complete = plan.is_complete;
         plans.push(ChildPlan { index: plans.len() as u32, plan });

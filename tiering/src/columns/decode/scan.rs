@@ -11,7 +11,7 @@
 //! Called by `object`, `usual` and `nested`; `csv` uses the grammar of numbers.
 
 use super::escapes::{low_surrogate_at, parse_hex};
-use super::lead::Lead;
+use super::lead::MemberPrefix;
 
 pub use super::escapes::{compact, mend, unescape};
 
@@ -37,8 +37,7 @@ const I64_DIGITS: usize = 18;
 const U64_DIGITS: usize = 19;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-// RENAME: JsonNumber
-pub enum Number {
+pub enum JsonNumber {
     Int(i64),
     Float(f64),
     /// Out of range: an integer beyond 64 bits, or a number beyond all doubles.
@@ -61,8 +60,7 @@ pub struct RawString {
 
 /// How a skipped value is formatted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-// RENAME: JsonFormatting
-pub enum Form {
+pub enum JsonFormatting {
     /// It has no spaces between its tokens.
     Tight,
     /// It has spaces between its tokens.
@@ -73,8 +71,7 @@ pub enum Form {
 
 /// A cursor in JSON text.
 #[derive(Clone)]
-// RENAME: JsonScanner
-pub struct Scanner<'a> {
+pub struct JsonScanner<'a> {
     text: &'a str,
     bytes: &'a [u8],
     /// The position of the next byte. Callers set it back to read a value again.
@@ -169,9 +166,9 @@ fn find_special_byte(bytes: &[u8], mut at: usize) -> usize {
     at
 }
 
-impl<'a> Scanner<'a> {
-    pub fn new(text: &'a str) -> Scanner<'a> {
-        Scanner { text, bytes: text.as_bytes(), at: 0, deviations: 0 }
+impl<'a> JsonScanner<'a> {
+    pub fn new(text: &'a str) -> JsonScanner<'a> {
+        JsonScanner { text, bytes: text.as_bytes(), at: 0, deviations: 0 }
     }
 
     /// The next byte; 0, which no token has, at the end.
@@ -253,7 +250,7 @@ impl<'a> Scanner<'a> {
 
     /// Goes past a key, its colon and a space after that, if they are here.
     #[inline(always)]
-    pub fn consume_member_prefix(&mut self, prefix: &Lead) -> bool {
+    pub fn consume_member_prefix(&mut self, prefix: &MemberPrefix) -> bool {
         let Some(len) = self.bytes.get(self.at..).and_then(|rest| prefix.length_in(rest)) else {
             return false;
         };
@@ -339,9 +336,9 @@ impl<'a> Scanner<'a> {
 
     /// Reads the number that starts here. At a bare word that only begins like one, such as `2013-02-29`, it does not move.
     #[inline(always)]
-    pub fn try_number(&mut self) -> Option<Number> {
+    pub fn try_number(&mut self) -> Option<JsonNumber> {
         let from = self.at;
-        match self.number() {
+        match self.read_number() {
             Ok(number) if !is_word_byte(self.peek()) => Some(number),
             _ => {
                 self.at = from;
@@ -363,8 +360,7 @@ impl<'a> Scanner<'a> {
 
     /// Reads the number that starts here, whatever follows it.
     #[inline(always)]
-    // RENAME: read_number
-    pub fn number(&mut self) -> Result<Number, SyntaxError> {
+    pub fn read_number(&mut self) -> Result<JsonNumber, SyntaxError> {
         let from = self.at;
         let is_negative = self.peek() == b'-';
         self.at += usize::from(is_negative);
@@ -379,7 +375,7 @@ impl<'a> Scanner<'a> {
         let is_integer = !matches!(self.peek(), b'.' | b'e' | b'E');
         if is_integer {
             if digit_count <= I64_DIGITS {
-                return Ok(Number::Int(if is_negative { -(mantissa as i64) } else { mantissa as i64 }));
+                return Ok(JsonNumber::Int(if is_negative { -(mantissa as i64) } else { mantissa as i64 }));
             }
             return Ok(parse_long_integer(self.text_since(from)));
         }
@@ -404,7 +400,7 @@ impl<'a> Scanner<'a> {
             && let Some(scale) = POWERS_OF_TEN.get(exponent.unsigned_abs() as usize)
         {
             let magnitude = if exponent < 0 { mantissa as f64 / scale } else { mantissa as f64 * scale };
-            return Ok(Number::Float(if is_negative { -magnitude } else { magnitude }));
+            return Ok(JsonNumber::Float(if is_negative { -magnitude } else { magnitude }));
         }
         Ok(parse_float(self.text_since(from)))
     }
@@ -425,7 +421,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Goes past the value that starts here, which is inside `depth` others, and checks its syntax without recursion.
-    pub fn skip_value(&mut self, depth: u32) -> Result<(TextSpan, Form), SyntaxError> {
+    pub fn skip_value(&mut self, depth: u32) -> Result<(TextSpan, JsonFormatting), SyntaxError> {
         let from = self.at;
         let deviations_before = self.deviations;
         let mut open = BracketStack::default();
@@ -461,11 +457,11 @@ impl<'a> Scanner<'a> {
         }
 
         let form = if self.deviations > deviations_before {
-            Form::Odd
+            JsonFormatting::Odd
         } else if spaces > 0 {
-            Form::Spaced
+            JsonFormatting::Spaced
         } else {
-            Form::Tight
+            JsonFormatting::Tight
         };
         Ok((TextSpan { from, to: self.at }, form))
     }
@@ -526,14 +522,14 @@ impl<'a> Scanner<'a> {
 }
 
 /// Parses an integer of more than 18 digits. Beyond 64 bits it is `Huge`, because a double would round it.
-fn parse_long_integer(text: &str) -> Number {
-    text.parse().map_or(Number::Huge, Number::Int)
+fn parse_long_integer(text: &str) -> JsonNumber {
+    text.parse().map_or(JsonNumber::Huge, JsonNumber::Int)
 }
 
-fn parse_float(text: &str) -> Number {
+fn parse_float(text: &str) -> JsonNumber {
     match text.parse::<f64>() {
-        Ok(float) if float.is_finite() => Number::Float(float),
-        _ => Number::Huge,
+        Ok(float) if float.is_finite() => JsonNumber::Float(float),
+        _ => JsonNumber::Huge,
     }
 }
 
@@ -542,23 +538,23 @@ mod tests {
     use super::super::escapes::quote;
     use super::*;
 
-    fn number(text: &str) -> Option<Number> {
-        let mut scanner = Scanner::new(text);
-        scanner.number().ok().filter(|_| scanner.at == text.len())
+    fn number(text: &str) -> Option<JsonNumber> {
+        let mut scanner = JsonScanner::new(text);
+        scanner.read_number().ok().filter(|_| scanner.at == text.len())
     }
 
     #[test]
     fn numbers_are_those_of_json() {
-        assert_eq!(number("-0"), Some(Number::Int(0)));
-        assert_eq!(number("9223372036854775807"), Some(Number::Int(i64::MAX)));
-        assert_eq!(number("-9223372036854775808"), Some(Number::Int(i64::MIN)));
-        assert_eq!(number("9223372036854775808"), Some(Number::Huge), "not rounded");
-        assert_eq!(number("-18446744073709551615"), Some(Number::Huge));
-        assert_eq!(number("1.0"), Some(Number::Float(1.0)));
-        assert_eq!(number("-1.5E+2"), Some(Number::Float(-150.0)));
-        assert_eq!(number("0.30000000000000004"), Some(Number::Float(0.300_000_000_000_000_04)));
-        assert_eq!(number("1e-99999999999999999999"), Some(Number::Float(0.0)));
-        assert_eq!(number("1e400"), Some(Number::Huge));
+        assert_eq!(number("-0"), Some(JsonNumber::Int(0)));
+        assert_eq!(number("9223372036854775807"), Some(JsonNumber::Int(i64::MAX)));
+        assert_eq!(number("-9223372036854775808"), Some(JsonNumber::Int(i64::MIN)));
+        assert_eq!(number("9223372036854775808"), Some(JsonNumber::Huge), "not rounded");
+        assert_eq!(number("-18446744073709551615"), Some(JsonNumber::Huge));
+        assert_eq!(number("1.0"), Some(JsonNumber::Float(1.0)));
+        assert_eq!(number("-1.5E+2"), Some(JsonNumber::Float(-150.0)));
+        assert_eq!(number("0.30000000000000004"), Some(JsonNumber::Float(0.300_000_000_000_000_04)));
+        assert_eq!(number("1e-99999999999999999999"), Some(JsonNumber::Float(0.0)));
+        assert_eq!(number("1e400"), Some(JsonNumber::Huge));
         for bad in ["", "-", "01", "1.", ".5", "1e", "1e+", "+1", "0x1", "NaN", "1.e5"] {
             assert_eq!(number(bad), None, "{bad}");
         }
@@ -567,7 +563,7 @@ mod tests {
     #[test]
     fn skipping_is_strict() {
         let skips = |text: &str| {
-            let mut scanner = Scanner::new(text);
+            let mut scanner = JsonScanner::new(text);
             scanner.skip_spaces();
             scanner.skip_value(0).is_ok() && scanner.is_at_end()
         };
@@ -616,14 +612,14 @@ mod tests {
                 r#"["say \"x\"\\\n","Пé😀","été"]"#,
             ),
         ] {
-            let mut scanner = Scanner::new(text);
-            assert_eq!(scanner.skip_value(0).map(|(_, form)| form), Ok(Form::Odd), "{text}");
+            let mut scanner = JsonScanner::new(text);
+            assert_eq!(scanner.skip_value(0).map(|(_, form)| form), Ok(JsonFormatting::Odd), "{text}");
             let mut out = Vec::new();
             mend(text, &mut out);
             assert_eq!(String::from_utf8(out).unwrap(), want);
         }
-        let mut scanner = Scanner::new("[1, 2]");
-        assert_eq!(scanner.skip_value(0).map(|(_, form)| form), Ok(Form::Spaced));
+        let mut scanner = JsonScanner::new("[1, 2]");
+        assert_eq!(scanner.skip_value(0).map(|(_, form)| form), Ok(JsonFormatting::Spaced));
     }
 
     #[test]

@@ -5,11 +5,11 @@
 //!
 //! Invariant: a usual member has the same effects as in `object`, which goes on at the first one that is not.
 
-use super::json::{Decoder, RowEvent};
-use super::scan::{Number, Scanner, TextSpan};
-use crate::columns::slots::Slot;
+use super::json::{RecordDecoder, RowEvent};
+use super::scan::{JsonNumber, JsonScanner, TextSpan};
+use crate::columns::slots::ColumnSlot;
 use crate::columns::tree::NONE;
-use crate::columns::value::Value;
+use crate::columns::value::ScannedValue;
 
 /// Where the fast path left the scanner.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -28,28 +28,30 @@ enum UsualValue {
 
 /// Reads the next value into the slot. `None` if it needs the slow path; the scanner's position is then meaningless.
 #[inline(always)]
-fn set_usual_value(scanner: &mut Scanner<'_>, slot: &mut Slot, row: usize) -> Option<UsualValue> {
+fn set_usual_value(scanner: &mut JsonScanner<'_>, slot: &mut ColumnSlot, row: usize) -> Option<UsualValue> {
     let from = scanner.at;
     let is_set = match scanner.peek() {
         b'"' => {
             let (rest, len) = scanner.read_plain_string()?;
             let inside_quotes = TextSpan { from: from + 1, to: scanner.at - 1 };
             slot.set_text_plainly(row, rest, len)
-                || slot.set_plainly(row, Value::Plain(scanner.text_of(inside_quotes)))
+                || slot.set_plainly(row, ScannedValue::Plain(scanner.text_of(inside_quotes)))
         }
         b'-' | b'0'..=b'9' => match scanner.try_number()? {
-            Number::Int(int) => slot.set_plainly(row, Value::Int(int, &[])),
-            Number::Float(float) => slot.set_plainly(row, Value::Float(float, scanner.bytes_since(from))),
-            Number::Huge => false,
+            JsonNumber::Int(int) => slot.set_plainly(row, ScannedValue::Int(int, &[])),
+            JsonNumber::Float(float) => {
+                slot.set_plainly(row, ScannedValue::Float(float, scanner.bytes_since(from)))
+            }
+            JsonNumber::Huge => false,
         },
         b'n' => return scanner.consume_word(b"null").then_some(UsualValue::Null),
-        b't' => scanner.consume_word(b"true") && slot.set_plainly(row, Value::Bool(true, "true")),
-        _ => scanner.consume_word(b"false") && slot.set_plainly(row, Value::Bool(false, "false")),
+        b't' => scanner.consume_word(b"true") && slot.set_plainly(row, ScannedValue::Bool(true, "true")),
+        _ => scanner.consume_word(b"false") && slot.set_plainly(row, ScannedValue::Bool(false, "false")),
     };
     is_set.then_some(UsualValue::Set)
 }
 
-impl Decoder {
+impl RecordDecoder {
     /// The node of the key that followed `previous` in `object` last time, or came first if `previous` is `NONE`.
     #[inline(always)]
     pub(super) fn expected_key(&self, object: u32, previous: u32) -> u32 {
@@ -64,7 +66,7 @@ impl Decoder {
     #[inline(never)]
     pub(super) fn decode_usual_members(
         &mut self,
-        scanner: &mut Scanner<'_>,
+        scanner: &mut JsonScanner<'_>,
         object: u32,
         previous: &mut u32,
     ) -> FastPathStop {

@@ -4,7 +4,7 @@
 //!
 //! Called by `written`.
 
-use crate::columns::{Column, Columns, Kind};
+use crate::columns::{Column, ColumnKind, Columns};
 use crate::iceberg::schema::{children, id_of};
 use crate::write::cast::as_text;
 use arrow_array::cast::AsArray;
@@ -32,7 +32,7 @@ pub fn texts(table: &Columns, column: &Column, array: &ArrayRef) -> Result<Strin
         container_texts(table, column, array, std::slice::from_ref(lists.values()), Some(lists.offsets()))
     } else if let Some(maps) = array.as_map_opt() {
         container_texts(table, column, array, maps.entries().columns(), Some(maps.offsets()))
-    } else if column.kind.is_number() || column.kind == Kind::Boolean {
+    } else if column.kind.is_number() || column.kind == ColumnKind::Boolean {
         as_text(array)
     } else {
         Ok(as_text(array)?.iter().map(|text| text.map(quoted)).collect())
@@ -55,9 +55,9 @@ fn container_texts(
         };
         child_texts.push(ChildTexts { column: child, texts: texts(table, child, child_array)? });
     }
-    if column.kind == Kind::Struct {
+    if column.kind == ColumnKind::Struct {
         // Of a key's fields the first with a value is written: a typed one before text, and a newer one before an older one.
-        child_texts.sort_by_key(|child| (child.column.kind == Kind::String, -child.column.id));
+        child_texts.sort_by_key(|child| (child.column.kind == ColumnKind::String, -child.column.id));
     }
 
     let row_text = |row: usize| {
@@ -68,7 +68,7 @@ fn container_texts(
             _ => struct_members(&child_texts, row),
         };
         let members = members.join(",");
-        if column.kind == Kind::List { format!("[{members}]") } else { format!("{{{members}}}") }
+        if column.kind == ColumnKind::List { format!("[{members}]") } else { format!("{{{members}}}") }
     };
     Ok((0..array.len()).map(|row| array.is_valid(row).then(|| row_text(row))).collect())
 }

@@ -18,8 +18,10 @@ mod written;
 pub(crate) use schemas::records;
 
 use crate::LakeError;
-use crate::columns::learn::Registry;
-use crate::columns::{Column, Columns, Format, Framing, Kind, Observed, Role, Side, path};
+use crate::columns::learn::TopicSchemaSource;
+use crate::columns::{
+    Column, ColumnKind, ColumnRole, Columns, Format, Framing, ObservedValues, RecordSide, path,
+};
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::spec::UNSORTED;
@@ -28,8 +30,8 @@ use crate::pool::StopFlag;
 use crate::rewrite::compact::{BATCH_ROWS, INPUT_BYTES_MAX};
 use crate::schema;
 use crate::store::{PutError, Store, StoreError};
-use crate::write::convert::Attempts;
-use crate::write::parquet::{Finished, batch_rows};
+use crate::write::convert::AttemptedPaths;
+use crate::write::parquet::{FinishedFile, batch_rows};
 use arrow_schema::ArrowError;
 use bytes::Bytes;
 use parquet::arrow::ProjectionMask;
@@ -60,8 +62,7 @@ pub enum FillError {
 }
 
 /// The columns that a fill adds to a file, and how their values are decoded.
-// RENAME: FillTarget
-pub struct Wanted<'a> {
+pub struct FillTarget<'a> {
     /// All columns of the table, retired ones included.
     pub table: &'a Columns,
     /// The columns that the file lacks, as the topic's format fills them.
@@ -69,7 +70,7 @@ pub struct Wanted<'a> {
     /// How values are read, should the file not say so.
     pub format: &'a Format,
     /// The registry to ask for schemas that the file's footer does not have.
-    pub registry: Option<Arc<dyn Registry>>,
+    pub registry: Option<Arc<dyn TopicSchemaSource>>,
 }
 
 /// Stores `file` again at `path`, with the columns that it lacks, and reports the values that these cannot hold. The new file is
@@ -77,11 +78,11 @@ pub struct Wanted<'a> {
 pub async fn fill(
     file: &DataFile,
     path: &str,
-    target: &Wanted<'_>,
+    target: &FillTarget<'_>,
     store: &Arc<Store>,
-    attempts: &Attempts,
+    attempts: &AttemptedPaths,
     stop: &StopFlag,
-) -> Result<(DataFile, Observed), FillError> {
+) -> Result<(DataFile, ObservedValues), FillError> {
     let source_path = store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
     let job = FillJob { path: &source_path, target, stop };
     let FilledFile { finished, unfit, new_columns } = job.run(store).await?;
@@ -112,16 +113,16 @@ enum ErrorColumns {
 
 /// A file with its new columns, not yet stored.
 struct FilledFile {
-    finished: Finished,
+    finished: FinishedFile,
     /// Values that the new columns do not hold.
-    unfit: Observed,
+    unfit: ObservedValues,
     new_columns: Columns,
 }
 
 /// The fill of the file at `path`.
 struct FillJob<'a> {
     path: &'a str,
-    target: &'a Wanted<'a>,
+    target: &'a FillTarget<'a>,
     stop: &'a StopFlag,
 }
 
@@ -165,9 +166,9 @@ impl FillJob<'_> {
 
     /// The columns that the file lacks and, if its keys or values decode otherwise by the new framing, all columns of those.
     fn columns_to_write(&self, footer: &ParquetMetaData, old: &Framing, new: &Framing) -> Columns {
-        let Wanted { table, format, lacking, .. } = self.target;
-        let keys_differ = schemas::differ(old, new, Side::Key);
-        let values_differ = self.has_raw_values(footer) && schemas::differ(old, new, Side::Value);
+        let FillTarget { table, format, lacking, .. } = self.target;
+        let keys_differ = schemas::differ(old, new, RecordSide::Key);
+        let values_differ = self.has_raw_values(footer) && schemas::differ(old, new, RecordSide::Value);
 
         let mut columns = lacking.clone();
         if keys_differ || values_differ {
@@ -216,8 +217,8 @@ impl FillJob<'_> {
         let broken = |error| self.parquet_error(error);
         let footer = splice::metadata(source).map_err(broken)?;
         let has_raw_values = self.has_raw_values(&footer);
-        let mut provenance = Provenance::of(&footer);
-        let was_never_decoded = provenance.is_unread();
+        let mut provenance = Provenance::from_footer(&footer);
+        let was_never_decoded = provenance.is_undecoded();
 
         let framing = framing.unwrap_or_else(|| provenance.framing.clone());
         let new_columns = self.columns_to_write(&footer, &provenance.framing, &framing);
@@ -226,7 +227,7 @@ impl FillJob<'_> {
         if !has_raw_values {
             // Without raw values, 2026 and "2026" look the same, so use the earlier rules, which treat them alike.
             for column in new_columns.living() {
-                if column.is_asked && (column.kind.is_timestamp() || column.kind == Kind::Date) {
+                if column.is_asked && (column.kind.is_timestamp() || column.kind == ColumnKind::Date) {
                     provenance.earlier.insert(column.id);
                 }
             }
@@ -301,10 +302,10 @@ fn read_needed_columns<T: ChunkReader + 'static>(
 }
 
 /// Narrows the values that columns could not hold to those of the new columns.
-fn only_of_new_columns(mut unfit: Observed, new_columns: &Columns) -> Observed {
+fn only_of_new_columns(mut unfit: ObservedValues, new_columns: &Columns) -> ObservedValues {
     // A value that an extra column cannot hold says nothing about the existing plain one.
     let has_new_plain_column = |path: &[String]| {
-        new_columns.living().any(|column| column.role == Role::Plain && column.path == path)
+        new_columns.living().any(|column| column.role == ColumnRole::Plain && column.path == path)
     };
     unfit.seen.retain(|seen| path::is_inner(&seen.path) || has_new_plain_column(&seen.path));
     unfit.taken.retain(|id, _| new_columns.by_id(*id).is_some());

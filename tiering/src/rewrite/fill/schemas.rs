@@ -3,9 +3,9 @@
 //! Called by `fill`.
 
 use super::{FillError, FillJob, splice};
-use crate::columns::framing::Schemas;
-use crate::columns::learn::{Learner, Needs};
-use crate::columns::{Column, Framing, Name, Records, Side, ValueFormat};
+use crate::columns::framing::SideSchemas;
+use crate::columns::learn::{SchemaLearner, SchemaNeeds};
+use crate::columns::{Column, Framing, RecordArrays, RecordSide, SchemaName, ValueFormat};
 use crate::footer::Provenance;
 use crate::rewrite::compact::BATCH_ROWS;
 use crate::schema;
@@ -23,11 +23,11 @@ use parquet::file::reader::ChunkReader;
 pub const RECORD_COLUMNS: [&str; 4] = [schema::VALUE, schema::KEY, schema::HEADERS, schema::APPEND_TIME];
 
 /// The rows of a batch as a decoder takes them; `None` if the batch lacks `kafka_value`.
-pub fn records(batch: &RecordBatch) -> Option<Records<'_>> {
+pub fn records(batch: &RecordBatch) -> Option<RecordArrays<'_>> {
     let append_times = batch
         .column_by_name(schema::APPEND_TIME)
         .and_then(|column| column.as_primitive_opt::<TimestampMicrosecondType>());
-    Some(Records {
+    Some(RecordArrays {
         values: batch.column_by_name(schema::VALUE)?.as_binary_opt()?,
         keys: batch.column_by_name(schema::KEY).and_then(|column| column.as_binary_opt()),
         headers: batch.column_by_name(schema::HEADERS).and_then(|column| column.as_list_opt()),
@@ -36,13 +36,13 @@ pub fn records(batch: &RecordBatch) -> Option<Records<'_>> {
 }
 
 /// Reads all records of a file to find the schemas that they need.
-fn needed_schemas<T: ChunkReader + 'static>(file: T, framing: &Framing) -> Result<Needs, ParquetError> {
+fn needed_schemas<T: ChunkReader + 'static>(file: T, framing: &Framing) -> Result<SchemaNeeds, ParquetError> {
     let builder = ParquetRecordBatchReaderBuilder::try_new(file)?;
     let positions = RECORD_COLUMNS.iter().filter_map(|name| builder.schema().index_of(name).ok());
     let mask = ProjectionMask::roots(builder.parquet_schema(), positions);
     let batch_size = batch_rows(builder.metadata(), BATCH_ROWS);
 
-    let mut needs = Needs::default();
+    let mut needs = SchemaNeeds::default();
     for batch in builder.with_projection(mask).with_batch_size(batch_size).build()? {
         if let Some(records) = records(&batch?) {
             needs.add(framing, &records, |_| true);
@@ -52,12 +52,12 @@ fn needed_schemas<T: ChunkReader + 'static>(file: T, framing: &Framing) -> Resul
 }
 
 /// Whether a schema is named by its subject without a version.
-fn is_latest_version(name: &Name) -> bool {
-    matches!(name, Name::Subject(_, None))
+fn is_latest_version(name: &SchemaName) -> bool {
+    matches!(name, SchemaName::Subject(_, None))
 }
 
 /// Goes back to the file's own schemas for keys or values whose columns are not written again.
-fn revert_to_stored(learned: &mut Schemas, stored: &Schemas) {
+fn revert_to_stored(learned: &mut SideSchemas, stored: &SideSchemas) {
     // A row that has kept its bytes for an unknown field gets that field from the latest version.
     let mut known = stored.known.clone();
     for (name, schema) in &learned.known {
@@ -67,7 +67,7 @@ fn revert_to_stored(learned: &mut Schemas, stored: &Schemas) {
     }
 
     let has_unknown = learned.has_unknown || learned.known != known;
-    *learned = Schemas { has_unknown, known, plain: stored.plain.clone() };
+    *learned = SideSchemas { has_unknown, known, plain: stored.plain.clone() };
 }
 
 impl FillJob<'_> {
@@ -84,21 +84,21 @@ impl FillJob<'_> {
         }
 
         let footer = splice::metadata(&source).map_err(|error| self.parquet_error(error))?;
-        let stored = Provenance::of(&footer);
+        let stored = Provenance::from_footer(&footer);
         let mut framing = self.initial_framing(&footer, &stored);
         let needs = needed_schemas(source, &framing).map_err(|error| self.parquet_error(error))?;
-        Learner::new(registry.clone())
+        SchemaLearner::new(registry.clone())
             .learn(format, &mut framing, needs, is_latest_version)
             .await
             .map_err(FillError::Schemas)?;
 
         // Columns of values can be written again only from all of the values, in a format that has schemas.
         let format_has_schemas =
-            stored.is_unread() || matches!(stored.format, Some(ValueFormat::Json | ValueFormat::Registry));
-        for side in Side::BOTH {
+            stored.is_undecoded() || matches!(stored.format, Some(ValueFormat::Json | ValueFormat::Registry));
+        for side in RecordSide::BOTH {
             let may_change = match side {
-                Side::Key => table.living().any(Column::is_key),
-                Side::Value => self.has_raw_values(&footer) && format_has_schemas && table.has_values(),
+                RecordSide::Key => table.living().any(Column::is_key),
+                RecordSide::Value => self.has_raw_values(&footer) && format_has_schemas && table.has_values(),
             };
             if !may_change {
                 revert_to_stored(framing.side_mut(side), stored.framing.side(side));
@@ -125,7 +125,9 @@ impl FillJob<'_> {
         // A schema that was named after some rows had got their columns is not theirs.
         let has_key_columns =
             splice::field_ids(footer).into_iter().any(|id| table.by_id(id).is_some_and(Column::is_key));
-        for (side, was_decoded) in [(Side::Key, has_key_columns), (Side::Value, !stored.is_unread())] {
+        for (side, was_decoded) in
+            [(RecordSide::Key, has_key_columns), (RecordSide::Value, !stored.is_undecoded())]
+        {
             if !was_decoded && stored.framing.side(side).plain.schemas.is_empty() {
                 framing.side_mut(side).plain = current.side(side).plain.clone();
             }
@@ -135,8 +137,8 @@ impl FillJob<'_> {
 }
 
 /// Whether rows decode differently by the two framings, in their keys or in their values.
-pub fn differ(old: &Framing, new: &Framing, side: Side) -> bool {
+pub fn differ(old: &Framing, new: &Framing, side: RecordSide) -> bool {
     old.side(side).known != new.side(side).known
         || old.side(side).plain != new.side(side).plain
-        || (side == Side::Key && old.key_format != new.key_format)
+        || (side == RecordSide::Key && old.key_format != new.key_format)
 }

@@ -12,7 +12,9 @@ use crate::cold::seal;
 use crate::columns::Columns;
 use crate::footer::Provenance;
 use crate::schema;
-use crate::write::parquet::{ARRANGED, Finished, PROPERTIES, Pieces, options};
+use crate::write::parquet::{
+    ARRANGED_WRITER_PROPERTIES, FilePieces, FinishedFile, WRITER_PROPERTIES, writer_options,
+};
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::Schema;
 use bytes::Bytes;
@@ -88,7 +90,7 @@ impl AddedColumns {
         }
 
         let schema = Arc::new(Schema::new(fields));
-        let writer = ArrowWriter::try_new_with_options(Vec::new(), schema.clone(), options(&schema)?)?;
+        let writer = ArrowWriter::try_new_with_options(Vec::new(), schema.clone(), writer_options(&schema)?)?;
         Ok(AddedColumns { schema, writer })
     }
 
@@ -186,7 +188,7 @@ pub(super) fn join<T: ChunkReader>(
     added: AddedColumns,
     is_dropped: impl Fn(i32) -> bool,
     provenance: &Provenance,
-) -> Result<Finished, ParquetError> {
+) -> Result<FinishedFile, ParquetError> {
     let added_bytes = Bytes::from(added.writer.into_inner()?);
     let added_footer = metadata(&added_bytes)?;
     if !row_group_sizes(footer).eq(row_group_sizes(&added_footer)) {
@@ -198,8 +200,8 @@ pub(super) fn join<T: ChunkReader>(
     let root =
         Type::group_type_builder(footer.file_metadata().schema().name()).with_fields(fields).build()?;
     let is_ordered = footer.row_groups().iter().all(|group| group.sorting_columns().is_some());
-    let properties = if is_ordered { PROPERTIES.clone() } else { ARRANGED.clone() };
-    let mut output = SerializedFileWriter::new(Pieces::default(), Arc::new(root), Arc::new(properties))?;
+    let properties = if is_ordered { WRITER_PROPERTIES.clone() } else { ARRANGED_WRITER_PROPERTIES.clone() };
+    let mut output = SerializedFileWriter::new(FilePieces::default(), Arc::new(root), Arc::new(properties))?;
 
     for group in 0..footer.num_row_groups() {
         let mut writer = output.next_row_group()?;
@@ -226,5 +228,5 @@ pub(super) fn join<T: ChunkReader>(
 
     let (new_footer, parts) = seal::finish(&mut output)?;
     let rows = new_footer.file_metadata().num_rows() as usize;
-    Ok(Finished { parts, rows, footer: new_footer, leader_epoch: 0 })
+    Ok(FinishedFile { parts, rows, footer: new_footer, leader_epoch: 0 })
 }

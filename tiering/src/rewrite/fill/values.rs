@@ -4,15 +4,15 @@
 
 use super::written::{self, JsonRebuilder};
 use super::{ErrorColumns, schemas, splice};
-use crate::columns::decode::csv_number::Dialect;
+use crate::columns::decode::csv_number::CsvDialect;
 use crate::columns::observed::RowSchemaId;
-use crate::columns::{Columns, Decoded, Decoder, Observed, Records, ValueFormat};
+use crate::columns::{Columns, DecodedBatch, ObservedValues, RecordArrays, RecordDecoder, ValueFormat};
 use crate::footer::Provenance;
 use crate::iceberg::schema::{id_by_name, id_of};
 use crate::row_error::{self, AND, RowError, RowReason};
 use crate::schema;
 use crate::write::cast::as_type;
-use crate::write::rows::{merged, numbers, texts};
+use crate::write::rows::{merge_row_texts, schema_id_column, sparse_text_column};
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, BinaryArray, BooleanArray, RecordBatch, StringArray, new_null_array};
 use arrow_schema::{ArrowError, DataType};
@@ -79,9 +79,9 @@ enum RecordForm {
 /// Decodes the new columns of one file.
 pub struct ColumnFiller<'a> {
     /// Decodes records as they were sent. A file without raw values may still have keys, and some values that it has kept.
-    raw_decoder: Option<Decoder>,
+    raw_decoder: Option<RecordDecoder>,
     /// Decodes what `typed_source` rebuilds.
-    json_decoder: Option<Decoder>,
+    json_decoder: Option<RecordDecoder>,
     /// The columns that values are decoded into, including the new ones.
     decoded_columns: &'a Columns,
     new_columns: &'a Columns,
@@ -91,7 +91,7 @@ pub struct ColumnFiller<'a> {
     has_schemas: bool,
     error_columns: ErrorColumns,
     /// Values that the new columns do not hold.
-    pub unfit: Observed,
+    pub unfit: ObservedValues,
 }
 
 impl<'a> ColumnFiller<'a> {
@@ -105,7 +105,7 @@ impl<'a> ColumnFiller<'a> {
     ) -> ColumnFiller<'a> {
         let dialect = match &provenance.format {
             Some(ValueFormat::Csv(csv)) if !provenance.is_inexact => {
-                Some(Dialect { is_rebuilt: true, ..csv.dialect() })
+                Some(CsvDialect { is_rebuilt: true, ..csv.dialect() })
             }
             _ => None,
         };
@@ -114,21 +114,21 @@ impl<'a> ColumnFiller<'a> {
         let rest_id = table.rest().map(|(_, rest)| rest.id).filter(|id| ids_in_file.contains(id));
         let typed_source = rest_id.map(|rest_id| {
             let mut rebuilder = JsonRebuilder::new(decoded_columns, table, &ids_in_file);
-            rebuilder.is_format_1 = provenance.is_old;
+            rebuilder.is_format_1 = provenance.has_v1_rules;
             rebuilder.is_csv = dialect.is_some();
             TypedSource { rest_id, rebuilder }
         });
 
         // Rebuilt values are JSON, whatever the original format.
         let json_decoder = typed_source.is_some().then(|| {
-            Decoder::json(decoded_columns, false)
+            RecordDecoder::json(decoded_columns, false)
                 .with_earlier(&provenance.earlier)
                 .with_dialect(dialect)
-                .closed()
+                .ignoring_unknown_keys()
         });
         let has_schemas = !provenance.framing.is_empty() || provenance.format == Some(ValueFormat::Connect);
         let raw_decoder = if typed_source.is_none() || has_schemas {
-            provenance.decoder(decoded_columns).and_then(Result::ok).map(Decoder::closed)
+            provenance.decoder(decoded_columns).and_then(Result::ok).map(RecordDecoder::ignoring_unknown_keys)
         } else {
             None
         };
@@ -141,7 +141,7 @@ impl<'a> ColumnFiller<'a> {
             typed_source,
             has_schemas,
             error_columns,
-            unfit: Observed::default(),
+            unfit: ObservedValues::default(),
         }
     }
 
@@ -183,9 +183,9 @@ impl<'a> ColumnFiller<'a> {
             // Rebuilt values name no schema, so the file's own ids stay.
             arrays.push(match batch.column_by_name(schema::SCHEMA_ID) {
                 Some(old_ids) if !self.has_raw_values() => old_ids.clone(),
-                _ => numbers(rows, &schema_ids),
+                _ => schema_id_column(rows, &schema_ids),
             });
-            arrays.push(texts(rows, self.new_errors(old_errors, notes)));
+            arrays.push(sparse_text_column(rows, self.new_errors(old_errors, notes)));
         }
         Ok(arrays)
     }
@@ -194,7 +194,7 @@ impl<'a> ColumnFiller<'a> {
     fn decode(
         &mut self,
         form: RecordForm,
-        records: Option<Records<'_>>,
+        records: Option<RecordArrays<'_>>,
         is_wanted: impl Fn(usize) -> bool,
         rows: usize,
     ) -> Result<NewColumns, ArrowError> {
@@ -209,7 +209,7 @@ impl<'a> ColumnFiller<'a> {
         };
 
         decoder.decode_records(&records, is_wanted);
-        let Decoded { columns, notes, problems, unfit, schema_ids, .. } = decoder.finish()?;
+        let DecodedBatch { columns, notes, problems, unfit, schema_ids, .. } = decoder.finish()?;
         self.unfit.add(unfit);
 
         let mut arrays = Vec::new();
@@ -220,8 +220,11 @@ impl<'a> ColumnFiller<'a> {
         }
 
         // In a file without raw values, rows that do not parse have their reason already.
-        let notes =
-            if self.has_raw_values() { merged(row_error::from_problems(problems), notes) } else { notes };
+        let notes = if self.has_raw_values() {
+            merge_row_texts(row_error::from_problems(problems), notes)
+        } else {
+            notes
+        };
         Ok(NewColumns { arrays, notes, schema_ids })
     }
 
@@ -254,7 +257,7 @@ impl<'a> ColumnFiller<'a> {
         // A row's note about `value_rest` replaces the one about its other columns.
         let mut column_notes = from_columns.notes;
         column_notes.retain(|note| note_of_row(&from_rest.notes, note.row).is_none());
-        let notes = merged(from_raw.notes, merged(from_rest.notes, column_notes));
+        let notes = merge_row_texts(from_raw.notes, merge_row_texts(from_rest.notes, column_notes));
         Ok(NewColumns { arrays, notes, schema_ids: Vec::new() })
     }
 
@@ -273,7 +276,7 @@ impl<'a> ColumnFiller<'a> {
                 lasting.push(RowReason { row, text: reasons });
             }
         }
-        row_error::join(about_records, merged(lasting, notes))
+        row_error::join(about_records, merge_row_texts(lasting, notes))
     }
 
     /// The old reasons that a fill does not decode again: those about keys without a column and, without the raw value, those
@@ -302,8 +305,8 @@ fn column_by_id(batch: &RecordBatch, id: i32) -> Option<ArrayRef> {
     batch.columns().get(position).cloned()
 }
 
-fn values_only(values: &BinaryArray) -> Records<'_> {
-    Records { values, keys: None, headers: None, append_us: &[] }
+fn values_only(values: &BinaryArray) -> RecordArrays<'_> {
+    RecordArrays { values, keys: None, headers: None, append_us: &[] }
 }
 
 /// The first array's values, and the second's where it has none.

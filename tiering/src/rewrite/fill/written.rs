@@ -9,7 +9,7 @@
 
 use super::json::{self, quoted};
 use crate::columns::path::spellings;
-use crate::columns::{Column, Columns, EVERY_KEY, EXACT_MAX, Kind, Number, strict_number};
+use crate::columns::{Column, ColumnKind, Columns, EVERY_KEY, EXACT_MAX, JsonNumber, strict_number};
 use crate::write::cast::as_text;
 use arrow_array::builder::BinaryBuilder;
 use arrow_array::{Array, ArrayRef, BinaryArray, StringArray};
@@ -35,7 +35,7 @@ struct KeyNode {
 #[derive(Clone, Copy)]
 struct SourceColumn {
     id: i32,
-    kind: Kind,
+    kind: ColumnKind,
     /// Its values are whole objects.
     is_map: bool,
 }
@@ -64,13 +64,14 @@ fn path_of(column: &Column) -> &[String] {
 /// Whether a column lies at or below `wanted_path`, or lies above it and can hold whole objects.
 fn may_hold(column: &Column, wanted_path: &[String]) -> bool {
     let path = path_of(column);
-    let holds_objects = column.kind == Kind::String || column.kind.is_container();
+    let holds_objects = column.kind == ColumnKind::String || column.kind.is_container();
     path.starts_with(wanted_path) || (wanted_path.starts_with(path) && holds_objects)
 }
 
 /// Whether a text is an array or an object, and no container that the file has says that it was a string.
 fn was_container(text: &str, row: usize, sources: &[SourceTexts]) -> bool {
-    let would_take_it = |kind: Kind| kind.is_container() && (kind == Kind::List) == text.starts_with('[');
+    let would_take_it =
+        |kind: ColumnKind| kind.is_container() && (kind == ColumnKind::List) == text.starts_with('[');
     text.starts_with(['[', '{'])
         && sources.iter().all(|source| !would_take_it(source.column.kind) || source.texts.is_valid(row))
         && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
@@ -128,7 +129,7 @@ impl JsonRebuilder {
         // String columns first, because they keep the original text; then the newest, because it holds the most.
         for key in &mut rebuilder.keys {
             key.sources.sort_by_key(|source| {
-                if source.kind == Kind::String { (0, source.id) } else { (1, -source.id) }
+                if source.kind == ColumnKind::String { (0, source.id) } else { (1, -source.id) }
             });
         }
         rebuilder
@@ -224,10 +225,10 @@ impl JsonRebuilder {
 
         let text = texts.value(row);
         let is_json_already = match column.kind {
-            Kind::Timestamp | Kind::Timestamptz | Kind::Date | Kind::Binary => false,
-            Kind::String if self.is_csv => false,
+            ColumnKind::Timestamp | ColumnKind::Timestamptz | ColumnKind::Date | ColumnKind::Binary => false,
+            ColumnKind::String if self.is_csv => false,
             // A string column can also hold a whole object or an array.
-            Kind::String => {
+            ColumnKind::String => {
                 (text.starts_with('{') && (column.is_map || !key.children.is_empty()))
                     || (key.is_container && was_container(text, row, sources))
                     || self.was_number(column.id, text, row, sources)
@@ -280,20 +281,20 @@ impl JsonRebuilder {
         }
 
         // No numeric column has it. If one would have held such a number, it must have been a string.
-        let was_offered_to = |kind: Kind| {
+        let was_offered_to = |kind: ColumnKind| {
             sources.iter().any(|source| {
                 source.column.kind == kind && (!self.is_format_1 || source.column.id < text_column_id)
             })
         };
         let would_be_held = match number {
-            Number::Int(integer) => {
-                was_offered_to(Kind::Long)
-                    || (was_offered_to(Kind::Double) && integer.unsigned_abs() <= EXACT_MAX)
+            JsonNumber::Int(integer) => {
+                was_offered_to(ColumnKind::Long)
+                    || (was_offered_to(ColumnKind::Double) && integer.unsigned_abs() <= EXACT_MAX)
             }
-            Number::Float(_) if self.is_format_1 => was_offered_to(Kind::Double),
+            JsonNumber::Float(_) if self.is_format_1 => was_offered_to(ColumnKind::Double),
             // A fraction in a `long` column's path gets a double column before its rows are written.
-            Number::Float(_) => was_offered_to(Kind::Long) || was_offered_to(Kind::Double),
-            Number::Huge => false,
+            JsonNumber::Float(_) => was_offered_to(ColumnKind::Long) || was_offered_to(ColumnKind::Double),
+            JsonNumber::Huge => false,
         };
         !would_be_held
     }
@@ -306,8 +307,8 @@ mod tests {
 
     #[test]
     fn text_of_format_version_1_is_no_number_if_an_earlier_column_would_have_taken_it() {
-        let again = |kinds: &[Kind], text: &str| {
-            let column = |(id, kind): (i32, &Kind)| Column {
+        let again = |kinds: &[ColumnKind], text: &str| {
+            let column = |(id, kind): (i32, &ColumnKind)| Column {
                 id,
                 path: vec!["n".into()],
                 kind: *kind,
@@ -317,7 +318,7 @@ mod tests {
             let has: BTreeSet<i32> = all.list().iter().map(|c| c.id).collect();
             let by_id = |id: i32| -> Option<ArrayRef> {
                 match all.by_id(id)?.kind {
-                    Kind::String => Some(Arc::new(StringArray::from(vec![text]))),
+                    ColumnKind::String => Some(Arc::new(StringArray::from(vec![text]))),
                     kind => Some(arrow_array::new_null_array(&kind.data_type()?, 1)),
                 }
             };
@@ -326,8 +327,14 @@ mod tests {
             let rows = rebuilder.rows(1, by_id).unwrap();
             String::from_utf8(rows.value(0).to_vec()).unwrap()
         };
-        assert_eq!(again(&[Kind::Long, Kind::Double, Kind::String], "12.50"), r#"{"n":"12.50"}"#);
-        assert_eq!(again(&[Kind::Long, Kind::String], "7"), r#"{"n":"7"}"#);
-        assert_eq!(again(&[Kind::Long, Kind::String, Kind::Double], "12.50"), r#"{"n":12.50}"#);
+        assert_eq!(
+            again(&[ColumnKind::Long, ColumnKind::Double, ColumnKind::String], "12.50"),
+            r#"{"n":"12.50"}"#
+        );
+        assert_eq!(again(&[ColumnKind::Long, ColumnKind::String], "7"), r#"{"n":"7"}"#);
+        assert_eq!(
+            again(&[ColumnKind::Long, ColumnKind::String, ColumnKind::Double], "12.50"),
+            r#"{"n":12.50}"#
+        );
     }
 }

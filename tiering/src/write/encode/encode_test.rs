@@ -1,7 +1,7 @@
 //! Random batches through `RowGroupWriter` and through the library's writer: the same rows, row groups, statistics and page bounds.
 
 use super::RowGroupWriter;
-use crate::write::parquet::PROPERTIES;
+use crate::write::parquet::WRITER_PROPERTIES;
 use arrow_array::cast::AsArray;
 use arrow_array::types::Int64Type;
 use arrow_array::*;
@@ -149,7 +149,7 @@ fn files_are_like_those_of_the_library() {
         let rows = [1, 7, 2_048, 6_000, 40_000][seed as usize % 5];
         let all = batch(&mut random, rows);
 
-        let properties = PROPERTIES
+        let properties = WRITER_PROPERTIES
             .clone()
             .into_builder()
             .set_max_row_group_row_count(Some([2_500, 39_000][seed as usize % 2]));

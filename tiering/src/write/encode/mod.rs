@@ -17,7 +17,7 @@ mod runs;
 #[cfg(test)]
 mod encode_test;
 
-use crate::write::parquet::Pieces;
+use crate::write::parquet::FilePieces;
 use arrow_array::RecordBatch;
 use arrow_schema::SchemaRef;
 use chunk::ChunkEncoder;
@@ -46,7 +46,7 @@ impl LeafEncoder {
 
 /// Encodes batches into the row groups of `file`. The caller ends the last group and finishes the file.
 pub struct RowGroupWriter {
-    pub file: SerializedFileWriter<Pieces>,
+    pub file: SerializedFileWriter<FilePieces>,
     factory: ArrowRowGroupWriterFactory,
     schema: SchemaRef,
     /// The encoders of the open row group; there are none between two groups.
@@ -57,7 +57,7 @@ pub struct RowGroupWriter {
 
 impl RowGroupWriter {
     pub fn new(schema: SchemaRef, options: ArrowWriterOptions) -> Result<RowGroupWriter> {
-        let writer = ArrowWriter::try_new_with_options(Pieces::default(), schema.clone(), options)?;
+        let writer = ArrowWriter::try_new_with_options(FilePieces::default(), schema.clone(), options)?;
         let (file, factory) = writer.into_serialized_writer()?;
         let compressor = PageCompressor::new()?;
         Ok(RowGroupWriter { file, factory, schema, leaves: Vec::new(), group_rows: 0, compressor })

@@ -7,15 +7,17 @@
 //!
 //! Runs on a thread of the pool.
 
-use super::{RANGES, Span, text};
-use crate::columns::{ColumnSource, Shaper};
+use super::{PartitionSpan, RANGES, format_spans};
+use crate::columns::{ColumnSource, RowShaper};
 use crate::crash_points;
 use crate::iceberg::stats;
-use crate::layout::{Day, FileName, SHARED};
+use crate::layout::{Day, OrderedFileName, SHARED};
 use crate::pool::StopFlag;
 use crate::store::Store;
-use crate::write::convert::{Attempts, ChunkBatch, ConvertError, Converted, Range, batches};
-use crate::write::parquet::{ENCODE_BYTES, FileBuilder, Finished};
+use crate::write::convert::{
+    AttemptedPaths, ChunkBatch, ConversionRange, ConvertError, ConvertedRange, batches,
+};
+use crate::write::parquet::{DataFileBuilder, ENCODE_BYTES, FinishedFile};
 use crate::write::rows::RowBuilder;
 use protocol::ids::TopicId;
 use std::sync::Arc;
@@ -32,23 +34,22 @@ const ROWS_MAX: usize = 32_768;
 
 /// What became of the ranges that were offered for one shared file.
 #[derive(Debug, Default)]
-// RENAME: SharedConversion
-pub struct Many {
+pub struct SharedConversion {
     /// For each range its converted part, or `None` if it is left to its own conversion. The first part holds the shared file.
-    pub parts: Vec<Option<Converted>>,
+    pub parts: Vec<Option<ConvertedRange>>,
 }
 
 /// Converts ranges of one table, no two of a partition and sorted by it. `read` gives batches of the range with this number
 /// from an offset on; `attempts` are the names that may exist because of each range; `now_ms` is wall time.
 pub async fn convert_many<S: ColumnSource>(
-    ranges: &[Range],
-    mut shaper: Shaper<S>,
+    ranges: &[ConversionRange],
+    mut shaper: RowShaper<S>,
     mut read: impl FnMut(usize, i64) -> Result<Option<Chunk>, LogError>,
     store: &Arc<Store>,
-    attempts: &[Attempts],
+    attempts: &[AttemptedPaths],
     stop: &StopFlag,
     now_ms: i64,
-) -> Result<Many, ConvertError> {
+) -> Result<SharedConversion, ConvertError> {
     let mut shared = SharedRows { builder: RowBuilder::new(SHARED, 0), spans: Vec::new(), day: None };
     let mut parts = Vec::with_capacity(ranges.len());
     for (index, range) in ranges.iter().enumerate() {
@@ -59,19 +60,20 @@ pub async fn convert_many<S: ColumnSource>(
     }
 
     // The first range that joined answers for the file.
-    let Some(holder) = parts.iter().position(Option::is_some) else { return Ok(Many { parts }) };
-    let Some(first) = ranges.first() else { return Ok(Many { parts }) };
+    let Some(holder) = parts.iter().position(Option::is_some) else { return Ok(SharedConversion { parts }) };
+    let Some(first) = ranges.first() else { return Ok(SharedConversion { parts }) };
     if shared.builder.rows() == 0 {
         // The offsets are converted, but no file covers them.
         for part in parts.iter_mut().flatten() {
             part.covers.end = part.covers.start;
         }
-        return Ok(Many { parts });
+        return Ok(SharedConversion { parts });
     }
 
     let day = shared.day.unwrap_or(Day(0));
     let end = now_ms.saturating_add(1);
-    let name = FileName { day, partition: SHARED, base: now_ms, end, leader_epoch: 0, random: first.random };
+    let name =
+        OrderedFileName { day, partition: SHARED, base: now_ms, end, leader_epoch: 0, random: first.random };
     let file = shared.encode(&mut shaper, first.id.topic, name).await?;
     let bytes: usize = file.parts.iter().map(|part| part.len()).sum();
 
@@ -88,13 +90,13 @@ pub async fn convert_many<S: ColumnSource>(
         part.files = vec![path];
         part.bytes = bytes as u64;
     }
-    Ok(Many { parts })
+    Ok(SharedConversion { parts })
 }
 
 /// The rows that are collected for one shared file.
 struct SharedRows {
     builder: RowBuilder,
-    spans: Vec<Span>,
+    spans: Vec<PartitionSpan>,
     /// The day of all rows, which the first batch sets.
     day: Option<Day>,
 }
@@ -113,16 +115,16 @@ impl SharedRows {
     /// Adds as much of a range as can join the file; `None` if that is nothing.
     fn add_range(
         &mut self,
-        range: &Range,
+        range: &ConversionRange,
         read: impl FnMut(i64) -> Result<Option<Chunk>, LogError>,
-    ) -> Option<Converted> {
+    ) -> Option<ConvertedRange> {
         if self.is_full() {
             return None;
         }
 
         let partition = range.id.partition.0;
         let rows_before = self.builder.rows();
-        self.builder.begin(partition, range.start);
+        self.builder.begin_partition(partition, range.start);
         let progress = self.add_batches(range, read);
         let end = progress.next_offset;
         if end == range.start {
@@ -130,21 +132,21 @@ impl SharedRows {
         }
 
         let rows = (self.builder.rows() - rows_before) as u64;
-        self.spans.push(Span { partition, base: range.base, end, rows });
-        Some(Converted {
+        self.spans.push(PartitionSpan { partition, base: range.base, end, rows });
+        Some(ConvertedRange {
             start: range.start,
             end,
             covers: range.base..end,
             rows,
             append_floor_ms: progress.last_append_ms,
-            ..Converted::default()
+            ..ConvertedRange::default()
         })
     }
 
     /// Adds a range's batches until it ends, the file is full, another day begins, or the log cannot be read.
     fn add_batches(
         &mut self,
-        range: &Range,
+        range: &ConversionRange,
         mut read: impl FnMut(i64) -> Result<Option<Chunk>, LogError>,
     ) -> RangeProgress {
         let mut progress = RangeProgress { next_offset: range.start, last_append_ms: range.append_floor_ms };
@@ -183,18 +185,18 @@ impl SharedRows {
     /// Decodes the rows' typed columns and writes the Parquet file in memory.
     async fn encode<S: ColumnSource>(
         &mut self,
-        shaper: &mut Shaper<S>,
+        shaper: &mut RowShaper<S>,
         topic: TopicId,
-        name: FileName,
-    ) -> Result<Finished, ConvertError> {
+        name: OrderedFileName,
+    ) -> Result<FinishedFile, ConvertError> {
         let rows = self.builder.take()?;
         let typed = shaper.shape(&rows).await?;
 
-        let mut file = FileBuilder::new(topic, SHARED, name.base, shaper.columns())?;
+        let mut file = DataFileBuilder::new(topic, SHARED, name.base, shaper.columns())?;
         if typed.is_some() {
             file.record_provenance(&shaper.provenance());
         }
-        file.say(RANGES, text(&self.spans));
+        file.add_footer_pair(RANGES, format_spans(&self.spans));
         file.write(rows, typed, &[])?;
         crash_points::reached(crash_points::ENCODE);
 

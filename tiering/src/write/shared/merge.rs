@@ -7,18 +7,21 @@
 //!
 //! Called by table maintenance and by rebuilds, on a thread of the pool.
 
-use super::{FILE_BYTES_MAX, RANGES, Span, footer_pair, joined, of_footer, rows_of, text};
-use crate::cold::rows::{ALL, DIFFER, Sums};
+use super::{
+    FILE_BYTES_MAX, PartitionSpan, RANGES, coalesce_spans, footer_pair, format_spans, select_span_rows,
+    spans_of_footer,
+};
+use crate::cold::rows::{ALL_OFFSETS, RowSums, SUMS_DIFFER};
 use crate::columns::Columns;
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
-use crate::layout::{Day, FileName, SHARED};
+use crate::layout::{Day, OrderedFileName, SHARED};
 use crate::pool::StopFlag;
-use crate::rewrite::compact::{BATCH_ROWS, CompactError, MERGE_AT, Named, class};
+use crate::rewrite::compact::{BATCH_ROWS, CompactError, MERGE_AT, NamedFile, size_class};
 use crate::store::{Store, StoreError};
-use crate::write::convert::Attempts;
-use crate::write::parquet::{DROPPED, FileBuilder, Finished, batch_rows};
+use crate::write::convert::AttemptedPaths;
+use crate::write::parquet::{DROPPED, DataFileBuilder, FinishedFile, batch_rows};
 use ::parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use ::parquet::errors::ParquetError;
 use ::parquet::file::reader::ChunkReader;
@@ -46,7 +49,12 @@ struct MergeKey {
 
 /// The files for the next merge into a shared file; `None` if none is due. `today` is the day that still grows. Files whose URI
 /// is in `excluded` are never merged, and single-partition files only with `may_share`.
-pub fn plan(files: &[Named], today: Day, excluded: &BTreeSet<String>, may_share: bool) -> Option<Vec<Named>> {
+pub fn plan(
+    files: &[NamedFile],
+    today: Day,
+    excluded: &BTreeSet<String>,
+    may_share: bool,
+) -> Option<Vec<NamedFile>> {
     for (key, mut candidates) in group_small_files(files, excluded) {
         let unshared = candidates.iter().filter(|(name, _)| !name.is_shared());
         let partitions: BTreeSet<i32> = unshared.map(|(name, _)| name.partition).collect();
@@ -69,10 +77,10 @@ pub fn plan(files: &[Named], today: Day, excluded: &BTreeSet<String>, may_share:
 }
 
 fn group_small_files<'a>(
-    files: &'a [Named],
+    files: &'a [NamedFile],
     excluded: &BTreeSet<String>,
-) -> BTreeMap<MergeKey, Vec<&'a Named>> {
-    let mut groups: BTreeMap<MergeKey, Vec<&Named>> = BTreeMap::new();
+) -> BTreeMap<MergeKey, Vec<&'a NamedFile>> {
+    let mut groups: BTreeMap<MergeKey, Vec<&NamedFile>> = BTreeMap::new();
     for named in files {
         let (name, file) = named;
         let bytes_limit = if name.is_shared() { FULL_BYTES } else { SMALL_BYTES };
@@ -84,17 +92,17 @@ fn group_small_files<'a>(
     groups
 }
 
-fn group_by_size_class<'a>(files: &[&'a Named]) -> BTreeMap<u32, Vec<&'a Named>> {
-    let mut groups: BTreeMap<u32, Vec<&Named>> = BTreeMap::new();
+fn group_by_size_class<'a>(files: &[&'a NamedFile]) -> BTreeMap<u32, Vec<&'a NamedFile>> {
+    let mut groups: BTreeMap<u32, Vec<&NamedFile>> = BTreeMap::new();
     for &named in files {
         let (_, file) = named;
-        groups.entry(class(file.bytes)).or_default().push(named);
+        groups.entry(size_class(file.bytes)).or_default().push(named);
     }
     groups
 }
 
 /// As many of the first candidates as one merge can take, if they are at least `files_min` or would make a full file.
-fn choose_inputs(candidates: &[&Named], files_min: usize) -> Option<Vec<Named>> {
+fn choose_inputs(candidates: &[&NamedFile], files_min: usize) -> Option<Vec<NamedFile>> {
     let mut inputs = Vec::new();
     let mut bytes = 0;
     for (name, file) in candidates.iter().take(FILES_MAX) {
@@ -115,10 +123,10 @@ pub async fn merge(
     store: &Arc<Store>,
     topic: TopicId,
     location: &str,
-    inputs: &[Named],
+    inputs: &[NamedFile],
     columns: &Columns,
     random: u32,
-    attempts: &Attempts,
+    attempts: &AttemptedPaths,
     stop: &StopFlag,
 ) -> Result<(DataFile, BTreeSet<String>), CompactError> {
     let Some((first_name, first_file)) = inputs.first() else {
@@ -133,15 +141,15 @@ pub async fn merge(
     let shared_inputs = || inputs.iter().filter(|(name, file)| name.is_shared() && uris.contains(&file.path));
     let base = shared_inputs().map(|(name, _)| name.base).min().unwrap_or(0);
     let end = shared_inputs().map(|(name, _)| name.end).max().unwrap_or(base + 1);
-    let name = FileName { day: first_name.day, partition: SHARED, base, end, leader_epoch: 0, random };
+    let name = OrderedFileName { day: first_name.day, partition: SHARED, base, end, leader_epoch: 0, random };
 
     let write_error = |error| CompactError::Parquet(location.to_string(), error);
     let file_columns = columns.of_file(|id| first_file.value_counts.contains_key(&id));
-    let mut builder = FileBuilder::new(topic, SHARED, base, &file_columns).map_err(write_error)?;
+    let mut builder = DataFileBuilder::new(topic, SHARED, base, &file_columns).map_err(write_error)?;
     builder.write_sorted(&batches).map_err(write_error)?;
     drop(batches);
 
-    builder.say(RANGES, text(&joined(spans)));
+    builder.add_footer_pair(RANGES, format_spans(&coalesce_spans(spans)));
     if let Some(provenance) = &provenance {
         builder.record_provenance(provenance);
     }
@@ -153,14 +161,18 @@ pub async fn merge(
 #[derive(Default)]
 struct MergeInput {
     batches: Vec<RecordBatch>,
-    spans: Vec<Span>,
+    spans: Vec<PartitionSpan>,
     /// How all of these rows were decoded; `None` before the first file.
     provenance: Option<Provenance>,
     uris: BTreeSet<String>,
 }
 
 /// Reads files into memory, and skips those that cannot share a footer with the ones before them.
-async fn read_inputs(store: &Store, inputs: &[Named], stop: &StopFlag) -> Result<MergeInput, CompactError> {
+async fn read_inputs(
+    store: &Store,
+    inputs: &[NamedFile],
+    stop: &StopFlag,
+) -> Result<MergeInput, CompactError> {
     let mut all = MergeInput::default();
     let mut memory_bytes = 0;
     for (_, file) in inputs {
@@ -194,37 +206,39 @@ pub async fn extract(
     store: &Arc<Store>,
     topic: TopicId,
     location: &str,
-    (name, file): &Named,
+    (name, file): &NamedFile,
     columns: &Columns,
     random: u32,
-    attempts: &Attempts,
+    attempts: &AttemptedPaths,
 ) -> Result<DataFile, CompactError> {
     let path = store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
-    let is_wanted =
-        |span: &Span| span.partition == name.partition && name.base <= span.base && span.end <= name.end;
+    let is_wanted = |span: &PartitionSpan| {
+        span.partition == name.partition && name.base <= span.base && span.end <= name.end
+    };
     let rows = read_span_rows(store, &path, is_wanted).await?;
 
     let write_error = |error| CompactError::Parquet(path.clone(), error);
     let columns = columns.only(|column| rows.field_ids.contains(&column.id));
-    let mut builder = FileBuilder::new(topic, name.partition, name.base, &columns).map_err(write_error)?;
+    let mut builder =
+        DataFileBuilder::new(topic, name.partition, name.base, &columns).map_err(write_error)?;
     for batch in &rows.batches {
-        builder.write_again(batch).map_err(write_error)?;
+        builder.write_existing_rows(batch).map_err(write_error)?;
     }
     builder.record_provenance(&rows.provenance);
 
-    store_file(store, builder, FileName { random, ..*name }, location, attempts).await
+    store_file(store, builder, OrderedFileName { random, ..*name }, location, attempts).await
 }
 
 /// Completes a file, stores it, and returns its entry for a manifest.
 async fn store_file(
     store: &Arc<Store>,
-    builder: FileBuilder,
-    name: FileName,
+    builder: DataFileBuilder,
+    name: OrderedFileName,
     location: &str,
-    attempts: &Attempts,
+    attempts: &AttemptedPaths,
 ) -> Result<DataFile, CompactError> {
     let path = name.path(location);
-    let Finished { parts, footer, .. } =
+    let FinishedFile { parts, footer, .. } =
         builder.finish(name.end).map_err(|error| CompactError::Parquet(path.clone(), error))?;
     let bytes: usize = parts.iter().map(|part| part.len()).sum();
 
@@ -237,7 +251,7 @@ async fn store_file(
 /// The rows of some ranges of a file.
 struct SpanRows {
     batches: Vec<RecordBatch>,
-    spans: Vec<Span>,
+    spans: Vec<PartitionSpan>,
     provenance: Provenance,
     field_ids: BTreeSet<i32>,
 }
@@ -245,7 +259,7 @@ struct SpanRows {
 async fn read_span_rows(
     store: &Store,
     path: &str,
-    is_wanted: impl Fn(&Span) -> bool,
+    is_wanted: impl Fn(&PartitionSpan) -> bool,
 ) -> Result<SpanRows, CompactError> {
     if let Some(local) = store.local_path(path) {
         let file = std::fs::File::open(&local).map_err(|source| match source.kind() {
@@ -264,7 +278,7 @@ async fn read_span_rows(
 fn decode_span_rows<T: ChunkReader + 'static>(
     input: T,
     path: &str,
-    is_wanted: impl Fn(&Span) -> bool,
+    is_wanted: impl Fn(&PartitionSpan) -> bool,
 ) -> Result<SpanRows, CompactError> {
     let read_error = |error| CompactError::Parquet(path.to_string(), error);
     let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(read_error)?;
@@ -274,33 +288,33 @@ fn decode_span_rows<T: ChunkReader + 'static>(
     if footer_pair(footer, DROPPED).is_some() {
         return Err(CompactError::Mixed(path.to_string()));
     }
-    let mut spans = of_footer(footer).ok_or_else(|| CompactError::Mixed(path.to_string()))?;
-    let provenance = Provenance::of(footer);
+    let mut spans = spans_of_footer(footer).ok_or_else(|| CompactError::Mixed(path.to_string()))?;
+    let provenance = Provenance::from_footer(footer);
     let field_ids = crate::iceberg::schema::ids(builder.schema().fields()).into_iter().collect();
     let reads_whole_file = spans.iter().all(&is_wanted);
-    let expected_sums = if reads_whole_file { Sums::of_footer(footer) } else { None };
+    let expected_sums = if reads_whole_file { RowSums::of_footer(footer) } else { None };
 
     let batch_size = batch_rows(footer, BATCH_ROWS);
-    let selection = rows_of(&spans, &is_wanted);
+    let selection = select_span_rows(&spans, &is_wanted);
     let reader =
         builder.with_row_selection(selection).with_batch_size(batch_size).build().map_err(read_error)?;
 
     let mut batches = Vec::new();
     let mut memory_bytes = 0;
-    let mut sums = Sums::default();
+    let mut sums = RowSums::default();
     for batch in reader {
         let batch = batch.map_err(|error| CompactError::Arrow(path.to_string(), error))?;
         memory_bytes += batch.get_array_memory_size();
         if memory_bytes > ROWS_BYTES_MAX {
             return Err(CompactError::Large(path.to_string()));
         }
-        sums.add(&batch, &ALL);
+        sums.add(&batch, &ALL_OFFSETS);
         batches.push(batch);
     }
 
     // Without this check the merged file would have valid checksums for damaged rows.
     if expected_sums.is_some_and(|expected| expected != sums) {
-        return Err(read_error(ParquetError::General(DIFFER.into())));
+        return Err(read_error(ParquetError::General(SUMS_DIFFER.into())));
     }
 
     spans.retain(is_wanted);

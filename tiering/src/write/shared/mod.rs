@@ -11,7 +11,7 @@
 mod convert;
 mod merge;
 
-pub use convert::{Many, RANGE_BYTES_MAX, RANGES_MIN, convert_many};
+pub use convert::{RANGE_BYTES_MAX, RANGES_MIN, SharedConversion, convert_many};
 pub use merge::{extract, merge, plan};
 
 use crate::store::{Store, StoreError};
@@ -28,8 +28,7 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 
 /// Why the ranges of a stored file could not be read. Each string is the file's path.
 #[derive(Debug, thiserror::Error)]
-// RENAME: SharedFileError
-pub enum SharedError {
+pub enum SharedFileError {
     #[error("{0}")]
     Store(#[from] StoreError),
     #[error("{0} is gone")]
@@ -42,8 +41,7 @@ pub enum SharedError {
 
 /// Offsets [base, end) of one partition that a file covers, and the number of rows in them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-// RENAME: PartitionSpan
-pub struct Span {
+pub struct PartitionSpan {
     pub partition: i32,
     pub base: i64,
     pub end: i64,
@@ -51,21 +49,20 @@ pub struct Span {
 }
 
 /// The footer's text for these ranges.
-// RENAME: format_spans
-pub fn text(spans: &[Span]) -> String {
-    let format_span = |span: &Span| format!("{}:{}-{}:{}", span.partition, span.base, span.end, span.rows);
+pub fn format_spans(spans: &[PartitionSpan]) -> String {
+    let format_span =
+        |span: &PartitionSpan| format!("{}:{}-{}:{}", span.partition, span.base, span.end, span.rows);
     spans.iter().map(format_span).collect::<Vec<_>>().join(",")
 }
 
 /// Parses the ranges in a footer; `None` if any is malformed.
-// RENAME: parse_spans
-pub(crate) fn parse(text: &str) -> Option<Vec<Span>> {
+pub(crate) fn parse_spans(text: &str) -> Option<Vec<PartitionSpan>> {
     text.split(',').map(parse_span).collect()
 }
 
-fn parse_span(text: &str) -> Option<Span> {
+fn parse_span(text: &str) -> Option<PartitionSpan> {
     let mut fields = text.split([':', '-']);
-    let span = Span {
+    let span = PartitionSpan {
         partition: fields.next()?.parse().ok()?,
         base: fields.next()?.parse().ok()?,
         end: fields.next()?.parse().ok()?,
@@ -83,16 +80,15 @@ fn footer_value<'a>(footer: &'a ParquetMetaData, key: &str) -> Option<&'a str> {
 }
 
 /// The ranges of a file, shared or not. `None` if the footer names none, or if their rows do not add up to the file's.
-// RENAME: spans_of_footer
-pub fn of_footer(footer: &ParquetMetaData) -> Option<Vec<Span>> {
+pub fn spans_of_footer(footer: &ParquetMetaData) -> Option<Vec<PartitionSpan>> {
     let rows = u64::try_from(footer.file_metadata().num_rows()).ok()?;
     if let Some(ranges) = footer_value(footer, RANGES) {
-        let spans = parse(ranges)?;
+        let spans = parse_spans(ranges)?;
         let rows_in_spans = spans.iter().try_fold(0u64, |sum, span| sum.checked_add(span.rows))?;
         return (rows_in_spans == rows).then_some(spans);
     }
 
-    Some(vec![Span {
+    Some(vec![PartitionSpan {
         partition: footer_value(footer, PARTITION)?.parse().ok()?,
         base: footer_value(footer, OFFSET_START)?.parse().ok()?,
         end: footer_value(footer, OFFSET_END)?.parse().ok()?,
@@ -101,28 +97,26 @@ pub fn of_footer(footer: &ParquetMetaData) -> Option<Vec<Span>> {
 }
 
 /// Reads the ranges that a stored file covers.
-// RENAME: read_file_spans
-pub async fn spans(store: &Store, path: &str) -> Result<Vec<Span>, SharedError> {
+pub async fn read_file_spans(store: &Store, path: &str) -> Result<Vec<PartitionSpan>, SharedFileError> {
     let reader = ParquetMetaDataReader::new();
     let footer = if let Some(local) = store.local_path(path) {
         let file = std::fs::File::open(&local).map_err(|source| match source.kind() {
-            std::io::ErrorKind::NotFound => SharedError::Gone(path.to_string()),
+            std::io::ErrorKind::NotFound => SharedFileError::Gone(path.to_string()),
             _ => StoreError::Io { path: path.to_string(), source }.into(),
         })?;
         reader.parse_and_finish(&file)
     } else {
         let bytes = store.get(path, FILE_BYTES_MAX).await?;
-        let bytes = bytes.ok_or_else(|| SharedError::Gone(path.to_string()))?;
+        let bytes = bytes.ok_or_else(|| SharedFileError::Gone(path.to_string()))?;
         reader.parse_and_finish(&bytes)
     };
 
-    let footer = footer.map_err(|error| SharedError::Parquet(path.to_string(), error))?;
-    of_footer(&footer).ok_or_else(|| SharedError::Ranges(path.to_string()))
+    let footer = footer.map_err(|error| SharedFileError::Parquet(path.to_string(), error))?;
+    spans_of_footer(&footer).ok_or_else(|| SharedFileError::Ranges(path.to_string()))
 }
 
 /// Selects the rows of the wanted ranges, given all ranges of a file in the footer's order.
-// RENAME: select_span_rows
-pub fn rows_of(spans: &[Span], is_wanted: impl Fn(&Span) -> bool) -> RowSelection {
+pub fn select_span_rows(spans: &[PartitionSpan], is_wanted: impl Fn(&PartitionSpan) -> bool) -> RowSelection {
     let mut selectors = Vec::with_capacity(spans.len());
     for span in spans {
         let rows = span.rows as usize;
@@ -132,10 +126,9 @@ pub fn rows_of(spans: &[Span], is_wanted: impl Fn(&Span) -> bool) -> RowSelectio
 }
 
 /// Sorts ranges and joins adjacent ones.
-// RENAME: coalesce_spans
-pub(crate) fn joined(mut spans: Vec<Span>) -> Vec<Span> {
+pub(crate) fn coalesce_spans(mut spans: Vec<PartitionSpan>) -> Vec<PartitionSpan> {
     spans.sort();
-    let mut coalesced: Vec<Span> = Vec::with_capacity(spans.len());
+    let mut coalesced: Vec<PartitionSpan> = Vec::with_capacity(spans.len());
     for span in spans {
         match coalesced.last_mut() {
             Some(last) if last.partition == span.partition && last.end == span.base => {

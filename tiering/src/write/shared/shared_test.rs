@@ -2,40 +2,46 @@
 
 use super::*;
 use crate::iceberg::manifest::DataFile;
-use crate::layout::{Day, FileName, SHARED};
-use crate::rewrite::compact::Named;
+use crate::layout::{Day, OrderedFileName, SHARED};
+use crate::rewrite::compact::NamedFile;
 use std::collections::BTreeSet;
 
-fn span(partition: i32, base: i64, end: i64, rows: u64) -> Span {
-    Span { partition, base, end, rows }
+fn span(partition: i32, base: i64, end: i64, rows: u64) -> PartitionSpan {
+    PartitionSpan { partition, base, end, rows }
 }
 
 #[test]
 fn ranges_are_read_back_and_neighbours_become_one() {
     let spans = [span(0, 0, 17, 17), span(3, 5, 9, 0), span(10_000, i64::MAX - 1, i64::MAX, 1)];
-    assert_eq!(parse(&text(&spans)).unwrap(), spans);
+    assert_eq!(parse_spans(&format_spans(&spans)).unwrap(), spans);
     for broken in ["", "0:1", "0:5-1:3", "0:0-1:1,", "0:0-1:1:7", "x:0-1:1", "0:0-1:-1"] {
-        assert_eq!(parse(broken), None, "{broken}");
+        assert_eq!(parse_spans(broken), None, "{broken}");
     }
 
     let all = vec![span(1, 5, 9, 4), span(0, 10, 20, 7), span(0, 0, 10, 10), span(1, 10, 11, 1)];
-    assert_eq!(joined(all), [span(0, 0, 20, 17), span(1, 5, 9, 4), span(1, 10, 11, 1)]);
+    assert_eq!(coalesce_spans(all), [span(0, 0, 20, 17), span(1, 5, 9, 4), span(1, 10, 11, 1)]);
 }
 
-fn file(partition: i32, day: i32, base: i64, bytes: i64) -> Named {
-    let name =
-        FileName { day: Day(day), partition, base, end: base + 1, leader_epoch: 0, random: base as u32 };
+fn file(partition: i32, day: i32, base: i64, bytes: i64) -> NamedFile {
+    let name = OrderedFileName {
+        day: Day(day),
+        partition,
+        base,
+        end: base + 1,
+        leader_epoch: 0,
+        random: base as u32,
+    };
     (name, DataFile { bytes, path: name.path("ns/t"), ..DataFile::default() })
 }
 
 #[test]
 fn shared_files_of_one_size_are_merged_and_so_are_those_of_very_many_partitions() {
-    let plan = |files: &[Named]| plan(files, Day(10), &BTreeSet::new(), true).map(|inputs| inputs.len());
+    let plan = |files: &[NamedFile]| plan(files, Day(10), &BTreeSet::new(), true).map(|inputs| inputs.len());
     let shared =
         |count: i64, day| (0..count).map(|base| file(SHARED, day, base, 100_000)).collect::<Vec<_>>();
     assert_eq!((plan(&shared(7, 10)), plan(&shared(8, 10)), plan(&shared(2, 9))), (None, Some(8), Some(2)));
 
-    let mixed: Vec<Named> = shared(7, 10).into_iter().chain([file(SHARED, 10, 9, 3 << 20)]).collect();
+    let mixed: Vec<NamedFile> = shared(7, 10).into_iter().chain([file(SHARED, 10, 9, 3 << 20)]).collect();
     assert_eq!(plan(&mixed), None, "a large one is not written again for the sake of seven small ones");
     assert_eq!(plan(&[file(SHARED, 9, 0, 5 << 20), file(SHARED, 9, 1, 5 << 20)]), None, "large enough");
 
@@ -43,7 +49,7 @@ fn shared_files_of_one_size_are_merged_and_so_are_those_of_very_many_partitions(
         |count: i32, bytes| (0..count).map(|partition| file(partition, 10, 0, bytes)).collect::<Vec<_>>();
     assert_eq!((plan(&own(63, 1_000)), plan(&own(64, 1_000))), (None, Some(64)));
     assert_eq!(plan(&own(100, 100_000)), None, "they are large enough for one each");
-    let one: Vec<Named> = (0..100).map(|base| file(0, 10, base, 1_000)).collect();
+    let one: Vec<NamedFile> = (0..100).map(|base| file(0, 10, base, 1_000)).collect();
     assert_eq!(plan(&one), None, "one partition's are merged with their neighbours");
 }
 
@@ -53,15 +59,15 @@ fn shared_files_have_rows_of_one_day_and_only_of_partitions_that_may_share() {
     let two_days = [file(SHARED, 8, 0, 1_000), file(SHARED, 9, 1, 1_000)];
     assert!(plan(&two_days, Day(10), &BTreeSet::new(), true).is_none());
     // What was dropped is counted for a partition's file as a whole.
-    let own: Vec<Named> = (0..64).map(|partition| file(partition, 10, 0, 1_000)).collect();
+    let own: Vec<NamedFile> = (0..64).map(|partition| file(partition, 10, 0, 1_000)).collect();
     assert!(plan(&own, Day(10), &BTreeSet::new(), false).is_none());
     assert!(plan(&own, Day(10), &BTreeSet::new(), true).is_some());
 }
 
 mod together {
-    use crate::columns::{Format, OwnColumns, Shaper};
+    use crate::columns::{Format, InMemoryColumnSource, RowShaper};
     use crate::pool::StopFlag;
-    use crate::write::convert::{Attempts, Converted, Range};
+    use crate::write::convert::{AttemptedPaths, ConversionRange, ConvertedRange};
     use crate::write::shared::*;
     use protocol::ids::{PartitionIndex, TopicId, TopicPartition, Uuid};
     use protocol::records::{BatchBuilder, Codec, NewRecord};
@@ -89,10 +95,10 @@ mod together {
     }
 
     /// Converts all of these logs into one file; what became of each, and the ranges that the file says it has.
-    async fn convert(logs: &[Log<'_>]) -> (Vec<Option<Converted>>, Vec<Span>) {
+    async fn convert(logs: &[Log<'_>]) -> (Vec<Option<ConvertedRange>>, Vec<PartitionSpan>) {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
-        let range = |(partition, log): (i32, &Log<'_>)| Range {
+        let range = |(partition, log): (i32, &Log<'_>)| ConversionRange {
             location: "ns/t".into(),
             id: TopicPartition { topic: TopicId(Uuid([7; 16])), partition: PartitionIndex(partition) },
             base: 0,
@@ -101,21 +107,21 @@ mod together {
             append_floor_ms: 0,
             random: 1,
         };
-        let ranges: Vec<Range> = (0..).zip(logs).map(range).collect();
-        let attempts: Vec<Attempts> = logs.iter().map(|_| Attempts::default()).collect();
-        let columns = OwnColumns::default();
-        let shaper = Shaper::new(Arc::new(Format::default()), &columns);
+        let ranges: Vec<ConversionRange> = (0..).zip(logs).map(range).collect();
+        let attempts: Vec<AttemptedPaths> = logs.iter().map(|_| AttemptedPaths::default()).collect();
+        let columns = InMemoryColumnSource::default();
+        let shaper = RowShaper::new(Arc::new(Format::default()), &columns);
         let read = |index: usize, from| Ok(chunk(logs[index], from));
 
         let done = convert_many(&ranges, shaper, read, &store, &attempts, &StopFlag::default(), 5).await;
         let parts = done.unwrap().parts;
         let file = parts.iter().flatten().find_map(|part| part.files.first()).unwrap();
-        let spans = spans(&store, file).await.unwrap();
+        let spans = read_file_spans(&store, file).await.unwrap();
         (parts, spans)
     }
 
-    fn span(partition: i32, end: i64, rows: u64) -> Span {
-        Span { partition, base: 0, end, rows }
+    fn span(partition: i32, end: i64, rows: u64) -> PartitionSpan {
+        PartitionSpan { partition, base: 0, end, rows }
     }
 
     /// `SharedRows::add_range` without its look at the day: rows would be in another day's partition. And where a range ends

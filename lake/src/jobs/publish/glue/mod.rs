@@ -7,14 +7,15 @@
 mod entry;
 
 use super::catalog::{
-    Catalog, CatalogConnection, LoadedEntry, PAGES_MAX, StrayEntry, TargetVersion, items, text, words,
+    Catalog, CatalogConnection, LoadedEntry, PAGES_MAX, StrayEntry, TargetVersion, items, one_line_message,
+    text,
 };
 use super::machine::EntryOrigin;
 use lipno_broker::config::catalogs::GlueConfig;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use tiering::LakeError::{self, Conflict, Refused, Retry};
-use tiering::store::{Call, Calls, Reply};
+use tiering::store::{ServiceCall, ServiceClient, ServiceReply};
 
 /// A name that no table has, because theirs have no `-`. Calls for it show the broker's rights without changing anything.
 const PROBE: &str = "lipno-check-of-rights";
@@ -43,18 +44,20 @@ impl From<GlueFault> for LakeError {
 }
 
 /// Reads an answer with an error. `resource` names what the action was for.
-fn fault(action: &str, resource: &str, reply: &Reply) -> GlueFault {
+fn fault(action: &str, resource: &str, reply: &ServiceReply) -> GlueFault {
     let body: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
     // The code may come as `namespace#Code:detail`.
     let code = reply.error_type.as_deref().unwrap_or_else(|| text(&body, "/__type"));
-    let code = words(code.split(':').next().and_then(|code| code.rsplit('#').next()).unwrap_or_default());
+    let code =
+        one_line_message(code.split(':').next().and_then(|code| code.rsplit('#').next()).unwrap_or_default());
 
     let whole = String::from_utf8_lossy(&reply.body);
     let message = [text(&body, "/Message"), text(&body, "/message"), &whole]
         .into_iter()
         .find(|message| !message.is_empty());
     let name = if code.is_empty() { format!("status {}", reply.status) } else { code.clone() };
-    let said = format!("Glue answers {action} with {name}: {}", words(message.unwrap_or_default()));
+    let said =
+        format!("Glue answers {action} with {name}: {}", one_line_message(message.unwrap_or_default()));
 
     let error = match code.as_str() {
         "ConcurrentModificationException" | EXISTS | MISSING => Conflict(said),
@@ -84,7 +87,7 @@ fn unless(code: &str, answer: Result<Value, GlueFault>) -> Result<Option<Value>,
 }
 
 /// Glue's URL, unless it is AWS's own. Fails if a variable has an invalid one.
-pub fn endpoint(calls: &Calls, config: &GlueConfig) -> Result<Option<String>, LakeError> {
+pub fn endpoint(calls: &ServiceClient, config: &GlueConfig) -> Result<Option<String>, LakeError> {
     Ok(calls.endpoint(("lake.glue.endpoint", config.endpoint.as_deref()), "glue")?)
 }
 
@@ -117,7 +120,8 @@ impl<'a> GlueCatalog<'a> {
             ("x-amz-target", format!("AWSGlue.{action}")),
         ];
         let signed_for = Some(("glue", self.region));
-        let call = Call { method: "POST", url: &self.url, headers, body: body.to_string(), signed_for };
+        let call =
+            ServiceCall { method: "POST", url: &self.url, headers, body: body.to_string(), signed_for };
 
         let unanswered = |error| GlueFault { code: String::new(), error };
         let hint = |why| format!("{why}. Check lake.glue.region ({}) and the network", self.region);
@@ -260,7 +264,7 @@ mod tests {
             fault(
                 "GetTable",
                 "shop",
-                &Reply { status, error_type: header.map(String::from), body: body.into() },
+                &ServiceReply { status, error_type: header.map(String::from), body: body.into() },
             )
         };
         assert_eq!(

@@ -4,13 +4,13 @@
 use super::*;
 use std::collections::{BTreeMap, BTreeSet};
 use tiering::layout::{metadata_file, parse_metadata_file};
-use tiering::orphans::sweep::Ages;
+use tiering::orphans::sweep::SweepAges;
 use wrong::Rule;
 
 const NAME: &str = "orders";
 const INTERVAL_MS: i64 = 30_000;
 /// Sweeps remove whatever they may at once.
-const AGES: Ages = Ages { orphan_ms: 0, former_ms: 0 };
+const AGES: SweepAges = SweepAges { orphan_ms: 0, former_ms: 0 };
 const MINUTE: i64 = 60_000;
 
 fn file(version: u64) -> String {
@@ -384,7 +384,7 @@ fn a_table_that_keeps_failing_delays_no_other() {
 #[test]
 fn a_sweep_needs_a_young_answer_but_waits_a_day_at_most() {
     let mut schedule = published(&[NAME]);
-    let usual = Ages { orphan_ms: 1_440 * MINUTE, former_ms: 60 * MINUTE };
+    let usual = SweepAges { orphan_ms: 1_440 * MINUTE, former_ms: 60 * MINUTE };
     schedule.answered(NAME, 9 * MINUTE, Some(&file(2)));
     let kept = |schedule: &PublishSchedule, minutes| schedule.kept(NAME, minutes * MINUTE, &usual);
     let both = Some(vec![file(2), file(1)]);

@@ -9,7 +9,7 @@
 
 use super::pass::compare_versions;
 use std::collections::BTreeMap;
-use tiering::orphans::sweep::Ages;
+use tiering::orphans::sweep::SweepAges;
 use wrong::Rule;
 
 /// A sweep goes only by an answer that is younger than this.
@@ -304,7 +304,7 @@ impl PublishSchedule {
     }
 
     /// The metadata files that a sweep must keep with their current snapshots. `None` if it must be put off.
-    pub fn kept(&self, name: &str, now_ms: i64, ages: &Ages) -> Option<Vec<String>> {
+    pub fn kept(&self, name: &str, now_ms: i64, ages: &SweepAges) -> Option<Vec<String>> {
         if wrong::is(Rule::SweepIgnoresEntry) {
             return Some(Vec::new());
         }

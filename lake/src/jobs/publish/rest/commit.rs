@@ -150,7 +150,7 @@ pub fn has_layouts(catalog_table: &Value, target: &TargetVersion) -> bool {
 
 /// Whether the catalog has our current snapshot with the manifest list from before a restore. No commit replaces that.
 pub fn has_former_list(catalog_table: &Value, target: &TargetVersion) -> bool {
-    let Some(ours) = target.table.current() else { return false };
+    let Some(ours) = target.table.current_snapshot() else { return false };
     let is_ours =
         |theirs: &&Value| theirs.get("snapshot-id").and_then(Value::as_i64) == Some(ours.snapshot_id);
     // Only the names are compared, because a catalog may spell a URI in its own way.
@@ -186,7 +186,7 @@ fn snapshot_updates(catalog_table: &Value, target: &TargetVersion) -> Vec<Value>
         .iter()
         .filter_map(|snapshot| snapshot.get("snapshot-id")?.as_i64())
         .collect();
-    let ours = target.table.current();
+    let ours = target.table.current_snapshot();
 
     let mut updates = Vec::new();
     if let Some(snapshot) = ours.filter(|snapshot| !ids.contains(&snapshot.snapshot_id)) {
@@ -242,12 +242,13 @@ pub fn request(catalog_table: &Value, target: &TargetVersion) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tiering::iceberg::metadata::Append;
+    use tiering::iceberg::metadata::SnapshotAppend;
 
     #[test]
     fn a_snapshot_that_a_restore_has_rewritten_is_noticed() {
         let table = |snapshot_id, list: &str| {
-            let append = Append { snapshot_id, manifest_list: list.into(), ..Append::default() };
+            let append =
+                SnapshotAppend { snapshot_id, manifest_list: list.into(), ..SnapshotAppend::default() };
             TableMetadata::new("u", "l", 0, "t", "id").append(&append, None, &Default::default())
         };
         let target = TargetVersion { file: String::new(), table: table(1, "l/new.avro") };

@@ -308,7 +308,7 @@ impl Catalog for RestCatalog<'_> {
     async fn strays(&self, wanted: &BTreeSet<String>) -> Result<Vec<StrayEntry>, LakeError> {
         let mut names = self.list_tables().await?;
         // No table of ours has another name, and `.` or `..` would change the path of a call.
-        names.retain(|name| !wanted.contains(name) && layout::is_plain(name));
+        names.retain(|name| !wanted.contains(name) && layout::is_plain_name(name));
         self.others.borrow_mut().retain(|name| names.contains(name));
         names.retain(|name| !self.others.borrow().contains(name));
 

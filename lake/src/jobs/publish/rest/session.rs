@@ -2,13 +2,13 @@
 //!
 //! Invariant: no message has a token or a secret.
 
-use crate::jobs::publish::catalog::{CatalogConnection, text, words};
+use crate::jobs::publish::catalog::{CatalogConnection, one_line_message, text};
 use crate::table::names::escaped;
 use lipno_broker::config::catalogs::{RestConfig, RestLogin};
 use serde_json::Value;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Refused, Retry};
-use tiering::store::{Call, checked_url};
+use tiering::store::{ServiceCall, checked_url};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -71,8 +71,8 @@ impl<'a> RestSession<'a> {
         RestSession { connection, config, token: Mutex::default(), paths: Mutex::default() }
     }
 
-    async fn send(&self, call: Call<'_>) -> Result<RestAnswer, LakeError> {
-        let Call { method, url, .. } = call;
+    async fn send(&self, call: ServiceCall<'_>) -> Result<RestAnswer, LakeError> {
+        let ServiceCall { method, url, .. } = call;
         let reply = self.connection.send(call).await?;
         let status = reply.status;
         let body = serde_json::from_slice::<Value>(&reply.body);
@@ -88,7 +88,7 @@ impl<'a> RestSession<'a> {
         let parts = ["/error/type", "/error/message", "/error", "/error_description"]
             .map(|pointer| text(&body, pointer));
         let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
-        let message = words(&if parts.is_empty() { whole.into_owned() } else { parts.join(": ") });
+        let message = one_line_message(&if parts.is_empty() { whole.into_owned() } else { parts.join(": ") });
         let path = url.split('?').next().unwrap_or_default();
         Ok(RestAnswer { status, message: format!("{method} {path} gets status {status}: {message}"), body })
     }
@@ -129,7 +129,7 @@ impl<'a> RestSession<'a> {
         let headers = vec![("content-type", "application/x-www-form-urlencoded".into())];
 
         let asked_at = Instant::now();
-        let answer = self.send(Call { method: "POST", url, headers, body, signed_for: None }).await?;
+        let answer = self.send(ServiceCall { method: "POST", url, headers, body, signed_for: None }).await?;
         let token = text(&answer.body, "/access_token").to_string();
         if token.is_empty() {
             let why = if answer.message.is_empty() { "the answer has none" } else { &answer.message };
@@ -157,7 +157,7 @@ impl<'a> RestSession<'a> {
                 headers.push(("content-type", "application/json".to_string()));
             }
             let body = if body.is_null() { String::new() } else { body.to_string() };
-            self.send(Call { method, url, headers, body, signed_for: None }).await
+            self.send(ServiceCall { method, url, headers, body, signed_for: None }).await
         };
 
         let token = self.token(None).await?;

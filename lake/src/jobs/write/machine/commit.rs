@@ -11,7 +11,7 @@
 //! Times are in milliseconds. Driven by the lake write task; one instance per table that has work to do.
 
 use super::upload::ProposalOutcome;
-use crate::table::commit::answer::Answer;
+use crate::table::commit::answer::CommitOutcome;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// First and longest wait after a failure.
@@ -51,7 +51,7 @@ pub enum Event {
         metadata: String,
     },
     WriteFailed,
-    Proposed(Answer),
+    Proposed(CommitOutcome),
     /// `None`: the table does not exist.
     Record(Option<TableRecord>),
     /// Some time has passed.
@@ -162,16 +162,16 @@ impl CommitMachine {
                 self.answer_all(ProposalOutcome::Refused, actions);
                 self.begin(actions)
             }
-            (State::Proposed(_), Event::Proposed(Answer::Done)) => self.done(actions),
-            (State::Proposed(_), Event::Proposed(Answer::Refused)) => {
+            (State::Proposed(_), Event::Proposed(CommitOutcome::Done)) => self.done(actions),
+            (State::Proposed(_), Event::Proposed(CommitOutcome::Refused)) => {
                 self.answer_all(ProposalOutcome::Refused, actions);
                 self.begin(actions)
             }
-            (State::Proposed(_), Event::Proposed(Answer::Conflict)) => {
+            (State::Proposed(_), Event::Proposed(CommitOutcome::Conflict)) => {
                 actions.push(Action::ReadRecord);
                 State::Reading(None)
             }
-            (State::Proposed(version), Event::Proposed(Answer::Unknown)) => {
+            (State::Proposed(version), Event::Proposed(CommitOutcome::Unknown)) => {
                 self.is_unsure = true;
                 State::Unsure { version, again_ms: self.retry_ms(now_ms) }
             }

@@ -2,7 +2,7 @@
 
 use super::commit::*;
 use super::upload::ProposalOutcome;
-use crate::table::commit::answer::Answer;
+use crate::table::commit::answer::CommitOutcome;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -46,11 +46,11 @@ impl World {
         }
     }
 
-    fn apply(&mut self, base: u64, metadata: &str, pieces: &[CommitPiece]) -> Answer {
+    fn apply(&mut self, base: u64, metadata: &str, pieces: &[CommitPiece]) -> CommitOutcome {
         let checks_offsets = self.wrong != Some(Wrong::BlindRetry);
         let moved = |piece: &CommitPiece| self.record.offsets.get(&piece.partition).copied() != piece.from;
         if self.record.version != base || (checks_offsets && pieces.iter().any(moved)) {
-            return Answer::Conflict;
+            return CommitOutcome::Conflict;
         }
         self.record.version += 1;
         self.record.metadata = metadata.to_string();
@@ -58,7 +58,7 @@ impl World {
             self.record.offsets.insert(piece.partition, piece.to);
             self.rows.entry(piece.partition).or_default().push((piece.start, piece.to));
         }
-        Answer::Done
+        CommitOutcome::Done
     }
 
     /// Hands an event in and carries actions out; `choices` says how each effect ends.
@@ -93,12 +93,12 @@ impl World {
                     // Applied, but the answer is lost.
                     1 => {
                         self.apply(base, &metadata, &pieces);
-                        Answer::Unknown
+                        CommitOutcome::Unknown
                     }
                     // Lost, or applied later.
                     2 => {
                         self.late.push((base, metadata, pieces));
-                        Answer::Unknown
+                        CommitOutcome::Unknown
                     }
                     // Somebody else's upkeep came first.
                     3 => {
@@ -109,8 +109,8 @@ impl World {
                     _ => self.apply(base, &metadata, &pieces),
                 };
                 Some(Event::Proposed(match (answer, self.wrong) {
-                    (Answer::Unknown, Some(Wrong::BlindRetry)) => Answer::Conflict,
-                    (Answer::Unknown, Some(Wrong::BlindTrust)) => Answer::Done,
+                    (CommitOutcome::Unknown, Some(Wrong::BlindRetry)) => CommitOutcome::Conflict,
+                    (CommitOutcome::Unknown, Some(Wrong::BlindTrust)) => CommitOutcome::Done,
                     (answer, _) => answer,
                 }))
             }
@@ -223,13 +223,13 @@ fn ranges_that_come_together_are_one_commit() {
     assert_eq!(actions, [Action::Write(vec![piece(0)])]);
     actions.clear();
     machine.on(0, Event::Written { base: 0, metadata: "a".into() }, &mut actions);
-    machine.on(0, Event::Proposed(Answer::Done), &mut actions);
+    machine.on(0, Event::Proposed(CommitOutcome::Done), &mut actions);
     assert_eq!(actions.last(), Some(&Action::Write(vec![piece(1), piece(2)])));
 
     // The topic went: both are told.
     actions.clear();
     machine.on(0, Event::Written { base: 1, metadata: "b".into() }, &mut actions);
-    machine.on(0, Event::Proposed(Answer::Refused), &mut actions);
+    machine.on(0, Event::Proposed(CommitOutcome::Refused), &mut actions);
     let told = |partition| Action::Answer { piece: piece(partition), outcome: ProposalOutcome::Refused };
     assert_eq!(actions[1..], [told(1), told(2)]);
     assert!(machine.is_idle());
@@ -264,12 +264,12 @@ fn a_proposal_that_counted_is_done_although_a_later_one_of_it_is_refused() {
     };
     step(0, Event::Add(vec![piece]));
     step(0, Event::Written { base: 0, metadata: "m1".into() });
-    step(0, Event::Proposed(Answer::Unknown));
+    step(0, Event::Proposed(CommitOutcome::Unknown));
     assert_eq!(step(1_000, Event::Tick), [Action::ReadRecord]);
 
     // Not applied yet: the same is proposed again. Meanwhile the first one is applied, and somebody's upkeep follows.
     assert!(matches!(step(1_000, record(0, "", &[]))[..], [Action::Propose { base: 0, .. }]));
-    assert_eq!(step(1_000, Event::Proposed(Answer::Conflict)), [Action::ReadRecord]);
+    assert_eq!(step(1_000, Event::Proposed(CommitOutcome::Conflict)), [Action::ReadRecord]);
     let actions = step(1_000, record(2, "merged", &[(0, 10)]));
     assert_eq!(actions, [Action::Answer { piece, outcome: ProposalOutcome::Done }]);
 
@@ -277,7 +277,7 @@ fn a_proposal_that_counted_is_done_although_a_later_one_of_it_is_refused() {
     let next = CommitPiece { from: Some(10), start: 10, to: 20, ..piece };
     step(1_000, Event::Add(vec![next]));
     step(1_000, Event::Written { base: 2, metadata: "m2".into() });
-    step(1_000, Event::Proposed(Answer::Conflict));
+    step(1_000, Event::Proposed(CommitOutcome::Conflict));
     let actions = step(1_000, record(3, "other", &[(0, 20)]));
     assert_eq!(actions, [Action::Answer { piece: next, outcome: ProposalOutcome::Conflict(Some(20)) }]);
 }
@@ -297,7 +297,7 @@ fn ranges_with_a_common_file_count_together_or_not_at_all() {
     };
     step(Event::Add(vec![first, second, own]));
     step(Event::Written { base: 0, metadata: "a".into() });
-    assert_eq!(step(Event::Proposed(Answer::Conflict)), [Action::ReadRecord]);
+    assert_eq!(step(Event::Proposed(CommitOutcome::Conflict)), [Action::ReadRecord]);
     // The record has moved for one of the two.
     let record = TableRecord { version: 1, metadata: "other".into(), offsets: [(1, 5)].into() };
     let told = |piece, at| Action::Answer { piece, outcome: ProposalOutcome::Conflict(at) };

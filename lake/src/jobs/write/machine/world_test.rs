@@ -6,16 +6,16 @@
 
 use super::commit::{self, CommitMachine, CommitPiece, TableRecord};
 use super::upload::{self, PartitionView, UploadMachine, UploadedRange};
-use crate::table::commit::answer::Answer;
+use crate::table::commit::answer::CommitOutcome;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
-use tiering::iceberg::commit::{Addition, Base, append, to_merge};
-use tiering::iceberg::expire::Retention;
-use tiering::iceberg::manifest::{self, DataFile, Entry, Status};
+use tiering::iceberg::commit::{CommitBase, CommitInput, append, manifests_to_merge};
+use tiering::iceberg::expire::SnapshotRetention;
+use tiering::iceberg::manifest::{self, DataFile, EntryStatus, ManifestEntry};
 use tiering::iceberg::metadata::{TableMetadata, parse_offsets};
-use tiering::layout::{Day, FileName};
-use tiering::orphans::sweep::{Ages, may_go};
-use tiering::store::Found;
+use tiering::layout::{Day, OrderedFileName};
+use tiering::orphans::sweep::{SweepAges, is_removable};
+use tiering::store::ListedObject;
 
 // By path, because the test kit depends on this crate.
 #[allow(dead_code, unfulfilled_lint_expectations, reason = "it is private here, and only a part is used")]
@@ -120,7 +120,7 @@ struct World {
     late: Vec<Proposed>,
     records: BTreeMap<u64, TableRecord>,
     /// Each version by its metadata file.
-    versions: BTreeMap<String, Base>,
+    versions: BTreeMap<String, CommitBase>,
     objects: BTreeMap<String, (i64, Bytes)>,
     held: BTreeMap<Holder, BTreeSet<String>>,
     sweep: Option<Sweep>,
@@ -281,17 +281,17 @@ impl World {
     /// A data file whose name says what is in it.
     fn data_file(&mut self, partition: i32, base: i64, end: i64) -> (String, DataFile) {
         let random = self.name() as u32;
-        let name = FileName { day: Day(1), partition, base, end, leader_epoch: 0, random };
+        let name = OrderedFileName { day: Day(1), partition, base, end, leader_epoch: 0, random };
         let path = name.path(&location(self.topic));
         let file = DataFile { path: uri(&path), rows: end - base, bytes: 1, ..DataFile::default() };
         (path, file)
     }
 
-    fn base_of(&self, topic: u64) -> (u64, Base) {
+    fn base_of(&self, topic: u64) -> (u64, CommitBase) {
         let record = &self.records[&topic];
-        let new = || Base {
+        let new = || CommitBase {
             table: TableMetadata::new("uuid", &uri(&location(topic)), 1, "t", &topic.to_string()),
-            at: None,
+            metadata_uri: None,
             manifests: Vec::new(),
         };
         (record.version, self.versions.get(&record.metadata).cloned().unwrap_or_else(new))
@@ -311,13 +311,13 @@ impl World {
         let names = |listed: &manifest::ManifestFile| {
             let entries = self.entries(&listed.path)?;
             let has = entries.iter().any(|entry| removed.contains(&entry.file.path));
-            (has || to_merge(&base.manifests).contains(&listed.path))
+            (has || manifests_to_merge(&base.manifests).contains(&listed.path))
                 .then_some((listed.path.clone(), entries))
         };
         let merged = base.manifests.iter().filter_map(names).collect();
 
         let id = self.name();
-        let addition = Addition {
+        let addition = CommitInput {
             location: location(self.topic),
             location_uri: uri(&location(self.topic)),
             version: version + 1,
@@ -327,9 +327,14 @@ impl World {
             files,
             removed,
             offsets,
-            keep: Retention { all_ms: 0, min: 2, hourly_ms: 0, ..Retention::default() },
+            retention: SnapshotRetention {
+                all_ms: 0,
+                min_snapshots: 2,
+                hourly_ms: 0,
+                ..SnapshotRetention::default()
+            },
             merged,
-            ..Addition::default()
+            ..CommitInput::default()
         };
 
         let built = append(&base, &addition).unwrap();
@@ -340,12 +345,12 @@ impl World {
         (version, built.metadata.path)
     }
 
-    fn entries(&self, manifest: &str) -> Option<Vec<Entry>> {
+    fn entries(&self, manifest: &str) -> Option<Vec<ManifestEntry>> {
         let (_, bytes) = self.objects.get(manifest.strip_prefix(ROOT)?)?;
         manifest::read(bytes).ok()
     }
 
-    fn apply(&mut self, proposal: &Proposed) -> Answer {
+    fn apply(&mut self, proposal: &Proposed) -> CommitOutcome {
         let is_other = self.is_wrong(Wrong::OtherTopic);
         let topic = if is_other { *self.records.keys().next().unwrap() } else { proposal.topic };
         let checks = !self.is_wrong(Wrong::RetryBlindly);
@@ -355,7 +360,7 @@ impl World {
         if (record.version != proposal.base && !ignores_base)
             || (checks && !is_other && proposal.pieces.iter().any(moved))
         {
-            return Answer::Conflict;
+            return CommitOutcome::Conflict;
         }
 
         record.version += 1;
@@ -363,7 +368,7 @@ impl World {
         for piece in &proposal.pieces {
             record.offsets.insert(piece.partition, piece.to);
         }
-        Answer::Done
+        CommitOutcome::Done
     }
 
     fn run(&mut self, effect: Effect) {
@@ -389,15 +394,15 @@ impl World {
                     return;
                 }
                 let told = match (answer, self.wrong) {
-                    (Answer::Unknown, Some(Wrong::RetryBlindly)) => Answer::Conflict,
-                    (Answer::Unknown, Some(Wrong::TrustBlindly)) => Answer::Done,
-                    (Answer::Unknown, Some(Wrong::DeleteOnUnknown)) => {
+                    (CommitOutcome::Unknown, Some(Wrong::RetryBlindly)) => CommitOutcome::Conflict,
+                    (CommitOutcome::Unknown, Some(Wrong::TrustBlindly)) => CommitOutcome::Done,
+                    (CommitOutcome::Unknown, Some(Wrong::DeleteOnUnknown)) => {
                         for file in
                             proposal.pieces.iter().flat_map(|piece| self.files[&piece.partition].clone())
                         {
                             self.objects.remove(file.path.strip_prefix(ROOT).unwrap_or_default());
                         }
-                        Answer::Unknown
+                        CommitOutcome::Unknown
                     }
                     (answer, _) => answer,
                 };
@@ -415,14 +420,14 @@ impl World {
         }
     }
 
-    fn propose(&mut self, proposal: Proposed) -> Answer {
+    fn propose(&mut self, proposal: Proposed) -> CommitOutcome {
         if self.chance(5) {
             if self.chance(2) {
                 self.apply(&proposal);
             } else if self.chance(2) {
                 self.late.push(proposal);
             }
-            return Answer::Unknown;
+            return CommitOutcome::Unknown;
         }
         self.apply(&proposal)
     }
@@ -488,11 +493,11 @@ impl World {
     }
 
     /// The data files that the record's version names.
-    fn live(&self, topic: u64) -> Vec<(FileName, DataFile)> {
+    fn live(&self, topic: u64) -> Vec<(OrderedFileName, DataFile)> {
         let Some(base) = self.versions.get(&self.records[&topic].metadata) else { return Vec::new() };
         let entries = base.manifests.iter().filter_map(|listed| self.entries(&listed.path)).flatten();
-        let live = entries.filter(|entry| entry.status != Status::Deleted).map(|entry| entry.file);
-        live.filter_map(|file| Some((FileName::parse(&file.path)?, file))).collect()
+        let live = entries.filter(|entry| entry.status != EntryStatus::Deleted).map(|entry| entry.file);
+        live.filter_map(|file| Some((OrderedFileName::parse(&file.path)?, file))).collect()
     }
 
     /// Everything that the record's version and its snapshots name.
@@ -507,7 +512,7 @@ impl World {
             for listed in list.and_then(|(_, bytes)| manifest::read_list(bytes).ok()).into_iter().flatten() {
                 let entries = self.entries(&listed.path).into_iter().flatten();
                 uris.extend(
-                    entries.filter(|entry| entry.status != Status::Deleted).map(|entry| entry.file.path),
+                    entries.filter(|entry| entry.status != EntryStatus::Deleted).map(|entry| entry.file.path),
                 );
                 uris.insert(listed.path);
             }
@@ -556,10 +561,10 @@ impl World {
         live: &BTreeSet<String>,
     ) {
         let orphan_ms = if self.is_wrong(Wrong::SweepYoung) { 0 } else { ORPHAN_MS };
-        let ages = Ages { orphan_ms, former_ms: orphan_ms };
+        let ages = SweepAges { orphan_ms, former_ms: orphan_ms };
         for (path, modified_ms) in found {
-            let object = Found { path: path.clone(), bytes: 0, modified_ms };
-            if may_go(&object, self.now_ms, &ages, version)
+            let object = ListedObject { path: path.clone(), bytes: 0, modified_ms };
+            if is_removable(&object, self.now_ms, &ages, version)
                 && !live.contains(&uri(&path))
                 && !held.contains(&path)
             {
@@ -607,7 +612,7 @@ impl World {
         // As in a folder: what was never committed goes before anything is written.
         let offsets = self.records[&self.topic].offsets.clone();
         let here = location(self.topic) + "/";
-        self.objects.retain(|path, _| match FileName::parse(path) {
+        self.objects.retain(|path, _| match OrderedFileName::parse(path) {
             Some(name) if path.starts_with(&here) => {
                 offsets.get(&name.partition).is_some_and(|committed| name.end <= *committed)
             }
@@ -724,7 +729,7 @@ impl World {
                     return Err(format!("table {topic} names {path}, which is gone"));
                 }
             }
-            let foreign = |(_, file): &(FileName, DataFile)| !file.path.contains(&location(*topic));
+            let foreign = |(_, file): &(OrderedFileName, DataFile)| !file.path.contains(&location(*topic));
             if self.live(*topic).iter().any(foreign) {
                 return Err(format!("table {topic} has rows of another topic"));
             }
@@ -732,7 +737,8 @@ impl World {
         let record = &self.records[&self.topic];
         let base = self.versions.get(&record.metadata);
         let in_table = base.and_then(|base| base.table.offsets()).unwrap_or_default();
-        let summary = base.and_then(|base| parse_offsets(&base.table.current()?.summary["lipno.offsets"]));
+        let summary =
+            base.and_then(|base| parse_offsets(&base.table.current_snapshot()?.summary["lipno.offsets"]));
         if in_table != record.offsets || summary.is_some_and(|summary| summary != record.offsets) {
             return Err(format!("the table says {in_table:?}, the record {:?}", record.offsets));
         }

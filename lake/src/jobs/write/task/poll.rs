@@ -8,7 +8,7 @@ use crate::jobs::write::part::{PartitionUpload, cold_move_epoch, wait_ms};
 use crate::jobs::write::view::{has_new, view};
 use crate::table::progress::committed;
 use crate::table::record;
-use crate::table::state::held::TABLE;
+use crate::table::state::held::METADATA_PARTITION;
 use lipno_broker::replicas::Replica;
 use metadata::Image;
 use protocol::ids::{TopicId, TopicPartition};
@@ -150,7 +150,7 @@ impl WriteTask {
                 return true;
             }
 
-            self.lake.held.release(TopicPartition { topic: *topic, partition: TABLE });
+            self.lake.held.release(TopicPartition { topic: *topic, partition: METADATA_PARTITION });
             // A table that was only created is not kept while it waits for its first rows.
             has_room && table.had_rows && now_ms - table.busy_ms < KNOWN_MS + 2 * interval_ms
         });

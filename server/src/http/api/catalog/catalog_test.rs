@@ -31,7 +31,7 @@ impl Tables for Two {
             metadata_location: format!("file:///lake/lipno/{name}/metadata/1.metadata.json"),
             version: 1,
             topic: TopicId::default(),
-            rows: Rows::Records,
+            rows: TopicTableKind::Records,
         }))
     }
 

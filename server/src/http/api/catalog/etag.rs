@@ -34,7 +34,7 @@ pub fn matches(if_none_match: &str, tag: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lake::jobs::live::Rows;
+    use lake::jobs::live::TopicTableKind;
     use protocol::{Uuid, ids::TopicId};
 
     fn table(version: u64, topic: u8) -> Listed {
@@ -44,7 +44,7 @@ mod tests {
             metadata_location,
             version,
             topic: TopicId(Uuid([topic; 16])),
-            rows: Rows::Records,
+            rows: TopicTableKind::Records,
         }
     }
 

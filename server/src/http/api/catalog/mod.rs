@@ -25,7 +25,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use errors::Failure;
-use lake::jobs::live::Rows;
+use lake::jobs::live::TopicTableKind;
 use lipno_broker::limits::{self, HTTP_BODY_BYTES_MAX};
 use protocol::ids::TopicId;
 use routes::Action;
@@ -48,7 +48,7 @@ pub struct Listed {
     pub version: u64,
     /// Together never the same for two tables, even if one gets the name of the other.
     pub topic: TopicId,
-    pub rows: Rows,
+    pub rows: TopicTableKind,
 }
 
 /// Settings with a key, and the URI below which they apply.

@@ -9,7 +9,7 @@ use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
 use axum::response::Response;
-use lake::jobs::repair::{Purpose, RepairOutcome, RepairReport, RepairRequest};
+use lake::jobs::repair::{RepairOutcome, RepairPurpose, RepairReport, RepairRequest};
 use lake::service::commands;
 use lipno_broker::log_text::logged;
 use lipno_broker::security::{Kind, Op};
@@ -46,7 +46,7 @@ fn topics_named(image: &Image, name: &str, prefers_deleted: bool) -> Vec<TopicId
 
 fn check_rights(caller: &Caller, image: &Image, request: &RepairRequest) -> Result<(), ErrorCode> {
     let access = caller.access(PATH);
-    if request.purpose == Purpose::Mend {
+    if request.purpose == RepairPurpose::Mend {
         return rights::allows_table(access, Op::Alter, image, request.topic);
     }
     rights::allows_table(access, Op::Read, image, request.topic)?;
@@ -66,13 +66,13 @@ fn check_rights(caller: &Caller, image: &Image, request: &RepairRequest) -> Resu
 fn conflict(image: &Image, name: &str, topics: &[TopicId], request: &RepairRequest) -> Option<String> {
     let tables: Vec<&str> = topics.iter().filter_map(|id| Some(image.lake.get(id)?.table.as_str())).collect();
     match tables[..] {
-        [] if request.purpose == Purpose::Stray => None,
+        [] if request.purpose == RepairPurpose::Stray => None,
         [] => Some(format!("topic {name} has no table")),
         [_, _, ..] => Some(format!(
             "several deleted topics had this name. Name one of their tables: {}",
             tables.join(", ")
         )),
-        [table] if request.purpose == Purpose::Revive && image.closed.contains_key(&request.topic) => {
+        [table] if request.purpose == RepairPurpose::Revive && image.closed.contains_key(&request.topic) => {
             Some(format!(
                 "table {table} still waits for the last records of its topic. If it lacks files, first run `lipno lake repair {table}`"
             ))
@@ -87,10 +87,10 @@ fn audit(caller: &Caller, source: &str, request: &RepairRequest, done: &Result<R
         done => super::outcome(done),
     };
     let (op, mut detail) = match request.purpose {
-        Purpose::Mend => (Op::Alter, "repair the table".to_string()),
-        Purpose::Revive => (Op::Create, format!("repair: bring back {source}")),
-        Purpose::Stray => (Op::Create, format!("repair: bring back folder {}", logged(source))),
-        Purpose::LostAndFound => (Op::Create, format!("repair: bring back lost+found of {source}")),
+        RepairPurpose::Mend => (Op::Alter, "repair the table".to_string()),
+        RepairPurpose::Revive => (Op::Create, format!("repair: bring back {source}")),
+        RepairPurpose::Stray => (Op::Create, format!("repair: bring back folder {}", logged(source))),
+        RepairPurpose::LostAndFound => (Op::Create, format!("repair: bring back lost+found of {source}")),
     };
     if let Some(report) = done.as_ref().ok().filter(|report| report.missing_offsets > 0) {
         detail.push_str(&format!(", without {} offsets", report.missing_offsets));
@@ -132,10 +132,10 @@ pub async fn handle(
     };
 
     let purpose = match new_name {
-        _ if folder.is_some() => Purpose::Stray,
-        _ if is_lost_and_found => Purpose::LostAndFound,
-        None if image.topics.contains_key(&topic) => Purpose::Mend,
-        _ => Purpose::Revive,
+        _ if folder.is_some() => RepairPurpose::Stray,
+        _ if is_lost_and_found => RepairPurpose::LostAndFound,
+        None if image.topics.contains_key(&topic) => RepairPurpose::Mend,
+        _ => RepairPurpose::Revive,
     };
     let target = new_name.or(rights::topic_name(&image, topic)).unwrap_or(&name).clone();
     let request =
