@@ -7,11 +7,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use lake::service::questions;
 use lake::service::state::LakeService;
 use lipno_broker::broker::Broker;
-use lipno_broker::peer::ask::{AskError, plain, reach};
+use lipno_broker::peer::ask::{AskError, PeerAnswer, plain, reach};
 use lipno_broker::transactions::hanging;
 use protocol::ids::TopicPartition;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::sync::Arc;
 
 /// The questions that are not the lake's. Their names must differ from those, because one message carries either.
@@ -54,7 +53,7 @@ pub fn listen(broker: &Arc<Broker>, lake: &Arc<LakeService>, relayed: Relayed) {
 
 async fn serve(broker: Arc<Broker>, lake: Arc<LakeService>, relayed: Relayed, question: Bytes) -> Bytes {
     let (said, bytes) = match answer(&broker, &lake, &relayed, &question).await {
-        Ok((said, bytes)) => (Ok(said), bytes),
+        Ok(PeerAnswer { json: said, bytes }) => (Ok(said), bytes),
         Err(why) => (Err(why.to_string()), Bytes::new()),
     };
     // Read after the answer, so that whatever the answer no longer lists as held was committed in this image or before.
@@ -72,7 +71,7 @@ async fn answer(
     lake: &Arc<LakeService>,
     relayed: &Relayed,
     question: &[u8],
-) -> Result<(Value, Bytes), AskError> {
+) -> Result<PeerAnswer, AskError> {
     let of_lake = match serde_json::from_slice(question) {
         Ok((version, question)) => {
             reach(broker, version).await?;

@@ -73,6 +73,18 @@ pub struct Error {
     pub place: Option<Location>,
     /// Preparing the statement again will help, because only its columns have changed.
     pub is_stale_statement: bool,
+    /// `None` unless the catalog of a broker has given a reason, which older releases do not.
+    pub catalog_reason: Option<CatalogReason>,
+}
+
+/// Why a broker's catalog has refused a request, as its header `lipno-reason` says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CatalogReason {
+    /// The table exists, and has no live form.
+    NotLive,
+    /// The live table cannot be loaded now.
+    LiveUnavailable,
+    Other,
 }
 
 /// Returns an error with a code of `code` and a formatted message.
@@ -86,7 +98,7 @@ pub(crate) use fail;
 impl Error {
     pub fn new(code: &'static str, message: impl fmt::Display) -> Error {
         let message = message.to_string().chars().take(MESSAGE_CHARS_MAX).collect();
-        Error { code, message, hint: None, place: None, is_stale_statement: false }
+        Error { code, message, hint: None, place: None, is_stale_statement: false, catalog_reason: None }
     }
 
     pub fn unsupported(what: impl fmt::Display) -> Error {

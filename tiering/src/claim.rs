@@ -26,7 +26,7 @@ pub enum ClaimError {
     #[error("{0}")]
     Store(#[from] StoreError),
     #[error("storing {0}: {1}")]
-    Put(String, PutError),
+    Put(String, #[source] PutError),
     #[error(
         "{path} belongs to cluster {theirs}, this is cluster {ours}: choose another lake.url or lake.namespace. To get that \
          cluster back instead, run `lipno restore` with an empty data folder"

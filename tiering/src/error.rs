@@ -6,36 +6,34 @@ use crate::claim::ClaimError;
 use crate::columns::shape::ShapeError;
 use crate::import::ImportError;
 use crate::orphans::sweep::SweepError;
+use crate::reason::{Cause, Reason};
 use crate::rewrite::compact::CompactError;
 use crate::rewrite::fill::FillError;
 use crate::rewrite::retype::RetypeError;
+use crate::store::denial::Denial;
 use crate::store::{PutError, StoreError};
 use crate::verify::VerifyError;
 use crate::write::convert::ConvertError;
 use crate::write::shared::SharedFileError;
+use std::error::Error;
+use std::{fmt, io};
 use storage::LogError;
 
-/// Each text is a whole message for the log, the status or the command line.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+/// Each reason is a whole message for the log, the status or the command line.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LakeError {
     /// The store, another broker or the controller did not answer, or the outcome is unknown. Try the same again later.
-    #[error("{0}")]
-    Retry(String),
+    Retry(Reason),
     /// Another writer has changed the table meanwhile. Read its state again, and start over.
-    #[error("{0}")]
-    Conflict(String),
+    Conflict(Reason),
     /// An object is missing or cannot be decoded. Trying again does not help until somebody repairs it.
-    #[error("{0}")]
-    Damaged(String),
+    Damaged(Reason),
     /// A config, a right or the topic's state forbids this. Trying again does not help until that changes.
-    #[error("{0}")]
-    Refused(String),
+    Refused(Reason),
     /// A record does not fit the format, and `lake.bad.records=suspend` makes its partition wait. Try again later, and tell the
     /// operator.
-    #[error("{0}")]
-    Suspended(String),
+    Suspended(Reason),
     /// The broker is stopping. End the work without a report.
-    #[error("it was interrupted")]
     Stopped,
 }
 
@@ -44,29 +42,77 @@ use LakeError::{Conflict, Damaged, Refused, Retry, Stopped, Suspended};
 impl LakeError {
     /// The same kind of error, with a message that is made of this one's.
     pub fn map_text(self, text: impl FnOnce(String) -> String) -> LakeError {
+        self.map_reason(|why| why.map_text(text))
+    }
+
+    fn map_reason(self, change: impl FnOnce(Reason) -> Reason) -> LakeError {
         match self {
-            Retry(why) => Retry(text(why)),
-            Conflict(why) => Conflict(text(why)),
-            Damaged(why) => Damaged(text(why)),
-            Refused(why) => Refused(text(why)),
-            Suspended(why) => Suspended(text(why)),
+            Retry(why) => Retry(change(why)),
+            Conflict(why) => Conflict(change(why)),
+            Damaged(why) => Damaged(change(why)),
+            Refused(why) => Refused(change(why)),
+            Suspended(why) => Suspended(change(why)),
             Stopped => Stopped,
         }
     }
 
-    /// For an error of a decoder, which does not know where its bytes came from.
-    pub(crate) fn damaged(why: impl ToString) -> LakeError {
-        Damaged(why.to_string())
+    /// A `Damaged` with the message of its cause, such as a decoder's error.
+    pub fn damaged(cause: impl Into<Cause>) -> LakeError {
+        Damaged(Reason::of(cause))
     }
 
-    /// Whether the store has denied a request. Its client tells that of a listing only in its text.
+    /// A `Retry` with the message of its cause.
+    pub fn retry(cause: impl Into<Cause>) -> LakeError {
+        Retry(Reason::of(cause))
+    }
+
+    /// A `Refused` with the message of its cause.
+    pub fn refused(cause: impl Into<Cause>) -> LakeError {
+        Refused(Reason::of(cause))
+    }
+
+    /// The message, cause and facts, without the kind.
+    pub fn reason(&self) -> Reason {
+        match self {
+            Retry(why) | Conflict(why) | Damaged(why) | Refused(why) | Suspended(why) => why.clone(),
+            Stopped => "it was interrupted".into(),
+        }
+    }
+
+    /// The nearest error of type `E` in the chain of causes.
+    pub fn find_cause<E: Error + 'static>(&self) -> Option<&E> {
+        std::iter::successors(self.source(), |&cause| cause.source()).find_map(|cause| cause.downcast_ref())
+    }
+
+    /// Whether S3 has denied a request to read, list or delete.
     pub fn is_denied(&self) -> bool {
-        self.to_string().contains("403 Forbidden")
+        self.find_cause().and_then(Denial::of).is_some()
+    }
+
+    /// Whether S3 or the file system forbids this very object, and does not just reject the broker's key.
+    pub fn is_object_forbidden(&self) -> bool {
+        self.find_cause().and_then(Denial::of) == Some(Denial::Object)
+            || self.find_cause::<io::Error>().is_some_and(|e| e.kind() == io::ErrorKind::PermissionDenied)
     }
 
     /// Any error of the lake as a `LakeError` whose message begins with `place` and a colon.
-    pub fn at(place: impl std::fmt::Display, error: impl Into<LakeError>) -> LakeError {
-        error.into().map_text(|why| format!("{place}: {why}"))
+    pub fn at(place: impl fmt::Display, error: impl Into<LakeError>) -> LakeError {
+        error.into().map_reason(|why| why.at(place))
+    }
+}
+
+impl fmt::Display for LakeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.reason().fmt(f)
+    }
+}
+
+impl Error for LakeError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        match self {
+            Retry(why) | Conflict(why) | Damaged(why) | Refused(why) | Suspended(why) => why.cause(),
+            Stopped => None,
+        }
     }
 }
 
@@ -77,8 +123,8 @@ impl From<LakeError> for String {
     }
 }
 
-/// Makes an error of one kind from its message.
-type Kind = fn(String) -> LakeError;
+/// Makes an error of one kind from its reason.
+type Kind = fn(Reason) -> LakeError;
 
 fn of_store(e: &StoreError) -> Kind {
     match e {
@@ -109,19 +155,19 @@ fn of_conversion(e: &ConvertError) -> Kind {
 
 impl From<StoreError> for LakeError {
     fn from(e: StoreError) -> LakeError {
-        of_store(&e)(e.to_string())
+        of_store(&e)(Reason::of(e))
     }
 }
 
 impl From<PutError> for LakeError {
     fn from(e: PutError) -> LakeError {
-        Retry(e.to_string())
+        Retry(Reason::of(e))
     }
 }
 
 impl From<ConvertError> for LakeError {
     fn from(e: ConvertError) -> LakeError {
-        of_conversion(&e)(e.to_string())
+        of_conversion(&e)(Reason::of(e))
     }
 }
 
@@ -131,9 +177,10 @@ impl From<ClaimError> for LakeError {
             ClaimError::Store(e) => of_store(e),
             ClaimError::Put(..) => Retry,
             ClaimError::Foreign { .. } => Refused,
-            ClaimError::Missing { .. } | ClaimError::Unreadable(_) => Damaged,
+            ClaimError::Missing { .. } => |why| Damaged(why.advised()),
+            ClaimError::Unreadable(_) => Damaged,
         };
-        kind(e.to_string())
+        kind(Reason::of(e))
     }
 }
 
@@ -147,7 +194,7 @@ impl From<CompactError> for LakeError {
             CompactError::Mixed(_) | CompactError::Large(_) => Refused,
             CompactError::Stopped => |_| Stopped,
         };
-        kind(e.to_string())
+        kind(Reason::of(e))
     }
 }
 
@@ -160,7 +207,7 @@ impl From<FillError> for LakeError {
             FillError::Parquet(..) | FillError::Arrow(..) => Damaged,
             FillError::Stopped => |_| Stopped,
         };
-        kind(e.to_string())
+        kind(Reason::of(e))
     }
 }
 
@@ -173,7 +220,7 @@ impl From<RetypeError> for LakeError {
             RetypeError::Gone(_) => Conflict,
             RetypeError::Parquet(..) | RetypeError::Arrow(..) => Damaged,
         };
-        kind(e.to_string())
+        kind(Reason::of(e))
     }
 }
 
@@ -184,7 +231,7 @@ impl From<SharedFileError> for LakeError {
             SharedFileError::Gone(_) => Conflict,
             SharedFileError::Parquet(..) | SharedFileError::Ranges(_) => Damaged,
         };
-        kind(e.to_string())
+        kind(Reason::of(e))
     }
 }
 
@@ -194,7 +241,7 @@ impl From<ImportError> for LakeError {
             ImportError::Store(e) => of_store(e),
             ImportError::Gone(_) | ImportError::Parquet(..) => Damaged,
         };
-        kind(e.to_string())
+        kind(Reason::of(e))
     }
 }
 
@@ -205,7 +252,7 @@ impl From<SweepError> for LakeError {
             SweepError::Unreadable(..) => Damaged,
             SweepError::Stopped => |_| Stopped,
         };
-        kind(e.to_string())
+        kind(Reason::of(e))
     }
 }
 
@@ -217,6 +264,6 @@ impl From<VerifyError> for LakeError {
             VerifyError::Arranged(e) => return e.clone(),
             VerifyError::LogEnds { .. } | VerifyError::Stopped => Retry,
         };
-        kind(e.to_string())
+        kind(Reason::of(e))
     }
 }

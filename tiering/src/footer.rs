@@ -6,12 +6,13 @@
 //!
 //! Written by the conversion, kept by merges, read by `verify` and by the code that adds columns to a file.
 
-use crate::LakeError;
 use crate::columns::{
     Column, Columns, CsvFormat, CsvHeaderError, FIRST_ID, Format, Framing, RecordDecoder, ValueFormat,
 };
 use crate::iceberg::manifest::DataFile;
+use crate::reason::Cause;
 use crate::store::Store;
+use crate::{LakeError, Reason};
 use object_store::ObjectStoreExt;
 use object_store::path::Path as ObjectPath;
 use parquet::basic::ConvertedType;
@@ -306,11 +307,11 @@ pub async fn framing_of(store: &Store, file: &DataFile) -> Result<Framing, LakeE
 
 /// Reads the footer of a stored file; `None` if the file is missing or damaged.
 async fn read_footer(store: &Store, file: &DataFile) -> Result<Option<ParquetMetaData>, LakeError> {
-    let failed = |e: &dyn std::fmt::Display| LakeError::Retry(format!("reading {}: {e}", file.path));
+    let failed = |e: Cause| LakeError::Retry(Reason::of(e).at(format!("reading {}", file.path)));
     let Some(path) = store.path_of(&file.path) else { return Ok(None) };
     let Ok(path) = ObjectPath::parse(path) else { return Ok(None) };
     let Ok(size) = u64::try_from(file.bytes) else { return Ok(None) };
-    let objects = store.reader().await.map_err(|e| failed(&e))?;
+    let objects = store.reader().await.map_err(|e| failed(e.into()))?;
 
     // The first read guesses the footer's size. If that was too little, it has shown how much the second one needs.
     let mut reader = ParquetMetaDataReader::new();
@@ -321,7 +322,7 @@ async fn read_footer(store: &Store, file: &DataFile) -> Result<Option<ParquetMet
             Err(e) => {
                 let has_other_size = objects.head(&path).await.is_ok_and(|object| object.size != size);
                 let is_missing = matches!(e, object_store::Error::NotFound { .. });
-                return if has_other_size || is_missing { Ok(None) } else { Err(failed(&e)) };
+                return if has_other_size || is_missing { Ok(None) } else { Err(failed(e.into())) };
             }
         };
 

@@ -24,7 +24,7 @@ pub enum ImportError {
     #[error("{0} is gone")]
     Gone(String),
     #[error("{0}: {1}")]
-    Parquet(String, ParquetError),
+    Parquet(String, #[source] ParquetError),
 }
 
 /// The files below `location` whose offsets are all below their partition's next one.

@@ -23,6 +23,7 @@ pub mod layout;
 pub mod orphans;
 pub mod pool;
 pub mod read;
+mod reason;
 pub mod repair;
 pub mod rewrite;
 mod row_error;
@@ -32,3 +33,5 @@ pub mod verify;
 pub mod write;
 
 pub use error::LakeError;
+pub use reason::Reason;
+pub use row_error::RowReason;

@@ -7,6 +7,7 @@
 //! Called by the crate `lake` to commit, maintain, describe and verify tables.
 
 use crate::LakeError::{self, Conflict, Damaged, Refused};
+use crate::Reason;
 use crate::iceberg::expire::ChainCut;
 use crate::iceberg::manifest::{self, DataFile, EntryStatus, ManifestEntry, ManifestFile};
 use crate::iceberg::metadata::{OFFSETS, Snapshot, TableMetadata};
@@ -23,15 +24,15 @@ pub const METADATA_BYTES_MAX: u64 = 64 << 20;
 pub async fn fetch(store: &Store, uri: &str) -> Result<bytes::Bytes, LakeError> {
     let path = store
         .path_of(uri)
-        .ok_or_else(|| Refused(format!("{uri} is not in the lake, which is at {}", store.uri(""))))?;
+        .ok_or_else(|| Refused(format!("{uri} is not in the lake, which is at {}", store.uri("")).into()))?;
     let found = store.get(&path, METADATA_BYTES_MAX).await?;
-    found.ok_or_else(|| Damaged(format!("{uri} is missing")))
+    found.ok_or_else(|| Damaged(format!("{uri} is missing").into()))
 }
 
 /// Reads a snapshot's manifest list.
 pub async fn manifests(store: &Store, snapshot: &Snapshot) -> Result<Vec<ManifestFile>, LakeError> {
     let bytes = fetch(store, &snapshot.manifest_list).await?;
-    manifest::read_list(&bytes).map_err(|e| Damaged(format!("{}: {e}", snapshot.manifest_list)))
+    manifest::read_list(&bytes).map_err(|e| Damaged(Reason::of(e).at(&snapshot.manifest_list)))
 }
 
 /// Manifests that are read at once.
@@ -44,7 +45,7 @@ pub async fn entries(
 ) -> Result<BTreeMap<String, Vec<ManifestEntry>>, LakeError> {
     let read_manifest = async |uri: String| -> Result<(String, Vec<ManifestEntry>), LakeError> {
         let bytes = fetch(store, &uri).await?;
-        let entries = manifest::read(&bytes).map_err(|e| Damaged(format!("{uri}: {e}")))?;
+        let entries = manifest::read(&bytes).map_err(|e| Damaged(Reason::of(e).at(&uri)))?;
         Ok((uri, entries))
     };
     stream::iter(uris).map(read_manifest).buffered(CONCURRENT_READS).try_collect().await
@@ -63,7 +64,7 @@ pub async fn live_files(store: &Store, snapshot: &Snapshot) -> Result<Vec<DataFi
 /// The offset properties in a snapshot's manifest list or summary, as text by key.
 pub async fn offsets(store: &Store, snapshot: &Snapshot) -> Result<BTreeMap<String, String>, LakeError> {
     let list = fetch(store, &snapshot.manifest_list).await?;
-    offsets_of(&list, snapshot).map_err(|e| Damaged(format!("{}: {e}", snapshot.manifest_list)))
+    offsets_of(&list, snapshot).map_err(|e| Damaged(Reason::of(e).at(&snapshot.manifest_list)))
 }
 
 /// A data file's name without its random part, which changes when the file gets more columns.

@@ -47,11 +47,6 @@ pub struct RowReason {
     pub text: String,
 }
 
-/// Converts the pairs of `Decoded::problems`.
-pub fn from_problems(problems: Vec<(usize, String)>) -> Vec<RowReason> {
-    problems.into_iter().map(|(row, text)| RowReason { row, text }).collect()
-}
-
 /// A reason about the column or the key named `subject`.
 pub fn of_subject(subject: &str, why: &str) -> String {
     format!("{subject}{SUBJECT_END}{why}")

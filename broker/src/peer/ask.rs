@@ -45,7 +45,7 @@ impl AskError {
 /// The lake tries again in each case: by then the other broker's state may have changed, or another broker is asked.
 impl From<AskError> for LakeError {
     fn from(e: AskError) -> LakeError {
-        LakeError::Retry(e.to_string())
+        LakeError::retry(e)
     }
 }
 
@@ -97,7 +97,14 @@ pub async fn one<T: DeserializeOwned>(
     with_bytes(broker, to, question, wait).await.map(|(said, _)| said)
 }
 
+/// What a broker answers to another one's question.
+pub struct PeerAnswer {
+    pub json: Value,
+    /// Sent as they are behind the JSON, such as batches of a log.
+    pub bytes: Bytes,
+}
+
 /// An answer without bytes.
-pub fn plain(said: impl Serialize) -> Result<(Value, Bytes), AskError> {
-    Ok((serde_json::to_value(said).map_err(AskError::refused)?, Bytes::new()))
+pub fn plain(said: impl Serialize) -> Result<PeerAnswer, AskError> {
+    Ok(PeerAnswer { json: serde_json::to_value(said).map_err(AskError::refused)?, bytes: Bytes::new() })
 }

@@ -7,13 +7,12 @@
 //! Spawned by the server's `run`.
 
 use crate::broker::Broker;
-use crate::peer::ask::{self, AskError, SOON, plain};
+use crate::peer::ask::{self, AskError, PeerAnswer, SOON, plain};
 use crate::replicas::{Replica, named};
 use crate::request::old_metadata::is_old;
 use crate::security::audit::{Event, Kind, Outcome};
 use crate::topics::TRANSACTIONS_TOPIC;
 use crate::transactions::{self, MOVES_EPOCH, Part, TxnFilter, TxnState, markers};
-use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use protocol::ids::BrokerId;
@@ -21,7 +20,6 @@ use rules::partition::producer::ProducerView;
 use rules::transaction::hanging::{Hanging, Known, Open, Verdict, is_covered};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,7 +127,7 @@ pub async fn run(broker: Arc<Broker>, found: Found) {
 
 async fn ask<T: DeserializeOwned>(broker: &Broker, to: BrokerId, question: Question) -> Result<T, AskError> {
     if to == broker.me {
-        return serde_json::from_value(answer(broker, question).await?.0)
+        return serde_json::from_value(answer(broker, question).await?.json)
             .map_err(|e| AskError::Unreadable(e.to_string()));
     }
     if broker.metadata.image().level < metadata::MOVES_LEVEL {
@@ -242,7 +240,7 @@ async fn about(broker: &Broker, asked: &[(i64, Part)]) -> Result<Told, protocol:
     })
 }
 
-pub async fn answer(broker: &Broker, question: Question) -> Result<(Value, Bytes), AskError> {
+pub async fn answer(broker: &Broker, question: Question) -> Result<PeerAnswer, AskError> {
     match question {
         Question::About(asked) => plain(about(broker, &asked).await.map_err(AskError::refused)?),
         Question::Fence(id, producer_id, epoch) => {

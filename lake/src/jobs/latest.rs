@@ -35,8 +35,8 @@ use tiering::latest::run::{self, StateAfterRun, StateBeforeRun};
 use tiering::latest::{ChangeSource, PROPERTY, StateCheckpoint};
 use tiering::layout::{self, OrderedFileName};
 use tiering::pool::{JobPool, StopFlag};
-use tiering::read;
 use tiering::store::Store;
+use tiering::{Reason, read};
 
 /// The wait after a failure, or while half of a changed key waits for the other.
 const AGAIN_MS: i64 = 2_000;
@@ -87,7 +87,8 @@ pub struct StateTableStatus {
 pub(crate) async fn status(
     broker: &Broker,
     store: &Store,
-    (topic, table): (TopicId, &LakeTable),
+    topic: TopicId,
+    table: &LakeTable,
     latest: &LakeLatest,
 ) -> Result<StateTableStatus, LakeError> {
     let metadata = record::metadata(store, &latest_as_table(latest)).await?;
@@ -372,7 +373,7 @@ fn source<'a>(
         store,
         files,
         offsets: table.offsets.clone(),
-        rest_id: columns.rest().map(|(_, column)| column.id),
+        rest_id: columns.rest().map(|column| column.id),
         format: config.lake_format.clone(),
         has_columns: columns.has_values(),
         registry: Some(schemas::of_topic(broker, lake, topic)),
@@ -499,7 +500,7 @@ async fn commit_next(
     lake.held.mark_proposed(held.names());
     let answer = role::propose(broker, lake, term, command).await.map(|answer| answer.outcome);
     // An earlier copy of the command may have been accepted. The next run sees that.
-    record::accepted(answer).map_err(|why| LakeError::Conflict(why.to_string()))?;
+    record::accepted(answer).map_err(|why| LakeError::Conflict(Reason::of(why)))?;
 
     // With saves, a version is copied once it is saved.
     if !broker.metadata.image().saves.is_on {
@@ -520,10 +521,9 @@ async fn next_snapshot(
     after: StateAfterRun,
 ) -> Result<CommitInput, LakeError> {
     let live_paths = BTreeSet::from_iter(after.saved.paths(&next.location));
-    base.table.properties.insert(
-        PROPERTY.into(),
-        serde_json::to_string(&after.saved).map_err(|e| LakeError::Damaged(e.to_string()))?,
-    );
+    base.table
+        .properties
+        .insert(PROPERTY.into(), serde_json::to_string(&after.saved).map_err(LakeError::damaged)?);
 
     let keep = broker.topics.by_id(topic).map(|topic| topic.config.load().lake_snapshots).unwrap_or_default();
     let removed: BTreeSet<_> = previous

@@ -203,8 +203,10 @@ impl Sweeper<'_> {
             files,
             held,
             self.current(location),
-            (now_ms, &self.ages),
-            (seen, self.stop),
+            now_ms,
+            &self.ages,
+            seen,
+            self.stop,
         )
         .await?)
     }

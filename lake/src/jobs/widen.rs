@@ -11,7 +11,7 @@
 //! Called before rows are committed, and by the maintenance task.
 
 use crate::table::columns::{self, format_of};
-use crate::table::fill::{COLUMN_WIDENED, ColumnFiller, is_due, is_ours, to_fill};
+use crate::table::fill::{COLUMN_WIDENED, ColumnFiller, FillAttempt, is_due, is_ours, to_fill};
 use crate::table::job::{FileReplacement, TableJob};
 use crate::table::lake::Lake;
 use crate::table::removal::unproposed::JobFiles;
@@ -26,10 +26,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Retry, Stopped};
+use tiering::columns::shape::KnownColumns;
 use tiering::columns::{ColumnSource, ObservedValues, version_1_repairs};
 use tiering::iceberg::manifest::DataFile;
 use tiering::pool::{JobPool, StopFlag};
-use tiering::rewrite::fill::FillError;
+use tiering::rewrite::fill::{FillError, FillOutput};
 
 /// The largest table, in bytes of data files, in which new rows wait for the older files to be filled.
 pub const WAIT_BYTES: i64 = 4 << 30;
@@ -79,7 +80,7 @@ pub async fn before_rows(
             FillAnswer::Done => return Ok(record().is_some_and(|table| is_due(&table))),
             FillAnswer::Busy => {}
             FillAnswer::Elsewhere => return Err(Conflict(COLUMN_WIDENED.into())),
-            FillAnswer::Failed(why) => return Err(Retry(why)),
+            FillAnswer::Failed(why) => return Err(Retry(why.into())),
         }
     }
 }
@@ -152,7 +153,7 @@ pub async fn fill_on_pool(
 /// Adds the columns that a table of format version 1 needs to be complete. Each is proposed only once.
 pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<(), LakeError> {
     let source = shaper::TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
-    let (columns, passed) = source.columns();
+    let KnownColumns { columns, passed } = source.columns();
     if version_1_repairs(&columns, |_| false).is_empty() && version_1_repairs(&columns, |_| true).is_empty() {
         return Ok(());
     }
@@ -199,9 +200,6 @@ struct FillSetbacks {
     unreadable: BTreeSet<String>,
     retries: usize,
 }
-
-/// An older file, with its replacement and the values that did not fit, or with why it got none.
-type FileResult<'a> = (&'a DataFile, Result<(DataFile, ObservedValues), FillError>);
 
 /// The filled files of one commit.
 #[derive(Default)]
@@ -250,7 +248,7 @@ async fn fill_table(job: &TableJob<'_>) -> Result<usize, LakeError> {
             collect_filled(job, &image, table, results, &mut setbacks).await?;
 
         // If older values do not fit, add a wider column and fill again, so that no reader sees a column without them.
-        if columns::widen(job.broker, &job.store, job.topic, (&all_columns, &unfit)).await? {
+        if columns::widen(job.broker, &job.store, job.topic, &all_columns, &unfit).await? {
             continue;
         }
 
@@ -278,13 +276,13 @@ async fn collect_filled(
     job: &TableJob<'_>,
     image: &Image,
     table: &LakeTable,
-    mut results: BoxStream<'_, FileResult<'_>>,
+    mut results: BoxStream<'_, FillAttempt<'_>>,
     setbacks: &mut FillSetbacks,
 ) -> Result<FilledBatch, LakeError> {
     let mut batch = FilledBatch::default();
-    while let Some((file, result)) = results.next().await {
+    while let Some(FillAttempt { file, result }) = results.next().await {
         match result {
-            Ok((replacement, unfit)) => {
+            Ok(FillOutput { file: replacement, unfit }) => {
                 batch.unfit.add(unfit);
                 batch.change.add.push(replacement);
                 batch.change.remove.insert(file.path.clone());
@@ -296,7 +294,7 @@ async fn collect_filled(
                 let why =
                     format!("table {}: a file cannot get the columns that it lacks: {error}", table.table);
                 job.broker.metrics.lake.failed(&why);
-                job.lake.failures.keep(image, job.topic, &why);
+                job.lake.failures.keep(image, job.topic, why);
                 setbacks.unreadable.insert(file.path.clone());
             }
             Err(error) => return Err(error.into()),

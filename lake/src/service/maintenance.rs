@@ -307,7 +307,7 @@ async fn fill_older_files(broker: Arc<Broker>, service: Arc<LakeService>, topic:
         && why != Stopped
         && role::is_in_charge(&broker, topic, term)
     {
-        service.shared.failed(&broker, topic, &format!("adding columns to its older files: {why}"));
+        service.shared.failed(&broker, topic, why.reason().at("adding columns to its older files"));
     }
 }
 
@@ -360,7 +360,7 @@ async fn sweep_and_merge(
     door::note_fork(broker, lake, topic).await?;
 
     let published = |location: &str, ages: &SweepAges| {
-        publish::files_to_keep(broker, &service.outers, (topic, location), ages)
+        publish::files_to_keep(broker, &service.outers, topic, location, ages)
     };
     let swept = match sweep::table(broker, lake, &service.sweeps, &published, topic, location, stop).await {
         Ok(swept) => swept,

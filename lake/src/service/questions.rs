@@ -1,6 +1,6 @@
 //! Hands each question of another broker to the part of the lake that answers it.
 //!
-//! Invariant: the lower floors send their own enums, whose variants have the same JSON as those of `Question`.
+//! Invariant: the lower floors send their own enums, whose variants have the same JSON as those of `LakeQuestion`.
 
 use crate::jobs::publish::agreement;
 use crate::jobs::{cold, live, saves, widen};
@@ -9,13 +9,11 @@ use crate::service::state::LakeService;
 use crate::service::status::lags;
 use crate::table::logs;
 use crate::table::peers::{PeerHeldFiles, writers};
-use bytes::Bytes;
 use lipno_broker::broker::Broker;
 use lipno_broker::lake::final_commit;
-use lipno_broker::peer::ask::{AskError, plain};
+use lipno_broker::peer::ask::{AskError, PeerAnswer, plain};
 use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +22,7 @@ use std::time::Duration;
 pub enum LakeQuestion {
     /// Answered with `sharing::SharingConfig`.
     Configured,
-    /// Answered with `agreement::Configured`.
+    /// Answered with `agreement::PublishSettings`.
     Publishing,
     /// Answered with `bool`: whether the asked broker finds this object in its lake.
     Sees { path: String },
@@ -32,19 +30,19 @@ pub enum LakeQuestion {
     Held { topic: TopicId },
     /// Answered with a `lags::TableLag` for each entry.
     Lags(Vec<lags::LagRequest>),
-    /// Answered with the type that the `logs::Question` names.
+    /// Answered with the type that the `logs::LogQuestion` names.
     Log(TopicId, logs::LogQuestion),
-    /// Answered with `widen::Filled`, from the table's owner.
+    /// Answered with `widen::FillAnswer`, from the table's owner.
     Fill { topic: TopicId },
     /// Answered with `()`. Begins, renews or ends a pause of the table's commits of rows.
     Pause { topic: TopicId, id: u64, is_over: bool },
     /// Answered with `i64`: the number of records that are still not in the table.
     LastRows { topic: TopicId, patience_ms: u64 },
-    /// Answered with the type that the `live::writer::Question` names.
+    /// Answered with the type that the `live::writer::LiveQuestion` names.
     Live(TopicId, live::writer::LiveQuestion),
     /// Answered with the type that the `cold::reads::ReadQuestion` names.
     Cold(cold::reads::ReadQuestion),
-    /// Answered with the type that the `saves::gather::Question` names.
+    /// Answered with the type that the `saves::gather::GatherQuestion` names.
     Saves(saves::gather::GatherQuestion),
     /// Answered with `()`.
     Stop(saves::last::StopQuestion),
@@ -72,7 +70,7 @@ pub async fn answer(
     broker: &Arc<Broker>,
     service: &Arc<LakeService>,
     question: LakeQuestion,
-) -> Result<(Value, Bytes), AskError> {
+) -> Result<PeerAnswer, AskError> {
     match question {
         LakeQuestion::Configured => plain(sharing::SharingConfig::of(broker, &service.shared)),
         LakeQuestion::Publishing => plain(agreement::PublishSettings::of(broker)),

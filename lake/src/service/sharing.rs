@@ -276,10 +276,10 @@ pub async fn sees(broker: &Broker, lake: &Lake, path: &str) -> Result<bool, Lake
     let image = broker.metadata.image();
     let shared = image.shared_lake.as_ref().ok_or_else(|| Refused("the lake is not shared".into()))?;
     if let Some(why) = SharingConfig::of(broker, lake).mismatch(&shared.uri) {
-        return Err(Refused(why));
+        return Err(Refused(why.into()));
     }
     if !path.starts_with(&format!("{}/{PROOF}", shared.namespace)) {
-        return Err(Refused(format!("{path} is not the name of a proof")));
+        return Err(Refused(format!("{path} is not the name of a proof").into()));
     }
     Ok(lake.store()?.get(path, 1).await?.is_some())
 }

@@ -14,6 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Refused, Retry};
+use tiering::Reason;
 use tiering::store::StoreError;
 
 /// How long startup waits for a store that may be unreachable.
@@ -90,7 +91,7 @@ async fn check_store_and_clean(broker: &Broker, service: &LakeService) -> Result
     for (topic, table) in image.lake.iter() {
         // A table that cannot be cleaned now is cleaned before the first write into it.
         if let Err(e) = clean(broker, lake, &image, *topic, table).await {
-            lake.failed(broker, *topic, &format!("looking for files that were never committed failed: {e}"));
+            lake.failed(broker, *topic, e.reason().at("looking for files that were never committed failed"));
         }
     }
     Ok(())
@@ -143,7 +144,7 @@ async fn probe_bucket(broker: &Broker, service: &LakeService) -> Result<(), Lake
 
     let probed = match tokio::time::timeout(PROBE_TIMEOUT, lake.probe(&store, &lake.namespace)).await {
         Ok(Err(e @ (StoreError::NoConditionalPut(_) | StoreError::Url(..)))) => {
-            return Err(Refused(format!("lake.url: {e}")));
+            return Err(Refused(Reason::of(e).at("lake.url")));
         }
         Ok(probed) => probed.map_err(|e| LakeError::at("lake.url", e)),
         Err(_) => Err(Retry("lake.url: the store does not answer".into())),

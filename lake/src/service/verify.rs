@@ -29,9 +29,9 @@ use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
 use tiering::columns::Format;
 use tiering::iceberg::manifest::DataFile;
 use tiering::layout::OrderedFileName;
-use tiering::read;
 use tiering::store::Store;
 use tiering::verify::{ArrangedFiles, SharedFiles, VerifyLog, VerifyReport, VerifyScope, verify};
+use tiering::{Reason, read};
 
 /// The verdict on a table.
 #[derive(Clone, Debug, Serialize)]
@@ -64,8 +64,10 @@ struct TableView {
 
 async fn load_view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<TableView, LakeError> {
     let image = broker.metadata.image();
-    let table =
-        image.lake.get(&topic.id).ok_or_else(|| Refused(format!("topic {} has no table", topic.name)))?;
+    let table = image
+        .lake
+        .get(&topic.id)
+        .ok_or_else(|| Refused(format!("topic {} has no table", topic.name).into()))?;
 
     let mut starts = BTreeMap::new();
     let mut files = Vec::new();
@@ -120,7 +122,7 @@ async fn prove_on_stable_version<V, R>(
         }
         *seen = load().await?;
     }
-    Err(Conflict(format!("the table changed during each of {TRIES} comparisons; try again later")))
+    Err(Conflict(format!("the table changed during each of {TRIES} comparisons; try again later").into()))
 }
 
 fn is_current(broker: &Broker, topic: &TopicEntry, seen: &TableView) -> bool {
@@ -146,12 +148,13 @@ pub async fn prove(
     if !broker.metadata.image().lake.contains_key(&topic.id) {
         let why = obstacle(broker, service, topic).await.or_else(|| service.shared.trouble());
         if let Some(why) = why {
-            return Err(Refused(format!("topic {} has no table: {why}", topic.name)));
+            return Err(Refused(format!("topic {} has no table: {why}", topic.name).into()));
         }
     }
 
-    let unread =
-        |why| Retry(format!("the table of topic {} cannot be compared with its log: {why}", topic.name));
+    let unread = |why| {
+        Retry(format!("the table of topic {} cannot be compared with its log: {why}", topic.name).into())
+    };
     let logs = logs::all(broker, &service.shared, topic).await.map_err(unread)?;
     let store = service.shared.store()?;
     let mut seen =
@@ -192,9 +195,9 @@ pub async fn prove(
     }
 
     if let Some(other) = seen.files.keys().find(|partition| !topic.has(**partition)) {
-        return Err(Damaged(format!(
-            "the table has files of partition {other}, which the topic does not have"
-        )));
+        return Err(Damaged(
+            format!("the table has files of partition {other}, which the topic does not have").into(),
+        ));
     }
 
     let lag = |(log, report): (&SourceLog, &VerifyReport)| {
@@ -207,7 +210,10 @@ pub async fn prove(
         door::note_fork(broker, &service.shared, topic.id).await?;
         let trusted = broker.metadata.propose(Command::TrustLakeTable { topic: topic.id }).await;
         trusted.map_err(|e| {
-            Retry(format!("the table equals its log, but that could not be noted: {e}. Run it again"))
+            Retry(Reason::new(
+                format!("the table equals its log, but that could not be noted: {e}. Run it again"),
+                e,
+            ))
         })?;
     }
 
@@ -334,7 +340,7 @@ fn by_partition(store: &Store, files: Vec<DataFile>) -> Result<FilesByPartition,
     let mut grouped = FilesByPartition::new();
     for file in files {
         let name = file_name(store, &file)
-            .ok_or_else(|| Damaged(format!("{} is not the name of a file of this lake", file.path)))?;
+            .ok_or_else(|| Damaged(format!("{} is not the name of a file of this lake", file.path).into()))?;
         grouped.entry(name.partition).or_default().push(file);
     }
     Ok(grouped)

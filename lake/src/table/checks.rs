@@ -12,6 +12,7 @@ use tiering::iceberg::manifest::DataFile;
 use tiering::layout::ArrangedFileName;
 use tiering::pool::StopFlag;
 use tiering::store::Store;
+use tiering::write::rows::EpochStart;
 
 /// Files that no table has yet.
 pub(crate) struct UncommittedFiles<'a> {
@@ -42,7 +43,7 @@ impl<'a> UncommittedFiles<'a> {
         offsets: Range<i64>,
         read: ReadLog<'_>,
         stop: &StopFlag,
-    ) -> Result<Vec<(i32, i64)>, LakeError> {
+    ) -> Result<Vec<EpochStart>, LakeError> {
         let pieces = self.pieces(partition).await?;
         let log = ComparedLog { offsets, read, has_lost: false };
         cold::prove(self.store, &self.files, &pieces, log, stop)

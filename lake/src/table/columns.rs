@@ -16,6 +16,7 @@ use protocol::ids::TopicId;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Refused, Retry};
+use tiering::Reason;
 use tiering::columns::declare::{DeclaringTable, declared_columns};
 use tiering::columns::{
     Column, ColumnKind, ColumnRole, Columns, ColumnsChange, DecimalMark, EpochUnit, Format, Nesting,
@@ -157,9 +158,9 @@ pub(crate) async fn raise(broker: &Broker, level: u32) -> Result<(), LakeError> 
 
     match broker.metadata.propose(Command::RaiseLevel { level }).await {
         // An older broker has just joined, so the next attempt gets another format.
-        Ok(Outcome::Refused(e)) => Err(Conflict(e.to_string())),
+        Ok(Outcome::Refused(e)) => Err(Conflict(Reason::of(e))),
         Ok(_) => Ok(()),
-        Err(e) => Err(Retry(e.to_string())),
+        Err(e) => Err(Retry(Reason::of(e))),
     }
 }
 
@@ -210,7 +211,7 @@ pub(super) async fn add(
     passed: &PassedPaths,
 ) -> Result<(), LakeError> {
     let image = broker.metadata.image();
-    let table = image.lake.get(&topic).ok_or_else(|| Refused(Refusal::UnknownTopic.to_string()))?;
+    let table = image.lake.get(&topic).ok_or_else(|| Refused(Reason::of(Refusal::UnknownTopic)))?;
     if table.columns.len() != have {
         return Ok(());
     }
@@ -242,7 +243,7 @@ pub(super) async fn add(
         Ok(Outcome::Refused(
             Refusal::LakeColumns { .. } | Refusal::LakePassed | Refusal::LakePartitionColumn,
         )) => Ok(()),
-        Ok(Outcome::Refused(e)) => Err(Refused(e.to_string())),
+        Ok(Outcome::Refused(e)) => Err(Refused(Reason::of(e))),
         Ok(_) => {
             if !names.is_empty() {
                 let table = name_of(&broker.metadata.image(), topic);
@@ -250,7 +251,7 @@ pub(super) async fn add(
             }
             Ok(())
         }
-        Err(e) => Err(Retry(e.to_string())),
+        Err(e) => Err(Retry(Reason::of(e))),
     }
 }
 
@@ -329,7 +330,8 @@ pub async fn widen(
     broker: &Broker,
     store: &Store,
     topic: TopicId,
-    (had, unfit): (&Columns, &ObservedValues),
+    had: &Columns,
+    unfit: &ObservedValues,
 ) -> Result<bool, LakeError> {
     if declare(broker, topic, had, unfit).await? {
         return Ok(true);

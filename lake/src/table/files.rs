@@ -35,7 +35,7 @@ pub(crate) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<NamedF
 /// A file with its parsed name; `None` if that does not parse.
 pub(crate) fn named_one(store: &Store, file: DataFile) -> Option<NamedFile> {
     let path = store.path_of(&file.path)?;
-    Some((OrderedFileName::parse(&path)?, file))
+    Some(NamedFile { name: OrderedFileName::parse(&path)?, file })
 }
 
 /// The ordered files of the version that the record names, with those of its `<table>_log`.
@@ -51,6 +51,6 @@ pub fn index_of(
     files: &[DataFile],
     before: Option<&ColdIndex>,
 ) -> ColdIndex {
-    let rest_column = columns::of_table(table).rest().map(|(_, rest)| rest.id);
+    let rest_column = columns::of_table(table).rest().map(|rest| rest.id);
     ColdIndex::of(store, files, rest_column, before)
 }

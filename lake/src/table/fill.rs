@@ -14,13 +14,13 @@ use metadata::LakeTable;
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tiering::LakeError::{self, Conflict, Retry};
+use tiering::LakeError::{self, Conflict};
 use tiering::columns::learn::TopicSchemaSource;
 use tiering::columns::{Column, Columns, Format, ObservedValues};
 use tiering::iceberg::manifest::DataFile;
 use tiering::layout;
 use tiering::pool::StopFlag;
-use tiering::rewrite::fill::{FillError, FillTarget, fill};
+use tiering::rewrite::fill::{FillError, FillOutput, FillTarget, fill};
 use tiering::store::Store;
 use tiering::write::convert::AttemptedPaths;
 
@@ -87,6 +87,12 @@ fn groups(mut files: &[DataFile]) -> impl Iterator<Item = &[DataFile]> {
     })
 }
 
+/// An older file, with its successor or with why it got none.
+pub(crate) struct FillAttempt<'a> {
+    pub file: &'a DataFile,
+    pub result: Result<FillOutput, FillError>,
+}
+
 /// What storing filled files takes.
 pub(crate) struct ColumnFiller<'a> {
     pub broker: &'a Broker,
@@ -103,9 +109,10 @@ impl ColumnFiller<'_> {
         files: &'a [DataFile],
         columns: &'a Columns,
         format: &'a Format,
-    ) -> BoxStream<'a, (&'a DataFile, Result<(DataFile, ObservedValues), FillError>)> {
-        let fill_one =
-            move |file: &'a DataFile| async move { (file, self.fill_file(file, columns, format).await) };
+    ) -> BoxStream<'a, FillAttempt<'a>> {
+        let fill_one = move |file: &'a DataFile| async move {
+            FillAttempt { file, result: self.fill_file(file, columns, format).await }
+        };
 
         // The files of a group are filled concurrently, and the groups one after the other.
         let groups: Vec<_> = groups(files).map(|group| join_all(group.iter().map(fill_one))).collect();
@@ -117,7 +124,7 @@ impl ColumnFiller<'_> {
         file: &DataFile,
         columns: &Columns,
         format: &Format,
-    ) -> Result<(DataFile, ObservedValues), FillError> {
+    ) -> Result<FillOutput, FillError> {
         let old_path = self.store.path_of(&file.path);
         let new_path =
             old_path.and_then(|path| layout::successor(&path, random(self.broker))).unwrap_or_default();
@@ -134,7 +141,8 @@ impl ColumnFiller<'_> {
 
 /// Fills files that are about to be committed with the columns that were added while they were written.
 pub async fn complete(
-    (broker, lake): (&Arc<Broker>, &Arc<Lake>),
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
     store: &Arc<Store>,
     topic: TopicId,
     table: &LakeTable,
@@ -163,13 +171,13 @@ pub async fn complete(
         stop: &StopFlag::default(),
     };
     let mut filled = filler.fill(&due, &columns, &format);
-    while let Some((file, result)) = filled.next().await {
-        let (successor, unfit_values) = result.map_err(|e| Retry(e.to_string()))?;
+    while let Some(FillAttempt { file, result }) = filled.next().await {
+        let FillOutput { file: successor, unfit: unfit_values } = result.map_err(LakeError::retry)?;
         unfit.add(unfit_values);
         successors.insert(&file.path, successor);
     }
 
-    if columns::widen(broker, store, topic, (&columns, &unfit)).await? {
+    if columns::widen(broker, store, topic, &columns, &unfit).await? {
         return Err(Conflict(COLUMN_WIDENED.into()));
     }
     Ok(files.into_iter().map(|file| successors.remove(&file.path).unwrap_or(file)).collect())

@@ -157,7 +157,8 @@ impl TableJob<'_> {
             let answer = propose(
                 self.broker,
                 self.lake,
-                (self.topic, self.term),
+                self.topic,
+                self.term,
                 base,
                 metadata.clone(),
                 Vec::new(),
@@ -180,8 +181,16 @@ impl TableJob<'_> {
             }
 
             if let Some(record) = record.filter(|record| record.metadata == metadata) {
-                let table = (self.topic, &**record);
-                version_hint::publish(self.broker, self.lake, &self.store, table, bytes, dead_letters).await;
+                version_hint::publish(
+                    self.broker,
+                    self.lake,
+                    &self.store,
+                    self.topic,
+                    record,
+                    bytes,
+                    dead_letters,
+                )
+                .await;
             }
             if let Some(record) = record
                 && !change.starts.is_empty()

@@ -21,9 +21,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use tiering::LakeError::{self, Refused, Stopped};
 use tiering::claim::claim;
-use tiering::layout;
 use tiering::pool::{CommitRuntime, JobPool};
 use tiering::store::{Bucket, S3Config, Store, StoreError, bucket_of, folder_of};
+use tiering::{Reason, layout};
 use tokio::sync::RwLock;
 
 /// What the status says while `Lake::must_pause` holds.
@@ -103,10 +103,13 @@ impl Lake {
         let config = &broker.config.lake;
         let place = LakeLocation::of(&broker.config)?;
         if !layout::is_plain_name(&config.namespace) {
-            return Err(Refused(format!(
-                "lake.namespace '{}': only lower-case letters, digits and _ are allowed",
-                config.namespace
-            )));
+            return Err(Refused(
+                format!(
+                    "lake.namespace '{}': only lower-case letters, digits and _ are allowed",
+                    config.namespace
+                )
+                .into(),
+            ));
         }
 
         Ok(Lake {
@@ -214,9 +217,9 @@ impl Lake {
     }
 
     /// Counts and logs a table's failure that will be retried, and keeps it for the table's status.
-    pub(crate) fn failed(&self, broker: &Broker, topic: TopicId, why: &str) {
+    pub(crate) fn failed(&self, broker: &Broker, topic: TopicId, why: Reason) {
         let image = broker.metadata.image();
-        self.failures.keep(&image, topic, why);
+        self.failures.keep(&image, topic, why.clone());
         self.report(broker, topic, &format!("table of {}: {why}", name_of(&image, topic)));
     }
 

@@ -12,7 +12,7 @@ use crate::table::role;
 use bytes::Bytes;
 use lipno_broker::broker::Broker;
 use lipno_broker::handler::k02_list_offsets;
-use lipno_broker::peer::ask::{self, AskError, SOON, plain};
+use lipno_broker::peer::ask::{self, AskError, PeerAnswer, SOON, plain};
 use lipno_broker::replicas::{Replica, sound_chunk_at};
 use lipno_broker::topics::TopicEntry;
 use metadata::Image;
@@ -21,7 +21,6 @@ use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use protocol::records::BatchHeader;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
@@ -264,7 +263,7 @@ fn leader(image: &Image, topic: &TopicEntry, partition: i32) -> Result<BrokerId,
     let state = image.topics.get(&topic.id).and_then(|topic| topic.partition(partition));
     state
         .and_then(metadata::Partition::led_by)
-        .ok_or_else(|| Retry(format!("partition {partition} has no leader")))
+        .ok_or_else(|| Retry(format!("partition {partition} has no leader").into()))
 }
 
 /// The logs of a topic that are here and in sync, by ascending partition.
@@ -280,7 +279,7 @@ pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Resul
     let image = broker.metadata.image();
     if image.shared_lake.is_none() {
         if let Some(why) = role::unread(&image, topic.id) {
-            return Err(Retry(why));
+            return Err(Retry(why.into()));
         }
         return Ok(topic
             .locals()
@@ -301,10 +300,9 @@ pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Resul
         let question = LogMessage::Log(topic.id, LogQuestion::Reach(partitions.clone()));
         let reaches: Vec<LogReach> = ask::one(broker, leader, &question, SOON).await?;
         if reaches.len() != partitions.len() {
-            return Err(Retry(format!(
-                "broker {} answered for other partitions than it was asked for",
-                leader.0
-            )));
+            return Err(Retry(
+                format!("broker {} answered for other partitions than it was asked for", leader.0).into(),
+            ));
         }
 
         for (partition, reach) in partitions.into_iter().zip(reaches) {
@@ -347,11 +345,11 @@ pub async fn offset_of_time(
 async fn time_here(replica: &Arc<Replica>, ms: i64) -> Result<(i64, Option<i64>), LakeError> {
     let log_start = replica.ends().log_start;
     let found = k02_list_offsets::offset_of_time(replica, ms).await;
-    Ok((log_start, found.map_err(|e| Retry(format!("Kafka error code {}", e.0)))?))
+    Ok((log_start, found.map_err(|e| Retry(format!("Kafka error code {}", e.0).into()))?))
 }
 
 /// Reads batches for another broker. Returns a `ChunkAnswer` as JSON, and the bytes.
-fn read_chunk(replica: &Replica, from: i64, to: i64) -> Result<(Value, Bytes), AskError> {
+fn read_chunk(replica: &Replica, from: i64, to: i64) -> Result<PeerAnswer, AskError> {
     let (head, bytes) = match sound_chunk_at(replica, from, to).map(|chunk| chunk.map(Chunk::into_parts)) {
         Ok(Some((bytes, appended, aborted))) => {
             let aborted = aborted.iter().map(encode_aborted).collect();
@@ -362,16 +360,12 @@ fn read_chunk(replica: &Replica, from: i64, to: i64) -> Result<(Value, Bytes), A
     };
 
     let answer: ChunkAnswer = (LogReach::of(replica), head);
-    let (json, _) = plain(answer)?;
-    Ok((json, bytes))
+    let json = plain(answer)?.json;
+    Ok(PeerAnswer { json, bytes })
 }
 
 /// Answers another broker.
-pub async fn answer(
-    broker: &Broker,
-    topic: TopicId,
-    question: LogQuestion,
-) -> Result<(Value, Bytes), AskError> {
+pub async fn answer(broker: &Broker, topic: TopicId, question: LogQuestion) -> Result<PeerAnswer, AskError> {
     let image = broker.metadata.image();
     let entry = broker.topics.by_id(topic).ok_or_else(|| AskError::refused("the topic was deleted"))?;
     let replica = |partition: i32| {

@@ -7,6 +7,7 @@ use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use tiering::LakeError::{self, Retry};
+use tiering::Reason;
 use tiering::iceberg::manifest::DataFile;
 use tiering::schema::{OFFSET, PARTITION};
 use tiering::store::Store;
@@ -108,14 +109,14 @@ pub(super) async fn lack(
     Ok(loss.filter(matters).map(|loss| loss.why))
 }
 
-/// Adds the way out to a message about a table that lacks files.
-pub(crate) fn with_advice(image: &Image, topic: TopicId, why: &str) -> String {
+/// Adds the way out to a message about a table that lacks files, unless it has one.
+pub(crate) fn with_advice(image: &Image, topic: TopicId, why: Reason) -> String {
     let name = image.topics.get(&topic).filter(|topic| !topic.is_closed()).map(|topic| &topic.name);
     match name.or_else(|| Some(&image.lake.get(&topic)?.table)) {
-        Some(name) if !why.contains("lipno lake") => {
-            format!("{why}. If it cannot be put back, run `lipno lake repair {name}`")
+        Some(name) => {
+            why.with_advice(&format!("If it cannot be put back, run `lipno lake repair {name}`")).to_string()
         }
-        _ => why.to_string(),
+        None => why.to_string(),
     }
 }
 

@@ -63,10 +63,10 @@ impl TableJob<'_> {
                 }
             };
             if loses_offsets {
-                return Err(Damaged(format!(
-                    "the arranged files of {} do not cover all of its offsets",
-                    layout::Day(day)
-                )));
+                return Err(Damaged(
+                    format!("the arranged files of {} do not cover all of its offsets", layout::Day(day))
+                        .into(),
+                ));
             }
         }
 

@@ -4,6 +4,7 @@ use metadata::{DeadLetters, Image, LakeLatest, LakeRebuild, LakeTable, Outcome, 
 use protocol::ids::TopicId;
 use raft::MetadataError;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
+use tiering::Reason;
 use tiering::iceberg::ledger::{self, LayoutLedger};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::metadata::TableMetadata;
@@ -19,14 +20,14 @@ pub fn as_table(record: &DeadLetters) -> LakeTable {
 pub async fn metadata(store: &Store, record: &LakeTable) -> Result<TableMetadata, LakeError> {
     let at = store.uri(&record.metadata);
     let bytes = fetch(store, &at).await?;
-    let table: TableMetadata = serde_json::from_slice(&bytes).map_err(|e| Damaged(format!("{at}: {e}")))?;
+    let table: TableMetadata = serde_json::from_slice(&bytes).map_err(|e| Damaged(Reason::of(e).at(&at)))?;
 
     let root = table.location.strip_suffix(&record.location).and_then(|root| root.strip_suffix('/'));
     if table.location != store.uri(&record.location) && !root.is_some_and(|root| store.stand_in_for(root)) {
         return Err(Refused(format!(
             "{at} says that its table is at {}: the lake was moved. Put it back there, or set lake.url to that place",
             table.location
-        )));
+        ).into()));
     }
     Ok(table)
 }
@@ -49,18 +50,20 @@ pub async fn log_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>
 
 /// A table's partition specs and sort orders, if it ever had its own.
 pub fn ledger(table: &TableMetadata) -> Result<Option<LayoutLedger>, LakeError> {
-    table.ledger().map_err(|e| Damaged(format!("{}: the property {}: {e}", table.location, ledger::PROPERTY)))
+    table.ledger().map_err(|e| {
+        Damaged(Reason::of(e).at(format!("{}: the property {}", table.location, ledger::PROPERTY)))
+    })
 }
 
 /// The result of a proposal to the cluster's metadata. A proposal whose outcome is unknown gives `Retry`.
 pub(crate) fn accepted(answer: Result<Outcome, MetadataError>) -> Result<(), LakeError> {
     match answer {
         Ok(Outcome::Refused(e @ (Refusal::LakeVersion { .. } | Refusal::LakeConflict { .. }))) => {
-            Err(Conflict(e.to_string()))
+            Err(Conflict(Reason::of(e)))
         }
-        Ok(Outcome::Refused(e)) => Err(Refused(e.to_string())),
+        Ok(Outcome::Refused(e)) => Err(Refused(Reason::of(e))),
         Ok(_) => Ok(()),
-        Err(e) => Err(Retry(e.to_string())),
+        Err(e) => Err(Retry(Reason::of(e))),
     }
 }
 

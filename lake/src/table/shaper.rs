@@ -8,8 +8,9 @@ use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use std::sync::Arc;
 use tiering::LakeError;
+use tiering::columns::shape::KnownColumns;
 use tiering::columns::{
-    AnyColumnSource, ColumnSource, Columns, ColumnsChange, Format, PassedPaths, PathTally, RowShaper,
+    AnyColumnSource, ColumnSource, ColumnsChange, Format, PassedPaths, PathTally, RowShaper,
 };
 use tiering::pool::StopFlag;
 
@@ -44,12 +45,15 @@ impl TableColumns {
 }
 
 impl ColumnSource for TableColumns {
-    fn columns(&self) -> (Columns, PassedPaths) {
+    fn columns(&self) -> KnownColumns {
         let image = self.broker.metadata.image();
         image
             .lake
             .get(&self.topic)
-            .map(|table| (of_table(table), PassedPaths::from_words(&table.passed)))
+            .map(|table| KnownColumns {
+                columns: of_table(table),
+                passed: PassedPaths::from_words(&table.passed),
+            })
             .unwrap_or_default()
     }
 
@@ -74,7 +78,7 @@ impl ColumnSource for TableColumns {
         have: usize,
         change: ColumnsChange,
         passed: &PassedPaths,
-    ) -> Result<(Columns, PassedPaths), LakeError> {
+    ) -> Result<KnownColumns, LakeError> {
         add(&self.broker, self.topic, have, change, passed).await?;
         Ok(self.columns())
     }
@@ -84,7 +88,7 @@ impl ColumnSource for TableColumns {
     }
 
     fn crowded(&self, keys: usize) {
-        let (columns, _) = self.columns();
+        let columns = self.columns().columns;
         let is_first_time = self.lake.tallies.note_crowded(self.topic, keys, columns.len());
         if is_first_time {
             let topic = self.broker.topics.by_id(self.topic);

@@ -7,10 +7,11 @@
 //!
 //! Called after each commit, by the lake write task, maintenance and rebuilds.
 
+use crate::table::commit::StoredSideVersion;
 use crate::table::lake::Lake;
 use crate::table::removal::evidence;
 use lipno_broker::broker::Broker;
-use metadata::{DeadLetters, LakeTable};
+use metadata::LakeTable;
 use protocol::ids::TopicId;
 use tiering::store::Store;
 use tiering::{layout, read};
@@ -23,16 +24,17 @@ pub async fn publish(
     broker: &Broker,
     lake: &Lake,
     store: &Store,
-    (topic, record): (TopicId, &LakeTable),
+    topic: TopicId,
+    record: &LakeTable,
     bytes: bytes::Bytes,
-    dead: Option<(DeadLetters, bytes::Bytes)>,
+    dead: Option<StoredSideVersion>,
 ) {
     // With saves, a version is copied once it is saved.
     if broker.metadata.image().saves.is_on {
         return;
     }
 
-    let dead = dead.map(|(dead_letters, bytes)| (dead_letters.location, bytes));
+    let dead = dead.map(|version| (version.record.location, version.metadata));
     for (location, bytes) in dead.into_iter().chain([(record.location.clone(), bytes)]) {
         let evidence = evidence::recent(broker, lake);
         if let Err(e) = lake.copies.copy(store, &location, record.version, bytes, evidence).await {

@@ -225,9 +225,10 @@ async fn join(
     if newest.image.cluster_id != before.cluster_id {
         warnings.extend(keep_other_rows(&reader.store, before, &image).await?);
     }
-    let stamp = (identity::random_uuid(), Clock::new().now().wall_ms);
+    let save_id = identity::random_uuid();
+    let now_ms = Clock::new().now().wall_ms;
     newest.notes.is_stopped = false;
-    reader.take_over(newest.top, &mut image, &newest.notes, new, stamp).await?;
+    reader.take_over(newest.top, &mut image, &newest.notes, new, save_id, now_ms).await?;
     if newest.image.cluster_id != before.cluster_id {
         warnings.push(format!(
             "Cluster {} had taken the lake over, and its records stay. Where this broker has others at the same offsets of a cold \

@@ -5,14 +5,13 @@
 use super::scan;
 use bytes::Bytes;
 use lipno_broker::broker::Broker;
-use lipno_broker::peer::ask::{self, AskError, SOON, plain};
+use lipno_broker::peer::ask::{self, AskError, PeerAnswer, SOON, plain};
 use lipno_broker::replicas::Replica;
 use protocol::ids::{BrokerId, TopicPartition};
 use rules::damage::Heard;
 use rules::partition::Role;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::time::Duration;
 use storage::damage::{Damage, Suspicion};
 
@@ -75,18 +74,14 @@ pub(super) async fn warn_leader(broker: &Broker, p: &Replica, offset: i64) {
     }
 }
 
-pub async fn answer(
-    broker: &Broker,
-    id: TopicPartition,
-    question: Question,
-) -> Result<(Value, Bytes), AskError> {
+pub async fn answer(broker: &Broker, id: TopicPartition, question: Question) -> Result<PeerAnswer, AskError> {
     let p = broker.replicas.set().get(id).filter(|p| p.why_offline().is_none());
     let p = p.ok_or_else(|| AskError::refused("it has no such replica, or that is offline"))?;
     match question {
         Question::Batches { from, to, len } => {
             let read = tokio::task::spawn_blocking(move || p.sound_bytes(from, to, len));
             let bytes = read.await.map_err(AskError::refused)?.map_err(AskError::refused)?;
-            Ok((bytes.is_some().into(), bytes.flatten().unwrap_or_default()))
+            Ok(PeerAnswer { json: bytes.is_some().into(), bytes: bytes.flatten().unwrap_or_default() })
         }
         Question::Scan { .. } if !p.may_vouch() => Err(AskError::refused("it is not in sync")),
         Question::Scan { .. } if !p.damage().is_empty() => plain(None::<i64>),

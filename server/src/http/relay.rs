@@ -21,12 +21,11 @@ use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use lipno_broker::broker::Broker;
 use lipno_broker::limits;
-use lipno_broker::peer::ask::{self, AskError};
+use lipno_broker::peer::ask::{self, AskError, PeerAnswer};
 use lipno_broker::security::Who;
 use parking_lot::Mutex;
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
@@ -179,19 +178,19 @@ impl Served {
         })
     }
 
-    async fn next(self: &Arc<Self>, number: u64) -> Result<(Value, Bytes), AskError> {
+    async fn next(self: &Arc<Self>, number: u64) -> Result<PeerAnswer, AskError> {
         let (turn, mut rest) =
             self.open.lock().1.remove(&number).ok_or_else(|| AskError::refused("the answer was given up"))?;
         if rest.piece.is_empty() {
             match tokio::time::timeout(WAIT / 2, rest.stream.next()).await {
-                Ok(None) => return Ok((false.into(), Bytes::new())),
+                Ok(None) => return Ok(PeerAnswer { json: false.into(), bytes: Bytes::new() }),
                 Ok(Some(piece)) => rest.piece = piece.map_err(AskError::refused)?,
                 Err(_) => {}
             }
         }
         let piece = rest.piece.split_to(rest.piece.len().min(PIECE_BYTES));
         self.keep(number, turn + 1, rest);
-        Ok((true.into(), piece))
+        Ok(PeerAnswer { json: true.into(), bytes: piece })
     }
 }
 
@@ -199,7 +198,7 @@ pub async fn answer(
     broker: &Arc<Broker>,
     served: Weak<Served>,
     question: Question,
-) -> Result<(Value, Bytes), AskError> {
+) -> Result<PeerAnswer, AskError> {
     let served = served.upgrade().ok_or_else(|| AskError::refused("it is starting or stopping"))?;
     match question {
         Question::Open(asked) => ask::plain(served.open(broker, asked).await?),

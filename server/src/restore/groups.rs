@@ -11,7 +11,7 @@ use lake::table::saves::format::{self, GroupOffset, GroupOffsetsPart, SaveNotes}
 use protocol::ids::TopicId;
 use rules::cold::saves::Mark;
 use std::collections::{BTreeMap, BTreeSet};
-use tiering::LakeError::{self, Refused};
+use tiering::LakeError;
 
 #[derive(Default)]
 pub struct SavedOffsets {
@@ -71,7 +71,7 @@ impl SavedOffsets {
                 continue;
             };
             let restored = restored_offset(newest, safe.get(&key).copied(), partition);
-            let distance = offset_of(newest).saturating_sub(offset_of(&restored));
+            let distance = newest.offset.saturating_sub(restored.offset);
             if distance > 0 {
                 let told = set_back
                     .entry(group)
@@ -93,10 +93,6 @@ impl SavedOffsets {
     }
 }
 
-fn offset_of((_, _, _, offset, ..): &GroupOffset) -> i64 {
-    *offset
-}
-
 /// Leaves out the offsets of deleted topics, also if a newer topic has the name.
 fn of_known_topics<'a>(
     offsets: &'a GroupOffsetsPart,
@@ -106,8 +102,8 @@ fn of_known_topics<'a>(
     let known = offsets
         .groups
         .iter()
-        .filter(|(_, name, ..)| topics.get(name).is_some_and(|topic| then.contains(&topic.id)));
-    known.map(|saved @ (group, topic, partition, ..)| ((group, topic, *partition), saved)).collect()
+        .filter(|saved| topics.get(&saved.topic).is_some_and(|topic| then.contains(&topic.id)));
+    known.map(|saved| ((&saved.group, &saved.topic, saved.partition), saved)).collect()
 }
 
 fn restored_offset(
@@ -115,19 +111,19 @@ fn restored_offset(
     safe: Option<&GroupOffset>,
     partition: &PartitionPlan,
 ) -> GroupOffset {
-    let (group, topic, index, ..) = newest;
     // An offset below the start would be reset, perhaps to the end.
-    let start = (group.clone(), topic.clone(), *index, partition.start, -1, String::new());
-    let safe = safe.filter(|safe| offset_of(safe) >= partition.start).unwrap_or(&start);
+    let start =
+        GroupOffset { offset: partition.start, leader_epoch: -1, metadata: String::new(), ..newest.clone() };
+    let safe = safe.filter(|safe| safe.offset >= partition.start).unwrap_or(&start);
     // The group may have been rewound since.
-    let (.., offset, epoch, metadata) = if offset_of(newest) <= offset_of(safe) { newest } else { safe };
-    (group.clone(), topic.clone(), *index, partition.end.min(*offset), *epoch, metadata.clone())
+    let lower = if newest.offset <= safe.offset { newest } else { safe };
+    GroupOffset { offset: partition.end.min(lower.offset), ..lower.clone() }
 }
 
 /// Stores the offsets as a part, and returns its name.
 pub async fn store(reader: &SaveReader, offsets: &GroupOffsetsPart) -> Result<String, LakeError> {
     let name = uuid::Uuid::new_v4().to_string();
-    let json = serde_json::to_vec(offsets).map_err(|e| Refused(e.to_string()))?;
+    let json = serde_json::to_vec(offsets).map_err(LakeError::refused)?;
     reader
         .store
         .put(&format!("{}/{name}", format::parts(&reader.namespace)), vec![format::pack(&[&json])?])
@@ -142,7 +138,14 @@ mod tests {
     #[test]
     fn a_group_goes_back_to_a_safe_offset_that_the_partition_has() {
         let partition = PartitionPlan { index: 0, start: 100, end: 500, next: 500 };
-        let at = |offset: i64| ("g".to_string(), "t".to_string(), 0, offset, 3, String::new());
+        let at = |offset: i64| GroupOffset {
+            group: "g".to_string(),
+            topic: "t".to_string(),
+            partition: 0,
+            offset,
+            leader_epoch: 3,
+            metadata: String::new(),
+        };
         for (newest, safe, restored) in [
             (400, Some(200), 200),
             (400, None, 100),
@@ -150,7 +153,7 @@ mod tests {
             (150, Some(300), 150),
             (900, Some(900), 500),
         ] {
-            assert_eq!(offset_of(&restored_offset(&at(newest), safe.map(at).as_ref(), &partition)), restored);
+            assert_eq!(restored_offset(&at(newest), safe.map(at).as_ref(), &partition).offset, restored);
         }
     }
 }

@@ -16,9 +16,6 @@ use tiering::read::METADATA_BYTES_MAX;
 use tiering::store::{ListedObject, Store};
 
 const COPIED_BYTES_MAX: u64 = 2 << 30;
-/// These say nothing about the object.
-const CURABLE_DENIALS: [&str; 4] =
-    ["InvalidAccessKeyId", "SignatureDoesNotMatch", "RequestTimeTooSkewed", "kms:Decrypt"];
 
 /// `None` if an object is missing, damaged, archived or forbidden, which costs only its own records. A store that is away is an
 /// error, because the next run may get them.
@@ -26,8 +23,7 @@ pub fn unless_lost<T>(result: Result<T, impl Into<LakeError>>) -> Result<Option<
     match result.map_err(Into::into) {
         Ok(found) => Ok(Some(found)),
         Err(Damaged(_)) => Ok(None),
-        Err(why) if CURABLE_DENIALS.iter().any(|code| why.to_string().contains(code)) => Err(why),
-        Err(why) if why.is_denied() || why.to_string().contains("Permission denied") => Ok(None),
+        Err(why) if why.is_object_forbidden() => Ok(None),
         Err(why) => Err(why),
     }
 }
@@ -35,7 +31,9 @@ pub fn unless_lost<T>(result: Result<T, impl Into<LakeError>>) -> Result<Option<
 /// Copies an object, durably.
 pub async fn copy(store: &Store, from: &str, to: &str) -> Result<(), LakeError> {
     let bytes = store.get(from, COPIED_BYTES_MAX).await?;
-    store.put_over(to, bytes.ok_or_else(|| Damaged(format!("{} is missing", store.uri(from))))?).await?;
+    store
+        .put_over(to, bytes.ok_or_else(|| Damaged(format!("{} is missing", store.uri(from)).into()))?)
+        .await?;
     Ok(store.make_durable(&[to]).await?)
 }
 

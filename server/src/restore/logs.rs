@@ -4,7 +4,7 @@ use super::Job;
 use super::fill::PartitionFill;
 use super::plan::{Plan, TopicPlan};
 use super::report::Fate;
-use lake::table::saves::format::GroupOffsetsPart;
+use lake::table::saves::format::{GroupOffset, GroupOffsetsPart};
 use lipno_broker::clock::Clock;
 use lipno_broker::lake::cold::keeps_bytes;
 use lipno_broker::topics::OFFSETS_TOPIC;
@@ -192,7 +192,7 @@ impl Logs<'_> {
     fn groups(&mut self, topic: &Topic, offsets: &GroupOffsetsPart) -> Result<(), String> {
         let now_ms = Clock::new().now().wall_ms;
         let mut logs = BTreeMap::new();
-        for (group, name, partition, offset, leader_epoch, metadata) in &offsets.groups {
+        for GroupOffset { group, topic: name, partition, offset, leader_epoch, metadata } in &offsets.groups {
             // A new time, because the group has no members whose presence would keep old offsets from expiring.
             let committed = CommittedOffset {
                 offset: *offset,

@@ -224,8 +224,9 @@ async fn store_save(
 ) -> Result<(), LakeError> {
     let notes = SaveNotes { restore: Some(note), is_stopped: false, ..notes.clone() };
     let secret = job.secret.as_ref().unwrap_or(&job.fresh_secret);
-    let stamp = (random_uuid(), Clock::new().now().wall_ms);
-    reader.take_over(note.takeover - 1, image, &notes, secret, stamp).await
+    let save_id = random_uuid();
+    let now_ms = Clock::new().now().wall_ms;
+    reader.take_over(note.takeover - 1, image, &notes, secret, save_id, now_ms).await
 }
 
 /// All that follows the save with the number `fence`.

@@ -95,9 +95,9 @@ impl Plan {
 
         for name in &job.options.left_empty {
             if !topics.iter().any(|topic| topic.report.name == *name && topic.report.fate == Fate::Empty) {
-                return Err(Refused(format!(
-                    "--leave-empty {name}: no topic of that name is filled from its table"
-                )));
+                return Err(Refused(
+                    format!("--leave-empty {name}: no topic of that name is filled from its table").into(),
+                ));
             }
         }
         plan.offsets = offsets.restore(&topics, &mut plan.report);

@@ -14,7 +14,7 @@ use metadata::LakeTable;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::LakeError::{self, Refused};
+use tiering::LakeError;
 use tiering::iceberg::manifest::{self, EntryStatus, ManifestFile};
 use tiering::iceberg::metadata::Snapshot;
 use tiering::iceberg::{avro, root};
@@ -206,7 +206,7 @@ impl MetadataWriter<'_> {
         table.metadata_log.clear();
         table.location = self.store.uri(self.location);
 
-        self.put(path, serde_json::to_vec(&table).map_err(|e| Refused(e.to_string()))?).await?;
+        self.put(path, serde_json::to_vec(&table).map_err(LakeError::refused)?).await?;
         Ok(former.len() - table.snapshots.len())
     }
 

@@ -44,17 +44,18 @@ impl Source {
     ) -> Result<Source, LakeError> {
         let newest = newest(reader).await?;
         if let Some(why) = staleness(reader, &newest).await? {
-            return Err(Refused(why));
+            return Err(Refused(why.into()));
         }
 
         let history = reader.history(newest.top).await?;
         let find = |number| history.iter().find(|save| save.head.number == number && save.is_complete);
         let number = job.options.save.unwrap_or(newest.head.number);
-        let asked = find(number).ok_or_else(|| {
-            Refused(format!(
+        let asked =
+            find(number).ok_or_else(|| {
+                Refused(format!(
                 "save {number} is not there, or not whole: --list-saves shows those that can be restored"
-            ))
-        })?;
+            ).into())
+            })?;
         let repeated = asked.as_takeover().filter(|note| find(note.source).is_some());
         let save = repeated.and_then(|note| find(note.source)).unwrap_or(asked).clone();
         let number = save.head.number;
@@ -262,7 +263,7 @@ pub async fn newest(reader: &mut SaveReader) -> Result<NewestSave, LakeError> {
             return Ok(newest);
         }
     }
-    Err(Refused(no_saves(&reader.store.uri(""), &reader.namespace, &others)))
+    Err(Refused(no_saves(&reader.store.uri(""), &reader.namespace, &others).into()))
 }
 
 /// Why these saves must not be restored, if their cluster went on in another namespace. Its numbers went on there, too.

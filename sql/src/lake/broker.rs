@@ -3,7 +3,7 @@
 //! Invariant: a password goes only to the address that this process was given, and no redirect leads out of TLS.
 
 use crate::clock;
-use crate::error::{Error, Result, code, fail};
+use crate::error::{CatalogReason, Error, Result, code, fail};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use reqwest::redirect::Policy;
@@ -173,7 +173,16 @@ impl Broker {
             }
         }
 
-        if answer.status().is_success() { Ok(body.into()) } else { Err(refusal(answer.status(), &body)) }
+        if answer.status().is_success() {
+            return Ok(body.into());
+        }
+
+        let catalog_reason = answer.headers().get("lipno-reason").map(|reason| match reason.as_bytes() {
+            b"not-live" => CatalogReason::NotLive,
+            b"live-unavailable" => CatalogReason::LiveUnavailable,
+            _ => CatalogReason::Other,
+        });
+        Err(Error { catalog_reason, ..refusal(answer.status(), &body) })
     }
 
     /// Checks the login's password, and keeps the token.

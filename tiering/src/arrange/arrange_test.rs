@@ -129,7 +129,7 @@ impl World {
             }
         }
 
-        let columns = (&own).columns().0;
+        let columns = (&own).columns().columns;
         World {
             dir,
             store,

@@ -58,7 +58,7 @@ fn without_typed_columns(
 
 /// Copies ordered files without their typed columns, and checks that the copies have the same records.
 pub async fn copy_bare(work: RewriteContext<'_>, inputs: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
-    let rest_id = work.columns.rest().map(|(_, rest)| rest.id);
+    let rest_id = work.columns.rest().map(|rest| rest.id);
     let mut output = JobOutput::new(work);
 
     for group in input::data_file_groups(inputs) {

@@ -11,13 +11,14 @@ use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::id_by_name;
 use crate::pool::StopFlag;
+use crate::reason::Cause;
 use crate::rewrite::compact::BATCH_ROWS;
-use crate::row_error;
 use crate::schema;
 use crate::store::Store;
 use crate::verify::{ParquetInput, SizedFile, fetch_groups};
 use crate::write::parquet::{DROPPED, batch_rows, conform_batch};
 use crate::write::shared::{self, PartitionSpan};
+use crate::{Reason, row_error};
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, RecordBatch};
 use arrow_schema::SchemaRef;
@@ -28,7 +29,6 @@ use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::{ArrowReaderMetadata, ParquetRecordBatchReaderBuilder};
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 use parquet::file::reader::{ChunkReader, Length};
-use std::fmt::Display;
 use std::fs::File;
 use std::io::Write;
 use std::ops::Range;
@@ -48,12 +48,12 @@ const FOOTERS_AT_ONCE: usize = 8;
 const CHECKED_BYTES_AT_ONCE: u64 = 1 << 20;
 const FOOTER_DAMAGED: &str = "its footer is damaged";
 
-pub fn spill_failed(why: impl Display) -> LakeError {
-    Retry(format!("spilling rows to the data folder: {why}"))
+pub fn spill_failed(e: impl Into<Cause>) -> LakeError {
+    Retry(Reason::of(e).at("spilling rows to the data folder"))
 }
 
-pub fn damaged(file: &DataFile, why: impl Display) -> LakeError {
-    Damaged(format!("{}: {why}", file.path))
+pub fn damaged(file: &DataFile, why: impl Into<Cause>) -> LakeError {
+    Damaged(Reason::of(why).at(&file.path))
 }
 
 /// Names the file as the input that has failed, if it is damaged.
@@ -277,9 +277,10 @@ impl FileLot {
         let number = self.ranges.partition_point(|span| (span.partition, span.end) <= (partition, offset));
         match self.ranges.get(number) {
             Some(span) if span.partition == partition && span.base <= offset => Ok(number),
-            _ => Err(Damaged(format!(
-                "offset {offset} of partition {partition} is in a file that does not cover it"
-            ))),
+            _ => Err(Damaged(
+                format!("offset {offset} of partition {partition} is in a file that does not cover it")
+                    .into(),
+            )),
         }
     }
 }
@@ -307,7 +308,7 @@ fn check_checksums(input: &ParquetInput, stop: &StopFlag) -> Result<(), LakeErro
         let blocks = read(start..pages_end.min(start + CHECKED_BYTES_AT_ONCE))?;
         checksums
             .check(start, &blocks)
-            .map_err(|at| Damaged(format!("the checksum of its bytes from {at} on is wrong")))?;
+            .map_err(|at| Damaged(format!("the checksum of its bytes from {at} on is wrong").into()))?;
     }
     Ok(())
 }
@@ -335,7 +336,7 @@ pub async fn open(
     let input = match store.path_of(&file.path).and_then(|path| store.local_path(&path)) {
         Some(local) => File::open(local).and_then(ParquetInput::local).map_err(|e| match e.kind() {
             std::io::ErrorKind::NotFound => damaged(file, "it is missing"),
-            _ => Retry(format!("{}: {e}", file.path)),
+            _ => Retry(Reason::of(e).at(&file.path)),
         })?,
         None if len <= PART_BYTES => ParquetInput::Fetched(fetch(store, file, 0..len).await?),
         None => download(store, spill, file).await?,

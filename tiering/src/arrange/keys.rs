@@ -79,7 +79,7 @@ impl<'a> ScalarColumn<'a> {
                 let binaries = array.as_binary::<i32>();
                 ScalarBuffers::Bytes { offsets: binaries.value_offsets(), data: binaries.value_data() }
             }
-            other => return Err(Damaged(format!("it has a column of {other}"))),
+            other => return Err(Damaged(format!("it has a column of {other}").into())),
         };
         Ok(ScalarColumn { values, nulls: array.nulls() })
     }

@@ -5,6 +5,7 @@ use crate::LakeError;
 use crate::pool::StopFlag;
 use crate::write::convert::ConvertedRange;
 use crate::write::convert_test::{EVENING, TestBatch, TestBatchKind, TestLog, TestStore, batches, plain};
+use crate::write::rows::EpochStart;
 use proptest::prelude::*;
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::{BatchHeader, Codec, HEADER_LEN, RecordIter};
@@ -110,7 +111,7 @@ impl Table {
         Ok(all)
     }
 
-    fn prove(&self, log: &TestLog) -> Result<Vec<(i32, i64)>, LakeError> {
+    fn prove(&self, log: &TestLog) -> Result<Vec<EpochStart>, LakeError> {
         let store = &*self.place.store;
         let files = ColdFileCache::default();
         let pieces = self.place.rt.block_on(self.index().pieces(store, &files, PARTITION, &|_| true))?;

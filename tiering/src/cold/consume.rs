@@ -49,13 +49,21 @@ pub async fn read(
     Ok(())
 }
 
+/// What a search by time needs of a record.
+pub struct RecordTime {
+    pub offset: i64,
+    pub timestamp: i64,
+    /// The leader epoch; -1 if the record has none.
+    pub epoch: i32,
+}
+
 /// Calls `each` with offset, timestamp and leader epoch of a piece's records in `offsets`, until it returns false.
 pub async fn times(
     store: &Store,
     files: &ColdFileCache,
     piece: &FilePiece,
     offsets: Range<i64>,
-    each: &mut (dyn FnMut(i64, i64, i32) -> bool + Send),
+    each: &mut (dyn FnMut(RecordTime) -> bool + Send),
 ) -> Result<(), LakeError> {
     let file = files.open_for_consumers(store, &piece.entry).await?;
     let mut cursor = RowCursor::at(store, file, &piece.span, offsets.start).await?;
@@ -67,7 +75,9 @@ pub async fn times(
 
             let rows = times.offsets.iter().copied().enumerate();
             for (row, offset) in rows.skip_while(|(_, offset)| *offset < offsets.start) {
-                if offset >= offsets.end || !each(offset, times.timestamp(row), times.epoch(row)) {
+                if offset >= offsets.end
+                    || !each(RecordTime { offset, timestamp: times.timestamp(row), epoch: times.epoch(row) })
+                {
                     return Ok(());
                 }
             }

@@ -211,7 +211,7 @@ impl ColdFile {
     }
 
     fn wrong_checksum(&self, at: u64) -> LakeError {
-        self.entry.damaged(format_args!("the checksum of its bytes from {at} on is wrong"))
+        self.entry.damaged(format!("the checksum of its bytes from {at} on is wrong"))
     }
 
     /// Fetches a range of bytes. If the file has checksums, the range grows to whole blocks, which are checked.

@@ -8,12 +8,12 @@ use crate::LakeError::{self, Damaged};
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::id_by_name;
 use crate::layout::OrderedFileName;
-use crate::schema;
+use crate::reason::Cause;
 use crate::store::Store;
 use crate::write::shared::PartitionSpan;
+use crate::{Reason, schema};
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use std::fmt::Display;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
@@ -63,8 +63,8 @@ impl ColdFileEntry {
         })
     }
 
-    pub(super) fn damaged(&self, why: impl Display) -> LakeError {
-        Damaged(format!("{}: {why}", self.path))
+    pub(super) fn damaged(&self, why: impl Into<Cause>) -> LakeError {
+        Damaged(Reason::of(why).at(&self.path))
     }
 
     /// Reads exactly these bytes of the file from the store.

@@ -24,7 +24,7 @@ mod cold_test;
 
 pub use batches::RebuiltBatches;
 pub use cache::ColdFileCache;
-pub use consume::{read, times};
+pub use consume::{RecordTime, read, times};
 pub use file::ColdFile;
 pub use index::{ColdFileEntry, ColdIndex, FilePiece};
 pub use proof::{ComparedLog, ReadLog, check_replacement, check_same, check_sums, prove};

@@ -9,10 +9,12 @@ use super::file::{ColdFile, Projection, STEP_BYTES};
 use super::index::{ColdFileEntry, FilePiece};
 use super::rows::{ALL_OFFSETS, HeaderNameSum, OTHER_COLUMNS, RowSums, SUMS_DIFFER};
 use crate::LakeError::{self, Damaged, Retry, Stopped};
+use crate::Reason;
 use crate::iceberg::manifest::DataFile;
 use crate::pool::StopFlag;
 use crate::store::Store;
 use crate::write::convert::{ChunkBatch, batches};
+use crate::write::rows::EpochStart;
 use crate::write::shared::{PartitionSpan, coalesce_spans};
 use bytes::{Buf, Bytes};
 use protocol::records::batch::wrap_sequence;
@@ -191,7 +193,7 @@ fn has_same_content(left: &Record<'_>, right: &Record<'_>) -> bool {
 }
 
 fn differs(offset: i64) -> LakeError {
-    Damaged(format!("the table's files differ from the log at offset {offset}"))
+    Damaged(format!("the table's files differ from the log at offset {offset}").into())
 }
 
 /// Checks that the table's next records are those that a batch of the log has in `offsets`, and passes them.
@@ -241,15 +243,15 @@ pub async fn prove(
     pieces: &[FilePiece],
     log: ComparedLog<'_>,
     stop: &StopFlag,
-) -> Result<Vec<(i32, i64)>, LakeError> {
+) -> Result<Vec<EpochStart>, LakeError> {
     for (piece, next) in pieces.iter().zip(pieces.iter().skip(1)) {
         if piece.span.end != next.span.base {
-            return Err(Damaged(format!("no file of the table begins at offset {}", piece.span.end)));
+            return Err(Damaged(format!("no file of the table begins at offset {}", piece.span.end).into()));
         }
     }
 
     let mut offset = log.offsets.start;
-    let mut epoch_starts: Vec<(i32, i64)> = Vec::new();
+    let mut epoch_starts: Vec<EpochStart> = Vec::new();
     let mut table = TableReader {
         store,
         files,
@@ -265,16 +267,17 @@ pub async fn prove(
             return Err(Stopped);
         }
         let chunk_start = offset;
-        let gone = || Retry(format!("the log no longer has offset {chunk_start}"));
+        let gone = || Retry(format!("the log no longer has offset {chunk_start}").into());
         let chunk =
-            (log.read)(offset).map_err(|e| Retry(format!("reading the log: {e}")))?.ok_or_else(gone)?;
+            (log.read)(offset).map_err(|e| Retry(Reason::of(e).at("reading the log")))?.ok_or_else(gone)?;
 
         for ChunkBatch { header, bytes: batch, .. } in batches(&chunk) {
             if offset >= log.offsets.end {
                 break;
             }
-            if epoch_starts.last().is_none_or(|(epoch, _)| *epoch != header.leader_epoch) {
-                epoch_starts.push((header.leader_epoch, header.base_offset.max(offset)));
+            if epoch_starts.last().is_none_or(|last| last.epoch != header.leader_epoch) {
+                epoch_starts
+                    .push(EpochStart { epoch: header.leader_epoch, offset: header.base_offset.max(offset) });
             }
 
             if log.has_lost && header.records_count == 0 {
@@ -354,7 +357,7 @@ async fn read_with_names(
 
 fn entry_of(store: &Store, file: &DataFile) -> Result<ColdFileEntry, LakeError> {
     ColdFileEntry::of(store, file, None)
-        .ok_or_else(|| Damaged(format!("{} is no data file of this lake", file.path)))
+        .ok_or_else(|| Damaged(format!("{} is no data file of this lake", file.path).into()))
 }
 
 /// Whether a file's footer has the offsets that its name says. The name of a shared file says none.
@@ -453,10 +456,10 @@ pub async fn check_same(
     }
 
     if old_sums != new_sums || old_names != new_names {
-        return Err(Damaged(format!(
-            "the new files have other rows than the old ones from offset {} on",
-            offsets.start
-        )));
+        return Err(Damaged(
+            format!("the new files have other rows than the old ones from offset {} on", offsets.start)
+                .into(),
+        ));
     }
     Ok(())
 }

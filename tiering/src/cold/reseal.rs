@@ -59,7 +59,8 @@ pub async fn reseal(
     entry: &ColdFileEntry,
     spans: &[PartitionSpan],
     random: u32,
-    (attempts, stop): (&AttemptedPaths, &StopFlag),
+    attempts: &AttemptedPaths,
+    stop: &StopFlag,
 ) -> Result<DataFile, LakeError> {
     let (file, sums) = read_back(store, entry, stop).await?;
     let source =

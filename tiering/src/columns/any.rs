@@ -1,16 +1,17 @@
 //! A type-erased `ColumnSource`, so that its users need not be generic.
 
-use super::{ColumnSource, Columns, ColumnsChange, PassedPaths, PathTally};
+use super::{ColumnSource, ColumnsChange, PassedPaths, PathTally};
 use crate::LakeError;
+use crate::columns::shape::KnownColumns;
 use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-type AddResult = Result<(Columns, PassedPaths), LakeError>;
+type AddResult = Result<KnownColumns, LakeError>;
 
 /// `ColumnSource` with boxed futures, which `dyn` needs.
 trait DynColumnSource {
-    fn columns(&self) -> (Columns, PassedPaths);
+    fn columns(&self) -> KnownColumns;
     fn tally(&self) -> Arc<Mutex<PathTally>>;
     fn has_rows(&self) -> bool;
     fn is_exact(&self, id: i32) -> LocalBoxFuture<'_, Result<bool, LakeError>>;
@@ -27,7 +28,7 @@ trait DynColumnSource {
 struct DynAdapter<S>(S);
 
 impl<S: ColumnSource + 'static> DynColumnSource for DynAdapter<S> {
-    fn columns(&self) -> (Columns, PassedPaths) {
+    fn columns(&self) -> KnownColumns {
         self.0.columns()
     }
 
@@ -71,7 +72,7 @@ impl AnyColumnSource {
 }
 
 impl ColumnSource for AnyColumnSource {
-    fn columns(&self) -> (Columns, PassedPaths) {
+    fn columns(&self) -> KnownColumns {
         self.0.columns()
     }
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::pool::StopFlag;
+use crate::rewrite::compact::NamedFile;
 use crate::store::Store;
 use crate::write::convert::{AttemptedPaths, ConversionRange, ConvertError, ConvertedRange, convert};
 use crate::write::rows::{KEY_WAS_NULL, VALUE_WAS_NULL};
@@ -91,7 +92,7 @@ impl Place {
     }
 
     fn names(&self) -> Vec<String> {
-        (&self.columns).columns().0.list().iter().map(|c| c.name.clone()).collect()
+        (&self.columns).columns().columns.list().iter().map(|c| c.name.clone()).collect()
     }
 }
 
@@ -236,7 +237,7 @@ fn pinned_columns_and_csv() {
 
 /// The first file of a conversion, stored again with what it lacks.
 fn filled(place: &Place, done: &ConvertedRange, format: &Format) -> RecordBatch {
-    let all = format.marked(&(&place.columns).columns().0);
+    let all = format.marked(&(&place.columns).columns().columns);
     let file = &done.data[0];
     let lacking =
         all.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect::<Vec<_>>();
@@ -246,7 +247,7 @@ fn filled(place: &Place, done: &ConvertedRange, format: &Format) -> RecordBatch 
     let stop = StopFlag::default();
     let path = format!("ns/t/data/filled-{}.parquet", NEXT.fetch_add(1, Relaxed));
     let filled = crate::rewrite::fill::fill(file, &path, &wanted, &place.store, &attempts, &stop);
-    let (new, _) = place.rt.block_on(filled).unwrap();
+    let new = place.rt.block_on(filled).unwrap().file;
     assert_eq!((new.rows, new.day, attempts.lock().len()), (file.rows, file.day, 1));
     assert!(all.lacking(|id| new.value_counts.contains_key(&id)).is_empty());
     let before = place.read(&done.files[0]);
@@ -302,7 +303,7 @@ fn a_type_that_is_asked_for_later_has_its_reasons_in_older_rows() {
         place.convert(Format::default(), &[log(&[Some(r#"{"n":"5"}"#), Some(r#"{"n":"x"}"#)])]).unwrap();
     let asked = Format { pinned: Some(parse_explicit("n long, *").unwrap()), ..Format::default() };
     place.convert(asked.clone(), &[log(&[Some(r#"{"n":"6","m":true}"#)])]).unwrap();
-    let all = asked.marked(&(&place.columns).columns().0);
+    let all = asked.marked(&(&place.columns).columns().columns);
     let file = &first.data[0];
     let lacking =
         all.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect::<Vec<_>>();
@@ -324,7 +325,10 @@ fn a_type_that_is_asked_for_later_has_its_reasons_in_older_rows() {
     assert_eq!(longs(&read, "n__2"), [Some(5), None]);
     assert_eq!(texts(&read, "kafka_error"), [None, Some("n: 'x' is not a long".into())]);
     place.columns.settle();
-    assert_eq!((&place.columns).columns().0.living().map(|c| c.name.clone()).collect::<Vec<_>>(), ["n", "m"]);
+    assert_eq!(
+        (&place.columns).columns().columns.living().map(|c| c.name.clone()).collect::<Vec<_>>(),
+        ["n", "m"]
+    );
 }
 
 #[test]
@@ -334,7 +338,7 @@ fn a_second_name_that_is_given_up_again_asks_for_no_other_column() {
     let named = Format { pinned: Some(parse_explicit("y long as x, *").unwrap()), ..Format::default() };
     place.convert(named, &[log(&[Some(r#"{"y":2}"#)])]).unwrap();
     assert_eq!(place.names(), ["y", "x"]);
-    let all = (&place.columns).columns().0;
+    let all = (&place.columns).columns().columns;
     let lacking = vec![all.list()[1].clone()];
     let wanted =
         crate::rewrite::fill::FillTarget { table: &all, lacking, format: &Format::default(), registry: None };
@@ -348,7 +352,7 @@ fn a_second_name_that_is_given_up_again_asks_for_no_other_column() {
         &attempts,
         &stop,
     );
-    let (_, unfit) = place.rt.block_on(filled).unwrap();
+    let unfit = place.rt.block_on(filled).unwrap().unfit;
     assert!(unfit.is_empty(), "{unfit:?}");
     assert_eq!(longs(&place.read("ns/t/data/f.parquet"), "x"), [Some(1)]);
 }
@@ -441,7 +445,7 @@ fn a_key_that_is_rare_in_one_conversion_while_another_gives_it_a_column_keeps_it
             shape(&mut often, &fees(20, 1));
             shape(&mut rare, &fees(300, 1));
         }
-        let all = (&place.columns).columns().0;
+        let all = (&place.columns).columns().columns;
         let fee = all.list().iter().find(|c| c.name == "fee").unwrap().id;
         let has = |id: i32| rare.columns().by_id(id).is_some();
         assert!(
@@ -470,7 +474,7 @@ fn what_is_known_of_a_file_stays_known_when_it_gets_columns() {
     let format = Format::default();
     let first = place.convert(format.clone(), &[log(&[Some(r#"{"price":1,"city":"Brno"}"#), None])]).unwrap();
     place.convert(format.clone(), &[log(&[Some(r#"{"price":1.5}"#)])]).unwrap();
-    let all = format.marked(&(&place.columns).columns().0);
+    let all = format.marked(&(&place.columns).columns().columns);
     let had = &first.data[0];
     let lacking = all.lacking(|id| had.value_counts.contains_key(&id)).into_iter().cloned().collect();
     let wanted = crate::rewrite::fill::FillTarget { table: &all, lacking, format: &format, registry: None };
@@ -478,7 +482,7 @@ fn what_is_known_of_a_file_stays_known_when_it_gets_columns() {
     let stop = StopFlag::default();
     let filled =
         crate::rewrite::fill::fill(had, "ns/t/data/f.parquet", &wanted, &place.store, &attempts, &stop);
-    let (has, _) = place.rt.block_on(filled).unwrap();
+    let has = place.rt.block_on(filled).unwrap().file;
     assert!(had.lower.len() > 5 && has.value_counts.len() > had.value_counts.len());
     for (id, n) in &had.null_counts {
         assert_eq!(has.null_counts.get(id), Some(n), "nulls of {id}");
@@ -536,7 +540,10 @@ fn a_merged_file_says_what_was_dropped_and_files_of_two_sorts_stay_apart() {
     let some = [log(&[Some(r#"{"a":1}"#), Some("bad"), Some(r#"{"a":2}"#)])];
     let named = |done: &ConvertedRange| {
         let file = done.data[0].clone();
-        (crate::layout::OrderedFileName::parse(&place.store.path_of(&file.path).unwrap()).unwrap(), file)
+        NamedFile {
+            name: crate::layout::OrderedFileName::parse(&place.store.path_of(&file.path).unwrap()).unwrap(),
+            file,
+        }
     };
     let x = named(&place.convert(drop(None), &some).unwrap());
     let y = named(&place.convert(drop(None), &some).unwrap());
@@ -544,7 +551,7 @@ fn a_merged_file_says_what_was_dropped_and_files_of_two_sorts_stay_apart() {
     let asked = named(&place.convert(drop(Some("a long, *")), &some).unwrap());
     let attempts = AttemptedPaths::default();
     let stop = StopFlag::default();
-    let columns = (&place.columns).columns().0;
+    let columns = (&place.columns).columns().columns;
     let merge = |inputs: &[_]| {
         let random = NEXT.fetch_add(1, Relaxed);
         let topic = TopicId(Uuid([7; 16]));
@@ -572,13 +579,16 @@ fn text_that_looks_like_a_number_stays_text_in_a_merged_file() {
     let some = [log(&values.map(Some))];
     let one = || {
         let done = place.convert(format.clone(), &some).unwrap();
-        (crate::layout::OrderedFileName::parse(&done.files[0]).unwrap(), done.data[0].clone())
+        NamedFile {
+            name: crate::layout::OrderedFileName::parse(&done.files[0]).unwrap(),
+            file: done.data[0].clone(),
+        }
     };
     let inputs = [one(), one()];
     place.convert(format.clone(), &[log(&[Some(r#"{"n":0.5}"#)])]).unwrap();
     let attempts = AttemptedPaths::default();
     let stop = StopFlag::default();
-    let all = format.marked(&(&place.columns).columns().0);
+    let all = format.marked(&(&place.columns).columns().columns);
     let topic = TopicId(Uuid([7; 16]));
     let random = NEXT.fetch_add(1, Relaxed);
     let merged =

@@ -2,7 +2,7 @@
 
 use super::observed::RowSchemaId;
 use super::*;
-use crate::row_error::{self, RowReason};
+use crate::row_error::RowReason;
 use arrow_array::Array;
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Float64Type, Int64Type};
@@ -63,8 +63,8 @@ fn values_go_to_their_columns_and_the_rest_is_kept() {
     assert_eq!(rest.value(0), r#"{"other":{"deep":1}}"#);
     assert!(rest.is_null(1), "the last of equal keys counts");
     assert_eq!((rest.value(2), rest.value(5)), (r#"{"a":"nine"}"#, r#"{"o":{"s":"z","t":1}}"#));
-    assert_eq!(decoded.problems.iter().map(|(row, _)| *row).collect::<Vec<_>>(), [3, 4]);
-    assert!(decoded.problems[0].1.contains("array") && decoded.objects == 4);
+    assert_eq!(decoded.problems.iter().map(|problem| problem.row).collect::<Vec<_>>(), [3, 4]);
+    assert!(decoded.problems[0].text.contains("array") && decoded.objects == 4);
 }
 
 #[test]
@@ -113,10 +113,7 @@ fn one_odd_token_costs_one_column() {
     let s: Vec<_> = decoded.columns[1].as_string::<i32>().iter().flatten().collect();
     assert_eq!(s, ["a", "cut \u{fffd}", "undefined", "M\u{fffd}nchen"]);
     let rows = |reasons: &[RowReason]| reasons.iter().map(|reason| reason.row).collect::<Vec<_>>();
-    assert_eq!(
-        (rows(&row_error::from_problems(decoded.problems)), rows(&decoded.notes)),
-        (vec![4], vec![0, 1, 2, 3])
-    );
+    assert_eq!((rows(&decoded.problems), rows(&decoded.notes)), (vec![4], vec![0, 1, 2, 3]));
     assert_eq!(decoded.notes[0].text, "n: NaN is not a JSON value");
     let rest = decoded.rest.unwrap();
     let rest: serde_json::Value = serde_json::from_str(rest.as_string::<i32>().value(2)).unwrap();
@@ -137,7 +134,7 @@ fn an_odd_character_costs_nothing() {
         ],
     );
     assert_eq!(
-        decoded.problems.iter().map(|(row, _)| *row).collect::<Vec<_>>(),
+        decoded.problems.iter().map(|problem| problem.row).collect::<Vec<_>>(),
         [3, 4],
         "{:?}",
         decoded.problems
@@ -400,10 +397,13 @@ fn a_short_record_has_its_leading_columns() {
     assert_eq!(
         done.problems,
         [
-            (1, of("it has 4 fields, not 3")),
-            (2, of("it has one field, not 3: the separator may be another one than ','")),
-            (5, of("it is a header with the fields in another order")),
-            (6, of("it is a header with the fields in another order")),
+            RowReason { row: 1, text: of("it has 4 fields, not 3") },
+            RowReason {
+                row: 2,
+                text: of("it has one field, not 3: the separator may be another one than ','")
+            },
+            RowReason { row: 5, text: of("it is a header with the fields in another order") },
+            RowReason { row: 6, text: of("it is a header with the fields in another order") },
         ]
     );
 }

@@ -391,9 +391,14 @@ impl Columns {
         self.list.iter().map(shape).eq(other.list.iter().map(shape))
     }
 
-    /// The `value_rest` column and its place among the roots, if there is one.
-    pub fn rest(&self) -> Option<(usize, &Column)> {
-        self.roots().enumerate().find(|(_, column)| column.path.is_empty())
+    /// The `value_rest` column, if there is one.
+    pub fn rest(&self) -> Option<&Column> {
+        self.roots().find(|column| column.path.is_empty())
+    }
+
+    /// The place of the `value_rest` column among the roots.
+    pub fn rest_position(&self) -> Option<usize> {
+        self.roots().position(|column| column.path.is_empty())
     }
 
     /// Whether a later column takes this one's place, or has taken it.

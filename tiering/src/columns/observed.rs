@@ -39,7 +39,7 @@ pub struct DecodedBatch {
     /// Of each row, the JSON object of the keys whose value no column took, or not all of it; only if asked for.
     pub rest: Option<ArrayRef>,
     /// Rows that could not be decoded, and why, in order.
-    pub problems: Vec<(usize, String)>,
+    pub problems: Vec<RowReason>,
     /// The rows among `problems` whose value names a schema that is not known.
     pub rows_without_schema: BTreeSet<usize>,
     /// Rows that decoded but have a column that lacks the written value, with the reason, in order.

@@ -24,7 +24,7 @@ use super::sample;
 use super::tally::PathTally;
 use crate::LakeError;
 use crate::footer::Provenance;
-use crate::row_error::{self, NO_SCHEMA, RowReason};
+use crate::row_error::{NO_SCHEMA, RowReason};
 use crate::write::rows::{RecordRows, TypedColumns};
 use arrow_schema::ArrowError;
 use parking_lot::Mutex;
@@ -67,10 +67,17 @@ pub enum ShapeError {
     Suspended(i64, String),
 }
 
+/// A table's columns, and the paths that were seen in its records and got none.
+#[derive(Default)]
+pub struct KnownColumns {
+    pub columns: Columns,
+    pub passed: PassedPaths,
+}
+
 /// Where a table's columns are kept.
 pub trait ColumnSource {
     /// All typed columns of the table, and the paths that got none.
-    fn columns(&self) -> (Columns, PassedPaths);
+    fn columns(&self) -> KnownColumns;
     /// Counts of the table's values that had no column, over all batches.
     fn tally(&self) -> Arc<Mutex<PathTally>>;
     /// Whether rows were committed to the table.
@@ -84,7 +91,7 @@ pub trait ColumnSource {
         expected_len: usize,
         change: ColumnsChange,
         passed: &PassedPaths,
-    ) -> impl Future<Output = Result<(Columns, PassedPaths), LakeError>>;
+    ) -> impl Future<Output = Result<KnownColumns, LakeError>>;
     /// Makes sure that no broker before format version 8 will read the table.
     fn upgrade(&self) -> impl Future<Output = Result<(), LakeError>>;
     /// Reports how many keys got no column because of the column limit.
@@ -123,7 +130,7 @@ pub struct RowShaper<S> {
 
 impl<S: ColumnSource> RowShaper<S> {
     pub fn new(format: Arc<Format>, source: S) -> RowShaper<S> {
-        let (all, passed) = source.columns();
+        let KnownColumns { columns: all, passed } = source.columns();
         let mut shaper = RowShaper {
             format,
             source,
@@ -385,7 +392,9 @@ impl<S: ColumnSource> RowShaper<S> {
     /// Offers a change to the table's record, and adopts what the record has afterwards: another writer may have been first.
     async fn propose(&mut self, change: ColumnsChange, passed: &PassedPaths) -> Result<(), ShapeError> {
         let current = self.source.add(self.all.len(), change, passed).await;
-        (self.all, self.passed) = current.map_err(ShapeError::Columns)?;
+        let current = current.map_err(ShapeError::Columns)?;
+        self.all = current.columns;
+        self.passed = current.passed;
         Ok(())
     }
 
@@ -557,14 +566,14 @@ impl<S: ColumnSource> RowShaper<S> {
         let DecodedBatch {
             mut columns,
             rest,
-            problems,
+            mut problems,
             mut rows_without_schema,
             notes,
             schema_ids,
             by_schema,
             ..
         } = decoded;
-        let mut problems = row_error::from_problems(problems);
+
         if self.format.bad_records_in(&self.all) == BadRecords::Suspend
             && let Some(first) = problems.first()
         {
@@ -575,7 +584,7 @@ impl<S: ColumnSource> RowShaper<S> {
         }
 
         if let Some(rest) = rest
-            && let Some((index, _)) = self.active.rest()
+            && let Some(index) = self.active.rest_position()
             && let Some(column) = columns.get_mut(index)
         {
             *column = rest;
@@ -660,9 +669,9 @@ impl InMemoryColumnSource {
 }
 
 impl ColumnSource for &InMemoryColumnSource {
-    fn columns(&self) -> (Columns, PassedPaths) {
+    fn columns(&self) -> KnownColumns {
         let stored = self.stored.lock();
-        (stored.columns.clone(), stored.passed.clone())
+        KnownColumns { columns: stored.columns.clone(), passed: stored.passed.clone() }
     }
 
     fn tally(&self) -> Arc<Mutex<PathTally>> {
@@ -682,7 +691,7 @@ impl ColumnSource for &InMemoryColumnSource {
         expected_len: usize,
         change: ColumnsChange,
         passed: &PassedPaths,
-    ) -> Result<(Columns, PassedPaths), LakeError> {
+    ) -> Result<KnownColumns, LakeError> {
         let mut stored = self.stored.lock();
         let is_current =
             stored.columns.len() == expected_len && (change.new.is_empty() || passed.covers(&stored.passed));
@@ -692,7 +701,7 @@ impl ColumnSource for &InMemoryColumnSource {
             stored.columns = all.left_out(&change.left_out).with(&change.new, first_id);
             stored.passed = stored.passed.with(passed);
         }
-        Ok((stored.columns.clone(), stored.passed.clone()))
+        Ok(KnownColumns { columns: stored.columns.clone(), passed: stored.passed.clone() })
     }
 
     async fn upgrade(&self) -> Result<(), LakeError> {

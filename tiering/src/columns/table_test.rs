@@ -10,7 +10,7 @@ use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{id_of, ids};
 use crate::layout::OrderedFileName;
 use crate::pool::StopFlag;
-use crate::rewrite::fill::{FillTarget, fill, json};
+use crate::rewrite::fill::{FillOutput, FillTarget, fill, json};
 use crate::rewrite::{compact::NamedFile, retype::retype};
 use crate::write::cast::as_type;
 use crate::write::convert::{AttemptedPaths, ConversionRange};
@@ -54,7 +54,7 @@ impl Table {
     }
 
     pub fn columns(&self) -> Columns {
-        self.format.marked(&(&self.place.columns).columns().0)
+        self.format.marked(&(&self.place.columns).columns().columns)
     }
 
     pub fn commit(&mut self, values: &[impl AsRef<str>]) {
@@ -89,7 +89,7 @@ impl Table {
         let path = OrderedFileName { random: NEXT.fetch_add(1, Relaxed), ..name }.path("ns/t");
         let wanted = FillTarget { table: &all, lacking, format: &self.format, registry: None };
         let stop = StopFlag::default();
-        let (new, unfit) = self
+        let FillOutput { file: new, unfit } = self
             .place
             .rt
             .block_on(fill(file, &path, &wanted, &self.place.store, &AttemptedPaths::default(), &stop))
@@ -97,7 +97,7 @@ impl Table {
 
         let InferredChanges { new: more, passed: paths, left_out, sorts, .. } =
             widened(&all, &unfit, self.format.options(&all), |_| true);
-        let mut passed = source.columns().1;
+        let mut passed = source.columns().passed;
         for path in &paths {
             passed.add(path);
         }
@@ -168,7 +168,10 @@ impl Table {
     }
 
     fn named(&self, file: &DataFile) -> NamedFile {
-        (OrderedFileName::parse(&self.place.store.path_of(&file.path).unwrap()).unwrap(), file.clone())
+        NamedFile {
+            name: OrderedFileName::parse(&self.place.store.path_of(&file.path).unwrap()).unwrap(),
+            file: file.clone(),
+        }
     }
 
     /// The rows that a rebuild makes from the files.
@@ -176,7 +179,7 @@ impl Table {
         let store = &self.place.store;
         let all = self.columns();
         let mut files = Vec::new();
-        for (name, file) in self.files.iter().map(|(file, _)| self.named(file)) {
+        for NamedFile { name, file } in self.files.iter().map(|(file, _)| self.named(file)) {
             let id = Default::default();
             let random = NEXT.fetch_add(1, Relaxed);
             let path = store.path_of(&file.path).unwrap();
@@ -210,8 +213,8 @@ impl Table {
         let merged =
             shared::merge(store, Default::default(), "ns/t", &inputs, &all, random, &attempts, &stop);
 
-        let mut rows = self.rows_of([self.place.rt.block_on(merged).unwrap().0].iter());
-        let mut wanted = self.rows_of(inputs.iter().map(|(_, file)| file));
+        let mut rows = self.rows_of([self.place.rt.block_on(merged).unwrap().file].iter());
+        let mut wanted = self.rows_of(inputs.iter().map(|input| &input.file));
         rows.sort();
         wanted.sort();
         assert_eq!(rows, wanted);
@@ -248,7 +251,8 @@ impl Table {
 
         for (row, error) in texts(&batch, "kafka_error").iter().enumerate() {
             let note = decoded.notes.iter().find(|note| note.row == row).map(|note| &note.text);
-            let problem = decoded.problems.iter().find(|(at, _)| *at == row).map(|(_, text)| text);
+            let problem =
+                decoded.problems.iter().find(|problem| problem.row == row).map(|problem| &problem.text);
             let reason = note.or(problem);
             assert_eq!(error.is_some(), reason.is_some(), "{}: {error:?}, {reason:?}", values[row]);
         }

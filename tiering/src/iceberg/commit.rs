@@ -60,7 +60,7 @@ pub struct CommitInput {
     pub retention: SnapshotRetention,
     /// All typed columns of the table.
     pub columns: Columns,
-    /// Entries of the manifests that `to_merge` named.
+    /// Entries of the manifests that `manifests_to_merge` named.
     pub merged: BTreeMap<String, Vec<ManifestEntry>>,
     /// The added files replace files with different content, so the operation is `overwrite`, not `replace`.
     pub is_overwrite: bool,

@@ -21,8 +21,8 @@
 //! - The current snapshot always stays.
 //! - The snapshot log names exactly the existing snapshots that were once current, so that a look-up by time finds the newest at
 //!   or before that time.
-//! - A metadata file has at most `SnapshotRetention::bytes` as long as a single snapshot fits, whatever the commit interval and the
-//!   number of partitions.
+//! - A metadata file has at most `SnapshotRetention::metadata_bytes_max` as long as a single snapshot fits,
+//!   whatever the commit interval and the number of partitions.
 //!
 //! Called by every commit.
 

@@ -215,7 +215,7 @@ pub async fn check(
     match state.saved.open_all(source.store, state.location).await {
         Ok(()) => {}
         Err(LakeError::Damaged(why)) => {
-            return Ok(StateTableReport { different: 1, examples: vec![why], ..report });
+            return Ok(StateTableReport { different: 1, examples: vec![why.to_string()], ..report });
         }
         Err(error) => return Err(error),
     }

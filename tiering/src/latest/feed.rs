@@ -155,7 +155,7 @@ impl<'a> ChangeFeed<'a> {
     ) -> Result<ChangeFeed<'a>, LakeError> {
         let mut ranges: BTreeMap<i32, Vec<FileRange>> = BTreeMap::new();
         for file in source.files.iter().filter(|file| is_wanted(file)) {
-            let foreign = || LakeError::Damaged(format!("{} is no file of ours", file.path));
+            let foreign = || LakeError::Damaged(format!("{} is no file of ours", file.path).into());
             let path = source.store.path_of(&file.path).ok_or_else(foreign)?;
             let name = OrderedFileName::parse(&path).ok_or_else(foreign)?;
 

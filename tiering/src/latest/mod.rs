@@ -20,10 +20,10 @@ mod rewrite;
 pub mod run;
 mod shaping;
 
-use crate::LakeError;
 use crate::columns::Column;
 use crate::iceberg::metadata::TableMetadata;
 use crate::row_error;
+use crate::{LakeError, Reason};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
@@ -157,7 +157,7 @@ impl StateCheckpoint {
     /// Reads the table's property. Fails with `Damaged` if that is not ours.
     pub fn of(table: &TableMetadata) -> Result<StateCheckpoint, LakeError> {
         let Some(text) = table.properties.get(PROPERTY) else { return Ok(StateCheckpoint::default()) };
-        serde_json::from_str(text).map_err(|e| LakeError::Damaged(format!("{PROPERTY}: {e}")))
+        serde_json::from_str(text).map_err(|e| LakeError::Damaged(Reason::of(e).at(PROPERTY)))
     }
 
     /// The state before the first record. Ids of columns are not used again.

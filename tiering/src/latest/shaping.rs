@@ -9,11 +9,11 @@ use crate::columns::declare::{DeclaringTable, declared_columns};
 use crate::columns::explicit::Pinned;
 use crate::columns::observed::UsedSchema;
 use crate::columns::path::is_step;
+use crate::columns::shape::KnownColumns;
 use crate::columns::{
     BadRecords, Column, ColumnKind, ColumnSource, Columns, ColumnsChange, FIRST_ID, Format, PassedPaths,
     PathTally, RecordDecoder, RowShaper, ValueFormat,
 };
-use crate::row_error;
 use crate::write::rows::{RecordRows, TypedColumns};
 use arrow_array::BinaryArray;
 use parking_lot::Mutex;
@@ -59,7 +59,7 @@ impl SharedColumns {
     }
 
     /// Applies a change to the columns. New ones get the next ids, and are complete at once.
-    fn grow(&self, change: &ColumnsChange, passed: &PassedPaths) -> (Columns, PassedPaths) {
+    fn grow(&self, change: &ColumnsChange, passed: &PassedPaths) -> KnownColumns {
         let mut state = self.state.lock();
         let grown = state.columns.with_sorts(&change.sorts).unwrap_or_else(|| state.columns.clone());
         let grown = grown.left_out(&change.left_out).with(&change.new, state.last_id + 1);
@@ -71,13 +71,13 @@ impl SharedColumns {
         if let Some(id) = new_ids.last() {
             state.last_id = *id;
         }
-        (state.columns.clone(), state.passed.clone())
+        KnownColumns { columns: state.columns.clone(), passed: state.passed.clone() }
     }
 
     /// Adds columns until these schemas need no more.
     fn declare(&self, format: &Format, schemas: &[UsedSchema]) {
         for _ in 0..ROUNDS_MAX {
-            let (columns, passed) = self.columns();
+            let KnownColumns { columns, passed } = self.columns();
             let table = DeclaringTable {
                 format,
                 all: &columns,
@@ -115,9 +115,9 @@ impl SharedColumns {
 }
 
 impl ColumnSource for SharedColumns {
-    fn columns(&self) -> (Columns, PassedPaths) {
+    fn columns(&self) -> KnownColumns {
         let state = self.state.lock();
-        (state.columns.clone(), state.passed.clone())
+        KnownColumns { columns: state.columns.clone(), passed: state.passed.clone() }
     }
 
     fn tally(&self) -> Arc<Mutex<PathTally>> {
@@ -138,7 +138,7 @@ impl ColumnSource for SharedColumns {
         _have: usize,
         change: ColumnsChange,
         passed: &PassedPaths,
-    ) -> Result<(Columns, PassedPaths), LakeError> {
+    ) -> Result<KnownColumns, LakeError> {
         Ok(self.grow(&change, passed))
     }
 
@@ -278,14 +278,14 @@ impl StateShaper {
                 let decoded = decoder.finish().map_err(LakeError::damaged)?;
                 Ok(TypedColumns {
                     columns: decoded.columns,
-                    problems: row_error::from_problems(decoded.problems),
+                    problems: decoded.problems,
                     notes: decoded.notes,
                     ..TypedColumns::default()
                 })
             }
             Typing::Inferred(shaper) => {
                 let typed = shaper.shape(&RecordRows::of_values(values)).await;
-                typed.map(Option::unwrap_or_default).map_err(|e| LakeError::Retry(e.to_string()))
+                typed.map(Option::unwrap_or_default).map_err(LakeError::retry)
             }
         }
     }

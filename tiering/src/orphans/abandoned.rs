@@ -5,6 +5,7 @@
 //! skips epochs, and leaves a note in the table's folder of where it did.
 
 use crate::LakeError::{self, Damaged};
+use crate::Reason;
 use crate::arrange::input::{self, DataFileFooter};
 use crate::arrange::partition::partitions_and_offsets;
 use crate::iceberg::manifest::DataFile;
@@ -61,9 +62,9 @@ impl RestorePoints {
         let Some(bytes) = store.get(&path, METADATA_BYTES_MAX).await? else { return Ok(empty) };
 
         let note: RestorePoints = serde_json::from_slice(&bytes).map_err(|e| {
-            Damaged(format!(
-                "{}: {e}. Delete it once no file of the old cluster can arrive",
-                store.uri(&path)
+            Damaged(Reason::new(
+                format!("{}: {e}. Delete it once no file of the old cluster can arrive", store.uri(&path)),
+                e,
             ))
         })?;
         Ok(if note.topic == empty.topic { note } else { empty })

@@ -178,7 +178,7 @@ struct SnapshotManifests<'a> {
 async fn read_list<'a>(store: &Store, snapshot: &'a Snapshot) -> Result<SnapshotManifests<'a>, SweepError> {
     let bytes = read(store, &snapshot.manifest_list).await?;
     let manifests = manifest::read_list(&bytes)
-        .map_err(|e| SweepError::Unreadable(snapshot.manifest_list.clone(), e.to_string()))?;
+        .map_err(|e| SweepError::Unreadable(snapshot.manifest_list.clone(), e.into()))?;
 
     let manifest_uris = manifests.into_iter().map(|manifest| manifest.path).collect();
     Ok(SnapshotManifests { snapshot, manifest_uris })
@@ -192,7 +192,7 @@ struct ManifestHashes {
 
 async fn read_manifest(store: &Store, uri: String) -> Result<ManifestHashes, SweepError> {
     let bytes = read(store, &uri).await?;
-    let entries = manifest::read(&bytes).map_err(|e| SweepError::Unreadable(uri.clone(), e.to_string()))?;
+    let entries = manifest::read(&bytes).map_err(|e| SweepError::Unreadable(uri.clone(), e.into()))?;
 
     let live = entries.iter().filter(|entry| entry.status != EntryStatus::Deleted);
     Ok(ManifestHashes { uri: hash(&uri), files: live.map(|entry| hash(&entry.file.path)).collect() })

@@ -17,6 +17,7 @@ use crate::iceberg::metadata::TableMetadata;
 use crate::layout::{self, ArrangedFileName, OrderedFileName};
 use crate::orphans::seen::SweepCache;
 use crate::pool::StopFlag;
+use crate::reason::Cause;
 use crate::store::{ListedObject, Store, StoreError};
 use std::collections::BTreeSet;
 
@@ -28,7 +29,7 @@ pub enum SweepError {
     #[error("{0}")]
     Store(#[from] StoreError),
     #[error("{0}: {1}")]
-    Unreadable(String, String),
+    Unreadable(String, #[source] Cause),
     #[error("the broker is stopping")]
     Stopped,
 }
@@ -76,7 +77,7 @@ pub fn is_removable(object: &ListedObject, now_ms: i64, ages: &SweepAges, curren
 
 /// Reads a metadata file, manifest list or manifest that must exist.
 pub(crate) async fn read(store: &Store, uri: &str) -> Result<bytes::Bytes, SweepError> {
-    let unreadable = |why: &str| SweepError::Unreadable(uri.to_string(), why.to_string());
+    let unreadable = |why: &str| SweepError::Unreadable(uri.to_string(), why.into());
     let path = store.path_of(uri).ok_or_else(|| unreadable("is not below the lake"))?;
     store.get(&path, OBJECT_BYTES_MAX).await?.ok_or_else(|| unreadable("is missing"))
 }
@@ -88,8 +89,10 @@ pub async fn unused_objects(
     mut candidates: Vec<ListedObject>,
     held: &BTreeSet<String>,
     current: Option<NeededVersions>,
-    (now_ms, ages): (i64, &SweepAges),
-    (cache, stop): (&mut SweepCache, &StopFlag),
+    now_ms: i64,
+    ages: &SweepAges,
+    cache: &mut SweepCache,
+    stop: &StopFlag,
 ) -> Result<Vec<ListedObject>, SweepError> {
     let Some(NeededVersions { version, metadata, kept }) = current else { return Ok(Vec::new()) };
     candidates.retain(|object| is_removable(object, now_ms, ages, version));
@@ -99,7 +102,7 @@ pub async fn unused_objects(
 
     let uri = store.uri(&metadata);
     let mut table: TableMetadata = serde_json::from_slice(&read(store, &uri).await?)
-        .map_err(|e| SweepError::Unreadable(uri.clone(), e.to_string()))?;
+        .map_err(|e| SweepError::Unreadable(uri.clone(), e.into()))?;
     cache.add_kept(store, &mut table, &kept).await?;
     let referenced = cache.referenced_by(store, &table, stop).await?;
 

@@ -81,10 +81,19 @@ impl TestTable {
         let held = held.iter().map(ToString::to_string).collect();
         let listed = self.store.list_all("ns/t").await?;
         let current = self.current();
-        let reading = (&mut self.seen, &StopFlag::default());
-
         let mut swept = SweepTotals::default();
-        for file in unused_objects(&self.store, listed, &held, current, (now_ms, &AGES), reading).await? {
+        for file in unused_objects(
+            &self.store,
+            listed,
+            &held,
+            current,
+            now_ms,
+            &AGES,
+            &mut self.seen,
+            &StopFlag::default(),
+        )
+        .await?
+        {
             self.store.delete(&RemovalEvidence::attest(&self.store), &file.path).await?;
             swept = SweepTotals { objects: swept.objects + 1, bytes: swept.bytes + file.bytes };
         }
@@ -151,9 +160,18 @@ async fn what_is_committed_and_let_go_while_the_sweep_begins_stays() {
     // The held names are collected before the version is read, so one of the two has the file.
     for (held, current) in [([committed_now.clone()].into(), before), (BTreeSet::new(), lake.current())] {
         let listed = lake.store.list_all("ns/t").await.unwrap();
-        let reading = (&mut SweepCache::default(), &StopFlag::default());
-        let found =
-            unused_objects(&lake.store, listed, &held, current, (now_ms, &AGES), reading).await.unwrap();
+        let found = unused_objects(
+            &lake.store,
+            listed,
+            &held,
+            current,
+            now_ms,
+            &AGES,
+            &mut SweepCache::default(),
+            &StopFlag::default(),
+        )
+        .await
+        .unwrap();
         assert!(found.iter().all(|file| file.path != committed_now));
     }
 }

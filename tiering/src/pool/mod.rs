@@ -14,6 +14,7 @@ mod scheduler;
 mod share;
 
 use crate::LakeError::{self, Retry};
+use crate::Reason;
 use parking_lot::Mutex;
 use scheduler::ProcThread;
 use share::{CpuShare, StarvationDetector, ThreadPriority};
@@ -247,7 +248,7 @@ impl JobPool {
     ) -> Result<T, LakeError> {
         let (sender, receiver) = oneshot::channel();
         let run = move || async move { drop(sender.send(job().await)) };
-        self.run(slot, run).map_err(|e| Retry(format!("a thread could not be started: {e}")))?;
+        self.run(slot, run).map_err(|e| Retry(Reason::of(e).at("a thread could not be started")))?;
         receiver.await.unwrap_or_else(|_| Err(Retry("it was interrupted".into())))
     }
 

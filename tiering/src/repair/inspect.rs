@@ -32,7 +32,7 @@ pub async fn inspect(work: RewriteContext<'_>, object: &ListedObject) -> Result<
     let uri = work.store.uri(&object.path);
     let name = OrderedFileName::parse(&uri);
     let day = name.map(|name| name.day).or_else(|| Some(ArrangedFileName::parse(&uri)?.day));
-    let day = day.ok_or_else(|| Damaged(format!("{uri} is no data file")))?;
+    let day = day.ok_or_else(|| Damaged(format!("{uri} is no data file").into()))?;
 
     let unread = DataFile { path: uri.clone(), bytes: object.bytes as i64, ..DataFile::default() };
     let footer = DataFileFooter::read(work.store, &unread).await?;

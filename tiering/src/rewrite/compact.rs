@@ -44,11 +44,11 @@ pub enum CompactError {
     #[error("{0} is gone")]
     Gone(String),
     #[error("{0}: {1}")]
-    Parquet(String, ParquetError),
+    Parquet(String, #[source] ParquetError),
     #[error("{0}: {1}")]
-    Arrow(String, ArrowError),
+    Arrow(String, #[source] ArrowError),
     #[error("storing {0}: {1}")]
-    Put(String, PutError),
+    Put(String, #[source] PutError),
     /// The footers of two inputs disagree on how values were decoded.
     #[error("{0} was written with other settings than the file before it")]
     Mixed(String),
@@ -84,7 +84,11 @@ pub(crate) fn size_class(bytes: i64) -> u32 {
 }
 
 /// A data file with what its name says.
-pub type NamedFile = (OrderedFileName, DataFile);
+#[derive(Clone, Debug, PartialEq)]
+pub struct NamedFile {
+    pub name: OrderedFileName,
+    pub file: DataFile,
+}
 
 /// The files for the next merge, in offset order; `None` if none is due. `today` is the day that still grows. Files whose URI is
 /// in `apart` are never merged.
@@ -100,7 +104,7 @@ pub fn plan_dead(
     today: Day,
     apart: &BTreeSet<String>,
 ) -> Option<Vec<NamedFile>> {
-    let mut data_files: Vec<&OrderedFileName> = files.iter().map(|(name, _)| name).collect();
+    let mut data_files: Vec<&OrderedFileName> = files.iter().map(|named| &named.name).collect();
     data_files.sort_by_key(|name| (name.partition, name.base, name.end));
 
     let place = |name: &OrderedFileName| DeadLetterPlace::find(name, &data_files);
@@ -144,17 +148,18 @@ fn choose(
     follows: impl Fn(&OrderedFileName, &OrderedFileName) -> bool,
 ) -> Option<Vec<NamedFile>> {
     let mut sorted: Vec<&NamedFile> = files.iter().collect();
-    sorted.sort_by_key(|(name, _)| (name.partition, name.base));
+    sorted.sort_by_key(|named| (named.name.partition, named.name.base));
 
-    let mut mergeable_runs = sorted.chunk_by(|(name, file), (next_name, next_file)| {
-        let has_same_columns = file.value_counts.keys().eq(next_file.value_counts.keys());
-        name.partition == next_name.partition
-            && name.day == next_name.day
-            && follows(name, next_name)
-            && has_same_columns
-            && !apart.contains(&file.path)
-            && !apart.contains(&next_file.path)
-    });
+    let mut mergeable_runs =
+        sorted.chunk_by(|NamedFile { name, file }, NamedFile { name: next_name, file: next_file }| {
+            let has_same_columns = file.value_counts.keys().eq(next_file.value_counts.keys());
+            name.partition == next_name.partition
+                && name.day == next_name.day
+                && follows(name, next_name)
+                && has_same_columns
+                && !apart.contains(&file.path)
+                && !apart.contains(&next_file.path)
+        });
     mergeable_runs.find_map(|neighbours| choose_by_size(neighbours, today))
 }
 
@@ -165,16 +170,16 @@ fn is_small(file: &DataFile) -> bool {
 /// The first run of these neighbours whose sizes make a merge worthwhile.
 fn choose_by_size(neighbours: &[&NamedFile], today: Day) -> Option<Vec<NamedFile>> {
     // While a day still grows, only files of one size class are merged, so that a large one is not rewritten again and again.
-    let is_day_over = neighbours.first().is_some_and(|(name, _)| name.day < today);
+    let is_day_over = neighbours.first().is_some_and(|named| named.name.day < today);
     let files_needed = if is_day_over { 2 } else { MERGE_AT };
-    let runs = neighbours.chunk_by(|(_, file), (_, next)| {
+    let runs = neighbours.chunk_by(|NamedFile { file, .. }, NamedFile { file: next, .. }| {
         is_small(file) == is_small(next) && (is_day_over || size_class(file.bytes) == size_class(next.bytes))
     });
 
     for run in runs {
         let mut count = 0;
         let mut total_bytes = 0;
-        for (_, file) in run {
+        for NamedFile { file, .. } in run {
             if !is_small(file) || total_bytes + file.bytes > FULL_BYTES * 2 {
                 break;
             }
@@ -200,11 +205,13 @@ pub async fn merge(
     attempts: &AttemptedPaths,
     stop: &StopFlag,
 ) -> Result<DataFile, CompactError> {
-    let (Some((first, first_file)), Some((last, _))) = (inputs.first(), inputs.last()) else {
+    let (Some(NamedFile { name: first, file: first_file }), Some(NamedFile { name: last, .. })) =
+        (inputs.first(), inputs.last())
+    else {
         return Err(CompactError::Gone(location.to_string()));
     };
     // The merged file's name and footer can describe only one partition.
-    for (name, file) in inputs {
+    for NamedFile { name, file } in inputs {
         if name.partition != first.partition || name.is_shared() {
             return Err(CompactError::Mixed(store.path_of(&file.path).unwrap_or_default()));
         }
@@ -216,7 +223,7 @@ pub async fn merge(
 
     let mut provenance = None;
     let mut dropped = 0;
-    for (_, input) in inputs {
+    for NamedFile { file: input, .. } in inputs {
         let path = store.path_of(&input.path).ok_or_else(|| StoreError::NotOurs(input.path.clone()))?;
         let input_footer = copy_file(store, &path, &mut output, stop).await?;
         dropped += input_footer.dropped;
@@ -314,11 +321,14 @@ mod tests {
         let name =
             OrderedFileName { day: Day(day), partition, base, end, leader_epoch: 0, random: base as u32 };
         let value_counts = (100..100 + columns).map(|id| (id, 1)).collect();
-        (name, DataFile { bytes, value_counts, path: name.path("ns/t"), ..DataFile::default() })
+        NamedFile {
+            name,
+            file: DataFile { bytes, value_counts, path: name.path("ns/t"), ..DataFile::default() },
+        }
     }
 
     fn planned(files: &[NamedFile]) -> Option<Vec<i64>> {
-        plan(files, Day(10), &BTreeSet::new()).map(|p| p.iter().map(|(n, _)| n.base).collect())
+        plan(files, Day(10), &BTreeSet::new()).map(|p| p.iter().map(|named| named.name.base).collect())
     }
 
     #[test]
@@ -349,18 +359,19 @@ mod tests {
     #[test]
     fn one_that_cannot_be_merged_holds_up_nobody_else() {
         let files: Vec<_> = (0..5).map(|i| file(0, 9, i * 10, i * 10 + 10, 1_000, 2)).collect();
-        let apart = |at: usize| [files[at].1.path.clone()].into();
-        let bases = |apart| plan(&files, Day(10), &apart).map(|p| p.iter().map(|(n, _)| n.base).collect());
+        let apart = |at: usize| [files[at].file.path.clone()].into();
+        let bases =
+            |apart| plan(&files, Day(10), &apart).map(|p| p.iter().map(|named| named.name.base).collect());
         assert_eq!(bases(apart(0)), Some(vec![10, 20, 30, 40]));
         assert_eq!(bases(apart(2)), Some(vec![0, 10]));
-        assert_eq!(bases(files.iter().map(|(_, f)| f.path.clone()).collect()), None::<Vec<i64>>);
+        assert_eq!(bases(files.iter().map(|named| named.file.path.clone()).collect()), None::<Vec<i64>>);
     }
 
     #[test]
     fn dead_letters_are_merged_within_the_range_of_one_file() {
         let plan = |dead: &[NamedFile], files: &[NamedFile]| {
             let chosen = plan_dead(dead, files, Day(10), &BTreeSet::new())?;
-            Some(chosen.iter().map(|(n, _)| n.base).collect::<Vec<_>>())
+            Some(chosen.iter().map(|named| named.name.base).collect::<Vec<_>>())
         };
         let dead: Vec<_> = [3, 20, 50, 70, 90].map(|at| file(0, 9, at, at + 5, 100, 2)).into();
         assert_eq!(plan(&dead, &[]), Some(vec![3, 20, 50, 70, 90]), "there is nothing else");
@@ -385,13 +396,13 @@ mod tests {
     async fn an_input_that_is_gone_is_named() {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
-        let (name, mut data) = file(0, 9, 0, 10, 1_000, 0);
+        let NamedFile { name, file: mut data } = file(0, 9, 0, 10, 1_000, 0);
         data.path = store.uri(&data.path);
         let topic = TopicId(protocol::ids::Uuid([7; 16]));
         let columns = Columns::default();
         let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
-        let inputs = [(name, data.clone())];
+        let inputs = [NamedFile { name, file: data.clone() }];
         let merged = merge(&store, topic, "ns/t", &inputs, &columns, 1, &attempts, &stop).await;
         let e = merged.unwrap_err();
         assert_eq!(e.input().map(|p| store.uri(p)), Some(data.path), "{e}");
@@ -425,11 +436,11 @@ mod tests {
         for next in 0..1_440 {
             files.push(file(0, 10, next, next + 1, 100_000, 2));
             while let Some(inputs) = plan(&files, Day(10), &BTreeSet::new()) {
-                let bytes: i64 = inputs.iter().map(|(_, f)| f.bytes).sum();
+                let bytes: i64 = inputs.iter().map(|named| named.file.bytes).sum();
                 written += bytes;
-                let base = inputs[0].0.base;
-                let end = inputs[inputs.len() - 1].0.end;
-                files.retain(|(n, _)| n.base < base || n.end > end);
+                let base = inputs[0].name.base;
+                let end = inputs[inputs.len() - 1].name.end;
+                files.retain(|named| named.name.base < base || named.name.end > end);
                 files.push(file(0, 10, base, end, bytes, 2));
             }
         }

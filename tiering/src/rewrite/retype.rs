@@ -35,9 +35,9 @@ pub enum RetypeError {
     #[error("{0} is gone")]
     Gone(String),
     #[error("{0}: {1}")]
-    Parquet(String, ParquetError),
+    Parquet(String, #[source] ParquetError),
     #[error("{0}: {1}")]
-    Arrow(String, ArrowError),
+    Arrow(String, #[source] ArrowError),
     #[error("{0} has other columns than every table of a topic")]
     Columns(String),
     #[error("{0}")]
@@ -57,7 +57,7 @@ pub async fn retype<S: ColumnSource>(
 ) -> Result<Option<ConvertedRange>, RetypeError> {
     let name = OrderedFileName::parse(path).ok_or_else(|| StoreError::NotOurs(path.to_string()))?;
     let conversion = RangeConverter::new(range, shaper, store, attempts);
-    let rest_column = columns.rest().map(|(_, column)| column.name.as_str());
+    let rest_column = columns.rest().map(|column| column.name.as_str());
     let job = RetypeJob { path, name, range, rest_column, stop };
 
     match store.local_path(path) {

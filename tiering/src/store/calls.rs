@@ -10,6 +10,8 @@ use super::settings::{AwsEnvironment, S3Settings, checked_url};
 use super::wire::Connector;
 use super::{Bucket, StoreError};
 use crate::LakeError::{self, Refused, Retry};
+use crate::Reason;
+use crate::reason::Cause;
 use bytes::Bytes;
 use futures::TryStreamExt;
 use object_store::aws::{
@@ -83,7 +85,7 @@ pub(super) fn with_causes(e: &dyn std::error::Error) -> String {
 }
 
 fn no_answer(url: &str, cause: &dyn std::error::Error) -> LakeError {
-    Retry(format!("no answer from {url}: {}", with_causes(cause)))
+    Retry(format!("no answer from {url}: {}", with_causes(cause)).into())
 }
 
 impl ServiceClient {
@@ -105,7 +107,8 @@ impl ServiceClient {
     /// The endpoint of a service such as `glue` that a config names, or else a variable or the profile.
     pub fn endpoint(
         &self,
-        (config_name, configured_url): (&str, Option<&str>),
+        config_name: &str,
+        configured_url: Option<&str>,
         service: &str,
     ) -> Result<Option<String>, StoreError> {
         match configured_url {
@@ -130,9 +133,9 @@ impl ServiceClient {
             return self.sender.send(call, None).await;
         }
 
-        let no_key = |why: String| Retry(format!("there is no key to sign with: {why}"));
+        let no_key = |cause: Cause| Retry(Reason::of(cause).at("there is no key to sign with"));
         let key = tokio::time::timeout(TIMEOUT, self.keys.get_credential()).await;
-        let key = key.map_err(|e| no_key(e.to_string()))?.map_err(|e| no_key(e.to_string()))?;
+        let key = key.map_err(|e| no_key(e.into()))?.map_err(|e| no_key(e.into()))?;
         self.sender.send(call, Some(&key)).await
     }
 
@@ -177,7 +180,7 @@ impl CallSender {
     }
 
     fn build_request(call: ServiceCall<'_>, key: Option<&AwsCredential>) -> Result<HttpRequest, LakeError> {
-        let invalid = |what: &str| Refused(format!("{what} cannot be sent in an HTTP request"));
+        let invalid = |what: &str| Refused(format!("{what} cannot be sent in an HTTP request").into());
         let mut request = HttpRequest::new(call.body.into());
         // The signer would panic on a URL that does not parse.
         let url = reqwest::Url::parse(call.url).map_err(|_| invalid(call.url))?;
@@ -218,7 +221,7 @@ impl CallSender {
     ) -> Result<ServiceReply, LakeError> {
         let url = call.url;
         let request = CallSender::build_request(call, key)?;
-        let client = self.client().map_err(|e| Refused(e.to_string()))?;
+        let client = self.client().map_err(LakeError::refused)?;
         let response = client.execute(request).await.map_err(|e| no_answer(url, &e))?;
         let (head, body) = response.into_parts();
 
@@ -226,7 +229,9 @@ impl CallSender {
         let mut bytes = Vec::new();
         while let Some(chunk) = chunks.try_next().await.map_err(|e| no_answer(url, &e))? {
             if bytes.len() + chunk.len() > ANSWER_BYTES_MAX {
-                return Err(Refused(format!("the answer of {url} has more than {ANSWER_BYTES_MAX} bytes")));
+                return Err(Refused(
+                    format!("the answer of {url} has more than {ANSWER_BYTES_MAX} bytes").into(),
+                ));
             }
             bytes.extend_from_slice(&chunk);
         }

@@ -12,6 +12,7 @@
 
 mod calls;
 mod demands;
+pub(crate) mod denial;
 mod endpoints;
 mod group;
 mod identity;
@@ -351,7 +352,7 @@ impl Store {
         self.make_durable(&[path]).await
     }
 
-    /// The first half of a put: the object is durable only after `settle`.
+    /// The first half of a put: the object is durable only after `make_durable`.
     pub async fn write(&self, path: &str, parts: Vec<Bytes>) -> Result<(), PutError> {
         self.check_writable().map_err(not_stored)?;
         let name = ObjectPath::parse(path).map_err(not_stored)?;
@@ -375,8 +376,8 @@ impl Store {
         staged::create(&file, &parts).map_err(|e| PutError::Unknown(io_error_at(&file)(e).to_string()))
     }
 
-    /// Begins at once to send written objects of a folder to the disk, slowly. Await the result before `settle`, which would not
-    /// hear of a failure again.
+    /// Begins at once to send written objects of a folder to the disk, slowly. Await the result before `make_durable`,
+    /// which would not hear of a failure again.
     pub fn write_out(&self, paths: &[String], stop: StopFlag) -> BoxFuture<'static, Result<(), StoreError>> {
         let files = Vec::from_iter(paths.iter().filter_map(|path| self.local_path(path)));
         Box::pin(run_blocking(move || {

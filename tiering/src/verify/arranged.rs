@@ -142,7 +142,7 @@ fn check_rows(
     if let Some(lacking) = lacking
         && let Some(name) = lacking.first_with_values(&records)
     {
-        return Err(Damaged(format!("the column {name} lacks values")));
+        return Err(Damaged(format!("the column {name} lacks values").into()));
     }
 
     let mut flags = vec![0; batch.len()];
@@ -282,7 +282,7 @@ impl ArrangedFiles {
                 });
                 match added {
                     Ok(()) => {}
-                    Err(Damaged(why)) => lost.push(why),
+                    Err(Damaged(why)) => lost.push(why.to_string()),
                     Err(Stopped) => return Err(VerifyError::Stopped),
                     Err(error) => return Err(error.into()),
                 }

@@ -16,9 +16,9 @@ use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{id_of, ids};
 use crate::rewrite::dropped_records;
 use crate::row_error::{self, RowError};
-use crate::schema;
 use crate::store::{Store, StoreError};
 use crate::write::parquet::batch_rows;
+use crate::{Reason, schema};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, ArrayRef, ArrowPrimitiveType, BinaryArray, RecordBatch, StringArray};
@@ -124,7 +124,7 @@ pub async fn open(
     store: &Store,
     path: &str,
 ) -> Result<Result<ParquetRecordBatchReaderBuilder<ParquetInput>, LakeError>, StoreError> {
-    let gone = || Ok(Err(Damaged(format!("{path} is missing"))));
+    let gone = || Ok(Err(Damaged(format!("{path} is missing").into())));
     let input = match store.local_path(path) {
         Some(local) => match File::open(local).and_then(ParquetInput::local) {
             Ok(input) => input,
@@ -136,7 +136,7 @@ pub async fn open(
             None => return gone(),
         },
     };
-    Ok(ParquetRecordBatchReaderBuilder::try_new(input).map_err(|error| Damaged(format!("{path}: {error}"))))
+    Ok(ParquetRecordBatchReaderBuilder::try_new(input).map_err(|error| Damaged(Reason::of(error).at(path))))
 }
 
 /// What a file's footer says of how its rows were made.
@@ -156,7 +156,7 @@ impl FooterFacts {
         let mut typed_columns = Vec::new();
         for id in ids(schema.fields()).into_iter().filter(|id| *id >= FIRST_TYPED_ID) {
             let Some(column) = table.by_id(id) else {
-                return Err(Damaged(format!("the table has no column with the id {id}")));
+                return Err(Damaged(format!("the table has no column with the id {id}").into()));
             };
             typed_columns.push(column.clone());
         }
@@ -209,7 +209,7 @@ pub struct RowBatch {
 }
 
 fn wrong_type(name: &str) -> LakeError {
-    Damaged(format!("column {name} has another type"))
+    Damaged(format!("column {name} has another type").into())
 }
 
 fn as_numbers<T: ArrowPrimitiveType>(column: &ArrayRef, name: &str) -> Result<Vec<T::Native>, LakeError> {
@@ -223,8 +223,9 @@ fn as_binary(column: &ArrayRef, name: &str) -> Result<BinaryArray, LakeError> {
 
 impl RowBatch {
     fn new(arrow: RecordBatch) -> Result<RowBatch, LakeError> {
-        let column =
-            |name: &str| arrow.column_by_name(name).ok_or_else(|| Damaged(format!("no column {name}")));
+        let column = |name: &str| {
+            arrow.column_by_name(name).ok_or_else(|| Damaged(format!("no column {name}").into()))
+        };
         let partitions = column(schema::PARTITION)?;
         let append_times = column(schema::APPEND_TIME)?;
         let errors = column(schema::ERROR)?;

@@ -133,7 +133,7 @@ pub fn decode_again(records: &RecordArrays<'_>, file: &mut DataFileRows) -> Opti
 
     // The decoder returns `value_rest` apart from the other columns.
     let mut arrays = decoded.columns;
-    if let Some((position, _)) = file.columns.rest()
+    if let Some(position) = file.columns.rest_position()
         && let Some(rest) = decoded.rest
         && let Some(array) = arrays.get_mut(position)
     {
@@ -144,7 +144,7 @@ pub fn decode_again(records: &RecordArrays<'_>, file: &mut DataFileRows) -> Opti
         decoded.notes.into_iter().map(|note| (note.row, ErrorNote::classify(&note.text, &file.columns)));
     Some(ExpectedColumns {
         arrays,
-        unparsed_rows: decoded.problems.into_iter().map(|(row, _)| row).collect(),
+        unparsed_rows: decoded.problems.into_iter().map(|problem| problem.row).collect(),
         notes: notes.collect(),
         schema_ids: decoded.schema_ids.into_iter().map(|entry| (entry.row, entry.id)).collect(),
         rows_decoded_by_schema: decoded.by_schema.into_iter().map(|entry| entry.row).collect(),

@@ -176,7 +176,7 @@ impl SharedFiles {
             let path = path_of(store, file)?;
             let parts = open(store, &path).await?.and_then(|builder| {
                 if spans.is_empty() {
-                    return Err(Damaged(format!("{path} does not say which offsets it has")));
+                    return Err(Damaged(format!("{path} does not say which offsets it has").into()));
                 }
                 read_parts(builder, &path, columns, spans, is_wanted).map_err(|why| LakeError::at(&path, why))
             });

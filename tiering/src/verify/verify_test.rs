@@ -147,24 +147,25 @@ impl World {
             random,
         };
         let shaper = RowShaper::new(Arc::new(self.format.clone()), &self.columns);
-        let columns = crate::columns::ColumnSource::columns(&&self.columns).0;
+        let columns = crate::columns::ColumnSource::columns(&&self.columns).columns;
         let attempts = AttemptedPaths::default();
         let stop = StopFlag::default();
         self.rt.block_on(retype(&range, &path, &columns, shaper, &self.store, &attempts, &stop)).unwrap()
     }
 
     fn verify(&self, files: &[DataFile], gaps: &[(i64, i64)], start: i64) -> VerifyReport {
-        self.verify_range(files, gaps, (start, self.end()), false)
+        self.verify_range(files, gaps, start, self.end(), false)
     }
 
     fn verify_range(
         &self,
         files: &[DataFile],
         gaps: &[(i64, i64)],
-        (start, end): (i64, i64),
+        start: i64,
+        end: i64,
         is_part: bool,
     ) -> VerifyReport {
-        let columns = crate::columns::ColumnSource::columns(&&self.columns).0;
+        let columns = crate::columns::ColumnSource::columns(&&self.columns).columns;
         let format = &self.format;
         let dead = &*self.dead.borrow();
         let shared = &SharedFiles::default();
@@ -386,18 +387,18 @@ fn parts_are_proved_by_themselves() {
     let ends: Vec<i64> = (0..10).chain((10..world.end()).step_by(101)).chain([world.end()]).collect();
     for (i, start) in ends.iter().enumerate() {
         for end in &ends[i..] {
-            let report = world.verify_range(&done.data, &[], (*start, *end), true);
+            let report = world.verify_range(&done.data, &[], *start, *end, true);
             assert!(report.is_ok(), "{start}..{end}: {report:?}");
         }
     }
     world.dead.borrow_mut().clear();
-    let report = world.verify_range(&done.data, &[], (0, 5), true);
+    let report = world.verify_range(&done.data, &[], 0, 5, true);
     assert_eq!((report.rows, report.missing), (4, 1), "{report:?}");
     assert!(
-        world.verify_range(&done.data, &[], (5, world.end() - 2), true).is_ok(),
+        world.verify_range(&done.data, &[], 5, world.end() - 2, true).is_ok(),
         "the others are elsewhere"
     );
-    let report = world.verify_range(&[], &[], (2, 3), true);
+    let report = world.verify_range(&[], &[], 2, 3, true);
     assert_eq!((report.rows, report.missing), (0, 1));
 }
 

@@ -18,7 +18,7 @@ use crate::layout::{self, Day, OrderedFileName};
 use crate::pool::StopFlag;
 use crate::store::{PutError, Store};
 use crate::write::parquet::{DROPPED, DataFileBuilder, ENCODE_BYTES, FinishedFile};
-use crate::write::rows::{RecordRows, RowBuilder, TypedColumns};
+use crate::write::rows::{EpochStart, RecordRows, RowBuilder, TypedColumns};
 use ::parquet::errors::ParquetError;
 use arrow_schema::ArrowError;
 use parking_lot::Mutex;
@@ -52,7 +52,7 @@ pub enum ConvertError {
     #[error("{0}")]
     Shape(#[from] ShapeError),
     #[error("storing {0}: {1}")]
-    Put(String, PutError),
+    Put(String, #[source] PutError),
     #[error("the broker is stopping")]
     Stopped,
 }
@@ -83,7 +83,7 @@ pub struct ConvertedRange {
     /// The offsets that its files cover; empty, at `ConversionRange::base`, without a file.
     pub covers: std::ops::Range<i64>,
     /// If the caller has proven the files against the log: each leader epoch in the range, with its first offset.
-    pub proof: Option<Vec<(i32, i64)>>,
+    pub proof: Option<Vec<EpochStart>>,
     /// The paths of all stored files below the lake's root.
     pub files: Vec<String>,
     /// The manifest entries of the files for the topic's table.

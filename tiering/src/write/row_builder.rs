@@ -225,10 +225,9 @@ impl RowBuilder {
         for record in records.by_ref() {
             let record = record.map_err(LakeError::damaged)?;
             if record.offset_delta <= previous_delta || record.offset_delta > header.last_offset_delta {
-                return Err(Damaged(format!(
-                    "offset delta {} follows {previous_delta}",
-                    record.offset_delta
-                )));
+                return Err(Damaged(
+                    format!("offset delta {} follows {previous_delta}", record.offset_delta).into(),
+                ));
             }
             previous_delta = record.offset_delta;
             self.push_record(header, &record)?;
@@ -236,7 +235,7 @@ impl RowBuilder {
 
         match records.remaining() {
             0 => Ok(()),
-            extra => Err(Damaged(format!("{extra} bytes follow its last record"))),
+            extra => Err(Damaged(format!("{extra} bytes follow its last record").into())),
         }
     }
 

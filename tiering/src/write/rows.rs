@@ -33,8 +33,8 @@ pub const VALUE_WAS_NULL: i32 = 1 << 16;
 pub const KEY_WAS_NULL: i32 = 1 << 17;
 
 /// The first offset of a run of rows with one leader epoch.
-#[derive(Clone, Copy)]
-pub(super) struct EpochStart {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EpochStart {
     pub epoch: i32,
     pub offset: i64,
 }

@@ -2,7 +2,6 @@
 
 use crate::table::columns;
 use crate::table::job::TableJob;
-use crate::table::machine::exclusion::TableMark;
 use lipno_broker::config::topic::TopicConfig;
 use metadata::LakeTable;
 use parking_lot::Mutex;
@@ -26,6 +25,9 @@ pub struct ArrangeStatus {
     pub waiting_bytes: i64,
     /// Why they are not arranged, unless they are simply not due yet.
     pub waits_because: Option<String>,
+    /// `waits_because` names a rebuild. Only the table's owner knows this.
+    #[serde(skip)]
+    pub waits_for_rebuild: bool,
     pub arranged_files: usize,
     pub arranged_bytes: i64,
     /// Partitions of the current spec that have files.
@@ -53,7 +55,7 @@ impl ArrangeStatus {
     /// Stops naming a rebuild as the obstacle once it has ended, because its command returns before the owner looks again.
     pub(crate) fn without_ended_rebuild(mut self, table: Option<&LakeTable>) -> ArrangeStatus {
         let has_rebuild = table.is_some_and(|table| table.rebuild.is_some());
-        if !has_rebuild && self.waits_because.as_deref() == Some(TableMark::RebuildBegun.reason()) {
+        if !has_rebuild && self.waits_for_rebuild {
             self.waits_because = None;
         }
         self

@@ -2,7 +2,7 @@
 
 use super::status::{self, ArrangeStatus, UnfitCounts};
 use crate::table::job::{FileReplacement, TableJob};
-use crate::table::machine::exclusion::TableWork;
+use crate::table::machine::exclusion::{TableMark, TableWork};
 use crate::table::marks::TableMarks;
 use crate::table::{columns, configs, files, record};
 use lipno_broker::config::topic::TopicConfig;
@@ -68,6 +68,8 @@ enum WorkLeft {
     /// Nothing until this wall time in milliseconds.
     Until(i64),
     Waits(String),
+    /// Other work on the table must end first.
+    HeldBy(TableMark),
 }
 
 /// Whether consumers may read any of these offsets.
@@ -105,6 +107,11 @@ impl ArrangeStep<'_> {
         let due_ms = match left {
             WorkLeft::More => DUE_AT_ONCE,
             WorkLeft::Until(due_ms) => due_ms,
+            WorkLeft::HeldBy(mark) => {
+                status.waits_because = Some(mark.reason().into());
+                status.waits_for_rebuild = mark == TableMark::RebuildBegun;
+                now_ms + WAIT_MS
+            }
             WorkLeft::Waits(why) => {
                 status.waits_because = Some(why);
                 now_ms + WAIT_MS
@@ -118,16 +125,16 @@ impl ArrangeStep<'_> {
     }
 
     /// Why no file may be replaced now, if that is so.
-    fn obstacle(&self) -> Option<&'static str> {
+    fn obstacle(&self) -> Option<WorkLeft> {
         let TableJob { broker, lake, topic, .. } = *self.job;
         if let Some(mark) = TableMarks::of(broker, lake, self.image, topic).obstacle(TableWork::Arrange) {
-            return Some(mark.reason());
+            return Some(WorkLeft::HeldBy(mark));
         }
 
         if lake.must_pause() {
-            Some("the disk of the lake's folder is nearly full")
+            Some(WorkLeft::Waits("the disk of the lake's folder is nearly full".into()))
         } else if !space::has_room(&broker.config.data_dir, SPILL_BYTES) {
-            Some("sorting needs 1 GiB free in the data folder")
+            Some(WorkLeft::Waits("sorting needs 1 GiB free in the data folder".into()))
         } else {
             None
         }
@@ -135,9 +142,9 @@ impl ArrangeStep<'_> {
 
     /// Does the first that is needed: commit a new layout, update `<table>_log`, merge arranged files, arrange ordered ones.
     async fn work(&mut self, metadata: &TableMetadata, files: &FilesByLayout) -> Result<WorkLeft, LakeError> {
-        if let Some(why) = self.obstacle() {
+        if let Some(obstacle) = self.obstacle() {
             self.memory.met_obstacle = true;
-            return Ok(WorkLeft::Waits(why.into()));
+            return Ok(obstacle);
         }
         // Only look, because the status would otherwise name the obstacle until a whole lot is arranged.
         if std::mem::take(&mut self.memory.met_obstacle) {
@@ -264,7 +271,7 @@ impl ArrangeStep<'_> {
                 let current =
                     self.job.broker.metadata.image().lake.get(&self.job.topic).cloned().unwrap_or_default();
                 if record::files(&self.job.store, &current).await?.iter().all(|file| file.path != uri) {
-                    return Err(Conflict(format!("{uri} was replaced")));
+                    return Err(Conflict(format!("{uri} was replaced").into()));
                 }
 
                 let text = format!(
@@ -336,7 +343,7 @@ impl ArrangeStep<'_> {
             Ok(true) => Ok(()),
             Ok(false) => Err(Conflict("other commits were faster each time".into())),
             Err(why) if since(&self.job.broker.metadata.image()) != since(self.image) => {
-                Err(Conflict(why.into()))
+                Err(Conflict(why.reason()))
             }
             Err(why) => Err(why),
         }

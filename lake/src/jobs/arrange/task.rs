@@ -124,7 +124,7 @@ async fn step(
             // A failure after the table has got another owner is only a conflict, which is not reported.
             let outcome = step.run().await.map_err(|why| match job.check_charge() {
                 Ok(()) => why,
-                Err(not_in_charge) => Conflict(not_in_charge.into()),
+                Err(not_in_charge) => Conflict(not_in_charge.reason()),
             });
             Ok((outcome, memory))
         }
@@ -206,6 +206,7 @@ impl<'a> Arranger<'a> {
                     let reason = Some(why.to_string());
                     if status.waits_because != reason {
                         status.waits_because = reason;
+                        status.waits_for_rebuild = false;
                         lake.lost.suspect(id);
                         lake.report(broker, id, &format!("arranging table {}: {why}", basis.table.table));
                     }

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Refused, Retry};
 use tiering::cold::{self, ColdFileCache, ColdFileEntry, ComparedLog, FilePiece};
+use tiering::rewrite::compact::NamedFile;
 use tiering::write::shared::PartitionSpan;
 use tiering::{arrange, schema};
 
@@ -157,7 +158,7 @@ async fn floors(
         }
     }
     if let Some(dead_letters) = &table.dead_letters {
-        for (name, _) in named(&job.store, &record::as_table(dead_letters)).await? {
+        for NamedFile { name, .. } in named(&job.store, &record::as_table(dead_letters)).await? {
             raise(name.partition, name.end);
         }
     }
@@ -170,7 +171,7 @@ fn lacks_records_error(topic: &TopicEntry, partition: i32, offset: i64) -> LakeE
         "the table lacks the bytes of records of partition {partition} below offset {offset}, which the log still has. Run \
          `lipno lake rebuild {}`. If lake.retention.ms has removed them, delete those records or wait until they expire",
         topic.name
-    ))
+    ).into())
 }
 
 impl ProofRound<'_> {
@@ -308,7 +309,7 @@ impl ProofRound<'_> {
 
             let random = random_for_file_name(job.broker);
             let location = tiering::layout::location_of(&entry.path);
-            let copy = cold::reseal(store, location, entry, spans, random, (&job.attempts, job.stop)).await?;
+            let copy = cold::reseal(store, location, entry, spans, random, &job.attempts, job.stop).await?;
             change.add.push(copy);
             change.remove.insert(store.uri(&entry.path));
         }
@@ -349,7 +350,7 @@ impl ProofRound<'_> {
 
             let proven = cold::prove(store, &self.files, &pieces, log, job.stop).await;
             let proven = proven.map_err(|error| match error {
-                LakeError::Damaged(_) => error.map_text(|why| format!("{why}. Run lipno lake rebuild")),
+                LakeError::Damaged(why) => LakeError::Damaged(why.with_advice("Run lipno lake rebuild")),
                 error => error,
             });
             let epochs =
@@ -357,7 +358,7 @@ impl ProofRound<'_> {
 
             let is_end =
                 indexed.table.offsets.get(&step.partition) == Some(&step.was) && step.was == committed;
-            step.last_epoch = epochs.last().filter(|_| is_end).map(|(epoch, _)| *epoch);
+            step.last_epoch = epochs.last().filter(|_| is_end).map(|start| start.epoch);
         }
         Ok(())
     }

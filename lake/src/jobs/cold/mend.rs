@@ -16,6 +16,7 @@ use metadata::Checked;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Stopped};
+use tiering::Reason;
 use tiering::cold::{ColdFile, ColdFileEntry};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
@@ -74,8 +75,8 @@ pub(super) async fn check_files(
             Err(Conflict(_)) => {}
             Err(Stopped) => return Err(Stopped),
             Err(e) => {
-                let text = format!("{why}, and it cannot be written again: {e}");
-                let text = with_advice(&job.broker.metadata.image(), job.topic, &text);
+                let text = e.reason().at(format!("{why}, and it cannot be written again"));
+                let text = with_advice(&job.broker.metadata.image(), job.topic, text);
                 let is_given_up = loss::is_given_up(&job.broker.metadata.image(), job.topic, file);
                 let harm = TableDamage { why: text.clone(), is_given_up };
                 let before = tables
@@ -115,10 +116,13 @@ async fn rewrite(
     let name = entry.name;
     let logs = logs::all(job.broker, job.lake, topic).await?;
     let Some(log) = logs.iter().find(|log| log.partition() == name.partition) else {
-        return Err(Refused(format!(
-            "it has rows of several partitions. Run `lipno lake repair {}`",
-            topic.name
-        )));
+        return Err(Refused(
+            Reason::from(format!(
+                "it has rows of several partitions. Run `lipno lake repair {}`",
+                topic.name
+            ))
+            .advised(),
+        ));
     };
     check_log_has(log, name.base)?;
 
@@ -154,10 +158,10 @@ async fn rewrite(
         change.add.extend(converted.data);
     }
     if range.base != name.end {
-        return Err(Refused(format!(
-            "its last offsets have no rows. Run `lipno lake repair {}`",
-            topic.name
-        )));
+        return Err(Refused(
+            Reason::from(format!("its last offsets have no rows. Run `lipno lake repair {}`", topic.name))
+                .advised(),
+        ));
     }
 
     let location = job.log_location(&table);

@@ -62,6 +62,8 @@ struct TableTroubles {
     read: Option<ReadFailure>,
     /// Why the owner's work stands still.
     work: Option<String>,
+    /// `work` is a failure to prove older files.
+    is_proof_failing: bool,
     /// Why this broker keeps records that are due for release.
     release: Option<String>,
     /// By their paths, the files that could not be written again.

@@ -135,7 +135,7 @@ impl FileSearch<'_> {
                         }
                         Err(Damaged(why)) => {
                             self.tables.lake.lost.suspect(range.id.topic);
-                            return Ok(RangePresence { end, lack: Some(why) });
+                            return Ok(RangePresence { end, lack: Some(why.to_string()) });
                         }
                         Err(why) => return Err(why),
                     }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use lipno_broker::broker::Broker;
 use lipno_broker::lake::cold::{Tables, Timed};
-use lipno_broker::peer::ask::{self, AskError, plain};
+use lipno_broker::peer::ask::{self, AskError, PeerAnswer, plain};
 use metadata::Image;
 use metadata::lake::owners;
 use protocol::ids::{TopicId, TopicPartition};
@@ -20,11 +20,11 @@ use rules::cold::place::{self, Place};
 use rules::cold::windows::{Failure, Load};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tiering::LakeError::{self, Damaged, Retry, Stopped};
+use tiering::Reason;
 use tiering::cold::{self, ColdFileEntry, FilePiece, RebuiltBatches};
 use tiering::store::Store;
 
@@ -114,7 +114,7 @@ impl ColdTables {
         let runtime = self.readers.get_or_init(tiering::pool::reader_runtime).as_ref();
         runtime
             .map(|runtime| runtime.handle())
-            .map_err(|e| Retry(format!("no thread to read tables could be started: {e}")))
+            .map_err(|e| Retry(format!("no thread to read tables could be started: {e}").into()))
     }
 }
 
@@ -123,7 +123,7 @@ pub async fn answer(
     broker: &Arc<Broker>,
     tables: &Arc<ColdTables>,
     question: ReadQuestion,
-) -> Result<(Value, Bytes), AskError> {
+) -> Result<PeerAnswer, AskError> {
     let reader = TableReader { broker: broker.clone(), tables: tables.clone() };
     if !reader.reaches_lake() {
         return Err(AskError::refused("it does not reach the lake"));
@@ -138,7 +138,7 @@ pub async fn answer(
             }
 
             let (bytes, end) = window?;
-            Ok((end.into(), bytes))
+            Ok(PeerAnswer { json: end.into(), bytes })
         }
         ReadQuestion::Search(id, offsets, since_ms) => {
             plain(reader.spawn(Box::pin(reader.clone().search(id, offsets, since_ms))).await?)
@@ -162,7 +162,7 @@ impl TableReader {
         };
 
         let task = self.tables.readers().map(|readers| readers.spawn(timed));
-        Box::pin(async { task?.await.map_err(|e| Damaged(format!("the read ended badly: {e}")))? })
+        Box::pin(async { task?.await.map_err(|e| Damaged(Reason::of(e).at("the read ended badly")))? })
     }
 
     fn reaches_lake(&self) -> bool {
@@ -171,11 +171,14 @@ impl TableReader {
 
     /// Keeps a failure for the status, and logs it unless it is the same as before.
     fn note_failure(&self, id: TopicPartition, offset: i64, why: &LakeError) -> Failure {
-        let mut text = format!("partition {} cannot be read from offset {offset} on: {why}", id.partition.0);
-        if matches!(why, Damaged(_)) {
+        let reason =
+            why.reason().at(format!("partition {} cannot be read from offset {offset} on", id.partition.0));
+        let text = if matches!(why, Damaged(_)) {
             self.tables.lake.lost.suspect(id.topic);
-            text = with_advice(&self.broker.metadata.image(), id.topic, &text);
-        }
+            with_advice(&self.broker.metadata.image(), id.topic, reason)
+        } else {
+            reason.to_string()
+        };
 
         let failure = ReadFailure { why: text.clone(), mono_ms: self.broker.clock.mono_ms() };
         let before = self.tables.with_troubles(id.topic, |troubles| troubles.read.replace(failure));
@@ -309,7 +312,7 @@ impl TableReader {
 
         let Some(piece) = indexed.index.find(&store, files, id.partition.0, next_offset).await? else {
             let next = place::past_hole(next_offset)
-                .ok_or_else(|| Damaged(format!("no file of the table covers offset {next_offset}")))?;
+                .ok_or_else(|| Damaged(format!("no file of the table covers offset {next_offset}").into()))?;
             batches.cover(next);
             return Ok(());
         };
@@ -379,7 +382,7 @@ impl TableReader {
             }
 
             // Returns whether to read on. Among equal timestamps, the lowest offset wins.
-            let mut visit_record = |offset, timestamp, epoch| {
+            let mut visit_record = |cold::RecordTime { offset, timestamp, epoch }| {
                 let is_better = best.is_none_or(|best| {
                     timestamp > best.timestamp || (timestamp == best.timestamp && offset < best.offset)
                 });
@@ -420,8 +423,9 @@ impl TableReader {
             let piece = match indexed.index.find(store, &self.tables.files, id.partition.0, next_offset).await
             {
                 Err(lost @ Damaged(_)) => return Ok((pieces, Some(lost))),
-                found => found?
-                    .ok_or_else(|| Damaged(format!("no file of the table covers offset {next_offset}")))?,
+                found => found?.ok_or_else(|| {
+                    Damaged(format!("no file of the table covers offset {next_offset}").into())
+                })?,
             };
             next_offset = piece.span.end;
             pieces.push(piece);

@@ -213,7 +213,8 @@ async fn release_topic(broker: &Arc<Broker>, tables: &ColdTables, topic: TopicId
         if failure.is_none()
             && let Some(why) = lack
         {
-            failure = Some(Damaged(format!("partition {}, offset {end}: {why}", range.id.partition.0)));
+            failure =
+                Some(Damaged(format!("partition {}, offset {end}: {why}", range.id.partition.0).into()));
         }
 
         match holder {
@@ -274,7 +275,7 @@ fn release_segments(broker: &Broker, replica: Arc<Replica>, is_disk_full: bool, 
 /// Keeps the reason for the status, and logs it unless it is the same as before.
 fn note_outcome(broker: &Broker, tables: &ColdTables, topic: TopicId, why: Option<&LakeError>) {
     let cause = why.map(|why| match why {
-        Damaged(lack) => with_advice(&broker.metadata.image(), topic, lack),
+        Damaged(lack) => with_advice(&broker.metadata.image(), topic, lack.clone()),
         why => why.to_string(),
     });
     let text =

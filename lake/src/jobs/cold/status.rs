@@ -63,9 +63,17 @@ pub struct ColdStatus {
     pub first: Vec<Option<i64>>,
     #[serde(flatten)]
     pub share: ColdUsage,
+    /// The last attempt to prove older files has failed, and the table's `error` says why.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_proof_failing: bool,
 }
 
-pub(crate) fn of(image: &Image, topic: TopicId, share: ColdUsage) -> Option<ColdStatus> {
+pub(crate) fn of(
+    image: &Image,
+    topic: TopicId,
+    share: ColdUsage,
+    is_proof_failing: bool,
+) -> Option<ColdStatus> {
     let cold = image.cold.get(&topic)?;
     let state = if !cold.is_proven() {
         "proving"
@@ -81,6 +89,7 @@ pub(crate) fn of(image: &Image, topic: TopicId, share: ColdUsage) -> Option<Cold
         state,
         first: cold.partitions.iter().map(|partition| partition.is_open.then_some(partition.first)).collect(),
         share,
+        is_proof_failing,
     })
 }
 
@@ -107,6 +116,16 @@ pub(crate) fn error(broker: &Broker, tables: &ColdTables, topic: TopicId) -> Opt
         return Some(failure.why.clone());
     }
     troubles.release.clone()
+}
+
+/// Whether what `error` says is a failure to prove older files.
+pub(crate) fn is_proof_failing(broker: &Broker, tables: &ColdTables, topic: TopicId) -> bool {
+    let is_owner = metadata::lake::owners::owner(&broker.metadata.image(), topic) == Some(broker.me);
+    let by_topic = tables.troubles.lock();
+    is_owner
+        && by_topic
+            .get(&topic)
+            .is_some_and(|troubles| troubles.is_proof_failing && troubles.damaged.is_empty())
 }
 
 /// The names of the topics for which `error` says something.

@@ -125,17 +125,32 @@ async fn run_on_pool(
     pool.result_of(slot, job).await
 }
 
+/// What the owner of a table was doing with its files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Activity {
+    Proving,
+    Checking,
+    Scanning,
+}
+
 /// Keeps a failure for the status, and logs it unless it is the same as before.
 fn note_outcome(
     broker: &Broker,
     tables: &ColdTables,
     topic: &TopicEntry,
-    what: &str,
+    activity: Activity,
     why: Option<&LakeError>,
 ) {
+    let what = match activity {
+        Activity::Proving => "proving its older files",
+        Activity::Checking => "checking a file",
+        Activity::Scanning => "scanning its files",
+    };
     let text = why.filter(|why| !matches!(why, Stopped | Conflict(_))).map(|why| format!("{what}: {why}"));
-    let before =
-        tables.with_troubles(topic.id, |troubles| std::mem::replace(&mut troubles.work, text.clone()));
+    let before = tables.with_troubles(topic.id, |troubles| {
+        troubles.is_proof_failing = activity == Activity::Proving && text.is_some();
+        std::mem::replace(&mut troubles.work, text.clone())
+    });
     if let Some(text) = text.filter(|text| before.as_ref() != Some(text)) {
         tables.lake.report(broker, topic.id, &format!("table of topic {}: {text}", topic.name));
     }
@@ -153,7 +168,7 @@ async fn prove(broker: &Arc<Broker>, tables: &Arc<ColdTables>) {
             let now_ms = broker.clock.mono_ms();
             if needs_proof(broker, topic.id) && !proof_failed_at.contains_key(&topic.id) {
                 let done = run_on_pool(broker, tables, &tables.proofs, &topic, ColdWork::Adopt).await;
-                note_outcome(broker, tables, &topic, "proving its older files", done.as_ref().err());
+                note_outcome(broker, tables, &topic, Activity::Proving, done.as_ref().err());
                 match done {
                     Ok(is_unfinished) => has_more |= is_unfinished,
                     Err(Conflict(_)) => {}
@@ -171,7 +186,7 @@ async fn prove(broker: &Arc<Broker>, tables: &Arc<ColdTables>) {
                 let done =
                     run_on_pool(broker, tables, &tables.proofs, &topic, ColdWork::CheckFiles(Some(paths)))
                         .await;
-                note_outcome(broker, tables, &topic, "checking a file", done.as_ref().err());
+                note_outcome(broker, tables, &topic, Activity::Checking, done.as_ref().err());
                 files_checked_at.insert(topic.id, broker.clock.mono_ms());
             }
         }
@@ -213,7 +228,7 @@ async fn scan(broker: &Arc<Broker>, tables: &Arc<ColdTables>) {
             if rules::damage::is_due(id, broker.me, interval_ms, after_ms, now_ms) {
                 let done =
                     run_on_pool(broker, tables, &tables.scans, &topic, ColdWork::CheckFiles(None)).await;
-                note_outcome(broker, tables, &topic, "scanning its files", done.as_ref().err());
+                note_outcome(broker, tables, &topic, Activity::Scanning, done.as_ref().err());
             }
         }
         after_ms = now_ms;

@@ -46,7 +46,7 @@ pub(crate) async fn add_proven(
         }
 
         let checked = if span.base > indexed.table.repair.past_gaps(id.partition.0, offset) {
-            Err(Damaged(format!("no file covers offset {offset}")))
+            Err(Damaged(format!("no file covers offset {offset}").into()))
         } else if sound.contains(&entry.path) {
             Ok(())
         } else {
@@ -61,7 +61,7 @@ pub(crate) async fn add_proven(
                 report.lost_files += 1;
                 unproven += span.rows;
                 if report.lost_files <= EXAMPLES_MAX {
-                    report.examples.push(why);
+                    report.examples.push(why.to_string());
                 }
             }
             Err(error) => return Err(error),

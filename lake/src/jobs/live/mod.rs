@@ -136,7 +136,7 @@ pub async fn load(
     let loaded = match work.await {
         Ok(Ok(loaded)) => loaded,
         Ok(Err(_elapsed)) => {
-            Err(Retry(format!("waited {wait_ms} ms (lake.live.wait.ms): {}", awaited.lock())))
+            Err(Retry(format!("waited {wait_ms} ms (lake.live.wait.ms): {}", awaited.lock()).into()))
         }
         Err(_) => Err(LakeError::Stopped),
     };
@@ -165,7 +165,7 @@ async fn keep_trying(
     let mut pause = RETRY_MIN;
     loop {
         match round.run(&table).await {
-            Err(Retry(why) | Conflict(why)) => round.note_failure(why),
+            Err(Retry(why) | Conflict(why)) => round.note_failure(why.to_string()),
             done => return done,
         }
         tokio::time::sleep(pause).await;

@@ -27,7 +27,7 @@ use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
+use tiering::LakeError::{self, Conflict, Refused, Retry};
 use tiering::columns::{Columns, Format};
 use tiering::iceberg::commit::CommitBase;
 use tiering::iceberg::live::{self, LiveAddition};
@@ -165,9 +165,10 @@ impl LoadRound {
         wait: Duration,
     ) -> Result<T, LakeError> {
         if self.broker.metadata.image().level < MOVES_LEVEL {
-            return Err(Refused(format!(
-                "live tables in a cluster need metadata level {MOVES_LEVEL}: remove level.max"
-            )));
+            return Err(Refused(
+                format!("live tables in a cluster need metadata level {MOVES_LEVEL}: remove level.max")
+                    .into(),
+            ));
         }
         Ok(ask::one(&self.broker, to, &LiveMessage::Live(self.topic, question), wait).await?)
     }
@@ -188,7 +189,7 @@ impl LoadRound {
         let mut leaders = BTreeSet::new();
         for (index, partition) in partitions(&image, self.topic) {
             let leader =
-                partition.led_by().ok_or_else(|| Retry(format!("partition {index} has no leader")))?;
+                partition.led_by().ok_or_else(|| Retry(format!("partition {index} has no leader").into()))?;
             leaders.insert(leader);
         }
 
@@ -212,9 +213,9 @@ impl LoadRound {
         let image = self.broker.metadata.image();
         for (index, partition) in partitions(&image, self.topic) {
             if ends.get(&index).is_none_or(|readable| readable.epoch != partition.leader_epoch.0) {
-                return Err(Retry(format!(
-                    "the leader of partition {index} does not know where it ends yet"
-                )));
+                return Err(Retry(
+                    format!("the leader of partition {index} does not know where it ends yet").into(),
+                ));
             }
         }
         Ok(())
@@ -231,7 +232,7 @@ impl LoadRound {
         let Some(table) = table.filter(|table| !table.metadata.is_empty()) else {
             self.broker.hurry.wake();
             let why = self.lake.failures.last(self.topic).or_else(|| self.lake.trouble());
-            return Err(Retry(why.unwrap_or_else(|| "the table has no first version yet".into())));
+            return Err(Retry(why.unwrap_or_else(|| "the table has no first version yet".into()).into()));
         };
 
         Ok(TableRecord {
@@ -340,7 +341,7 @@ impl LoadRound {
             let partition = image.topics.get(&self.topic).and_then(|topic| topic.partition(index));
             let Some(writer) = partition.and_then(|partition| owners::converter(&image, partition)) else {
                 let why = role::unread(&image, self.topic);
-                return Err(Retry(why.unwrap_or_else(|| "no broker writes the lake".into())));
+                return Err(Retry(why.unwrap_or_else(|| "no broker writes the lake".into()).into()));
             };
             grouped.entry(writer).or_default().push(item);
         }
@@ -369,7 +370,7 @@ impl LoadRound {
             match outcome {
                 ConversionOutcome::Files(part) => plan.add(began_ms, part),
                 ConversionOutcome::NeedsCommit => return Ok(None),
-                ConversionOutcome::Refused(why) => return Err(Refused(why)),
+                ConversionOutcome::Refused(why) => return Err(Refused(why.into())),
             }
             objects.extend(unstored);
         }
@@ -485,8 +486,7 @@ impl LoadRound {
             && let Some(location) = base.metadata_uri.clone()
         {
             // A snapshot would need a manifest list, which a drill cannot store.
-            let metadata =
-                serde_json::to_vec(&base.table).map_err(|error| Damaged(error.to_string()))?.into();
+            let metadata = serde_json::to_vec(&base.table).map_err(LakeError::damaged)?.into();
             return Ok(LiveTableState { location, metadata, objects: Vec::new() });
         }
 
@@ -513,7 +513,7 @@ impl LoadRound {
             files: plan.files().cloned().collect(),
             offsets,
         };
-        let mut state = live::state(&base, &addition).map_err(|error| Damaged(error.to_string()))?;
+        let mut state = live::state(&base, &addition).map_err(LakeError::damaged)?;
 
         let objects = std::mem::take(&mut state.objects)
             .into_iter()

@@ -19,17 +19,17 @@ use futures::future::{join_all, try_join_all};
 use lipno_broker::broker::Broker;
 use lipno_broker::handler::k02_list_offsets::latest;
 use lipno_broker::limits::LAST_ROWS_MS_MAX;
-use lipno_broker::peer::ask::{AskError, SOON, plain};
+use lipno_broker::peer::ask::{AskError, PeerAnswer, SOON, plain};
 use lipno_broker::replicas::{Replica, chunk_at};
 use metadata::lake::owners;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Refused, Retry, Stopped};
+use tiering::columns::shape::KnownColumns;
 use tiering::columns::{ColumnSource, Columns, ColumnsChange, PassedPaths, PathTally, ShapeError};
 use tiering::iceberg::manifest::DataFile;
 use tiering::layout;
@@ -84,7 +84,7 @@ pub async fn answer(
     pool: &JobPool,
     topic: TopicId,
     question: LiveQuestion,
-) -> Result<(Value, Bytes), AskError> {
+) -> Result<PeerAnswer, AskError> {
     match question {
         LiveQuestion::Ends => plain(ends(broker, topic).await),
         LiveQuestion::Convert(spans) => {
@@ -165,7 +165,7 @@ fn converting_replica(broker: &Broker, topic: TopicId, span: &Span) -> Result<Ar
     };
     replica
         .filter(is_mine)
-        .ok_or_else(|| Conflict(format!("partition {} has just got another leader", span.partition)))
+        .ok_or_else(|| Conflict(format!("partition {} has just got another leader", span.partition).into()))
 }
 
 /// Waits until a follower has learned that the span's records are committed. Only then does it know which were aborted.
@@ -178,10 +178,9 @@ async fn wait_until_readable(replica: &Replica, span: &Span, until: Instant) -> 
             return Ok(());
         }
         if Instant::now() >= until {
-            return Err(Retry(format!(
-                "the replica of partition {} on the lake's writer is behind",
-                span.partition
-            )));
+            return Err(Retry(
+                format!("the replica of partition {} on the lake's writer is behind", span.partition).into(),
+            ));
         }
         tokio::time::sleep(WATERMARK_POLL).await;
     }
@@ -225,7 +224,9 @@ pub async fn convert(
     let (spans, encoded) = match done {
         Ok((spans, Some(files))) => (spans, files),
         Ok((_, None)) => return Ok((ConversionOutcome::NeedsCommit, Vec::new())),
-        Err(LakeError::Suspended(why)) => return Ok((ConversionOutcome::Refused(why), Vec::new())),
+        Err(LakeError::Suspended(why)) => {
+            return Ok((ConversionOutcome::Refused(why.to_string()), Vec::new()));
+        }
         Err(error) => return Err(error),
     };
 
@@ -278,7 +279,7 @@ async fn encode(
     let format = format_of(&table.broker, topic);
     let tally = Arc::new(Mutex::new(table.tally().lock().clone()));
     let shaper = table.shaper(format, |table| {
-        let (columns, passed) = table.columns();
+        let KnownColumns { columns, passed } = table.columns();
         FrozenColumns { table, columns, passed, tally }
     });
 
@@ -299,8 +300,8 @@ struct FrozenColumns {
 }
 
 impl ColumnSource for FrozenColumns {
-    fn columns(&self) -> (Columns, PassedPaths) {
-        (self.columns.clone(), self.passed.clone())
+    fn columns(&self) -> KnownColumns {
+        KnownColumns { columns: self.columns.clone(), passed: self.passed.clone() }
     }
 
     fn tally(&self) -> Arc<Mutex<PathTally>> {
@@ -320,14 +321,14 @@ impl ColumnSource for FrozenColumns {
         _have: usize,
         change: ColumnsChange,
         passed: &PassedPaths,
-    ) -> Result<(Columns, PassedPaths), LakeError> {
+    ) -> Result<KnownColumns, LakeError> {
         let is_unchanged = change.new.is_empty() && change.left_out.is_empty() && change.sorts.is_empty();
         if !is_unchanged {
             return Err(Conflict("the records need other columns".into()));
         }
 
         // Paths without a column need no record, because live files are never filled.
-        Ok((self.columns.clone(), self.passed.with(passed)))
+        Ok(KnownColumns { columns: self.columns.clone(), passed: self.passed.with(passed) })
     }
 
     async fn upgrade(&self) -> Result<(), LakeError> {

@@ -26,8 +26,9 @@ pub(super) fn is_older(file: &DataFile, before_us: i64) -> bool {
 fn kept_from(files: &[NamedFile], before_us: i64) -> i64 {
     let mut cutoff_us = before_us;
     loop {
-        let stays = files.iter().filter(|(name, file)| name.is_shared() && !is_older(file, cutoff_us));
-        let oldest = stays.map(|(_, file)| append_us(&file.lower).unwrap_or(i64::MIN)).min();
+        let stays =
+            files.iter().filter(|NamedFile { name, file }| name.is_shared() && !is_older(file, cutoff_us));
+        let oldest = stays.map(|named| append_us(&named.file.lower).unwrap_or(i64::MIN)).min();
         match oldest.filter(|oldest| *oldest < cutoff_us) {
             Some(oldest) => cutoff_us = oldest,
             None => return cutoff_us,
@@ -43,9 +44,10 @@ pub(super) fn too_old(
     spans: &BTreeMap<String, Vec<PartitionSpan>>,
 ) -> FileReplacement {
     let before_us = kept_from(&files.table, before_us);
-    let unshared = files.table.iter().filter(|(name, _)| !name.is_shared());
-    let rows = unshared.map(|(name, file)| PartitionFile { name, file, is_dead_letters: false });
-    let dead = files.dead.iter().map(|(name, file)| PartitionFile { name, file, is_dead_letters: true });
+    let unshared = files.table.iter().filter(|named| !named.name.is_shared());
+    let rows = unshared.map(|NamedFile { name, file }| PartitionFile { name, file, is_dead_letters: false });
+    let dead =
+        files.dead.iter().map(|NamedFile { name, file }| PartitionFile { name, file, is_dead_letters: true });
     let mut sorted: Vec<PartitionFile<'_>> = rows.chain(dead).collect();
     sorted.sort_by_key(|entry| (entry.name.partition, entry.name.base));
 
@@ -58,7 +60,9 @@ pub(super) fn too_old(
         }
     }
 
-    for (_, file) in files.table.iter().filter(|(name, file)| name.is_shared() && is_older(file, before_us)) {
+    for NamedFile { file, .. } in
+        files.table.iter().filter(|NamedFile { name, file }| name.is_shared() && is_older(file, before_us))
+    {
         for span in spans.get(&file.path).into_iter().flatten() {
             change.remove.insert(file.path.clone());
             raise_start(&mut change, span.partition, span.end);
@@ -103,8 +107,8 @@ pub(super) struct DayFiles {
 
 /// The files and the dead letters of a table's oldest append day, if all of them are past the retention.
 pub(super) fn oldest_day(files: &VersionFiles, before_us: i64) -> Option<DayFiles> {
-    let rows = || files.table.iter().map(|(_, file)| file).chain(&files.arranged);
-    let dead = || files.dead.iter().map(|(_, file)| file);
+    let rows = || files.table.iter().map(|named| &named.file).chain(&files.arranged);
+    let dead = || files.dead.iter().map(|named| &named.file);
     let day = rows().chain(dead()).map(|file| file.day).min()?;
     let is_of_day = |file: &&DataFile| file.day == day;
     if !rows().chain(dead()).filter(is_of_day).all(|file| is_older(file, before_us)) {
@@ -129,7 +133,7 @@ pub(super) fn unread_before(
     spans: &BTreeMap<String, Vec<PartitionSpan>>,
     cold: &ColdTopic,
 ) -> i64 {
-    let needed = files.table.iter().filter(|(name, file)| {
+    let needed = files.table.iter().filter(|NamedFile { name, file }| {
         if name.is_shared() {
             spans
                 .get(&file.path)
@@ -141,5 +145,5 @@ pub(super) fn unread_before(
         }
     });
 
-    needed.map(|(_, file)| append_us(&file.lower).unwrap_or(i64::MIN)).fold(before_us, i64::min)
+    needed.map(|named| append_us(&named.file.lower).unwrap_or(i64::MIN)).fold(before_us, i64::min)
 }

@@ -21,7 +21,7 @@ impl VersionFiles {
     /// Whether all files that the change removes are still there.
     pub fn has_inputs_of(&self, change: &FileReplacement) -> bool {
         let has_all = |files: &[NamedFile], removed: &BTreeSet<String>| {
-            files.iter().filter(|(_, file)| removed.contains(&file.path)).count() == removed.len()
+            files.iter().filter(|named| removed.contains(&named.file.path)).count() == removed.len()
         };
         has_all(&self.table, &change.remove) && has_all(&self.dead, &change.dead_remove)
     }
@@ -33,7 +33,7 @@ impl VersionFiles {
             (&mut self.dead, &change.dead_add, &change.dead_remove),
         ];
         for (files, add, remove) in kinds {
-            files.retain(|(_, file)| !remove.contains(&file.path));
+            files.retain(|named| !remove.contains(&named.file.path));
             files.extend(add.iter().filter_map(|file| named_one(store, file.clone())));
         }
         self

@@ -32,6 +32,7 @@ use tiering::layout::{Day, location_of};
 use tiering::pool::StopFlag;
 use tiering::rewrite::compact::{CompactError, NamedFile, merge, plan, plan_dead};
 use tiering::write::shared;
+use tiering::write::shared::MergedFile;
 
 /// The most changes to one table in one pass, so that other tables get their turn.
 const CHANGES_MAX: usize = 16;
@@ -52,8 +53,8 @@ pub struct MergeOutcome {
 /// Bytes that are merged before they are committed, because each commit adds a snapshot that the metadata keeps for a day.
 const COMMIT_BYTES: i64 = 128 << 20;
 
-/// Merges and expires files, up to `CHANGES_MAX` changes. `apart` is the `MergeOutcome::apart` of the last pass. Fails with `Stopped`
-/// if the broker stops.
+/// Merges and expires files, up to `CHANGES_MAX` changes. `apart` is the `MergeOutcome::unmergeable` of the last pass.
+/// Fails with `Stopped` if the broker stops.
 pub async fn merge_and_expire(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
@@ -173,8 +174,10 @@ impl Merger<'_> {
         }
 
         let mut spans = BTreeMap::new();
-        for (_, file) in
-            files.table.iter().filter(|(name, file)| name.is_shared() && is_older(file, before_us))
+        for NamedFile { file, .. } in files
+            .table
+            .iter()
+            .filter(|NamedFile { name, file }| name.is_shared() && is_older(file, before_us))
         {
             let path = self.job.store.path_of(&file.path).unwrap_or_default();
             let file_spans = shared::read_file_spans(&self.job.store, &path).await?;
@@ -244,7 +247,9 @@ impl Merger<'_> {
             return None;
         }
 
-        let is_own = |(_, file): &NamedFile| location_of(&file.path) == self.job.store.uri(&table.location);
+        let is_own = |NamedFile { file, .. }: &NamedFile| {
+            location_of(&file.path) == self.job.store.uri(&table.location)
+        };
         let (own, copies): (Vec<_>, Vec<_>) = files.table.iter().cloned().partition(is_own);
         let choose_from = |files: &[NamedFile]| {
             shared::plan(files, today, apart, may_share(self.job.broker, self.job.topic))
@@ -289,15 +294,15 @@ impl Merger<'_> {
         let files = &inputs.files;
         let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
         let columns = if inputs.are_dead_letters { Columns::default() } else { columns::of_table(table) };
-        let path = files.first().and_then(|(_, file)| store.path_of(&file.path)).unwrap_or_default();
+        let path = files.first().and_then(|named| store.path_of(&named.file.path)).unwrap_or_default();
         let location = location_of(&path);
 
-        let partition = files.first().map(|(name, _)| name.partition);
+        let partition = files.first().map(|named| named.name.partition);
         let is_one_partition =
-            files.iter().all(|(name, _)| Some(name.partition) == partition && !name.is_shared());
-        let (merged, remove) = if is_one_partition {
+            files.iter().all(|named| Some(named.name.partition) == partition && !named.name.is_shared());
+        let MergedFile { file: merged, replaced: remove } = if is_one_partition {
             let merged = merge(store, topic, location, files, &columns, random, attempts, stop).await?;
-            (merged, files.iter().map(|(_, file)| file.path.clone()).collect())
+            MergedFile { file: merged, replaced: files.iter().map(|named| named.file.path.clone()).collect() }
         } else {
             shared::merge(store, topic, location, files, &columns, random, attempts, stop).await?
         };
@@ -324,7 +329,7 @@ impl Merger<'_> {
         error: CompactError,
     ) -> Result<String, LakeError> {
         let uri = error.input().map(|path| self.job.store.uri(path));
-        let Some(uri) = uri.filter(|uri| inputs.files.iter().any(|(_, file)| file.path == *uri)) else {
+        let Some(uri) = uri.filter(|uri| inputs.files.iter().any(|named| named.file.path == *uri)) else {
             return Err(error.into());
         };
 
@@ -352,7 +357,7 @@ mod tests {
             let name =
                 OrderedFileName { day: Day(0), partition, base, end: base + 10, leader_epoch: 0, random: 0 };
             let upper = [(append_time, youngest.to_le_bytes().to_vec())].into();
-            (name, DataFile { path: name.path("ns/t"), upper, ..DataFile::default() })
+            NamedFile { name, file: DataFile { path: name.path("ns/t"), upper, ..DataFile::default() } }
         };
         let table =
             vec![file(0, 0, 100), file(0, 10, 200), file(0, 20, 150), file(1, 0, 300), file(2, 5, 10)];
@@ -369,7 +374,7 @@ mod tests {
         let file = |base: i64, end: i64, youngest: i64| {
             let name = OrderedFileName { day: Day(0), partition: 0, base, end, leader_epoch: 0, random: 0 };
             let upper = [(append_time, youngest.to_le_bytes().to_vec())].into();
-            (name, DataFile { path: format!("{base}-{end}"), upper, ..DataFile::default() })
+            NamedFile { name, file: DataFile { path: format!("{base}-{end}"), upper, ..DataFile::default() } }
         };
         let gone = |table: &[NamedFile], dead: &[NamedFile]| {
             let change = too_old(
@@ -423,7 +428,10 @@ mod tests {
             let bound = |us: i64| [(append_time, us.to_le_bytes().to_vec())].into();
             let lower = bound(oldest);
             let upper = bound(youngest);
-            (name, DataFile { path: name.path("ns/t"), lower, upper, ..DataFile::default() })
+            NamedFile {
+                name,
+                file: DataFile { path: name.path("ns/t"), lower, upper, ..DataFile::default() },
+            }
         };
         // Offsets 10 to 20 of partition 0 are in a file with rows of another partition, which came later.
         let shared = file(tiering::layout::SHARED, 1_000, 100, 300);

@@ -96,7 +96,8 @@ impl OuterCatalog {
 pub(crate) fn files_to_keep(
     broker: &Broker,
     outers: &[OuterCatalog],
-    (topic, location): (TopicId, &str),
+    topic: TopicId,
+    location: &str,
     ages: &SweepAges,
 ) -> Option<Vec<String>> {
     let image = broker.metadata.image();

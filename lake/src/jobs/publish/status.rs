@@ -92,7 +92,8 @@ pub(crate) fn of_topic(
 pub(crate) fn add_missing(
     broker: &Broker,
     outers: &[OuterCatalog],
-    (image, topic): (&Image, TopicId),
+    image: &Image,
+    topic: TopicId,
     entries: &mut Vec<CatalogEntryStatus>,
 ) {
     for outer in outers {

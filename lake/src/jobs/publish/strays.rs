@@ -95,7 +95,7 @@ async fn remove<C: Catalog>(publisher: &Publisher<'_, C>, name: &str) -> Result<
                     if others.is_incomplete {
                         return Err(Retry(format!(
                             "{name} stays for now, because another broker does not say whether it publishes it"
-                        )));
+                        ).into()));
                     }
                     has_table = !others.other_default.is_empty();
                 }

@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
-use tiering::layout;
+use tiering::{Reason, layout};
 use tokio::sync::{Notify, oneshot};
 
 /// The most tables that are published at once. So the calls keep their pace while the catalog or the store takes up to 3 s
@@ -70,7 +70,7 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, outers: Arc<[OuterCatalog
 
 fn cannot_start(broker: &Broker, outers: &[OuterCatalog], error: &std::io::Error) {
     for outer in outers {
-        outer.fail(broker, &Refused(format!("its thread cannot start: {error}")));
+        outer.fail(broker, &Refused(format!("its thread cannot start: {error}").into()));
     }
 }
 
@@ -353,7 +353,9 @@ impl<'a, C: Catalog> Publisher<'a, C> {
     pub(super) async fn catch_up(&self) -> Result<(), LakeError> {
         // This command changes nothing, and even a refusal is answered only after it has reached the image.
         let result = self.broker.metadata.propose(Command::RaiseLevel { level: 0 }).await;
-        result.map(drop).map_err(|e| Retry(format!("the cluster's metadata is not known to be current: {e}")))
+        result
+            .map(drop)
+            .map_err(|e| Retry(Reason::of(e).at("the cluster's metadata is not known to be current")))
     }
 
     /// Reads from the image which file the entry is to name, and notes it for sweeps to keep.
@@ -375,7 +377,7 @@ impl<'a, C: Catalog> Publisher<'a, C> {
 
     async fn target(&self, file: &str) -> Result<TargetVersion, LakeError> {
         let bytes = tiering::read::fetch(&self.connection.store, file).await?;
-        let table = serde_json::from_slice(&bytes).map_err(|e| Damaged(format!("{file}: {e}")))?;
+        let table = serde_json::from_slice(&bytes).map_err(|e| Damaged(Reason::of(e).at(file)))?;
         Ok(TargetVersion { file: file.into(), table })
     }
 }

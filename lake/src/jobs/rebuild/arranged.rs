@@ -68,7 +68,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         table: &LakeTable,
         files: &FilesByLayout,
     ) -> Result<Vec<NamedFile>, RebuildError> {
-        let rest_column = columns::of_table(table).rest().map(|(_, rest)| rest.id);
+        let rest_column = columns::of_table(table).rest().map(|rest| rest.id);
         let mut stand_ins = Vec::new();
         let unlogged = files.unlogged_days();
 
@@ -77,9 +77,9 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             if !unlogged.contains(&day)
                 && copies().all(|file| rest_column.is_none_or(|id| !file.value_counts.contains_key(&id)))
             {
-                stand_ins.extend(
-                    copies().filter_map(|file| Some((OrderedFileName::parse(&file.path)?, file.clone()))),
-                );
+                stand_ins.extend(copies().filter_map(|file| {
+                    Some(NamedFile { name: OrderedFileName::parse(&file.path)?, file: file.clone() })
+                }));
                 continue;
             }
 
@@ -105,7 +105,8 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
                 leader_epoch: 0,
                 random: 0,
             };
-            stand_ins.extend(ranges.iter().map(|span| (name(span), youngest.clone())));
+            stand_ins
+                .extend(ranges.iter().map(|span| NamedFile { name: name(span), file: youngest.clone() }));
             self.arranged.ranges.insert(key, ranges);
         }
         Ok(stand_ins)

@@ -40,6 +40,7 @@ use shadow::UnrecordedRanges;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry, Stopped};
+use tiering::Reason;
 use tiering::columns::{AnyColumnSource, Format, RowShaper};
 use tiering::iceberg::commit::CommitBase;
 use tiering::iceberg::manifest::DataFile;
@@ -89,7 +90,7 @@ impl<T: Into<LakeError> + ToString> From<T> for RebuildError {
         // An interrupted rebuild is reported with its own text, and can be run again.
         let text = error.to_string();
         RebuildError::Failed(match error.into() {
-            Stopped => Retry(text),
+            Stopped => Retry(text.into()),
             other => other,
         })
     }
@@ -179,7 +180,7 @@ async fn rewrite(
                         "{}, and the rebuild needs such a file. Restore it from a backup, run `lipno lake repair {}`, or end the \
                          rebuild with --cancel",
                         loss.why, topic.name
-                    )),
+                    ).into()),
                     None => Conflict(
                         "files were merged each time that it read them. Run it again to continue".into(),
                     ),
@@ -189,7 +190,7 @@ async fn rewrite(
         };
 
         if let Err(error) = cancel(broker, topic).await {
-            break Err(Retry(format!("{why}, and the rebuild could not be cancelled: {error}")));
+            break Err(Retry(Reason::of(error).at(format!("{why}, and the rebuild could not be cancelled"))));
         }
 
         // A beginning that found a hole in a log does not count, because the next one goes around it.
@@ -199,7 +200,7 @@ async fn rewrite(
         if begun == BEGINNINGS {
             break Err(Conflict(format!(
                 "the rebuild started {BEGINNINGS} times without an end, the last time because {why}. Run it again later"
-            )));
+            ).into()));
         }
         tracing::info!("lake: the rebuild of topic {} starts again, because {why}", topic.name);
     }
@@ -232,7 +233,7 @@ async fn begin<'a, P: FnMut(JobProgress)>(
 ) -> Result<RebuildJob<'a, P>, LakeError> {
     let image = broker.metadata.image();
     let table = image.lake.get(&topic.id).filter(|table| !table.metadata.is_empty());
-    let table = table.ok_or_else(|| Refused(format!("topic {} has no table yet", topic.name)))?;
+    let table = table.ok_or_else(|| Refused(format!("topic {} has no table yet", topic.name).into()))?;
 
     let term = role::term(broker);
     let logs = logs::all(broker, lake, topic).await?.into();
@@ -339,7 +340,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             return Err(Conflict("the table has got another owner. Run it again to continue".into()).into());
         }
         if let Some(why) = role::unread(&self.broker.metadata.image(), self.topic.id) {
-            return Err(Retry(why).into());
+            return Err(Retry(why.into()).into());
         }
 
         // With different formats, new rows and the rebuild would keep renaming each other's columns.
@@ -363,7 +364,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     fn record_in(&self, image: &metadata::Image) -> Result<Arc<LakeTable>, RebuildError> {
         let table = image.lake.get(&self.topic.id).filter(|table| !table.dropped);
         Ok(table
-            .ok_or_else(|| Refused(format!("the table of topic {} was deleted", self.topic.name)))?
+            .ok_or_else(|| Refused(format!("the table of topic {} was deleted", self.topic.name).into()))?
             .clone())
     }
 
@@ -422,7 +423,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         to: i64,
     ) -> Result<(), RebuildError> {
         let partition = log.partition();
-        let (name, file) = source;
+        let NamedFile { name, file } = source;
         if file.is_arranged() {
             self.restore_order(name.day).await?;
             return Err(RebuildError::Ordered);
@@ -518,7 +519,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         let path = self
             .store
             .path_of(&file.path)
-            .ok_or_else(|| Damaged(format!("{} is not in this lake", file.path)))?;
+            .ok_or_else(|| Damaged(format!("{} is not in this lake", file.path).into()))?;
 
         let range = self.range(table, log, start, to);
         let columns = columns::of_table(table);
@@ -547,7 +548,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         let ranges = self.split_shared(rebuilt_files.to_vec()).await?.ranges;
         let mut with_expired_rows = BTreeSet::new();
         let mut with_live_rows = BTreeSet::new();
-        for (name, file) in ranges {
+        for NamedFile { name, file } in ranges {
             let expired = view.partitions.get(&name.partition).map_or(0, |known| known.expired);
             if name.base < expired {
                 with_expired_rows.insert(file.path.clone());

@@ -8,16 +8,16 @@
 //! Called by the rebuild.
 
 use std::collections::BTreeSet;
-use tiering::iceberg::manifest::DataFile;
 use tiering::layout::OrderedFileName;
+use tiering::rewrite::compact::NamedFile;
 
 /// A partition of a version of the table.
 #[derive(Clone, Debug, Default)]
 pub struct PartitionFiles {
     /// Its data files, in the order of their offsets.
-    pub files: Vec<(OrderedFileName, DataFile)>,
+    pub files: Vec<NamedFile>,
     /// Its files of dead letters, in the same order.
-    pub dead: Vec<(OrderedFileName, DataFile)>,
+    pub dead: Vec<NamedFile>,
     /// Next offset of the table.
     pub committed: i64,
     /// First offset that `lake.retention.ms` left in the table.
@@ -40,15 +40,15 @@ pub enum NextRange {
 }
 
 /// Whether one of these files has offsets both below `offset` and from it on.
-fn any_straddles(files: &[(OrderedFileName, DataFile)], offset: i64) -> bool {
-    files.iter().any(|(name, _)| name.base < offset && offset < name.end)
+fn any_straddles(files: &[NamedFile], offset: i64) -> bool {
+    files.iter().any(|named| named.name.base < offset && offset < named.name.end)
 }
 
 /// The next step. `rebuilt_to` is the rebuild's next offset, and `from_log` says whether it has already switched to the log.
 /// `log_start` is the offset from which on the log has all records now; retention may move it past `rebuilt_to` at any time.
 pub fn next(known: &PartitionFiles, log_start: i64, rebuilt_to: Option<i64>, from_log: bool) -> NextRange {
     // A rebuild begins with the oldest offset that the files or the log have, but brings no expired row back.
-    let first_in_files = known.files.first().map_or(known.committed, |(name, _)| name.base);
+    let first_in_files = known.files.first().map_or(known.committed, |NamedFile { name, .. }| name.base);
     let first = first_in_files.min(log_start.max(known.expired)).min(known.committed);
     let start = rebuilt_to.unwrap_or(first.max(known.expired));
     let to = known.committed;
@@ -61,10 +61,11 @@ pub fn next(known: &PartitionFiles, log_start: i64, rebuilt_to: Option<i64>, fro
         return NextRange::Log { start, to };
     }
 
-    let index = known.files.iter().position(|(name, _)| name.end > start);
-    let to = index.and_then(|index| known.files.get(index)).map_or(to, |(name, _)| name.end.min(to));
+    let index = known.files.iter().position(|named| named.name.end > start);
+    let to =
+        index.and_then(|index| known.files.get(index)).map_or(to, |NamedFile { name, .. }| name.end.min(to));
     // All dead letters are replaced from where the log took over, so only the log can give these.
-    if from_log && known.dead.iter().any(|(name, _)| name.base < to && start < name.end) {
+    if from_log && known.dead.iter().any(|named| named.name.base < to && start < named.name.end) {
         return NextRange::Lost;
     }
     index.map_or(NextRange::Nothing { to }, |index| NextRange::File { index, start, to })
@@ -103,7 +104,7 @@ pub fn exchange(
     }
 
     let mut replaced = ReplacedFiles::default();
-    for (_, file) in known.files.iter().filter(|(name, _)| name.end <= to) {
+    for NamedFile { file, .. } in known.files.iter().filter(|named| named.name.end <= to) {
         if rebuilt_files.contains(&file.path) {
             replaced.kept += 1;
         } else {
@@ -113,19 +114,24 @@ pub fn exchange(
 
     let is_replaced =
         |name: &OrderedFileName| name.end <= to && log_from.is_some_and(|from| name.base >= from);
-    replaced.dead_removed =
-        known.dead.iter().filter(|(name, _)| is_replaced(name)).map(|(_, file)| file.path.clone()).collect();
+    replaced.dead_removed = known
+        .dead
+        .iter()
+        .filter(|named| is_replaced(&named.name))
+        .map(|named| named.file.path.clone())
+        .collect();
     Ok(replaced)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tiering::iceberg::manifest::DataFile;
     use tiering::layout::Day;
 
-    fn file(base: i64, end: i64) -> (OrderedFileName, DataFile) {
+    fn file(base: i64, end: i64) -> NamedFile {
         let name = OrderedFileName { day: Day(1), partition: 0, base, end, leader_epoch: 0, random: 0 };
-        (name, DataFile { path: format!("{base}-{end}"), ..DataFile::default() })
+        NamedFile { name, file: DataFile { path: format!("{base}-{end}"), ..DataFile::default() } }
     }
 
     fn known(files: &[(i64, i64)], dead: &[(i64, i64)]) -> PartitionFiles {

@@ -54,7 +54,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
                 Err(SwapObstacle::Merged) => return Err(RebuildError::StartOver(MERGED)),
             };
 
-            for (name, file) in &known.files {
+            for NamedFile { name, file } in &known.files {
                 if name.end <= to && replaced.removed.contains(&file.path) {
                     *replaced_ranges.entry(&file.path).or_default() += 1;
                 }
@@ -80,13 +80,13 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         rebuilt_files: Vec<NamedFile>,
     ) -> Result<AddedFiles, RebuildError> {
         let table_files = view.partitions.values().flat_map(|known| &known.files);
-        let listed: BTreeSet<&str> = table_files.map(|(_, file)| file.path.as_str()).collect();
+        let listed: BTreeSet<&str> = table_files.map(|named| named.file.path.as_str()).collect();
         let dead_location = tiering::layout::dead_letters(&view.table.location, &self.topic.id.to_string());
         let dead_prefix = self.store.uri(&tiering::layout::data_prefix(&dead_location));
         let expired = self.expired_files(view, &rebuilt_files).await?;
 
         let mut added = AddedFiles::default();
-        for (_, file) in rebuilt_files {
+        for NamedFile { file, .. } in rebuilt_files {
             if expired.contains(&file.path) || listed.contains(file.path.as_str()) {
                 continue;
             }
@@ -127,7 +127,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     async fn try_swap(&mut self) -> Result<SwapOutcome, RebuildError> {
         let view = self.view(ArrangedFiles::LeftOut).await?;
         let rebuilt_files = self.files().await?;
-        let paths: BTreeSet<String> = rebuilt_files.iter().map(|(_, file)| file.path.clone()).collect();
+        let paths: BTreeSet<String> = rebuilt_files.iter().map(|named| named.file.path.clone()).collect();
 
         let Some(ReplacedFiles { mut removed, dead_removed, kept }) = self.replaced_files(&view, &paths)?
         else {
@@ -205,7 +205,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         let topic = self.topic.id;
         let path = metadata.clone();
         let answer =
-            propose(self.broker, self.lake, (topic, self.term), base, path, vec![], beside, ends).await;
+            propose(self.broker, self.lake, topic, self.term, base, path, vec![], beside, ends).await;
 
         let record = self.record()?;
         match answer {
@@ -227,7 +227,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         }
 
         if record.metadata == metadata {
-            version_hint::publish(self.broker, self.lake, &self.store, (topic, &record), bytes, dead_letters)
+            version_hint::publish(self.broker, self.lake, &self.store, topic, &record, bytes, dead_letters)
                 .await;
         }
         if let Err(error) = self.remove_shadow().await {

@@ -34,12 +34,12 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         }
 
         let mut ends = BTreeMap::new();
-        for (name, _) in self.split_shared(rebuilt_files.to_vec()).await?.ranges {
+        for NamedFile { name, .. } in self.split_shared(rebuilt_files.to_vec()).await?.ranges {
             let end = ends.entry(name.partition).or_insert(name.end);
             *end = name.end.max(*end);
         }
         for (partition, known) in &view.partitions {
-            if let Some((first, _)) = known.files.first() {
+            if let Some(NamedFile { name: first, .. }) = known.files.first() {
                 ends.entry(*partition).or_insert(first.base);
             }
         }

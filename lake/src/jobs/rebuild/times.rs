@@ -28,7 +28,7 @@ pub(super) fn youngest_ms(file: &DataFile) -> Option<i64> {
 
 /// The `youngest_ms` of each file, by its URI.
 pub(super) fn youngest_by_uri(files: &[NamedFile]) -> BTreeMap<String, i64> {
-    files.iter().filter_map(|(_, file)| Some((file.path.clone(), youngest_ms(file)?))).collect()
+    files.iter().filter_map(|named| Some((named.file.path.clone(), youngest_ms(&named.file)?))).collect()
 }
 
 /// The rows below the offset `end` get no later append time than `last_ms`.
@@ -48,8 +48,8 @@ impl TableView {
         };
         let last_ms = last_ms.unwrap_or(i64::MAX);
 
-        let behind = files.partition_point(|(name, _)| name.end <= from);
-        let file_limits = files.iter().skip(behind).map(move |(name, file)| {
+        let behind = files.partition_point(|named| named.name.end <= from);
+        let file_limits = files.iter().skip(behind).map(move |NamedFile { name, file }| {
             let youngest_ms = self.youngest_ms.get(&file.path).copied().unwrap_or(last_ms);
             AppendTimeLimit { end: name.end, last_ms: last_ms.min(youngest_ms) }
         });
@@ -99,7 +99,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         }
 
         let youngest = youngest_by_uri(&rebuilt_files);
-        for (name, file) in self.split_shared(rebuilt_files).await?.ranges {
+        for NamedFile { name, file } in self.split_shared(rebuilt_files).await?.ranges {
             let floor = self.append_floors_ms.entry(name.partition).or_default();
             if let Some(&youngest_ms) = youngest.get(&file.path) {
                 *floor = youngest_ms.max(*floor);

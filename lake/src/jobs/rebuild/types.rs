@@ -18,7 +18,9 @@ use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Damaged, Retry};
+use tiering::Reason;
 use tiering::columns::anew::{self, ValuePaths};
+use tiering::columns::shape::KnownColumns;
 use tiering::columns::{ColumnSource, Format, ObservedValues};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
@@ -42,7 +44,7 @@ pub(crate) async fn rebuild(
     progress: impl FnMut(JobProgress),
 ) -> Result<RebuildReport, LakeError> {
     if let Some(why) = role::unread(&broker.metadata.image(), topic.id) {
-        return Err(Retry(why));
+        return Err(Retry(why.into()));
     }
 
     let table = TableColumns { broker: broker.clone(), lake: lake.clone(), topic: topic.id };
@@ -66,15 +68,16 @@ pub(crate) async fn rebuild(
 }
 
 async fn bytes_of(store: &Store, file: &DataFile) -> Result<Bytes, LakeError> {
-    let path =
-        store.path_of(&file.path).ok_or_else(|| Damaged(format!("{} is not in this lake", file.path)))?;
+    let path = store
+        .path_of(&file.path)
+        .ok_or_else(|| Damaged(format!("{} is not in this lake", file.path).into()))?;
     let bytes = store.get(&path, INPUT_BYTES_MAX).await?;
-    bytes.ok_or_else(|| Conflict(format!("{path} is gone")))
+    bytes.ok_or_else(|| Conflict(format!("{path} is gone").into()))
 }
 
 /// The paths whose columns were written under other configs.
 async fn outdated(table: &TableColumns, format: &Format) -> Result<ValuePaths, LakeError> {
-    let (columns, _) = table.columns();
+    let columns = table.columns().columns;
     let mut paths = ValuePaths::new();
     if columns.is_empty() || !format.raw || !format.sees_all() {
         return Ok(paths);
@@ -110,21 +113,21 @@ async fn retype(
     let mut observed = ObservedValues::default();
     for file in files(&table.broker, &store, table.topic).await? {
         let sorts = anew::count_sorts(format, paths, bytes_of(&store, &file).await?);
-        observed.add(sorts.map_err(|error| Damaged(format!("{}: {error}", file.path)))?);
+        observed.add(sorts.map_err(|error| Damaged(Reason::of(error).at(&file.path)))?);
         if is_stopped() {
             return Err(Retry("it was interrupted".into()));
         }
     }
 
     for _ in 0..TRIES {
-        let (columns, passed) = table.columns();
+        let KnownColumns { columns, passed } = table.columns();
         let new = anew::retyped(format, &columns, &observed);
         if new.is_empty() {
             fill_older_files(table.topic).await?;
             return Ok(());
         }
 
-        let (extended, _) = table.add(columns.len(), new.into(), &passed).await?;
+        let extended = table.add(columns.len(), new.into(), &passed).await?.columns;
         // Retype each path only once, because rows that came meanwhile may need a wider type than these values.
         for added in extended.list().iter().skip(columns.len()) {
             observed.seen.retain(|field| field.path != added.path);

@@ -46,11 +46,11 @@ pub(super) struct FileRanges {
 /// Files by their partition, in the order of their offsets.
 fn by_partition(files: Vec<NamedFile>) -> BTreeMap<i32, Vec<NamedFile>> {
     let mut partitions: BTreeMap<i32, Vec<NamedFile>> = BTreeMap::new();
-    for (name, file) in files {
-        partitions.entry(name.partition).or_default().push((name, file));
+    for NamedFile { name, file } in files {
+        partitions.entry(name.partition).or_default().push(NamedFile { name, file });
     }
     for files in partitions.values_mut() {
-        files.sort_by_key(|(name, _)| (name.base, name.end));
+        files.sort_by_key(|named| (named.name.base, named.name.end));
     }
     partitions
 }
@@ -71,7 +71,9 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         let mut files: Vec<NamedFile> = listed
             .ordered
             .iter()
-            .filter_map(|file| Some((OrderedFileName::parse(&file.path)?, file.clone())))
+            .filter_map(|file| {
+                Some(NamedFile { name: OrderedFileName::parse(&file.path)?, file: file.clone() })
+            })
             .collect();
         if arranged_files == ArrangedFiles::AsStandIns {
             files.extend(self.stand_ins(&table, &listed).await?);
@@ -113,9 +115,9 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     pub(super) async fn split_shared(&self, files: Vec<NamedFile>) -> Result<FileRanges, RebuildError> {
         let mut ranges = Vec::with_capacity(files.len());
         let mut shared = BTreeMap::new();
-        for (name, file) in files {
+        for NamedFile { name, file } in files {
             if !name.is_shared() {
-                ranges.push((name, file));
+                ranges.push(NamedFile { name, file });
                 continue;
             }
 
@@ -130,7 +132,10 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
                 let range =
                     OrderedFileName { partition: span.partition, base: span.base, end: span.end, ..name };
                 // The file's other fields are left out, because they cover all of its partitions.
-                ranges.push((range, DataFile { path: file.path.clone(), ..DataFile::default() }));
+                ranges.push(NamedFile {
+                    name: range,
+                    file: DataFile { path: file.path.clone(), ..DataFile::default() },
+                });
             }
         }
         Ok(FileRanges { ranges, shared })

@@ -73,7 +73,7 @@ impl OffsetCoverage<'_> {
 
             if needs_new_footer {
                 let random = random(broker) as u32;
-                let new = cold::reseal(store, location, &entry, &spans, random, (attempts, stop)).await?;
+                let new = cold::reseal(store, location, &entry, &spans, random, attempts, stop).await?;
                 cold::check_replacement(store, std::slice::from_ref(file), std::slice::from_ref(&new), stop)
                     .await?;
                 *file = new;
@@ -89,7 +89,7 @@ impl OffsetCoverage<'_> {
         if let Some((_, twice)) = neighbours
             .find(|(earlier, later)| earlier.partition == later.partition && later.start < earlier.end)
         {
-            return Err(Damaged(format!("two files would have some of {twice}")));
+            return Err(Damaged(format!("two files would have some of {twice}").into()));
         }
 
         let mut holes = Vec::new();

@@ -20,7 +20,7 @@ use tiering::layout::{self, OrderedFileName};
 use tiering::rewrite::retype::retype;
 use tiering::write::convert::{ConversionRange, convert};
 use tiering::write::shared::PartitionSpan;
-use tiering::{arrange, cold, repair};
+use tiering::{Reason, arrange, cold, repair};
 
 /// The files of a table, of its `<table>_log` and of its dead letters.
 #[derive(Default)]
@@ -176,7 +176,7 @@ impl FileMaker<'_> {
     /// Decodes the values of one partition's file, which has no typed columns.
     async fn add_with_columns(&self, next: &mut NextFiles, bare: DataFile) -> Result<(), LakeError> {
         let TableJob { store, attempts, stop, .. } = self.job;
-        let undecodable = || Damaged(format!("{}: it cannot be decoded again", bare.path));
+        let undecodable = || Damaged(format!("{}: it cannot be decoded again", bare.path).into());
         let (path, name) =
             store.path_of(&bare.path).zip(OrderedFileName::parse(&bare.path)).ok_or_else(undecodable)?;
 
@@ -261,14 +261,14 @@ impl FileMaker<'_> {
 }
 
 fn left_log(range: OffsetRange) -> LakeError {
-    Conflict(format!("the log no longer has {range}"))
+    Conflict(format!("the log no longer has {range}").into())
 }
 
 /// Where the batch ends that has a range's last offset. A log gives only whole batches, but a file may end within one.
 fn batch_end(log: &SourceLog, range: OffsetRange, committed: i64) -> Result<i64, LakeError> {
     let chunk = log
         .chunk_at(range.end - 1, committed)
-        .map_err(|error| Conflict(format!("reading {range} from the log: {error}")))?;
+        .map_err(|error| Conflict(Reason::of(error).at(format!("reading {range} from the log"))))?;
     let header = chunk.and_then(|chunk| protocol::records::BatchHeader::read(&chunk.bytes));
     Ok(header.ok_or_else(|| left_log(range))?.next_offset())
 }

@@ -143,7 +143,7 @@ impl RepairJob<'_> {
         while let Some((object, result)) = results.next().await {
             self.may_go_on()?;
             let verdict = match result {
-                Err(Damaged(why)) => Err(why.replace(&format!("{}: ", work.store.uri(&object.path)), "")),
+                Err(Damaged(why)) => Err(why.without_place(&work.store.uri(&object.path)).to_string()),
                 sound => Ok(sound?),
             };
             self.inspected.insert(object.path.clone(), verdict);

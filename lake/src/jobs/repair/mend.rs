@@ -137,7 +137,7 @@ impl RepairJob<'_> {
 
         let (listed, new): (Vec<_>, Vec<_>) =
             files.into_iter().partition(|file| survey.own.remains.listed.contains_key(&file.path));
-        let filled = fill::complete((broker, lake), store, *topic, table, new.clone(), attempts).await?;
+        let filled = fill::complete(broker, lake, store, *topic, table, new.clone(), attempts).await?;
         if image.cold.contains_key(topic) {
             checks::successors(store, &new, &filled).await?;
         }

@@ -172,8 +172,11 @@ pub(crate) async fn run(
 
 fn nothing_to_bring_back(report: &RepairReport) -> LakeError {
     let unused = report.kept.first().map(|kept| format!(". {}: {}", kept.file, kept.why)).unwrap_or_default();
-    Refused(format!(
-        "no such file of table {} has the bytes of a record, so there is nothing to bring back{unused}",
-        report.table
-    ))
+    Refused(
+        format!(
+            "no such file of table {} has the bytes of a record, so there is nothing to bring back{unused}",
+            report.table
+        )
+        .into(),
+    )
 }

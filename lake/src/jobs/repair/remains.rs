@@ -62,7 +62,7 @@ impl MetadataRemains {
     fn unless_lost<T>(&mut self, read: Result<T, LakeError>) -> Result<Option<T>, LakeError> {
         match read {
             Err(Damaged(why)) => {
-                self.faults.push(why);
+                self.faults.push(why.to_string());
                 Ok(None)
             }
             read => read.map(Some),

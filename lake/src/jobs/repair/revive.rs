@@ -24,7 +24,7 @@ pub(super) fn place(broker: &Broker, name: &str, partitions: usize) -> Result<Ve
         return Err(Refused("this name is for the brokers' own topics. Choose another with --as".into()));
     }
 
-    let refused = |(_, why): topic_admin::Failed| Refused(why);
+    let refused = |(_, why): topic_admin::Failed| Refused(why.into());
     let mut allowed = limits::CREATED_PARTITIONS_MAX;
     topic_admin::check_name(name).map_err(refused)?;
     topic_admin::take_partitions(broker, partitions, &mut allowed).map_err(refused)?;
@@ -34,7 +34,7 @@ pub(super) fn place(broker: &Broker, name: &str, partitions: usize) -> Result<Ve
     let create =
         Command::CreateTopic { name: name.into(), id, assignment: assignment.clone(), configs: Vec::new() };
     let rehearsed = topic_admin::rehearse(&mut (*broker.metadata.image()).clone(), &create);
-    rehearsed.map_err(|(_, why)| Refused(format!("{why}. Choose another name with --as")))?;
+    rehearsed.map_err(|(_, why)| Refused(format!("{why}. Choose another name with --as").into()))?;
     Ok(assignment)
 }
 

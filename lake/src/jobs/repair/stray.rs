@@ -30,19 +30,22 @@ pub(super) fn record(lake: &Lake, image: &Image, folder: &str) -> Result<LakeTab
     let is_own = namespace == lake.namespace
         || image.lake.values().any(|table| layout::namespace(&table.location) == namespace);
     if !is_own || !layout::is_plain_name(name) {
-        return Err(Refused(format!(
-            "--from-folder needs a table's folder in a namespace of this cluster, such as {}/orders",
-            lake.namespace
-        )));
+        return Err(Refused(
+            format!(
+                "--from-folder needs a table's folder in a namespace of this cluster, such as {}/orders",
+                lake.namespace
+            )
+            .into(),
+        ));
     }
 
     let has_it =
         |table: &LakeTable| table.location == location || table.beside().any(|(_, at, _)| at == location);
     if let Some(known) = image.lake.values().find(|table| has_it(table)) {
-        return Err(Refused(format!(
-            "{location} belongs to table {0}. Run `lipno lake repair {0} --as NEW`",
-            known.table
-        )));
+        return Err(Refused(
+            format!("{location} belongs to table {0}. Run `lipno lake repair {0} --as NEW`", known.table)
+                .into(),
+        ));
     }
     Ok(LakeTable { table: name.into(), location: location.into(), ..LakeTable::default() })
 }

@@ -352,7 +352,7 @@ impl RepairJob<'_> {
 
         if let Some(metadata) = remains.metadata.as_ref().filter(|_| remains.is_current) {
             match async { StateCheckpoint::of(metadata)?.open_all(store, &state.location).await }.await {
-                Err(Damaged(why)) => remains.faults.push(why),
+                Err(Damaged(why)) => remains.faults.push(why.to_string()),
                 opened => opened?,
             }
         }

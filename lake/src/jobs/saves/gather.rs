@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use lipno_broker::broker::Broker;
 use lipno_broker::handler::k02_list_offsets::latest;
-use lipno_broker::peer::ask::{self, AskError, SOON, plain};
+use lipno_broker::peer::ask::{self, AskError, PeerAnswer, SOON, plain};
 use lipno_broker::replicas::chunk_at;
 use lipno_broker::topics::{OFFSETS_TOPIC, is_internal};
 use protocol::ids::{BrokerId, TopicId};
@@ -16,7 +16,6 @@ use rules::cold::saves::Mark;
 use rules::coordinator::route::coordinator_of;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::sync::Arc;
 use tiering::LakeError::{self, Retry};
 
@@ -41,7 +40,7 @@ pub enum GatherQuestion {
     Records(TopicId, i64),
 }
 
-pub async fn answer(broker: &Arc<Broker>, question: GatherQuestion) -> Result<(Value, Bytes), AskError> {
+pub async fn answer(broker: &Arc<Broker>, question: GatherQuestion) -> Result<PeerAnswer, AskError> {
     match question {
         GatherQuestion::Groups => plain(groups(broker).await?),
         GatherQuestion::Marks => plain(own_marks(broker)),
@@ -82,14 +81,14 @@ async fn groups(broker: &Broker) -> Result<Vec<GroupOffset>, AskError> {
     for (group, offsets) in all {
         if coordinator_of(&image, OFFSETS_TOPIC, &group).is_some_and(|(_, id)| id == broker.me) {
             for (topic, partition, commit) in offsets {
-                own.push((
-                    group.clone(),
+                own.push(GroupOffset {
+                    group: group.clone(),
                     topic,
                     partition,
-                    commit.offset,
-                    commit.leader_epoch,
-                    commit.metadata,
-                ));
+                    offset: commit.offset,
+                    leader_epoch: commit.leader_epoch,
+                    metadata: commit.metadata,
+                });
             }
         }
     }
@@ -97,7 +96,7 @@ async fn groups(broker: &Broker) -> Result<Vec<GroupOffset>, AskError> {
 }
 
 /// Reads one chunk of partition 0. Answers with the next offset and the partition's end, and the committed batches.
-async fn records(broker: &Broker, topic: TopicId, from: i64) -> Result<(Value, Bytes), AskError> {
+async fn records(broker: &Broker, topic: TopicId, from: i64) -> Result<PeerAnswer, AskError> {
     let no_leader = || AskError::refused("it does not know the end of the topic");
     let replica =
         broker.topics.by_id(topic).and_then(|topic| topic.local(0).cloned()).ok_or_else(no_leader)?;
@@ -124,7 +123,7 @@ async fn records(broker: &Broker, topic: TopicId, from: i64) -> Result<(Value, B
             rest = more;
         }
     }
-    Ok((serde_json::json!([next, end]), bytes.into()))
+    Ok(PeerAnswer { json: serde_json::json!([next, end]), bytes: bytes.into() })
 }
 
 /// Asks one broker, which may be this one.
@@ -137,8 +136,8 @@ pub(super) async fn ask<T: DeserializeOwned>(
         return Ok(ask::with_bytes(broker, to, &GatherMessage::Saves(question), SOON).await?);
     }
 
-    let (json, bytes) = answer(broker, question).await?;
-    Ok((serde_json::from_value(json).map_err(|e| Retry(e.to_string()))?, bytes))
+    let PeerAnswer { json, bytes } = answer(broker, question).await?;
+    Ok((serde_json::from_value(json).map_err(LakeError::retry)?, bytes))
 }
 
 async fn ask_live_brokers<T: DeserializeOwned>(

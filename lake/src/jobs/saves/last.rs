@@ -194,11 +194,14 @@ async fn commit_own(broker: &Broker, lake: &Lake, patience: Duration) -> Result<
         let Some(first) = ends.keys().next() else { return Ok(()) };
         if Instant::now() >= deadline {
             let why = lake.failures.last(*first).unwrap_or_else(|| "the time is up".into());
-            return Err(Retry(format!(
-                "{} tables lack records, such as that of {}: {why}",
-                ends.len(),
-                name_of(&image, *first)
-            )));
+            return Err(Retry(
+                format!(
+                    "{} tables lack records, such as that of {}: {why}",
+                    ends.len(),
+                    name_of(&image, *first)
+                )
+                .into(),
+            ));
         }
 
         if hurried.len() != ends.len() {

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Damaged};
 use tiering::store::{PutError, RemovalEvidence, Store};
-use tiering::{claim, layout};
+use tiering::{Reason, claim, layout};
 
 /// Saves that are read at once.
 const AT_ONCE: usize = 32;
@@ -105,10 +105,10 @@ impl SaveReader {
             }
         }
 
-        Err(Damaged(format!(
-            "none of the saves in {} is whole",
-            self.store.uri(&layout::saves(&self.namespace))
-        )))
+        Err(Damaged(
+            format!("none of the saves in {} is whole", self.store.uri(&layout::saves(&self.namespace)))
+                .into(),
+        ))
     }
 
     async fn load(&mut self, numbers: &[u64]) -> Result<(), LakeError> {
@@ -146,7 +146,7 @@ impl SaveReader {
     /// Reads the group offsets in the part with this name.
     pub async fn offsets(&self, name: &str) -> Result<GroupOffsetsPart, LakeError> {
         serde_json::from_slice(&format::part(&self.store, &self.namespace, name).await?)
-            .map_err(|e| Damaged(format!("{name}: {e}")))
+            .map_err(|e| Damaged(Reason::of(e).at(name)))
     }
 
     /// The evidence for moving files: the caller's own save, with the number `takeover`, is still the newest.
@@ -165,7 +165,8 @@ impl SaveReader {
         image: &mut Image,
         notes: &SaveNotes,
         secret: &Secret,
-        (id, at_ms): (Uuid, i64),
+        id: Uuid,
+        at_ms: i64,
     ) -> Result<(), LakeError> {
         let number = top + 1;
         let lost = || Conflict("another save was faster".into());
@@ -213,7 +214,7 @@ fn apply_chain(chain: Vec<Save>, top: u64) -> Result<NewestSave, LakeError> {
     };
     for save in chain.into_iter().rev() {
         saved::apply_public(&mut newest.image, &save.changes)
-            .map_err(|e| Damaged(format!("save {}: {e}", save.head.number)))?;
+            .map_err(|e| Damaged(Reason::of(e).at(format!("save {}", save.head.number))))?;
         newest.head = save.head;
         newest.notes = save.notes;
         if !save.secrets.is_empty() {
@@ -222,10 +223,10 @@ fn apply_chain(chain: Vec<Save>, top: u64) -> Result<NewestSave, LakeError> {
     }
 
     if newest.image.level > metadata::LEVEL {
-        return Err(LakeError::Refused(format!(
-            "the saves have metadata level {}, which needs a later release",
-            newest.image.level
-        )));
+        return Err(LakeError::Refused(
+            format!("the saves have metadata level {}, which needs a later release", newest.image.level)
+                .into(),
+        ));
     }
     Ok(newest)
 }

@@ -46,7 +46,7 @@ impl SavedRecord {
             value: self.value.as_deref(),
             headers: &[],
         });
-        batch.finish().map_err(|e| Refused(e.to_string()))
+        batch.finish().map_err(LakeError::refused)
     }
 
     fn run(&self) -> Option<ScheduledRun> {
@@ -158,7 +158,7 @@ impl KeptRecords {
         let leader = topic
             .partition(0)
             .and_then(|partition| partition.led_by())
-            .ok_or_else(|| Retry(format!("the topic {name} has no leader")))?;
+            .ok_or_else(|| Retry(format!("the topic {name} has no leader").into()))?;
         let committed = |key: &[u8]| {
             let scheduled = str::from_utf8(key).ok()?.strip_prefix("run/").filter(|_| name == SQL_TOPIC)?;
             let table = image.names.get(scheduled).and_then(|id| image.lake.get(id));
@@ -172,14 +172,14 @@ impl KeptRecords {
             if !batches.is_empty() && self.bytes() > BYTES_MAX / 2 {
                 // Begin again, so that deleting records helps.
                 *self = KeptRecords::default();
-                return Err(Refused(format!(
-                    "the newest records of the topic {name} have more than {} MiB",
-                    BYTES_MAX >> 21
-                )));
+                return Err(Refused(
+                    format!("the newest records of the topic {name} have more than {} MiB", BYTES_MAX >> 21)
+                        .into(),
+                ));
             }
 
             let records = decode(&batches)
-                .ok_or_else(|| Damaged(format!("records of the topic {name} cannot be decoded")))?;
+                .ok_or_else(|| Damaged(format!("records of the topic {name} cannot be decoded").into()))?;
             self.add(records, committed);
 
             let has_advanced = next > self.next;

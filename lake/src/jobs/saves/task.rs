@@ -181,7 +181,7 @@ impl<'a> SaveTask<'a> {
     async fn list(&mut self, store: &Store) -> Result<Vec<u64>, LakeError> {
         let numbers = format::numbers(store, &self.line).await?;
         if self.anchor > 0 && !numbers.contains(&self.anchor) {
-            return Err(Conflict(format!("the lake has just lost save {}", self.anchor)));
+            return Err(Conflict(format!("the lake has just lost save {}", self.anchor).into()));
         }
 
         let chain = self.last_whole_number..self.anchor;
@@ -347,7 +347,7 @@ impl<'a> SaveTask<'a> {
             .as_ref()
             .is_none_or(|last| last.groups != offsets.groups || last.marks != offsets.marks);
         if has_changed {
-            let json = serde_json::to_vec(&offsets).map_err(|e| Refused(e.to_string()))?;
+            let json = serde_json::to_vec(&offsets).map_err(LakeError::refused)?;
             notes.offsets.push(self.put_part(store, &json).await?);
             notes.offsets.drain(..notes.offsets.len().saturating_sub(OFFSETS_KEPT));
         }
@@ -427,7 +427,7 @@ impl<'a> SaveTask<'a> {
             let notes = notes.clone();
             move || Save::encode(&head, &notes, &image, before.as_deref(), &secret)
         });
-        let object = encode.await.map_err(|e| Retry(e.to_string()))??;
+        let object = encode.await.map_err(LakeError::retry)??;
 
         crash_points::reached(crash_points::SAVE);
         self.put_save(store, number, object).await?;

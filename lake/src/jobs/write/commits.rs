@@ -3,13 +3,13 @@
 use super::machine::commit::{CommitMachine, CommitPiece, TableRecord};
 use crate::table::commit::answer::CommitOutcome;
 use crate::table::commit::propose::CommitExtras;
-use crate::table::commit::{CachedVersion, StoredTableVersion, VersionInput, write};
+use crate::table::commit::{CachedVersion, StoredSideVersion, StoredTableVersion, VersionInput, write};
 use crate::table::fill::FillOlderFiles;
 use crate::table::lake::Lake;
 use crate::table::removal::unproposed;
 use crate::table::{pauses, record, role};
 use lipno_broker::broker::Broker;
-use metadata::{Checked, DeadLetters, Image, LakeMove, LakeRows};
+use metadata::{Checked, Image, LakeMove, LakeRows};
 use protocol::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +48,7 @@ pub struct RangeFiles {
 /// The metadata files of a committed version, to be copied for readers without a catalog.
 pub struct CommittedMetadata {
     pub bytes: bytes::Bytes,
-    pub dead_letters: Option<(DeadLetters, bytes::Bytes)>,
+    pub dead_letters: Option<StoredSideVersion>,
 }
 
 /// What decides whether a version with rows may still be stored, and who waits for whom.

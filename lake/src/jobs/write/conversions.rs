@@ -24,6 +24,7 @@ use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tiering::LakeError::{self, Stopped};
+use tiering::Reason;
 use tiering::columns::{AnyColumnSource, RowShaper};
 use tiering::pool::{JobSlot, StopFlag};
 use tiering::store::Store;
@@ -388,12 +389,12 @@ struct ConversionReport {
 }
 
 impl ConversionReport {
-    fn with_partition(&self, why: &str) -> String {
-        format!("partition {}: {why}", self.id.partition.0)
+    fn with_partition(&self, why: Reason) -> Reason {
+        why.at(format!("partition {}", self.id.partition.0))
     }
 
-    fn note_failure(&self, why: &str) {
-        self.lake.failed(&self.broker, self.id.topic, &self.with_partition(why));
+    fn note_failure(&self, why: Reason) {
+        self.lake.failed(&self.broker, self.id.topic, self.with_partition(why));
     }
 
     fn remove_files(&self) {
@@ -414,10 +415,12 @@ impl ConversionReport {
             Err(why) => {
                 match why {
                     Stopped => {}
-                    LakeError::Suspended(why) => {
-                        self.lake.suspended(&self.broker, self.id.topic, &self.with_partition(&why))
-                    }
-                    why => self.note_failure(&why.to_string()),
+                    LakeError::Suspended(why) => self.lake.suspended(
+                        &self.broker,
+                        self.id.topic,
+                        &self.with_partition(why).to_string(),
+                    ),
+                    why => self.note_failure(why.reason()),
                 }
                 self.failed()
             }
@@ -429,7 +432,7 @@ impl ConversionReport {
 impl Drop for ConversionReport {
     fn drop(&mut self) {
         if !self.is_sent {
-            self.note_failure("writing its new records was interrupted; it is tried again");
+            self.note_failure("writing its new records was interrupted; it is tried again".into());
             if self.reports.try_send(self.failed()).is_err() {
                 tracing::error!("{}: its lake conversion ended without a report", self.id);
             }

@@ -95,7 +95,10 @@ impl PartitionUpload {
         let rows = LakeRows {
             base: converted.covers.start,
             end: converted.covers.end,
-            proof: converted.proof.take(),
+            proof: converted
+                .proof
+                .take()
+                .map(|starts| starts.iter().map(|start| (start.epoch, start.offset)).collect()),
         };
         self.rows = Some(rows).filter(|_| self.leaves_no_holes(broker, &broker.metadata.image()));
         self.append_floor_ms = Some(converted.append_floor_ms);

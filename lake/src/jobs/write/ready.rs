@@ -20,7 +20,7 @@ use tiering::layout;
 pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
     if let Err(why) = make_or_clean(broker, lake, topic).await {
         let image = broker.metadata.image();
-        lake.failures.keep(&image, topic, &why.to_string());
+        lake.failures.keep(&image, topic, why.reason());
         return Err(LakeError::at(name_of(&image, topic), why));
     }
 

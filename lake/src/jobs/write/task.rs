@@ -16,7 +16,7 @@ use super::machine::commit::{self, CommitPiece};
 use super::machine::upload::{Action, Event, ProposalOutcome, UploadedRange};
 use super::part::PartitionUpload;
 use super::watch::PartitionWatch;
-use crate::table::commit::FILES_GONE;
+use crate::table::commit::FilesGone;
 use crate::table::commit::propose::propose;
 use crate::table::fill::FillOlderFiles;
 use crate::table::lake::Lake;
@@ -328,7 +328,7 @@ impl WriteTask {
 
                 self.effects.spawn(async move {
                     let answer =
-                        propose(&broker, &lake, (topic, term), base, metadata, moves, beside, None).await;
+                        propose(&broker, &lake, topic, term, base, metadata, moves, beside, None).await;
                     send(&reports, WriteReport::Commit(topic, answer)).await;
                 });
             }
@@ -362,7 +362,8 @@ impl WriteTask {
                 &broker,
                 &lake,
                 &store,
-                (topic, &record),
+                topic,
+                &record,
                 committed.bytes,
                 committed.dead_letters,
             )
@@ -402,14 +403,14 @@ impl WriteTask {
     fn take_failed_write(&mut self, topic: TopicId, error: LakeError) {
         // After a conflict the rows are converted again, which is no failure.
         if !matches!(error, Conflict(_)) {
-            self.lake.failed(&self.broker, topic, &error.to_string());
+            self.lake.failed(&self.broker, topic, error.reason());
         }
         if let Some(table) = self.commits.get_mut(&topic) {
             table.let_others_go_on();
         }
 
         self.on_commit(topic, commit::Event::WriteFailed);
-        if error == Conflict(FILES_GONE.into()) {
+        if error.find_cause::<FilesGone>().is_some() {
             self.on_commit(topic, commit::Event::Replaced);
         }
     }

@@ -174,7 +174,7 @@ impl KeyVendor {
             return Err(Refused(format!(
                 "the store ignores the policy of a key, because one for a single table can read {marker}. Set \
                  lake.catalog.client.config=settings, and give engines keys of their own"
-            )));
+            ).into()));
         }
 
         let why = "a key cannot read its table: the role needs s3:GetObject on the lake. If the bucket has a KMS key, it also needs \

@@ -109,7 +109,7 @@ fn parse_key(body: &str) -> Option<TableAccessKey> {
 
 impl Sts {
     pub fn new(config: &VendingConfig, calls: &ServiceClient) -> Result<Sts, LakeError> {
-        let named = calls.endpoint(("lake.s3.sts.endpoint", config.sts_endpoint.as_deref()), "sts")?;
+        let named = calls.endpoint("lake.s3.sts.endpoint", config.sts_endpoint.as_deref(), "sts")?;
         let url = match (named.or_else(|| calls.other_store.clone()), &config.role_arn) {
             (Some(url), _) => url,
             (None, Some(_)) => calls.at_aws("sts", &calls.region),
@@ -149,8 +149,9 @@ impl Sts {
 
         let body = String::from_utf8_lossy(&reply.body);
         if reply.status == 200 {
-            return parse_key(&body)
-                .ok_or_else(|| Retry(format!("the answer of {} has no key: is it an STS?", self.url)));
+            return parse_key(&body).ok_or_else(|| {
+                Retry(format!("the answer of {} has no key: is it an STS?", self.url).into())
+            });
         }
 
         let StsError { code, message } = quick_xml::de::from_str::<ErrorResponse>(&body)
@@ -163,13 +164,17 @@ impl Sts {
         });
         let said = format!("STS answers AssumeRole with {said}");
         Err(match (code.as_str(), role) {
-            ("AccessDenied", Some(role)) => Refused(format!(
-                "the broker needs the IAM action sts:AssumeRole on {role}, which must trust it. {said}"
-            )),
-            ("AccessDenied", None) => Refused(format!(
-                "MinIO makes keys only for a user's own key, not for a service account. {said}"
-            )),
-            _ => Retry(said),
+            ("AccessDenied", Some(role)) => Refused(
+                format!(
+                    "the broker needs the IAM action sts:AssumeRole on {role}, which must trust it. {said}"
+                )
+                .into(),
+            ),
+            ("AccessDenied", None) => Refused(
+                format!("MinIO makes keys only for a user's own key, not for a service account. {said}")
+                    .into(),
+            ),
+            _ => Retry(said.into()),
         })
     }
 }

@@ -29,7 +29,7 @@ use protocol::ids::{BrokerId, TopicId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tiering::LakeError::{self, Retry};
+use tiering::LakeError;
 
 /// Partitions of a topic, each with the next offset of its table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -59,6 +59,9 @@ pub struct TableLag {
     pub cold: ColdUsage,
     #[serde(default)]
     pub cold_error: Option<String>,
+    /// From the table's owner. Older releases do not send it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_proof_failing: bool,
     #[serde(default)]
     pub arranged: Option<arrange::status::ArrangeStatus>,
 }
@@ -76,6 +79,7 @@ impl TableLag {
         self.published.extend(other.published);
         self.cold = self.cold.plus(other.cold);
         self.cold_error = self.cold_error.take().or(other.cold_error);
+        self.is_proof_failing |= other.is_proof_failing;
     }
 
     fn of(replica: &Replica, committed: Option<i64>, now_ms: i64) -> TableLag {
@@ -118,9 +122,9 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, request: &LagRequest) -
         return lag;
     }
 
-    let failed = match (lake.failures.of(image, id), lake.lost.why(id)) {
-        (Some(why), Some(_)) => Some(with_advice(image, id, &why)),
-        (failure, loss) => failure.or(loss),
+    let failed = match (lake.failures.reason_of(image, id), lake.lost.why(id)) {
+        (Some(why), Some(_)) => Some(with_advice(image, id, why)),
+        (failure, loss) => failure.map(|why| why.to_string()).or(loss),
     };
     let unread = || role::unread(image, id);
     if lag.offsets == 0 {
@@ -155,14 +159,17 @@ pub async fn here(
             .iter()
             .map(|request| TableLag {
                 published: published(request),
-                arranged: service.arranged.lock().get(&request.topic).cloned(),
+                arranged: service.arranged.lock().get(&request.topic).map(|status| {
+                    status.clone().without_ended_rebuild(image.lake.get(&request.topic).map(Arc::as_ref))
+                }),
                 latest_error: service.latest.behind.error(request.topic),
                 cold_error: cold::status::error(&broker, &service.cold, request.topic),
+                is_proof_failing: cold::status::is_proof_failing(&broker, &service.cold, request.topic),
                 ..of_topic(&broker, &service.shared, &image, request)
             })
             .collect()
     };
-    tokio::task::spawn_blocking(measure).await.map_err(|e| Retry(e.to_string()))
+    tokio::task::spawn_blocking(measure).await.map_err(LakeError::retry)
 }
 
 /// Which broker to ask about which partitions. A table's owner is always asked, because its maintenance may have failed.

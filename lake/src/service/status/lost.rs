@@ -65,7 +65,7 @@ async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
             if active_table(broker, topic).is_some_and(|now| now.version == seen.version) =>
         {
             let image = broker.metadata.image();
-            let why = with_advice(&image, topic, &why);
+            let why = with_advice(&image, topic, why.into());
             let is_given_up =
                 !files.is_empty() && files.iter().all(|file| loss::is_given_up(&image, topic, file));
             if lake.lost.confirm(topic, TableDamage { why: why.clone(), is_given_up }) {

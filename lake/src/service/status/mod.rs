@@ -69,6 +69,9 @@ pub struct TableStatus {
     pub keys_without_column: usize,
     /// A setting that has no effect, and why.
     pub warning: Option<&'static str>,
+    /// No typed columns were inferred, which deserves a warning only if the table has rows.
+    #[serde(skip)]
+    pub lacks_typed_columns: bool,
     pub snapshots: usize,
     pub last_commit_ms: Option<i64>,
     pub dead_letters: i64,
@@ -165,11 +168,11 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: TableLag) -> Table
     status.owner = metadata::lake::owners::owner(image, id).map(|id| id.0);
     status.error = lag.why;
     status.published = lag.published;
-    status.arranged = lag.arranged.map(|found| found.without_ended_rebuild(table.map(|table| &**table)));
+    status.arranged = lag.arranged;
     for why in [lag.latest_error, lag.cold_error].into_iter().flatten() {
         status.add_error(why);
     }
-    status.cold = cold::status::of(image, id, lag.cold);
+    status.cold = cold::status::of(image, id, lag.cold, lag.is_proof_failing);
     // Use the same image as for the rows, because the topic may be gone in a newer one.
     status.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
 
@@ -191,6 +194,7 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: TableLag) -> Table
     } else {
         format_warning(&format, &columns)
     };
+    status.lacks_typed_columns = lacks_typed_columns(&format, &columns);
     status.columns_doubtful = doubts::of(&entry.name, &format, &columns);
 
     status.topic = Some(entry.name.to_string()).filter(|_| !entry.is_closed);
@@ -212,9 +216,14 @@ const WRONG_STATE: &str =
     "its state table lacks the changes of records that were gone, or had no bytes, before it read them";
 const REPLACED: &str = "the schema registry has another schema under an id than it had before, so older records may be misread in a rebuild";
 
-/// Warns of a config that has no effect, or of a table that has no typed columns because a config is missing.
+/// Whether the format is left to inference, and that has found no column in the values.
+fn lacks_typed_columns(format: &Format, columns: &Columns) -> bool {
+    let has_value_column = columns.living().any(|column| !column.path.is_empty() && !column.is_key());
+    format.typed && matches!(format.value, ValueFormat::Auto) && !has_value_column
+}
+
+/// Warns of a config that has no effect, or of values that need another format.
 fn format_warning(format: &Format, columns: &Columns) -> Option<&'static str> {
-    let is_bare = format.typed && !columns.living().any(|column| !column.path.is_empty() && !column.is_key());
     let has_path =
         |start: &[&str]| columns.living_roots().any(|column| column.path.iter().take(start.len()).eq(start));
 
@@ -222,7 +231,7 @@ fn format_warning(format: &Format, columns: &Columns) -> Option<&'static str> {
         ValueFormat::Csv(csv) if csv.header.is_empty() => {
             Some("lake.value.format=csv has no effect without lake.csv.header")
         }
-        ValueFormat::Auto if is_bare => Some(NO_TYPED_COLUMNS),
+
         ValueFormat::Auto if has_path(&["schema", "fields"]) && has_path(&["payload"]) => Some(ENVELOPE),
         _ => None,
     }
@@ -290,7 +299,7 @@ async fn add_size(
 ) {
     let read = async |table: &LakeTable| record::metadata(&*lake.store()?, table).await;
     let explained = |error: LakeError| match error {
-        LakeError::Damaged(why) => with_advice(&broker.metadata.image(), id, &why),
+        LakeError::Damaged(why) => with_advice(&broker.metadata.image(), id, why),
         error => error.to_string(),
     };
 
@@ -304,7 +313,7 @@ async fn add_size(
     }
 
     if let Some(latest) = &table.latest {
-        let read_latest = async { latest::status(broker, &*lake.store()?, (id, table), latest).await };
+        let read_latest = async { latest::status(broker, &*lake.store()?, id, table, latest).await };
         match await_store(read_latest, is_store_away).await {
             Ok(latest) => status.latest = Some(latest),
             Err(error) => status.add_error(explained(error)),
@@ -327,10 +336,11 @@ fn gravest_warning(broker: &Broker, lake: &Lake, id: TopicId, status: &TableStat
     if columns::has_given_up_schemas(broker, id) {
         return Some(GIVEN_UP);
     }
-    if let Some(warning) = status.warning
-        && (warning != NO_TYPED_COLUMNS || status.rows > 0)
-    {
+    if let Some(warning) = status.warning {
         return Some(warning);
+    }
+    if status.lacks_typed_columns && status.rows > 0 {
+        return Some(NO_TYPED_COLUMNS);
     }
     lake.schemas.has_replaced(id).then_some(REPLACED)
 }
@@ -362,7 +372,7 @@ pub async fn status(
         }
 
         status.live_error = service.live.error(id);
-        add_missing(broker, &service.outers, (&image, id), &mut status.published);
+        add_missing(broker, &service.outers, &image, id, &mut status.published);
         status.warning = gravest_warning(broker, &service.shared, id, &status);
         tables.push(status);
     }

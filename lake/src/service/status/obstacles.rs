@@ -7,6 +7,7 @@ use lipno_broker::topics::TopicEntry;
 use metadata::LakeTable;
 use protocol::records::BatchHeader;
 use storage::read::Chunk;
+use tiering::RowReason;
 use tiering::columns::{BadRecords, Columns, Format, ShapeError, ValueFormat};
 use tiering::write::rows::RowBuilder;
 
@@ -77,7 +78,8 @@ fn first_bad_record(
         let is_format_undecided =
             format.value == ValueFormat::Auto && format.pinned.is_none() && !columns.has_values();
         let is_judged = !is_format_undecided || decoded.objects > decoded.problems.len() as u64;
-        if let Some((row, why)) = decoded.problems.into_iter().next().filter(|_| is_judged) {
+        if let Some(RowReason { row, text: why }) = decoded.problems.into_iter().next().filter(|_| is_judged)
+        {
             return Some(Err(ShapeError::Suspended(rows.offset(row)?, why)));
         }
     }

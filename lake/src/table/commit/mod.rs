@@ -18,8 +18,9 @@ use crate::table::pauses::CommitPause;
 use crate::table::removal::{door, evidence};
 use crate::table::{checks, columns, configs, fill};
 use lipno_broker::broker::Broker;
-use metadata::{Checked, DeadLetters, LakeArranged, LakeTable};
+use metadata::{Checked, LakeArranged, LakeTable};
 use objects::{find_removed, load, store_all};
+pub use others::StoredSideVersion;
 use others::{SideChange, SideTables};
 use propose::CommitExtras;
 use protocol::ids::TopicId;
@@ -32,12 +33,14 @@ use tiering::iceberg::manifest::{DataFile, EntryStatus};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::iceberg::schema::ids_in;
 use tiering::import::committed_files;
-use tiering::read;
 use tiering::store::Store;
 use tiering::write::convert::AttemptedPaths;
+use tiering::{Reason, read};
 
 /// Why a version is not stored whose data files went into a place that was not the lake. Its rows are converted again.
-pub(crate) const FILES_GONE: &str = "its new data files are not in the lake";
+#[derive(Debug, thiserror::Error)]
+#[error("its new data files are not in the lake")]
+pub(crate) struct FilesGone;
 
 /// A table's state as of a version.
 #[derive(Clone)]
@@ -84,7 +87,7 @@ pub struct StoredTableVersion {
     /// The metadata file's bytes, for its copy.
     pub bytes: bytes::Bytes,
     /// The new state of the dead letters, and the bytes of its metadata file.
-    pub dead_letters: Option<(DeadLetters, bytes::Bytes)>,
+    pub dead_letters: Option<StoredSideVersion>,
     /// Columns that no file lacks any more.
     pub settled: Vec<i32>,
     /// Other brokers wait for this version.
@@ -96,7 +99,7 @@ pub struct StoredTableVersion {
 impl StoredTableVersion {
     /// What is proposed with this version besides its rows.
     pub fn beside(&self) -> CommitExtras {
-        let dead_letters = self.dead_letters.as_ref().map(|(record, _)| record.clone());
+        let dead_letters = self.dead_letters.as_ref().map(|version| version.record.clone());
         CommitExtras {
             dead_letters,
             settled: self.settled.clone(),
@@ -120,7 +123,7 @@ pub async fn write(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTableV
         let new_files = input.files.iter().chain(&input.dead);
         let paths: Vec<_> = new_files.filter_map(|file| input.store.path_of(&file.path)).collect();
         for path in paths {
-            input.store.size_of(&path).await?.ok_or_else(|| Conflict(FILES_GONE.into()))?;
+            input.store.size_of(&path).await?.ok_or_else(|| Conflict(Reason::of(FilesGone)))?;
         }
     }
 
@@ -172,8 +175,7 @@ async fn store_version(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTa
     let checked = input.checked.filter(|_| image.cold.contains_key(&input.topic));
     let unfilled = if checked.is_some() { files.clone() } else { Vec::new() };
     let files =
-        fill::complete((&input.broker, lake), &input.store, input.topic, table, files, &input.attempts)
-            .await?;
+        fill::complete(&input.broker, lake, &input.store, input.topic, table, files, &input.attempts).await?;
     checks::successors(&input.store, &unfilled, &files).await?;
 
     let mut merged = read::entries(&input.store, manifests_to_merge(&base.manifests)).await?;

@@ -7,13 +7,13 @@ use metadata::LakeTable;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::LakeError::{self, Conflict, Damaged, Retry};
+use tiering::LakeError::{self, Conflict, Damaged};
 use tiering::iceberg::commit::{CommitBase, CommitInput, MetadataObject, PreparedCommit, append};
 use tiering::iceberg::manifest::{self, EntryStatus, ManifestEntry};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::store::Store;
 use tiering::write::convert::AttemptedPaths;
-use tiering::{crash_points, read};
+use tiering::{Reason, crash_points, read};
 
 /// Reads the state that the record names; a table without a commit begins empty.
 pub(crate) async fn load(
@@ -42,7 +42,7 @@ pub(crate) async fn load(
 /// Builds on a blocking thread, because a table with many snapshots takes milliseconds and clients should not wait for that.
 async fn build(base: Arc<CommitBase>, addition: Arc<CommitInput>) -> Result<PreparedCommit, LakeError> {
     let built = tokio::task::spawn_blocking(move || append(&base, &addition)).await;
-    built.map_err(|e| Retry(e.to_string()))?.map_err(|e| Damaged(e.to_string()))
+    built.map_err(LakeError::retry)?.map_err(LakeError::damaged)
 }
 
 /// Builds a version and stores its objects, each after those that it names. Returns its metadata file and its state.
@@ -97,7 +97,7 @@ pub(super) async fn find_removed(
             Some(entries) => entries.clone(),
             None => {
                 let bytes = read::fetch(store, &manifest.path).await?;
-                manifest::read(&bytes).map_err(|e| Damaged(format!("{}: {e}", manifest.path)))?
+                manifest::read(&bytes).map_err(|e| Damaged(Reason::of(e).at(&manifest.path)))?
             }
         };
 
@@ -109,7 +109,7 @@ pub(super) async fn find_removed(
     }
 
     if missing > 0 {
-        Err(Conflict(format!("{missing} of the files to replace are no longer in the table")))
+        Err(Conflict(format!("{missing} of the files to replace are no longer in the table").into()))
     } else {
         Ok(())
     }

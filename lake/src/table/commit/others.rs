@@ -24,6 +24,14 @@ pub(super) struct SideChange {
     pub removed: BTreeSet<String>,
 }
 
+/// A version of a side table that is stored, and not yet committed.
+#[derive(Clone)]
+pub struct StoredSideVersion {
+    pub record: DeadLetters,
+    /// The content of its metadata file.
+    pub metadata: Bytes,
+}
+
 /// The tables beside a topic's own. The record of `<table>_log` has the same type as that of the dead letters.
 pub(super) struct SideTables<'a> {
     pub broker: &'a Broker,
@@ -53,7 +61,7 @@ impl SideTables<'_> {
         &self,
         change: SideChange,
         addition: &CommitInput,
-    ) -> Result<Option<(DeadLetters, Bytes)>, LakeError> {
+    ) -> Result<Option<StoredSideVersion>, LakeError> {
         let location = || layout::dead_letters(&self.table.location, &self.topic.to_string());
         self.write(self.table.dead_letters.as_ref(), "dlq", location, change, addition).await
     }
@@ -65,7 +73,7 @@ impl SideTables<'_> {
         addition: &CommitInput,
     ) -> Result<Option<DeadLetters>, LakeError> {
         let written = self.write(self.table.log(), "log", || self.log_location(), change, addition).await?;
-        Ok(written.map(|(record, _)| record))
+        Ok(written.map(|version| version.record))
     }
 
     /// What Raft must know of a version with this metadata.
@@ -81,7 +89,7 @@ impl SideTables<'_> {
         Ok(Some(LakeArranged { partition_columns, log }))
     }
 
-    /// Stores a side table's next version. Returns its record and the bytes of its metadata file; `None` if nothing changes.
+    /// Stores a side table's next version; `None` if nothing changes.
     /// `suffix` and `location` are for a table that is new, and `addition` is that of the topic's table.
     async fn write(
         &self,
@@ -90,7 +98,7 @@ impl SideTables<'_> {
         location: impl FnOnce() -> String,
         SideChange { files, removed }: SideChange,
         addition: &CommitInput,
-    ) -> Result<Option<(DeadLetters, Bytes)>, LakeError> {
+    ) -> Result<Option<StoredSideVersion>, LakeError> {
         if files.is_empty() && removed.is_empty() {
             return Ok(None);
         }
@@ -124,6 +132,6 @@ impl SideTables<'_> {
 
         let (metadata, _) = store_all(store, attempts, Arc::new(base), addition).await?;
         side_table.metadata = metadata.path;
-        Ok(Some((side_table, metadata.bytes)))
+        Ok(Some(StoredSideVersion { record: side_table, metadata: metadata.bytes }))
     }
 }

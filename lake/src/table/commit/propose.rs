@@ -24,7 +24,8 @@ pub struct CompletedRebuild {
 pub async fn propose(
     broker: &Broker,
     lake: &Lake,
-    (topic, term): (TopicId, u64),
+    topic: TopicId,
+    term: u64,
     base: u64,
     metadata: String,
     moves: Vec<LakeMove>,

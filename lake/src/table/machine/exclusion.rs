@@ -2,7 +2,7 @@
 //!
 //! Work that is not named here waits for no mark. New rows, widening, rebuilds and repairs may race any job, because each
 //! commit is a compare-and-set, and the loser tries again. Besides, sweeps, merges and arranging share one slot of the pool,
-//! and a commit that must win makes appends wait (`Lake::turn`, `pauses`).
+//! and a commit that must win makes appends wait (`Lake::commit_lock`, `pauses`).
 
 /// What a job shows on a table, in the cluster's metadata or in this broker's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

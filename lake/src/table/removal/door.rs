@@ -121,7 +121,7 @@ impl<'a> TableRemoval<'a> {
 
         let history = match restored_history(&broker.metadata.image(), &store, topic).await {
             Err(LakeError::Damaged(why)) => {
-                why_kept = Some(why);
+                why_kept = Some(why.to_string());
                 None
             }
             history => history?,

@@ -40,8 +40,8 @@ async fn look_now(broker: &Broker, lake: &Lake) -> Result<LastLook, LakeError> {
         LakeStanding::InDoubt(why) => {
             lake.findings.has_doubted.store(true, Ordering::Relaxed);
             look.doubt_ends = Instant::now() + (DOUBT_SLOWNESS * began.elapsed()).min(DOUBT_STANDS_MAX);
-            if lake.findings.doubt().as_ref() != Some(why) {
-                broker.metrics.lake.failed(why);
+            if lake.findings.reason_for_doubt().as_ref() != Some(why) {
+                broker.metrics.lake.failed(&why.to_string());
             }
         }
     }
@@ -103,7 +103,7 @@ pub(crate) async fn check_before_write(broker: &Broker, lake: &Lake) -> Result<(
     if let Err(why) = standing(broker, lake).await {
         tracing::debug!("lake: it is not known whose lake this is: {why}");
     }
-    lake.findings.doubt().map_or(Ok(()), |why| Err(Refused(why)))
+    lake.findings.reason_for_doubt().map_or(Ok(()), |why| Err(Refused(why)))
 }
 
 /// A repair may be what ends a doubt, but it must not tie one table to a copy of the lake.
@@ -113,7 +113,7 @@ pub(crate) async fn check_before_repair(broker: &Broker, lake: &Lake) -> Result<
     }
 
     let moved = look::other_place(broker, lake, &*lake.store()?, &broker.metadata.image()).await?;
-    moved.map_or(Ok(()), |why| Err(Refused(why)))
+    moved.map_or(Ok(()), |why| Err(Refused(why.into())))
 }
 
 /// Keeps the status current while nothing is written. A bucket that was found to be the cluster's costs no request here.

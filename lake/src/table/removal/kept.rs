@@ -36,7 +36,7 @@ pub async fn for_rebuild(store: &Store, table: &LakeTable) -> Result<BTreeSet<St
 
     if !rebuild.metadata.is_empty() {
         let files = named(store, &rebuild_as_table(rebuild)).await?;
-        paths.extend(files.into_iter().filter_map(|(_, file)| store.path_of(&file.path)));
+        paths.extend(files.into_iter().filter_map(|named| store.path_of(&named.file.path)));
     }
     Ok(paths)
 }

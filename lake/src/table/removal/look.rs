@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tiering::LakeError::{self, Damaged, Refused, Retry};
 use tiering::store::Store;
-use tiering::{claim, layout};
+use tiering::{Reason, claim, layout};
 use wrong::Rule;
 
 /// The saves of one namespace.
@@ -34,8 +34,8 @@ async fn read_line(store: &Store, namespace: &str) -> Result<SaveLine, LakeError
 
     for number in seen.numbers.clone().into_iter().rev() {
         let Some(save) = Save::load(store, namespace, number).await? else { continue };
-        seen.former_clusters =
-            saved::former_clusters(&save.changes).map_err(|e| Damaged(format!("save {number}: {e}")))?;
+        seen.former_clusters = saved::former_clusters(&save.changes)
+            .map_err(|e| Damaged(Reason::of(e).at(format!("save {number}"))))?;
         seen.newest = Some(save.head);
         break;
     }
@@ -93,7 +93,7 @@ pub(super) async fn other_place(
     for table in tables {
         match record::metadata(store, &table).await {
             Err(Damaged(_)) => continue,
-            Err(Refused(why)) => return Ok(Some(why)),
+            Err(Refused(why)) => return Ok(Some(why.to_string())),
             found => drop(found?),
         }
         lake.findings.is_in_place.store(true, Ordering::Relaxed);
@@ -110,7 +110,7 @@ pub(super) async fn standing(
 ) -> Result<LakeStanding, LakeError> {
     let before = broker.metadata.image();
     if let Some(by) = &before.saves.replaced_by {
-        return Ok(LakeStanding::InDoubt(saves::replaced(by)));
+        return Ok(LakeStanding::InDoubt(saves::replaced(by).into()));
     }
     if before.is_drill() {
         return Err(Refused("a drill only reads the lake".into()));
@@ -122,9 +122,9 @@ pub(super) async fn standing(
     }
     // First, because the saves of a copy say nothing about who writes the original.
     if let Some(why) = other_place(broker, lake, store, &before).await? {
-        return Ok(LakeStanding::InDoubt(format!(
-            "{why}. To go on from a copy, make a cluster from it with `lipno restore`"
-        )));
+        return Ok(LakeStanding::InDoubt(
+            format!("{why}. To go on from a copy, make a cluster from it with `lipno restore`").into(),
+        ));
     }
 
     let SaveLine { namespace: line, seen } = match lake.findings.own_line() {
@@ -147,7 +147,7 @@ pub(super) async fn standing(
             Err(Damaged(format!(
                 "no save in {} can be read, so it is unknown whose they are",
                 store.uri(&layout::saves(&line))
-            )))
+            ).into()))
         }
         SavesVerdict::NeverSaved => by_marker(lake, store, &before, line).await,
         SavesVerdict::Lacking => without_last_save(broker, store, line).await,
@@ -155,7 +155,7 @@ pub(super) async fn standing(
         SavesVerdict::Foreign { owner } => Ok(LakeStanding::InDoubt(format!(
             "{} has the saves of cluster {owner}, so it is not this cluster's lake. Bring that back, or correct lake.url",
             store.uri("")
-        ))),
+        ).into())),
         SavesVerdict::Overtaken { by } => give_way(broker, store, by).await,
     }
 }
@@ -163,17 +163,16 @@ pub(super) async fn standing(
 /// Stops the cluster from taking records, because they would get offsets that the lake has given to others.
 async fn give_way(broker: &Broker, store: &Store, by: String) -> Result<LakeStanding, LakeError> {
     if !broker.metadata.image().supports(COLD_LEVEL) {
-        return Ok(LakeStanding::InDoubt(format!(
-            "{} has saves of a newer copy of this cluster. Stop this one",
-            store.uri("")
-        )));
+        return Ok(LakeStanding::InDoubt(
+            format!("{} has saves of a newer copy of this cluster. Stop this one", store.uri("")).into(),
+        ));
     }
 
     let answer = broker.metadata.propose(Command::Save(SaveChange::Replaced { by: by.clone() })).await;
     if !broker.metadata.image().is_replaced() {
         accepted(answer)?;
     }
-    Ok(LakeStanding::InDoubt(saves::replaced(&by)))
+    Ok(LakeStanding::InDoubt(saves::replaced(&by).into()))
 }
 
 /// Before the first save, only the marker says whose the lake is.
@@ -198,7 +197,7 @@ async fn by_marker(
 async fn without_last_save(broker: &Broker, store: &Store, line: String) -> Result<LakeStanding, LakeError> {
     let image = broker.metadata.image();
     let doubt = |what: String, cure: String| {
-        LakeStanding::InDoubt(format!(
+        Reason::from(format!(
             "{} lacks this cluster's last save, and {what}. Is it unmounted, emptied or an older copy? No table is written, and \
              nothing removed or released. Bring the lake back; if this is all that is left, {cure}",
             store.uri("")
@@ -208,7 +207,7 @@ async fn without_last_save(broker: &Broker, store: &Store, line: String) -> Resu
     if claim::owner(store, &line).await?.as_ref() != Some(&image.cluster_id) {
         let cure =
             format!("create {} with the text {}", claim::marker(&line), claim::content(&image.cluster_id));
-        return Ok(doubt("its marker".into(), cure));
+        return Ok(LakeStanding::InDoubt(doubt("its marker".into(), cure)));
     }
 
     let cold_topics = Vec::from_iter(image.cold.keys().filter_map(|id| image.topics.get(id)).cloned());
@@ -220,10 +219,9 @@ async fn without_last_save(broker: &Broker, store: &Store, line: String) -> Resu
         }
         if loss::lack(broker, store, topic.id).await?.is_some() {
             let name = &topic.name;
-            return Ok(doubt(
-                format!("files of the cold topic {name}"),
-                format!("run `lipno lake repair {name}`"),
-            ));
+            let why =
+                doubt(format!("files of the cold topic {name}"), format!("run `lipno lake repair {name}`"));
+            return Ok(LakeStanding::InDoubt(why.advised()));
         }
     }
 

@@ -38,7 +38,7 @@ pub(crate) fn remove(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId, pat
 }
 
 /// Holds the files of a job, and removes those that it has not proposed when it is dropped. The job must call
-/// `Held::mark_proposed` before each proposal, as `TableJob` does.
+/// `HeldFiles::mark_proposed` before each proposal, as `TableJob` does.
 pub(crate) struct JobFiles<'a> {
     broker: &'a Arc<Broker>,
     lake: &'a Arc<Lake>,

@@ -20,8 +20,8 @@ use rules::cold::saves::Mark;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use tiering::LakeError::{self, Damaged, Refused};
-use tiering::layout;
 use tiering::store::Store;
+use tiering::{Reason, layout};
 
 const MAGIC: &[u8; 8] = b"LIPNOSV1";
 /// The limit of an object, packed or not.
@@ -94,8 +94,34 @@ pub struct GroupOffsetsPart {
     pub marks: Vec<Mark>,
 }
 
-/// Group, topic, partition, offset, leader epoch and metadata.
-pub type GroupOffset = (String, String, i32, i64, i32, String);
+/// What a group has committed for one partition.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "StoredGroupOffset", into = "StoredGroupOffset")]
+pub struct GroupOffset {
+    pub group: String,
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+    pub leader_epoch: i32,
+    pub metadata: String,
+}
+
+/// A `GroupOffset` in saves and between brokers: an array of its fields.
+type StoredGroupOffset = (String, String, i32, i64, i32, String);
+
+impl From<StoredGroupOffset> for GroupOffset {
+    fn from(stored: StoredGroupOffset) -> GroupOffset {
+        let (group, topic, partition, offset, leader_epoch, metadata) = stored;
+        GroupOffset { group, topic, partition, offset, leader_epoch, metadata }
+    }
+}
+
+impl From<GroupOffset> for StoredGroupOffset {
+    fn from(named: GroupOffset) -> StoredGroupOffset {
+        let GroupOffset { group, topic, partition, offset, leader_epoch, metadata } = named;
+        (group, topic, partition, offset, leader_epoch, metadata)
+    }
+}
 
 /// A save as it was read from the store, with its secrets still encrypted.
 #[derive(Clone)]
@@ -127,10 +153,6 @@ fn number_in(path: &str) -> Option<u64> {
     if name.len() == 20 { name.parse().ok() } else { None }
 }
 
-fn refused(e: impl ToString) -> LakeError {
-    Refused(e.to_string())
-}
-
 /// Makes a compressed object with a checksum of these sections.
 pub fn pack(sections: &[&[u8]]) -> Result<Bytes, LakeError> {
     let mut plain = Vec::new();
@@ -139,10 +161,10 @@ pub fn pack(sections: &[&[u8]]) -> Result<Bytes, LakeError> {
         plain.put_slice(section);
     }
     if plain.len() > BYTES_MAX {
-        return Err(Refused(format!("a save has at most {} MiB", BYTES_MAX >> 20)));
+        return Err(Refused(format!("a save has at most {} MiB", BYTES_MAX >> 20).into()));
     }
 
-    let packed = Codec::Zstd.compress(&plain).map_err(refused)?;
+    let packed = Codec::Zstd.compress(&plain).map_err(LakeError::refused)?;
     Ok([MAGIC.as_slice(), &crc32c::crc32c(&packed).to_be_bytes(), &packed].concat().into())
 }
 
@@ -167,7 +189,7 @@ fn unpack(object: &[u8]) -> Option<Vec<Bytes>> {
 pub async fn part(store: &Store, namespace: &str, name: &str) -> Result<Bytes, LakeError> {
     let path = format!("{}/{name}", parts(namespace));
     let found = store.get(&path, BYTES_MAX as u64).await?.and_then(|object| unpack(&object)?.pop());
-    found.ok_or_else(|| Damaged(format!("{} is missing or damaged", store.uri(&path))))
+    found.ok_or_else(|| Damaged(format!("{} is missing or damaged", store.uri(&path)).into()))
 }
 
 fn key(secret: &Secret) -> Option<LessSafeKey> {
@@ -203,29 +225,32 @@ impl Save {
         before: Option<&Image>,
         secret: &Secret,
     ) -> Result<Bytes, LakeError> {
-        let changes = saved::public(image, before.unwrap_or(&Image::default())).map_err(refused)?;
+        let changes =
+            saved::public(image, before.unwrap_or(&Image::default())).map_err(LakeError::refused)?;
         let secrets = if before.is_some_and(|before| saved::have_same_secrets(image, before)) {
             Vec::new()
         } else {
-            let plain = saved::secret(image).map_err(refused)?;
-            encrypt(secret, plain).ok_or_else(|| refused("users and ACLs could not be encrypted"))?
+            let plain = saved::secret(image).map_err(LakeError::refused)?;
+            encrypt(secret, plain)
+                .ok_or_else(|| LakeError::refused("users and ACLs could not be encrypted"))?
         };
 
-        let head_and_notes = serde_json::to_vec(&(head, notes)).map_err(refused)?;
+        let head_and_notes = serde_json::to_vec(&(head, notes)).map_err(LakeError::refused)?;
         pack(&[&head_and_notes, &changes, &secrets])
     }
 
     /// Reads a save. Gives `Ok(None)` if it is torn or damaged, and `Conflict` if it is gone.
     pub async fn load(store: &Store, namespace: &str, number: u64) -> Result<Option<Save>, LakeError> {
         let object = store.get(&path(namespace, number), BYTES_MAX as u64).await?;
-        let object = object
-            .ok_or_else(|| LakeError::Conflict(format!("save {number} was deleted while it was read")))?;
+        let object = object.ok_or_else(|| {
+            LakeError::Conflict(format!("save {number} was deleted while it was read").into())
+        })?;
 
         // Taking it for torn would let this cluster write over the lake of one that a later release has restored.
         if object.starts_with(b"LIPNOSV")
             && object.get(MAGIC.len() - 1).is_some_and(|version| (b'2'..=b'9').contains(version))
         {
-            return Err(Refused(format!("save {number} is of a later release")));
+            return Err(Refused(format!("save {number} is of a later release").into()));
         }
 
         let Some([head, changes, secrets]) =
@@ -234,7 +259,7 @@ impl Save {
             return Ok(None);
         };
         let (head, notes): (SaveHead, SaveNotes) =
-            serde_json::from_slice(&head).map_err(|e| Refused(format!("save {number}: {e}")))?;
+            serde_json::from_slice(&head).map_err(|e| Refused(Reason::of(e).at(format!("save {number}"))))?;
         Ok((head.number == number).then_some(Save { head, notes, changes, secrets }))
     }
 }

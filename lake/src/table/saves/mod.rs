@@ -39,7 +39,7 @@ pub(crate) async fn fence(broker: &Broker) -> Result<(), LakeError> {
     };
 
     match &saves.replaced_by {
-        Some(by) => Err(Refused(format!("cluster {by} has taken the lake over"))),
+        Some(by) => Err(Refused(format!("cluster {by} has taken the lake over").into())),
         None => Ok(()),
     }
 }

@@ -31,7 +31,7 @@ pub async fn source(broker: &Broker, lake: &Lake, id: [u8; 16]) -> Result<Option
     let calls = signing_client(broker, lake)?;
     let region = config.glue_region.as_ref().unwrap_or(&calls.region);
     let url = calls
-        .endpoint(("lake.glue.endpoint", config.glue_endpoint.as_deref()), "glue")
+        .endpoint("lake.glue.endpoint", config.glue_endpoint.as_deref(), "glue")
         .map_err(|e| e.to_string())?;
     let url = url.unwrap_or_else(|| calls.at_aws("glue", region)) + "/";
 

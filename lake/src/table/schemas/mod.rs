@@ -265,7 +265,7 @@ impl SchemaLookup {
             });
             outage.is_given_up |= is_full || now_ms - outage.since_ms >= broker.config.schemas.wait_ms;
         }
-        Retry(format!("rows wait for {why}"))
+        Retry(format!("rows wait for {why}").into())
     }
 
     /// Whether the registry answers, or the topic no longer needs it.
@@ -342,9 +342,10 @@ impl SchemaLookup {
                     .note_outage(cause(), format!("{name}, which does not exist: see `lipno schema add`")));
             }
             (Ok(None), None) if may_lag && !matches!(name, SchemaName::Tag(Tag::Glue(_))) => {
-                return Err(Retry(format!(
-                    "rows wait up to a minute for schema {name}, which the registry does not have"
-                )));
+                return Err(Retry(
+                    format!("rows wait up to a minute for schema {name}, which the registry does not have")
+                        .into(),
+                ));
             }
             (Ok(None), None) => return Ok(None),
             (Err(_), None) if wrong::is(Rule::OutageIsNoSchema) => return Ok(None),

@@ -10,10 +10,10 @@ use metadata::Image;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
-use tiering::LakeError;
+use tiering::{LakeError, Reason};
 
 struct TableFailure {
-    why: String,
+    why: Reason,
     /// It was a `LakeError::Suspended`.
     is_suspended: bool,
     /// The table's version at the time of the failure.
@@ -32,21 +32,18 @@ fn version(image: &Image, topic: TopicId) -> u64 {
 
 impl LakeFailures {
     /// Keeps a table's failure for the status, in place of its earlier one.
-    pub fn keep(&self, image: &Image, topic: TopicId, why: &str) {
-        self.insert(image, topic, why, false);
+    pub fn keep(&self, image: &Image, topic: TopicId, why: impl Into<Reason>) {
+        self.insert(image, topic, why.into(), false);
     }
 
     /// Like `keep`, for a `LakeError::Suspended`.
-    pub fn keep_suspended(&self, image: &Image, topic: TopicId, why: &str) {
-        self.insert(image, topic, why, true);
+    pub fn keep_suspended(&self, image: &Image, topic: TopicId, why: impl Into<Reason>) {
+        self.insert(image, topic, why.into(), true);
     }
 
-    fn insert(&self, image: &Image, topic: TopicId, why: &str, is_suspended: bool) {
+    fn insert(&self, image: &Image, topic: TopicId, why: Reason, is_suspended: bool) {
         let mut tables = self.tables.lock();
-        tables.insert(
-            topic,
-            TableFailure { why: why.to_string(), is_suspended, version: version(image, topic) },
-        );
+        tables.insert(topic, TableFailure { why, is_suspended, version: version(image, topic) });
         if tables.len() > image.topics.len() + image.lake.len() {
             tables.retain(|id, _| image.topics.contains_key(id) || image.lake.contains_key(id));
         }
@@ -59,6 +56,11 @@ impl LakeFailures {
 
     /// The last failure of a topic's table, if nothing was committed to it since.
     pub fn of(&self, image: &Image, topic: TopicId) -> Option<String> {
+        self.reason_of(image, topic).map(|why| why.to_string())
+    }
+
+    /// Like `of`, with more than the message.
+    pub fn reason_of(&self, image: &Image, topic: TopicId) -> Option<Reason> {
         let tables = self.tables.lock();
         tables
             .get(&topic)
@@ -68,7 +70,7 @@ impl LakeFailures {
 
     /// The last failure of a topic's table, whatever was committed to it since.
     pub fn last(&self, topic: TopicId) -> Option<String> {
-        self.tables.lock().get(&topic).map(|failure| failure.why.clone())
+        self.tables.lock().get(&topic).map(|failure| failure.why.to_string())
     }
 
     /// Whether a table's last failure was a record that suspends its partition.

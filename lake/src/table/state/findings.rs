@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
+use tiering::Reason;
 use tiering::store::RemovalEvidence;
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ pub(crate) enum LakeStanding {
         line: String,
     },
     /// The reason, with its cure.
-    InDoubt(String),
+    InDoubt(Reason),
 }
 
 #[derive(Clone)]
@@ -51,6 +52,11 @@ pub struct LakeFindings {
 impl LakeFindings {
     /// Why this broker does not trust its lake, if it does not.
     pub fn doubt(&self) -> Option<String> {
+        self.reason_for_doubt().map(|why| why.to_string())
+    }
+
+    /// Like `doubt`, with more than the message.
+    pub(crate) fn reason_for_doubt(&self) -> Option<Reason> {
         match &self.last.lock().as_ref()?.standing {
             LakeStanding::InDoubt(why) => Some(why.clone()),
             LakeStanding::Own { .. } | LakeStanding::SavesLost { .. } => None,

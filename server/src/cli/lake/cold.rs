@@ -43,7 +43,9 @@ impl Broker {
                     code: 0,
                 });
             }
-            if let Some(why) = text("/tables/0/error").filter(|why| why.contains("proving its older files")) {
+            if status.pointer("/tables/0/cold/is_proof_failing") == Some(&Value::Bool(true))
+                && let Some(why) = text("/tables/0/error")
+            {
                 return Err(format!(
                     "{}. The table's owner keeps trying: see lipno lake status {topic}",
                     one_line(why)

@@ -156,7 +156,7 @@ impl Tables for LakeTables {
         let path =
             store.path_of(&table.metadata_location).ok_or_else(|| Damaged("it is not in the lake".into()))?;
         let found = store.get(&path, METADATA_BYTES_MAX).await?;
-        found.ok_or_else(|| Damaged(format!("{} is missing", table.metadata_location)))
+        found.ok_or_else(|| Damaged(format!("{} is missing", table.metadata_location).into()))
     }
 
     async fn load_live(&self, table: &Listed) -> Result<(String, Bytes), LakeError> {

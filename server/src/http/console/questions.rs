@@ -11,7 +11,7 @@ use lake::service::state::LakeService;
 use lipno_broker::broker::Broker;
 use lipno_broker::browse::{self, Page, Place};
 use lipno_broker::connection::local;
-use lipno_broker::peer::ask::{self, AskError, plain};
+use lipno_broker::peer::ask::{self, AskError, PeerAnswer, plain};
 use lipno_broker::security::Who;
 use protocol::ids::{BrokerId, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -61,7 +61,7 @@ pub async fn answer(
     broker: &Arc<Broker>,
     lake: &LakeService,
     question: Question,
-) -> Result<(Value, Bytes), AskError> {
+) -> Result<PeerAnswer, AskError> {
     match question {
         Question::Share => plain(census::share(broker).await?),
         Question::Places(asked) => plain(places_here(broker, asked).await?),
@@ -69,7 +69,7 @@ pub async fn answer(
         Question::Kafka { principal, address, frame } => {
             let frame = BASE64.decode(frame).map_err(AskError::refused)?;
             let who = Who::named(&principal, address, LISTENER);
-            Ok((Value::Null, kafka_here(broker, who, frame.into()).await?))
+            Ok(PeerAnswer { json: Value::Null, bytes: kafka_here(broker, who, frame.into()).await? })
         }
     }
 }

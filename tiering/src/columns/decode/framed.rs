@@ -13,7 +13,7 @@ use crate::columns::framing::{
     Framing, KeyFormat, KnownSchema, RecordArrays, RecordPart, RecordSide, SchemaName,
 };
 use crate::columns::observed::{RowSchemaId, SchemaDecodedRow, UsedSchema};
-use crate::row_error::{NO_RECORD, NO_SCHEMA};
+use crate::row_error::{NO_RECORD, NO_SCHEMA, RowReason};
 use arrow_array::Array;
 use schemas::frame::Tag;
 use schemas::tape::Tape;
@@ -420,7 +420,7 @@ impl RecordDecoder {
 
     /// Adds a row for a value that did not decode.
     fn push_problem(&mut self, problem: String) {
-        self.problems.push((self.row, problem));
+        self.problems.push(RowReason { row: self.row, text: problem });
         self.next_row();
     }
 }

@@ -101,7 +101,7 @@ pub struct RecordDecoder {
     /// The number of values whose key got no node in the tree.
     pub(super) untracked: u64,
     /// The rows that did not decode, and why.
-    pub(super) problems: Vec<(usize, String)>,
+    pub(super) problems: Vec<RowReason>,
     /// The rows among `problems` whose value names a schema that is not known.
     pub(super) rows_without_schema: BTreeSet<usize>,
     /// The rows in which a column lacks the written value, and why.
@@ -235,7 +235,8 @@ impl RecordDecoder {
             Err(reason) => {
                 self.undo(0..self.undo_log.len());
                 let expected = if self.csv.is_some() { "CSV record" } else { "JSON object" };
-                self.problems.push((self.row, format!("{NO_RECORD}{expected}: {reason}")));
+                self.problems
+                    .push(RowReason { row: self.row, text: format!("{NO_RECORD}{expected}: {reason}") });
             }
         }
 

@@ -1,6 +1,6 @@
 //! Decoders that turn record keys and values into typed columns.
 //!
-//! `json` defines the `Decoder`, and most other files add methods to it:
+//! `json` defines the `RecordDecoder`, and most other files add methods to it:
 //! - JSON: `scan` is the tokenizer and `escapes` rewrites its text. `object` decodes members, `usual` and `lead` are its fast
 //!   path, and `nested` fills lists, maps and structs.
 //! - CSV: `csv` decodes a record, which `csv_fields` splits; `csv_number` reads its numbers.

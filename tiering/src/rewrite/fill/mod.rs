@@ -50,11 +50,11 @@ pub enum FillError {
     #[error("{0} is gone")]
     Gone(String),
     #[error("{0}: {1}")]
-    Parquet(String, ParquetError),
+    Parquet(String, #[source] ParquetError),
     #[error("{0}: {1}")]
-    Arrow(String, ArrowError),
+    Arrow(String, #[source] ArrowError),
     #[error("storing {0}: {1}")]
-    Put(String, PutError),
+    Put(String, #[source] PutError),
     #[error("{0}")]
     Schemas(LakeError),
     #[error("the broker is stopping")]
@@ -73,6 +73,14 @@ pub struct FillTarget<'a> {
     pub registry: Option<Arc<dyn TopicSchemaSource>>,
 }
 
+/// The stored successor of a file that lacked columns.
+#[derive(Debug)]
+pub struct FillOutput {
+    pub file: DataFile,
+    /// The values that did not fit the new columns.
+    pub unfit: ObservedValues,
+}
+
 /// Stores `file` again at `path`, with the columns that it lacks, and reports the values that these cannot hold. The new file is
 /// in no snapshot.
 pub async fn fill(
@@ -82,7 +90,7 @@ pub async fn fill(
     store: &Arc<Store>,
     attempts: &AttemptedPaths,
     stop: &StopFlag,
-) -> Result<(DataFile, ObservedValues), FillError> {
+) -> Result<FillOutput, FillError> {
     let source_path = store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
     let job = FillJob { path: &source_path, target, stop };
     let FilledFile { finished, unfit, new_columns } = job.run(store).await?;
@@ -101,7 +109,7 @@ pub async fn fill(
         }
         new_file.order = Some(UNSORTED);
     }
-    Ok((new_file, unfit))
+    Ok(FillOutput { file: new_file, unfit })
 }
 
 /// What a fill does with `kafka_error` and `kafka_schema_id`.
@@ -157,7 +165,7 @@ impl FillJob<'_> {
 
     /// Whether the file has all raw values. Only a file without them has `value_rest`.
     fn has_raw_values(&self, footer: &ParquetMetaData) -> bool {
-        self.target.table.rest().is_none_or(|(_, rest)| !splice::field_ids(footer).contains(&rest.id))
+        self.target.table.rest().is_none_or(|rest| !splice::field_ids(footer).contains(&rest.id))
     }
 
     fn is_retired(&self, column_id: i32) -> bool {

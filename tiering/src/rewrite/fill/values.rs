@@ -111,7 +111,7 @@ impl<'a> ColumnFiller<'a> {
         };
 
         let ids_in_file = splice::field_ids(footer);
-        let rest_id = table.rest().map(|(_, rest)| rest.id).filter(|id| ids_in_file.contains(id));
+        let rest_id = table.rest().map(|rest| rest.id).filter(|id| ids_in_file.contains(id));
         let typed_source = rest_id.map(|rest_id| {
             let mut rebuilder = JsonRebuilder::new(decoded_columns, table, &ids_in_file);
             rebuilder.is_format_1 = provenance.has_v1_rules;
@@ -220,11 +220,7 @@ impl<'a> ColumnFiller<'a> {
         }
 
         // In a file without raw values, rows that do not parse have their reason already.
-        let notes = if self.has_raw_values() {
-            merge_row_texts(row_error::from_problems(problems), notes)
-        } else {
-            notes
-        };
+        let notes = if self.has_raw_values() { merge_row_texts(problems, notes) } else { notes };
         Ok(NewColumns { arrays, notes, schema_ids })
     }
 

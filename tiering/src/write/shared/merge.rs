@@ -56,12 +56,12 @@ pub fn plan(
     may_share: bool,
 ) -> Option<Vec<NamedFile>> {
     for (key, mut candidates) in group_small_files(files, excluded) {
-        let unshared = candidates.iter().filter(|(name, _)| !name.is_shared());
-        let partitions: BTreeSet<i32> = unshared.map(|(name, _)| name.partition).collect();
+        let unshared = candidates.iter().filter(|named| !named.name.is_shared());
+        let partitions: BTreeSet<i32> = unshared.map(|named| named.name.partition).collect();
         if !may_share || partitions.len() < PARTITIONS_MIN {
-            candidates.retain(|(name, _)| name.is_shared());
+            candidates.retain(|named| named.name.is_shared());
         }
-        candidates.sort_by_key(|(name, _)| (name.base, name.partition));
+        candidates.sort_by_key(|named| (named.name.base, named.name.partition));
 
         // For a past day all sizes merge together; otherwise a file is rewritten once per size class.
         let inputs = if key.day < today {
@@ -82,7 +82,7 @@ fn group_small_files<'a>(
 ) -> BTreeMap<MergeKey, Vec<&'a NamedFile>> {
     let mut groups: BTreeMap<MergeKey, Vec<&NamedFile>> = BTreeMap::new();
     for named in files {
-        let (name, file) = named;
+        let NamedFile { name, file } = named;
         let bytes_limit = if name.is_shared() { FULL_BYTES } else { SMALL_BYTES };
         if file.bytes < bytes_limit && !excluded.contains(&file.path) {
             let key = MergeKey { day: name.day, field_ids: file.value_counts.keys().copied().collect() };
@@ -95,7 +95,7 @@ fn group_small_files<'a>(
 fn group_by_size_class<'a>(files: &[&'a NamedFile]) -> BTreeMap<u32, Vec<&'a NamedFile>> {
     let mut groups: BTreeMap<u32, Vec<&NamedFile>> = BTreeMap::new();
     for &named in files {
-        let (_, file) = named;
+        let NamedFile { file, .. } = named;
         groups.entry(size_class(file.bytes)).or_default().push(named);
     }
     groups
@@ -105,16 +105,23 @@ fn group_by_size_class<'a>(files: &[&'a NamedFile]) -> BTreeMap<u32, Vec<&'a Nam
 fn choose_inputs(candidates: &[&NamedFile], files_min: usize) -> Option<Vec<NamedFile>> {
     let mut inputs = Vec::new();
     let mut bytes = 0;
-    for (name, file) in candidates.iter().take(FILES_MAX) {
+    for NamedFile { name, file } in candidates.iter().take(FILES_MAX) {
         if bytes + file.bytes > FULL_BYTES * 2 {
             break;
         }
         bytes += file.bytes;
-        inputs.push((*name, file.clone()));
+        inputs.push(NamedFile { name: *name, file: file.clone() });
     }
 
     let is_due = inputs.len() >= files_min || (inputs.len() >= 2 && bytes >= FULL_BYTES);
     is_due.then_some(inputs)
+}
+
+/// The stored result of a merge.
+pub struct MergedFile {
+    pub file: DataFile,
+    /// The URIs of the inputs whose rows it has.
+    pub replaced: BTreeSet<String>,
 }
 
 /// Merges files of any partitions into one shared file, which is stored but not committed. Also returns the URIs that it
@@ -128,8 +135,8 @@ pub async fn merge(
     random: u32,
     attempts: &AttemptedPaths,
     stop: &StopFlag,
-) -> Result<(DataFile, BTreeSet<String>), CompactError> {
-    let Some((first_name, first_file)) = inputs.first() else {
+) -> Result<MergedFile, CompactError> {
+    let Some(NamedFile { name: first_name, file: first_file }) = inputs.first() else {
         return Err(CompactError::Gone(location.to_string()));
     };
     let MergeInput { batches, spans, provenance, uris } = read_inputs(store, inputs, stop).await?;
@@ -138,9 +145,10 @@ pub async fn merge(
     }
 
     // In the name of a shared file, base and end are times. Other names have offsets there, which must not count.
-    let shared_inputs = || inputs.iter().filter(|(name, file)| name.is_shared() && uris.contains(&file.path));
-    let base = shared_inputs().map(|(name, _)| name.base).min().unwrap_or(0);
-    let end = shared_inputs().map(|(name, _)| name.end).max().unwrap_or(base + 1);
+    let shared_inputs =
+        || inputs.iter().filter(|NamedFile { name, file }| name.is_shared() && uris.contains(&file.path));
+    let base = shared_inputs().map(|named| named.name.base).min().unwrap_or(0);
+    let end = shared_inputs().map(|named| named.name.end).max().unwrap_or(base + 1);
     let name = OrderedFileName { day: first_name.day, partition: SHARED, base, end, leader_epoch: 0, random };
 
     let write_error = |error| CompactError::Parquet(location.to_string(), error);
@@ -154,7 +162,7 @@ pub async fn merge(
         builder.record_provenance(provenance);
     }
     let merged = store_file(store, builder, name, location, attempts).await?;
-    Ok((merged, uris))
+    Ok(MergedFile { file: merged, replaced: uris })
 }
 
 /// The contents of the files that a merge replaces.
@@ -175,7 +183,7 @@ async fn read_inputs(
 ) -> Result<MergeInput, CompactError> {
     let mut all = MergeInput::default();
     let mut memory_bytes = 0;
-    for (_, file) in inputs {
+    for NamedFile { file, .. } in inputs {
         if stop.is_set() {
             return Err(CompactError::Stopped);
         }
@@ -206,7 +214,7 @@ pub async fn extract(
     store: &Arc<Store>,
     topic: TopicId,
     location: &str,
-    (name, file): &NamedFile,
+    NamedFile { name, file }: &NamedFile,
     columns: &Columns,
     random: u32,
     attempts: &AttemptedPaths,

@@ -12,7 +12,7 @@ mod convert;
 mod merge;
 
 pub use convert::{RANGE_BYTES_MAX, RANGES_MIN, SharedConversion, convert_many};
-pub use merge::{extract, merge, plan};
+pub use merge::{MergedFile, extract, merge, plan};
 
 use crate::store::{Store, StoreError};
 use crate::write::parquet::{OFFSET_END, OFFSET_START, PARTITION};
@@ -34,7 +34,7 @@ pub enum SharedFileError {
     #[error("{0} is gone")]
     Gone(String),
     #[error("{0}: {1}")]
-    Parquet(String, ParquetError),
+    Parquet(String, #[source] ParquetError),
     #[error("{0} does not say which offsets it has")]
     Ranges(String),
 }

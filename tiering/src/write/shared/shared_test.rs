@@ -31,7 +31,7 @@ fn file(partition: i32, day: i32, base: i64, bytes: i64) -> NamedFile {
         leader_epoch: 0,
         random: base as u32,
     };
-    (name, DataFile { bytes, path: name.path("ns/t"), ..DataFile::default() })
+    NamedFile { name, file: DataFile { bytes, path: name.path("ns/t"), ..DataFile::default() } }
 }
 
 #[test]

@@ -60,20 +60,22 @@ fn fault(action: &str, resource: &str, reply: &ServiceReply) -> GlueFault {
         format!("Glue answers {action} with {name}: {}", one_line_message(message.unwrap_or_default()));
 
     let error = match code.as_str() {
-        "ConcurrentModificationException" | EXISTS | MISSING => Conflict(said),
+        "ConcurrentModificationException" | EXISTS | MISSING => Conflict(said.into()),
         DENIED | "AccessDenied" => {
-            Refused(format!("the broker needs the IAM action glue:{action} on {resource}. {said}"))
+            Refused(format!("the broker needs the IAM action glue:{action} on {resource}. {said}").into())
         }
         "UnrecognizedClientException"
         | "InvalidClientTokenId"
         | "InvalidSignatureException"
         | "SignatureDoesNotMatch"
         | "ExpiredTokenException" => {
-            Retry(format!("check the broker's key and clock, and lake.glue.region. {said}"))
+            Retry(format!("check the broker's key and clock, and lake.glue.region. {said}").into())
         }
-        "ThrottlingException" | "OperationTimeoutException" | "InternalServiceException" => Retry(said),
-        _ if reply.status >= 500 || reply.status == 429 => Retry(said),
-        _ => Refused(said),
+        "ThrottlingException" | "OperationTimeoutException" | "InternalServiceException" => {
+            Retry(said.into())
+        }
+        _ if reply.status >= 500 || reply.status == 429 => Retry(said.into()),
+        _ => Refused(said.into()),
     };
     GlueFault { code, error }
 }
@@ -88,7 +90,7 @@ fn unless(code: &str, answer: Result<Value, GlueFault>) -> Result<Option<Value>,
 
 /// Glue's URL, unless it is AWS's own. Fails if a variable has an invalid one.
 pub fn endpoint(calls: &ServiceClient, config: &GlueConfig) -> Result<Option<String>, LakeError> {
-    Ok(calls.endpoint(("lake.glue.endpoint", config.endpoint.as_deref()), "glue")?)
+    Ok(calls.endpoint("lake.glue.endpoint", config.endpoint.as_deref(), "glue")?)
 }
 
 impl<'a> GlueCatalog<'a> {
@@ -129,7 +131,7 @@ impl<'a> GlueCatalog<'a> {
         match (reply.status, reply.body.is_empty()) {
             (200, true) => Ok(Value::Null),
             (200, false) => serde_json::from_slice(&reply.body).map_err(|_| {
-                unanswered(Retry(format!("{} is not Glue, because its answer is no JSON", self.url)))
+                unanswered(Retry(format!("{} is not Glue, because its answer is no JSON", self.url).into()))
             }),
             _ => Err(fault(action, &format!("database {} in {}", self.config.database, self.region), &reply)),
         }
@@ -149,7 +151,9 @@ impl<'a> GlueCatalog<'a> {
         let name = &self.config.database;
         match unless(MISSING, self.call("GetDatabase", json!({ "Name": name })).await)? {
             Some(answer) if answer.get("Database").is_some() => Ok(()),
-            Some(_) => Err(Retry(format!("{} is not Glue, because its answer has no database", self.url))),
+            Some(_) => {
+                Err(Retry(format!("{} is not Glue, because its answer has no database", self.url).into()))
+            }
             None => {
                 let created = self.call("CreateDatabase", json!({ "DatabaseInput": { "Name": name } })).await;
                 unless(EXISTS, created).map(drop)
@@ -173,16 +177,16 @@ impl Catalog for GlueCatalog<'_> {
                 // Lake Formation and other accounts deny any call for a table that does not exist, so that says nothing.
                 Err(GlueFault { error: Refused(why), code })
                     if code == DENIED
-                        && !why.contains("Lake Formation")
-                        && !why.contains("resource-based") =>
+                        && !why.to_string().contains("Lake Formation")
+                        && !why.to_string().contains("resource-based") =>
                 {
-                    missing_rights.push(why);
+                    missing_rights.push(why.to_string());
                 }
                 Err(GlueFault { error: away @ Retry(_), .. }) => return Err(away),
                 _ => {}
             }
         }
-        if missing_rights.is_empty() { Ok(()) } else { Err(Refused(missing_rights.join("; "))) }
+        if missing_rights.is_empty() { Ok(()) } else { Err(Refused(missing_rights.join("; ").into())) }
     }
 
     async fn read(&self, name: &str) -> Result<Option<LoadedEntry>, LakeError> {
@@ -250,7 +254,7 @@ impl Catalog for GlueCatalog<'_> {
                 members.insert("NextToken".into(), json!(token));
             }
         }
-        Err(Refused(format!("Glue's list of tables has more than {PAGES_MAX} pages")))
+        Err(Refused(format!("Glue's list of tables has more than {PAGES_MAX} pages").into()))
     }
 }
 
@@ -282,7 +286,7 @@ mod tests {
             Retry("Glue answers GetTable with status 502: <h1>Bad</h1>".into())
         );
         assert!(
-            matches!(fault_of(400, Some(DENIED), "").error, Refused(why) if why.contains("IAM action glue:GetTable on shop"))
+            matches!(fault_of(400, Some(DENIED), "").error, Refused(why) if why.to_string().contains("IAM action glue:GetTable on shop"))
         );
     }
 }

@@ -210,7 +210,7 @@ impl<'a> RestCatalog<'a> {
                 return Ok(names);
             }
         }
-        Err(Refused(format!("the catalog's list of tables has more than {PAGES_MAX} pages")))
+        Err(Refused(format!("the catalog's list of tables has more than {PAGES_MAX} pages").into()))
     }
 
     /// Whether an entry is one that a broker makes: a table of this lake, under a name that comes from its topic's name and id.
@@ -298,7 +298,7 @@ impl Catalog for RestCatalog<'_> {
         refusals.retain(|_, at| at.elapsed() < REFUSAL_LASTS);
         refusals.insert(name.into(), Instant::now());
         // The next pass reads the entry with all its snapshots.
-        Err(Conflict(why))
+        Err(Conflict(why.into()))
     }
 
     async fn delete(&self, name: &str) -> Result<(), LakeError> {

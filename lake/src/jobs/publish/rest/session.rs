@@ -28,12 +28,12 @@ impl RestAnswer {
     pub fn ok(self) -> Result<Value, LakeError> {
         match self.status {
             200..300 => Ok(self.body),
-            404 | 409 => Err(Conflict(self.message)),
+            404 | 409 => Err(Conflict(self.message.into())),
             401 | 419 => {
-                Err(Retry(format!("check lake.rest.credential or lake.rest.token. {}", self.message)))
+                Err(Retry(format!("check lake.rest.credential or lake.rest.token. {}", self.message).into()))
             }
-            408 | 429 | 500.. => Err(Retry(self.message)),
-            _ => Err(Refused(self.message)),
+            408 | 429 | 500.. => Err(Retry(self.message.into())),
+            _ => Err(Refused(self.message.into())),
         }
     }
 
@@ -78,7 +78,7 @@ impl<'a> RestSession<'a> {
         let body = serde_json::from_slice::<Value>(&reply.body);
         if (200..300).contains(&status) {
             if body.is_err() && !reply.body.is_empty() {
-                return Err(Retry(format!("the answer of {url} is no JSON: check lake.rest.url")));
+                return Err(Retry(format!("the answer of {url} is no JSON: check lake.rest.url").into()));
             }
             return Ok(RestAnswer { status, body: body.unwrap_or_default(), message: String::new() });
         }
@@ -133,7 +133,7 @@ impl<'a> RestSession<'a> {
         let token = text(&answer.body, "/access_token").to_string();
         if token.is_empty() {
             let why = if answer.message.is_empty() { "the answer has none" } else { &answer.message };
-            return Err(Retry(format!("there is no token for lake.rest.credential: {why}")));
+            return Err(Retry(format!("there is no token for lake.rest.credential: {why}").into()));
         }
 
         let seconds =
@@ -187,7 +187,7 @@ impl<'a> RestSession<'a> {
         // No table can be published without it, whatever the status.
         let config = answer
             .ok()
-            .map_err(|why| Retry(format!("{why}. Check lake.rest.url and lake.rest.warehouse")))?;
+            .map_err(|why| Retry(format!("{why}. Check lake.rest.url and lake.rest.warehouse").into()))?;
 
         let setting = |key: &str| {
             let all = ["overrides", "defaults"].map(|part| text(&config, &format!("/{part}/{key}")));
@@ -228,7 +228,7 @@ impl<'a> RestSession<'a> {
         };
 
         // A catalog in a container often names an address that only its neighbours reach. A login may lack the right to list.
-        list(&configured).await?.unless(403).map_err(|_| Retry(why.clone()))?;
+        list(&configured).await?.unless(403).map_err(|_| Retry(why.clone().into()))?;
         tracing::warn!("lake: the broker stays with lake.rest.url, because {why}");
         Ok(configured)
     }

@@ -207,7 +207,7 @@ pub async fn load_table<T: Tables>(
         let metadata;
         (table.metadata_location, metadata) = tables.load_live(&table).await.map_err(|why| {
             let (name, committed) = (&table.name, tables.namespace());
-            Failure::unavailable(format!(
+            Failure::live_unavailable(format!(
                 "the live table {name} cannot be loaded: {why}. The table {committed}.{name} has the committed rows"
             ))
         })?;

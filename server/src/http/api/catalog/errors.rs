@@ -22,6 +22,8 @@ pub struct Failure {
     pub message: String,
     /// The methods that the path supports; empty unless the method was wrong.
     pub allow: String,
+    /// The header `lipno-reason`, which tells `lipno-sql` more than Iceberg's `kind` can.
+    pub reason: &'static str,
 }
 
 /// A client's word as a message shows it.
@@ -35,7 +37,7 @@ pub fn shown(word: &str) -> String {
 
 impl Failure {
     fn new(status: StatusCode, kind: &'static str, message: String) -> Failure {
-        Failure { status, kind, message, allow: String::new() }
+        Failure { status, kind, message, allow: String::new(), reason: "other" }
     }
 
     pub fn bad_request(message: String) -> Failure {
@@ -62,12 +64,17 @@ impl Failure {
         Failure::new(StatusCode::NOT_FOUND, "NoSuchTableException", message)
     }
 
-    /// `lipno-sql` knows this answer by its words "state table".
+    /// `lipno-sql` reads the committed table after this answer. Its older releases know it by the words "state table".
     pub fn not_live(namespace: &str, table: &str) -> Failure {
         let message = format!(
             "{table} is a state table or has ordered copies, so it is written in runs and is not live: read {namespace}.{table}"
         );
-        Failure::new(StatusCode::NOT_FOUND, "NoSuchTableException", message)
+        Failure { reason: "not-live", ..Failure::new(StatusCode::NOT_FOUND, "NoSuchTableException", message) }
+    }
+
+    /// A live table cannot be loaded now. `lipno-sql` then points to the committed one.
+    pub fn live_unavailable(message: String) -> Failure {
+        Failure { reason: "live-unavailable", ..Failure::unavailable(message) }
     }
 
     pub fn no_view(namespace: &str, view: &str) -> Failure {
@@ -128,6 +135,7 @@ impl IntoResponse for Failure {
         let body =
             json!({"error": {"message": self.message, "type": self.kind, "code": self.status.as_u16()}});
         let mut answer = json_answer(self.status, body.to_string());
+        answer.headers_mut().insert("lipno-reason", HeaderValue::from_static(self.reason));
         if let (false, Ok(allow)) = (self.allow.is_empty(), HeaderValue::from_str(&self.allow)) {
             answer.headers_mut().insert(ALLOW, allow);
         }
