@@ -89,10 +89,11 @@ impl LakeError {
         self.find_cause().and_then(Denial::of).is_some()
     }
 
-    /// Whether S3 or the file system forbids this very object, and does not just reject the broker's key.
+    /// Whether S3 or the file system forbids this very object, and does not just reject the broker's key. EPERM does not count,
+    /// because a firewall gives it, too.
     pub fn is_object_forbidden(&self) -> bool {
         self.find_cause().and_then(Denial::of) == Some(Denial::Object)
-            || self.find_cause::<io::Error>().is_some_and(|e| e.kind() == io::ErrorKind::PermissionDenied)
+            || self.find_cause::<io::Error>().is_some_and(|e| e.raw_os_error() == Some(libc::EACCES))
     }
 
     /// Any error of the lake as a `LakeError` whose message begins with `place` and a colon.

@@ -106,14 +106,20 @@ mod tests {
 
     #[test]
     fn the_cause_survives_a_new_message() {
-        let source = io::Error::new(io::ErrorKind::PermissionDenied, "no");
+        let source = io::Error::from_raw_os_error(libc::EACCES);
         let error = LakeError::at("lake.url", StoreError::Io { path: "a".into(), source });
         let error = error.map_text(|why| format!("{why}!"));
 
-        assert_eq!(error, LakeError::Retry("lake.url: a: no!".into()));
+        assert_eq!(error, LakeError::Retry("lake.url: a: Permission denied (os error 13)!".into()));
         assert!(error.source().unwrap().is::<StoreError>());
         assert_eq!(error.find_cause::<io::Error>().unwrap().kind(), io::ErrorKind::PermissionDenied);
         assert!(error.is_object_forbidden());
+    }
+
+    #[test]
+    fn a_blocked_call_says_nothing_about_the_object() {
+        let source = io::Error::from_raw_os_error(libc::EPERM);
+        assert!(!LakeError::from(StoreError::Io { path: "a".into(), source }).is_object_forbidden());
     }
 
     #[test]

@@ -33,7 +33,7 @@ fn hex_byte_at(bytes: &[u8], at: usize) -> Option<u8> {
     parse_hex(bytes, at + 2, 2).map(|byte| byte as u8)
 }
 
-/// Decodes a leading `\uXXXX`, or a surrogate pair of two. Half a pair is U+FFFD.
+/// Decodes a leading escape such as `\u00e9`, or a surrogate pair of two. Half a pair is U+FFFD.
 fn decode_utf16_escape(raw: &[u8]) -> Option<Escape> {
     let unit = parse_hex(raw, 2, 4)?;
     let is_high_surrogate = (0xd800..0xdc00).contains(&unit);
