@@ -73,7 +73,7 @@ pub struct Error {
     pub place: Option<Location>,
     /// Preparing the statement again will help, because only its columns have changed.
     pub is_stale_statement: bool,
-    /// `None` unless the catalog of a broker has given a reason, which older releases do not.
+    /// `None` unless the catalog of a broker has given a reason.
     pub catalog_reason: Option<CatalogReason>,
 }
 

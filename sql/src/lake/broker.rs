@@ -101,6 +101,15 @@ fn refusal(status: StatusCode, body: &[u8]) -> Error {
     )
 }
 
+/// Older releases send no `lipno-reason`, and their wording can no longer change.
+fn reason_of_older_release(error: &Error) -> Option<CatalogReason> {
+    match error.code {
+        code::NO_OBJECT if error.message.contains("state table") => Some(CatalogReason::NotLive),
+        code::UNAVAILABLE if error.message.contains("live table") => Some(CatalogReason::LiveUnavailable),
+        _ => None,
+    }
+}
+
 impl Broker {
     /// `trusted` is PEM; without it, the system's certificates are trusted.
     pub fn new(address: &str, trusted: Option<&[u8]>, secret: Option<String>) -> Result<Broker> {
@@ -182,7 +191,8 @@ impl Broker {
             b"live-unavailable" => CatalogReason::LiveUnavailable,
             _ => CatalogReason::Other,
         });
-        Err(Error { catalog_reason, ..refusal(answer.status(), &body) })
+        let error = refusal(answer.status(), &body);
+        Err(Error { catalog_reason: catalog_reason.or_else(|| reason_of_older_release(&error)), ..error })
     }
 
     /// Checks the login's password, and keeps the token.

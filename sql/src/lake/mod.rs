@@ -139,11 +139,11 @@ impl Lake {
             if when.is_some() { &place.namespace } else { &place.live_namespace }.replace('\u{1f}', "%1F");
         let path = format!("/v1/namespaces/{namespace}/tables/{name}");
         let Loaded { metadata, config } = match self.broker.get(login, &path, &[]).await {
-            // A state table has no live form. An older broker gives no reason, so it may mean that too.
+            // A state table has no live form.
             Err(error)
                 if error.code == code::NO_OBJECT
                     && when.is_none()
-                    && matches!(error.catalog_reason, Some(CatalogReason::NotLive) | None) =>
+                    && error.catalog_reason == Some(CatalogReason::NotLive) =>
             {
                 return Box::pin(self.load(login, &format!("{name}@lake"), clock)).await;
             }
@@ -152,7 +152,7 @@ impl Lake {
                 return Err(Error::new(error.code, format!("permission denied for table {name}"))
                     .with_hint(error.message));
             }
-            Err(error) if error.catalog_reason == Some(CatalogReason::LiveUnavailable) => {
+            Err(error) if when.is_none() && error.catalog_reason == Some(CatalogReason::LiveUnavailable) => {
                 return Err(error.with_hint(format!("\"{name}@lake\" has the committed rows.")));
             }
             loaded => loaded?,

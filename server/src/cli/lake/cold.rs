@@ -8,6 +8,8 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 const LOOK: Duration = Duration::from_millis(300);
+/// They lack `is_proof_failing`, and their wording can no longer change.
+const FAILED_PROOF_OF_OLDER_RELEASES: &str = "proving its older files";
 
 /// The `first` of each partition in the status of one table.
 fn starts(status: &Value) -> Vec<Option<i64>> {
@@ -43,8 +45,9 @@ impl Broker {
                     code: 0,
                 });
             }
-            if status.pointer("/tables/0/cold/is_proof_failing") == Some(&Value::Bool(true))
-                && let Some(why) = text("/tables/0/error")
+            let is_failing = status.pointer("/tables/0/cold/is_proof_failing") == Some(&Value::Bool(true));
+            if let Some(why) = text("/tables/0/error")
+                && (is_failing || why.contains(FAILED_PROOF_OF_OLDER_RELEASES))
             {
                 return Err(format!(
                     "{}. The table's owner keeps trying: see lipno lake status {topic}",
