@@ -83,7 +83,7 @@ pub struct Reference {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Draft {
-    /// Below 1 if they are not given.
+    /// This and `id` are below 1 if they are not given.
     #[serde(deserialize_with = "or_default")]
     pub version: i32,
     #[serde(deserialize_with = "or_default")]
@@ -92,7 +92,7 @@ pub struct Draft {
     pub schema_type: Format,
     #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
     pub references: Vec<Reference>,
-    /// These two are kept and returned, but mean nothing here.
+    /// This and `rule_set` are kept, compared and returned, but no rule is run.
     #[serde(skip_serializing_if = "Value::is_null")]
     pub metadata: Value,
     #[serde(skip_serializing_if = "Value::is_null")]
@@ -118,7 +118,7 @@ pub struct Version {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SchemaId {
-    /// With the context to look in first.
+    /// With the context to look in first. A context is a namespace of subjects that has its own ids; the default one is `.`.
     Number(i32, String),
     Guid(String),
 }
@@ -178,13 +178,14 @@ pub enum Call {
     Lookup { subject: String, draft: Draft, normalize: bool, shown: VersionFilter },
     /// `Problems`. Without a version, the draft is checked as if it were registered.
     Check { subject: String, against: Option<VersionSelector>, draft: Draft },
-    /// `Setting`. With `inherited`, that of the registry stands in for the subject's own.
+    /// `Setting`. With `inherited`, what the subject does not set comes from its context, the registry or the default.
     Setting { which: Setting, subject: String, inherited: bool },
     /// `Versions`: the new one, or the one that is this schema already.
     Register { subject: String, draft: Draft, normalize: bool },
     /// `Numbers`: the deleted versions. Without a version, the whole subject is deleted.
     Delete { subject: String, version: Option<VersionSelector>, permanent: bool },
-    /// `Setting`: the given members, or without any the deleted setting.
+    /// `Setting`: the given members, or without `to` the deleted setting. `force` allows the mode `IMPORT` although there are
+    /// versions already.
     Set { which: Setting, subject: String, to: Option<Map<String, Value>>, force: bool },
 }
 
@@ -193,7 +194,7 @@ impl Call {
         matches!(self, Call::Register { .. } | Call::Delete { .. } | Call::Set { .. })
     }
 
-    /// Whether the call gets the same answer if it is made again.
+    /// Whether the call gets the same answer if it is made again, so that it can be retried when its outcome is unknown.
     pub fn may_repeat(&self) -> bool {
         !matches!(self, Call::Delete { .. } | Call::Set { to: None, .. })
     }

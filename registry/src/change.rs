@@ -1,4 +1,8 @@
 //! Turns a call into the records that make its change: deletions and settings here, and new schemas in `register`.
+//!
+//! A soft-deleted version (`deleted`) is hidden, but its id still gives its schema; all others are *living*. A *setting* is the
+//! config or the mode of a subject, or under the empty subject of the whole registry. Its *members* are those of its JSON
+//! object.
 
 use crate::calls::{Answer, Call, Failure, Setting, Version, VersionFilter, VersionSelector, code};
 use crate::read::{LEVEL, MODE, POLICY, no_subject};
@@ -32,7 +36,7 @@ pub enum Decision {
     Answer(Answer),
     /// The answer counts once the records are stored.
     Write(Vec<Record>, Answer),
-    /// The call must come again with an id above this one.
+    /// The call must come again with a schema id that Raft has reserved above this one.
     NeedId(i32),
 }
 
@@ -111,7 +115,7 @@ impl DeleteTarget {
 }
 
 impl State {
-    /// What a call takes. The change itself is made only when its records are applied.
+    /// Decides what a call needs: just an answer, records, or an id. A change is made only when its records are applied.
     pub(crate) fn decide(&mut self, call: &Call, ids: ReservedIds) -> Result<Decision, Failure> {
         match call {
             Call::Register { subject, draft, normalize } => self.register(subject, draft, *normalize, ids),
@@ -190,6 +194,7 @@ impl State {
                 .flat_map(|number| self.tombstones(&RecordKey::Schema(subject.into(), *number)))
                 .collect()
         } else if is_whole_subject {
+            // This one record soft-deletes all versions up to the one that it names, here the latest.
             let value = json!({ "subject": subject, "version": selected.content.version });
             vec![Record::new(&RecordKey::DeleteSubject(subject.into()), &value)]
         } else {
@@ -208,6 +213,7 @@ impl State {
     }
 
     fn delete_setting(&self, setting: Setting, subject: &str) -> Result<Decision, Failure> {
+        // `false`: only the subject's own setting can be deleted, not one that it inherits.
         let previous = self.setting(setting, subject, false).map_err(|_| no_subject(subject))?;
         // A mode can always go, because that is a way out of a read-only one.
         if setting == Setting::Config {

@@ -1,8 +1,8 @@
 //! The rules of the schema registry: subjects, versions, ids, compatibility and modes. Pure: no IO, clock or randomness.
 //!
-//! The truth is the topic `_schemas`, whose `records` are Confluent's. `State` is their sum. It answers the `calls` that only
-//! read (`read`), and turns the others into records (`register`, `change`). `Registry` does that for the partition's leader,
-//! inside the runtime that the coordinators have.
+//! Everything is stored in the topic `_schemas`, whose `records` have Confluent's format. `State` is what replaying them gives.
+//! It answers the `calls` that only read (`read`), and turns the others into records (`register`, `change`). `Registry` does
+//! that for the partition's leader, inside the runtime that also drives the group and transaction coordinators.
 
 mod calls;
 mod change;

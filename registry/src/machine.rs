@@ -1,5 +1,10 @@
 //! The registry on the leader of `_schemas`, as a machine of the coordinators' runtime.
 //!
+//! A machine decides and does no I/O. The runtime, which also drives the group and transaction coordinators, loads the topic,
+//! gives the machine each `Input` with the time and the cluster's metadata (`Around`), and carries out each `Output`. An
+//! `Asker` says where a reply goes. A reply of `None` tells the caller that the registry is not available, and leaves open
+//! whether its change was made.
+//!
 //! Invariants:
 //! - One change is made at a time, on a state that has all earlier ones.
 //! - No answer shows a change before its records are below the high watermark.
@@ -22,7 +27,7 @@ const WAITING_MAX: usize = 256;
 #[derive(Debug)]
 pub struct Request {
     pub call: Call,
-    /// In a request for an id: the highest one that the topic has.
+    /// Set when the request is sent off for a schema id: Raft reserves one above this.
     pub above: i32,
     /// An id that Raft has reserved for this request.
     pub fresh: Option<i32>,
@@ -39,7 +44,7 @@ pub type Reply = Result<Answer, Failure>;
 /// A change whose records are being appended.
 struct PendingChange<T> {
     records: Vec<Record>,
-    /// Only a planted bug, which has answered already, leaves it out.
+    /// `None` only if a test has switched on the bug of answering before the records are stored.
     reply: Option<HeldReply<T>>,
 }
 
@@ -55,11 +60,12 @@ struct WaitingChange<T> {
     asker: Asker<T>,
 }
 
-/// `T` is the token of a request.
+/// `T` is what the runtime's caller attaches to a request, to match the reply to it.
 pub struct Registry<T> {
     state: State,
     pending: Option<PendingChange<T>>,
     waiting: VecDeque<WaitingChange<T>>,
+    /// The topic's number of partitions, which the runtime keeps here. It is always 1.
     partitions: usize,
 }
 
@@ -78,12 +84,15 @@ impl<T> Registry<T> {
         asker: Asker<T>,
         out: &mut Vec<Output<Self, T>>,
     ) {
+        // `last_id` is the highest schema id that Raft has reserved.
         let ids = ReservedIds { fresh: request.fresh, highest: around.image.registry.last_id };
 
         match self.state.decide(&request.call, ids) {
             Err(failure) => out.push(Output::Reply(asker, Some(Err(failure)))),
             Ok(Decision::Answer(answer)) => out.push(Output::Reply(asker, Some(Ok(answer)))),
+            // The request comes again, with `fresh` set.
             Ok(Decision::NeedId(above)) => out.push(Output::NeedId(Request { above, ..request }, asker)),
+            // A bug that a test build can switch on, to check that the tests find it.
             Ok(Decision::Write(records, answer)) if wrong::is(Rule::SchemaBeforeHighWatermark) => {
                 self.pending = Some(PendingChange { records, reply: None });
                 out.push(Output::Reply(asker, Some(Ok(answer))));
@@ -125,20 +134,23 @@ impl<T> Machine<T> for Registry<T> {
     type Records = State;
     const TOPIC: &'static str = crate::TOPIC;
 
-    /// Another registry's topic is only read, and not by this machine.
+    /// `None` while `_schemas` belongs to another registry, such as Confluent's: it is then only read, and not by this machine.
     fn topic(image: &Image) -> Option<&Arc<Topic>> {
         image.own_schemas()
     }
 
+    /// The runtime picks a request's partition by this key. The topic has only one, so any key will do.
     fn scope(_: &Request) -> Scope<'_> {
         Scope::Key("")
     }
 
-    /// A consumer gives up on a record, and a table calls it bad, if its schema is said not to exist.
+    /// Whether this broker must prove that it still leads before it replies. A replaced leader may lack a new schema, and if
+    /// that is said not to exist, a consumer gives up on its record, and a table takes the record for a bad one.
     fn needs_proof(reply: &Reply) -> bool {
         reply.as_ref().is_err_and(Failure::is_missing)
     }
 
+    /// A record that changes nothing. Getting it replicated proves that this broker still leads.
     fn proof(now: Now) -> Batch {
         records::batch(&[Record { key: RecordKey::Noop.bytes(), value: None }], now.wall_ms)
     }
@@ -166,6 +178,8 @@ impl<T> Machine<T> for Registry<T> {
             Input::Appended(_, outcome) => {
                 self.finish_pending(matches!(outcome, Outcome::Stored { .. }), &mut out)
             }
+            // The registry keeps no cluster metadata, writes no transaction markers, has no timers, and lets no request wait
+            // for another client.
             Input::Image(_) | Input::Marked { .. } | Input::Tick | Input::Expire | Input::Drain => {}
         }
 
@@ -176,6 +190,7 @@ impl<T> Machine<T> for Registry<T> {
             self.serve(around, request, asker, &mut out);
             if let Some(change) = &self.pending {
                 let batch = records::batch(&change.records, around.now.wall_ms);
+                // `number` tells a machine's appends apart, and here only one is under way at a time.
                 out.push(Output::Append { partition: 0, number: 0, batch });
             }
         }

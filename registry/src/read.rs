@@ -1,4 +1,8 @@
 //! Answers the calls that change nothing. Messages are worded as Confluent's, because some clients match them.
+//!
+//! A soft-deleted version (`deleted`) is hidden, but its id still gives its schema; all others are *living*. A *context* is a
+//! namespace of subjects with its own ids, such as `.eu` in `:.eu:orders-value`. A `Draft` is a schema as clients send it, and
+//! a `Source` its text with those of all that it refers to.
 
 use crate::calls::{
     Answer, Call, Draft, Failure, FoundSchema, SchemaId, SchemaUse, Setting, Version, VersionFilter,
@@ -41,7 +45,8 @@ pub(crate) fn one_version(version: Arc<Version>) -> Answer {
 }
 
 impl State {
-    /// A call that would change something is refused, because this state is not the leader's own.
+    /// A call that would change something gets here only while `_schemas` belongs to another registry, and is refused. `self`
+    /// is mutable only because lookups cache digests of schemas.
     pub fn read(&mut self, call: &Call) -> Result<Answer, Failure> {
         match call {
             Call::Subjects(filter) => Ok(self.list_subjects(*filter)),
@@ -88,6 +93,7 @@ impl State {
     /// The answer of a registry that has no topic yet.
     pub fn answer_of_none(call: &Call) -> Result<Answer, Failure> {
         match call {
+            // This fails with "subject not found", where `read` would refuse the deletion as one in another registry's topic.
             Call::Delete { subject, .. } => {
                 State::default().read(&Call::Versions(subject.clone(), VersionFilter::All))
             }
@@ -174,6 +180,7 @@ impl State {
         Ok(Answer::Versions(versions))
     }
 
+    /// Each has only its id, which the API returns, and its subject, by which the caller's access is checked.
     fn list_referrers(&self, subject: &str, selector: VersionSelector) -> Result<Answer, Failure> {
         let target = self.version(subject, selector, VersionFilter::All)?;
         let living = self.referrers_of(target).filter(|referrer| !referrer.deleted);
@@ -214,7 +221,8 @@ impl State {
         let versions = self.versions_with_id(id);
         let schema = versions.first().ok_or_else(no_schema)?;
 
-        // References are followed backwards to their end, because indirect referrers count too.
+        // Whoever may see a subject may read all that it refers to, directly or not, so references are followed back to their
+        // end.
         let mut seen = BTreeSet::new();
         let mut to_visit = versions.clone();
         while let Some(version) = to_visit.pop() {
@@ -301,6 +309,7 @@ impl State {
         };
         let mut members = Map::from_iter([(key.into(), default.into())]);
         members.extend(stored_for("").unwrap_or_default());
+        // As the whole registry's mode, `READONLY_OVERRIDE` wins over those of contexts and subjects.
         if members.get(MODE).is_none_or(|mode| mode != "READONLY_OVERRIDE") {
             members.extend(stored_for(&format!(":{}:", context_name(subject))).unwrap_or_default());
             members.extend(stored_for(subject).unwrap_or_default());

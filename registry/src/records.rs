@@ -13,7 +13,7 @@ pub enum RecordKey {
     /// A subject and a version number.
     Schema(String, i32),
     Setting(Setting, String),
-    /// The versions up to the value's are soft-deleted.
+    /// The subject's versions are soft-deleted, up to the `version` in the record's value.
     DeleteSubject(String),
     /// Soft-deleted versions are forgotten.
     ClearSubject(String),
@@ -44,7 +44,7 @@ impl RecordKey {
         })
     }
 
-    /// In Confluent's order of members, because compaction compares bytes.
+    /// In Confluent's order of members, because compaction compares bytes. `magic` is Confluent's version of the key's format.
     pub fn bytes(&self) -> Vec<u8> {
         let (kind, subject, last_members) = match self {
             RecordKey::Schema(subject, version) => {

@@ -1,8 +1,13 @@
 //! Finds a schema in its subject, checks its compatibility, and registers it.
 //!
+//! A `Draft` is a schema as a client sends it; its `id` and `version` are below 1 if they are not given. A version is *living*
+//! unless it is soft-deleted. The *level* is the compatibility level, such as `BACKWARD`. A *context* is a namespace of
+//! subjects with its own ids. In the mode `IMPORT`, schemas bring their ids from another registry, and compatibility is not
+//! checked. With `normalize`, parts of a schema whose order means nothing are sorted.
+//!
 //! Invariants:
-//! - An id stands for one schema. A new one comes from Raft.
-//! - A schema that its subject has gets its version again, in any mode and at any level.
+//! - An id stands for one schema. Raft reserves each new one, so that none is given out twice even if the topic loses records.
+//! - Registering a schema that its subject has already returns that version, in any mode and at any level.
 
 use crate::calls::{Draft, Failure, SchemaId, Setting, Version, VersionFilter, VersionSelector, code};
 use crate::change::{Decision, ReservedIds, check_subject};
@@ -185,6 +190,7 @@ impl State {
             }
         };
 
+        // `false`: it is normalised only if the subject's config says so.
         let parsed = self.parse_draft(subject, draft, false)?;
         Ok(self.incompatibilities(subject, only_version, &parsed))
     }
@@ -199,6 +205,7 @@ impl State {
         let config = |key| self.effective_setting(Setting::Config, subject, key);
         let level = config(LEVEL);
         let level = level.as_str().unwrap_or_default();
+        // Under `LENIENT`, the objects of a JSON Schema may gain and lose properties. Other formats are compared as usual.
         let problems_reading = if config(POLICY) == "LENIENT" {
             Schema::problems_reading_leniently
         } else {
@@ -255,7 +262,8 @@ impl State {
         Vec::new()
     }
 
-    /// A draft to register, with what it takes from the latest version. Version -1 asks for that one alone to be matched.
+    /// A draft that brings only metadata or rules gets the schema of the latest version. Version -1 becomes the latest one's
+    /// number, so that the draft is matched with that version alone.
     pub(crate) fn complete_from_latest(&self, subject: &str, draft: &Draft) -> Draft {
         let mut draft = draft.clone();
         let Some(latest) = self.latest(subject, VersionFilter::Living) else { return draft };
@@ -271,7 +279,8 @@ impl State {
         draft
     }
 
-    /// A schema that needs a new id passes twice: the first time ends in `NeedId`, and the second has `ids.fresh`.
+    /// A schema that needs a new id passes twice. The first time ends in `NeedId(n)`, which has Raft reserve an id above `n`,
+    /// and the second has that id in `ids.fresh`. `ids.highest` is the highest that Raft has reserved for any request.
     pub(crate) fn register(
         &mut self,
         subject: &str,
@@ -332,6 +341,7 @@ impl State {
         } else if let Some(id) = self.id_of_equal_schema(subject, &guid, &parsed.content).or(unused_id) {
             id
         } else if wrong::is(Rule::SchemaIdWithoutRaft) {
+            // A bug that a test build can switch on, to check that the tests find it.
             self.highest_id + 1
         } else {
             return Ok(Decision::NeedId(self.highest_id));
@@ -341,7 +351,7 @@ impl State {
         Ok(Decision::Write(vec![Record::of_version(&version)], one_version(Arc::new(version))))
     }
 
-    /// Equal schemas share their id among all subjects of a context.
+    /// Equal schemas share their id among all subjects of a context. The GUID, a hash of the content, finds the candidates.
     fn id_of_equal_schema(&self, subject: &str, guid: &str, content: &Draft) -> Option<i32> {
         self.versions_with_id(&SchemaId::Guid(guid.into()))
             .into_iter()
@@ -410,7 +420,7 @@ impl State {
             return Err(Failure::new(code::NOT_PERMITTED, why));
         }
 
-        // A record that spells the id's schema in another way would be skipped.
+        // The state skips a record that gives a known id another text, so the stored spelling is used.
         if let Some(holder) = holder {
             parsed.content.schema = holder.content.schema.clone();
             parsed.content.references = holder.content.references.clone();

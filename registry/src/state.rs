@@ -1,6 +1,9 @@
-//! The sum of the records of `_schemas`.
+//! The registry's state: what replaying the records of `_schemas` gives.
 //!
-//! Invariant: compaction of the records does not change their sum, unless another registry gave an id to two schemas.
+//! Another registry, such as Confluent's or Karapace, may have written them. A version that is `deleted` is soft-deleted: it is
+//! hidden, but its id still gives its schema.
+//!
+//! Invariant: compaction of the records does not change the state, unless another registry gave an id to two schemas.
 
 use crate::calls::{Draft, Reference, Setting, Version};
 use crate::records::{Record, RecordKey};
@@ -39,9 +42,11 @@ pub struct State {
     pub(crate) by_guid: BTreeMap<String, BTreeSet<VersionKey>>,
     /// For each version, those that refer to it directly.
     pub(crate) referrers: BTreeMap<VersionKey, BTreeSet<VersionKey>>,
-    /// The digests of a version's usual and normalised identity, once they were needed.
+    /// A cache of the MD5 of a version's identity, a text that is equal for all spellings of its schema: plain, then
+    /// normalised.
     pub(crate) digests: BTreeMap<VersionKey, [[u8; 16]; 2]>,
-    /// The other ways in which keys were written. Each needs its own tombstone, or its record would come back.
+    /// The other bytes in which a key's JSON was written. Compaction compares bytes, so each needs its own tombstone, or its
+    /// record would come back.
     spellings: BTreeMap<RecordKey, BTreeSet<Vec<u8>>>,
     /// What each key adds to `bytes`.
     sizes: BTreeMap<RecordKey, usize>,
@@ -86,7 +91,7 @@ pub fn topic_of(subject: &str) -> &str {
     subject.strip_suffix("-value").or_else(|| subject.strip_suffix("-key")).unwrap_or(subject)
 }
 
-/// Confluent's GUID for a schema without metadata and rules.
+/// A hash of a schema's content. For one without metadata and rules, it is the GUID that Confluent's registry gives it.
 pub(crate) fn guid(draft: &Draft) -> String {
     let mut md5 = Md5::new_with_prefix(&draft.schema);
     for reference in &draft.references {

@@ -1,5 +1,10 @@
 //! Values that bring their own types: the JSON of Kafka Connect with `schema` and `payload`, and flat JSON objects as keys.
 //!
+//! A `Tape` holds one decoded value as a flat array of cells. A *place* is an index into it, and place 0 has the whole value. A
+//! `Cell::Struct` has its type and the first of its fields' neighbouring places. `Cell::Unfit` stands for a value that its type
+//! cannot hold, and says why; unlike an error, it spares the rest of the record. `is_lossy` tells the tape's user that the
+//! cells do not say all that the bytes did.
+//!
 //! Invariant: a node and the type of its values have the same number, and the whole value has number 0.
 
 use crate::json::{Json, JsonParser};
@@ -134,6 +139,7 @@ impl ConnectSchema {
             (Type::Struct(fields), Json::Object(members)) => {
                 let first_place = self.read_fields(fields, members, tape, depth)?;
                 match logical {
+                    // Debezium's struct of `scale` and `value` becomes the text of that decimal.
                     LogicalType::VariableDecimal => {
                         let scale = tape.get(first_place);
                         let unscaled = tape.get(first_place + 1);
@@ -223,6 +229,7 @@ fn logical_type(json: &Json<'_>, encoding: &Type) -> LogicalType {
         Type::Int | Type::Long => BaseType::Integer,
         Type::String => BaseType::Text,
         Type::Binary => BaseType::Bytes,
+        // The shape of Debezium's `VariableScaleDecimal`, the only logical type that is a struct.
         Type::Struct(fields) if fields.iter().map(|field| &field.name).eq(["scale", "value"]) => {
             BaseType::Struct
         }
@@ -307,6 +314,7 @@ impl InlineDecoder {
 
         let start = parser.rest;
         let mut connect = ConnectSchema::default();
+        // The 0 is the level of nesting at which the parser starts.
         connect.parse_node(&parser.parse_value(0)?)?;
 
         let text = start

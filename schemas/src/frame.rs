@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::fmt;
 use std::io::Read;
 
-/// The headers that can have what the prefix has otherwise.
+/// The record headers in which a serializer may name the schema, with the bytes that would otherwise be the prefix.
 pub const VALUE_HEADER: &str = "__value_schema_id";
 pub const KEY_HEADER: &str = "__key_schema_id";
 /// The most bytes of a value that Glue's serializer has compressed: for each of its bytes, and in all.
@@ -49,11 +49,11 @@ impl fmt::Display for Tag {
     }
 }
 
-/// A key or value that seems to name a schema. Any bytes may begin like one.
+/// A key or value that seems to name a schema. Bytes without a schema may begin like a prefix by chance.
 #[derive(Clone, Copy, Debug)]
 pub struct Framed<'a> {
     pub tag: Tag,
-    /// What follows the tag in the header, if it is there.
+    /// If a header names the schema, its bytes after the tag: for Protobuf, the indexes that name the message.
     pub(crate) after_header: Option<&'a [u8]>,
     rest: &'a [u8],
     is_compressed: bool,

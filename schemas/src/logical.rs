@@ -1,4 +1,8 @@
 //! What a number, a text or bytes mean: Avro's logical types, and those of Kafka Connect and Debezium.
+//!
+//! A `Tape` holds one decoded key or value as cells, and stores their text and bytes, which fails if they are too many.
+//! `Cell::Unfit` stands for a value that its type cannot hold, and says why; unlike an error, it spares the rest of the record.
+//! `is_lossy` tells the tape's user that the cells do not say all that the bytes did.
 
 use crate::tape::{Cell, DecodeError, Tape};
 use crate::text;
@@ -206,6 +210,7 @@ impl Tape {
         }
     }
 
+    /// Text as it is, or for `ZonedText` its time in UTC.
     #[inline]
     pub(crate) fn string_cell(&mut self, logical: LogicalType, bytes: &[u8]) -> Result<Cell, DecodeError> {
         if logical != LogicalType::ZonedText {

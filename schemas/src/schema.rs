@@ -1,4 +1,8 @@
 //! A schema of any format, and the texts that it is parsed from.
+//!
+//! A *frame* is the prefix or header by which a record names its schema, and its `Tag` is that name: Confluent's id or GUID, or
+//! the id in AWS Glue. A Connect schema comes inside each JSON value and is never registered, so it has no text and no names
+//! here.
 
 use crate::frame::{Framed, Tag};
 use crate::json_schema::compare::Policy;
@@ -130,6 +134,7 @@ impl Schema {
     /// A text that is equal for schemas that a registry takes for one, although their `text` may differ. It is no schema.
     pub fn identity(&self, normalize: bool) -> String {
         match &self.parsed {
+            // Avro's is always normalised.
             ParsedSchema::Avro(avro) => avro::identity::text(avro),
             ParsedSchema::Protobuf(protobuf) => protobuf.identity(normalize),
             ParsedSchema::Json(_) | ParsedSchema::Connect(_) => self.text(normalize),
@@ -182,6 +187,7 @@ impl Schema {
         match &self.parsed {
             ParsedSchema::Avro(avro) => Ok(avro.root),
             ParsedSchema::Protobuf(protobuf) => protobuf.root_named(message),
+            // These give the type of the whole value the number 0.
             ParsedSchema::Json(_) | ParsedSchema::Connect(_) => Ok(Root::new(0, 0)),
         }
     }
@@ -191,6 +197,7 @@ impl Schema {
         let payload = framed.payload()?;
         let protobuf = match (&self.parsed, framed.tag) {
             (ParsedSchema::Protobuf(protobuf), _) => protobuf,
+            // After Confluent's frame, a value whose whole schema is `bytes` has no length before it.
             (ParsedSchema::Avro(avro), Tag::Id(_) | Tag::Guid(_)) => {
                 return Ok((avro.framed_root(), payload));
             }
@@ -215,7 +222,8 @@ impl Schema {
         Ok((root, value))
     }
 
-    /// Decodes an Avro or Protobuf value into `tape`. It must end at its last byte.
+    /// Decodes an Avro or Protobuf value into `tape`, a buffer of cells that is emptied first. Bytes after its end are an
+    /// error.
     pub fn read(&self, root: Root, value: &[u8], tape: &mut Tape) -> Result<(), String> {
         tape.begin(&self.types, value.len());
         match &self.parsed {

@@ -88,14 +88,15 @@ pub struct Tape {
 }
 
 impl Tape {
-    /// Empties the tape for a value of `size` bytes.
+    /// Empties the tape, and sets how many places and bytes of text a value of `size` bytes may unpack to.
     pub(crate) fn begin(&mut self, types: &Types, size: usize) {
         self.slots.clear();
         self.slots.push(Slot::default());
         self.bytes.clear();
         self.is_lossy = false;
 
-        // Two bytes can be a whole struct, whose other fields have their places, names and defaults nonetheless.
+        // Two bytes can encode a struct whose unsent fields still take places, names and defaults. So each byte is allowed half
+        // the fields of the schema's widest struct.
         let unsent_per_byte = types.widest_struct.min(COUNTED_FIELDS_MAX) / 2;
         let places_per_byte = PLACES_PER_BYTE + unsent_per_byte;
         let text_per_byte = TEXT_PER_BYTE + unsent_per_byte * TEXT_PER_FIELD;
@@ -119,7 +120,7 @@ impl Tape {
         self.bytes.get(span.start as usize..span.end as usize).unwrap_or_default()
     }
 
-    /// Empty unless the bytes are those of a `Cell::Text`.
+    /// For the span of a `Cell::Text`. Bytes that are not UTF-8 give an empty text.
     pub fn text(&self, span: Span) -> &str {
         std::str::from_utf8(self.bytes(span)).unwrap_or_default()
     }
@@ -129,7 +130,7 @@ impl Tape {
         self.bytes.len() + self.slots.len()
     }
 
-    /// Whether JSON has all of its numbers.
+    /// Whether it has no NaN and no infinity, which JSON cannot write as numbers.
     pub fn is_finite(&self) -> bool {
         self.slots.iter().all(|slot| match slot.cell {
             Cell::Float(number) => number.is_finite(),

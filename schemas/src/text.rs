@@ -1,4 +1,7 @@
 //! Writes a decoded value as text and as JSON. Bytes are in Base64, and dates and times as in RFC 3339.
+//!
+//! A `Tape` holds the value as a flat array of cells, and a *place* is an index into it. A struct's fields have neighbouring
+//! places. `Cell::Unfit` stands for a value that its type cannot hold, and says why.
 
 use crate::json::quote;
 use crate::logical::MICROS_PER_DAY;
@@ -26,7 +29,7 @@ pub(crate) fn decimal(is_negative: bool, digits: &str, scale: i64) -> String {
 }
 
 impl Tape {
-    /// Appends a value that is no container, without quotes. Nothing stands for null.
+    /// Appends a value without quotes. For a null, an unfit value or a container it appends nothing.
     pub fn write_text(&self, cell: Cell, out: &mut String) {
         let time = |micros| DateTime::from_timestamp_micros(micros).unwrap_or_default().naive_utc();
 
@@ -55,6 +58,7 @@ impl Tape {
     /// Appends a value as JSON, in which a number that is not finite is a string. An error says why a part is null or missing.
     pub fn write_json(&self, types: &Types, cell: Cell, out: &mut String) -> Result<(), &'static str> {
         let start = out.len();
+        // `text_max` is the most text that this value may unpack to, which grows with its encoded size.
         let mut writer = JsonWriter { tape: self, types, out, len_max: start + self.text_max, unfit: None };
 
         if writer.write_cell(cell).is_none() {

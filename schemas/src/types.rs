@@ -11,7 +11,7 @@ pub enum Type {
     Long,
     Float,
     Double,
-    /// All digits (1 to 38), and those after the point.
+    /// Precision (1 to 38) and scale.
     Decimal(u8, u8),
     #[default]
     String,

@@ -1,4 +1,6 @@
 //! Whether one Avro schema reads all values of another, by the rules of Avro's schema resolution.
+//!
+//! A `Node` is one type in a schema. Its `label` is its full name, or else that of its kind, such as `array`.
 
 use super::{AvroSchema, Field, Kind, Node, NodeId};
 use crate::{DEPTH_MAX, PROBLEMS_MAX};

@@ -1,4 +1,5 @@
 //! A text that is the same wherever the named types of an Avro schema are defined: in it, or in its references.
+//! The registry compares these texts to find out whether it has a schema already.
 //!
 //! Definitions are listed instead of nested, because a chain of references can be deeper than any stack.
 
@@ -19,8 +20,10 @@ struct Definitions {
 }
 
 impl Definitions {
-    /// Takes the definitions out of a whole schema, in its normal spelling, and returns what is left.
+    /// Takes the definitions out of a whole schema, and returns what is left.
     fn add_schema(&mut self, json: &Json<'_>) -> Definition {
+        // Spelling rewrites it as Avro's Java library would, starting in no namespace; `true` sorts aliases and custom
+        // properties.
         let mut json = spell::schema(json, "", true);
         let mut used_names = Vec::new();
         self.flatten(&mut json, "", &mut used_names);

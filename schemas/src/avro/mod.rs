@@ -1,5 +1,8 @@
 //! Parses Avro schemas. `compare` has the rules of schema resolution, and `read` decodes values.
 //!
+//! A *node* is one type in the schema's text, and a `Type` is what its values decode to, in terms that all formats share. A
+//! `Root` has the numbers of both for the whole value.
+//!
 //! Invariant: a node and the type of its values have the same number, except that a nullable type is that of its other branch.
 
 pub mod compare;
@@ -116,11 +119,13 @@ impl AvroSchema {
         self.nodes.get(id as usize).ok_or(NO_SUCH_TYPE)
     }
 
+    /// As Avro's Java library writes it, starting in no namespace. With `normalize`, aliases and custom properties are sorted.
     pub fn text(&self, normalize: bool) -> String {
         spell::schema(&self.json, "", normalize).to_string()
     }
 
-    /// Confluent's serializers write a whole value of `bytes` as it is.
+    /// The root for values of Confluent's serializers. If the whole schema is `bytes`, they write it *bare*: without its
+    /// length.
     pub fn framed_root(&self) -> Root {
         let is_bare = matches!(self.node(self.root.node), Ok(Node { kind: Kind::Bytes, .. }));
         Root { is_bare, ..self.root }
@@ -410,6 +415,7 @@ fn logical_type(json: &Json<'_>, kind: &Kind) -> LogicalType {
         Kind::Int | Kind::Long => BaseType::Integer,
         Kind::String => BaseType::Text,
         Kind::Bytes | Kind::Fixed(_) if name != "uuid" || *kind == Kind::Fixed(16) => BaseType::Bytes,
+        // The shape of Debezium's `VariableScaleDecimal`, the only logical type that is a record.
         Kind::Record(fields) if fields.iter().map(|field| &field.name).eq(["scale", "value"]) => {
             BaseType::Struct
         }
@@ -417,7 +423,8 @@ fn logical_type(json: &Json<'_>, kind: &Kind) -> LogicalType {
     };
 
     let parameter = |key| json.get("connect.parameters")?.get(key)?.number();
-    // Confluent's converter gives a decimal of unknown precision 64 digits, which no column has.
+    // Confluent's converter sets `precision` to 64 if it is unknown, and no column has so many digits. So only Connect's own
+    // parameter counts for its decimals; without that they get 38.
     let precision = match json.get("connect.name") {
         Some(_) => parameter("connect.decimal.precision"),
         None => json.get("precision").and_then(Json::number),

@@ -1,4 +1,8 @@
 //! Decodes Avro's binary encoding.
+//!
+//! A `Tape` holds one decoded value as a flat array of cells. A *place* is an index into it, and place 0 has the whole value. A
+//! `Cell::Struct` has its type and the first of its fields' neighbouring places. A `Node` is one type in the schema; the id of
+//! a record or union is also that of its struct's type.
 
 use super::{AvroSchema, Kind, Node, NodeId};
 use crate::DEPTH_MAX;
@@ -169,6 +173,7 @@ impl<'a> AvroReader<'a> {
                 }
 
                 match node.logical {
+                    // Debezium's record of `scale` and `value` becomes the text of that decimal.
                     LogicalType::VariableDecimal => {
                         let scale = self.tape.get(first_place);
                         let unscaled = self.tape.get(first_place + 1);

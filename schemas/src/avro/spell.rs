@@ -1,4 +1,6 @@
 //! Spells a valid Avro schema in the one way in which Avro's Java library, and so Confluent's registry, writes it.
+//!
+//! With `normalize`, aliases, custom properties and the keys of objects inside values are sorted too.
 
 use super::{defined_name, full_name, namespace_of, primitive, short_name};
 use crate::json::Json;
@@ -67,6 +69,7 @@ fn record_field(json: &Json<'_>, namespace: &str, normalize: bool) -> Json<'stat
         members.extend(attributes(json, &["order"], normalize));
     }
 
+    // The aliases of a field have no namespace.
     members.extend(aliases(json, "", normalize));
     members.extend(custom_properties(json, &FIELD_ATTRIBUTES, normalize));
     Json::Object(members)

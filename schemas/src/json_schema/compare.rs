@@ -1,5 +1,8 @@
 //! Whether one JSON Schema accepts all that another does. As in Confluent's registry, the answer is no where that cannot be
 //! shown: an object without `additionalProperties` may have any value under any other key, so it cannot get a typed property.
+//!
+//! A `Subschema` is a schema at any level, with the document in which its `$ref`s start. A *sum* is an `anyOf` or a `oneOf`.
+//! Work is counted in *steps*, and the comparison gives up beyond `STEPS_MAX`, so that no schema can keep it busy for long.
 
 use super::{JsonSchema, STEPS_MAX, Subschema, TYPE_NAMES};
 use crate::json::Json;
@@ -305,6 +308,7 @@ impl<'a> Comparison<'a> {
     ) -> bool {
         // Too much depth uses up all steps, which ends the whole comparison.
         self.steps += if self.assumed.len() > DEPTH_MAX { STEPS_MAX + 1 } else { PAIR_STEPS };
+        // This follows `$ref`s to their end, and gives `None` if they break off or run in a circle.
         let reader = self.reader.resolve(reader, &mut self.steps);
         let writer = self.writer.resolve(writer, &mut self.steps);
 

@@ -25,7 +25,7 @@ const SUBSCHEMA_KEYWORDS: [&str; 11] = [
 ];
 /// Keywords whose value is an object of schemas.
 const SUBSCHEMA_MAP_KEYWORDS: [&str; 4] = ["properties", "patternProperties", "definitions", "$defs"];
-/// The most fields that get a type, and their most levels. The types of others are inferred.
+/// The most fields that get a type, and their most levels. A table infers the types of others from their values.
 const FIELDS_MAX: usize = 2_000;
 const LEVELS_MAX: usize = 10;
 /// The longest name of a field with a type, because it is copied for each reference to its object.
@@ -108,6 +108,7 @@ fn connect_decimal(json: &Json<'_>) -> Option<Type> {
     let parameter = |key| json.get("connect.parameters")?.get(key)?.number();
     let precision = parameter("connect.decimal.precision");
     let scale = parameter("scale")?;
+    // Connect defines its decimal on bytes, so it is looked up as that. One that no decimal column can hold gives a string.
     Some(LogicalType::named(title, BaseType::Bytes, precision, Some(scale)).value_type(Type::Double))
 }
 
@@ -124,6 +125,7 @@ impl JsonSchema {
         Subschema { json: self.documents.first().map_or(&Json::Null, |document| &document.json), document: 0 }
     }
 
+    /// Without blanks. With `normalize`, the keys of its objects are sorted.
     pub fn text(&self, normalize: bool) -> String {
         self.root().json.copy(normalize).to_string()
     }
@@ -207,7 +209,7 @@ impl JsonSchema {
         children(json).try_for_each(|child| self.check(child, steps))
     }
 
-    /// Adds the type of a schema, if it has one that says more than its values do.
+    /// Adds the column type that a schema declares. `None` leaves it to the table to infer one from the values.
     fn add_type(
         &self,
         schema: Subschema<'_>,
@@ -273,7 +275,7 @@ pub fn parse(source: &Source) -> Result<Schema, String> {
     let schema = JsonSchema { documents };
     schema.check(schema.root().json, &mut 0)?;
 
-    // The whole value must have number 0. Its type is added last, and then replaces this stand-in.
+    // Callers expect the whole value's type at number 0. It is added last, and then replaces this placeholder.
     let mut types = vec![Type::Json];
     if schema.add_type(schema.root(), 0, &mut types, &mut 0).is_some() {
         types.swap_remove(0);

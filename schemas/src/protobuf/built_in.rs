@@ -35,6 +35,7 @@ fn confluent_meta() -> String {
         ("Enum", "enum"),
         ("EnumValue", "enum_value"),
     ];
+    // 1088 is the field number that Confluent's options have.
     let extend =
         |(kind, name)| format!("extend google.protobuf.{kind}Options {{ Meta {name}_meta = 1088; }}\n");
 

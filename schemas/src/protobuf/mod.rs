@@ -1,5 +1,8 @@
 //! Protobuf schemas, from their text or from a descriptor. `protox` compiles them, `print` writes them as text, `compare` has
 //! the rules of compatibility, and `read` decodes values by a `plan`.
+//!
+//! A `Root` names the message by which a whole value is decoded. A descriptor has a nested message, the *entry*, for each
+//! `map<>`. Entries matter because a value names its message by position, which they can shift.
 
 mod built_in;
 pub mod compare;
@@ -38,7 +41,7 @@ const DEPENDENCY_FIELD: u32 = 3;
 
 pub struct ProtobufSchema {
     file: FileDescriptor,
-    /// The full names of the messages for entries of maps that were given as messages, as a descriptor gives all.
+    /// The full names of the entries of maps that stay messages in the stored text, and so take up a message index.
     explicit_entries: BTreeSet<String>,
     pub plan: DecodePlan,
     /// The file's messages by Confluent's message indexes: `[1, 0]` is the first message inside the second.
@@ -156,7 +159,8 @@ impl ProtobufSchema {
         self.by_indexes.get(indexes).copied().ok_or(NO_MESSAGE)
     }
 
-    /// Reads the indexes before a value. The client of KafkaJS writes none, which is clear enough if there is only one outer message.
+    /// Reads the indexes before a value. The client of KafkaJS writes none, which is accepted if there is only one outer
+    /// message.
     pub fn read_optional_message_indexes(&self, bytes: &mut &[u8]) -> Result<Root, DecodeError> {
         let start = *bytes;
         let why = match self.read_message_indexes(bytes) {
@@ -181,8 +185,9 @@ impl ProtobufSchema {
     }
 }
 
-/// Adds the full names of the messages that have `option map_entry` in their text, or in a descriptor of any entries of maps. Only
-/// those count that come before another message, whose index they change. `protoc` refuses the option, so the others become `map<>`.
+/// Adds the full names of the entries of maps that were given as messages: in a text those with `option map_entry`, in a
+/// descriptor all. Only those count that come before an ordinary message, whose index they change. The others are printed as
+/// `map<>`, because `protoc` refuses the option.
 fn collect_explicit_entries(
     messages: &[DescriptorProto],
     scope: &str,
@@ -277,6 +282,7 @@ fn parse_file(name: &str, text: &str) -> Result<File, protox::Error> {
         // A later name replaces the descriptor's own.
         push_field(NAME_FIELD, name, bytes);
     }
+    // AWS Glue's converter writes its options without the brackets that the compiler needs.
     let text = built_in::bracket_glue_options(text.trim_start_matches('\u{feff}'));
     let file = parse_either(descriptor.as_deref(), &text)?;
 
@@ -286,6 +292,7 @@ fn parse_file(name: &str, text: &str) -> Result<File, protox::Error> {
         Some(bytes) => DynamicMessage::decode(proto.descriptor(), bytes.as_slice()).map_err(malformed)?,
         None => FileDescriptorProto { source_code_info: None, ..proto.clone() }.transcode_to_dynamic(),
     };
+    // The survey looks for names that are too long, options that are too deep, and the options of `META_FILE`.
     let survey = FileSurvey::of(&dynamic);
     if let Some(why) = survey.refusal {
         return Err(refused(why));
@@ -320,7 +327,9 @@ impl FileResolver for SourceResolver {
             return Ok(file);
         }
 
-        // The compiler needs its own `descriptor.proto`, and the decoder relies on the fields of the well-known types.
+        // Google's files win over the schema's references, because the compiler needs its own `descriptor.proto`, and the
+        // decoder relies on the fields of the well-known types. Last come the files that serializers import without registering
+        // them.
         GoogleFileResolver::new().open_file(name).or_else(|missing| {
             match self.source.imports.iter().find(|(import, _)| import == name) {
                 Some((_, text)) => parse_file(name, text),
@@ -357,7 +366,7 @@ fn compile(source: &Source) -> Result<CompiledFile, String> {
 
     let resolver = SourceResolver { source: source.clone(), own_file: Cell::new(Some(own_file)) };
     let mut compiler = protox::Compiler::with_file_resolver(resolver);
-    // In this order, the compiler need not recurse from one reference to the next.
+    // Each import comes after those that it refers to, so the compiler need not recurse from one to the next.
     for name in source.imports.iter().map(|(name, _)| name.as_str()).chain([OWN_FILE]) {
         compiler.open_file(name).map_err(describe)?;
     }
@@ -380,7 +389,7 @@ fn build_schema(source: &Source) -> Result<Schema, String> {
     let (plan, types) = DecodePlan::with_types(compiled.file.parent_pool());
     let schema = ProtobufSchema::new(compiled, plan);
 
-    // A descriptor can say what no text can, and only the text is stored.
+    // A descriptor can say what no text can, and the registry stores only the text. So that must compile too.
     if BASE64.decode(source.text.trim()).is_ok() {
         compile(&Source { text: schema.text(false), ..source.clone() })?;
     }

@@ -1,6 +1,7 @@
 //! What the decoder needs of each message, in plain tables, and the types of its values.
 //!
-//! Invariant: a message and its type have the same number, except that a wrapper has the type of its value.
+//! Invariant: a message's index in the plan is also the id of its type. For a well-known message, such as a wrapper or a
+//! timestamp, that is the type of the one value that it stands for.
 
 use crate::schema::Root;
 use crate::types::{self, Type, TypeId, Types};
@@ -33,7 +34,7 @@ pub enum Encoding {
     Double,
     String,
     Bytes,
-    /// These have their number in the plan.
+    /// These three have their index into the plan's `enums` or `messages`.
     Enum(u32),
     Message(u32),
     Group(u32),
@@ -67,7 +68,7 @@ pub enum Cardinality {
 #[derive(Debug)]
 pub struct FieldPlan {
     pub number: u32,
-    /// Its position among the fields of its message, and so among their places in a tape.
+    /// Its position among the fields of its message, and so among the cells that the message is decoded into.
     pub index: u32,
     pub encoding: Encoding,
     pub cardinality: Cardinality,
@@ -124,9 +125,10 @@ pub struct MessagePlan {
     pub fields: Vec<FieldPlan>,
     /// Sorted by number.
     by_number: Vec<NumberedField>,
-    /// At each low number, its field if that is simple.
+    /// Indexed by field number, for the decoder's fast path: the simple fields whose numbers are low.
     pub simple_by_number: Vec<Option<SimpleField>>,
-    /// The indexes of the fields that may need a default or a final form.
+    /// The indexes of the fields that the decoder visits again at the end, to give them a default or a final form, such as an
+    /// enum's name for its number.
     pub to_finish: Vec<u32>,
     /// The indexes of the fields of each `oneof`.
     pub oneofs: BTreeMap<i32, Vec<u32>>,
@@ -286,6 +288,7 @@ impl DecodePlan {
         self.ids.get(full_name).copied().unwrap_or(u32::MAX)
     }
 
+    /// For a whole value that is this message: the id of its type and its index in the plan, which are equal.
     pub fn root(&self, message: &MessageDescriptor) -> Root {
         let id = self.id_of(message.full_name());
         Root::new(id, id)

@@ -1,7 +1,8 @@
 //! Writes a descriptor as the text of a `.proto` file, without comments.
 //!
 //! Invariants:
-//! - Compiling the text in its given form gives the descriptor again, with its messages in their order, because values name them by index.
+//! - Compiling the text in its given form gives the descriptor again, with its messages in their order, because values name
+//!   them by index.
 //! - Types of other messages have their full names.
 
 use super::plan::fields_as_declared;
@@ -22,7 +23,8 @@ pub enum TextForm<'a> {
     Given(&'a BTreeSet<String>),
     /// Fields are in the order of their numbers, and imports in that of their names.
     Normal,
-    /// Without the differences that a way through Confluent's text or a descriptor makes.
+    /// For telling whether two schemas are the same: every map is a `map<>`, and `oneof`s come after the plain fields. These
+    /// things change when a schema passes through a descriptor or Confluent's printer.
     Identity,
 }
 

@@ -1,5 +1,14 @@
 //! Decodes Protobuf's encoding in two steps, because a message may come in several parts: `merge_fields` notes what was sent, and
 //! `finish_message` gives the other fields their defaults and the well-known messages their meaning.
+//!
+//! The *plan* has the schema's messages and enums as tables; a message's id in it is also that of its type. A field that is not
+//! sent is zero or empty if it is `Implicit`, and null if it is `Optional`. A *well-known* message, such as a timestamp or a
+//! wrapper, stands for one value instead of a struct.
+//!
+//! A `Tape` holds one decoded value as a flat array of cells. A *place* is an index into it, and place 0 has the whole value. A
+//! `Cell::Struct` has its type and the first of its fields' neighbouring places. `Cell::Unfit` stands for a value that its type
+//! cannot hold, and says why; unlike an error, it spares the rest of the record. `is_lossy` tells the tape's user that the
+//! cells do not say all that the bytes did.
 
 use super::NO_MESSAGE;
 use super::plan::{Cardinality, DecodePlan, Encoding, FieldPlan, Meaning, MessagePlan};
@@ -26,7 +35,8 @@ pub fn value(
     let mut reader = ProtobufReader { plan, tape };
     let sent = reader.merge_fields(message_id, Cell::Null, &mut bytes, None, 0)?;
 
-    // Once the defaults are in, nothing tells them from values that were sent.
+    // A caller that compares keys sets `omits_defaults`, so that a field added to the schema stays null and changes no key.
+    // Unsent fields are noted now, because once the defaults are in, nothing tells them from values that were sent.
     let omitted = match sent {
         Cell::Struct(_, first_place) if reader.tape.omits_defaults => {
             let places = (first_place..).take(reader.message(message_id)?.fields.len());
@@ -63,7 +73,7 @@ fn read_length_prefixed<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], DecodeErro
     read_bytes(bytes, len)
 }
 
-/// A decimal, because `Cell::Int` is signed.
+/// A decimal of scale 0, because `Cell::Int` is signed.
 fn uint64_cell(number: u64) -> Cell {
     Cell::Decimal(i128::from(number).to_ne_bytes(), 0)
 }
@@ -152,6 +162,7 @@ impl<'a> ProtobufReader<'a> {
         let mut bytes = *rest;
         while !bytes.is_empty() {
             let tag = read_varint(&mut bytes)?;
+            // This table lacks enums, fields that share a `oneof`, and high numbers. The caller reads those.
             let simple = message.simple_by_number.get(field_number(tag) as usize).and_then(Option::as_ref);
             let Some(field) = simple.filter(|field| u64::from(field.tag) == tag) else {
                 *rest = bytes;
@@ -276,6 +287,7 @@ impl<'a> ProtobufReader<'a> {
         let Cell::Struct(id, first_place) = sent else { return Ok(sent) };
         let message = self.message(id)?;
 
+        // `to_finish` leaves out optional scalars that are final whether they were sent or not.
         for index in &message.to_finish {
             let field = message.fields.get(*index as usize).ok_or(NO_SUCH_TYPE)?;
             let place = first_place + field.index;
@@ -349,6 +361,7 @@ impl<'a> ProtobufReader<'a> {
         match message.meaning {
             Meaning::Timestamp => {
                 let [seconds, nanos] = self.integer_fields(first_place);
+                // `true`: it is in UTC.
                 Ok(self.tape.timestamp_cell(seconds * NANOS_PER_SECOND + nanos, true))
             }
             Meaning::TimeOfDay => {
@@ -365,13 +378,13 @@ impl<'a> ProtobufReader<'a> {
                 Ok(date_cell((date - epoch).num_days()))
             }
             Meaning::Decimal => {
-                // The precision lies between these two.
+                // Confluent's `Decimal` has the fields value, precision and scale. It becomes text.
                 let unscaled = self.tape.get(first_place);
                 let scale = self.tape.get(first_place + 2);
                 self.tape.variable_decimal_cell(scale, unscaled)
             }
             Meaning::Struct | Meaning::Wrapper | Meaning::JsonValue => {
-                // It is whichever field is set, but the first field of a JSON value means null.
+                // It is whichever field is set, but the first field of `google.protobuf.Value` (`JsonValue`) means null.
                 let start = first_place + u32::from(message.meaning == Meaning::JsonValue);
                 let end = first_place + message.fields.len() as u32;
                 let mut cells = (start..end).map(|place| self.tape.get(place));

@@ -1,4 +1,7 @@
 //! Looks at every part of a file before it is compiled, for what the compiler cannot bear or lacks.
+//!
+//! The compiler recurses into nested options and keeps the full name of everything, so depth and names are bounded. What it may
+//! lack is the import of `confluent/meta.proto`, whose options Confluent's converter for Connect uses without one.
 
 use super::{LEVELS_MAX, NAME_BYTES_MAX, bracket_depth};
 use prost_reflect::prost_types::UninterpretedOption;
