@@ -1,5 +1,8 @@
 //! Infers types again for columns that got their type under other settings.
 //!
+//! A *path* is the keys that lead to a value, and a *sort* is a class of values, finer than a type. A column gets another type
+//! through an *heir*: a new column that names it in `after`, and takes its name once older rows are backfilled.
+//!
 //! Invariants:
 //! - A column changes its type only if the new type holds every value in the table.
 //! - Types that the user named stay.
@@ -29,6 +32,8 @@ pub type ValuePaths = BTreeSet<Vec<String>>;
 /// The columns whose type the broker may choose.
 fn retypable_columns(format: &Format, all: &Columns) -> Vec<Column> {
     let mut retypable = Vec::new();
+    // The type is fixed by `lake.columns` (`is_asked`, which `marked` sets), by a schema (`is_declared`) or by a partition spec
+    // (`keeps_type`). A `Plain` column has its path's name, and one whose path ends in `EVERY_KEY` holds whole objects.
     for column in format.marked(all).living_roots() {
         let is_inferred = column.role == ColumnRole::Plain && !column.is_asked && !column.is_declared;
         let is_scalar = column.path.last().is_some_and(|key| key != EVERY_KEY) && !column.kind.is_container();
@@ -66,10 +71,12 @@ fn has_csv_format_changed(file: &Provenance, format: &Format) -> bool {
 pub fn outdated_paths(format: &Format, all: &Columns, file: Bytes) -> Result<ValuePaths, ParquetError> {
     let provenance = Provenance::from_footer(ParquetRecordBatchReaderBuilder::try_new(file)?.metadata());
     let has_format_changed = has_csv_format_changed(&provenance, format);
+    // Here `is_asked` and `is_inexact` come from the footer: the user named the type then, or older rules filled the column.
     let as_written = provenance.columns(retypable_columns(format, all).into_iter());
 
     let mut paths = ValuePaths::new();
     for column in as_written.living() {
+        // While older brokers hold the format back, new files follow those rules, too.
         let had_older_rules = column.is_inexact && !format.is_held_back;
         if has_format_changed || column.is_asked || had_older_rules || is_unwanted_date(format, column) {
             paths.insert(column.path.clone());
@@ -131,6 +138,7 @@ fn better_type(
     options: InferenceOptions,
 ) -> Option<ColumnType> {
     let choice = decide::first_type(counts, options);
+    // `first_type` ignores objects and bare words such as `NaN`.
     let only_text_holds_all = choice.needs_text || counts.sum(&[ValueSort::Object, ValueSort::Word]) > 0;
     let new_type = if only_text_holds_all { ColumnType::text() } else { choice.column_type };
 
@@ -144,6 +152,7 @@ fn better_type(
 
     let changes_decimal_mark = column.kind.is_number()
         && new_type.reading.mark.is_some_and(|mark| Some(mark) != column.reading.mark);
+    // `AMBIGUOUS` are CSV fields such as `1,200`, whose number depends on the mark.
     let changes_meaning = changes_decimal_mark && counts.sum(&AMBIGUOUS) > 0;
 
     (changes_kind || changes_meaning).then_some(new_type)

@@ -1,4 +1,6 @@
 //! A type-erased `ColumnSource`, so that its users need not be generic.
+//!
+//! A `ColumnSource` is where a table's typed columns are kept. Every method here only passes its call on.
 
 use super::{ColumnSource, ColumnsChange, PassedPaths, PathTally};
 use crate::LakeError;

@@ -7,7 +7,8 @@
 //!   them.
 //! - A time without a zone is in UTC.
 //!
-//! These are the rules before version 4, by which older files are verified. `convert` has today's, and uses parts of them.
+//! A file's footer names the version of the rules by which its values went into columns. These are the rules before version 4, by
+//! which older files are verified. `convert` has today's, and uses parts of them.
 
 use super::decode::scan::{EXACT_MAX, JsonNumber, JsonScanner};
 use super::kind::ColumnKind;
@@ -42,7 +43,7 @@ pub fn whole(parsed: f64, text: &[u8]) -> Option<i64> {
         return None;
     }
 
-    // Numbers of so few digits are never rounded to another one.
+    // Numbers of so few digits are never rounded to another one. Up to `EXACT_MAX` (2^53), a double holds every integer.
     if text.len() <= 15 && parsed.abs() <= EXACT_MAX as f64 {
         return Some(parsed as i64);
     }

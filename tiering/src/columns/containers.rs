@@ -1,5 +1,8 @@
 //! A table's columns as a tree: structs, lists and maps with the columns in them.
 //!
+//! A column is *being replaced* while a newer one, such as a wider one, is backfilled to take its place. Then it is *retired*: it
+//! stays in the list, but no new file has it. All columns that are not retired are *living*.
+//!
 //! Invariants:
 //! - A struct has at least one field, a list has its element, and a map has its key and its value.
 //! - A file has a container if it has any column in it.
@@ -15,7 +18,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 impl Column {
-    /// The path of a column in this container.
+    /// The path of a column in this container: the container's keys, a reserved key that names its id, and `key`.
     pub fn path_of(&self, key: &str) -> Vec<String> {
         path::joined(&self.path, &[&path::inside(self.id), key])
     }

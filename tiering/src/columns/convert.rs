@@ -1,4 +1,7 @@
-//! Converts a value for a column by the rules of version 4: exactly, or so that the row says why not.
+//! Converts a value for a column by the current rules (version 4 in a file's footer): exactly, or so that the row says why not.
+//!
+//! A *sort* is a class of values, finer than a type. A column's `reading` has the `unit` in which its numbers count time since
+//! 1970, its decimal `mark` in CSV, and whether that unit or mark is only a guess from its values.
 //!
 //! Invariants:
 //! - The functions are pure.
@@ -46,7 +49,7 @@ pub struct ConversionTarget {
     pub reading: Reading,
     /// The user named the column's type, so values are read more leniently.
     pub is_asked: bool,
-    /// Digits in a string are a count like any number (`Provenance::earlier`).
+    /// The column is in a file of the rules before version 3, by which digits in a string are a count like any number.
     pub is_earlier: bool,
     /// `None`: the values are JSON.
     pub dialect: Option<CsvDialect>,
@@ -105,6 +108,7 @@ impl ConversionTarget {
     pub fn convert(&self, value: ScannedValue<'_>) -> Option<ConvertedCell> {
         match self.kind {
             ColumnKind::Boolean if self.is_asked => {
+                // `false` is `is_earlier`, which makes no difference for booleans.
                 value.cast(ColumnKind::Boolean, false).map(ConvertedCell::exact)
             }
             ColumnKind::Date | ColumnKind::Timestamp | ColumnKind::Timestamptz => self.convert_time(value),
@@ -154,6 +158,7 @@ impl ConversionTarget {
         }
 
         let text = value.scalar()?;
+        // In a CSV topic every value `is_field`, except a number that a backfill took from another column.
         let may_be_number = match self.dialect.filter(|dialect| value.is_field(*dialect)) {
             Some(dialect) => match CsvNumber::parse(&text, dialect) {
                 Some(number) if self.takes_csv_number(number.sort, dialect) => {
@@ -162,6 +167,7 @@ impl ConversionTarget {
                 Some(_) => false,
                 None => self.is_asked && dialect.default_mark() == DecimalMark::Point,
             },
+            // An inferred column takes a string only if its text is a number by JSON's grammar.
             None => self.is_asked || value.is_number() || cast::strict(&text).is_some(),
         };
         if may_be_number { read(Digits::parse(text.trim())?) } else { None }
@@ -169,6 +175,8 @@ impl ConversionTarget {
 
     /// Whether a CSV field of this sort is a number for this column.
     fn takes_csv_number(&self, sort: ValueSort, dialect: CsvDialect) -> bool {
+        // `PointOrGroup` is `1.200`, `CommaOrGroup` is `1,200` and `Code` is `01067`. `Pair` is `2,4`, which may be a list, and
+        // `Power` is `12E3`, which may be a code.
         match sort {
             // A column without a mark cannot tell its readers that it guessed.
             ValueSort::PointOrGroup if self.reading.mark.is_none() => {
@@ -196,7 +204,7 @@ impl ConversionTarget {
             }
             ColumnKind::Long => {
                 let whole = digits.whole()?;
-                // Above `EXACT_MAX`, a number written with a point is left to a double column.
+                // Above `EXACT_MAX` (2^53), a number written with a point is left to a double column.
                 let fits = self.is_asked || digits.is_integer() || whole.unsigned_abs() <= EXACT_MAX;
                 fits.then_some(ConvertedCell::exact(Cell::Long(whole)))
             }
@@ -227,6 +235,7 @@ impl ConversionTarget {
     /// Converts text, or a count since 1970, for a column of dates or times.
     fn convert_time(&self, value: ScannedValue<'_>) -> Option<ConvertedCell> {
         let text = value.scalar()?;
+        // An inferred column takes only the standard notation, which the caller has tried. `Timestamp` is never inferred.
         if !self.is_asked && self.kind != ColumnKind::Timestamp {
             return None;
         }

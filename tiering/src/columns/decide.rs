@@ -1,5 +1,13 @@
 //! Decides a column's type and reading from the sorts of its values.
 //!
+//! A *sort* is a class of values, finer than a type. `BigInt` is beyond 2^53, `Wide` beyond 64 bits (its kind `WIDE` is
+//! `decimal(38,0)`), `Code` is `01067`, and a `Weak` number may also be text, like `"30"`. In CSV, `PointOrGroup` (`1.200`),
+//! `CommaOrGroup` (`1,200`) and `Pair` (`2,4`) are `AMBIGUOUS`, and `PointGroups` is `1.234.567`. `deciding()` counts the values
+//! that have a say in a type.
+//!
+//! A column's *reading* is its unit of time or decimal mark. Its `sorts` are those that it has had; they are *complete* if it has
+//! noted them from its start (`FRESH`). It `is_asked` if the user named its type in `lake.columns`.
+//!
 //! Invariants:
 //! - The functions are pure.
 //! - A text that stands for "no value" decides nothing.
@@ -89,6 +97,7 @@ enum EarlierNumbers {
 /// The decimal mark that a CSV column's values show, or else the usual one. `None` for JSON.
 fn decimal_mark(counts: &SortCounts, dialect: Option<CsvDialect>) -> Option<DecimalMark> {
     let dialect = dialect?;
+    // `lake.csv.decimal` sets the mark.
     if dialect.decimal.is_some() {
         return Some(dialect.default_mark());
     }
@@ -338,6 +347,7 @@ fn revise_number(
 
 /// The type for a string column that was undecided, if its values of new sorts (`taken`) decide for another.
 fn narrowed_text(column: &Column, taken: &SortCounts, options: InferenceOptions) -> Option<ColumnType> {
+    // An inferred string column is watched until it has had a value that can only be text.
     if !column.is_watched() || taken.is_zero() {
         return None;
     }

@@ -1,5 +1,10 @@
 //! The columns that schemas need in their table, which has the union of all that its rows use.
 //!
+//! A column `is_declared` if a schema gave it its type, and `is_asked` if the user did in `lake.columns`. A *path* is the keys
+//! that lead to a value; in a record's key it begins with `OF_KEY`. Paths that had values but got no column are *passed*, and
+//! `crowded` counts those that failed at the column limit. A new column is backfilled into all older files if it `is_late`, and
+//! else into those that have the column in its `after`.
+//!
 //! Invariants:
 //! - The result is a pure function of the columns and the schemas, and it is empty once it was applied.
 //! - Fields are matched by name. A field whose column cannot hold it gets a column that holds both types, so no change of a
@@ -104,7 +109,8 @@ pub struct DeclaringTable<'a> {
     pub has_rows: bool,
     /// The rows are in files already.
     pub is_filling: bool,
-    /// Its values are kept as JSON, where text cannot be told from the Base64 of bytes.
+    /// It is a state table (the newest row of each key), whose values are kept as JSON, where text cannot be told from the Base64
+    /// of bytes.
     pub keeps_json: bool,
 }
 
@@ -152,10 +158,12 @@ fn changes_for_schema(
     used: &UsedSchema,
 ) -> Option<InferredChanges> {
     let is_key = used.side == RecordSide::Key;
+    // A `lake.columns` without `*` names all columns that values get.
     if !is_key && !table.format.infers() {
         return None;
     }
 
+    // The column without a path is `value_rest`, which holds what no other took.
     let is_on_side = |column: &&Column| column.is_key() == is_key && !column.path.is_empty();
     let first_column = all.list().iter().find(is_on_side);
     // Values with a JSON Schema have had inferred columns all along.
@@ -169,12 +177,14 @@ fn changes_for_schema(
         None => Nesting::Nested,
     };
     let is_first_schema = !table.all.list().iter().filter(is_on_side).any(|column| column.is_declared);
+    // The configs name a subject for records that name no schema. Older rows may have fields that only its newer version shows.
     let follows_latest = table.format.configured_schemas(used.side).at(i64::MAX).is_some();
 
     let side_max = if is_key { KEY_COLUMNS_MAX } else { COLUMNS_MAX };
     let room_on_side = side_max.saturating_sub(all.living().filter(is_on_side).count());
     let room_in_table = COLUMNS_MAX.saturating_sub(all.living().count());
 
+    // The reviser only collects and names columns here. It gets no values, so its test whether they fit a double is not used.
     let marked = table.format.marked(all);
     let no_values = ObservedValues::default();
     let mut walker = SchemaWalker {
@@ -216,6 +226,7 @@ impl SchemaWalker<'_> {
     fn visit_fields(&mut self, parent: Option<&Column>, prefix: &[String], type_id: TypeId) {
         self.enclosing.push(type_id);
         for field in self.types.fields(type_id) {
+            // No column for a name that is reserved for the steps into containers, or too long for the decoder to track.
             if path::is_step(&field.name) || field.name.len() > KEY_MAX {
                 continue;
             }

@@ -181,6 +181,7 @@ impl<'a> Parser<'a> {
             return Err(ExplicitError::Duplicate(position, name));
         }
 
+        // Only a column with the name that its path gives (`sanitise`) is the path's main one. Another name makes a further one.
         let role = if name == super::sanitise(&path) { ColumnRole::Plain } else { ColumnRole::Extra };
         Ok(Some(NewColumn { name, path, role, ..new }))
     }
@@ -317,6 +318,7 @@ pub(super) fn type_text(all: &Columns, column: &Column, changed: Option<TypeOver
     }
 
     let mut children = Vec::new();
+    // A `Text` column was added beside a field for the values that do not fit it, so the user does not name it.
     for child in all.current_children(column.id).filter(|child| child.role != ColumnRole::Text) {
         let child_type = type_text(all, child, changed);
         children.push(match child.path.last() {

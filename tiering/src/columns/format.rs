@@ -1,6 +1,12 @@
 //! The configs that shape a topic's rows: `lake.format`, `lake.value.format`, `lake.columns`, `lake.bad.records`.
 //!
 //! A `Format` is plain data, validated when it is built from a topic's configs. Used by the conversion and by `verify`.
+//!
+//! A *pin* is an entry of `lake.columns`, and a *path* is the keys that lead to a value. A path's `Plain` column has its name, a
+//! `Text` column beside that has all values as text, and an `Extra` one has an alias. An *heir* (`takes_name`) gets the name of
+//! the column in its `after` once older files are backfilled; a column that is replaced so is *retired*, and the others are
+//! *living*. A column `is_open` while its backfill is pending, `is_late` if any file may lack its values, and `keeps_type` if a
+//! partition spec names it.
 
 use super::decide::InferenceOptions;
 use super::decode::json::{CsvFormat, RecordDecoder};
@@ -203,7 +209,7 @@ impl Format {
         self.decoder(&Columns::default()).is_some()
     }
 
-    /// Whether every key of new rows is seen.
+    /// Whether the decoder reports every key of new rows that has no column.
     pub fn sees_all(&self) -> bool {
         self.infers() && self.decodes_values()
     }
@@ -266,6 +272,7 @@ impl Format {
         let mut marked = all.list().to_vec();
         for column in &mut marked {
             column.is_asked = pinned_roots.contains(&all.root(column).id);
+            // Older brokers know only the earlier decoding rules, which may round or drop a value without saying so.
             column.is_inexact = self.is_held_back;
         }
         Columns::new(marked)
@@ -390,7 +397,7 @@ fn column_meant_by_name<'a>(pin: &NewColumn, all: &'a Columns) -> Option<&'a Col
     gets_pinned_type.then_some(namesake)
 }
 
-/// Has named columns note the sorts of their values, from which a unit or a decimal mark is decided.
+/// Has named columns note the sorts (classes) of their values, from which a unit or a decimal mark is decided.
 fn watch_sorts(columns: &mut [NewColumn], options: InferenceOptions) {
     let usual_mark = options.dialect.map(|dialect| dialect.default_mark());
     for column in columns {
@@ -463,6 +470,7 @@ fn column_for_pin(pin: &NewColumn, all: &Columns, names: &mut ColumnNames) -> Op
     }
 
     Some(NewColumn {
+        // `NAME__2`, or the next free number, until it takes the name.
         name: names.conflict(&pin.name, 2),
         role: namesake.role,
         is_late: text.is_some(),

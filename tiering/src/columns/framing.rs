@@ -1,6 +1,8 @@
 //! Which schemas the keys and values of some rows are decoded with. A data file's footer has all of this, with the schemas'
 //! texts, so that `verify`, fills and rebuilds need no registry.
 //!
+//! A key or value is *framed* if a prefix or a header names its schema in a registry; a `Tag` is that id.
+//!
 //! Invariant: a record that names a schema which is not here is decoded as if it named none.
 
 use arrow_array::cast::AsArray;
@@ -129,7 +131,7 @@ pub struct ConfiguredSchemas {
     pub message: String,
 }
 
-/// With the name that rebuilds have stored: see `Format`.
+/// The name must stay `Plain`: a rebuild stores this text, and starts over if it differs.
 impl fmt::Debug for ConfiguredSchemas {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Plain").field("schemas", &self.schemas).field("message", &self.message).finish()
@@ -181,6 +183,7 @@ pub enum KeyFormat {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SideSchemas {
     pub known: BTreeMap<SchemaName, Arc<KnownSchema>>,
+    /// The schemas that the configs set for bytes without a frame.
     pub plain: ConfiguredSchemas,
     /// Some rows seem to name a schema that is not known.
     pub has_unknown: bool,

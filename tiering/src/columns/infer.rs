@@ -1,5 +1,14 @@
 //! Infers new columns for values that no column took.
 //!
+//! A *path* is the keys that lead to a value; into a struct, list or map it leads by a reserved key, the *step*. A path's *plain*
+//! column has its name, and one that ends in `EVERY_KEY` holds a whole object as JSON text. A column `is_asked` if the user named
+//! its type. A new column is backfilled into all older files if it `is_late`, and else into those that have the column in its
+//! `after`; an *heir* then takes that one's place.
+//!
+//! Values are counted by *sort*. `Object` is an object that is flattened, and `Struct` and `Array` are values that may get a
+//! container, whose contents are in the *survey*; `values()` leaves these three out. The tally's `rows` are all rows that
+//! decoded, and its `objects` those of batches in which a value outside containers had no column.
+//!
 //! Invariants:
 //! - The result is a pure function of the existing columns and the observed values, including its order.
 //! - Columns are only added.
@@ -162,6 +171,7 @@ impl<'a> InferenceEvidence<'a> {
 
     /// Whether a key in an object that may be a map comes again and again, in this batch or over all of them.
     fn repeats(&self, seen: &PathCounts, map: &[String]) -> bool {
+        // A key that is an id or an address must be in half of the objects.
         let has_made_up_key = seen.path.iter().skip(map.len()).any(|key| is_made_up(key));
         let share = if has_made_up_key { 2 } else { REPEATING_SHARE };
         let is_often = |count: u64, objects: u64| count >= RECURRING_ROWS && count * share >= objects;
@@ -232,6 +242,7 @@ pub fn infer(
         if column.parent.is_some() || column.role == ColumnRole::List {
             inner_room = inner_room.saturating_sub(1);
         } else if !column.path.is_empty() {
+            // The column without a path, `value_rest`, does not count.
             outer_columns += 1;
         }
     }
@@ -300,6 +311,7 @@ impl BatchInference<'_> {
         }
 
         if self.needs_first_column(seen) {
+            // Only the column limit kept it out, which is reported.
             self.reviser.changes.crowded += 1;
         }
         // A later text column must hold empty objects, too, and no key in them will tell that they were there.
@@ -335,6 +347,7 @@ impl BatchInference<'_> {
             .existing
             .living_roots()
             .any(|column| column.path == seen.path && column.kind.is_container());
+        // A column `keeps_type` if a partition spec names it.
         let may_get_container =
             is_surveyed && !has_container && !plain.keeps_type && text.kind == ColumnKind::String;
 
@@ -451,6 +464,7 @@ impl BatchInference<'_> {
         self.reviser.changes.new.push(plain);
 
         if needs_text {
+            // `NAME__2`, or the next free number.
             let name = self.reviser.names(None).conflict(&name, 2);
             let text = NewColumn {
                 name,
@@ -468,6 +482,7 @@ impl BatchInference<'_> {
 /// Whether older rows may have objects at this path, which a string column would also hold.
 pub(super) fn had_objects(path: &[String], existing: &Columns, passed: &PassedPaths) -> bool {
     let object = path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(path);
+    // With each path that got no column, the objects around it are remembered in this form.
     if passed.has(&joined(object, &[EVERY_KEY])) {
         return true;
     }

@@ -1,5 +1,8 @@
 //! Infers structs, lists and maps from the survey of values that had no such column.
 //!
+//! The *survey* counts values by their path of keys and by class. Arrays count as `Array`, with their elements below the reserved
+//! key `IN_ARRAY`, and objects as `Struct`, with their members below `IN_OBJECT`. A *made-up* key is an id or an address.
+//!
 //! Invariants:
 //! - The result is a pure function of the survey, including its order.
 //! - There is no container without a column in it, so empty arrays and objects decide nothing.
@@ -62,6 +65,7 @@ impl PathSurvey {
     pub fn keys(&self, objects: u64) -> ObjectKeys<'_> {
         let mut keys = ObjectKeys { objects, ..ObjectKeys::default() };
         for (key, child) in &self.below {
+            // The 0 leaves out the types of the values, which do not matter for the choice between a struct and a map.
             keys.add(key, 0, child.counts.total());
         }
         keys
@@ -95,7 +99,7 @@ pub(super) struct ContainerInferrer {
 }
 
 impl ContainerInferrer {
-    /// Whether a key is frequent enough for a field.
+    /// Whether a key is frequent enough for a field: once in `SHARE` rows, or once in two if it is made up.
     pub fn is_common_enough(&self, key: &str, survey: &PathSurvey) -> bool {
         let count = survey.counts.total();
         if is_made_up(key) { count >= 3 && count * 2 >= self.objects } else { count * SHARE >= self.objects }
@@ -104,6 +108,7 @@ impl ContainerInferrer {
     /// A column with this key for the surveyed values; `None` without values or room. Its name is left to the caller.
     pub fn column(&mut self, key: &str, survey: &PathSurvey, place: ChildPlace) -> Option<NewColumn> {
         let counts = survey.as_text();
+        // Values such as `n/a` have no say.
         let total = counts.deciding();
         let containers = survey.counts.get(ValueSort::Array).max(survey.counts.get(ValueSort::Struct));
         let is_container = match place {

@@ -1,5 +1,8 @@
 //! Finds the schemas that rows name, and gets them from a registry before the rows are decoded.
 //!
+//! A row names its schema by a *tag*: an id in a prefix or a header. A `Framing` has the schemas with which rows are decoded: the
+//! `known` ones, and in `plain` the names of those that the topic's configs set instead of tags.
+//!
 //! Invariants:
 //! - If a registry does not answer, the rows wait. No type is guessed.
 //! - A leading zero proves nothing, because a big-endian number has one too. So unless a format is set, ids count only if the
@@ -192,6 +195,7 @@ impl SchemaLearner {
             SchemaName::Tag(Tag::Id(_) | Tag::Guid(_)) if ids == SchemaIds::Possible => {
                 self.topic_has_subject(side).await
             }
+            // The format has decided, or it is an id of AWS Glue, which has no subjects.
             SchemaName::Tag(_) => Ok(ids != SchemaIds::Ignored),
         }
     }

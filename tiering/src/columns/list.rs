@@ -1,5 +1,8 @@
 //! The typed columns of a table: their names, types, and the paths of keys that lead to their values.
 //!
+//! A *sort* is a class of values, finer than a type. A column's `sorts` are *complete* if it has noted them from its start, and
+//! `FRESH` until the first. Its *reading* is its unit of time or its decimal mark.
+//!
 //! Invariants:
 //! - A set of columns is immutable; a change makes a new set.
 //! - Columns are ordered by id, so a container comes before the columns in it.
@@ -99,6 +102,7 @@ impl Column {
 
         if self.is_asked {
             let is_time = self.kind.is_timestamp() || self.kind == ColumnKind::Date;
+            // Numbers may show another unit of time, and the first value ends the warning that no record has had the field.
             is_time || self.sorts == ValueSorts::FRESH
         } else {
             let is_undecided = self.sorts.is_complete()
@@ -268,7 +272,7 @@ impl Columns {
     /// These columns plus `new`, whose ids count from `first_id`.
     ///
     /// One of `new` may name an earlier one as its `parent` or `after`, by the id that counts from `next_id`. `first_id` is higher
-    /// than that in a state table that is computed again, because ids are not used twice.
+    /// than that in a state table (the newest row of each key) that is computed again, because ids are not used twice.
     pub fn with(&self, new: &[NewColumn], first_id: i32) -> Columns {
         let assumed_first_id = self.next_id();
         let real_id = |id: i32| if id < assumed_first_id { id } else { id - assumed_first_id + first_id };
@@ -391,7 +395,7 @@ impl Columns {
         self.list.iter().map(shape).eq(other.list.iter().map(shape))
     }
 
-    /// The `value_rest` column, if there is one.
+    /// The `value_rest` column, if there is one. In a table without raw values, it holds what no other column took.
     pub fn rest(&self) -> Option<&Column> {
         self.roots().find(|column| column.path.is_empty())
     }

@@ -1,5 +1,10 @@
 //! What a table tells its readers about its columns: comments in the schema, and warnings in the status.
 //!
+//! A column's `reading` is its unit of time or its decimal mark. Its `sorts` are the classes of values that it has had, `FRESH`
+//! if none yet: `PointOrGroup` is `1.200`, `Pair` is `2,4`, `Power` is `12E3`, and `Count` is a plausible count since 1970. It
+//! `is_asked` if the user named its type, `is_open` while its backfill is pending, and `is_late` if any file may lack its values.
+//! It is *living* until a column that replaces it has taken its name.
+//!
 //! Invariant: the texts depend on the columns alone, so every broker gives the same.
 
 use super::kind::{ColumnKind, DecimalMark};
@@ -184,7 +189,7 @@ impl Columns {
         notes
     }
 
-    /// The guesses, and the columns that look wrong. The columns must be marked (`Format::marked`).
+    /// The guesses, and the columns that look wrong. The columns must have `is_asked` set (`Format::marked`).
     pub fn doubts(&self) -> Vec<ColumnDoubt> {
         self.living()
             .filter(|column| !self.is_replaced(column))

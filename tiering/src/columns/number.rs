@@ -173,7 +173,8 @@ impl<'a> Digits<'a> {
             || (count <= DIGITS_MAX && has_same_digits(format!("{magnitude:.*e}", count - 1)))
     }
 
-    /// `Number`, or the size of a whole number; `Text` if no inferred column holds it.
+    /// Its class for inference. An integer is `Int` up to 2^53, `BigInt` in 64 bits and `Wide` in 38 digits; any other is
+    /// `Number`. `Text` if no inferred column holds it.
     pub fn sort(&self) -> ValueSort {
         if !self.is_integer() {
             return if self.text.parse().is_ok_and(f64::is_finite) {

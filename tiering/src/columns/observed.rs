@@ -1,5 +1,8 @@
 //! Counts of the values in a batch that no column took, by path and sort.
 //!
+//! A *path* is the keys that lead to a value; into a container column it leads by a reserved key, the *step*. A *sort* is a class
+//! of values, finer than a type.
+//!
 //! Invariants:
 //! - Paths are in the order in which they were first seen.
 //! - At most `tree::NODES_MAX` paths are kept; values of further ones are only counted.
@@ -144,7 +147,7 @@ impl ValueSort {
 #[derive(Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ValueSorts(pub u64);
 
-/// With the name that rebuilds have stored: see `Format`.
+/// The name must stay `Sorts`: a rebuild stores this text, and starts over if it differs.
 impl std::fmt::Debug for ValueSorts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Sorts").field(&self.0).finish()
@@ -295,7 +298,7 @@ pub struct ObservedValues {
     pub seen: Vec<PathCounts>,
     /// Values whose path was not remembered: too many paths, or too long a key.
     pub untracked: u64,
-    /// By id of a watched column (`Column::is_watched`): its values of sorts that it had not had.
+    /// By id of a column that a new sort may change (`Column::is_watched`): its values of sorts that it had not had.
     pub taken: BTreeMap<i32, SortCounts>,
     /// The schemas by which rows were decoded, in the order of their first use.
     pub used: Vec<UsedSchema>,

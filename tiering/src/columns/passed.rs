@@ -1,5 +1,7 @@
 //! A Bloom filter of the paths that had values but got no column: if one gets a column later, older rows need filling.
 //!
+//! A *path* is the keys that lead to a value in a record. To *fill* rows is to write their files again with the new column.
+//!
 //! Invariants:
 //! - A path that was added is always found.
 //! - A false positive costs only a scan of older rows.

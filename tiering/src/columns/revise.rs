@@ -1,5 +1,9 @@
 //! Adds the columns that existing ones need: a wider one, one with another reading, or a text column beside it.
 //!
+//! A *path* is the keys that lead to a value; into a container it leads by a reserved key, the *step*. A *sort* is a class of
+//! values, finer than a type, and a *reading* is a unit of time or a decimal mark. An *heir* is a column that replaces another
+//! once a *fill* has written it into older files. The other is then *retired*, and no longer *living*.
+//!
 //! Invariants:
 //! - The result is a pure function of the columns and the observed values, including its order.
 //! - A column that replaces another takes over its name.
@@ -58,6 +62,7 @@ fn columns_by_path(existing: &Columns) -> BTreeMap<&[String], PathColumns<'_>> {
 /// A column of the type `new` that replaces `old`, and takes its name once older rows are backfilled.
 pub(super) fn heir_of(old: &Column, new: impl Into<NewColumn>, names: &mut ColumnNames) -> NewColumn {
     NewColumn {
+        // Until then it is `NAME__2`, or has the next free number.
         name: names.conflict(&old.name, 2),
         path: old.path.clone(),
         parent: old.parent,
@@ -140,6 +145,7 @@ impl<'a> ColumnReviser<'a> {
             unfit.add(ValueSort::Json, 1);
         }
 
+        // The column's values of sorts that it had not had. Only a watched column, which such values may change, has any.
         let taken = self.observed.taken.get(&column.id).copied().unwrap_or_default();
         let fits_double = (self.fits_double)(column.id);
         let mut revision = decide::revise(column, &unfit, &taken, self.options, fits_double);
@@ -177,7 +183,7 @@ impl<'a> ColumnReviser<'a> {
         self.existing.parent(column).is_none_or(|parent| parent.kind == ColumnKind::Struct)
     }
 
-    /// Gives a column an heir in place of any other change, unless it is being replaced already.
+    /// Gives a column an heir in place of any other change, unless a partition spec names it or it is being replaced already.
     pub fn replace_once(&mut self, column: &Column, new: &NewColumn) {
         if !column.keeps_type && self.is_current(column) && self.revised.insert(column.id) {
             self.replace(column, new);
@@ -238,7 +244,8 @@ pub(super) fn container_of(path: &[String]) -> Option<i32> {
 }
 
 /// The changes for values that were decoded without inference: older rows in a fill, or rows of a topic whose columns are all
-/// named. `existing` must be marked. `fits_double`: a double holds all values of the column with this id.
+/// named. `existing` must have `is_asked` set on the named ones. `fits_double`: a double holds all values of the column with this
+/// id.
 pub fn widened(
     existing: &Columns,
     unfit: &ObservedValues,
@@ -256,7 +263,8 @@ pub fn widened(
         };
         reviser.revise(column, &seen.counts);
 
-        // The field may have been added during the fill, by a writer that did not know of these values.
+        // The field may have been added during the fill, by a writer that did not know of these values. Without `is_late` or
+        // `after`, nothing would have it filled in.
         let is_field = existing.parent(column).is_some_and(|parent| parent.kind == ColumnKind::Struct);
         if is_field && !column.is_late && column.after.is_none() {
             reviser.changes.left_out.push(column.id);

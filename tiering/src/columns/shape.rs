@@ -1,5 +1,10 @@
 //! Gives rows their typed columns: decodes them, infers missing columns, has those added, and decodes again.
 //!
+//! A *path* is the keys that lead to a value. One that had values but got no column is *passed*: a column that it gets later is
+//! *late*, so that older files are backfilled, and *open* until they are. `unfit` counts the values that no column took by
+//! *sort*, a class finer than a type. The *framing* is the schemas and the key format with which rows are decoded. A format
+//! `is_held_back` while brokers before format version 8 are in the cluster.
+//!
 //! Invariants:
 //! - A column is in the table's Raft record before any file has it.
 //! - A file's columns are those of its first rows.
@@ -175,6 +180,7 @@ impl<S: ColumnSource> RowShaper<S> {
             }
         }
 
+        // A row that does not fit these schemas is no reason to ask the registry either.
         self.has_doubted = true;
         self.decoder = self.activate();
     }
@@ -192,6 +198,7 @@ impl<S: ColumnSource> RowShaper<S> {
             .map_err(ShapeError::Schemas)?;
 
         if !self.framing.is_empty() || self.format.names_schemas() {
+            // This makes sure that no broker that is too old for schemas will read the table.
             learner.registry.upgrade().await.map_err(ShapeError::Columns)?;
         }
         Ok(self.framing != before)
@@ -220,7 +227,7 @@ impl<S: ColumnSource> RowShaper<S> {
 
     /// Chooses the columns that the format fills, and returns their decoder.
     fn activate(&mut self) -> Option<RecordDecoder> {
-        // The first key columns make text keys count, too.
+        // Once the table has key columns, keys without a schema are decoded, too. `has_rows` (`true`) no longer matters then.
         if self.learner.is_some()
             && self.framing.key_format == KeyFormat::Auto
             && self.all.living().any(Column::is_key)
@@ -275,7 +282,7 @@ impl<S: ColumnSource> RowShaper<S> {
             return Ok(None);
         }
 
-        // Decode the keys alone, so that the values do not count as bad.
+        // Decode the keys alone, so that the values do not count as bad. They stay raw, so there is no `value_rest` (`false`).
         let mut key_decoder =
             RecordDecoder::json(&self.active, false).framed(&ValueFormat::Bytes, &self.framing);
         let typed = self.typed(rows, sample::decode(&mut key_decoder, rows)?)?;
@@ -365,6 +372,7 @@ impl<S: ColumnSource> RowShaper<S> {
 
     /// Records the columns and paths that the format skips, so that these rows are filled in if they are wanted later.
     async fn leave_out(&mut self) -> Result<(), ShapeError> {
+        // Without inference or a valid CSV header, nobody notes which paths the rows have, so all count as passed.
         let sees_all = self.format.sees_all();
         // Rows from before the topic was set to CSV have fields that were never decoded.
         let is_csv = matches!(self.format.value, ValueFormat::Csv(_));
@@ -429,12 +437,15 @@ impl<S: ColumnSource> RowShaper<S> {
                 inferred.crowded += changes.crowded;
                 changes = inferred;
             }
+            // A table without raw values needs `value_rest` for what no other column takes.
             if !self.format.raw && self.all.rest().is_none() {
                 changes.new.push(rest_column());
             }
         }
 
         let options = self.format.options(&self.all);
+        // A top-level column records the `lake.nesting` under which it was made. Those that replace another or come from a schema
+        // are left as they are.
         let nesting = if options.is_held_back { None } else { Some(options.nesting) };
         for column in &mut changes.new {
             if column.parent.is_none() && !column.takes_name && !column.is_declared {
@@ -495,7 +506,7 @@ impl<S: ColumnSource> RowShaper<S> {
         self.passed.has(path) || had_objects(path, &self.all, &self.passed)
     }
 
-    /// The columns that a table of format version 1 needs.
+    /// The columns that a table of format version 1 needs, because that version spread a path's values over several columns.
     async fn repairs(&mut self) -> Result<Vec<NewColumn>, ShapeError> {
         if !self.format.infers() || version_1_repairs(&self.all, |_| true).is_empty() {
             return Ok(Vec::new());
@@ -530,6 +541,7 @@ impl<S: ColumnSource> RowShaper<S> {
         unfit: &ObservedValues,
     ) -> Result<(), ShapeError> {
         let mut passed = self.passed.clone();
+        // The decoder had no room for some keys, so any path may have had values.
         if unfit.untracked > 0 && self.format.infers() {
             passed.add_all();
         }
@@ -620,6 +632,7 @@ impl<S: ColumnSource> RowShaper<S> {
     /// were bad, and so kept; that stays unless the user asks for schemas.
     fn may_drop_raw_schema_values(&self) -> bool {
         let first_column = self.all.list().iter().find(|column| !column.is_key());
+        // A schema gave the first column its type, and the table had no rows then.
         let began_with_schema = first_column.is_some_and(|column| column.is_declared && !column.had_rows);
         began_with_schema
             || self.format.value != ValueFormat::Auto

@@ -1,5 +1,9 @@
 //! A column under construction: decides whether it holds a value, and builds its Arrow array.
 //!
+//! The decoding *rules* have a version in each file's footer, now 4. A *sort* is a class of values, finer than a type; a column
+//! is *watched* while a new sort may change its type, unit, decimal mark or comment. It `is_asked` if the user named its type. A
+//! *reason* is a text in the row's `kafka_error`. Up to `EXACT_MAX` (2^53), a double holds every integer.
+//!
 //! Invariants:
 //! - A slot follows the rules of its column (`Column::is_inexact`), so that a file's values can be decoded again.
 //! - The rows of a list's or map's children are counted over all of its rows.
@@ -115,6 +119,8 @@ impl ColumnSlot {
             target: ConversionTarget { kind, reading, is_asked, is_earlier: false, dialect: None },
             watched: column.is_watched().then_some(column.sorts),
             taken: SortCounts::default(),
+            // A state table (the newest row of each key) sets both flags to read back the JSON that it made of values with a
+            // schema.
             takes_words: is_asked
                 && column.is_declared
                 && matches!(kind, ColumnKind::Float | ColumnKind::Double),
@@ -212,6 +218,7 @@ impl ColumnSlot {
 
     /// Sets the row's value, if the type holds it. A container only tells whether the decoder has given it the value.
     pub fn set(&mut self, row: usize, value: ScannedValue<'_>) -> ValueFit {
+        // The current rules convert every number from its digits, so that none is rounded unnoticed.
         let reads_digits = !self.is_inexact && self.target.kind.is_number();
         if !reads_digits && self.set_as_it_is(row, value) {
             return ValueFit::Exact;
@@ -231,6 +238,7 @@ impl ColumnSlot {
             return if converted.is_exact { ValueFit::Exact } else { ValueFit::Near };
         }
 
+        // In an inferred column, what programs write for "no value" (`NULL`, `\N`) is null without a reason.
         let is_null = !self.is_inexact && !self.is_asked() && value.no_value() == Some(ValueSort::NoValue);
         if is_null { ValueFit::Null } else { ValueFit::No }
     }

@@ -1,5 +1,8 @@
 //! Counts of a table's values that had no column, over many batches.
 //!
+//! A *path* is the keys that lead to a value. It `is_inner` if it leads into a struct, list or map, by a reserved key: the
+//! *step*.
+//!
 //! Invariants:
 //! - It counts rows since the broker started, older ones with less and less weight.
 //! - It keeps at most `PATHS_MAX` paths and drops the rarest first.

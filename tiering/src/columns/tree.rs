@@ -1,5 +1,8 @@
 //! A tree of keys: the paths of the columns and, during a batch, the paths seen without a column.
 //!
+//! A *slot* is a column's index in the decoder. A path leads into a struct, list or map by a reserved key, the *step*. One that
+//! ends in `EVERY_KEY` (`*`) is that of a column for the whole object.
+//!
 //! Invariants:
 //! - Node 0 is the outermost object.
 //! - The children of a node are sorted by key.
@@ -38,6 +41,7 @@ pub struct KeyNode {
     pub key: Box<str>,
     /// The key is written without escapes.
     pub is_plain: bool,
+    /// The text `"key":`, for the decoder's fast path.
     pub lead: MemberPrefix,
     pub depth: u32,
     pub parent: u32,
@@ -67,7 +71,7 @@ pub struct KeyNode {
     pub first: u32,
     /// The key that came after this one last time.
     pub next: u32,
-    /// The row that had this key last.
+    /// The decoder's stamp for the record or element that had this key last, by which a duplicate key is found.
     pub row: u64,
     /// The range of that row's undo log that belongs to this key.
     pub log: Range<u32>,
@@ -113,6 +117,7 @@ impl KeyNode {
         self.slots.push(slot);
         self.has_string |= is_string;
 
+        // A string column gives way if it has had only values such as `n/a`, or if it was made under another `lake.nesting`.
         let is_undecided = column.is_watched() && column.sorts.counts().deciding() == 0;
         let was_made_flat = column.parent.is_none() && column.nesting != Some(Nesting::Nested);
         self.may_nest &= is_string && (is_undecided || was_made_flat);
@@ -134,6 +139,7 @@ impl KeyNode {
 
 /// Whether the decoders give a column the values at its path.
 fn is_filled(column: &Column) -> bool {
+    // `value_rest` has no path, and is built apart. A retired column has been replaced by another.
     let is_reachable = (1..=DEPTH_MAX).contains(&column.path.len()) || column.parent.is_some();
     is_reachable && !column.is_retired
 }
@@ -160,7 +166,8 @@ impl KeyTree {
             tree.add_column(slot, column, &column.path);
         }
 
-        // A name that the user gave matches dotted and nested keys, unless both are named.
+        // A name that the user gave matches dotted and nested keys, unless both are named. The older decoding rules
+        // (`is_inexact`) match only the path as it is written.
         for (slot, column) in filled() {
             if !column.is_asked || column.is_inexact || column.parent.is_some() {
                 continue;

@@ -1,5 +1,8 @@
 //! A value of a record as a decoder found it, before a column takes it.
 //!
+//! A *sort* is a class of values, finer than a type, from which columns are inferred. The decoding *rules* have a version in each
+//! file's footer, now 4; the earlier ones serve older files and brokers. A *reason* is a text in a row's `kafka_error`.
+//!
 //! Invariant: a value keeps the text that it was written as.
 //!
 //! Made by the decoders, read by `slots` and `convert`.
@@ -53,7 +56,7 @@ pub enum ScannedValue<'a> {
 }
 
 impl<'a> ScannedValue<'a> {
-    /// The text that a scanner went past with `skip`.
+    /// The text that a scanner went past with `skip_value`.
     pub fn json(text: &'a str, form: JsonFormatting) -> ScannedValue<'a> {
         match form {
             JsonFormatting::Tight => ScannedValue::Json(text),
@@ -118,7 +121,7 @@ impl<'a> ScannedValue<'a> {
         matches!(self, ScannedValue::Int(..) | ScannedValue::Float(..) | ScannedValue::Huge(_))
     }
 
-    /// Whether its text is that of a CSV field.
+    /// Whether its text is that of a CSV field. In JSON that was rebuilt from a file's columns, a number's text is not.
     pub fn is_field(&self, dialect: CsvDialect) -> bool {
         !(dialect.is_rebuilt && self.is_number())
     }

@@ -72,6 +72,7 @@ pub fn as_type(array: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError> 
 /// Converts structs to these fields. They are matched by id, because names move and retired fields are left out. Another
 /// engine's file may have no ids, and is then matched by position.
 fn with_fields(structs: &StructArray, fields: &Fields) -> Result<StructArray, ArrowError> {
+    // `id_of` gives 0 for a field without an id.
     let has_ids = structs.fields().iter().any(|field| id_of(field) != 0);
 
     let mut columns = Vec::with_capacity(fields.len());

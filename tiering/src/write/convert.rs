@@ -1,9 +1,12 @@
 //! Converts one range of one partition: reads the log, decodes typed columns, writes Parquet and stores it.
 //!
+//! A *range* is offsets that are converted together. The *shaper* decodes rows into typed columns, and adds those that they need
+//! to the table. A `Provenance` is what a footer says of how that was done. At a *crash point*, a test can kill the process.
+//!
 //! Invariants:
 //! - Nothing is committed.
 //! - The files of a range tile it in offset order, one per day of append time and set of typed columns; none is empty.
-//! - Append times never go back.
+//! - Append times never go back, except after one from a clock that was far ahead.
 //! - A name is in `attempts` before its object can exist, so the caller always knows what to remove.
 //! - Memory is bounded: the log is read in chunks, and a file, and with it the range, ends at `FILE_BYTES_MAX`.
 //!
@@ -68,7 +71,7 @@ pub struct ConversionRange {
     /// The offsets [start, to) are read from the log.
     pub start: i64,
     pub to: i64,
-    /// Append time of the row before; no row gets an earlier one.
+    /// Append time of the row before; no row gets an earlier one, unless this one is far ahead.
     pub append_floor_ms: i64,
     /// A random part of every file's name.
     pub random: u32,
@@ -82,7 +85,8 @@ pub struct ConvertedRange {
     pub end: i64,
     /// The offsets that its files cover; empty, at `ConversionRange::base`, without a file.
     pub covers: std::ops::Range<i64>,
-    /// If the caller has proven the files against the log: each leader epoch in the range, with its first offset.
+    /// If the caller has compared the files with the log, as for a topic with tiered storage: each leader epoch in the range,
+    /// with its first offset.
     pub proof: Option<Vec<EpochStart>>,
     /// The paths of all stored files below the lake's root.
     pub files: Vec<String>,
@@ -238,6 +242,7 @@ impl<'a, S: ColumnSource> RangeConverter<'a, S> {
 
     /// Announces rows of `day` from an existing file, which dropped `dropped` records when it was decoded as `provenance` says.
     pub(crate) fn begin_file(&mut self, day: Day, dropped: u64, provenance: Provenance) {
+        // Take the schemas from that file's footer, so that no registry is asked for them.
         self.shaper.recall(&provenance.framing);
         self.day = day;
         self.file_dropped = dropped;

@@ -1,5 +1,8 @@
 //! Encodes the records that a table still lacks into live files, in memory.
 //!
+//! A *live table* shows a table's committed files together with *live files*, which have the records that are not committed yet.
+//! The *shaper* decodes rows into typed columns. *Dead letters* are the bad records that `lake.bad.records=dlq` sets aside.
+//!
 //! Invariants:
 //! - All spans share one file per day of append time, in the order of (partition, offset); no file is empty.
 //! - The rows are those that an ordinary conversion makes, except that dead letters get no file.
@@ -40,6 +43,7 @@ impl Span {
     /// Whether the log may have lost records of it that a newer version of the table has. Ask after the log was read, because
     /// compaction and retention go on as soon as records are committed.
     pub fn is_overtaken(&self, committed: i64, log_start: i64, is_compacted: bool) -> bool {
+        // `wrong::is` is false, unless a test build switches this bug on to check that the tests find it.
         let is_compacted = is_compacted && !wrong::is(Rule::LiveIgnoresCompaction);
         committed > self.start && (is_compacted || log_start > self.start)
     }
@@ -153,6 +157,7 @@ impl<S: ColumnSource> LiveEncoder<S> {
             let file = match self.files.entry(self.buffered_day) {
                 Entry::Occupied(entry) => entry.into_mut(),
                 Entry::Vacant(entry) => {
+                    // `SHARED` stands for several partitions. Such a file has no first offset, so the 0 is not used.
                     entry.insert(DataFileBuilder::new(self.topic, SHARED, 0, self.shaper.columns())?)
                 }
             };
@@ -168,6 +173,7 @@ impl<S: ColumnSource> LiveEncoder<S> {
             if builder.rows() == 0 {
                 continue;
             }
+            // A file of several partitions has no end offset, so the 0 is not used.
             let FinishedFile { parts, footer, .. } = builder.finish(0)?;
             let bytes: usize = parts.iter().map(Bytes::len).sum();
             let file = stats::data_file(String::new(), day.0, bytes as i64, &footer);

@@ -1,5 +1,8 @@
 //! One Parquet file of a topic table, built in memory row group by row group.
 //!
+//! An *arranged* file is in the user's partitions and sort order. A file with rows of several Kafka partitions has the partition
+//! `SHARED`, and its footer names no single start or end.
+//!
 //! Invariants:
 //! - Rows are sorted by (partition, offset), unless the file is arranged.
 //! - Values use plain or dictionary encoding, which every reader knows, and zstd at level 1 or faster.
@@ -7,7 +10,7 @@
 //! - Record keys, values and headers come last and have neither dictionary nor statistics. Keys have statistics in a file that is
 //!   sorted by them.
 //! - The footer names the topic id, the partition, the offsets [start, end), the leader epochs and the writer. It has
-//!   the checksums and the sums of rows that `crate::cold` explains.
+//!   checksums of the bytes, and each partition's row count and sum of row hashes, which a rewrite must reproduce.
 //!
 //! Called by `convert`.
 
@@ -87,6 +90,7 @@ fn properties() -> WriterProperties {
         .set_dictionary_page_size_limit(DICTIONARY_BYTES_MAX)
         .set_write_batch_size(PAGE_ROWS_MAX / 2)
         .set_max_row_group_row_count(Some(ROW_GROUP_ROWS_MAX))
+        // The first two columns are the partition and the offset.
         .set_sorting_columns(Some(vec![
             SortingColumn { column_idx: 0, descending: false, nulls_first: false },
             SortingColumn { column_idx: 1, descending: false, nulls_first: false },
@@ -432,6 +436,7 @@ impl DataFileBuilder {
         }
 
         self.writer.end_group()?;
+        // This writes the footer, with the checksums of the file's bytes.
         let (footer, parts) = seal::finish(&mut self.writer.file)?;
         Ok(FinishedFile {
             parts,

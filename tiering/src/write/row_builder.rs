@@ -1,4 +1,7 @@
 //! Reads the records of Kafka batches into Arrow columns, by the invariants that `rows` states.
+//!
+//! Each record gives one row, and a control batch none. A batch that cannot be decoded gives one row with all of its bytes, so
+//! that nothing is lost with the log. A row's *error* is its text in `kafka_error`.
 
 use super::rows::RecordRows;
 use crate::LakeError::{self, Damaged};
@@ -262,6 +265,7 @@ impl RowBuilder {
         };
         let micros = millis.and_then(|millis| millis.checked_mul(1000));
         if micros.is_none() {
+            // The error quotes the sum of both arguments, so that the timestamp can be restored from it.
             self.add_error(match millis {
                 Some(millis) => row_error::of_timestamp(millis, 0),
                 None => row_error::of_timestamp(header.base_timestamp, delta_ms),

@@ -195,6 +195,7 @@ impl RecordRows {
             if error.is_batch {
                 undecodable.push(row);
             }
+            // This part is about a broken batch, a timestamp or header names, and cannot be found again.
             if !error.of_record.is_empty() {
                 errors.push(RowReason { row, text: error.of_record.to_string() });
             }
@@ -231,6 +232,7 @@ impl RecordRows {
             self.flag_null_keys_and_values();
             self.drop_decoded_values(&typed);
         }
+        // `kafka_error` has the record's own errors, and then why its value did not decode or a column lacks a part of it.
         let errors = row_error::join(self.errors, merge_row_texts(typed.problems, typed.notes));
 
         let mut columns: Vec<ArrayRef> = vec![

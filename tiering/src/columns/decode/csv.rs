@@ -1,5 +1,9 @@
 //! Decodes values that hold one CSV record each (RFC 4180, or as spreadsheets save it), with field names from a header line.
 //!
+//! A table without raw values keeps the fields that no column holds as written in its column `value_rest`, which `rest` builds. A
+//! *reason* is a text in a row's `kafka_error`. A decoder `is_inexact` if it follows the decoding rules before version 4, as it
+//! must for older files and beside older brokers.
+//!
 //! Invariants:
 //! - A value is one record, with or without a line end.
 //! - Fields take the header's names in order. Trailing fields may be missing, because the header may have grown since.
@@ -247,6 +251,7 @@ impl CsvReader {
             {
                 return number_value(number, field);
             }
+            // `Marked` leaves it to the column whether these digits with separators are a number.
             return ScannedValue::Marked(field, decimal_mark);
         }
 
@@ -345,6 +350,7 @@ impl RecordDecoder {
         let Some(number) = self.dialect.and_then(|dialect| CsvNumber::parse(field, dialect)) else {
             return false;
         };
+        // Such as `1.200`, `1,200`, `2,4` and `12E3`.
         matches!(
             number.sort,
             ValueSort::PointOrGroup | ValueSort::CommaOrGroup | ValueSort::Pair | ValueSort::Power
@@ -360,6 +366,7 @@ impl RecordDecoder {
             let Some(header_field) = csv.fields.get(field_count - 1) else { continue };
             let Some(value) = csv.parse_field(&field) else { continue };
 
+            // Only in JSON can a value be covered, by a column that holds the whole object around it.
             let is_taken = self.place(header_field.node, value, NOT_COVERED);
             if self.rest.is_none() {
                 continue;

@@ -1,5 +1,8 @@
 //! Numbers as CSV files have them: `1.234,50`, `1 200`, `(45.10)`, `45.10-`.
 //!
+//! A field's *sort* is its class, from which a column's type and decimal mark are inferred. A *weak* sort counts as a number only
+//! in a column that has other numbers, and a `Code` (`01067`) only in one that the user declared numeric.
+//!
 //! Invariants:
 //! - A field that can be read in one way only is read so in every column.
 //! - For the others (`1,200`, `2,4`, `12E3`) the sort says so, and the column decides.

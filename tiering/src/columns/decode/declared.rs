@@ -1,5 +1,8 @@
 //! Puts a value that was decoded by its schema into the columns of its fields.
 //!
+//! A *slot* builds one column, and a *plan* lists the slots for one field of a schema. A *reason* is a text in the row's
+//! `kafka_error`. A *fill* adds a column to older files.
+//!
 //! Invariants:
 //! - What a column gets depends on the value and on that column alone, so a fill and `verify` get it again.
 //! - A column of another type than the field's gets the value as if it were JSON.
@@ -202,10 +205,13 @@ impl RecordDecoder {
             let fit = if kind.is_container() { ValueFit::No } else { slot.set(row, value) };
             match fit {
                 ValueFit::Exact => {}
+                // `Null`: a text such as `NA` became null. `Near`: the column has a rounded or doubtful value.
                 ValueFit::Null => record.is_exact = false,
                 ValueFit::Near => reason = Some(slot.target.doubt(value)),
                 ValueFit::No => {
                     reason = Some(value.refusal(Some(kind)));
+                    // If the field's main column refuses it and no text column is beside that, inference must add one that holds
+                    // it.
                     let is_plain_without_text = self
                         .tree
                         .get(plan.node)
@@ -215,6 +221,7 @@ impl RecordDecoder {
                     }
                 }
             }
+            // A class of values that the column has not had may change its type or its unit.
             self.note_new_sort(slot_id, value);
         }
 

@@ -1,5 +1,9 @@
 //! Decodes the keys and values that have a schema, and leaves the other values to the decoders of text.
 //!
+//! A *frame* is the prefix or header by which a key or value names its schema in a registry, and its *tag* is the schema's id.
+//! `plain` has the schemas that the topic's configs set instead. A schema decodes bytes onto the *tape*, a flat list of cells,
+//! and its *plan* says which columns get them. A *reason* is a text in a row's `kafka_error`.
+//!
 //! Invariants:
 //! - A value is decoded completely before any column gets a part of it.
 //! - A bad key is a reason in its row, and never costs the value its columns.
@@ -236,6 +240,7 @@ impl RecordDecoder {
         side: RecordSide,
         json: &[u8],
     ) -> Result<PlanIndex, String> {
+        // In a schema that comes with its record, type 0 is that of the whole record.
         let schema = state.inline.envelope(json, &mut state.tape)?;
         Ok(self.use_plan(state, side, &schema, 0))
     }
@@ -253,6 +258,7 @@ impl RecordDecoder {
         avro: &[u8],
     ) -> Result<PlanIndex, String> {
         let schema = known.schema()?;
+        // Only Protobuf needs a message's name here.
         let root = schema.root("")?;
         schema.read(root, avro, &mut state.tape)?;
         Ok(self.use_plan(state, RecordSide::Key, schema, root.ty))
@@ -269,6 +275,7 @@ impl RecordDecoder {
 
         let state = &mut reader.state;
         let plan = match reader.framing.key_format {
+            // `untyped` gives the payload of an envelope whose schema is null.
             KeyFormat::Connect => match InlineDecoder::untyped(bytes) {
                 Some(json) => self.read_json_key(state, json)?,
                 None => self.read_envelope(state, RecordSide::Key, bytes)?,
@@ -299,6 +306,7 @@ impl RecordDecoder {
         if !matches!(reader.format, ValueFormat::Connect) {
             return self.read_by_schema(reader, RecordSide::Value, value);
         }
+        // An envelope whose schema is null has ordinary JSON as its payload.
         match InlineDecoder::untyped(value.bytes) {
             Some(json) => Ok(Payload::Json(json.into())),
             None => {
@@ -313,6 +321,7 @@ impl RecordDecoder {
         let Some(plan) = state.plans.get(plan) else { return false };
         let mut record =
             TapeRecord::new(&state.tape, plan.source.schema.types(), &mut state.scratch, encoded_bytes);
+        // The tape's first cell is the whole key or value.
         self.put_cell(&mut record, &plan.root, 0, self.row);
         record.is_exact && plan.root.is_complete
     }
@@ -343,6 +352,7 @@ impl RecordDecoder {
     /// Adds a row for a value that may have a schema.
     #[inline]
     fn push_framed(&mut self, reader: &mut SchemaReader, value: RecordPart<'_>) {
+        // In this format only the keys are decoded.
         if reader.format == ValueFormat::Bytes {
             self.next_row();
             return;
@@ -391,6 +401,7 @@ impl RecordDecoder {
         }
 
         let is_exact = self.put_tape(state, plan, encoded_bytes);
+        // The table keeps no raw values, so its writer must know which ones the columns cannot give back.
         if self.rest.is_some() {
             let is_whole_in_columns = is_exact && state.tape.is_finite();
             self.by_schema.push(SchemaDecodedRow { row: self.row, is_whole_in_columns });
@@ -407,6 +418,7 @@ impl RecordDecoder {
     /// Adds a row for JSON that was in a frame or an envelope.
     fn push_json_payload(&mut self, json: &[u8], schema_id: Option<Tag>) {
         let row = self.row;
+        // `objects` counts the rows that decoded.
         let objects_before = self.objects;
         self.push_text(json);
         let is_decoded = self.objects > objects_before;

@@ -1,5 +1,10 @@
 //! The decoder: turns record values into one Arrow array per column, in one pass over each value.
 //!
+//! A *path* is the keys that lead to a value, a *node* is a path in `tree`, and a *slot* builds one column. For inference the
+//! decoder counts values by *sort*, a class finer than a type: those that no column took, and those whose sort is new to a
+//! *watched* column, whose type, unit or decimal mark may still change. The decoding *rules* have a version in each file's
+//! footer, now 4, so that older files can be decoded again as they were.
+//!
 //! Invariants:
 //! - A row with correct braces and quotes decodes; a malformed part affects only its own columns.
 //! - If a value does not decode, the cells that it had set are undone.

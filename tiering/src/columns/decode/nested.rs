@@ -1,5 +1,9 @@
 //! Decodes arrays and objects into lists, maps and structs, and surveys those that have no such column yet.
 //!
+//! A *slot* builds one column, and a *node* is a path of keys in the decoder's tree; `NONE` stands for neither. A container's
+//! children are below an extra node, the *step* into it, whose key is reserved. A node's `level` counts the containers around it.
+//! `note_unfit` counts a value without a column, for inference. A *reason* is a text in the row's `kafka_error`.
+//!
 //! Invariants:
 //! - Each container column reads its value by itself, and its children are decoded like the keys of a record.
 //! - A survey only counts: it changes no cell and gives no reason, so `verify` needs no `lake.nesting`.
@@ -108,6 +112,7 @@ impl RecordDecoder {
             scanner.skip_value(depth)?;
             return Ok(false);
         };
+        // Nothing else wants the value: no flattened key below it has a column (`carries`), and none takes it as JSON (`whole`).
         let has_single_column = node.slots.len() == 1 && !node.carries && node.whole == NONE;
         if matched.has_column && has_single_column {
             return Ok(is_covered || matched.is_exact);
@@ -167,6 +172,8 @@ impl RecordDecoder {
 
     /// Whether inference may give this path a container column, and so needs to know what its values hold.
     fn should_survey(&self, node: &KeyNode, is_array: bool, depth: u32) -> bool {
+        // `is_asked`: the user named the type. `may_nest`: the path has at most string columns that may give way to a container.
+        // `whole`: the column that holds its objects as JSON text.
         if !node.containers.is_empty() || node.is_asked || node.level >= LEVELS_MAX {
             return false;
         }
@@ -237,6 +244,7 @@ impl RecordDecoder {
         if let Some(spans) = self.slots.get_mut(slot_id as usize).and_then(|slot| slot.spans()) {
             spans.set(row, children.count);
             self.undo_log.push(RowEvent::Set { slot: slot_id, row: row as u32 });
+            // This notes only that the column has had a value, so the text does not matter.
             self.note_new_sort(slot_id, ScannedValue::Json(""));
         }
         Ok(children.is_exact)
@@ -252,6 +260,7 @@ impl RecordDecoder {
         };
 
         if events.iter().any(is_key_without_field) {
+            // At a step, `Object` counts the objects with some new keys, and `Struct` those with only new ones.
             let has_set_field = events.iter().any(RowEvent::is_set);
             self.note_unfit(inside, if has_set_field { ValueSort::Object } else { ValueSort::Struct });
         }
@@ -371,6 +380,7 @@ impl RecordDecoder {
         self.note_unfit(node_id, ValueSort::Object);
         for_each_item(scanner, |scanner| {
             let key = read_key(scanner)?;
+            // With `true` the node counts against the bound for containers, so that it crowds out no key that needs a column.
             let child = if path::is_step(&key) { NONE } else { self.tree.child_of(node_id, &key, true) };
             let lacks_column = self.tree.get(child).is_some_and(|node| node.slots.is_empty());
 

@@ -3,6 +3,10 @@
 //! Throughout, `depth` is the number of objects and arrays around a value, and `is_covered` says that a column already holds a
 //! whole object around it.
 //!
+//! A *slot* builds one column, and a *node* is a path of keys in the decoder's tree; `NONE` stands for neither. `rest` builds
+//! `value_rest`, the column for leftover members in a table without raw values. `note_unfit`, `note_new_sort` and `sample_keys`
+//! only count, for the inference of columns. `undo_log` has all that the row has caused, so that it can be taken back.
+//!
 //! Called by `json`, which states the invariants, and by `nested` for the fields of structs.
 
 use super::escapes;
@@ -124,6 +128,8 @@ impl RecordDecoder {
         let mut is_all_taken = true;
         let mut previous = NONE;
         loop {
+            // The fast path takes simple members that come in the same order as last time. The one at which it stops is read
+            // here.
             if self.decode_usual_members(scanner, object, &mut previous) == FastPathStop::BeforeKey {
                 scanner.expect_token(b'"', scan::NO_KEY)?;
                 let (child, key) = self.resolve_key(scanner, object, previous)?;
@@ -163,6 +169,7 @@ impl RecordDecoder {
         previous: u32,
     ) -> Result<(u32, TextSpan), SyntaxError> {
         let from = scanner.at;
+        // Try the key that came here last time. If it needs no escapes (`is_plain`), its bytes can be compared directly.
         let expected = self.expected_key(object, previous);
         if let Some(node) = self.tree.get(expected)
             && node.is_plain
@@ -209,12 +216,14 @@ impl RecordDecoder {
         is_covered: bool,
     ) -> Result<bool, SyntaxError> {
         let Some(node) = self.tree.get_mut(node_id) else {
+            // The tree did not take the key, so the batch only counts that it has missed a value.
             let is_null = scanner.peek() == b'n';
             scanner.skip_value(depth)?;
             self.untracked += u64::from(!is_covered && !is_null);
             return Ok(is_covered || is_null);
         };
 
+        // Each record or element has its own stamp. A node keeps the stamp, the events and the leftover of its last occurrence.
         let is_duplicate = node.row == self.stamp;
         node.row = self.stamp;
         let earlier_leftover = std::mem::replace(&mut node.kept, NONE);

@@ -1,5 +1,11 @@
 //! Gives a decoded value to the columns of its path, and records what they made of it.
 //!
+//! A *node* is a path of keys in the decoder's tree, and a *slot* builds one column; `NONE` stands for neither. A path may have a
+//! `plain` column with its name, a `text` column beside that for all values, and a `whole` column for its objects as JSON. A
+//! column `is_asked` if the user named its type. A *sort* is a class of values, finer than a type, and a `Word` is a bare one
+//! such as `NaN`. A *reason* is a text in the row's `kafka_error`. `is_inexact` stands for the decoding rules before the current
+//! version 4.
+//!
 //! Invariants:
 //! - Everything that a row causes is in its undo log, so a duplicate key or a later fault takes it back.
 //! - By the rules of version 4, a number column or a container that does not hold a value gives the row a reason.
@@ -50,6 +56,7 @@ fn reports_refusal(
     is_plain: bool,
     has_text_column: bool,
 ) -> bool {
+    // A newer column is taking this one's place, and gives the reasons.
     if slot.is_replaced {
         return false;
     }
@@ -61,7 +68,8 @@ fn reports_refusal(
         return false;
     }
 
-    // Other columns become text, unless the value has no say in that, or they partition and so got text beside them.
+    // A column of any other kind is replaced by a string column, so nothing is lost. That does not happen for a value such as
+    // `n/a`, or to a partition column, which gets a text column beside it instead.
     kind.is_number() || kind.is_container() || value.no_value().is_some() || has_text_column
 }
 
@@ -72,7 +80,7 @@ impl RecordDecoder {
         self.events_to_count += 1;
     }
 
-    /// Notes for inference the value's sort, if its column is watched and has not had that sort.
+    /// Notes for inference the value's sort, if its column has not had that sort and may change because of it.
     pub(super) fn note_new_sort(&mut self, slot_id: u32, value: ScannedValue<'_>) {
         if let Some(sort) = self.slots.get(slot_id as usize).and_then(|slot| slot.new_sort(value)) {
             self.undo_log.push(RowEvent::NewSort { slot: slot_id, sort });
@@ -114,6 +122,7 @@ impl RecordDecoder {
         if !columns_suffice && (!is_covered || has_plain_column) {
             self.note_unfit(node_id, self.sort_of(value));
         }
+        // In a table without raw values, a rounded number counts as not taken, so that `value_rest` keeps its digits.
         is_covered || (is_taken && (self.rest.is_none() || !value.is_rounded()))
     }
 
@@ -138,6 +147,7 @@ impl RecordDecoder {
             let Some(slot) = self.slots.get_mut(slot_id as usize) else { continue };
             let is_plain = slot_id == plain_slot;
 
+            // `Near`: the column took a rounded or doubtful value. `Null`: it took a text such as `NA` for null.
             let fit = slot.set(self.row, value);
             if matches!(fit, ValueFit::Exact | ValueFit::Near) {
                 self.undo_log.push(RowEvent::Set { slot: slot_id, row: self.row as u32 });

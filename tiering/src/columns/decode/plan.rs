@@ -1,5 +1,7 @@
 //! Maps the fields of a schema to the decoder's columns once, so that no record needs a look-up by name.
 //!
+//! A *node* is a path of keys in the decoder's tree, in which the record's key is below `OF_KEY`. A *slot* builds one column.
+//!
 //! Called by `framed`; `declared` follows the plans.
 
 use super::json::RecordDecoder;
@@ -95,6 +97,8 @@ impl RecordDecoder {
         let is_json = *types.get(type_id) == Type::Json;
         let mut plan = FieldPlan { node: node_id, is_json, ..FieldPlan::default() };
 
+        // `whole` is the column, if any, that takes the object as JSON text. One that `is_replaced` will leave the table, so it
+        // does not make the plan complete.
         for &slot_id in node.slots.iter().chain([&node.whole]) {
             let Some(slot) = self.slots.get(slot_id as usize) else { continue };
             let column_kind = slot.target.kind;
@@ -108,7 +112,7 @@ impl RecordDecoder {
             } else {
                 let holds_kind = column_kind == field_kind
                     || (column_kind == ColumnKind::Long && field_kind == ColumnKind::Int);
-                // Only the conversion tells a watched column the sorts of its values.
+                // A watched column may still change with the classes of its values, which only the conversion notes.
                 let has_own_type = holds_kind && !is_json && !slot.is_watched();
                 plan.whole_columns.push(WholeColumn { slot: slot_id, has_own_type });
                 plan.is_complete |= !slot.is_replaced;

@@ -3,6 +3,9 @@
 //! A member is usual if its key followed the previous one last time, too, has one column, and has a plain value that this column
 //! takes as it is. Nearly all members are.
 //!
+//! A *node* is a path of keys in the decoder's tree. Its `lead` is the text `"key":`, and `only` is the *slot* (the builder) of
+//! its column if it has just one. A *stamp* tells one record or element from all others.
+//!
 //! Invariant: a usual member has the same effects as in `object`, which goes on at the first one that is not.
 
 use super::json::{RecordDecoder, RowEvent};
@@ -38,6 +41,7 @@ fn set_usual_value(scanner: &mut JsonScanner<'_>, slot: &mut ColumnSlot, row: us
                 || slot.set_plainly(row, ScannedValue::Plain(scanner.text_of(inside_quotes)))
         }
         b'-' | b'0'..=b'9' => match scanner.try_number()? {
+            // `set_plainly` does not look at an integer's text.
             JsonNumber::Int(int) => slot.set_plainly(row, ScannedValue::Int(int, &[])),
             JsonNumber::Float(float) => {
                 slot.set_plainly(row, ScannedValue::Float(float, scanner.bytes_since(from)))
@@ -87,6 +91,7 @@ impl RecordDecoder {
             if value == UsualValue::Set {
                 self.undo_log.push(RowEvent::Set { slot: node.only, row: row as u32 });
             }
+            // What a duplicate of this key would have to undo: these events, and no leftover member.
             node.row = stamp;
             node.kept = NONE;
             node.log = log_from..self.undo_log.len() as u32;

@@ -1,5 +1,9 @@
 //! Converts small ranges of many partitions into one shared file.
 //!
+//! A *range* is offsets of one partition that are converted together. A *shared file* has rows of several partitions, and
+//! `SHARED` in place of a partition's number. The *shaper* decodes rows into typed columns. At a *crash point*, a test can kill
+//! the process.
+//!
 //! Invariants:
 //! - A range that cannot join the others (another day, an unreadable log) is left to its own conversion, which reports any error.
 //! - All rows are decoded at once, so they have the same typed columns.
@@ -59,7 +63,7 @@ pub async fn convert_many<S: ColumnSource>(
         parts.push(shared.add_range(range, |offset| read(index, offset)));
     }
 
-    // The first range that joined answers for the file.
+    // The file is listed only in the result and the `attempts` of the first range that joined.
     let Some(holder) = parts.iter().position(Option::is_some) else { return Ok(SharedConversion { parts }) };
     let Some(first) = ranges.first() else { return Ok(SharedConversion { parts }) };
     if shared.builder.rows() == 0 {
@@ -71,6 +75,7 @@ pub async fn convert_many<S: ColumnSource>(
     }
 
     let day = shared.day.unwrap_or(Day(0));
+    // The name of a shared file has times where others have offsets.
     let end = now_ms.saturating_add(1);
     let name =
         OrderedFileName { day, partition: SHARED, base: now_ms, end, leader_epoch: 0, random: first.random };
@@ -132,6 +137,7 @@ impl SharedRows {
         }
 
         let rows = (self.builder.rows() - rows_before) as u64;
+        // `base` is where the partition's last file ended, which may be before `start`, so that the files leave no hole.
         self.spans.push(PartitionSpan { partition, base: range.base, end, rows });
         Some(ConvertedRange {
             start: range.start,
@@ -159,6 +165,7 @@ impl SharedRows {
                 if self.is_full() {
                     break;
                 }
+                // A batch outside the range has a damaged header, which is also left to the range's own conversion.
                 if header.last_offset() < progress.next_offset || header.base_offset >= range.to {
                     return progress;
                 }
@@ -197,6 +204,7 @@ impl SharedRows {
             file.record_provenance(&shaper.provenance());
         }
         file.add_footer_pair(RANGES, format_spans(&self.spans));
+        // No row is left out: only topics that keep their bad records in the table share files.
         file.write(rows, typed, &[])?;
         crash_points::reached(crash_points::ENCODE);
 

@@ -1,5 +1,8 @@
 //! Merges shared files and small files of many partitions into larger shared files, and extracts one partition from such a file.
 //!
+//! A *shared file* has rows of several partitions, and `SHARED` in place of a partition's number. Its footer lists their offsets
+//! as *spans* or *ranges*. A `Provenance` is what a footer says of how values were decoded into typed columns.
+//!
 //! Invariants:
 //! - Only files of one day, with the same typed columns and decoded in the same way, are merged.
 //! - Rows stay the same, in the order of (partition, offset).
@@ -48,7 +51,8 @@ struct MergeKey {
 }
 
 /// The files for the next merge into a shared file; `None` if none is due. `today` is the day that still grows. Files whose URI
-/// is in `excluded` are never merged, and single-partition files only with `may_share`.
+/// is in `excluded` are never merged, and single-partition files only with `may_share`, which says that the topic has
+/// `lake.bad.records=raw`.
 pub fn plan(
     files: &[NamedFile],
     today: Day,
@@ -63,7 +67,8 @@ pub fn plan(
         }
         candidates.sort_by_key(|named| (named.name.base, named.name.partition));
 
-        // For a past day all sizes merge together; otherwise a file is rewritten once per size class.
+        // For a past day all sizes merge together; otherwise a file is rewritten once per size class. Each class is `MERGE_AT`
+        // times as large as the one before, and so many of its files are merged.
         let inputs = if key.day < today {
             choose_inputs(&candidates, 2)
         } else {
@@ -140,6 +145,7 @@ pub async fn merge(
         return Err(CompactError::Gone(location.to_string()));
     };
     let MergeInput { batches, spans, provenance, uris } = read_inputs(store, inputs, stop).await?;
+    // The other inputs were skipped, so there is nothing to merge.
     if uris.len() < 2 {
         return Err(CompactError::Mixed(store.path_of(&first_file.path).unwrap_or_default()));
     }
@@ -300,6 +306,7 @@ fn decode_span_rows<T: ChunkReader + 'static>(
     let provenance = Provenance::from_footer(footer);
     let field_ids = crate::iceberg::schema::ids(builder.schema().fields()).into_iter().collect();
     let reads_whole_file = spans.iter().all(&is_wanted);
+    // The footer has each partition's row count and sum of row hashes, which a part of the file would not match.
     let expected_sums = if reads_whole_file { RowSums::of_footer(footer) } else { None };
 
     let batch_size = batch_rows(footer, BATCH_ROWS);
