@@ -59,7 +59,7 @@ pub fn marker(namespace: &str) -> String {
     format!("{namespace}/{NAME}")
 }
 
-/// Gives the namespace to the cluster that has just stored a takeover among the saves.
+/// Gives the namespace to a cluster that was restored from this lake, and so replaces the one that the marker names.
 pub async fn take_over(store: &Store, namespace: &str, cluster_id: &str) -> Result<(), ClaimError> {
     let object = marker(namespace);
     store.put_over(&object, Bytes::from(content(cluster_id))).await?;

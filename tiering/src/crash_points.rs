@@ -34,11 +34,13 @@ pub const RELEASE: &str = "local-release";
 pub const PROVEN: &str = "proven";
 /// Some of the files that arrange a day's rows, or put them back in order, are stored.
 pub const ARRANGED: &str = "arranged";
-/// A save is about to be stored, and is stored but does not count yet.
+/// A save, a copy of the cluster's metadata, is about to be stored in the lake.
 pub const SAVE: &str = "save";
+/// The save is stored, but Raft has not noted it.
 pub const SAVED: &str = "save-reply";
-/// `lipno restore` has stored its takeover, and has written the logs.
+/// `lipno restore` has stored the save by which the new cluster replaces the old one.
 pub const TAKEOVER: &str = "takeover";
+/// `lipno restore` has written the logs.
 pub const SEEDED: &str = "seeded";
 
 pub const STEPS: [&str; 17] = [

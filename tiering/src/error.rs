@@ -178,6 +178,7 @@ impl From<ClaimError> for LakeError {
             ClaimError::Store(e) => of_store(e),
             ClaimError::Put(..) => Retry,
             ClaimError::Foreign { .. } => Refused,
+            // Its message names the command that helps, so `advised` keeps callers from adding another.
             ClaimError::Missing { .. } => |why| Damaged(why.advised()),
             ClaimError::Unreadable(_) => Damaged,
         };
@@ -192,6 +193,7 @@ impl From<CompactError> for LakeError {
             CompactError::Put(..) => Retry,
             CompactError::Gone(_) => Conflict,
             CompactError::Parquet(..) | CompactError::Arrow(..) => Damaged,
+            // The files are sound, but cannot be merged.
             CompactError::Mixed(_) | CompactError::Large(_) => Refused,
             CompactError::Stopped => |_| Stopped,
         };

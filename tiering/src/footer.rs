@@ -135,6 +135,7 @@ impl Provenance {
         Provenance {
             format: Some(format.value.clone()),
             framing: Framing::default(),
+            // A format is held back while the cluster has brokers that do not know the current rules.
             is_inexact: format.is_held_back,
             later: BTreeSet::new(),
             asked,
@@ -206,7 +207,7 @@ impl Provenance {
             };
         }
 
-        // A container keeps its id when it is written again, so its id may have to leave a list.
+        // A struct, list or map keeps its id when it is written again, so its id may have to leave a list.
         for column in columns {
             if column.is_asked {
                 self.asked.insert(column.id);
@@ -278,6 +279,7 @@ impl Provenance {
     pub fn columns(&self, columns: impl Iterator<Item = Column>) -> Columns {
         let as_filled = |column: Column| {
             let is_inexact = self.is_inexact && !self.later.contains(&column.id);
+            // A column that another has replaced since (a retired one) was still in use when the file was written.
             Column { is_asked: self.asked.contains(&column.id), is_inexact, is_retired: false, ..column }
         };
         Columns::new(columns.map(as_filled).collect())
@@ -285,6 +287,7 @@ impl Provenance {
 
     /// A decoder that fills these columns as the file did; `None` if its values were never decoded.
     pub fn decoder(&self, columns: &Columns) -> Option<Result<RecordDecoder, CsvHeaderError>> {
+        // The column `value_rest` holds, as JSON, whatever fits no other column.
         let has_rest_column = columns.rest().is_some();
         let value = self.format.as_ref()?;
         let decoder = match value {

@@ -5,6 +5,10 @@
 //! <lake.url>/<namespace>/<table>/data/dt=2026-03-09/by=<spec id>/<16 hex>.parquet
 //! ```
 //!
+//! The first form is an *ordered* file, sorted by Kafka partition and offset. The second is an *arranged* one, rewritten by the
+//! user's partitions and sort order. Beside its table, a topic may have *dead letters* (bad records), a *state table* (the newest
+//! row of each key) and a *live table* (with uncommitted records too). A *save* is a copy of the cluster's metadata in the lake.
+//!
 //! Invariants:
 //! - Base and end (exclusive) have 20 digits, so that names sort by offset.
 //! - A file with rows of several partitions is in `kp=many`, see `write::shared`.
@@ -115,7 +119,7 @@ impl OrderedFileName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ArrangedFileName {
     pub day: Day,
-    /// The spec by which its lot was arranged, also for a rest file.
+    /// The partition spec by which its rows were arranged, also if the file collects partitions that got no files of their own.
     pub spec_id: i32,
     pub random: u64,
 }
@@ -279,7 +283,7 @@ pub fn saves(namespace: &str) -> String {
     format!("{SAVES}/{namespace}")
 }
 
-/// The name prefix of the test file that a broker stores in the namespace as its proof.
+/// The name prefix of the test file by which a broker proves that it reaches the same lake as the others.
 pub const PROOF: &str = "_lipno-proof-";
 
 /// The folder with the saves of all namespaces.

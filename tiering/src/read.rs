@@ -1,5 +1,9 @@
 //! Reads what a table's metadata refers to: manifest lists, manifests and their entries.
 //!
+//! When old snapshots expire, the history is *cut* at one of them. A *root* snapshot takes its place and adds all files that the
+//! table had then, so that a new incremental reader gets all rows. A snapshot's *offset properties* say at which Kafka offsets
+//! its partitions begin and end.
+//!
 //! Invariants:
 //! - The size of every object that is read is bounded.
 //! - A missing or damaged object gives an error that names its URI.
@@ -90,6 +94,7 @@ async fn offsets_before(
     snapshot: &Snapshot,
 ) -> Result<Option<BTreeMap<String, String>>, LakeError> {
     let Some(parent_id) = snapshot.parent_snapshot_id else {
+        // Before the first snapshot, no partition has an offset.
         return Ok(Some([(OFFSETS.to_string(), String::new())].into()));
     };
     let Some(parent) = snapshot_by_id(table, parent_id) else { return Ok(None) };
@@ -106,7 +111,8 @@ async fn locate_added_rows(
 ) -> Result<Option<LastAppend>, LakeError> {
     let files_by_name: BTreeMap<String, &DataFile> =
         files_at_cut.iter().map(|file| (stable_name(store, file), file)).collect();
-    // Shared files of the same millisecond differ only in the random part, so they cannot be told apart.
+    // Files with rows of several partitions are named by time. Those of the same millisecond differ only in the random part, so
+    // they cannot be told apart.
     if files_by_name.len() < files_at_cut.len() {
         return Ok(None);
     }
@@ -148,6 +154,7 @@ async fn state_at_cut(store: &Store, table: &TableMetadata, cut: ChainCut) -> Re
         .ok_or_else(|| Conflict("the table no longer has it".into()))?;
     let files = live_files(store, snapshot).await?;
 
+    // The last snapshot that added rows before the cut may stay in the history, as the root's child.
     let last = match cut.last_append_id.and_then(|id| snapshot_by_id(table, id)) {
         Some(last_append) => locate_added_rows(store, table, last_append, &files).await?,
         None => None,

@@ -5,6 +5,9 @@
 //! timestamp 1798761600000000000 ms is out of range; header names are not UTF-8, in hex: 6772f6df65; <reasons>
 //! ```
 //!
+//! A topic is *cold* if consumers get its old records from its table. A *table of latest rows* has the newest row of each key,
+//! and a *change* is a record that updates it.
+//!
 //! Invariants:
 //! - Consumers of a cold topic get these parts back, so whatever writes the column again keeps them.
 //! - The reasons after them come from decoding and quote the value. `join` keeps those from being read as parts of the record.

@@ -1,5 +1,8 @@
 //! The frozen columns of every topic table, with their field ids.
 //!
+//! The *frozen* columns are the `kafka_` ones, and *typed* columns hold the fields of the records' keys and values. A *state
+//! table* has only the newest row of each key.
+//!
 //! Invariants:
 //! - Columns may be added, but never changed.
 //! - Ids below 100 are ours; 1, 2, 4 and 6 are required. A table's own typed columns have ids from 100 on.

@@ -9,7 +9,7 @@ use lipno_broker::topics::TopicEntry;
 use std::sync::Arc;
 use tiering::LakeError;
 
-/// Rebuilds a topic's table, or resumes its rebuild. `is_stopped` is checked between ranges.
+/// Writes a topic's table again in its current format, or resumes that. `is_stopped` is checked between ranges of offsets.
 pub async fn rebuild(
     broker: &Arc<Broker>,
     service: &LakeService,
@@ -18,12 +18,13 @@ pub async fn rebuild(
     progress: impl FnMut(JobProgress),
 ) -> Result<RebuildReport, LakeError> {
     let stop = service.rebuilds.stop_flag();
+    // A rebuild may add columns, and then waits until the table's older files have them.
     let fill_older_files = service.fill_older_files(broker);
 
     rebuild::rebuild(broker, &service.shared, topic, &fill_older_files, &stop, is_stopped, progress).await
 }
 
-/// Surveys a table, and acts if the request says so and nothing stands against it.
+/// Finds out which files a table has lost, and repairs it if the request says so and nothing stands against it.
 pub async fn repair(
     broker: &Arc<Broker>,
     service: &LakeService,
@@ -31,7 +32,7 @@ pub async fn repair(
     is_stopped: &dyn Fn() -> bool,
 ) -> Result<RepairReport, LakeError> {
     let stop = service.rebuilds.stop_flag();
-    // Damage that is still noted would keep a cold topic's records on the disks.
+    // A topic with tiered storage (a cold one) keeps its records on the disks for as long as damage of its table is noted.
     let forget_damage = || service.cold.forget(request.topic);
 
     repair::run(broker, &service.shared, request, &stop, is_stopped, forget_damage).await

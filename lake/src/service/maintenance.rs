@@ -1,5 +1,9 @@
 //! The maintenance task: for each changed table that this broker owns, removes orphan files, merges small files and expires rows.
 //!
+//! Each table has one *owner* among the brokers. A *term* numbers a broker's right to write the lake; Raft refuses work that
+//! began in an earlier one. To *fill* older files is to write them again with a column that they lack. `lost.suspect` has a table
+//! checked for missing files in the background.
+//!
 //! Invariants:
 //! - The work runs on the lake's pool, one table at a time.
 //! - A table with an unchanged version and no leftover work is skipped until `lake.orphan.age.ms` has passed, unless it has a
@@ -71,6 +75,7 @@ pub async fn run(broker: Arc<Broker>, service: Arc<LakeService>) {
 
     loop {
         let pause = if maintenance.has_merges_left { Duration::ZERO } else { interval };
+        // Between two passes, files are rewritten by the users' partitions and sort orders. That fails only if the broker stops.
         if arranger.run_for(&broker, &service.shared, pause).await.is_err() {
             return;
         }
@@ -132,6 +137,7 @@ impl Maintenance<'_> {
     fn start_removals(&mut self, image: &Image) {
         let lake = &self.service.shared;
         for (&topic, table) in image.lake.iter() {
+            // The marks forbid the removal while a job on this broker may still store objects of the table.
             let is_due = table.dropped
                 && TableMarks::of(self.broker, lake, image, topic).allow(TableWork::RemoveDropped)
                 && !self.removals.contains_key(&topic)
@@ -193,6 +199,7 @@ impl Maintenance<'_> {
 
 /// Drops the cached state of tables that no longer exist.
 fn forget_gone(service: &LakeService, image: &Image) {
+    // The topics' other tables: `<table>_dlq`, `<table>_log` and `<table>_latest`.
     let beside = image.lake.values().flat_map(|table| table.beside()).map(|(_, location, _)| location);
     let locations: BTreeSet<String> =
         image.lake.values().map(|table| &table.location).chain(beside).cloned().collect();
@@ -293,6 +300,7 @@ async fn fill_older_files(broker: Arc<Broker>, service: Arc<LakeService>, topic:
         || broker.metadata.image().lake.get(&topic).is_some_and(|table| fill::is_due(&broker, topic, table));
     let term = role::term(&broker);
 
+    // A table of format version 1 may first need further columns to show all of its values.
     let repaired = widen::repair(&broker, &service.shared, topic).await;
     let done = match repaired {
         Ok(()) if is_due() => {
@@ -356,9 +364,12 @@ async fn sweep_and_merge(
     let lake = &service.shared;
     let store = lake.store()?;
     let term = role::term(broker);
+    // Fails while it is in doubt whether the store has this cluster's lake.
     evidence::check_before_write(broker, lake).await?;
+    // The version hint is overwritten below, and may be the only sign that a newer copy of the cluster wrote the table.
     door::note_fork(broker, lake, topic).await?;
 
+    // The sweep keeps the versions that outer catalogs, such as Glue, still name.
     let published = |location: &str, ages: &SweepAges| {
         publish::files_to_keep(broker, &service.outers, topic, location, ages)
     };
@@ -377,12 +388,14 @@ async fn sweep_and_merge(
     let files = merge_and_expire(broker, lake, topic, unmergeable, stop).await?;
     let is_done = swept.is_some() && is_hint_current && !files.is_unfinished;
 
+    // Live files show queries the records that are not committed yet. The sweep does not know them.
     let next_delete_ms =
         live::expire::delete_old_objects(broker, lake, location).await.unwrap_or_else(|why| {
             let why = format!("deleting old live files of the table at {location}: {why}");
             report_failure(broker, lake, topic, term, &why);
             Some(0)
         });
+    // The replaced files of a state table, which has the newest row of each key, are due after a time of their own.
     let has_latest = broker.metadata.image().lake.get(&topic).is_some_and(|table| table.latest.is_some());
     let next_delete_ms = next_delete_ms.into_iter().chain(has_latest.then_some(LATEST_KEPT_MS)).min();
     Ok(MaintenanceOutcome { swept: swept.unwrap_or_default(), files, is_done, next_delete_ms })

@@ -1,4 +1,4 @@
-//! The top floor: all that knows several jobs, or answers for the whole lake.
+//! The crate's top layer: all that knows several jobs, or answers for the whole lake.
 //!
 //! - `state` owns the jobs' state, `start` spawns their loops, and `maintenance` is the loop of those that take turns.
 //! - `sharing` makes this broker a writer of a shared lake, and `questions` answers the other brokers.

@@ -1,6 +1,6 @@
 //! Hands each question of another broker to the part of the lake that answers it.
 //!
-//! Invariant: the lower floors send their own enums, whose variants have the same JSON as those of `LakeQuestion`.
+//! Invariant: `table` and `jobs` send their own enums, whose variants have the same JSON as those of `LakeQuestion`.
 
 use crate::jobs::publish::agreement;
 use crate::jobs::{cold, live, saves, widen};
@@ -26,23 +26,26 @@ pub enum LakeQuestion {
     Publishing,
     /// Answered with `bool`: whether the asked broker finds this object in its lake.
     Sees { path: String },
-    /// Answered with `PeerHeldFiles`.
+    /// Answered with `PeerHeldFiles`: the files that the asked broker is about to commit, which a sweep must not remove.
     Held { topic: TopicId },
     /// Answered with a `lags::TableLag` for each entry.
     Lags(Vec<lags::LagRequest>),
     /// Answered with the type that the `logs::LogQuestion` names.
     Log(TopicId, logs::LogQuestion),
-    /// Answered with `widen::FillAnswer`, from the table's owner.
+    /// Answered with `widen::FillAnswer`. Asks the broker that maintains the table to add missing columns to its older files.
     Fill { topic: TopicId },
     /// Answered with `()`. Begins, renews or ends a pause of the table's commits of rows.
     Pause { topic: TopicId, id: u64, is_over: bool },
     /// Answered with `i64`: the number of records that are still not in the table.
     LastRows { topic: TopicId, patience_ms: u64 },
     /// Answered with the type that the `live::writer::LiveQuestion` names.
+    /// It is about the files that show queries the records which are not committed yet.
     Live(TopicId, live::writer::LiveQuestion),
     /// Answered with the type that the `cold::reads::ReadQuestion` names.
+    /// It is about a topic whose consumers get old records from its table.
     Cold(cold::reads::ReadQuestion),
     /// Answered with the type that the `saves::gather::GatherQuestion` names.
+    /// It gathers what goes into a save, a copy of the cluster's metadata in the lake.
     Saves(saves::gather::GatherQuestion),
     /// Answered with `()`.
     Stop(saves::last::StopQuestion),
@@ -53,7 +56,7 @@ pub enum LakeQuestion {
 /// Asks the other writers to commit their remaining records of a topic. Returns the reasons why rows may be missing.
 pub async fn last_rows(broker: &Broker, topic: TopicId, patience: Duration) -> Vec<String> {
     let question = LakeQuestion::LastRows { topic, patience_ms: patience.as_millis() as u64 };
-    // Wait only a quarter longer, because the whole deletion has only twice `patience`.
+    // Wait only a quarter longer, because the deletion of the topic, for which this is asked, has only twice `patience`.
     let left = writers::<i64>(broker, &broker.metadata.image(), &question, patience + patience / 4).await;
 
     let trouble = |left: Result<i64, AskError>| match left {

@@ -1,6 +1,8 @@
 //! Makes this broker a writer of a shared lake.
 //!
-//! The sole writer shares the lake, and each broker proves at each start that it reaches the same one.
+//! At first one broker, the *sole writer*, writes all tables. It shares the lake, and each broker proves at each start that it
+//! reaches the same one. A *member* is a broker that has proved that once. Each join gives it a *term*, its right to commit in
+//! this run. The cluster's *claim* is an object in the lake with its id, and the *image* is its metadata.
 //!
 //! Invariants:
 //! - A broker stores no file of a table before its proof.
@@ -112,6 +114,7 @@ impl LakeJoiner<'_> {
     /// Does what this image calls for: join a shared lake, share its own, or compare configs with the sole writer.
     async fn step(&mut self, image: &Image) -> Result<(), JoinError> {
         let me = self.broker.me;
+        // Wait until all brokers know the commands for sharing, and the image has this run of the broker as live.
         if image.level < MOVES_LEVEL || !image.gives_roles(me, self.broker.incarnation) {
             return Ok(());
         }
@@ -145,6 +148,8 @@ impl LakeJoiner<'_> {
 
         // `Passing`, because the sole writer reports its store's failures elsewhere.
         let uri = lake.store_of(image, &namespace).await.map_err(|e| JoinError::Passing(e.into()))?.uri("");
+        // Jobs hold `alone` for reading while they remove uncommitted files without asking other brokers. Wait for them, and keep
+        // new ones out until the lake is shared, or they could remove what another broker is about to commit.
         let _nobody_removes = lake.alone.write().await;
         self.propose(&uri, LakeSharing::Begin { namespace, now_ms: self.broker.clock.now().wall_ms }).await?;
         self.is_proved = true;
@@ -184,6 +189,7 @@ impl LakeJoiner<'_> {
         let short = |why: &str| why.chars().take(WHY_CHARS_MAX).collect::<String>();
         let is_news = |why: &str| shared.troubles.get(&me) != Some(&short(why));
         if let Some(why) = SharingConfig::of(self.broker, self.lake).mismatch(&shared.uri) {
+            // `Leave` records the reason and ends the membership. If no member is left, it makes this broker the sole writer.
             if is_news(&why) || shared.members.contains_key(&me) || members(image).next().is_none() {
                 self.propose(&shared.uri, LakeSharing::Leave { why: short(&why) }).await?;
             }
@@ -281,6 +287,7 @@ pub async fn sees(broker: &Broker, lake: &Lake, path: &str) -> Result<bool, Lake
     if !path.starts_with(&format!("{}/{PROOF}", shared.namespace)) {
         return Err(Refused(format!("{path} is not the name of a proof").into()));
     }
+    // The test file has one byte.
     Ok(lake.store()?.get(path, 1).await?.is_some())
 }
 

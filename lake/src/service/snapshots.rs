@@ -162,6 +162,7 @@ pub async fn offset_of_time(
             "the broker that writes the lake has no replica of partition {partition}"
         ))
     };
+    // Unless several brokers share the lake, its one writer reads only its own replicas.
     if broker.metadata.image().shared_lake.is_none() {
         topic.local(partition).ok_or_else(absent)?;
     }
@@ -200,6 +201,7 @@ pub async fn seek(
         leader_epoch: -1,
         metadata: String::new(),
     };
+    // As an admin client commits: from outside the group, with the default retention, in OffsetCommit version 9 or later.
     let request = CommitRequest {
         generation: -1,
         retention_ms: -1,

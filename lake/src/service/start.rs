@@ -1,4 +1,7 @@
 //! Checks the lake before the broker serves, and starts the loops of all jobs.
+//!
+//! A *drill* is a trial restore, which only reads another cluster's lake. A *save* is a copy of the cluster's metadata in the
+//! lake.
 
 use crate::jobs::write::ready::clean;
 use crate::jobs::{cold, latest, publish, saves, write};
@@ -73,7 +76,7 @@ async fn check_store_and_clean(broker: &Broker, service: &LakeService) -> Result
         }
     }
 
-    // The writers of a shared lake look once they have joined it.
+    // `may_remove_files` holds only on a broker that writes the lake alone. Those that share one check it once they have joined.
     let image = broker.metadata.image();
     if !metadata::lake::owners::may_remove_files(&image, broker.me)
         || image.lake.is_empty()
@@ -100,6 +103,7 @@ async fn check_store_and_clean(broker: &Broker, service: &LakeService) -> Result
 /// Starts the lake's loops on the current runtime. `LakeService::stop` ends their work, and then the caller aborts them.
 pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<tokio::task::JoinHandle<()>> {
     let lake = &service.shared;
+    // Lets consumers get old records from tables, which is all that a drill needs.
     cold::reads::listen(broker, &service.cold);
     if lake.is_drill {
         return Vec::new();
@@ -134,11 +138,13 @@ pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<tokio::tas
 async fn probe_bucket(broker: &Broker, service: &LakeService) -> Result<(), LakeError> {
     let lake = &service.shared;
     let store = lake.store()?;
+    // The vendor makes temporary keys with which an engine reads a single table.
     if let (Some(config), Some(calls)) = (&broker.config.lake.vending, store.calls()) {
         let vendor = keys::KeyVendor::new(config, calls)?;
         service.vendor.get_or_init(|| Arc::new(vendor));
     }
     if let (Some(config), Some(calls)) = (&broker.config.lake.glue, store.calls()) {
+        // Called only so that a wrong endpoint fails the start.
         publish::glue::endpoint(&calls, config)?;
     }
 

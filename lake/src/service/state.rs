@@ -23,14 +23,20 @@ pub struct LakeService {
     pub shared: Arc<Lake>,
 
     pub(super) write_stop: Arc<WriteStop>,
+    /// Adds new columns to older files.
     pub(super) widener: Arc<Widener>,
     pub(super) sweeps: SweepCaches,
+    /// How far the tables are rewritten by their users' partitions and sort orders.
     pub(super) arranged: ArrangeStatuses,
+    /// Keeps the tables with the newest row of each key.
     pub latest: Arc<LatestKeeper>,
+    /// The tables that also show the records which are not committed yet.
     pub live: LiveTables,
+    /// The tables from which consumers get old records.
     pub cold: Arc<ColdTables>,
+    /// The state of the job that copies the cluster's metadata into the lake.
     pub saves: Arc<SaveState>,
-    /// The outer catalogs in which tables are published.
+    /// AWS Glue and the Iceberg REST catalogs in which tables are published.
     pub outers: Arc<[OuterCatalog]>,
     /// With `lake.catalog.client.config=vended`.
     pub vendor: OnceLock<Arc<KeyVendor>>,
@@ -66,7 +72,7 @@ impl LakeService {
         })
     }
 
-    /// Lets `write` and `rebuild` wait for `widen`.
+    /// A callback with which the jobs `write` and `rebuild` wait until a small table's older files have a new column.
     pub(super) fn fill_older_files(&self, broker: &Arc<Broker>) -> FillOlderFiles {
         let broker = broker.clone();
         let widener = self.widener.clone();

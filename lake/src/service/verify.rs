@@ -1,5 +1,10 @@
 //! Proofs that a topic's table equals its log: `lipno lake verify`, and samples in the background.
 //!
+//! An *ordered* file is sorted by Kafka partition and offset, and is *shared* if it has rows of several partitions. An *arranged*
+//! file follows the user's partitions and sort order, which the table's *ledger* lists. *Dead letters* are the rows of bad
+//! records, in a table of their own. From `whole_from` on, neither retention nor compaction has deleted a record of a log.
+//! `lost.suspect` has a table checked for missing files in the background.
+//!
 //! Invariants:
 //! - A proof compares one version of the table with the log below that version's offsets.
 //! - It runs on a low-priority thread and holds nothing back.
@@ -162,6 +167,8 @@ pub async fn prove(
 
     let mut reports = Vec::new();
     let mut rows = 0;
+    // With tiered storage, `add_proven` also reads the files whose records have left the log. This set has those that it has
+    // read.
     let mut read_back = BTreeSet::new();
     for (index, log) in logs.iter().enumerate() {
         let progress_at =
@@ -206,6 +213,8 @@ pub async fn prove(
     };
     let lag_offsets = logs.iter().zip(&reports).map(lag).sum();
 
+    // After a recovery or a restore, no file of a table is removed until a proof has passed. Before that ends, `note_fork`
+    // protects the files of a table that another copy of the cluster has written too.
     if seen.table.is_unverified && reports.iter().all(VerifyReport::is_ok) {
         door::note_fork(broker, &service.shared, topic.id).await?;
         let trusted = broker.metadata.propose(Command::TrustLakeTable { topic: topic.id }).await;
@@ -217,6 +226,7 @@ pub async fn prove(
         })?;
     }
 
+    // Also check the table with the newest row of each key, if the topic has one.
     let latest = latest::prove(broker, &service.shared, topic.id, &service.audits.stop_flag()).await?;
     Ok(TableVerdict {
         lag_offsets,
@@ -374,6 +384,7 @@ async fn prove_partition(
 ) -> Result<VerifyReport, LakeError> {
     let partition = log.partition();
     let columns = columns::of_table(&seen.table);
+    // Gaps are offsets that left the log before they reached the table, or that a repair gave up. No rows are expected there.
     let gaps = gaps(&seen.table, partition, log.reach().log_start);
 
     // Rows that `lake.retention.ms` removed are not looked for.
@@ -396,7 +407,9 @@ async fn prove_partition(
         is_part,
         columns: &columns,
         format: &seen.format,
+        // From this offset on, the log has the very append times that the rows got.
         timed_from: log.timed_from(&seen.image),
+        // A row may have the time at which several brokers began to write the lake, in place of an earlier append time.
         shared_ms: seen.image.shared_lake.as_ref().map(|lake| lake.since_ms),
     };
     let source = CommittedLog { log, end: committed };

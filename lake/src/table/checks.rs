@@ -1,5 +1,9 @@
 //! Reads a cold table's new files back before they are committed.
 //!
+//! A table is *cold* if consumers get old records from it, so its files may become their only copy. A *proof* compares files with
+//! the log, row by row. Consumers read the *ordered* files, which are sorted by Kafka partition and offset, and not the
+//! *arranged* ones, which follow the user's partitions and sort order.
+//!
 //! Invariant: the proof comes before the commit, so no proof races a merge or an election.
 
 use crate::table::files::{data_files, index_of};
@@ -26,6 +30,7 @@ impl<'a> UncommittedFiles<'a> {
     pub fn new(store: &'a Store, files: &[DataFile]) -> UncommittedFiles<'a> {
         UncommittedFiles {
             store,
+            // No id of `value_rest`, the column that marks files without values, and no earlier index to build on.
             index: ColdIndex::of(store, files, None, None),
             files: ColdFileCache::default(),
         }
@@ -45,6 +50,7 @@ impl<'a> UncommittedFiles<'a> {
         stop: &StopFlag,
     ) -> Result<Vec<EpochStart>, LakeError> {
         let pieces = self.pieces(partition).await?;
+        // `has_lost` would excuse rows whose records the log has lost in an unclean election.
         let log = ComparedLog { offsets, read, has_lost: false };
         cold::prove(self.store, &self.files, &pieces, log, stop)
             .await
@@ -101,12 +107,15 @@ pub(crate) async fn rows_end(
 
     let mut ends = Vec::new();
     for (partition, state) in (0..).zip(&cold.partitions) {
+        // `table.rows_end` has where each partition's last file ends now.
         let Some(before) = table.rows_end.get(&partition) else { continue };
+        // Below this offset holes are allowed: the offsets are not proven, never had rows, or their rows have expired.
         let from = state.proven_from.max(state.blank_to).max(state.expired_to);
         let pieces = index.pieces(store, &open_files, partition, &|_| true).await?;
 
         let mut end = None;
         for piece in pieces.iter().filter(|piece| piece.span.end > from) {
+            // Offsets that a repair has given up count as no hole.
             let next_offset = table.repair.past_gaps(partition, end.unwrap_or(from));
             let leaves_hole = piece.span.base > next_offset;
             let overlaps = end.is_some_and(|end| piece.span.base < end);

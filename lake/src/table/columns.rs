@@ -1,5 +1,13 @@
 //! Reads and adds a table's typed columns in the Raft record.
 //!
+//! A *typed column* holds the field at one *path* in the records' keys or values. It is *declared* if a schema gave it its type,
+//! *late* if any older file may lack its values, and *living* until it is *retired*, when another column takes its name. Its
+//! *sorts* are the kinds of values that it has had. *Passed* paths occurred in values but got no column. To *fill* a file is to
+//! write it again with the columns that it lacks.
+//!
+//! The metadata *level* is the version of the cluster's rules, and rises only when all brokers know the new ones. While some do
+//! not know `TYPES_LEVEL`, a format is *held back* to what they can read.
+//!
 //! Invariant: columns are added by compare-and-set on their count, so that two conversions of one table never add the same column
 //! twice.
 //!
@@ -57,7 +65,7 @@ pub fn of_table(table: &LakeTable) -> Columns {
         all.push(Column {
             id: column.id,
             parent: details.parent,
-            // Earlier brokers could record such a name, with which no file can be written.
+            // The record may have the name `kafka_key`, which the column with the key's bytes has already.
             name: if details.parent.is_none() {
                 tiering::columns::apart_from_key(&column.name)
             } else {
@@ -69,6 +77,7 @@ pub fn of_table(table: &LakeTable) -> Columns {
                 Some(LakeRole::Plain) => ColumnRole::Plain,
                 Some(LakeRole::Text) => ColumnRole::Text,
                 Some(LakeRole::List) => ColumnRole::List,
+                // Tables of format version 1 record no roles.
                 None if is_first_of_path => ColumnRole::Plain,
                 Some(LakeRole::Extra) | None => ColumnRole::Extra,
             },
@@ -133,7 +142,7 @@ pub fn format_of(broker: &Broker, topic: TopicId) -> Arc<Format> {
         broker.topics.by_id(topic).map(|topic| topic.config.load().lake_format.clone()).unwrap_or_default();
     let image = broker.metadata.image();
 
-    // The columns are left out, and so are filled in later.
+    // Without their schemas, rows get no typed columns for now. Their files are filled later.
     if has_given_up_schemas(broker, topic) || (format.names_schemas() && !image.supports(SCHEMAS_LEVEL)) {
         return Arc::new(Format { is_held_back: !image.supports(TYPES_LEVEL), ..Format::raw() });
     }
@@ -201,8 +210,8 @@ fn is_exact_in(file: &DataFile, id: i32) -> bool {
     })
 }
 
-/// Proposes columns, paths that got none, and columns that are left out, if the table still has as many columns as the
-/// proposer saw.
+/// Proposes new columns, passed paths, and the columns that new files leave out, if the table still has the `have` columns that
+/// the proposer saw.
 pub(super) async fn add(
     broker: &Broker,
     topic: TopicId,
@@ -220,6 +229,7 @@ pub(super) async fn add(
     let first_new_id = table.columns.last().map_or(COLUMN_ID_FIRST, |column| column.id + 1);
     let all = of_table(table).with(&change.new, first_new_id);
     let new = || all.list().iter().filter(|column| column.id >= first_new_id);
+    // Brokers that do not know `TYPES_LEVEL` (format version 8) would misread these.
     if new().any(Column::needs_version_8) || !change.sorts.is_empty() {
         upgrade(broker).await?;
     }
@@ -234,6 +244,7 @@ pub(super) async fn add(
         columns: new().map(new_column).collect(),
         passed: passed.words().to_vec(),
         left_out: change.left_out,
+        // Has new columns refused if the table has passed a path that this proposer does not know of.
         knows_passed: true,
         sorts: change.sorts.iter().map(|sorts| (sorts.id, sorts.from.0, sorts.to.0)).collect(),
     };
@@ -262,6 +273,7 @@ async fn declare(
     had: &Columns,
     unfit: &ObservedValues,
 ) -> Result<bool, LakeError> {
+    // `used` has the schemas by which the older rows were decoded.
     if unfit.used.is_empty() {
         return Ok(false);
     }
@@ -336,6 +348,7 @@ pub async fn widen(
     if declare(broker, topic, had, unfit).await? {
         return Ok(true);
     }
+    // `seen` has the values that fitted no column, and `taken` those of a sort that is new to their column.
     if unfit.seen.is_empty() && unfit.taken.is_empty() {
         return Ok(false);
     }
@@ -347,7 +360,7 @@ pub async fn widen(
         let all = format.marked(&of_table(table));
         let exact = exact_integer_columns(broker, store, topic, &all, unfit).await?;
 
-        // Without inference only the readings of named columns change.
+        // If the format infers no columns, only the values that went into existing columns count.
         let named = ObservedValues { taken: unfit.taken.clone(), ..ObservedValues::default() };
         let unfit = if format.infers() { unfit } else { &named };
         let widening = widened(&all, unfit, format.options(&all), |id| exact.contains(&id));

@@ -1,4 +1,6 @@
 //! What a topic's configs ask of its table, as far as several jobs must know.
+//!
+//! A *layout* is the partition spec and sort order that the user has chosen for a table.
 
 use lipno_broker::broker::Broker;
 use metadata::ARRANGE_LEVEL;
@@ -44,6 +46,8 @@ pub(crate) fn layout(
 
 /// The layout that a commit makes the default; `None` if that stays.
 pub(crate) fn layout_to_commit(broker: &Broker, topic: TopicId, columns: &Columns) -> Option<TableLayout> {
+    // While the wanted layout waits for its columns, one without partitions may have to stand in, because the old spec keeps
+    // those columns from changing their types.
     let interim = || broker.topics.by_id(topic)?.config.load().lake_layout.interim(columns);
     layout(broker, topic, columns)?.ok().or_else(interim)
 }

@@ -1,4 +1,7 @@
 //! The data files of a table's version: by their kind, by their names, and by their offsets.
+//!
+//! *Ordered* files are sorted by Kafka partition and offset. *Arranged* ones follow the user's partitions and sort order, and the
+//! table `<table>_log` may have ordered copies of their rows. The *record* is the table's entry in Raft.
 
 use crate::table::{columns, record};
 use metadata::LakeTable;
@@ -44,13 +47,14 @@ pub async fn data_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile
     Ok([files.ordered, files.log].concat())
 }
 
-/// The index that finds offsets in these files of a table.
+/// The index that finds offsets in these files of a table. It keeps what the index `before` has read of their footers.
 pub fn index_of(
     store: &Store,
     table: &LakeTable,
     files: &[DataFile],
     before: Option<&ColdIndex>,
 ) -> ColdIndex {
+    // Only files that lack the records' raw values have the column `value_rest`, so the index knows them by it.
     let rest_column = columns::of_table(table).rest().map(|rest| rest.id);
     ColdIndex::of(store, files, rest_column, before)
 }

@@ -1,6 +1,9 @@
 //! Tells which columns a data file lacks, and stores it again with them ("fills" it).
 //!
 //! Every commit fills its own new files. The table's older files are left to the job `widen`.
+//!
+//! A column is *open* while some files may lack it, and *living* until it is *retired*, when another column takes its name. A
+//! topic's *format* is what its configs say on how records become columns. A table's *owner* is the broker that maintains it.
 
 use crate::table::columns::{self, format_of};
 use crate::table::lake::Lake;
@@ -72,6 +75,7 @@ pub fn is_due(broker: &Broker, topic: TopicId, table: &LakeTable) -> bool {
 
 /// Whether a file has a name that a broker gives. No other file is filled.
 pub(crate) fn is_ours(file: &DataFile) -> bool {
+    // Only such a name has a successor. The 0 stands for the random part of the new name, which is not used.
     layout::successor(&file.path, 0).is_some()
 }
 
@@ -98,6 +102,7 @@ pub(crate) struct ColumnFiller<'a> {
     pub broker: &'a Broker,
     pub registry: Option<Arc<dyn TopicSchemaSource>>,
     pub store: &'a Arc<Store>,
+    /// Receives each file's name before it is stored, which keeps the sweep for orphan files from it.
     pub attempts: &'a AttemptedPaths,
     pub stop: &'a StopFlag,
 }
@@ -150,14 +155,17 @@ pub async fn complete(
     attempts: &AttemptedPaths,
 ) -> Result<Vec<DataFile>, LakeError> {
     if broker.topics.by_id(topic).is_none() {
+        // The topic was deleted, so its format is no longer known.
         return Ok(files);
     }
 
     let format = format_of(broker, topic);
+    // `marked` flags the columns whose type the user has named, so that values are cast to it.
     let columns = format.marked(&columns::of_table(table));
     let is_lacking = |file: &&DataFile| !to_fill(&format, &columns, file).is_empty();
     let due: Vec<DataFile> = files.iter().filter(is_lacking).filter(|file| is_ours(file)).cloned().collect();
     if !due.is_empty() {
+        // Makes sure that no broker which is too old to read the filled files can join the cluster.
         columns::upgrade_for(broker, &format).await?;
     }
 
@@ -177,6 +185,7 @@ pub async fn complete(
         successors.insert(&file.path, successor);
     }
 
+    // Values that did not fit may call for further columns. The files lack those too, so the commit starts over.
     if columns::widen(broker, store, topic, &columns, &unfit).await? {
         return Err(Conflict(COLUMN_WIDENED.into()));
     }

@@ -1,5 +1,9 @@
 //! An owner's work on one table, and the commit with which it replaces files.
 //!
+//! A table's *owner* is the broker that maintains it. A *writer term* numbers a broker's right to write the lake; Raft refuses
+//! work that began in an earlier one. A table is *cold* if consumers get old records from it. Its *dead letters* are a second
+//! table, with the rows of bad records.
+//!
 //! Invariant: that commit is the same compare-and-set as every other, so a concurrent append forces a retry.
 
 use crate::table::commit::answer::CommitOutcome;
@@ -79,6 +83,7 @@ pub(crate) struct TableJob<'a> {
     pub(crate) topic: TopicId,
     /// The writer term in which the work began.
     pub(crate) term: u64,
+    /// Receives each object's name before it is stored, which keeps the sweep for orphan files from it.
     pub(crate) attempts: AttemptedPaths,
     pub(crate) stop: &'a StopFlag,
 }
@@ -99,6 +104,7 @@ impl TableJob<'_> {
             return self.commit_checked(change, None).await;
         };
 
+        // A cold table may have the only copy of its records, so the new files must have all rows of the old, unless rows expire.
         if change.starts.is_empty() && !change.remove.is_empty() {
             checks::replacement(&self.store, table, &change.remove, &change.add, self.stop).await?;
         }
@@ -114,6 +120,7 @@ impl TableJob<'_> {
             store: self.store.clone(),
             attempts: self.attempts.clone(),
             topic: self.topic,
+            // The name is needed only for a table's first version.
             name: "".into(),
             known: None,
             ends: BTreeMap::new(),
@@ -122,6 +129,7 @@ impl TableJob<'_> {
             removed: change.remove.clone(),
             dead_removed: change.dead_remove.clone(),
             starts: change.starts.clone(),
+            // A new column stays out of the schema while some files lack it.
             shows_open: false,
             is_overwrite: false,
             checked,
@@ -135,7 +143,7 @@ impl TableJob<'_> {
         checked: Option<Checked>,
     ) -> Result<bool, LakeError> {
         let turn = self.lake.commit_lock(self.topic);
-        // Whoever makes appends wait must not lose to this commit either.
+        // A job that has lost to appends holds this lock for writing. Wait for it as appends do, or it could lose to this commit.
         drop(turn.read().await);
 
         let mut append_guards = None;
@@ -153,6 +161,7 @@ impl TableJob<'_> {
             let beside = stored.beside();
             let StoredTableVersion { base, metadata, bytes, dead_letters, next, .. } = stored;
 
+            // From here on the table may name the job's files, so they must stay even if the job fails.
             self.lake.held.mark_proposed(&self.attempts);
             let answer = propose(
                 self.broker,
@@ -195,6 +204,7 @@ impl TableJob<'_> {
             if let Some(record) = record
                 && !change.starts.is_empty()
             {
+                // This note keeps a repair from bringing the expired rows back.
                 expired::write(&self.store, &record.location, &next.table.starts()).await?;
             }
             return Ok(true);
@@ -205,7 +215,7 @@ impl TableJob<'_> {
     }
 }
 
-/// The progress of a proof or a rebuild.
+/// The progress of `lipno lake verify` or of a rebuild.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct JobProgress {
     pub partition: usize,

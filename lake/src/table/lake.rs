@@ -1,5 +1,8 @@
 //! The lake as all jobs share it: its store, its threads, and what this broker knows of each table.
 //!
+//! The *lake* is the folder or bucket with the tables. A cluster *claims* a namespace in it by storing a marker with its id. One
+//! broker is the lake's *sole writer* until it makes the lake *shared*. A *drill* is a trial restore, which only reads the lake.
+//!
 //! Invariant: nothing is written into a namespace before it is known to be this cluster's.
 
 use crate::table::names::name_of;
@@ -191,7 +194,8 @@ impl Lake {
 
         let is_here = |table: &&Arc<LakeTable>| layout::namespace(&table.location) == namespace;
         let has_rows = image.lake.values().filter(is_here).any(|table| !table.offsets.is_empty());
-        // A takeover knows only the namespaces that have tables or saves.
+        // `former` are the clusters that this one was restored from. A restore takes over only the namespaces that have tables or
+        // saved metadata, so others may still have an old marker. A cluster that was itself replaced takes nothing over.
         let former = &image.saves.former_clusters;
         let may_inherit = !former.is_empty() && !has_rows && !image.is_replaced();
         if may_inherit
@@ -223,14 +227,14 @@ impl Lake {
         self.report(broker, topic, &format!("table of {}: {why}", name_of(&image, topic)));
     }
 
-    /// Like `failed`, for a `LakeError::Suspended`.
+    /// Like `failed`, for a bad record that makes its partition wait (`lake.bad.records=suspend`).
     pub(crate) fn suspended(&self, broker: &Broker, topic: TopicId, why: &str) {
         let image = broker.metadata.image();
         self.failures.keep_suspended(&image, topic, why);
         self.report(broker, topic, &format!("table of {}: {why}", name_of(&image, topic)));
     }
 
-    /// The store failure or full disk that affects all tables, if any.
+    /// What affects all tables, if anything: a doubt that the lake is this cluster's, a failure of the store, or a full disk.
     pub fn trouble(&self) -> Option<String> {
         let full = || self.must_pause().then(|| DISK_FULL.to_string());
         self.findings.doubt().or_else(|| self.failures.of_store()).or_else(full)
@@ -261,5 +265,6 @@ pub(crate) async fn on_the_pool<T: Send + 'static>(
 ) -> Result<T, LakeError> {
     let slot = lake.pool.maintenance_slot().await.ok_or(Stopped)?;
     let main_runtime = lake.runtime.clone();
+    // `freed::after` gives the memory that the job has freed back to the system.
     lake.pool.result_of(slot, async move || lipno_broker::freed::after(job(), &main_runtime).await).await
 }

@@ -1,5 +1,8 @@
 //! A partition's log as `verify` and `rebuild` read it: from the local replica if that is in sync, else from the leader.
 //!
+//! A lake that is not *shared* is written by one broker, which reads only its own replicas. An *append time* is the time at which
+//! a replica has appended a batch.
+//!
 //! Invariants:
 //! - Only a member of the ISR is read, because it has all that the table has, unless an unclean election has lost some.
 //! - A damaged batch is never trusted.
@@ -53,6 +56,7 @@ pub struct LogReach {
 
 impl LogReach {
     fn of(replica: &Replica) -> LogReach {
+        // A table without a committed offset (`None`) lacks the whole log.
         let (log_start, end) = lacking(replica, None);
         LogReach { log_start, whole_from: replica.whole_from(), end }
     }
@@ -201,9 +205,11 @@ impl SourceLog {
     pub fn timed_from(&self, image: &Image) -> i64 {
         let LogSource::Local(replica) = &self.source else { return i64::MAX };
 
+        // `removed_in` is set if the partition has had another replica.
         let is_alone = image
             .partition(self.id)
             .is_some_and(|state| state.replicas.len() == 1 && state.removed_in.is_none());
+        // `clean` is set for compaction. Below `opened_end`, the log end at its opening, times may be a recovery's estimates.
         if is_alone && replica.config.load().clean.is_none() { replica.opened_end } else { i64::MAX }
     }
 
@@ -278,6 +284,7 @@ pub fn here(broker: &Broker, topic: &TopicEntry) -> Vec<SourceLog> {
 pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<Vec<SourceLog>, LakeError> {
     let image = broker.metadata.image();
     if image.shared_lake.is_none() {
+        // `unread` names the partitions that the lake's writer cannot read.
         if let Some(why) = role::unread(&image, topic.id) {
             return Err(Retry(why.into()));
         }

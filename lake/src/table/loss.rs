@@ -1,4 +1,7 @@
 //! Finds out which files a table lacks, and whether that matters.
+//!
+//! A topic is *cold* if consumers get its old records from its table. Its *first offsets* are the log starts that clients see. A
+//! table's *dead letters* (bad records) and its `<table>_log` (copies of rows in the order of offsets) are tables of their own.
 
 use crate::table::files::bound;
 use crate::table::record;
@@ -77,11 +80,12 @@ pub(crate) fn is_given_up(image: &Image, topic: TopicId, file: &DataFile) -> boo
     let Some(last_partition) = bound(&file.upper, PARTITION) else { return false };
     let Some(last_offset) = bound(&file.upper, OFFSET) else { return false };
 
-    // `lake history` moves the first offsets back.
+    // `lipno lake history` moves the first offsets back, so nothing is given up while it runs.
     let cold = image.cold.get(&topic).filter(|cold| !cold.wants_history);
     let is_deleted = |index: i32| {
         // A quiet partition may end before the file's highest offset.
         let end = image.lake.get(&topic)?.offsets.get(&index).copied().unwrap_or(0);
+        // `first` counts only once the partition is open, that is, once consumers read it from the table.
         cold?
             .partition(index)
             .map(|partition| partition.is_open && (last_offset < partition.first || end <= partition.first))
@@ -111,6 +115,7 @@ pub(super) async fn lack(
 
 /// Adds the way out to a message about a table that lacks files, unless it has one.
 pub(crate) fn with_advice(image: &Image, topic: TopicId, why: Reason) -> String {
+    // A closed topic is deleted, and has a name that no user can give.
     let name = image.topics.get(&topic).filter(|topic| !topic.is_closed()).map(|topic| &topic.name);
     match name.or_else(|| Some(&image.lake.get(&topic)?.table)) {
         Some(name) => {

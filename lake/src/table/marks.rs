@@ -1,4 +1,7 @@
 //! Reads the marks that jobs have left on a table, and asks `machine::exclusion` what may run.
+//!
+//! A *mark* is a state of a table that other work may have to wait for. Most are in the cluster's metadata (`image`), and those
+//! of the jobs that run on this broker are in `lake.held`.
 
 use crate::table::fill;
 use crate::table::lake::Lake;
@@ -30,6 +33,7 @@ impl<'a> TableMarks<'a> {
 
     fn has(&self, mark: TableMark) -> bool {
         let table = self.image.lake.get(&self.topic);
+        // Set if consumers get the topic's old records from its table. Its files are then proven: compared with the log.
         let cold = self.image.cold.get(&self.topic);
 
         match mark {
@@ -38,7 +42,9 @@ impl<'a> TableMarks<'a> {
             TableMark::RebuildCatchingUp => self.lake.held.is_catching_up(self.topic),
             TableMark::Widening => table.is_some_and(|table| fill::is_due(self.broker, self.topic, table)),
             TableMark::Proving => cold.is_some_and(|cold| !cold.is_proven()),
+            // `lipno lake history` is opening the table's older rows to consumers.
             TableMark::OpeningHistory => cold.is_some_and(|cold| cold.wants_history),
+            // A recovery or a restore may have taken the table back, and `lipno lake verify` has not passed it since.
             TableMark::Unverified => table.is_some_and(|table| table.is_unverified),
             TableMark::Storing => self.lake.held.has(self.topic),
         }

@@ -1,4 +1,4 @@
-//! The bottom floor: one table as all jobs see it. Nothing here knows a job.
+//! The crate's lowest layer: one table as all jobs see it. Nothing here knows a job.
 //!
 //! - `lake` has the store, the threads, and the `state` that jobs share.
 //! - `record`, `files`, `columns`, `schemas`, `configs` and `loss` say what a table is, and `logs` and `progress` what its topic has.
@@ -6,7 +6,7 @@
 //! - `marks` tells which work may run on it now, as `machine::exclusion` decides.
 //! - `shaper`, `fill`, `order` and `checks` make and prove the files that several jobs need.
 //! - `commit` stores and proposes a version, and `job` does that for work that replaces files. `version_hint` and `expired` follow it.
-//! - `removal` is the door for removals, which wait for `saves`.
+//! - `removal` decides whether files may be removed. It waits for `saves`, the copies of the cluster's metadata in the lake.
 
 pub(crate) mod checks;
 pub mod columns;

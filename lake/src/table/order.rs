@@ -1,4 +1,7 @@
 //! Restores the order of offsets in a day of an arranged table, for the jobs that read rows by offset.
+//!
+//! *Ordered* files are sorted by Kafka partition and offset. *Arranged* ones follow the user's partitions and sort order, and the
+//! table `<table>_log` (`files.log`) may have ordered *copies* of their rows.
 
 use crate::table::job::{FileReplacement, TableJob};
 use crate::table::names::random;
@@ -47,10 +50,12 @@ impl TableJob<'_> {
         files_after.extend(files.ordered.iter().chain(&add).cloned());
 
         let cold = self.broker.metadata.image().cold.get(&self.topic).cloned();
+        // Consumers of a cold topic get old records from the copies, so the new files must cover the same offsets.
         if let Some(cold) = &cold
             && !copies.is_empty()
         {
             let files_before = [&files.ordered[..], &files.log].concat();
+            // Where each partition's last file ends, or `None` if the files leave a hole.
             let old_ends = checks::rows_end(&self.store, table, cold, &files_before).await?;
             let new_ends = checks::rows_end(&self.store, table, cold, &files_after).await?;
 
@@ -71,6 +76,7 @@ impl TableJob<'_> {
         }
 
         let remove = arranged.into_iter().chain(copies).map(|file| file.path).collect();
+        // A commit to a cold table must say that its files were checked.
         let checked = cold.map(|_| Checked::default());
         if !self.commit_checked(FileReplacement::of(add, remove), checked).await? {
             return Err(Conflict("other commits were faster each time".into()));

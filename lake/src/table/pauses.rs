@@ -30,7 +30,7 @@ pub struct CommitPause {
     _keep: oneshot::Sender<()>,
 }
 
-/// Asks the other writers for a pause; `None` if the lake is not shared.
+/// Asks the other writers for a pause; `None` if the lake is not shared, and so has no other writer.
 pub async fn ask_for(broker: &Arc<Broker>, lake: &Lake, topic: TopicId) -> Option<CommitPause> {
     broker.metadata.image().shared_lake.as_ref()?;
 

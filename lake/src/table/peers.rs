@@ -1,4 +1,6 @@
 //! What the writers of a shared lake ask each other about a table, whatever job they do.
+//!
+//! A lake is *shared* if several brokers write its tables. Otherwise one broker writes them all.
 
 use futures::future::join_all;
 use lipno_broker::broker::Broker;

@@ -10,6 +10,7 @@ use protocol::ids::TopicPartition;
 pub fn lag(image: &Image, topic: &TopicEntry, replica: &Replica) -> Option<i64> {
     let committed =
         image.lake.get(&topic.id).and_then(|table| table.offsets.get(&replica.id.partition.0).copied());
+    // `wants` is false for internal topics, and with `lake.mode=off`.
     if committed.is_none() && !wants(topic) {
         return None;
     }
@@ -24,7 +25,7 @@ pub fn committed(image: &Image, id: TopicPartition) -> Option<i64> {
     image.lake.get(&id.topic)?.offsets.get(&id.partition.0).copied()
 }
 
-/// Append time of the row before `start`, if the log still has it.
+/// When the record before `start` was appended, or 0 if the log no longer has it. Later rows get no earlier append time.
 pub fn append_ms_before(replica: &Replica, start: i64) -> i64 {
     if start <= replica.ends().log_start {
         return 0;
@@ -43,5 +44,6 @@ pub fn behind(replica: &Replica, committed: Option<i64>) -> (i64, i64) {
 /// Like `behind`, but includes the records that wait for a transaction to end.
 pub fn lacking(replica: &Replica, committed: Option<i64>) -> (i64, i64) {
     let (from, end) = behind(replica, committed);
+    // `acknowledged` is the high watermark, or on a follower, which learns that late, the log end.
     (from, end.max(acknowledged(replica)))
 }

@@ -1,4 +1,8 @@
 //! Connects a table's record in the cluster's metadata to its Iceberg metadata in the store.
+//!
+//! The record's `metadata` is the path of the current metadata file, and empty before the first commit. The record also names the
+//! tables beside the topic's own: the *dead letters* (bad records), `<table>_log` (copies of rows in the order of offsets), the
+//! *state table* (the newest row of each key), and the hidden table in which a *rebuild* collects its new files.
 
 use metadata::{DeadLetters, Image, LakeLatest, LakeRebuild, LakeTable, Outcome, Refusal};
 use protocol::ids::TopicId;
@@ -23,6 +27,7 @@ pub async fn metadata(store: &Store, record: &LakeTable) -> Result<TableMetadata
     let table: TableMetadata = serde_json::from_slice(&bytes).map_err(|e| Damaged(Reason::of(e).at(&at)))?;
 
     let root = table.location.strip_suffix(&record.location).and_then(|root| root.strip_suffix('/'));
+    // Only a store that is opened read-only, as for a trial restore, may stand in for a lake at another place.
     if table.location != store.uri(&record.location) && !root.is_some_and(|root| store.stand_in_for(root)) {
         return Err(Refused(format!(
             "{at} says that its table is at {}: the lake was moved. Put it back there, or set lake.url to that place",
@@ -77,7 +82,7 @@ pub(crate) fn gaps(table: &LakeTable, partition: i32, log_start: i64) -> Vec<(i6
     gaps
 }
 
-/// Whether the topic's table has begun again since `generation`.
+/// Whether the topic's table was lost and has begun again at another location since `generation`, which counts such beginnings.
 pub fn is_past(image: &Image, topic: TopicId, generation: Option<u32>) -> bool {
     image.lake.get(&topic).zip(generation).is_some_and(|(record, generation)| record.generation != generation)
 }

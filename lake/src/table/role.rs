@@ -1,5 +1,8 @@
 //! What this broker may do to the lake in a cluster, and how its commands reach the metadata.
 //!
+//! One broker is the lake's *sole writer* until it makes the lake *shared*. Then each broker that joins gets a *writer term*, a
+//! number that its commands carry and that Raft refuses once the term has ended. A *copy* of a command is one sending of it.
+//!
 //! Invariant: a broker that proposes a command naming files holds those files until no copy of the command can still be applied.
 //!
 //! The rules are in `metadata::lake::owners`. Called by the rest of the crate.
@@ -18,7 +21,8 @@ use tokio::sync::RwLockReadGuard;
 /// The wait before a command with an unknown outcome is sent again.
 const RESEND_PAUSE: Duration = Duration::from_millis(200);
 
-/// The writer term for work that begins now. Without a term it is 0, which `apply` refuses.
+/// The writer term for work that begins now. It is 0 on the sole writer, and on a broker without a term, whose commands Raft
+/// refuses.
 pub fn term(broker: &Broker) -> u64 {
     owners::term(&broker.metadata.image(), broker.me).unwrap_or(0)
 }
@@ -40,6 +44,7 @@ pub async fn until_writer(broker: &Broker) -> bool {
 }
 
 /// `Some` on the sole writer of a lake that is not shared. The lake is not made shared until the guard is dropped.
+/// Hold it to remove uncommitted files without asking other brokers whether they are about to commit them.
 pub async fn alone<'a>(broker: &Broker, lake: &'a Lake) -> Option<RwLockReadGuard<'a, ()>> {
     let guard = lake.alone.read().await;
     owners::may_remove_files(&broker.metadata.image(), broker.me).then_some(guard)
@@ -64,6 +69,7 @@ pub async fn propose(
 ) -> Result<ProposalAnswer, MetadataError> {
     let id = broker.me;
     let epoch = broker.epoch;
+    // `signed` wraps the command with its sender and term, for Raft to check.
     let answered = until_answered(broker, lake, owners::signed(id, epoch, term, command)).await?;
 
     let is_deposed = matches!(answered.outcome, Outcome::Refused(Refusal::NotLakeOwner(_)));

@@ -1,4 +1,7 @@
 //! Gives a conversion its table's columns and schemas, and lets it add columns.
+//!
+//! A *conversion* turns records into a Parquet file, and its *shaper* decodes their keys and values into typed columns. *Passed*
+//! paths are the fields that occurred in values but got no column.
 
 use crate::table::columns::{add, is_exact, of_table, upgrade};
 use crate::table::lake::Lake;
@@ -57,6 +60,7 @@ impl ColumnSource for TableColumns {
             .unwrap_or_default()
     }
 
+    /// The counts of values that had no column, from which new columns are inferred.
     fn tally(&self) -> Arc<Mutex<PathTally>> {
         self.lake.tallies.of(self.topic)
     }
@@ -69,10 +73,12 @@ impl ColumnSource for TableColumns {
             .is_some_and(|table| table.offsets.values().any(|next_offset| *next_offset > 0))
     }
 
+    /// Whether a double holds every integer that this column has so far.
     async fn is_exact(&self, id: i32) -> Result<bool, LakeError> {
         is_exact(&self.broker, &*self.lake.store()?, self.topic, id).await
     }
 
+    /// Makes the change if the table still has `have` columns. Returns the columns as they are then, whoever changed them.
     async fn add(
         &self,
         have: usize,
@@ -83,6 +89,7 @@ impl ColumnSource for TableColumns {
         Ok(self.columns())
     }
 
+    /// Raises the cluster's metadata level, so that no broker joins which would misread the newer column types.
     async fn upgrade(&self) -> Result<(), LakeError> {
         upgrade(&self.broker).await
     }

@@ -1,5 +1,8 @@
 //! Copies of table versions for readers without a catalog: `v<N>.metadata.json` and `version-hint.text`.
 //!
+//! In a *shared* lake, several brokers commit to a table. Old copies are removed only with *evidence* that the store has this
+//! cluster's lake. A table's *dead letters* are a second table, with the rows of bad records.
+//!
 //! Invariants:
 //! - The copies are best effort, and no commit depends on them.
 //! - A table's hint never goes back while this broker runs, however the copies of two commits overlap.
@@ -29,7 +32,8 @@ pub async fn publish(
     bytes: bytes::Bytes,
     dead: Option<StoredSideVersion>,
 ) {
-    // With saves, a version is copied once it is saved.
+    // If the cluster saves its metadata in the lake, a version is copied only once it is saved, because a restore takes later
+    // ones back.
     if broker.metadata.image().saves.is_on {
         return;
     }
@@ -56,6 +60,7 @@ pub async fn publish(
 /// Repairs copies that failed, were interrupted by a kill, or whose hint a slower broker has replaced, because readers without a
 /// catalog would otherwise lag until the next commit. Returns false on a failure, which is counted.
 pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -> bool {
+    // The version that outside readers may get: the last saved one if there are saves, else the current one.
     let record = || {
         broker
             .metadata
@@ -77,6 +82,7 @@ pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -
     for _ in 0..MENDS_MAX {
         let Some(table) = record() else { return true };
         let mut is_copied = catch_up(&table.location, &table.metadata, table.version).await;
+        // The topic's other tables: `<table>_dlq`, `<table>_log` and `<table>_latest`.
         for (_, location, metadata) in table.beside() {
             // Use its own version: most commits leave it unchanged, so with the table's each pass would copy it.
             let version = layout::parse_metadata_file(metadata).unwrap_or(table.version);

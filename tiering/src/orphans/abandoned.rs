@@ -3,6 +3,8 @@
 //! Replication or a backup can bring such a file long after the restore. New records have its offsets by then, so it looks
 //! like a replaced file, although it has the only copy of its rows. Their leader epochs tell them apart, because a restore
 //! skips epochs, and leaves a note in the table's folder of where it did.
+//!
+//! A *restore* makes a new cluster from a *save*, a copy of the old one's metadata. The rows that it leaves out are *abandoned*.
 
 use crate::LakeError::{self, Damaged};
 use crate::Reason;
@@ -107,7 +109,8 @@ impl TableHistory {
         may_predate_restore || is_unknown_to_topic
     }
 
-    /// Whether an object may have abandoned rows. Its end is read, unless its name tells.
+    /// Whether an object may have abandoned rows. The name of a file with one partition's rows in the order of their offsets may
+    /// tell. Shared files (of several partitions) and arranged ones (in the user's order) are read.
     pub async fn abandons(&self, store: &Store, object: &ListedObject) -> Result<bool, LakeError> {
         let name = OrderedFileName::parse(&object.path);
         let day = name.map(|name| name.day).or_else(|| Some(ArrangedFileName::parse(&object.path)?.day));
@@ -140,7 +143,8 @@ impl TableHistory {
             return Ok(is_foreign);
         }
 
-        // Row by row, because partitions differ in their epochs, and an arranged file names the ranges of its whole lot.
+        // Row by row, because partitions differ in their epochs, and an arranged file has only some rows of the offsets that its
+        // footer names.
         let mut lacks_any = false;
         let mut check_batch = |batch: &RecordBatch| {
             let epochs =

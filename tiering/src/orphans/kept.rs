@@ -1,5 +1,8 @@
 //! The older versions of a table that a sweep keeps, because entries of outer catalogs name them.
 //!
+//! A *sweep* removes orphan files. An *outer catalog* is AWS Glue or an Iceberg REST catalog in which the brokers publish their
+//! tables; its *entry* for a table may lag behind the current version.
+//!
 //! Invariants:
 //! - A kept version is its metadata file and its current snapshot. Its older snapshots may go.
 //! - A version that is already broken, or that another writer has made, keeps only its metadata file, so it cannot stop sweeps.
@@ -84,6 +87,7 @@ impl KeptVersions {
         self.snapshots.retain(|uri, _| uris.contains(uri));
 
         for uri in uris {
+            // `table` is the sweep's own copy and is never stored, so the time does not matter.
             table.metadata_log.push(MetadataLog { metadata_file: uri.clone(), timestamp_ms: 0 });
 
             if !self.snapshots.contains_key(uri) {

@@ -44,6 +44,7 @@ pub struct SweepCache {
     lists: BTreeSet<u64>,
     /// The manifests in those lists, by the hashes of their URIs.
     manifests: BTreeMap<u64, CachedManifest>,
+    /// The older versions that must stay because a catalog such as Glue still names them.
     kept: KeptVersions,
 }
 

@@ -3,6 +3,9 @@
 //! These are leftovers of lost or interrupted attempts, manifests and lists of expired snapshots, replaced data files, and old
 //! metadata files.
 //!
+//! An object is *held* while a broker is storing it or is about to commit it. An *outer catalog* is AWS Glue or an Iceberg REST
+//! catalog in which the brokers publish their tables.
+//!
 //! Invariants:
 //! - The objects are listed and the held ones collected before the current version is read, so that a concurrent commit is seen.
 //! - No young object is removed, because some writer may be about to commit it.

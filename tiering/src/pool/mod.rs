@@ -1,6 +1,9 @@
-//! The threads that convert ranges and maintain tables.
+//! The threads that convert records to Parquet and maintain tables.
 //!
 //! They use idle CPU time where there is some, and otherwise the share that `share` gives them.
+//!
+//! A job *starves* if it is in Linux's idle scheduling class and hardly gets a CPU. Only root could raise its priority, so it is
+//! stopped and begun again on a new thread.
 //!
 //! Invariants:
 //! - At most `size` conversions and one maintenance job run at once, so a merge that takes minutes delays no new rows.
@@ -200,6 +203,7 @@ impl JobPool {
 
             if let Some(waited_ms) = job.starvation.lock().check(now_ms, thread.is_runnable(), times.ran_ms) {
                 job.is_starved.store(true, Ordering::Release);
+                // It counts as a job that ran for 0 ms and only waited, so the next ones leave the idle class.
                 self.share.lock().record_job(ThreadPriority::Idle, 0, waited_ms);
             }
         }
@@ -262,7 +266,8 @@ impl JobPool {
         let is_awaited = slot.job.is_awaited.load(Ordering::Relaxed);
         let priority_min = if is_awaited { ThreadPriority::Ordinary } else { slot.priority_min };
 
-        // The thread for spills starts here, because it would inherit the low priority of a job that started it.
+        // The thread that sends jobs' temporary files to the disk starts here, because it would inherit the low priority of a job
+        // that started it.
         storage::disk::Spill::start_thread();
         std::thread::Builder::new().name("lake".into()).spawn(move || {
             run_at_shared_priority(&share, priority_min, &slot.job, || block_on_job(job, &stop));

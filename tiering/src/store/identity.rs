@@ -1,5 +1,8 @@
 //! Decides whose key signs, where AWS's rules and those of earlier brokers disagree.
 //!
+//! The *earlier* rules are those by which older releases chose a key from profiles and variables. The *machine's* keys are those
+//! that `object_store` finds by itself: of a web identity, a container or the instance.
+//!
 //! Invariants:
 //! - A setup that works keeps its identity: the earlier choice stays unless it has no key or the bucket refuses it.
 //! - Once the bucket has accepted an identity, that one stays for the life of the process.
@@ -50,6 +53,7 @@ fn key_provider(
 ) -> Result<AwsCredentialProvider, Error> {
     match source {
         KeySource::Machine => Ok(builder.clone().build()?.credentials().clone()),
+        // `Duration::MAX` sets no further limit on how long a key is cached.
         _ => Ok(Arc::new(RenewedKeys::new(issuers.clone(), rules, Duration::MAX))),
     }
 }
@@ -76,6 +80,7 @@ impl Identity {
         if self.trial_client.credentials().get_credential().await.is_err() {
             return BucketAccess::NoKey;
         }
+        // The store was opened only to sign calls to other services, so there is no bucket to ask.
         if *bucket == Bucket::unused() {
             return BucketAccess::Granted;
         }

@@ -129,7 +129,8 @@ impl KeyIssuers {
                 }
                 KeySource::Container => self.key_from_container().await,
                 KeySource::Instance => self.key_from_instance().await,
-                // A running broker does not take on the machine's identity because a file has changed.
+                // `Machine` is chosen when the profile names no source. A running broker does not take on the identity of its
+                // container or instance because a file has changed.
                 KeySource::Machine => return Err("the profile no longer has a key".into()),
                 KeySource::Missing(why) => return Err(why.clone()),
             };

@@ -70,6 +70,7 @@ impl CachedKey {
 /// A provider of keys that caches one key, and renews it from the source that `rules` choose.
 pub(super) struct RenewedKeys {
     issuers: Arc<KeyIssuers>,
+    /// Whether profiles are read as AWS's own tools do it, or as older releases of the broker did.
     rules: KeyRules,
     /// No key is cached for longer than this.
     fresh_max: Duration,

@@ -1,5 +1,7 @@
 //! Removes empty folders and the staging files of interrupted puts, which no listing shows, from a folder that brokers share.
 //!
+//! In a bucket, which has no `local_path`, there is nothing of the kind to remove.
+//!
 //! Invariants:
 //! - No object is removed.
 //! - A put that loses its staging file or its folder fails, and is repeated under another name.

@@ -120,7 +120,7 @@ struct S3Backend {
 pub struct Store {
     backend: Backend,
     is_read_only: bool,
-    /// The root that the tables name, if a drill reads a copy of a lake.
+    /// The root that the tables name, if a drill (a trial restore, which only reads) runs on a copy of a lake.
     original_root: std::sync::OnceLock<String>,
 }
 

@@ -176,7 +176,7 @@ impl PrefixClients {
         }
     }
 
-    /// Whether a cluster has claimed a namespace here.
+    /// Whether some namespace here has the marker with which a cluster claims it.
     async fn has_lake(&self) -> Result<bool, Error> {
         for namespace in self.objects.list_with_delimiter(None).await?.common_prefixes {
             match self.objects.head(&namespace.join(claim::NAME)).await {
@@ -205,6 +205,7 @@ pub(super) struct BucketClients {
     /// Whether the lake lies under the escaped prefix. The first request finds that out.
     is_escaped: OnceCell<bool>,
     pub calls: Arc<ServiceClient>,
+    /// What the bucket's refusals have shown: whether it wants checksums, and whether it denies deletes.
     pub demands: Arc<BucketDemands>,
     _io: IoThread,
 }
@@ -331,6 +332,7 @@ fn fixed_keys(key: &AccessKey, env: &AwsEnvironment) -> AwsCredentialProvider {
     Arc::new(StaticCredentialProvider::new(AwsCredential::from(key.clone())))
 }
 
+/// All that is needed to get keys from a program, STS, SSO, a container or the instance.
 pub(super) fn issuers(settings: &S3Settings, env: &AwsEnvironment, connector: &Connector) -> KeyIssuers {
     // Without variables, the instance is the only source of keys that a client knows.
     let instance = client_builder(&Bucket::unused(), settings, &AwsEnvironment::default());

@@ -223,7 +223,8 @@ fn resolve_region(
     profiles: &Profiles,
 ) -> Result<String, StoreError> {
     let by_variable = env.get("AWS_REGION").or(env.get("AWS_DEFAULT_REGION"));
-    // A setup that keeps its identity keeps the region of that profile, too.
+    // Older releases read profiles by other rules, and a setup that works keeps the key that those choose. So it keeps that
+    // profile's region, too.
     let earlier_profiles = Profiles::read(env, KeyRules::Earlier);
     let by_profile = earlier_profiles.get("region").or(profiles.get("region"));
 

@@ -1,5 +1,7 @@
 //! Chooses where keys come from if neither the config nor the environment has one. Nothing here does I/O.
 //!
+//! `KeyRules::Aws` are the rules of boto3 and the AWS CLI, and `KeyRules::Earlier` those of older releases of the broker.
+//!
 //! Invariants:
 //! - A key, its secret and its token come from one file.
 //! - The choice by `KeyRules::Earlier` never changes, because running clusters have their identities by it.
@@ -210,7 +212,7 @@ fn base_source_of_role(profiles: &Profiles, name: &str, depth: usize) -> Result<
             .ok_or_else(|| format!("profile {source}, the source_profile of {name}, has no key")),
         (None, Some("ecscontainer")) => Ok(KeySource::Container),
         (None, Some("ec2instancemetadata")) => Ok(KeySource::Instance),
-        // Also `AwsEnvironment`: a key in there would have won over all profiles.
+        // Also for `credential_source = Environment`: a key in the variables would have won over all profiles.
         (None, Some(_)) => Err(format!("the credential_source of profile {name} has no key")),
         _ => Err(format!("the role_arn of profile {name} needs either source_profile or credential_source")),
     }

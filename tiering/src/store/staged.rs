@@ -10,6 +10,7 @@ use std::path::Path;
 /// Writes `parts` to a staging file, and then gives it the name `path`. Nothing is synced.
 pub(super) fn create(path: &Path, parts: &[Bytes]) -> io::Result<()> {
     let mut staging = path.as_os_str().to_owned();
+    // `object_store` leaves names of the form `<object>#<n>` out of its listings.
     staging.push("#1");
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder)?;

@@ -83,6 +83,7 @@ pub(super) struct Connector {
     io: Handle,
     /// Certificate authorities that are trusted beside those of the system.
     authorities: Vec<Certificate>,
+    /// Adds a checksum to puts once the bucket has asked for one, and notes whether it denies deletes.
     demands: Option<Arc<BucketDemands>>,
 }
 

@@ -25,7 +25,7 @@ use tokio::sync::OnceCell;
 
 /// The most keys that are kept; each has some 2 KB.
 const KEYS_MAX: usize = 4_096;
-/// A load must be answered before its connection is closed for its silence.
+/// An engine's request to load a table must be answered before its connection is closed as idle.
 const WAIT: Duration = Duration::from_secs(10);
 /// After a failure, loads that need a new key fail at once for this long, so that they cannot flood STS.
 const FAILED_MS: i64 = 1_000;
@@ -169,6 +169,7 @@ impl KeyVendor {
                 .map_err(|e| LakeError::at("checking that a key reads only its table", e))
         };
 
+        // The marker, which names the namespace's cluster, exists before any table does and is outside of them all.
         let marker = claim::marker(layout::namespace(file));
         if may_read(&marker).await? {
             return Err(Refused(format!(
@@ -195,6 +196,7 @@ pub(crate) async fn try_out(broker: Arc<Broker>, lake: Arc<Lake>, vendor: Arc<Ke
             return;
         }
         failures = failures.saturating_add(1);
+        // The pause doubles with each failure. The 0 means no jitter.
         let pause_ms = crate::jobs::publish::machine::pause_ms(failures, 0);
         tokio::time::sleep(Duration::from_millis(pause_ms.unsigned_abs())).await;
     }

@@ -29,6 +29,7 @@ pub fn of(topic: &str, format: &Format, columns: &Columns) -> Vec<DoubtfulColumn
             DoubtRepair::Type(id, other) => {
                 repair_command(topic, "lake.columns", &format.columns_config_with(columns, id, &other)?)
             }
+            // The user has set `lake.csv.decimal`, so the mark is no guess.
             DoubtRepair::Decimal(_) if has_decimal_mark => return None,
             DoubtRepair::Decimal(mark) => {
                 text.push_str(
@@ -41,5 +42,6 @@ pub fn of(topic: &str, format: &Format, columns: &Columns) -> Vec<DoubtfulColumn
         Some(DoubtfulColumn { column, why: text, repair })
     };
 
+    // `marked` flags the columns whose type the user has named.
     format.marked(columns).doubts().into_iter().filter_map(with_repair).collect()
 }

@@ -1,6 +1,7 @@
 //! How far tables lag behind their topics, and why.
 //!
-//! In a shared lake, the broker that converts a partition measures its lag.
+//! In a *shared* lake, which several brokers write, the broker that converts a partition to rows measures its lag. Otherwise this
+//! broker measures all. A table's *owner* is the broker that maintains it.
 //!
 //! Invariants:
 //! - All brokers measure against the committed offsets of the broker that asks.
@@ -51,10 +52,13 @@ pub struct TableLag {
     /// What keeps records out of the table, unless they are simply not due yet.
     pub why: Option<String>,
     /// From the table's owner. Older releases do not send it.
+    /// These are the table's entries in Glue or in a REST catalog.
     #[serde(default)]
     pub published: Vec<CatalogEntryStatus>,
+    /// Why the table with the newest row of each key is behind.
     #[serde(default)]
     pub latest_error: Option<String>,
+    /// Like the next two, for a cold topic: one whose consumers get old records from its table.
     #[serde(default)]
     pub cold: ColdUsage,
     #[serde(default)]
@@ -62,6 +66,7 @@ pub struct TableLag {
     /// From the table's owner. Older releases do not send it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_proof_failing: bool,
+    /// How far the table is rewritten by the user's partitions and sort order.
     #[serde(default)]
     pub arranged: Option<arrange::status::ArrangeStatus>,
 }
@@ -118,14 +123,17 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, request: &LagRequest) -
 
     let columns = table.map(|table| columns::of_table(table)).unwrap_or_default();
     lag.keys_without_column = status::keys_without_column(lake, &entry, &columns);
+    // The topic is not meant to get rows, as with `lake.mode=off`, so its lag needs no reason.
     if !wants(&entry) {
         return lag;
     }
 
+    // `lost` knows the tables that lack files. The failure of such a table gets the advice to repair it.
     let failed = match (lake.failures.reason_of(image, id), lake.lost.why(id)) {
         (Some(why), Some(_)) => Some(with_advice(image, id, why)),
         (failure, loss) => failure.map(|why| why.to_string()).or(loss),
     };
+    // `unread` names the partitions that no writer of the lake can read.
     let unread = || role::unread(image, id);
     if lag.offsets == 0 {
         return TableLag { why: failed.or_else(unread), ..lag };

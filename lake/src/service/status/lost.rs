@@ -22,7 +22,7 @@ use tiering::store::Store;
 /// The shortest pause between two checks. The pause is `SLOWNESS` times as long as the last check, because a listing can be
 /// large.
 const PAUSE: Duration = Duration::from_secs(2);
-/// Small, because a finding holds releases back until the next check, also if its file is back.
+/// Small, because a finding keeps tiered storage from freeing the disks until the next check, also if its file is back.
 const SLOWNESS: u32 = 5;
 /// In a folder, each check looks for the metadata files of this many tables, in rotation.
 const PROBES_PER_CHECK: usize = 8;
@@ -33,7 +33,7 @@ fn active_table(broker: &Broker, topic: TopicId) -> Option<Arc<LakeTable>> {
     broker.metadata.image().lake.get(&topic).filter(|table| !table.metadata.is_empty()).cloned()
 }
 
-/// Suspects the next few tables after `last` if their metadata file is gone; returns the last of them.
+/// Suspects the next few tables after `last` if their metadata file is gone. Returns the last of them, or `None` to begin again.
 async fn probe_metadata_files(
     broker: &Broker,
     lake: &Lake,
@@ -66,6 +66,8 @@ async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
         {
             let image = broker.metadata.image();
             let why = with_advice(&image, topic, why.into());
+            // A file is given up if it has only records that consumers may no longer read. `files` is empty if the metadata is
+            // unreadable.
             let is_given_up =
                 !files.is_empty() && files.iter().all(|file| loss::is_given_up(&image, topic, file));
             if lake.lost.confirm(topic, TableDamage { why: why.clone(), is_given_up }) {

@@ -1,5 +1,12 @@
 //! How far each table lags behind its topic, and how large it is: `lipno lake status`.
 //!
+//! A *typed column* holds the field at one *path* in the records' keys or values. It is *living* until another takes its name,
+//! and a *root* unless it is inside a struct, list or map. The only one with an empty path is `value_rest`, for what fits no
+//! other.
+//!
+//! Beside its table, a topic may have *dead letters* (bad records), a *state table* (`latest`, the newest row of each key) and a
+//! *live table* (with uncommitted records too). It is *cold* if consumers get its old records from its table.
+//!
 //! Invariants:
 //! - A status reflects one state of the Raft record.
 //! - A lag is never negative.
@@ -116,12 +123,13 @@ pub struct LakeOverview {
     pub catalogs: Vec<CatalogStatus>,
     /// Why this broker cannot make keys for single tables.
     pub keys_error: Option<String>,
-    /// Null without saves.
+    /// Null unless the cluster saves copies of its metadata in the lake.
     pub saves: Option<saves::SaveStatus>,
 }
 
 /// Whether more columns may be added to a table automatically.
 fn has_room(columns: &Columns, columns_max: usize) -> bool {
+    // A `List` column only repeats the arrays of a text column, and does not count.
     columns.living_roots().filter(|column| !column.path.is_empty() && column.role != ColumnRole::List).count()
         < columns_max.min(COLUMNS_MAX)
 }
@@ -143,6 +151,7 @@ const HELD_BACK: &str = "some of its types or configs need metadata level 5 and 
 
 /// Whether a format has settings that take effect only from `metadata::TYPES_LEVEL` on.
 fn needs_types_level(format: &Format) -> bool {
+    // `held_back` drops what older brokers do not know. It also sets these two fields, which alone is no difference.
     let usable = Format {
         nesting: format.nesting.filter(|nesting| *nesting == Nesting::Flat),
         is_held_back: false,
@@ -173,6 +182,7 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: TableLag) -> Table
         status.add_error(why);
     }
     status.cold = cold::status::of(image, id, lag.cold, lag.is_proof_failing);
+    // A closed topic is deleted, but its log still waits for the table.
     // Use the same image as for the rows, because the topic may be gone in a newer one.
     status.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
 
@@ -242,6 +252,7 @@ pub fn incomplete(columns: &Columns) -> BTreeMap<String, String> {
     let has_text = |column: &Column| {
         columns.living().any(|other| other.role == ColumnRole::Text && other.path == column.path)
     };
+    // An open column is one that some files may still lack. A `Text` column beside a plain one has the values that do not fit it.
     let is_incomplete = |column: &&Column| {
         column.is_open
             || (column.role == ColumnRole::Plain && column.kind != ColumnKind::String && has_text(column))
@@ -367,11 +378,13 @@ pub async fn status(
         if let Some(table) = image.lake.get(&id).filter(|table| !table.metadata.is_empty()) {
             add_size(broker, &service.shared, id, table, &mut status, &mut is_store_away).await;
             if status.size_unknown && !is_store_away && metadata::lake::owners::writes(&image, broker.me) {
+                // Has the background check for missing files examine this table.
                 service.shared.lost.suspect(id);
             }
         }
 
         status.live_error = service.live.error(id);
+        // Adds the entries in Glue or a REST catalog of which the table's owner has said nothing.
         add_missing(broker, &service.outers, &image, id, &mut status.published);
         status.warning = gravest_warning(broker, &service.shared, id, &status);
         tables.push(status);

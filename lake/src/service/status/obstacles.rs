@@ -31,6 +31,7 @@ pub fn suspended(topic: &TopicEntry, table: &LakeTable, replica: &Replica) -> Op
         return None;
     }
 
+    // Only the columns that the topic's current format fills.
     let columns = format.active(&columns::of_table(table));
     let partition = replica.id.partition.0;
     let (mut from, end) = behind(replica, table.offsets.get(&partition).copied());
@@ -51,6 +52,7 @@ fn first_bad_record(
     chunk: &Chunk,
     from: i64,
 ) -> Option<Result<i64, ShapeError>> {
+    // The rows are never stored, so their partition, and their append time below, are just 0.
     let mut rows = RowBuilder::new(0, from);
     let mut rest = &chunk.bytes[..];
     let mut next = from;
@@ -74,7 +76,8 @@ fn first_bad_record(
         decoder.decode(rows.values(), |row| rows.is_record(row) && !has_schemas);
         let decoded = decoder.finish().ok()?;
 
-        // With `auto`, values that are not objects count as bad only once most values are objects.
+        // With `auto`, and no columns that the user has named (`pinned`) or that were inferred, values that are not objects count
+        // as bad only once most values are objects.
         let is_format_undecided =
             format.value == ValueFormat::Auto && format.pinned.is_none() && !columns.has_values();
         let is_judged = !is_format_undecided || decoded.objects > decoded.problems.len() as u64;

@@ -1,5 +1,10 @@
 //! Carries out a table's commits: reads its state, stores manifests, manifest list and metadata, and proposes the new version.
 //!
+//! The *record* is the table's entry in Raft, which names its current version. Two *side tables* are committed with it: the *dead
+//! letters* with bad records, and `<table>_log` with copies, in the order of offsets, of rows that were sorted otherwise. A
+//! column is *open* while some files may lack it, *settles* once none does, and is *retired* when another takes its name. A table
+//! is *cold* if consumers get old records from it.
+//!
 //! Invariants:
 //! - An object is stored after those that it refers to, and the proposal comes last.
 //! - An object of one attempt is never used by another attempt and, once it was proposed, never removed here.
@@ -84,15 +89,16 @@ pub struct StoredTableVersion {
     pub base: u64,
     pub metadata: String,
     pub next: CommitBase,
-    /// The metadata file's bytes, for its copy.
+    /// The metadata file's bytes, for the copy that readers without a catalog open.
     pub bytes: bytes::Bytes,
     /// The new state of the dead letters, and the bytes of its metadata file.
     pub dead_letters: Option<StoredSideVersion>,
     /// Columns that no file lacks any more.
     pub settled: Vec<i32>,
-    /// Other brokers wait for this version.
+    /// While this is held, other brokers commit no rows to the table.
     pub pause: Option<CommitPause>,
     pub checked: Option<Checked>,
+    /// For a table with the user's own partitions or sort order: its partition columns, and the new version of `<table>_log`.
     pub arranged: Option<LakeArranged>,
 }
 
@@ -112,13 +118,16 @@ impl StoredTableVersion {
 /// Builds and stores a version on top of the record as it is now.
 pub async fn write(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTableVersion, LakeError> {
     let broker = input.broker.clone();
-    // A rebuild may be what ends a doubt.
+    // Nothing is written while it is in doubt whether the store has this cluster's lake. A rebuild is exempt, because it may
+    // replace the missing files that caused the doubt.
     let is_guarded = !input.is_overwrite;
     if is_guarded {
         evidence::check_before_write(&broker, lake).await?;
     }
+    // The commit will overwrite the version hint, which may be the only sign that a newer copy of the cluster wrote the table.
     door::note_fork_once(&broker, lake, input.topic).await?;
 
+    // The data files may have gone into a wrong place, such as an unmounted folder, before the lake came back.
     if !lake.is_in_s3() || lake.findings.has_doubted() {
         let new_files = input.files.iter().chain(&input.dead);
         let paths: Vec<_> = new_files.filter_map(|file| input.store.path_of(&file.path)).collect();
@@ -171,7 +180,8 @@ async fn store_version(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTa
         files.extend(before.map_err(|e| LakeError::at("reading the table's older files", e))?);
     }
 
-    // The caller has proven the files as they were, so those that filling replaces are checked against them.
+    // New files that lack a column are written again with it ("filled"). For a cold table, the caller has compared only the
+    // unfilled ones with the log, so the filled ones are checked against those.
     let checked = input.checked.filter(|_| image.cold.contains_key(&input.topic));
     let unfilled = if checked.is_some() { files.clone() } else { Vec::new() };
     let files =
@@ -203,11 +213,14 @@ async fn store_version(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTa
         starts: input.starts,
         offsets,
         columns: shown(&columns.settled(&settled), &base.table, input.shows_open),
+        // All tables share one budget for the size of their metadata files.
         retention: keep.unwrap_or_default().shared_among(image.lake.len()),
         merged,
         is_overwrite: input.is_overwrite,
+        // Whether older rows now have column values that their former files lacked.
         completes: !base.manifests.is_empty() && (input.is_overwrite || !settled.is_empty()),
         layout: configs::layout_to_commit(&input.broker, input.topic, &columns.settled(&settled)),
+        // `store_all` sets this if it is time to cut the history of snapshots.
         root: None,
     };
 

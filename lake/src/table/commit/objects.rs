@@ -15,7 +15,7 @@ use tiering::store::Store;
 use tiering::write::convert::AttemptedPaths;
 use tiering::{Reason, crash_points, read};
 
-/// Reads the state that the record names; a table without a commit begins empty.
+/// Reads the version that the table's record in Raft names; a table without a commit begins empty.
 pub(crate) async fn load(
     store: &Store,
     broker: &Broker,
@@ -54,6 +54,7 @@ pub(crate) async fn store_all(
 ) -> Result<(MetadataObject, CommitBase), LakeError> {
     let addition = Arc::new(addition);
     let mut built = build(base.clone(), addition.clone()).await?;
+    // It is time to cut the history. Build again with a root: one snapshot that adds all files which the table had at the cut.
     if let Some(cut) = built.cut {
         let root = Some(read::root(store, &base.table, cut).await);
         built = build(base, Arc::new(CommitInput { root, ..Arc::unwrap_or_clone(addition) })).await?;
@@ -62,6 +63,7 @@ pub(crate) async fn store_all(
     let PreparedCommit { objects, metadata, next, .. } = built;
     let mut paths = Vec::with_capacity(objects.len() + 1);
     for object in objects.into_iter().chain([metadata.clone()]) {
+        // A name in `attempts` is safe from the sweep for orphan files, so it goes there before its object exists.
         attempts.lock().push(object.path.clone());
         let written = store.write(&object.path, vec![object.bytes]).await;
         written.map_err(|e| LakeError::at(format_args!("storing {}", object.path), e))?;
@@ -78,7 +80,8 @@ pub(crate) async fn store_all(
     Ok((metadata, next))
 }
 
-/// Adds to `merged` the manifests that name the files to remove. Fails if one of the files is no longer in the table.
+/// Adds the manifests that name the files to remove to `merged`, the manifests that the commit writes again. Fails if one of the
+/// files is no longer in the table.
 pub(super) async fn find_removed(
     store: &Store,
     base: &CommitBase,
@@ -115,7 +118,7 @@ pub(super) async fn find_removed(
     }
 }
 
-/// The crash point that follows storing this object of a commit.
+/// The name of the step at which a test can kill the broker once this object of a commit is stored.
 fn step_of(path: &str) -> &'static str {
     match path.rsplit_once('/') {
         Some((_, name)) if name.ends_with(".json") => crash_points::METADATA,

@@ -1,4 +1,7 @@
 //! Stores the next versions of the tables that are committed atomically with a topic's own: its dead letters and `<table>_log`.
+//!
+//! The *dead letters* are the rows of bad records. `<table>_log` has *copies*, in the order of their offsets, of rows that were
+//! *arranged*: rewritten by the user's partitions and sort order. A table's *record* is its entry in Raft.
 
 use super::objects::{find_removed, load, store_all};
 use crate::table::names::{snapshot_id, uuid_text};
@@ -82,9 +85,11 @@ impl SideTables<'_> {
         next: &TableMetadata,
         log: Option<DeadLetters>,
     ) -> Result<Option<LakeArranged>, LakeError> {
+        // The ledger lists the user's partition specs and sort orders. A table that never had any has none.
         let Some(ledger) = record::ledger(next)? else { return Ok(None) };
         // First, because an older broker would apply the commit without these fields.
         columns::raise(self.broker, ARRANGE_LEVEL).await?;
+        // Raft keeps other columns from taking the names of these. Lower ids are the `kafka_` columns, which never change.
         let partition_columns = ledger.sources().into_iter().filter(|id| *id >= COLUMN_ID_FIRST).collect();
         Ok(Some(LakeArranged { partition_columns, log }))
     }
@@ -126,6 +131,7 @@ impl SideTables<'_> {
             columns: Columns::default(),
             layout: None,
             merged,
+            // Whether older rows now have column values that their former files lacked.
             completes: addition.is_overwrite && !base.manifests.is_empty(),
             ..addition.clone()
         };

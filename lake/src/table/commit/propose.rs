@@ -14,6 +14,7 @@ use tiering::crash_points;
 
 /// The rebuild that a version completes.
 pub struct CompletedRebuild {
+    /// The folder of the rebuild's own metadata, by which Raft knows the rebuild.
     pub location: String,
     /// The rebuild has read every key of every row.
     pub saw_all: bool,
@@ -21,6 +22,9 @@ pub struct CompletedRebuild {
 
 /// Proposes a stored version to Raft. After `Unknown` it may already be committed; if not, it will not be while this broker keeps
 /// running.
+///
+/// `base` is the version that it was built on, `metadata` the path of its metadata file, and `moves` the offsets that each
+/// partition gains. `term` numbers this broker's right to write the lake, as of the first stored file; Raft refuses an old one.
 pub async fn propose(
     broker: &Broker,
     lake: &Lake,
@@ -33,6 +37,8 @@ pub async fn propose(
     rebuild: Option<CompletedRebuild>,
 ) -> CommitOutcome {
     crash_points::reached(crash_points::PROPOSED);
+    // The table's filter of fields that got no column may end in a word that means "any field". After a rebuild that saw all
+    // fields, that word is cut off.
     let passed_to = rebuild.as_ref().and_then(|rebuild| rebuild.saw_all.then_some(ALL_PATHS_WORD));
     let rebuild = rebuild.map(|rebuild| rebuild.location);
     let file = metadata.clone();
@@ -52,11 +58,12 @@ pub async fn propose(
     let answer = role::propose(broker, lake, term, commit).await;
     crash_points::reached(crash_points::APPLIED);
 
-    // An earlier copy may have been accepted, whatever the answer to the last one is.
+    // The command was sent more than once, and an earlier copy may have been accepted, whatever the answer to the last one is.
     if let Ok(role::ProposalAnswer { outcome, is_repeated: true }) = &answer {
         match fate(&broker.metadata.image(), topic, base, &file, Some(outcome)) {
             Fate::Committed => return CommitOutcome::Done,
             Fate::Open => return CommitOutcome::Unknown,
+            // No copy was applied or ever will be, so the last answer holds.
             Fate::Lost => {}
         }
     }
@@ -108,6 +115,8 @@ pub struct CommitExtras {
     pub dead_letters: Option<DeadLetters>,
     /// Columns that no file lacks any more.
     pub settled: Vec<i32>,
+    /// Set if the new files were read back, which a table needs whose rows are served to consumers.
     pub checked: Option<Checked>,
+    /// For a table with the user's own partitions or sort order: its partition columns, and the new version of `<table>_log`.
     pub arranged: Option<LakeArranged>,
 }

@@ -3,6 +3,10 @@
 //! Work that is not named here waits for no mark. New rows, widening, rebuilds and repairs may race any job, because each
 //! commit is a compare-and-set, and the loser tries again. Besides, sweeps, merges and arranging share one slot of the pool,
 //! and a commit that must win makes appends wait (`Lake::commit_lock`, `pauses`).
+//!
+//! To *arrange* is to rewrite the *ordered* files, which are sorted by Kafka partition and offset, by the user's partitions and
+//! sort order. A topic is *cold* if consumers get its old records from its table, whose files are *proven* for that: read back
+//! and compared with the log. A *rebuild* writes all rows again in the topic's current format.
 
 /// What a job shows on a table, in the cluster's metadata or in this broker's memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

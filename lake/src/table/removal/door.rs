@@ -1,7 +1,10 @@
-//! The evidence for removing files of one table.
+//! Decides whether files of one table may be removed, and removes them.
 //!
 //! Without saves, only a table's version hint shows that a newer copy of the cluster has written it: a *fork*. The next commit
 //! overwrites the hint, so a marker beside it keeps the finding, for both copies and through restarts.
+//!
+//! A *save* is a copy of the cluster's metadata in the lake, from which a *restore* makes a new cluster. Rows that the old
+//! cluster wrote and the restore left out are *abandoned*. *Evidence* shows that the lake was just found to be this cluster's.
 
 use super::evidence;
 use super::fork::{is_forked, mark_fork};
@@ -20,7 +23,10 @@ use wrong::Rule;
 
 /// Whether the lake may have versions of this table that no save tells of.
 fn may_be_forked(image: &Image, table: &LakeTable) -> bool {
+    // A table is unverified after a recovery or a restore, which may have taken it back. A drill (a trial restore) and a cluster
+    // that another has replaced do not write the lake.
     let has_gone_back = table.is_unverified && !image.is_drill() && !image.is_replaced();
+    // The number is 0 before the first save. `wrong::is` is true only in tests that switch this bug on.
     (image.saves.number == 0 || has_gone_back) && !wrong::is(Rule::RemovalWithoutEvidence)
 }
 
@@ -78,12 +84,13 @@ pub(crate) async fn restored_history(
 
     Ok(Some(TableHistory {
         restores: RestorePoints::read(store, &table.location, topic).await?,
+        // A repair may have copied files from the tables of former topics, whose ids are still in the footers.
         topics: table.repair.former_topics.iter().chain([&topic]).map(ToString::to_string).collect(),
         partitions: image.topics.get(&topic).map(|topic| topic.partitions.len() as i32),
     }))
 }
 
-/// The leave to remove files of a table that were listed before it was given.
+/// The permission to remove files of a table that were listed before it was given.
 pub(crate) struct TableRemoval<'a> {
     broker: &'a Broker,
     lake: &'a Lake,
@@ -92,7 +99,7 @@ pub(crate) struct TableRemoval<'a> {
 }
 
 impl<'a> TableRemoval<'a> {
-    /// Asks for the leave; `None` if the table's files must stay, which the status then says. `has_replaced_rows`: some of the
+    /// Asks for permission; `None` if the table's files must stay, which the status then says. `has_replaced_rows`: some of the
     /// files were replaced by others, and are the last copy of their rows if those are lost.
     pub async fn ask(
         broker: &'a Broker,
@@ -101,6 +108,7 @@ impl<'a> TableRemoval<'a> {
         has_replaced_rows: bool,
     ) -> Result<Option<TableRemoval<'a>>, LakeError> {
         evidence::check_before_write(broker, lake).await?;
+        // Wait for a new save, because the last one may still need the listed files.
         saves::fence(broker).await?;
         evidence::fresh(broker, lake).await?;
         note_fork(broker, lake, topic).await?;
@@ -112,6 +120,7 @@ impl<'a> TableRemoval<'a> {
         let marker = layout::fork_marker(&table.location);
         let mut why_kept = store.size_of(&marker).await?.map(|_| fork_message(&store, &table.table, &marker));
         if has_replaced_rows && let Some(why) = lack(broker, &store, topic).await? {
+            // Has the background check for missing files examine this table.
             lake.lost.suspect(topic);
             why_kept = Some(format!(
                 "table {} lacks files, and `lipno lake repair` may need its replaced ones: {why}",
@@ -146,7 +155,7 @@ impl<'a> TableRemoval<'a> {
             }
 
             match self.is_last_copy(&store, &object).await {
-                // An archived file stays, and does not keep the others.
+                // A file that the store refuses to read, such as an archived one, stays. The others are still removed.
                 Err(why) if why.is_denied() => denial = Some(why),
                 is_last_copy => self.remove_one(&store, &object.path, is_last_copy?).await?,
             }
@@ -167,6 +176,7 @@ impl<'a> TableRemoval<'a> {
         let evidence = evidence::recent(self.broker, self.lake).await?;
         if is_last_copy {
             tracing::warn!("lake: {path} may have rows that a restore left out, so it goes to lost+found/");
+            // The status tells the operator of the tables in this set.
             self.lake.findings.late_files.lock().insert(self.topic);
             return store.rename(&evidence, path, &layout::lost_and_found(path)).await;
         }

@@ -1,5 +1,10 @@
 //! Gathers the evidence without which no object is removed and no record released.
 //!
+//! To *release* a record is to delete it from a disk because its table has it. A *look* reads the store to find the lake's
+//! *standing*: it is this cluster's own, which gives *evidence*, or it has lost only saves, or it is *in doubt*, as an unmounted
+//! folder or an old copy is. A *save* is a copy of the cluster's metadata in the lake, and the *line* is the namespace with the
+//! saves.
+//!
 //! Invariant: in doubt everything is kept, no table is written, and the status says why.
 
 use super::look;
@@ -30,6 +35,7 @@ async fn look_now(broker: &Broker, lake: &Lake) -> Result<LastLook, LakeError> {
     }
 
     let store = lake.store()?;
+    // Made first, so that its age counts from the start of the look. It is handed out only if the lake is this cluster's.
     let evidence = RemovalEvidence::attest(&store);
     let standing = Box::pin(look::standing(broker, lake, &store)).await?;
 
@@ -66,6 +72,7 @@ pub(crate) async fn fresh(broker: &Broker, lake: &Lake) -> Result<RemovalEvidenc
 /// Evidence of the last seconds, for objects that have no record's only copy, and to go on with long work.
 pub(crate) async fn recent(broker: &Broker, lake: &Lake) -> Result<RemovalEvidence, LakeError> {
     let last = lake.findings.last.lock().as_ref().and_then(|last| last.evidence.clone());
+    // Earlier evidence is void once another cluster has taken the lake over.
     match last.filter(|evidence| evidence.is_recent() && !broker.metadata.image().is_replaced()) {
         Some(evidence) => Ok(evidence),
         None => fresh(broker, lake).await,
@@ -78,6 +85,7 @@ async fn confirm_own_line(broker: &Broker, lake: &Lake) -> Result<Option<String>
     let store = lake.store()?;
 
     let is_there = match broker.metadata.image().saves.number {
+        // Before the first save, only the marker with the cluster's id shows whose the lake is.
         0 => !store.is_gone(&claim::marker(&line)).await?,
         last => store.size_of(&format::path(&line, last)).await?.is_some(),
     };
@@ -90,6 +98,7 @@ pub(crate) async fn standing(broker: &Broker, lake: &Lake) -> Result<LakeStandin
         return Ok(LakeStanding::Own { line });
     }
 
+    // Commits that arrive together share one look: the first makes it, and the others find its result.
     let _only_one = lake.findings.looking.lock().await;
     match confirm_own_line(broker, lake).await? {
         Some(line) => Ok(LakeStanding::Own { line }),
@@ -106,7 +115,8 @@ pub(crate) async fn check_before_write(broker: &Broker, lake: &Lake) -> Result<(
     lake.findings.reason_for_doubt().map_or(Ok(()), |why| Err(Refused(why)))
 }
 
-/// A repair may be what ends a doubt, but it must not tie one table to a copy of the lake.
+/// Fails in a drill (a trial restore), and if the tables say that they are at another place, because a repair would then tie one
+/// table to a copy of the lake. Other doubts do not stop a repair, which may be what ends them.
 pub(crate) async fn check_before_repair(broker: &Broker, lake: &Lake) -> Result<(), LakeError> {
     if lake.is_drill {
         return Err(Refused("a drill only reads the lake".into()));
@@ -120,6 +130,7 @@ pub(crate) async fn check_before_repair(broker: &Broker, lake: &Lake) -> Result<
 pub(crate) async fn watch(broker: &Broker, lake: &Lake) {
     while role::until_writer(broker).await {
         let image = broker.metadata.image();
+        // This set has the tables that were checked for commits of another copy of the cluster. Forget those that are gone.
         lake.findings.checked_tables.lock().retain(|topic| image.lake.contains_key(topic));
         let is_used = !image.lake.is_empty() || lake.findings.doubt().is_some();
         drop(image);

@@ -1,4 +1,6 @@
 //! Tells by its version hint that a newer copy of the cluster has written a table, and marks such a table.
+//!
+//! Such a table is *forked*. That happens when the cluster starts from a backup, while the lake has later versions.
 
 use crate::table::record::accepted;
 use crate::table::state::copies;
@@ -16,7 +18,7 @@ pub(super) async fn is_forked(broker: &Broker, store: &Store, topic: TopicId) ->
     let Some(table) = table else { return Ok(false) };
 
     let hint = match copies::read_hint(store, &table.location).await {
-        // No broker has written that, and the next commit replaces it.
+        // A hint that is too large to be a number is no broker's, and the next commit replaces it.
         Err(LakeError::Damaged(_)) => None,
         hint => hint?,
     };
@@ -25,7 +27,7 @@ pub(super) async fn is_forked(broker: &Broker, store: &Store, topic: TopicId) ->
         return Ok(false);
     }
 
-    // This broker may not have heard of another one's commit yet.
+    // This broker may not have heard of another one's commit yet. An empty command brings its metadata up to date.
     accepted(broker.metadata.propose(Command::Many(Vec::new())).await)?;
     Ok(is_ahead())
 }

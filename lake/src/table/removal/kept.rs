@@ -1,4 +1,7 @@
 //! Which of the files that no version names must stay for a repair or a rebuild, and which were never committed.
+//!
+//! A repair *accepts a gap* when it gives up offsets that no file has. A *rebuild* collects new files for all rows in a hidden
+//! table.
 
 use crate::table::files::named;
 use crate::table::record::rebuild_as_table;
@@ -54,6 +57,7 @@ pub async fn is_beyond(store: &Store, table: &LakeTable, object: &str) -> bool {
         return is_above(name.partition, name.end);
     }
 
+    // A shared file has rows of several partitions, so its offsets are in its footer and not in its name.
     let Ok(spans) = shared::read_file_spans(store, object).await else { return false };
     spans.iter().any(|span| is_above(span.partition, span.end))
 }

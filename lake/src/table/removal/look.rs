@@ -1,5 +1,9 @@
 //! Reads what tells whose a lake is: its saves, its marker, and the place that its tables name. `rules::cold::evidence` judges.
 //!
+//! A *save* is a numbered copy of the cluster's metadata in the lake, and a *line* is the saves of one namespace; `saves.number`
+//! is 0 before the first. A *successor* is a cluster that was restored from them, and a *drill* is a trial of that. The *marker*
+//! is the object in a namespace that has its cluster's id.
+//!
 //! Invariant: a cluster has one line of saves, whatever `lake.namespace` says later.
 
 use super::fork;
@@ -45,7 +49,7 @@ async fn read_line(store: &Store, namespace: &str) -> Result<SaveLine, LakeError
 /// The line with the newest save of the image's cluster or of a successor; that of the namespace `usual` if there is none.
 pub async fn find_line(store: &Store, image: &Image, usual: &str) -> Result<SaveLine, LakeError> {
     let folders = match store.list(layout::SAVES).await.map_err(LakeError::from) {
-        // A key may reach only its own namespaces.
+        // The broker's access key may reach only its own namespaces, so try those that it knows.
         Err(why) if why.is_denied() => {
             let of_tables = image.lake.values().map(|table| layout::namespace(&table.location));
             of_tables.chain([usual]).map(layout::saves).collect()
@@ -59,7 +63,7 @@ pub async fn find_line(store: &Store, image: &Image, usual: &str) -> Result<Save
         match read_line(store, namespace).await {
             // A key that cannot read these saves cannot have stored them.
             Err(why) if why.is_denied() && (namespace != usual || image.saves.number == 0) => {}
-            // Another cluster may have a later release.
+            // Another cluster may run a later release, whose saves this one cannot read.
             Err(Refused(_)) if namespace != usual => {}
             line => lines.push(line?),
         }
@@ -81,6 +85,7 @@ pub(super) async fn other_place(
     store: &Store,
     image: &Image,
 ) -> Result<Option<String>, LakeError> {
+    // One table that names this place is enough, because `lake.url` does not change while the broker runs.
     if lake.findings.is_in_place.load(Ordering::Relaxed) {
         return Ok(None);
     }
@@ -93,6 +98,7 @@ pub(super) async fn other_place(
     for table in tables {
         match record::metadata(store, &table).await {
             Err(Damaged(_)) => continue,
+            // A metadata file is refused if it names another location.
             Err(Refused(why)) => return Ok(Some(why.to_string())),
             found => drop(found?),
         }
@@ -117,6 +123,7 @@ pub(super) async fn standing(
     }
 
     let usual = before.shared_lake.as_ref().map_or(&lake.namespace, |shared| &shared.namespace);
+    // `wrong::is` is true only in tests that switch these bugs on.
     if wrong::is(Rule::AnyLakeWillDo) || (wrong::is(Rule::RemovalWithoutEvidence) && !before.saves.is_on) {
         return Ok(LakeStanding::Own { line: usual.clone() });
     }
@@ -134,7 +141,7 @@ pub(super) async fn standing(
 
     let mut verdict = seen.judge(&before, &broker.metadata.image());
     if !matches!(verdict, SavesVerdict::Remembered | SavesVerdict::NeverSaved) {
-        // This broker may not have heard of its own cluster's newest saves yet.
+        // This broker may not have heard of its own cluster's newest saves yet. An empty command brings its metadata up to date.
         accepted(broker.metadata.propose(Command::Many(Vec::new())).await)?;
         verdict = seen.judge(&before, &broker.metadata.image());
     }
@@ -162,6 +169,7 @@ pub(super) async fn standing(
 
 /// Stops the cluster from taking records, because they would get offsets that the lake has given to others.
 async fn give_way(broker: &Broker, store: &Store, by: String) -> Result<LakeStanding, LakeError> {
+    // Some brokers are too old for the command below, so the operator has to stop the cluster.
     if !broker.metadata.image().supports(COLD_LEVEL) {
         return Ok(LakeStanding::InDoubt(
             format!("{} has saves of a newer copy of this cluster. Stop this one", store.uri("")).into(),
@@ -210,9 +218,11 @@ async fn without_last_save(broker: &Broker, store: &Store, line: String) -> Resu
         return Ok(LakeStanding::InDoubt(doubt("its marker".into(), cure)));
     }
 
+    // Only cold topics are checked: consumers get their old records from their tables, which may have the only copy.
     let cold_topics = Vec::from_iter(image.cold.keys().filter_map(|id| image.topics.get(id)).cloned());
     for topic in cold_topics {
-        // A recovery takes tables back on purpose.
+        // A table is forked if the lake has a later version than the cluster knows. That shows a newer copy of the cluster,
+        // unless a recovery has taken the table back on purpose.
         let is_recovered = image.lake.get(&topic.id).is_some_and(|table| table.is_unverified);
         if !is_recovered && fork::is_forked(broker, store, topic.id).await? {
             return give_way(broker, store, image.cluster_id.clone()).await;

@@ -27,6 +27,7 @@ pub(crate) fn remove(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId, pat
     runtime.spawn(async move {
         let removal = async {
             let store = lake.store()?;
+            // Every removal needs evidence that the store has this cluster's lake.
             let evidence = evidence::recent(&broker, &lake).await?;
             store.delete_all(&evidence, paths).await.map_err(LakeError::from)
         };
@@ -37,7 +38,7 @@ pub(crate) fn remove(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId, pat
     });
 }
 
-/// Holds the files of a job, and removes those that it has not proposed when it is dropped. The job must call
+/// Keeps sweeps from the files of a job, and removes those that it has not proposed when it is dropped. The job must call
 /// `HeldFiles::mark_proposed` before each proposal, as `TableJob` does.
 pub(crate) struct JobFiles<'a> {
     broker: &'a Arc<Broker>,

@@ -1,4 +1,5 @@
-//! The objects of saves, and their names.
+//! The objects of saves, and their names. A *save* is a copy of the cluster's metadata (its *image*) in the lake, from which
+//! `lipno restore` makes a cluster. Its *secrets* are the users and ACLs.
 //!
 //! ```text
 //! <lake.url>/_lipno-saves/<namespace>/<number, 20 digits>    head, notes, changes of the metadata, secrets
@@ -64,6 +65,7 @@ pub struct BrokerSettings {
 
 impl BrokerSettings {
     pub fn of(broker: &lipno_broker::broker::Broker) -> BrokerSettings {
+        // `live` has the configs that can change while the broker runs.
         let live = broker.live.load();
         let lake = &broker.config.lake;
         let defaults = live.topic_defaults.0.iter();

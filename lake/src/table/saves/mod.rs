@@ -1,4 +1,7 @@
 //! What all jobs must know of saves: their `format`, and the `fence` between listing files and removing them.
+//!
+//! A *save* is a copy of the cluster's metadata in the lake, from which a restore makes a new cluster. It *counts* once it is
+//! stored and Raft has noted that.
 
 pub mod format;
 
@@ -10,7 +13,7 @@ use tiering::LakeError::{self, Refused, Retry};
 
 const FENCE_WAIT: Duration = Duration::from_secs(30);
 
-/// What a cluster says that another one has replaced.
+/// The message of a cluster whose lake the cluster `by` has taken over.
 pub fn replaced(by: &str) -> String {
     format!(
         "the lake has a save of cluster {by} that this cluster does not know, so it neither writes the lake nor takes records any \
@@ -27,6 +30,7 @@ pub(crate) async fn fence(broker: &Broker) -> Result<(), LakeError> {
     }
 
     accepted(broker.metadata.propose(Command::Save(SaveChange::Ask)).await)?;
+    // `asked` counts the requests for a save, and `answered` those that came before the last save began.
     let asked = broker.metadata.image().saves.asked;
 
     let mut images = broker.metadata.images();

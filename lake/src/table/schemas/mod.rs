@@ -1,5 +1,8 @@
 //! Gets the schemas that records name, for tables and for the console: from the brokers' registry, an `outside` one, or `glue`.
 //!
+//! A topic has an *outage* while its registry does not give a schema that its rows need. They wait, and once the wait is *given
+//! up* they are written without typed columns. `wrong::is` is true only in tests that switch a bug on.
+//!
 //! Invariants:
 //! - Only a registry's own word says that a schema does not exist. Any other failure makes rows wait.
 //! - A schema that was had once is used while its registry is away, also after a restart, because data files have it.
@@ -143,6 +146,7 @@ impl SchemaLookup {
             _ if self.has_outside() => {
                 return outside::OutsideRegistry::of(&self.broker, &self.lake.schemas)?.source(&name).await;
             }
+            // "." is the registry's default context.
             SchemaName::Tag(Tag::Id(id)) => Call::Source(SchemaId::Number(id.cast_signed(), ".".into())),
             SchemaName::Tag(tag) => Call::Source(SchemaId::Guid(tag.to_string())),
             SchemaName::Subject(subject, version) => {
@@ -190,7 +194,8 @@ impl SchemaLookup {
         for _ in 0..LISTINGS_MAX {
             let table = self.broker.metadata.image().lake.get(&self.topic).cloned().unwrap_or_default();
             let mut files = record::files(&store, &table).await?;
-            // The arranged file may be the damaged one that is being written again.
+            // `<table>_log` has copies of rows that were sorted by the user's columns. Their file in the table itself may be the
+            // damaged one that is being written again.
             files.extend(record::log_files(&store, &table).await?);
             files.retain(|file| read.insert(file.path.clone()));
             if files.is_empty() {
@@ -211,6 +216,7 @@ impl SchemaLookup {
     async fn search_files(&self) -> Result<(), LakeError> {
         let image = self.broker.metadata.image();
         let searched = &self.lake.schemas.searched;
+        // A column is declared if a schema gave it its type.
         let has_used =
             image.lake.get(&self.topic).is_some_and(|table| columns::of_table(table).has_declared());
         let extent = if self.rewrite.is_some() { SearchExtent::All } else { SearchExtent::Sample };
@@ -302,6 +308,7 @@ impl SchemaLookup {
         let is_latest = matches!(name, SchemaName::Subject(_, None));
 
         let mut cached = cache.get(name);
+        // A schema is doubted if a record did not decode with it, so the registry may have another by now.
         let fresh_ms = if is_latest || need.is_doubted { LATEST_FRESH_MS } else { FRESH_MS };
         if let Some(cached) = &cached
             && now.mono_ms - cached.asked_ms < fresh_ms
@@ -309,6 +316,7 @@ impl SchemaLookup {
             return Ok(Some(cached.schema.clone()));
         }
 
+        // Only young records that are not JSON wait, and only for a registry that is not the brokers' own.
         let may_lag = need.has_binary
             && now.wall_ms - need.newest_ms < LAG_MS
             && (self.broker.metadata.image().own_schemas().is_none() || self.has_outside());
@@ -332,6 +340,7 @@ impl SchemaLookup {
                     tracing::warn!(
                         "lake: the registry has another schema for {name} than before; new rows get that one"
                     );
+                    // The table's status warns of this.
                     cache.replaced.lock().insert(self.topic, name.clone());
                 }
                 KnownSchema::new(source)
@@ -363,6 +372,7 @@ impl SchemaLookup {
     async fn find_subject(&self, side: RecordSide) -> Result<bool, LakeError> {
         let image = self.broker.metadata.image();
         let cache = &self.lake.schemas;
+        // A closed topic is deleted, but its log still waits for the table. Only `closed` has its real name.
         let name = match image.closed.get(&self.topic) {
             Some(closed) => Some(&closed.name),
             None => image.topics.get(&self.topic).map(|topic| &topic.name),
@@ -394,7 +404,8 @@ impl SchemaLookup {
                 Ok(*has_existed)
             }
             Err(_) if wrong::is(Rule::OutageIsNoSchema) => Ok(false),
-            // Keys that are numbers look like ids. A table's first key columns are filled in for all older rows.
+            // Keys that are numbers look like schema ids, so no row waits for them. Nothing is lost, because a table's first key
+            // columns are filled in for all older rows.
             Err(_) if side == RecordSide::Key && !self.has_key_columns() => Ok(false),
             Err(why) => {
                 let known = |cache: &SchemaCache| cache.knows_subject(self.topic, side).then_some(true);
@@ -422,6 +433,7 @@ impl TopicSchemaSource for SchemaLookup {
         Box::pin(self.find(name, need))
     }
 
+    /// Raises the cluster's metadata level, so that no broker joins which does not know columns from schemas.
     fn upgrade(&self) -> BoxFuture<'_, Result<(), LakeError>> {
         Box::pin(columns::raise(&self.broker, SCHEMAS_LEVEL))
     }

@@ -164,6 +164,7 @@ impl<'a> OutsideRegistry<'a> {
             }
 
             let reference = pending.version.content.references.remove(0);
+            // A reference that names no schema context is in that of the schema which has it.
             let subject = qualified(&reference.subject, &pending.version.subject);
             stack.push(pending);
 

@@ -1,5 +1,8 @@
 //! Writes the copies of versions and their hints, one at a time for each table.
 //!
+//! Both serve readers without a catalog: a *copy* is a version's metadata file under the name `v<N>.metadata.json`, and the
+//! *hint* (`version-hint.text`) has the newest N. Each removal needs *evidence* that the store has this cluster's lake.
+//!
 //! Invariant: a table's hint never goes back while this broker runs, however the copies of two commits overlap.
 
 use metadata::LakeTable;
@@ -16,7 +19,7 @@ const HINT_BYTES_MAX: u64 = 64;
 /// Old copies are removed once per this many versions.
 const REMOVE_EVERY: u64 = 16;
 
-/// The version that was copied last, by the table's location.
+/// The version that was copied last, by the table's location; 0 if this run of the broker knows of none.
 #[derive(Default)]
 pub struct VersionCopies(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<u64>>>>);
 
@@ -26,6 +29,7 @@ impl VersionCopies {
     pub fn forget(&self, table: &LakeTable) {
         let mut tables = self.0.lock();
         tables.remove(&table.location);
+        // The topic's other tables: `<table>_dlq`, `<table>_log` and `<table>_latest`.
         for (_, location, _) in table.beside() {
             tables.remove(location);
         }

@@ -36,7 +36,7 @@ impl LakeFailures {
         self.insert(image, topic, why.into(), false);
     }
 
-    /// Like `keep`, for a `LakeError::Suspended`.
+    /// Like `keep`, for a bad record that makes its partition wait (`lake.bad.records=suspend`).
     pub fn keep_suspended(&self, image: &Image, topic: TopicId, why: impl Into<Reason>) {
         self.insert(image, topic, why.into(), true);
     }

@@ -1,4 +1,7 @@
 //! What the last look at the lake has found, and why unused files stay.
+//!
+//! A *look* reads the store to find out whether it has this cluster's lake, and not an unmounted folder or an old copy. A *save*
+//! is a copy of the cluster's metadata in the lake. A table's *owner* is the broker that maintains it.
 
 use lipno_broker::broker::Broker;
 use metadata::lake::owners;
@@ -16,7 +19,7 @@ pub(crate) enum LakeStanding {
     Own {
         line: String,
     },
-    /// It lacks the last save, but has all files of the cold tables. A whole save makes it `Own` again.
+    /// It lacks the last save, but has all files of the tables that consumers read. A whole save makes it `Own` again.
     SavesLost {
         line: String,
     },
@@ -41,11 +44,11 @@ pub struct LakeFindings {
     /// A table has named the configured place as its own, and that config does not change while the broker runs.
     pub(in crate::table) is_in_place: AtomicBool,
     pub(in crate::table) has_doubted: AtomicBool,
-    /// The tables that were checked for a fork before this broker's first commit to them.
+    /// The tables that were checked for versions of a newer copy of the cluster, before this broker's first commit to them.
     pub(in crate::table) checked_tables: Mutex<BTreeSet<TopicId>>,
     /// Why the unused files of tables stay.
     pub(in crate::table) kept_files: Mutex<BTreeMap<TopicId, String>>,
-    /// The tables whose late files this broker has moved to `lost+found/`, until an operator asks for them.
+    /// The tables with files that a restore left out and this broker has moved to `lost+found/`, until an operator asks for them.
     pub(crate) late_files: Mutex<BTreeSet<TopicId>>,
 }
 

@@ -1,5 +1,7 @@
 //! Protects objects that are being stored or await their commit from removal as orphan files, however old they are.
 //!
+//! A *range* is the offsets of a partition that are converted to Parquet together. A job *proposes* when it asks Raft to commit.
+//!
 //! Invariants:
 //! - A name is held before its object is stored.
 //! - A job's names are held until that job ends, whatever else works on the same table meanwhile.

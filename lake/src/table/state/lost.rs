@@ -46,7 +46,8 @@ impl DamagedTables {
         self.0.lock().get(&topic)?.as_ref().map(|harm| harm.why.clone())
     }
 
-    /// Whether a cold topic's logs may have the only copy of records that its table lacks.
+    /// Whether a topic's logs may have the only copy of records that its table lacks. Tiered storage must then leave them on
+    /// disk.
     pub fn holds_logs(&self, topic: TopicId) -> bool {
         matches!(self.0.lock().get(&topic), Some(Some(TableDamage { is_given_up: false, .. })))
     }

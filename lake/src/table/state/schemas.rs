@@ -38,7 +38,9 @@ pub struct SchemaCache {
     pub(in crate::table) searched: Mutex<BTreeMap<TopicId, SearchExtent>>,
     /// The topics whose registry has had another schema under a known id.
     pub(in crate::table) replaced: Mutex<BTreeMap<TopicId, SchemaName>>,
+    /// The HTTP client for a registry that is not the brokers' own.
     pub(in crate::table) outside: OnceLock<Result<reqwest::Client, String>>,
+    /// For a lake in a folder: a store that is opened only to sign requests to AWS Glue.
     pub(in crate::table) glue: OnceLock<Arc<tiering::store::Store>>,
 }
 
@@ -63,7 +65,8 @@ impl SchemaCache {
         self.replaced.lock().retain(|topic, _| is_there(topic));
     }
 
-    /// Lets the next old rows search all files again, because other brokers may have written some since the last search.
+    /// Lets the next job that writes old rows again search all files, because other brokers may have added some since the last
+    /// search.
     pub(crate) fn search_again(&self, topic: TopicId) {
         self.searched.lock().entry(topic).and_modify(|extent| *extent = SearchExtent::Sample);
     }
@@ -72,6 +75,7 @@ impl SchemaCache {
     pub(in crate::table) fn add_all(&self, topic: TopicId, framing: &Framing) {
         for side in RecordSide::BOTH {
             for (name, schema) in &framing.side(side).known {
+                // A schema that records named by a registry's id counts as a sign that the topic has had a subject.
                 if matches!(name, SchemaName::Tag(Tag::Id(_) | Tag::Guid(_))) {
                     self.subjects.lock().insert((topic, side), true);
                 }
