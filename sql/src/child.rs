@@ -1,5 +1,7 @@
 //! Talks to the broker that has started this process: lines of JSON on standard input and output.
 //!
+//! The queries are those of the broker's web console.
+//!
 //! Invariants:
 //! - The process ends with its input, so it never outlives the broker.
 //! - The broker has authenticated the user of a query. Its rights are checked as any user's are.
@@ -40,9 +42,9 @@ pub struct Certificate {
 #[derive(Default, Deserialize)]
 pub struct Hello {
     pub http: Option<String>,
-    /// For the broker's private port, which `http` then is.
+    /// Opens the broker's private port, a loopback port where a request may name its user. `http` is then that port.
     pub secret: Option<String>,
-    /// PEM.
+    /// The certificates to trust at `http`, as PEM.
     pub trusted: Option<String>,
     pub store: Option<OwnStore>,
     pub tls: Option<Certificate>,
@@ -133,6 +135,7 @@ async fn answer(engine: &Arc<Engine>, query: &Query) -> Result<Json> {
     let mut session = Session::new(engine, login, &[("application_name".into(), "console".into())])?;
     session.read_only.clone_from(&query.read_only);
 
+    // The session's entry in the process's list of sessions, through which another session can cancel the query.
     let entry = session.entry.clone();
     let timeout = session.timeout().min(Duration::from_millis(query.timeout_ms));
     let statements = async {

@@ -15,7 +15,8 @@ use std::sync::Arc;
 use tracing_subscriber::EnvFilter;
 
 const FILE_BYTES_MAX: u64 = 4 << 20;
-/// `lipno sql` puts a `Hello` there, because the environment is not shown to other users.
+/// The variable in which `lipno sql` says how to reach the broker and its lake. It may hold secrets, and arguments
+/// would be shown to other users.
 const HELLO: &str = "HELLO_FROM_LIPNO";
 
 /// SQL over Lipno's live tables. Without a subcommand, serves PostgreSQL's protocol.
@@ -75,6 +76,7 @@ impl Args {
         Ok(Some(Login {
             user: user.as_str().into(),
             address: None,
+            // `None` is the place for the token that the broker gives for the password.
             proof: Proof::Password(password, None.into()),
         }))
     }
@@ -104,8 +106,8 @@ impl Args {
             hello.store,
         );
 
-        // Views are read with the process's own login: the owner's with the broker's secret, else that of
-        // --user.
+        // The definitions of views are read with the process's own login. With the secret of the broker's private port, that is
+        // the principal `OWNER`, which needs no password. Without it, it is that of --user.
         let default_login = || {
             if is_owner {
                 Login::of_principal(OWNER, None)
@@ -117,7 +119,7 @@ impl Args {
         let process_login =
             given_login.clone().filter(|_| !is_owner).unwrap_or_else(|| Arc::new(default_login()));
 
-        // Records of runs have this name, so it must be the same after a restart.
+        // By this name the process knows its own runs of materialized views, so it must be the same after a restart.
         let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
         let owner = if self.command.is_some() {
             format!("a shell on {machine}")
@@ -150,7 +152,8 @@ pub fn main() -> ExitCode {
         let sockets = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let exit_code = sockets.block_on(args.run(workers.handle().clone()));
 
-        // Nothing is waited for, because a run that is cut off leaves only a transaction that is aborted.
+        // Nothing is waited for: a materialized view's run that is cut off leaves only a Kafka
+        // transaction, which is aborted later.
         workers.shutdown_background();
         sockets.shutdown_background();
         exit_code

@@ -77,7 +77,8 @@ pub struct Error {
     pub catalog_reason: Option<CatalogReason>,
 }
 
-/// Why a broker's catalog has refused a request, as its header `lipno-reason` says.
+/// Why a broker's catalog has refused a request, as its header `lipno-reason` says. A *live* table also has the records that
+/// are not committed to the lake yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CatalogReason {
     /// The table exists, and has no live form.
@@ -115,6 +116,7 @@ impl Error {
 
     /// Keeps a place that it has already, because that one is nearer to the cause.
     pub fn at(self, place: Location) -> Error {
+        // Line 0 is sqlparser's mark for an unknown place.
         Error { place: self.place.or(Some(place).filter(|place| place.line > 0)), ..self }
     }
 
@@ -183,6 +185,7 @@ fn meaning(cause: &(dyn std::error::Error + 'static)) -> Option<Error> {
         );
     }
 
+    // A merge may have replaced the file since the table was loaded, so a new load can succeed.
     if let Some(object_store::Error::NotFound { path, .. }) = cause.downcast_ref() {
         return Some(Error::new(code::TRY_AGAIN, format!("the table's file {path} is gone")));
     }

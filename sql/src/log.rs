@@ -14,6 +14,7 @@ pub static UNANSWERED: AtomicU64 = AtomicU64::new(0);
 pub fn failure(error: &Error, sql: &str) {
     static LAST_MS: AtomicI64 = AtomicI64::new(0);
 
+    // Drivers and tools write the statements on the catalog, so there these errors mean that we lack something of PostgreSQL.
     let is_lacking = [
         code::UNSUPPORTED,
         code::SYNTAX,

@@ -42,7 +42,7 @@ pub fn pool_bytes(asked: Option<u64>) -> usize {
     pool as usize
 }
 
-/// Fails if the process has half as much again as its pool.
+/// Fails if the process's resident memory is above one and a half times its pool, plus `OWN_BYTES`.
 pub fn check() -> Result<()> {
     // The second word counts resident pages, and the third those of files, which the kernel can take back.
     let pages = |index| number_in("/proc/self/statm", index).unwrap_or(0);

@@ -113,11 +113,14 @@ impl Args {
             drop(writeln!(std::io::stdout(), "lipno-sql is ready: postgres {address}"));
         }
 
+        // The scheduler runs materialized views, and names those whose last run has failed. The broker
+        // shows them in its status.
         let report = |failing: Vec<String>| {
             if is_child {
                 child::tell_broker(&serde_json::json!({ "failing": failing }))
             }
         };
+        // A broker sends new certificates and its console's queries on standard input. Without one, the files are watched.
         let control = async {
             match broker_lines {
                 Some(broker_lines) => child::serve_broker(&engine, &tls, broker_lines).await,

@@ -17,11 +17,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use tokio_util::sync::CancellationToken;
 
 const BATCH_ROWS_MAX: usize = 8_192;
-/// Footers with their page indexes take this part of the pool's size, beside it.
+/// The cache of Parquet footers and page indexes gets the pool's size divided by this, in addition to the pool.
 const FOOTERS_PART: usize = 8;
 const POOL_BYTES_PER_STREAM: usize = 64 << 20;
 
-/// It has no catalog, functions or file formats, because plans come with all that they use.
+/// DataFusion's state for all queries, with a memory pool of `pool_bytes`. It has no catalog, functions or file formats,
+/// because plans come with all that they use.
 pub(super) fn state(bounds: &Bounds, pool_bytes: usize) -> Result<SessionState> {
     let mode = bounds
         .spill_dir
@@ -50,6 +51,7 @@ pub(super) fn state(bounds: &Bounds, pool_bytes: usize) -> Result<SessionState> 
     options.execution.skip_physical_aggregate_schema_check = true;
 
     let mut rules = PhysicalOptimizer::new().rules;
+    // Without this rule, DataFusion can lose the ORDER BY of a query that has a scalar subquery.
     rules.insert(0, Arc::new(super::order::KeepOrder));
     Ok(SessionStateBuilder::new()
         .with_physical_optimizer_rules(rules)
@@ -58,7 +60,7 @@ pub(super) fn state(bounds: &Bounds, pool_bytes: usize) -> Result<SessionState> 
         .build())
 }
 
-/// One stream is faster than several for the few rows of the catalog.
+/// With `is_small`, the query runs in one stream, which is faster for few rows, such as those of `pg_catalog`.
 fn state_for(engine: &Engine, is_small: bool) -> SessionState {
     let mut state = engine.state.clone();
     if is_small {
@@ -67,7 +69,8 @@ fn state_for(engine: &Engine, is_small: bool) -> SessionState {
     state
 }
 
-/// The plan, and what it is run with. `row_bytes` are those beside the tables' own.
+/// The physical plan, and what it is run with. `row_bytes` is a guess at what the query's expressions add
+/// to each row of its tables.
 pub(super) async fn physical(
     engine: &Engine,
     plan: LogicalPlan,
@@ -84,14 +87,16 @@ pub(super) async fn physical(
     let batch_rows = (BATCH_BYTES / row_bytes.max(1)).max(1);
     if batch_rows < BATCH_ROWS_MAX {
         state.config_mut().options_mut().execution.batch_size = batch_rows;
+        // Planning a scan adds the bytes of its files to this counter, so the second plan would count them twice.
         tables.values().for_each(|table| table.chosen_bytes.store(0, Relaxed));
         plan = state.query_planner().create_physical_plan(&logical, &state).await?;
     }
 
+    // Each scan gets a node above it that yields the CPU and checks the memory after each batch.
     Ok((super::yields::above_scans(plan)?, state.task_ctx()))
 }
 
-/// Runs the subqueries that cannot be decorrelated.
+/// Runs the subqueries that cannot become joins: the plan calls it for each different set of the outer row's values.
 pub(super) fn runner(engine: Arc<Engine>, cancel: CancellationToken) -> SubqueryRunner {
     Arc::new(move |plan| {
         let state = state_for(&engine, true);

@@ -1,5 +1,7 @@
 //! Runs queries: loads what a plan needs, and gives it to DataFusion within the bounds of memory and turns.
 //!
+//! A *turn* is a semaphore's permit to run: it bounds how many queries, or pieces of blocking work, run at once.
+//!
 //! Invariant: parsing, planning, running and encoding happen on threads at nice 10, so that neither the sockets' thread nor a
 //! broker on the same machine waits for a query.
 
@@ -65,9 +67,10 @@ pub struct QueryRequest {
     pub login: Arc<Login>,
     pub env: StatementEnv,
     pub parameters: Vec<TypedExpr>,
-    /// By partition, the offset from which the query's first table is read.
+    /// By partition, the offset from which the query's first table is read. Empty, unless a materialized view in the mode
+    /// `append` goes on from its last run.
     pub since: BTreeMap<i32, i64>,
-    /// The tables that a transaction has seen, if it is to see them so again.
+    /// Under REPEATABLE READ or SERIALIZABLE: each table as the transaction first saw it.
     pub pinned: Option<Arc<Mutex<Tables>>>,
 }
 
@@ -76,6 +79,7 @@ pub struct PreparedQuery {
     pub tables: Tables,
     /// All tables and views that it reads.
     pub names: Vec<String>,
+    /// Whether it uses `pg_catalog` or `information_schema`.
     pub reads_catalog: bool,
 }
 
@@ -160,6 +164,7 @@ impl Engine {
         turns.clone().acquire_owned().await.map_err(Error::internal)
     }
 
+    /// The planner's input, with no table loaded yet. Its `runner` runs the subqueries that cannot become joins.
     pub fn context(self: &Arc<Self>, env: StatementEnv, parameters: Vec<TypedExpr>) -> PlanContext {
         let runner = execute::runner(self.clone(), env.cancel.clone());
         PlanContext {

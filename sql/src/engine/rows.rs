@@ -1,5 +1,8 @@
 //! The rows of a query, which are made as they are taken.
 //!
+//! A *turn* is a permit to run, of which there are few. *Heavy* turns are for queries that read the lake's tables, and *light*
+//! ones for the others, such as those of `pg_catalog`.
+//!
 //! Invariants:
 //! - Dropping them stops all work for them.
 //! - They hold a turn only while somebody takes them, so an open cursor or a slow client makes no other query wait.
@@ -25,7 +28,7 @@ use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
 
 const ATTEMPTS_MAX: usize = 3;
-/// How long a query may hold one of the turns that are meant for the catalog.
+/// How long a query may hold a light turn.
 const LIGHT_MAX: Duration = Duration::from_secs(5);
 
 pub type Columns = Arc<[ResultColumn]>;
@@ -122,6 +125,7 @@ impl QueryJob {
         let columns = first.planned.columns.clone();
         let mut result = self.attempt(first).await;
         for _ in 1..ATTEMPTS_MAX {
+            // `TRY_AGAIN` is the code for a file that the store no longer has.
             if self.has_sent || !result.as_ref().is_err_and(|error| error.code == code::TRY_AGAIN) {
                 break;
             }
@@ -212,6 +216,7 @@ pub struct Rows {
 }
 
 impl Rows {
+    /// Rows that are known already, such as those of SHOW. They need no turn.
     pub fn of(columns: Vec<ResultColumn>, rows: &[Vec<Value<'_>>]) -> Result<Rows> {
         Ok(Rows {
             ahead: Some(batch_of(&columns, rows)?),
@@ -236,6 +241,7 @@ impl Rows {
 
         let (sender, batches) = mpsc::channel(1);
         let progress = Arc::<Mutex<Progress>>::default();
+        // Dropping the rows fires this token, which stops what an aborted task would not: subqueries and `pg_sleep`.
         let _cancel = request.env.cancel.clone().drop_guard();
         let job = QueryJob {
             engine: engine.clone(),
@@ -267,6 +273,7 @@ impl Rows {
         {
             self.ahead = feed.receive().await?;
             match (&self.ahead, &mut feed.task) {
+                // DataFusion's pool does not count this batch, so after a very large one the process's memory is checked.
                 (Some(batch), _) if batch.get_array_memory_size() > 4 * crate::limits::BATCH_BYTES => {
                     memory::check()?
                 }

@@ -1,5 +1,9 @@
 //! Finds what the names of one statement stand for, and what its user may know of.
 //!
+//! A *scheduled table* is a materialized view, whose definition has a `schedule`. Each *run* of its query writes rows to a
+//! topic of its name, which has one partition. `NAME` is the newest run, or all runs in the mode `append`, and `NAME_history`
+//! is all runs. `TABLE@..` asks for a committed snapshot. A user *may know of* a table if it has Describe on its topic.
+//!
 //! Invariant: a view exists for a user only if the user has made it, or may know of all that it reads.
 
 use super::{Engine, QueryRequest, Tables};
@@ -16,10 +20,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// New tables that are loaded before their columns are listed, so that a first record is enough to see them.
+/// The most tables without a commit that are loaded before columns are listed, so that a first record is
+/// enough to see their columns.
 const NEW_MAX: usize = 16;
 const NEW_WAIT: Duration = Duration::from_secs(2);
-/// How often a scheduled table is loaded until it has its newest run. A commit reaches the two topics one after the other.
+/// How often a scheduled table is loaded until it has its newest run. The run's commit reaches the topic of the definitions and
+/// that of the rows one after the other.
 const LOADS_MAX: usize = 100;
 const LOAD_PAUSE: Duration = Duration::from_millis(50);
 
@@ -52,6 +58,7 @@ fn source_access(
     let mut may_read = true;
 
     while let Some(name) = pending.pop().map(|name| base_name(name, views)) {
+        // Only plain views are followed, because a scheduled table has the rights of its own topic.
         match views.definitions.get(name).filter(|view| view.schedule.is_none()) {
             Some(view) if visited.insert(name) => pending.extend(&view.sources),
             Some(_) => {}
@@ -71,7 +78,7 @@ fn read_rights(listing: &Listing) -> BTreeMap<String, bool> {
 }
 
 struct ScheduleStatus {
-    /// Its row of `lipno_schedules`, after the name.
+    /// Its row of the system table `lipno_schedules`, after the name: mode, period, time and rows of the last run, and error.
     row: Vec<Value<'static>>,
     comment: String,
 }
@@ -122,6 +129,7 @@ impl<'a> SourceLoader<'a> {
     async fn visible_tables(&mut self) -> Result<&BTreeMap<String, bool>> {
         let visible_tables = match self.visible_tables.take() {
             Some(known) => known,
+            // `false`: without the tables' columns.
             None => read_rights(&self.engine.lake.list(&self.request.login, false).await?),
         };
         Ok(self.visible_tables.insert(visible_tables))
@@ -138,7 +146,8 @@ impl<'a> SourceLoader<'a> {
         Ok(Arc::new(self.engine.lake.load(&self.request.login, name, self.request.env.clock).await?))
     }
 
-    /// A pinned table is loaded all the same, because that checks the right to read it.
+    /// Loads a table. A transaction with repeatable reads gets it as it first saw it (`pinned`), but it is loaded all the same,
+    /// because that checks the right to read it.
     async fn table(&mut self, name: &str) -> Result<Arc<Table>> {
         let mut table = self.load(name).await?;
         if let Some(pinned) = &self.request.pinned {
@@ -191,6 +200,7 @@ impl<'a> SourceLoader<'a> {
                 }
                 table => table?,
             };
+            // A schedule's id is that of the topic that was made for it.
             if view.schedule.as_ref().is_some_and(|schedule| schedule.id != table.topic_id) {
                 fail!(
                     NO_TABLE,
@@ -198,6 +208,7 @@ impl<'a> SourceLoader<'a> {
                 );
             }
 
+            // `ends` and `starts` bound the offsets that the table has, by partition. Retention moves the start.
             if !when.is_empty() || table.ends.get(&0).copied().unwrap_or(0) >= offsets.end {
                 let is_newest = !is_history && !is_append;
                 let has_expired =
@@ -306,6 +317,8 @@ impl<'a> SourceLoader<'a> {
                 .clone()
                 .filter(|topic| views.schedule(topic).is_some())
                 .unwrap_or(table.name.clone());
+            // A table has the `fixed` columns and then its own. Only `TABLE_latest`, with the newest row of each key,
+            // has `all_fields` instead.
             let fields = table.all_fields.as_ref().unwrap_or(&listing.fixed).iter().chain(&table.fields);
             let columns = lake::attributes(fields.filter(|_| with_columns && table.may_read));
             let comment = table.topic.as_deref().filter(|topic| *topic != name).map(topic_comment);
@@ -376,6 +389,7 @@ impl<'a> SourceLoader<'a> {
         Ok(relations)
     }
 
+    /// What `pg_catalog` and `information_schema` show to this user.
     pub async fn catalog(&mut self, with_columns: bool) -> Result<Catalog> {
         Ok(Catalog::new(self.listed(with_columns).await?.into_values(), with_columns))
     }

@@ -1,4 +1,8 @@
 //! Functions and operators of arrays, which have one dimension and begin at 1.
+//!
+//! Each entry is `name|alias(arguments) result` and the rule for one row, in which `call.int(1)` is the second argument. `?`
+//! marks an optional argument, and `...` any number. A null argument gives null unless the entry says `lax`. With `set`, each
+//! element of the result is a row.
 
 use super::udf::check_result_size;
 use super::{Call, FunctionTable, ok};

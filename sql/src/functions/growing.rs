@@ -1,7 +1,7 @@
 //! An aggregate over a window's frame that begins with the partition.
 //!
-//! To save a sort, DataFusion would compute it from the other end, by subtracting rows. That has the faults that `sliding` names,
-//! and it reverses arrays.
+//! To save a sort, DataFusion would compute it from the other end, by subtracting rows. That cannot take a NaN or a large float
+//! out of a sum again, and it reverses arrays.
 
 use datafusion::arrow::datatypes::{DataType, FieldRef};
 use datafusion::common::{Result, ScalarValue};

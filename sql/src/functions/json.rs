@@ -1,4 +1,8 @@
 //! Functions and operators of JSON. Text or bytes that are not JSON have no members, because one bad record must not fail a query.
+//!
+//! Each entry is `name|alias(arguments) result` and the rule for one row, in which `call.text(1)` is the second argument.
+//! `anyjson` is `jsonb`, text, bytes or an array. A null argument gives null unless the entry says `lax`. With `set`, each
+//! element of the result is a row. `json::open` parses only the outermost level, and gives `None` for what is not JSON.
 
 use super::udf::check_result_size;
 use super::{Call, FunctionTable, ok};
@@ -28,6 +32,7 @@ pub(super) const ALL: FunctionTable = &[
         ok(call.elements(1).iter().filter_map(Value::text).all(|key| has_key(&json_argument(call, 0), key)))
     }),
     ("@>(jsonb, jsonb) bool", |call| {
+        // The size limit bounds the work here, which grows with the product of the lengths and cannot be cancelled.
         check_result_size(call.text(0).len() * call.text(1).len() / 16)
             .map(|()| json::contains(call.text(0), call.text(1)).into())
     }),
@@ -69,6 +74,7 @@ pub(super) const ALL: FunctionTable = &[
         match json::open(&json_argument(call, 0)) {
             Some(Level::Object(members)) => {
                 let mut keys = Vec::from_iter(members.into_keys());
+                // The order of `jsonb`: by length, and then by bytes.
                 keys.sort_by_key(String::len);
                 Ok(keys.into_iter().collect())
             }
@@ -97,10 +103,12 @@ fn check_size(call: &Call<'_>) -> Result<()> {
 type Render = fn(&str) -> Option<String>;
 
 fn member(call: &Call<'_>, render: Render) -> Option<String> {
+    // `false`: a text such as '0' is only a key, and no index into an array.
     render(json::member(&json_argument(call, 0), call.value(1), false)?)
 }
 
 fn at_path(call: &Call<'_>, path: &[Value<'_>], render: Render) -> Option<String> {
+    // `true`: in a path, a text such as '0' may also be an index into an array.
     render(path.iter().try_fold(&*json_argument(call, 0), |json, key| json::member(json, key, true))?)
 }
 

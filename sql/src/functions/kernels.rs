@@ -1,5 +1,9 @@
 //! Operations on whole columns, for what large tables meet most: arithmetic, casts between numbers, and the parts of times.
 //!
+//! `Ty::Decimal` has a precision and a scale, and 128 bits. `Ty::Numeric` is SQL's `numeric` without them, held
+//! in 256 bits with `numeric::SCALE` decimals. `is_numeric` means these two. An `Arg` is a column, or with
+//! `is_scalar` one value for all rows.
+//!
 //! Invariant: each gives what its rule for single rows would give. A result that does not fit is an error, and never wraps.
 
 use super::udf::{Arg, Udf};
@@ -199,7 +203,7 @@ pub fn cast(arg: &Expr, from: Ty, to: Ty, zone: Zone) -> Option<Expr> {
     };
 
     Some(match (from, to) {
-        // DataFusion chooses files through its own cast.
+        // DataFusion can skip files by a column's bounds only if the cast around the column is its own.
         _ if is_wider && to.is_integer() && arg.as_literal().is_none() => {
             datafusion::logical_expr::cast(arg.clone(), to.arrow())
         }
@@ -209,6 +213,7 @@ pub fn cast(arg: &Expr, from: Ty, to: Ty, zone: Zone) -> Option<Expr> {
         (Ty::Decimal(_, from_scale), Ty::Decimal(_, to_scale)) if is_wider && from_scale == to_scale => {
             kernel(Box::new(move |array| relabeled(array, &to.arrow())))
         }
+        // Up to 15 digits fit a double exactly.
         (Ty::Decimal(..), Ty::Decimal(..) | Ty::Numeric)
         | (Ty::Decimal(..=15, _) | Ty::Float4, Ty::Float8) => convert(arg.clone(), to.arrow()),
         (_, Ty::Float8 | Ty::Numeric) if from.is_integer() => convert(arg.clone(), to.arrow()),
@@ -231,6 +236,7 @@ pub fn cast(arg: &Expr, from: Ty, to: Ty, zone: Zone) -> Option<Expr> {
 
 /// `date_trunc`, `extract` or `date_part` of a time of type `ty`, with the result's type.
 pub fn of_time(name: &str, unit: Unit, arg: Expr, ty: Ty, zone: Zone) -> (Expr, Ty) {
+    // `of_instant` gives the part as an integer with this many decimals, such as 6 for seconds.
     let scale = unit.scale();
     let zone = if ty == Ty::Timestamptz { zone } else { Zone::UTC };
     let result = match name {
@@ -295,7 +301,7 @@ pub fn float_of_rank(arg: Expr, ty: Ty) -> Expr {
     })
 }
 
-/// The name of what `to_json` makes.
+/// The name of the call that `to_json` makes. By it the planner finds the struct inside, to read a single field.
 pub const TO_JSON: &str = "nested_to_json";
 
 /// A table's struct or map as `jsonb`, or a list of them as `jsonb[]`.

@@ -1,4 +1,8 @@
 //! Functions of numbers. Roots, powers and logarithms of `numeric` are computed as doubles, and so have 15 digits.
+//!
+//! Each entry is `name|alias(arguments) result` and the rule for one row, in which `call.int(1)` is the second argument. `a|b`
+//! are alternative types, and `?` marks an optional argument. The result `same` has the first argument's type, and `rounded` is
+//! a decimal whose scale is the second argument, or else 0.
 
 use super::{Call, FunctionTable, ok};
 use crate::error::{Error, Result, code, fail};
@@ -33,7 +37,7 @@ pub(super) const ALL: FunctionTable = &[
     ("sign(numeric) rounded", |call| ok(call.numeric(0).signum())),
     ("round(float8) float8", |call| ok(call.float(0).round_ties_even())),
     ("round(numeric, int4?) rounded", |call| ok(numeric::rounded(&call.numeric(0), call.int(1)))),
-    // PostgreSQL lacks this one, but inferred columns are doubles, so everybody tries it.
+    // PostgreSQL lacks this one, but fractions in JSON records become columns of doubles, so everybody tries it.
     ("round(float8, int4) rounded", |call| {
         ok(numeric::rounded(&numeric::of_float(call.float(0), numeric::DOUBLE_DIGITS)?, call.int(1)))
     }),

@@ -164,6 +164,7 @@ impl Function {
     }
 }
 
+/// The type that one word of a signature names.
 fn slot(word: &str) -> Option<SignatureType> {
     Some(match word.trim_end_matches(['?', '.']) {
         "any" => SignatureType::Any,

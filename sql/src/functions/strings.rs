@@ -1,4 +1,8 @@
 //! Functions of text and bytes. Positions count characters from 1.
+//!
+//! Each entry is `name|alias(arguments) result` and the rule for one row, in which `call.text(1)` is the second argument. `?`
+//! marks an optional argument, which reads as null, 0 or empty if it is left out. A null argument gives null unless the entry
+//! says `lax`. With `set`, each element of the result is a row.
 
 use super::udf::check_result_size;
 use super::{Call, FunctionTable, ok};
@@ -86,6 +90,7 @@ pub(super) const ALL: FunctionTable = &[
                 .position(|from| from == character)
                 .map_or(Some(character), |index| call.text(2).chars().nth(index))
         };
+        // The size limit bounds the work here, which grows with the product of the lengths and cannot be cancelled.
         check_result_size(call.text(0).len() * call.text(1).len() / 16)
             .and_then(|()| ok(String::from_iter(call.text(0).chars().filter_map(new))))
     }),
@@ -412,12 +417,14 @@ fn encoding(call: &Call<'_>) -> String {
     call.text(1).to_uppercase().replace(['-', '_'], "")
 }
 
-/// Whether a record's key, value or headers match a regular expression in any case. The console's search asks this.
+/// `lipno_record_matches(key, value, headers, pattern)`: whether one of the three matches the regular expression, ignoring
+/// case. The web console's search asks this.
 fn record_matches(call: &Call<'_>) -> Result<Value<'static>> {
     with_regex(call.text(3), "i", |regex| {
         let has = |bytes: &[u8]| {
             regex.is_match(&str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Into::into))
         };
+        // A header is a JSON object with a `key` as text and a `value` as `\x` and hexadecimal digits.
         let in_header = |header: &Value<'_>| {
             let part = |name: &str| json::unquoted(json::member(header.text()?, &name.into(), false)?);
             part("key").is_some_and(|key| has(key.as_bytes()))

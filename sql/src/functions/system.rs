@@ -1,4 +1,8 @@
 //! Functions about the session and the catalog, which drivers and BI tools call.
+//!
+//! Each entry is `name|alias(arguments) result` and the rule for one row, in which `call.int(0)` is the first argument. `?`
+//! marks an optional argument. With `lax`, null arguments reach the rule; `volatile` keeps it from being computed while
+//! planning; and with `catalog`, the list of the user's tables is loaded first.
 
 use super::{Call, FunctionTable, ok};
 use crate::error::{Error, Result, code};
@@ -20,8 +24,10 @@ pub(super) const ALL: FunctionTable = &[
             .collect())
     }),
     ("current_user|session_user|user|current_role() name", |call| ok(&*call.env.user)),
+    // A user sees only one role, its own, which owns everything.
     ("pg_get_userbyid(oid) name", |call| ok(&*call.env.user)),
     ("pg_backend_pid() int4", |call| ok(call.env.pid)),
+    // These two reach only the user's own sessions. The flag says whether the session ends, or only its statement.
     ("pg_cancel_backend(int8) bool volatile", |call| {
         ok(call.env.sessions.interrupt(call.int(0), &call.env.user, false))
     }),
@@ -95,6 +101,7 @@ pub(super) const ALL: FunctionTable = &[
     ),
 ];
 
+/// The table or view whose object id is the first argument.
 fn relation<'a>(call: &Call<'a>) -> Result<Option<&'a CatalogRelation>> {
     Ok(call.catalog()?.relation(call.int(0)))
 }

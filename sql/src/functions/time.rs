@@ -1,4 +1,9 @@
 //! Functions and operators of dates, times and intervals.
+//!
+//! Each entry is `name|alias(arguments) result` and the rule for one row. `?` marks an optional argument, and the result `same`
+//! has the first argument's type. `call.int(n)` reads a date as days since 1970, a timestamp as microseconds since 1970, and a
+//! time as microseconds since midnight. `call.zone(n)` is the session's zone for a `timestamptz`, and else UTC. A zone's
+//! `local` turns an instant into the time on its clock, and `instant` turns that back.
 
 use super::udf::check_result_size;
 use super::{Call, FunctionTable, ok};
@@ -160,6 +165,7 @@ fn difference(call: &Call<'_>) -> Result<Value<'static>> {
     ok(Interval::of_micros(i128::from(call.int(0)) - i128::from(call.int(1)))?)
 }
 
+/// When the statement began, on the clock of the session's zone.
 fn local_now(call: &Call<'_>) -> i64 {
     call.env.clock.zone.local(call.env.clock.now)
 }
@@ -180,7 +186,7 @@ fn zone_named(name: &str) -> Result<Zone> {
     })
 }
 
-/// The digits of a part, and their scale.
+/// For `extract(unit, time)`: the part's digits as an integer, and how many of them are decimals.
 fn part(call: &Call<'_>) -> Result<(i64, u8)> {
     let unit = unit(call)?;
     let digits = match call.ty(1) {

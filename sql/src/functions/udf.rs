@@ -60,7 +60,8 @@ pub struct Udf {
 }
 
 impl Udf {
-    /// `run` gets the arguments and the number of rows.
+    /// `run` gets the arguments and the number of rows. DataFusion may compute two functions with the same `name`, `detail` and
+    /// `result` only once, so `detail` must hold whatever else makes their closures differ.
     pub fn new(
         name: &str,
         detail: impl fmt::Debug,
@@ -195,6 +196,7 @@ impl ScalarUDFImpl for Udf {
             ColumnarValue::Scalar(single) => single.to_array().map(|array| Arg { array, is_scalar: true }),
         };
 
+        // Fails if the whole process has too much memory. DataFusion's pool does not count what functions make.
         memory::check_throttled()?;
         let args = call.args.into_iter().map(arg).collect::<EngineResult<Vec<_>>>()?;
 

@@ -1,5 +1,8 @@
 //! Calls to the broker's HTTP port, each in the name of a user. The broker checks passwords and rights, and keeps the audit log.
 //!
+//! A broker that starts this process gives it the *secret* of its *private port*, a loopback port with the same routes. There,
+//! headers may name the user and its address without a password.
+//!
 //! Invariant: a password goes only to the address that this process was given, and no redirect leads out of TLS.
 
 use crate::clock;
@@ -22,6 +25,7 @@ const LOGINS_CACHE_MS: i64 = 1_000;
 /// The principal of this process at the broker that has started it.
 pub const OWNER: &str = "Owner:lipno-sql";
 
+/// How a call shows the broker who its user is.
 pub enum Proof {
     None,
     /// With the token that it has got. The password is kept, because a token lasts an hour.
@@ -101,7 +105,8 @@ fn refusal(status: StatusCode, body: &[u8]) -> Error {
     )
 }
 
-/// Older releases send no `lipno-reason`, and their wording can no longer change.
+/// Guesses the header `lipno-reason` from the message, because older releases send none and their wording can no longer change.
+/// A *live table* includes the uncommitted records. A *state table*, with the newest row of each key, has no such form.
 fn reason_of_older_release(error: &Error) -> Option<CatalogReason> {
     match error.code {
         code::NO_OBJECT if error.message.contains("state table") => Some(CatalogReason::NotLive),
@@ -260,6 +265,7 @@ impl Broker {
         })
     }
 
+    /// Whether the broker has logins or ACLs on. Without them, no password is asked for and everybody sees everything.
     pub async fn has_logins(&self) -> Result<bool> {
         let last = *self.logins.lock();
         if (0..LOGINS_CACHE_MS).contains(&(clock::now_ms() - last.at_ms)) {

@@ -119,7 +119,8 @@ impl FileBounds<'_> {
         Some(&**self.fields.find(&column.name)?.1).filter(|field| !field.data_type().is_nested())
     }
 
-    /// A boolean has no bounds, but a file of its partition has only one value.
+    /// A boolean column has no bounds, but if the table is partitioned by it, each file has only one value. Gives that value
+    /// for each file, or null. `may_have` says for each file whether its Iceberg partition allows a value.
     fn only_values(&self, field: &Field) -> ArrayRef {
         let [falses, trues] = [false, true].map(|value| {
             may_have(self.files.iter().map(|file| &**file), id_of(field), &BooleanArray::from(vec![value]))
@@ -176,7 +177,7 @@ impl PruningStatistics for FileBounds<'_> {
         let id = id_of(self.field(column)?);
         let values = ScalarValue::iter_to_array(values.iter().cloned()).ok()?;
 
-        // Partition values are found only for the types that the broker's columns have.
+        // `may_have` rules nothing out for values of another Arrow type than the broker writes, and that uses no view types.
         let values = match values.data_type() {
             DataType::Utf8View => cast(&values, &DataType::Utf8).ok()?,
             DataType::BinaryView => cast(&values, &DataType::Binary).ok()?,

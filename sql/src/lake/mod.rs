@@ -1,5 +1,8 @@
 //! The tables, as an engine gets them: their metadata from the broker's catalog, and their files from the lake.
 //!
+//! A *live table*, in a namespace of its own, has the committed files and also the records that are not committed yet.
+//! `TABLE@lake` has only the committed ones. A *state table* is `TABLE_latest`, with the newest row of each key.
+//!
 //! Invariant: each statement loads each of its tables with its user's login. Manifests and footers are cached for all users, but
 //! only such a load leads to them.
 
@@ -31,6 +34,7 @@ struct Place {
     namespace: String,
     live_namespace: String,
     warehouse: String,
+    /// The cluster was restored from a lake as an exercise, and only reads that lake.
     #[serde(default)]
     is_drill: bool,
     /// How a store in S3 is reached, by Iceberg's names.
@@ -47,7 +51,7 @@ struct Loaded {
 #[derive(Deserialize)]
 pub struct Entry {
     pub name: String,
-    /// `None` for dead letters, and if the topic was deleted.
+    /// `None` for a topic's further tables, such as `TABLE_dlq` and `TABLE_latest`, and if the topic was deleted.
     pub topic: Option<String>,
     pub may_read: bool,
     /// No record is committed, so it may be about to get its first columns.
@@ -55,7 +59,7 @@ pub struct Entry {
     /// Its typed columns as Iceberg's JSON, if they were asked for.
     #[serde(default)]
     pub fields: Vec<Value>,
-    /// Of a state table, which has not the columns that the others have.
+    /// All columns of a state table, to which `Listing::fixed` does not apply.
     #[serde(default)]
     pub all_fields: Option<Vec<Value>>,
 }

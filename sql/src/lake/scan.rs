@@ -37,11 +37,13 @@ const FOOTER_BYTES: usize = 64 << 10;
 pub struct Table {
     pub topic: String,
     pub topic_id: String,
-    /// Of each partition: the offset after the last that it has, and the first if retention has removed rows.
+    /// Of each Kafka partition, the offset after the last that the table has.
     pub ends: BTreeMap<i32, i64>,
+    /// The first offset of each partition from which retention has removed rows.
     pub starts: BTreeMap<i32, i64>,
-    /// What its scans have found: the size of a row in the columns that they read, and of those columns in all chosen files.
+    /// Set by its scans: the size of a row in the columns that they read. The engine sizes its batches by it.
     pub row_bytes: AtomicUsize,
+    /// Set by its scans: the size of those columns in all chosen files. The shell shows progress by it.
     pub chosen_bytes: AtomicUsize,
     manifest_list: Option<String>,
     /// With their ids.
@@ -109,6 +111,7 @@ impl Table {
     /// The files that may have rows for the filters. The oldest come first, so that a small table comes out
     /// in the order of its records.
     async fn choose_files(&self, session: &dyn Session, filters: &[Expr]) -> Result<Vec<Arc<DataFile>>> {
+        // A table without a snapshot has no files.
         let Some(list) = &self.manifest_list else { return Ok(Vec::new()) };
         let mut files = self.manifests.files(&self.root, list).await?;
         for filter in filters {
@@ -121,6 +124,7 @@ impl Table {
             files.retain(|_| keeps.next().unwrap_or(true));
         }
 
+        // By the lower bounds of the columns `kafka_append_time` and `kafka_offset`, whose field ids are fixed.
         let order = [APPEND_TIME, OFFSET].map(id_by_name);
         files.sort_by_cached_key(|file| {
             order.map(|id| {
@@ -144,7 +148,8 @@ impl Table {
         })
     }
 
-    /// The largest rows, uncompressed, of the files whose rows seem largest.
+    /// A guess at the uncompressed bytes of a large row: the highest mean of any row group, in the two files
+    /// whose rows seem largest.
     async fn row_bytes(
         &self,
         session: &dyn Session,
@@ -266,7 +271,8 @@ impl TableProvider for Table {
             vec![whole_group]
         };
 
-        // The store that is named here is not used, because the reader has its own.
+        // The store that is named here is not used, because the reader has its own. The adapter finds columns by their field
+        // ids, and gets each file's fields when that is opened.
         let config = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), Arc::new(source))
             .with_file_groups(groups)
             .with_statistics(Statistics {

@@ -78,7 +78,8 @@ fn open(warehouse: &str, settings: &BTreeMap<String, String>) -> Result<Store, t
 
     let bucket =
         bucket_of(warehouse).unwrap_or_else(|| Err(tiering::store::StoreError::NotOurs(warehouse.into())))?;
-    // Its remarks are for a broker, which keeps its key for good.
+    // Opening logs which key "the broker uses". That is muted, because this is no broker, and it opens
+    // a store for each new key.
     tracing::subscriber::with_default(tracing::subscriber::NoSubscriber::new(), || {
         Store::open_s3_in(&bucket, &config, &AwsEnvironment::of(variables))
     })
@@ -89,7 +90,8 @@ impl Stores {
         Stores { own, open: Mutex::new(LruCache::new(OPEN_MAX)) }
     }
 
-    /// `config` has come with the table, and may have a key.
+    /// Opens the store of the table at `location`. `place` is what the broker says of its lake. `config` has come with the
+    /// table from the catalog, and may have an access key.
     pub(super) async fn root(
         &self,
         place: &Place,
@@ -97,7 +99,8 @@ impl Stores {
         config: &BTreeMap<String, String>,
     ) -> Result<TableRoot> {
         let table = location.to_string();
-        // A table is at <root>/<namespace>/<name>. In a drill on a copy of a lake, that root is the original's, which is not read.
+        // A table is at <root>/<namespace>/<name>. A drill is a cluster that was restored as an exercise, perhaps from a copy
+        // of a lake. Its tables still name the original's root, but the copy must be read.
         let named_root = location.rsplitn(3, '/').nth(2).unwrap_or_default();
 
         if let Some(lake) = place.warehouse.strip_prefix("file://") {

@@ -1,4 +1,7 @@
 //! Aggregate functions, made of DataFusion's so that they have PostgreSQL's types and no sum wraps.
+//!
+//! `self.frame()` is the query being read, and not a window's frame. It collects the aggregates to compute, and each call
+//! stands for the column of its result. While its `scalar_clause` is set, aggregates are refused with that text in the error.
 
 use super::call::no_function;
 use super::window::OverClause;
@@ -65,6 +68,7 @@ fn statistic(name: &str) -> Option<Arc<AggregateUDF>> {
     known.find(|function| function.name() == name || function.aliases().iter().any(|alias| alias == name))
 }
 
+/// A call of `rule` for each row. A null argument gives null.
 fn row_function(
     name: &str,
     ty: Ty,
@@ -111,6 +115,7 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// The arguments, with the keys of WITHIN GROUP after them, and the clauses around them.
     fn aggregate_parts(
         &mut self,
         name: &str,
@@ -155,6 +160,8 @@ impl<'a> Planner<'a> {
         let filter = clauses.filter.clone().map(Box::new);
         let order = if function.name() == "array_agg" { clauses.order.clone() } else { Vec::new() };
 
+        // In a window, DataFusion would subtract rows, which cannot take a NaN out of a sum again. Both wrappers only add:
+        // `sliding` where rows leave the window's frame, and `growing` where none do.
         if let Some(over) = clauses.over.as_ref().filter(|over| over.slides()) {
             let function = sliding::over(function, filter.is_some());
             let args = args.into_iter().chain(filter.map(|expr| *expr)).collect();
@@ -173,6 +180,8 @@ impl<'a> Planner<'a> {
     fn sum(&mut self, value: TypedExpr, clauses: &AggregateClauses) -> Result<TypedExpr> {
         let (wide, ty) = match (value.ty, value.ty.digits()) {
             (Ty::Int2 | Ty::Int4, _) => (self.cast(value, Ty::Int8)?, Ty::Int8),
+            // `digits` are the precision and scale of an integer or a decimal. With the added digits, 26 become
+            // the 38 that 128 bits hold.
             (_, Some((precision @ ..=26, scale))) => (
                 self.cast(value, Ty::Decimal(precision + SPARE_DIGITS, scale))?,
                 Ty::Decimal(precision + SPARE_DIGITS + SUM_DIGITS, scale),
@@ -182,6 +191,7 @@ impl<'a> Planner<'a> {
                 let wide = kernels::convert(value.expr, DataType::Decimal256(76, scale as i8));
                 let sum = self.add_aggregate(sum::sum_udaf(), vec![wide], Ty::Numeric, clauses)?.expr;
                 let ty = Ty::Decimal(38, scale);
+                // The planner's record of the column's Arrow type is corrected, because `Ty::Numeric` has another scale.
                 self.plan_columns
                     .entry(nodes::name_of(&sum))
                     .and_modify(|column| column.data_type = DataType::Decimal256(76, scale as i8));
@@ -276,6 +286,7 @@ impl<'a> Planner<'a> {
         let filter = Some(nodes::all_of(
             clauses.filter.into_iter().chain([value.expr.clone().is_not_null()]).collect(),
         ));
+        // `group_key` gives floats one zero and one NaN, so that Arrow sorts them as PostgreSQL does.
         let value = TypedExpr { expr: Self::group_key(&value), ty };
         let array =
             self.gather_into_array(value, &AggregateClauses { filter, order: Vec::new(), ..clauses })?.expr;
@@ -299,6 +310,7 @@ impl<'a> Planner<'a> {
             })
             .collect::<Result<Vec<_>>>()?;
         if clauses.is_distinct {
+            // So that both zeros of a float count as one value, and so do all NaNs.
             args.iter_mut().for_each(|arg| arg.expr = Self::group_key(arg));
         }
 

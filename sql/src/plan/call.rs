@@ -1,4 +1,8 @@
 //! Calls of functions: which of those with one name is meant, and the casts of its arguments.
+//!
+//! A *slot* is an argument's type in a signature. `Ty::Unknown` is that of a string, a NULL or a parameter whose type depends
+//! on where it stands. The *frame* is the query being read: it collects the aggregates, windows and set-returning calls that
+//! must be computed before its expressions.
 
 use super::names::schema_and_name;
 use super::{MissingInput, NamedExpr, Planner, TypedExpr, aggregate, nodes, window};
@@ -30,7 +34,7 @@ fn element(function: &Function, args: &[TypedExpr]) -> Option<Ty> {
     Some(if common == Ty::Unknown { Ty::Text } else { common })
 }
 
-/// How far the arguments are from the function's, if it takes them.
+/// The cost of the implicit casts that the arguments need, 0 for none. `None` if the function cannot take them.
 fn distance(function: &Function, args: &[TypedExpr], is_operator: bool) -> Option<u32> {
     element(function, args).filter(|_| {
         args.len() >= function.required && (function.is_variadic || args.len() <= function.args.len())
@@ -40,6 +44,7 @@ fn distance(function: &Function, args: &[TypedExpr], is_operator: bool) -> Optio
         (SignatureType::Is(ty), Ty::Unknown) if is_operator && args.iter().any(|other| other.ty == ty) => {
             Some(0)
         }
+        // `regclass` and its kin also take an object's name.
         (SignatureType::Is(Ty::Reg(_)), from) if from.is_text() => Some(1),
         (SignatureType::Is(ty), from) => cast::distance(from, ty),
         (SignatureType::AnyJson, from) => (from.is_text()
@@ -83,7 +88,7 @@ pub fn no_function(name: &str, args: &[TypedExpr]) -> Error {
 }
 
 impl<'a> Planner<'a> {
-    /// A `*` is no argument.
+    /// Plans a call's arguments. The `*` of `count(*)` is none, and only `make_interval` takes named ones.
     pub(super) fn arguments(&mut self, name: &str, written: &'a [FunctionArg]) -> Result<Vec<TypedExpr>> {
         if written.len() > ARGUMENTS_MAX {
             fail!(TOO_LARGE, "cannot pass more than {ARGUMENTS_MAX} arguments to a function");
@@ -161,6 +166,7 @@ impl<'a> Planner<'a> {
         list: for<'f> fn(&'f mut super::QueryFrame<'a>) -> &'f mut Vec<Expr>,
     ) -> Result<TypedExpr> {
         let frame = self.frame()?;
+        // Set while a clause such as WHERE is read, which allows no such function.
         if let Some(clause) = frame.scalar_clause {
             fail!(GROUPING, "{kind} functions are not allowed in {clause}");
         }
@@ -231,6 +237,7 @@ impl<'a> Planner<'a> {
         if function.needs_catalog()
             && env.catalog.as_ref().is_none_or(|catalog| !catalog.has_columns && name == "col_description")
         {
+            // This ends the planning. The engine loads the list of the user's tables, and plans again.
             return Err(self.needs(MissingInput::Catalog { with_columns: name == "col_description" }));
         }
 
@@ -259,6 +266,7 @@ impl<'a> Planner<'a> {
 
         let ty = match (function.result, types.first().copied().unwrap_or(Ty::Text)) {
             (SignatureType::Is(ty), _) | (SignatureType::Same, ty) => ty,
+            // As in `round(x, 2)`, the second argument is the scale, if that leaves room for large numbers in 38 digits.
             (SignatureType::Rounded, _) => second_constant
                 .filter(|scale| *scale <= 12)
                 .map_or(Ty::Numeric, |scale| Ty::Decimal(38, scale.max(0) as u8)),

@@ -1,4 +1,7 @@
 //! Reads an expression: each form of SQL becomes a call, an operator or a CASE.
+//!
+//! A string or a NULL has the type `Ty::Unknown` until its place gives it one. `self.steps` counts work, so that a statement
+//! that is too complex is refused. `self.row_bytes` guesses what constants add to each row, so that batches can be sized.
 
 use super::names::place;
 use super::{Planner, QueryFrame, TypedExpr, nodes, typed};
@@ -87,7 +90,8 @@ impl<'a> Planner<'a> {
         Ok(self.coerce(value, Ty::Bool, what).map_err(|error| error.at(place(node)))?.expr)
     }
 
-    /// An expression that sees no table of its own.
+    /// An expression that sees no table of its own, as in LIMIT. Aggregates and windows are refused,
+    /// with `clause` in the error.
     pub(super) fn constant(&mut self, node: &'a ast::Expr, clause: &'static str) -> Result<TypedExpr> {
         Ok(self
             .within_frame(QueryFrame { scalar_clause: Some(clause), ..QueryFrame::default() }, |planner| {
@@ -186,6 +190,7 @@ impl<'a> Planner<'a> {
         let results = self.exprs(arms.iter().map(|arm| &arm.result).chain(otherwise))?;
         let (mut results, ty) = self.unify(results, "CASE")?;
         let otherwise = otherwise.and_then(|_| results.pop()).unwrap_or(TypedExpr::null(ty).expr);
+        // DataFusion would turn a plain boolean CASE into AND and OR, which compute all arms for all rows.
         let case = if ty == Ty::Bool { nodes::boolean_case } else { nodes::case };
         Ok(TypedExpr { expr: case(whens.into_iter().zip(results).collect(), otherwise), ty })
     }
@@ -221,6 +226,7 @@ impl<'a> Planner<'a> {
                 }
                 _ => return Err(Error::unsupported("this way to a part of a value")),
             };
+            // Fails if the chain has made the expression too large or too deep.
             self.size(&value.expr)?;
         }
         Ok(value)
@@ -335,6 +341,7 @@ impl<'a> Planner<'a> {
             Exists { subquery, negated: is_negated } => {
                 Ok(negated(*is_negated, self.query(subquery).and_then(|rows| self.exists(rows))?))
             }
+            // The last argument of `quantified` is true for ANY, and false for ALL.
             AnyOp { left, compare_op, right, .. } => {
                 self.quantified(left, &compare_op.to_string(), right, true)
             }

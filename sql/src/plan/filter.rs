@@ -1,4 +1,8 @@
 //! WHERE, and the ON of an inner join. EXISTS and IN become semi joins where they stand alone.
+//!
+//! The *frame* holds the columns that the condition sees, and collects the `joins` that its other subqueries become. A
+//! subquery's *correlations* are its conditions on outer columns, which `decorrelate` pulls out for a join. `rows.is_empty`
+//! marks rows of a catalog table that never has any, such as `pg_index`: conditions on them are not even read.
 
 use super::expr::{terms, without_brackets};
 use super::subquery::{Decorrelated, decorrelate};
@@ -146,6 +150,7 @@ impl<'a> Planner<'a> {
 
         let frame = QueryFrame {
             columns: rows.columns,
+            // Refuses aggregates, windows and set-returning functions.
             scalar_clause: Some(clause),
             may_join: true,
             ..QueryFrame::default()
@@ -168,6 +173,7 @@ impl<'a> Planner<'a> {
             }
             Ok(conditions)
         })?;
+        // Fails if the conditions with their guards are too large or too deep.
         self.size(&nodes::all_of(conditions.plain.clone()))?;
 
         let mut plan = nodes::filter(rows.plan, conditions.plain)?;

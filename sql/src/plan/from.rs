@@ -1,4 +1,9 @@
 //! FROM: tables, subqueries and functions, and their joins.
+//!
+//! A `Relation` is a plan with its columns. It `is_empty` if it comes from a catalog table that never has rows, such as
+//! `pg_index`. Its `driving_table` is its first table, if each row comes from one row of that alone, so that a materialized
+//! view can read only the new ones. A *frame* holds the columns that expressions see, and with a `scalar_clause` it refuses
+//! aggregates. `nodes::nothing(true)` is one row without columns.
 
 use super::names::{find, schema_and_name, start};
 use super::subquery::{Decorrelated, decorrelate};
@@ -36,10 +41,12 @@ fn with_alias(
     alias: Option<&TableAlias>,
     default_name: Option<String>,
 ) -> Result<Relation> {
+    // The two columns that USING has merged into a third are found only by their tables' names, which the alias hides.
     rows.columns.retain(|column| !column.is_merged);
     rows.rename(alias.map_or(&[][..], |alias| &alias.columns).iter().map(|column| name(&column.name)))?;
     let table = alias.map(|alias| name(&alias.name)).or(default_name);
     rows.columns.iter_mut().for_each(|column| column.table.clone_from(&table));
+    // A `summary` marks one row of aggregates for a scalar subquery, and does not hold for a query around it.
     Ok(Relation { summary: None, ..rows })
 }
 
@@ -225,7 +232,9 @@ impl<'a> Planner<'a> {
         let is_lateral = args.iter().any(|arg| arg.expr.any_column_refs());
 
         let mut rows = match factor {
+            // A function in PostgreSQL, but a catalog table here.
             TableFactor::Table { name, .. } if title == "pg_get_keywords" => self.table(name)?,
+            // A series of constant integers is streamed, because it may be too long for an array.
             _ if title == "generate_series"
                 && !is_numbered
                 && let Some(rows) = self.long_series(&args)? =>
@@ -278,6 +287,7 @@ impl<'a> Planner<'a> {
         is_numbered: bool,
         keeps_rows: bool,
     ) -> Result<Relation> {
+        // A set-returning function gives its rows as one array.
         let (value, is_set) = self.function_or_set(title, args)?;
         if !is_set && !is_numbered {
             let NamedExpr { alias, column: value } = self.name_opaque(title, value);
@@ -310,6 +320,7 @@ impl<'a> Planner<'a> {
             None
         };
 
+        // PostgreSQL calls the column of `jsonb_array_elements` and its kin `value`.
         let names = [if title.contains("_array_elements") { "value" } else { title }, "ordinality"];
         let element_column = |(name, array): (&str, TypedExpr)| {
             let NamedExpr { alias, column: value } =
@@ -358,7 +369,7 @@ impl<'a> Planner<'a> {
         Ok((merged, on))
     }
 
-    /// `correlations` are further conditions.
+    /// Joins two relations. `correlations` are further conditions: those of a LATERAL subquery on the left side's columns.
     fn join(
         &mut self,
         mut left: Relation,

@@ -1,4 +1,8 @@
 //! GROUP BY. Each grouping set is an aggregation of its own, and their rows are put together.
+//!
+//! The *frame* has what the query's expressions need computed first, each under a name of its own: `aggregates`, `windows`,
+//! `sets` (calls of set-returning functions, not grouping sets), `joins` (of subqueries) and `groupings` (calls of
+//! `grouping()`). `items` are the select list.
 
 use super::expr::without_brackets;
 use super::names::find;
@@ -64,6 +68,7 @@ fn compute_before_grouping(
     {
         plan = nodes::join(plan, right, JoinType::Left, on)?;
     }
+    // `false`: a null array gives no row.
     nodes::unnest(plan, sets, false)
 }
 
@@ -109,7 +114,7 @@ impl<'a> Planner<'a> {
                 .collect();
         }
 
-        // Each set reads all that the query has read so far once more.
+        // Each set reads all tables so far once more, which counts toward the limit on a query's relations.
         self.relations *= product.len().max(1);
         self.count_relation()?;
         Ok(product)
@@ -122,6 +127,8 @@ impl<'a> Planner<'a> {
         clauses: &mut SelectClauses,
         frame: &mut QueryFrame<'a>,
     ) -> Result<LogicalPlan> {
+        // Each different key of all sets, with its column. `group_key` puts both zeros of a float in one group,
+        // and all NaNs in another.
         let mut keys = Vec::<(Expr, TypedExpr)>::new();
         let mut aliases = Vec::new();
         for key in clauses.keys.iter().flatten() {

@@ -48,8 +48,8 @@ pub enum Source {
     Table(Arc<dyn TableProvider>),
     /// With the names of its first columns.
     View(Arc<ast::Query>, Vec<String>),
-    /// The runs of a scheduled table: its topic's table, its columns, and the offsets of one run if only that
-    /// is read.
+    /// A materialized view, each run of which writes its rows to a topic: that topic's table, the view's columns, and the
+    /// offsets of one run if only that is read.
     Runs(Arc<dyn TableProvider>, Vec<StoredColumn>, Option<Range<i64>>),
 }
 
@@ -70,7 +70,7 @@ pub struct PlanContext {
     pub sources: BTreeMap<String, Result<Source>>,
     /// Constants. One without a value, as when a statement is only described, is a null of its type.
     pub parameters: Vec<TypedExpr>,
-    /// By partition, the offset from which `PlannedQuery::driver` is read.
+    /// By partition, the offset from which `PlannedQuery::driving_table` is read.
     pub since: BTreeMap<i32, i64>,
     pub runner: SubqueryRunner,
 }
@@ -86,7 +86,8 @@ pub struct PlannedQuery {
     pub columns: Vec<ResultColumn>,
     /// The types that the query gives to parameters without one.
     pub parameters: BTreeMap<usize, Ty>,
-    /// The first table, if each result row comes from one of its rows without regard to its other rows.
+    /// The first table, if each result row comes from one of its rows without regard to its other rows. A materialized view in
+    /// the mode `append` needs one, because it reads only that table's new rows.
     pub driving_table: Option<String>,
     /// A guess at the bytes that constants and repeated text add to each row.
     pub row_bytes: usize,
@@ -122,17 +123,17 @@ struct Relation {
 struct QueryFrame<'a> {
     columns: Vec<Column>,
     order: Vec<SortExpr>,
-    /// The clause, if it may have no aggregates, windows or sets.
+    /// While a clause that allows no aggregates, windows or sets is read: its name, for the error.
     scalar_clause: Option<&'static str>,
     /// Whether a subquery may become one of `joins`.
     may_join: bool,
     named_windows: &'a [ast::NamedWindowDefinition],
     aggregates: Vec<Expr>,
     windows: Vec<Expr>,
-    /// Arrays with a row for each element.
+    /// Calls of set-returning functions, as arrays that become a row for each element.
     sets: Vec<Expr>,
     groupings: Vec<GroupingCall>,
-    /// Subqueries to be joined on the left, with their conditions.
+    /// Subqueries that become the right sides of left joins, with their conditions.
     joins: Vec<SubqueryJoin>,
 }
 
@@ -209,8 +210,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Notes what is missing, and gives an error that ends the planning. It has the one code that is never
-    /// tolerated.
+    /// Notes what is missing, and gives an error that ends the planning. It has the one code that `tolerate_error` never
+    /// swallows, and `plan` returns the need in its place.
     fn needs(&mut self, need: MissingInput) -> Error {
         self.need.get_or_insert(need);
         Error::new(code::TOO_COMPLEX, "something must be loaded first")
@@ -273,7 +274,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// `None` in place of an error if `is_lenient`, unless the error is about the whole statement.
+    /// `None` in place of an error if `is_lenient`, unless the error is about the whole statement. Callers are lenient where no
+    /// row can come, as with a catalog table that is always empty.
     fn tolerate_error<T>(is_lenient: bool, result: Result<T>) -> Result<Option<T>> {
         match result {
             Err(error) if is_lenient && error.code != code::TOO_COMPLEX => Ok(None),

@@ -1,4 +1,7 @@
 //! Finds the column that a name means, and gives a result's columns their names.
+//!
+//! `frames` has the columns of each query that is being read, the outermost first, and a *level* is an index into it. Inside a
+//! subquery, a column of an outer query is a placeholder with the id `level:name`. `plan_columns` has each column's Arrow type.
 
 use super::{Column, Planner, TypedExpr, nodes, typed};
 use crate::error::{Error, Result, code, fail};
@@ -118,6 +121,7 @@ pub fn outer_column(placeholder: &Placeholder) -> Option<(usize, &str)> {
 
 /// The one of `columns` with this name, if there is one.
 pub fn find<'c>(columns: &'c [Column], table: Option<&str>, wanted: &str) -> Result<Option<&'c Column>> {
+    // A column that USING has merged with another is found only with its table's name.
     let mut found = columns.iter().filter(|candidate| {
         candidate.name == wanted
             && if table.is_some() { candidate.table.as_deref() == table } else { !candidate.is_merged }
@@ -190,6 +194,7 @@ impl Planner<'_> {
 
         let columns = || self.frames.iter().flat_map(|frame| &frame.columns);
         let error = match names.as_slice() {
+            // SQL calls these functions without brackets, so the parser takes them for columns.
             [word] if ["current_schema", "current_role"].contains(&word.as_str()) => {
                 return self.function(word, Vec::new());
             }

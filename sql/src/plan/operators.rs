@@ -1,4 +1,9 @@
 //! Operators with two sides. Comparisons and arithmetic have rules of their own; the others are functions.
+//!
+//! `Ty::Unknown`, which sorts before all other types, is that of a string, a NULL or a parameter whose type depends on where it
+//! stands. `is_numeric` means only SQL's `numeric`, and `is_number` any number. Values are compared by their `order_key`, which
+//! Arrow orders as PostgreSQL does: a float with one zero and one NaN, an interval as its length. `self.steps` counts work, so
+//! that a statement that is too complex is refused.
 
 use super::expr::without_brackets;
 use super::{Planner, TypedExpr, nodes};
@@ -108,6 +113,7 @@ impl<'a> Planner<'a> {
 
             // DataFusion would make a join in which nulls are equal, and its later rules lose that, or apply it to other joins.
             if name.contains("DISTINCT") && left.as_literal().is_none() && right.as_literal().is_none() {
+                // Bytes that are never null, and are equal for equal values and for two nulls.
                 let left = kernels::identity(left);
                 let right = kernels::identity(right);
                 return Ok(TypedExpr::boolean(if name.contains("NOT") {
@@ -188,12 +194,13 @@ impl<'a> Planner<'a> {
 
     /// `None` unless the value is a table's struct with this field.
     fn struct_field(&self, value: &TypedExpr, key: &str) -> Option<TypedExpr> {
+        // `table_value` has wrapped each struct in a call that makes JSON of it, so the struct is that call's argument.
         let Expr::ScalarFunction(call) = &value.expr else { return None };
         let field = get_field(call.args.first().filter(|_| call.name() == kernels::TO_JSON)?.clone(), key);
         Some(self.table_value(self.arrow_type(&field).as_ref()?, field))
     }
 
-    /// A table's value with its type in SQL.
+    /// A table's value with its type in SQL. Structs and maps, for which there is none, become `jsonb`.
     pub(super) fn table_value(&self, data_type: &DataType, expr: Expr) -> TypedExpr {
         let ty = Ty::of_arrow(data_type);
         TypedExpr {
@@ -241,6 +248,7 @@ impl<'a> Planner<'a> {
                 (left_digits - left_scale).max(right_digits - right_scale) + 1 + left_scale.max(right_scale),
                 left_scale.max(right_scale),
             ),
+            // A side has no fixed scale. These values choose the function for single rows below.
             (None, _) => (u8::MAX, u8::MAX),
         };
 

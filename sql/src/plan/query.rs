@@ -1,4 +1,8 @@
 //! A whole query: WITH, VALUES, UNION and its kin, and the order and limit of the result.
+//!
+//! A `Relation` is a plan with its columns. It `is_empty` if it comes from a catalog table that never has rows, such as
+//! `pg_index`. Its `summary` marks one plain row of aggregates, which a scalar subquery can turn into a join. `name` and
+//! `name_opaque` give a value a unique column: an `alias` for the node that computes it, and a `column` for those above.
 
 use super::select::{item_named, sorted};
 use super::{Column, CteInScope, NamedExpr, Planner, Relation, TypedExpr, nodes};
@@ -26,6 +30,7 @@ impl<'a> Planner<'a> {
             fail!(READ_ONLY, "rows can be neither changed nor locked, because tables are read-only");
         }
 
+        // `frames` counts the queries around this one. A CTE sees only their columns, wherever it is used.
         self.ctes.extend(ctes.map(|cte| CteInScope { cte, frames: self.frames.len() }));
         // A query counts thrice, because its plan is deeper than an expression's.
         let rows = self.with_depth_limit(|planner| {
@@ -82,6 +87,7 @@ impl<'a> Planner<'a> {
         }
         Ok(Relation {
             plan: nodes::limit(rows.plan, skip, fetch)?,
+            // Under a limit a row depends on the others, so a materialized view cannot read only the new rows of a table.
             driving_table: None,
             summary: None,
             ..rows
@@ -206,7 +212,8 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// One row for each different one, with these aggregates.
+    /// One row for each different one, with these aggregates. By `group_key`, both zeros of a float are
+    /// equal, and so are all NaNs.
     fn distinct(&mut self, rows: Relation, aggregates: Vec<Expr>) -> Result<Relation> {
         let mut aliases = Vec::new();
         let mut columns = Vec::new();

@@ -1,4 +1,9 @@
 //! One SELECT, with the ORDER BY of its query, because that may use what the SELECT does not show.
+//!
+//! The *frame* holds the columns that expressions see, and collects what they need computed first: `aggregates`,
+//! `windows`, `sets` (set-returning calls), `joins` (of subqueries) and `groupings` (calls of `grouping()`).
+//! `order_key` and `group_key` give a form of a value that Arrow orders or groups as PostgreSQL does; it differs only
+//! for floats and, in an order, for intervals.
 
 use super::expr::{terms, without_brackets};
 use super::filter::guarded;
@@ -119,6 +124,7 @@ impl<'a> Planner<'a> {
             return Err(Error::unsupported(format!("*{options}")));
         }
 
+        // Of the columns that USING has merged, `*` shows the result, and `table.*` the table's own.
         let is_meant =
             |column: &&Column| if table.is_some() { column.table == table } else { !column.is_merged };
         let columns = Vec::from_iter(
@@ -200,6 +206,7 @@ impl<'a> Planner<'a> {
             .flat_map(|node| terms(node, &BinaryOperator::And))
             .map(|node| self.condition(node, "HAVING"))
             .collect::<Result<Vec<_>>>()?;
+        // A term that can fail is put behind the earlier ones, so that `b <> 0 AND a / b > 1` works.
         clauses.having = having
             .iter()
             .enumerate()
@@ -297,6 +304,7 @@ impl<'a> Planner<'a> {
             || !frame.aggregates.is_empty()
             || query.having.is_some()
             || !frame.groupings.is_empty();
+        // The input is a catalog table that never has rows, so the result has none either.
         if rows.is_empty && frame.aggregates.is_empty() {
             return Ok(Relation::empty(clauses.items));
         }
@@ -336,6 +344,7 @@ impl<'a> Planner<'a> {
         }
 
         Ok(Relation {
+            // A materialized view can read only the new rows of its first table as long as no row depends on another.
             driving_table: rows.driving_table.filter(|_| is_plain && !is_grouped),
             summary,
             ..self.output(plan, clauses, is_distinct)?

@@ -1,5 +1,10 @@
 //! Subqueries in expressions. Each is turned into aggregates over its rows, and then runs in one of three ways:
 //!
+//! In a subquery's plan, a column of an outer query is a placeholder, which `resolve_outer_columns` makes a column again.
+//! `self.frame()` is the query around the subquery: it left-joins what is put into its `joins`, but only in clauses that set
+//! `may_join`. `rows.is_empty` marks a catalog table that never has rows, whose columns are null constants. `name_opaque` gives
+//! a value a unique column: an `alias` for the node that computes it, and a `column` for those above.
+//!
 //! - once, if it uses no column of an outer query;
 //! - decorrelated into a join, if it depends on the outer query only by equalities in its WHERE;
 //! - else once for each different set of outer values, as in PostgreSQL.
@@ -264,6 +269,7 @@ impl<'a> Planner<'a> {
         if rows.is_empty {
             return Ok(rows.columns.into_iter().next().map_or(value, |only| only.value));
         }
+        // The subquery is one row of aggregates already, as in `SELECT max(a) FROM t`.
         if let Some(summary) = rows.summary {
             return self.plan_subquery(summary, None);
         }
@@ -341,6 +347,7 @@ impl<'a> Planner<'a> {
 
         if !self.frame()?.may_join || !placeholders(&rows.plan)?.is_empty() {
             let array = self.array_of_rows(rows)?;
+            // As `value = ANY (ARRAY(subquery))`.
             return self.over_array("=", true, value, array);
         }
 

@@ -1,4 +1,7 @@
 //! What a name or a function in FROM stands for.
+//!
+//! A *scheduled table* is a materialized view. Each *run* of its query writes rows to partition 0 of a topic of its name. The
+//! planner loads nothing: `self.needs` ends it with an error, and the engine loads what is missing and plans again.
 
 use super::names::{schema_and_name, start};
 use super::{Column, CteInScope, MissingInput, NamedExpr, Planner, Relation, Source, TypedExpr, nodes};
@@ -21,6 +24,7 @@ impl Relation {
         Relation { plan, columns, is_empty: false, order: Vec::new(), driving_table: None, summary: None }
     }
 
+    /// Rows of a catalog table that never has any. `is_empty` lets the planner skip what a query asks of them.
     pub fn empty(mut columns: Vec<Column>) -> Relation {
         columns.iter_mut().for_each(|column| column.value = TypedExpr::null(column.value.ty));
         Relation { is_empty: true, ..Relation::new(nodes::nothing(false), columns) }
@@ -53,7 +57,8 @@ impl Column {
 }
 
 impl<'a> Planner<'a> {
-    /// `types` are those of the first columns; the others follow from Arrow's.
+    /// Reads a table, and gives each column a unique name in the plan. `types` are those of the first columns; the
+    /// others follow from Arrow's.
     pub(super) fn scan(
         &mut self,
         name: &str,
@@ -70,6 +75,7 @@ impl<'a> Planner<'a> {
         {
             let NamedExpr { alias, column: named } =
                 self.name_opaque(field.name(), TypedExpr { expr: Expr::Column(column), ty: Ty::Unknown });
+            // The column was named without a type, so the planner's record of it gets the table's Arrow type here.
             self.plan_columns
                 .entry(nodes::name_of(&alias))
                 .and_modify(|column| column.data_type = field.data_type().clone());
@@ -84,7 +90,7 @@ impl<'a> Planner<'a> {
         Ok(Relation::new(nodes::project(plan, aliases)?, columns))
     }
 
-    /// Reads a view's or a CTE's query, which sees only the first so many frames and CTEs.
+    /// Reads a view's or a CTE's query, which sees only the first so many of the queries around it (`frames`) and of the CTEs.
     fn query_in_scope(&mut self, query: &'a ast::Query, frames: usize, ctes: usize) -> Result<Relation> {
         let hidden_frames = self.frames.split_off(frames.min(self.frames.len()));
         let hidden_ctes = self.ctes.split_off(ctes);
@@ -95,6 +101,7 @@ impl<'a> Planner<'a> {
     }
 
     fn system_table(&mut self, table: &'static system::SystemTable) -> Result<Relation> {
+        // `rows` is the function that makes them. Tables of what Lipno never has, such as indexes, have none.
         let Some(rows) = table.rows else {
             return Ok(Relation::empty(
                 table.columns().map(|(name, ty)| Column::new(name, TypedExpr::null(ty))).collect(),
@@ -115,8 +122,8 @@ impl<'a> Planner<'a> {
         )
     }
 
-    /// Scans a topic's table. The query's first one is read only from the offsets in `since`, and its other
-    /// partitions whole.
+    /// Scans a topic's table. The query's first one is its *driving table*, of which a scheduled table in the mode `append`
+    /// reads only the new rows: from the offsets in `since`, and whole partitions that are not in there.
     fn topic_table(&mut self, name: &str, table: &Arc<dyn TableProvider>) -> Result<Relation> {
         let mut rows = self.scan(name, table.clone(), &[])?;
         let since = &self.context.since;
@@ -154,6 +161,7 @@ impl<'a> Planner<'a> {
                     columns.push(Column::new(name, self.cast(value, *ty)?));
                 }
 
+                // Only the newest run is wanted, and these are the offsets of its rows.
                 if let Some(run) = run {
                     let (partition, offset) = rows.position()?;
                     let in_run = vec![

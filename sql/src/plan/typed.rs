@@ -1,4 +1,8 @@
 //! Expressions with their PostgreSQL types, and the casts between them.
+//!
+//! `Ty::Unknown` is the type of a string, a NULL or a parameter until its place gives it one. `Ty::Decimal` is a
+//! `numeric` with a precision and a scale, and `Ty::Numeric` one without. `Ty::Reg` is an object id that is written as
+//! a name, such as `regclass`.
 
 use super::{ExprSize, MissingInput, NamedExpr, PlanColumn, Planner, nodes};
 use crate::error::{Error, Result, fail};
@@ -101,19 +105,21 @@ pub fn type_of(written: &DataType) -> Result<Ty> {
 }
 
 impl Planner<'_> {
-    /// Gives a value a name that no other column has.
+    /// Gives a value a name that no other column has. DataFusion may put the value back where the column is used, so its size
+    /// is noted, and counts toward the limit of each such expression.
     pub(super) fn name(&mut self, hint: &str, value: TypedExpr) -> Result<NamedExpr> {
         let size = self.size(&value.expr)?;
         Ok(self.name_sized(hint, value, size))
     }
 
-    /// For what DataFusion never puts into another expression, such as an aggregate.
+    /// As `name`, but with no size: for what DataFusion never puts into another expression, such as an aggregate.
     pub(super) fn name_opaque(&mut self, hint: &str, value: TypedExpr) -> NamedExpr {
         self.name_sized(hint, value, ExprSize::default())
     }
 
     fn name_sized(&mut self, hint: &str, value: TypedExpr, size: ExprSize) -> NamedExpr {
         let plain = hint.chars().filter(|letter| letter.is_ascii_alphanumeric() || *letter == '_');
+        // `plan_columns` has all columns of the statement and only grows, so its length makes the name unique.
         let name = format!("{}_{}", String::from_iter(plain.take(30)), self.plan_columns.len());
         self.plan_columns.insert(name.clone(), PlanColumn { data_type: value.ty.arrow(), size });
         NamedExpr {
@@ -127,7 +133,7 @@ impl Planner<'_> {
         if value.ty == Ty::Unknown { self.cast(value, Ty::Text) } else { Ok(value) }
     }
 
-    /// The cast that happens by itself. `what` names the place.
+    /// An implicit cast; fails if there is none between the types. `what` names the place for the error.
     pub(super) fn coerce(&mut self, value: TypedExpr, to: Ty, what: &str) -> Result<TypedExpr> {
         if cast::distance(value.ty, to).is_none() {
             fail!(WRONG_TYPE, "argument of {what} must be type {to}, not type {}", value.ty);
@@ -173,6 +179,7 @@ impl Planner<'_> {
     /// Between an object's id and its name.
     fn cast_name(&mut self, value: TypedExpr, to: Ty) -> Result<TypedExpr> {
         let Some(catalog) = self.context.env.catalog.clone() else {
+            // This ends the planning. The engine loads the list of the user's tables, and plans again.
             return Err(self.needs(MissingInput::Catalog { with_columns: false }));
         };
 
@@ -218,8 +225,8 @@ impl Planner<'_> {
             return self.cast_name(value, to);
         }
 
-        // A string is parsed now, so that a wrong one fails the statement. A column takes a kernel if there
-        // is one.
+        // A string is parsed now, so that a wrong one fails the statement. A column takes a kernel, which casts a whole array
+        // at once, if there is one.
         let rule =
             move |args: &[Value<'_>]| cast::cast(args.first().unwrap_or(&Value::Null), from, to, clock);
         match value.constant() {

@@ -1,4 +1,7 @@
 //! Window functions, and what stands after OVER.
+//!
+//! `self.frame()` and `add_to_frame` mean the query being read, and not a window's frame. `order_key` gives a form of a value
+//! that Arrow orders as PostgreSQL does.
 
 use super::call::no_function;
 use super::{Planner, TypedExpr};
@@ -102,6 +105,8 @@ impl<'a> Planner<'a> {
                 Ok(ScalarValue::IntervalMonthDayNano(Some(IntervalMonthDayNano::new(
                     interval.months,
                     interval.days,
+                    // Our intervals keep microseconds in this field, but DataFusion computes with this
+                    // one, so it gets nanoseconds.
                     interval.micros.saturating_mul(1_000),
                 ))))
             }
@@ -177,6 +182,7 @@ impl<'a> Planner<'a> {
         over: &OverClause,
         ty: Ty,
     ) -> Result<TypedExpr> {
+        // Each window is a node of the plan, so it counts toward the limit on a query's relations.
         self.count_relation()?;
         let partition_by = over.partition.clone();
         let order_by = over.order.clone();

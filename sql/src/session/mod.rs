@@ -1,4 +1,9 @@
 //! One user's conversation: settings, the transaction, prepared statements and cursors. The wire, the shell and the console use it.
+//!
+//! As in PostgreSQL, a *portal* is a statement with its parameters and its unread rows, and a cursor is a portal with a
+//! name. One that `is_held` (WITH HOLD) outlasts its transaction. A *tag*, such as `BEGIN`, tells the client that a
+//! command is done; if it ends with a blank, the number of rows is added. The last argument of `Settings::set` limits a
+//! value to the transaction.
 
 pub mod portal;
 pub mod registry;
@@ -49,6 +54,7 @@ struct Transaction {
 pub struct Session {
     pub engine: Arc<Engine>,
     pub login: Arc<Login>,
+    /// Through this, other sessions see this one and cancel its statement.
     pub entry: Arc<SessionEntry>,
     pub settings: Arc<Mutex<Settings>>,
     /// Why views cannot be changed, if they cannot.
@@ -63,6 +69,7 @@ fn done(tag: &str) -> Result<CommandOutcome> {
 }
 
 impl Session {
+    /// `given` are the settings that the client has sent when it connected.
     pub fn new(engine: &Arc<Engine>, login: Arc<Login>, given: &[(String, String)]) -> Result<Session> {
         let settings = Settings::new(&login.user, given)?;
         let entry = engine.sessions.add(login.user.clone(), settings.get("application_name")?.value)?;
@@ -116,6 +123,7 @@ impl Session {
         }
     }
 
+    /// What SQL functions know of a statement that begins now. The engine adds the catalog if the statement needs it.
     fn env(&self) -> StatementEnv {
         let user = self.login.user.clone();
         let settings = self.settings.clone();
@@ -156,6 +164,7 @@ impl Session {
             login: self.login.clone(),
             env: self.env(),
             parameters,
+            // No offsets to start from: tables are read whole.
             since: BTreeMap::new(),
             pinned,
         }
@@ -228,6 +237,7 @@ impl Session {
     /// Gives a statement's parameters their types, and returns its columns if it has rows.
     pub async fn describe(&mut self, statement: &Statement) -> Result<Option<Columns>> {
         let types = statement.parameters.lock().clone();
+        // The query is planned without values. A parameter without a type gets one from the first cast that it meets.
         let nulls = types
             .iter()
             .enumerate()
@@ -329,7 +339,7 @@ impl Session {
         Ok(CommandOutcome::Rows(Cursor::new(rows?, "SHOW")))
     }
 
-    /// FETCH gives a share in the cursor's next `left` rows, and MOVE skips them.
+    /// FETCH gives a second handle on the cursor's rows, which ends after `left` of them. MOVE skips so many.
     async fn fetch(&mut self, name: &str, left: usize, is_move: bool) -> Result<CommandOutcome> {
         let Some(CommandOutcome::Rows(cursor)) = self.portal(name)?.outcome.clone() else {
             fail!(NO_CURSOR, "\"{name}\" is not an open cursor")
@@ -392,6 +402,7 @@ impl Session {
             Command::Commit | Command::Rollback => self.end(matches!(command, Command::Commit)),
             Command::Savepoint(tag) => match &mut self.transaction {
                 Some(transaction) => {
+                    // In a failed transaction only ROLLBACK TO gets here, and there are no writes to undo.
                     transaction.has_failed = false;
                     done(tag)
                 }

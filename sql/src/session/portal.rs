@@ -52,6 +52,7 @@ impl Statement {
         if has_changed {
             let error = Error::new(code::UNSUPPORTED, "cached plan must not change result type")
                 .with_hint("The table's columns have changed. Prepare the statement again.");
+            // With this mark, the error is sent in the form at which pgjdbc prepares the statement again by itself.
             Err(Error { is_stale_statement: true, ..error })
         } else {
             Ok(())
@@ -59,7 +60,7 @@ impl Statement {
     }
 }
 
-/// A share in some rows.
+/// A handle on a query's unread rows. Its clones, such as the one of a FETCH, read from the same rows.
 #[derive(Clone)]
 pub struct Cursor {
     /// They are taken out while they are read, so that they are dropped if the reading is interrupted.
@@ -91,6 +92,7 @@ impl Cursor {
     }
 
     pub fn put_back(&self, mut rows: Rows) {
+        // Only a few queries may run at once, and a cursor that nobody reads must not count among them.
         rows.release_turn();
         *self.rows.lock() = Some(rows);
     }
@@ -104,6 +106,7 @@ pub enum CommandOutcome {
     Copy(Cursor, CopyOptions),
 }
 
+/// PostgreSQL's word for a statement with values for its parameters, whose rows can be read in parts.
 pub struct Portal {
     pub statement: Arc<Statement>,
     pub parameters: Vec<TypedExpr>,

@@ -151,7 +151,8 @@ impl Settings {
         Ok(Setting { name, value: value.into() })
     }
 
-    /// Without a value, back to the first. The name `all` then stands for all.
+    /// SET, or with `is_local` SET LOCAL. Without a value, RESET: back to what the session began with. The name `all`
+    /// then resets every setting.
     pub fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
         if name == "all" && value.is_none() {
             self.values = self.initial.clone();

@@ -83,6 +83,7 @@ impl Shell {
                 CommandOutcome::Rows(cursor) => cursor,
             };
 
+            // `cursor.left` is the most rows to print, as after FETCH 10. The others are put back for the next FETCH.
             let mut rows = cursor.take()?;
             let mut printer = Printer::new(self.format, cursor.columns.clone(), self.session.clock().zone);
             loop {

@@ -119,6 +119,7 @@ fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>> {
         fail!(TOO_LARGE, "a statement has at most {STATEMENT_BYTES_MAX} bytes");
     }
 
+    // Steps bound the parser's work, and the tokenizer takes none.
     let mut tokens =
         Tokenizer::new(&Postgres::with_steps(0), sql).tokenize_with_location().map_err(ParserError::from)?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
@@ -130,6 +131,8 @@ pub fn parse(sql: &str) -> Result<Vec<Command>> {
     let parse_statement = |tokens: &[TokenWithSpan]| {
         check_depth(tokens)?;
 
+        // Each expression or query that the parser begins is a step. They are bounded, because its backtracking
+        // can take exponential time.
         let dialect = Postgres::with_steps(10_000 + 4 * tokens.len());
         let mut parser = Parser::new(&dialect)
             .with_recursion_limit(2 * NESTING_MAX)

@@ -1,4 +1,7 @@
 //! The tables of `information_schema`.
+//!
+//! A column is `name:type=value`, and text if it has no type. The closure's rows give the first columns; the others have their
+//! `value`, or null, in all rows. An `empty` table never has rows. The catalog has only what the user may know of.
 
 use super::{Attribute, Catalog, CatalogRelation, Row, SCHEMAS, SystemTable, empty, row, table_of};
 use crate::functions::StatementEnv;
@@ -140,6 +143,7 @@ fn column(position: i32, attribute: &Attribute) -> Row {
     let decimals = if attribute.ty == Ty::Date {
         Some(0)
     } else {
+        // Times, both timestamps and intervals, which all have microseconds.
         (Ty::Time..=Ty::Interval).contains(&attribute.ty).then_some(6)
     };
 

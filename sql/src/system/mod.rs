@@ -18,7 +18,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Drivers ask a newer server for more catalog tables, such as those of partitions and identity columns.
+/// The version of PostgreSQL that we claim. It is old, because drivers ask a newer server for more catalog tables, such as
+/// those of partitions and identity columns.
 pub const VERSION: &str = "9.6.24";
 pub const DATABASE: &str = "lipno";
 const PG_CATALOG: u32 = 11;
@@ -52,7 +53,7 @@ pub struct CatalogRelation {
     pub columns: Vec<Attribute>,
     pub comment: Option<String>,
     pub definition: Option<String>,
-    /// A row of `lipno_schedules` after the name.
+    /// For a materialized view, its row of the system table `lipno_schedules` after the name. Else empty.
     pub schedule: Vec<Value<'static>>,
 }
 
@@ -201,6 +202,7 @@ impl Catalog {
         }
     }
 
+    /// An id as `regclass` or another `kind` prints it. As in PostgreSQL, 0 is `-`, and an unknown id mostly stays a number.
     pub fn name_of(&self, kind: Reg, oid: i64) -> String {
         match (kind, self.relation(oid)) {
             (Reg::Class, Some(listed)) => crate::syntax::quoted(&listed.name),

@@ -1,4 +1,7 @@
 //! The tables of `pg_catalog`. They have the columns of PostgreSQL 9.6, and those of later versions that tools ask for.
+//!
+//! A column is `name:type=value`, and text if it has no type. The function's rows give the first columns; the others have their
+//! `value`, or null, in all rows. An `empty` table never has rows. The catalog has only what the user may know of.
 
 use super::{
     Catalog, DATABASE, PG_CATALOG, PROCEDURES, RelationColumn, Row, SCHEMAS, SystemTable, USER, empty, row,
@@ -205,6 +208,7 @@ pub(super) const ALL: &[SystemTable] = &[
     ),
 ];
 
+/// The one role that a user sees, which is its own.
 fn user(_: &Catalog, env: &StatementEnv) -> Vec<Row> {
     vec![row![&*env.user, USER]]
 }
@@ -229,6 +233,7 @@ fn attributes(catalog: &Catalog, _: &StatementEnv) -> Vec<Row> {
 
 /// Each type, and then the types of their arrays. "p" marks a pseudo-type, and "b" a base type.
 fn types(_: &Catalog, _: &StatementEnv) -> Vec<Row> {
+    // Drivers tell arrays from other types by the ids of these input functions.
     let [array_in, array_recv, text_in, text_recv] = PROCEDURES.map(|(oid, _)| oid);
     let scalars = TYPES.iter().map(|entry| {
         row![
@@ -249,6 +254,7 @@ fn types(_: &Catalog, _: &StatementEnv) -> Vec<Row> {
     scalars.chain(arrays).collect()
 }
 
+/// The comments of tables, under the column number 0, and those of their columns.
 fn descriptions(catalog: &Catalog, _: &StatementEnv) -> Vec<Row> {
     let of_tables =
         catalog.all().filter_map(|(oid, relation)| Some(row![oid, 0, relation.comment.as_deref()?]));

@@ -7,7 +7,7 @@ use bigdecimal::num_bigint::{BigInt, Sign};
 use bigdecimal::{BigDecimal, Zero};
 use bytes::{Buf, BufMut};
 
-/// PostgreSQL counts from 2000.
+/// PostgreSQL counts from 2000, and a `Value` from 1970: a date in days, and a timestamp in microseconds.
 const EPOCH_DAYS: i64 = 10_957;
 const NEGATIVE: u16 = 0x4000;
 /// Bounds the groups of a `numeric` that a client sends, because computing takes time by its digits.

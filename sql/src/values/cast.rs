@@ -1,4 +1,8 @@
 //! Which types become which, by themselves or on request, and what becomes of a value.
+//!
+//! `Ty` orders numbers from narrow to wide: integers, `numeric`, floats. `is_number` means any of them, and
+//! `is_numeric` only `numeric`. `Ty::Unknown` is a string or a NULL that has no type yet. A `Value::Int` also holds
+//! dates, in days, and times, in microseconds.
 
 use super::interval::Interval;
 use super::text::{self, Clock};

@@ -1,4 +1,6 @@
 //! The templates of `to_char`, `to_timestamp` and `to_date`, such as `YYYY-MM-DD HH24:MI:SS.US`.
+//!
+//! Times are in microseconds: an *instant* since 1970 in UTC, a *local* time on a zone's clock, and `clock` since midnight.
 
 use super::numeric;
 use super::time::{self, DAY, HOUR, MINUTE, SECOND, Zone};

@@ -1,4 +1,7 @@
 //! Values as text, in the forms that PostgreSQL prints and reads.
+//!
+//! A `Value::Int` also holds dates, in days since 1970, and times, in microseconds. A zone's `local` turns an instant into the
+//! time on its clock, and `instant` turns that back.
 
 use super::interval::Interval;
 use super::time::{self, DAY, Zone};
@@ -177,7 +180,7 @@ fn time_of(text: &str, ty: Ty, clock: Clock) -> Option<i64> {
     })
 }
 
-/// The ranges of narrow numbers are checked when they go into an array.
+/// Reads a value of type `ty`. Whether a number fits a narrow type is checked only when it goes into an Arrow array.
 pub fn parse(text: &str, ty: Ty, clock: Clock) -> Result<Value<'static>> {
     let invalid = |code| Error::new(code, format!("invalid input syntax for type {ty}: \"{text}\""));
     let found: Option<Value<'static>> = match ty {

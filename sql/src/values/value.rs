@@ -50,6 +50,7 @@ impl<'a> Value<'a> {
                 array.as_primitive::<Decimal128Type>().value(row).into(),
                 (*scale).into(),
             )),
+            // A `numeric` without a scale, which is held with a fixed number of decimals and loses its last zeros here.
             DataType::Decimal256(..) => {
                 Value::Numeric(numeric::of_wide(array.as_primitive::<Decimal256Type>().value(row)))
             }
@@ -58,6 +59,7 @@ impl<'a> Value<'a> {
                 Value::Interval(Interval {
                     months: value.months,
                     days: value.days,
+                    // `array_of` keeps microseconds in this field, to have PostgreSQL's range.
                     micros: value.nanoseconds,
                 })
             }

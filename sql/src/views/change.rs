@@ -1,5 +1,9 @@
 //! CREATE, DROP and REFRESH.
 //!
+//! Definitions are records of the compacted topic `_lipno_sql` (`TOPIC`). A *scheduled table* is a materialized view, and only
+//! its statement has `options`. Each *run* of its query writes rows to a topic of its name: they replace those of the last run
+//! or, in the mode `append`, add to them. `NAME_history` shows all runs.
+//!
 //! A view's name has the ACLs of a topic with that name: making one takes Create, and changing another user's takes Delete.
 
 use super::kafka::{FENCED, KafkaClient, Transaction};
@@ -26,7 +30,7 @@ const KEEP_MS: i64 = 7 * 86_400_000;
 struct ScheduleOptions {
     every_ms: Option<i64>,
     is_append: bool,
-    /// `None` for good.
+    /// How long the rows of a run stay. `None` keeps them forever.
     keep_ms: Option<i64>,
 }
 
@@ -71,8 +75,9 @@ struct ViewChange<'a> {
     session: &'a Session,
     name: &'a str,
     state: Arc<ViewsState>,
-    /// The user's, on the name.
+    /// What the user may do with a topic of the view's name.
     rights: Rights,
+    /// With this process's own login, because users need no rights on `TOPIC`.
     as_process: KafkaClient<'a>,
     as_user: KafkaClient<'a>,
 }
@@ -93,6 +98,7 @@ impl<'a> ViewChange<'a> {
             ));
         }
 
+        // `None`: the rights of the login itself, and not of another user.
         let rights = Rights::of(broker, &session.login, None, name).await?;
         let state = views.read(broker).await?;
         Ok(ViewChange {
@@ -105,7 +111,8 @@ impl<'a> ViewChange<'a> {
         })
     }
 
-    /// The view, if it exists and the user may change it. A refusal does not tell whether it exists.
+    /// The view, if it exists and the user may change it: its creator may, and others need `right`. The refusal of a user
+    /// without Create does not tell whether it exists.
     fn existing(&self, right: &str, is_materialized: bool) -> Result<Option<&Definition>> {
         let found = self.state.definitions.get(self.name);
         if !found.is_some_and(|view| view.is_created_by(&self.session.login))
@@ -127,6 +134,7 @@ impl<'a> ViewChange<'a> {
 
     /// Writes the view's definition, or for `None` its removal, and waits until that can be read.
     async fn put(&self, view: Option<&Definition>) -> Result<Arc<ViewsState>> {
+        // `TOPIC` does not exist before the first view. Another process may be creating it too.
         if self.state.topic_id.is_empty() {
             // Small segments, because only closed ones are compacted, and each start reads all.
             let configs = [("cleanup.policy", "compact"), ("lake.mode", "off"), ("segment.bytes", "1048576")]
@@ -196,6 +204,7 @@ impl<'a> ViewChange<'a> {
         mut view: Definition,
         ScheduleOptions { every_ms, is_append, keep_ms }: ScheduleOptions,
     ) -> Result<()> {
+        // The columns' names in the topic. The schedule's `id` is the topic's, and is filled in once that exists.
         let stored = encode::stored_names(view.shape.iter().map(|(name, _)| name.as_str()));
         view.schedule =
             Some(Schedule { id: String::new(), created_ms: clock::now_ms(), every_ms, is_append, stored });
@@ -219,6 +228,7 @@ impl<'a> ViewChange<'a> {
         let result = match self.put(Some(&view)).await {
             Ok(state) => {
                 self.state = state.clone();
+                // `true`: returns only once queries see the run.
                 run::run(&self.session.engine, self.name, state, true).await
             }
             Err(error) => Err(error),
@@ -251,6 +261,8 @@ impl<'a> ViewChange<'a> {
 
         // Listed with the process's login, because a table that the user cannot see has taken its name too.
         let tables = engine.lake.list(&engine.views.login, false).await?.tables;
+        // A table without a topic, as that of a dropped scheduled table until it is removed, is not in a
+        // new scheduled table's way.
         let is_table = |name: &str| {
             tables.iter().any(|table| table.name == name && (table.topic.is_some() || options.is_none()))
         };
@@ -286,9 +298,11 @@ impl<'a> ViewChange<'a> {
     async fn remove(&self, id: Option<&str>) -> Result<()> {
         self.put(None).await?;
         if let Some(id) = id {
-            // Stops a run that is under way.
+            // All runs of a table have one transactional id, so this fences one that is under way. Nothing is written, so the
+            // timeout of a second does not matter.
             Transaction::begin(self.as_process, self.name, 1_000).await?;
 
+            // A creator may drop its table without the right Delete, and then this process deletes the topic.
             let client =
                 if self.rights.require("Delete", self.name).is_ok() { self.as_user } else { self.as_process };
             // Somebody may have deleted the topic, and made another of that name.
@@ -301,6 +315,7 @@ impl<'a> ViewChange<'a> {
                 client.delete_topic(self.name).await?;
             }
 
+            // Tombstones for the records of its last run, and of its last attempt at one.
             for kind in ["run", "attempt"] {
                 self.as_process.put(format!("{kind}/{}", self.name), None).await?;
             }
@@ -316,6 +331,7 @@ pub async fn change(session: &Session, command: &Command) -> Result<&'static str
 
     match command {
         Command::CreateView(new) => {
+            // Keeps this process's scheduler, and its other CREATEs and REFRESHes, from this name until the first run is done.
             let _lock = engine.views.lock_of(&new.name).lock_owned().await;
             ViewChange::new(session, &new.name).await?.create(new).await?;
             Ok(if new.options.is_some() { "CREATE MATERIALIZED VIEW" } else { "CREATE VIEW" })
@@ -340,6 +356,7 @@ pub async fn change(session: &Session, command: &Command) -> Result<&'static str
             Ok(if *is_materialized { "DROP MATERIALIZED VIEW" } else { "DROP VIEW" })
         }
         Command::Refresh(name) => {
+            // Waits for a run of this table that this process has under way, which a second one would fence.
             let _lock = engine.views.lock_of(name).lock_owned().await;
             let change = ViewChange::new(session, name).await?;
             let is_creator =
@@ -353,6 +370,7 @@ pub async fn change(session: &Session, command: &Command) -> Result<&'static str
                     Error::new(error.code, "the run has failed").with_hint("lipno_schedules has the reason.")
                 }
             };
+            // `true`: returns only once queries see the run.
             run::run(engine, name, change.state, true)
                 .await
                 .map(|()| "REFRESH MATERIALIZED VIEW")

@@ -1,5 +1,8 @@
 //! A scheduled table's rows as JSON, and the `lake.columns` that make the same values of it again.
 //!
+//! A *scheduled table* is a materialized view. Each *run* of its query writes the rows to a topic, with the run's time in
+//! `run_at`. That topic's config `lake.columns` declares the Iceberg columns that the broker fills from the JSON.
+//!
 //! Invariant: a value that the table could not hold fails the run, and never becomes null. Only a `numeric` without a scale is rounded.
 
 use super::{Definition, RUN_AT, StoredColumn};
@@ -16,7 +19,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 const NUMERIC_PRECISION: u8 = 38;
 const NUMERIC_SCALE: u8 = 16;
 
-/// Names that the lake takes as they are.
+/// The columns' names in the topic: unique, and so plain that the broker does not rename them for the table.
 pub fn stored_names<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut taken: Vec<String> = Vec::new();
     for name in names {
@@ -28,6 +31,7 @@ pub fn stored_names<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
         let first = match plain.chars().next() {
             None => "column".into(),
             Some('0'..='9') => format!("column_{plain}"),
+            // That prefix is reserved for the columns that every table has, such as `kafka_offset`.
             _ if plain.starts_with("kafka_") => format!("source_{plain}"),
             _ => plain,
         };

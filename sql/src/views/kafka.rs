@@ -1,6 +1,9 @@
 //! The few Kafka requests that views need. They go through the broker's HTTP port, which finds the leader or the coordinator, so
 //! that this process needs one address and one login.
 //!
+//! `TOPIC` is `_lipno_sql`, which has the definitions of views. A *scheduled table* is a materialized view, each *run* of which
+//! writes its rows in one transaction. All these topics have one partition.
+//!
 //! Invariant: a request is sent again only if that changes nothing, or if the broker knows it by its sequence number.
 
 use super::{PAUSE, PAUSES_MAX, TOPIC};
@@ -98,7 +101,8 @@ fn batch(mut batch: BatchBuilder, records: &[KeyValue]) -> Result<Bytes> {
 }
 
 impl KafkaClient<'_> {
-    /// `route` says which broker must answer.
+    /// `route` says which broker must answer: the leader of a `topic`, the coordinator of a
+    /// `transaction`, or any if it is empty.
     async fn request_once<A: Message>(
         self,
         Api { key, version }: Api,
@@ -106,6 +110,7 @@ impl KafkaClient<'_> {
         request: &impl Message,
     ) -> Result<A> {
         let mut frame = BytesMut::new();
+        // Where the writer would leave room for records that are sent from files. These requests have none.
         let mut gaps = Vec::new();
         let mut writer = Writer::new(&mut frame, &mut gaps);
         RequestHeader {

@@ -1,5 +1,7 @@
 //! Views and scheduled tables. Their definitions are records of a compacted topic, so every process sees the same.
 //!
+//! A *scheduled table* is a materialized view. Each *run* of its query writes rows to a topic of its name.
+//!
 //! Invariants:
 //! - Each statement reads that topic to its end, so it sees what any process has acknowledged before.
 //! - The topic is read and written with this process's own login, after the user's rights were checked.
@@ -29,6 +31,7 @@ use std::time::Duration;
 const TOPIC: &str = "_lipno_sql";
 /// Follows a scheduled table's name, for all its runs.
 pub const HISTORY: &str = "_history";
+/// The column with the time of the run that has written a row.
 pub const RUN_AT: &str = "run_at";
 const PAUSE: Duration = Duration::from_millis(50);
 /// How often a wait for a record or for a leader pauses before it gives up.
@@ -39,7 +42,7 @@ pub struct Views {
     /// The name of this process in the records of runs.
     owner: String,
     state: Mutex<Arc<ViewsState>>,
-    /// By a view's name, held while it is changed or run.
+    /// By a view's name, held while this process creates, replaces or runs it. DROP does not wait for it, but fences the run.
     locks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -89,6 +92,7 @@ impl Definition {
         self.creator.principal == login.principal()
     }
 
+    /// The names and types that its query had at its creation.
     pub fn columns(&self) -> impl Iterator<Item = (&str, Ty)> {
         self.shape.iter().map(|(name, ty)| (name.as_str(), Ty::named(ty).unwrap_or(Ty::Text)))
     }
@@ -111,6 +115,7 @@ impl Views {
     /// The state at the topic's end. Only what is new since the last call is fetched.
     pub async fn read(&self, broker: &Broker) -> Result<Arc<ViewsState>> {
         let mut state = self.state.lock().clone();
+        // From the first record whose transaction was still open, or else from the first unread one.
         let mut from = Some(state.cursor());
         while let Some(offset) = from {
             let page: Page = broker
@@ -126,6 +131,7 @@ impl Views {
             if page.topic_id == state.topic_id && page.end <= offset {
                 break;
             }
+            // Gives the offset to go on from, or `None` at the topic's end.
             from = Arc::make_mut(&mut state).apply(offset, page);
         }
 

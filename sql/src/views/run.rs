@@ -1,5 +1,10 @@
 //! One run of a scheduled table: its rows and its record, in one Kafka transaction.
 //!
+//! A *scheduled table* is a materialized view, whose rows go to a topic of its name. The `Run` record, in `_lipno_sql`
+//! (`TOPIC`), has their offsets; its `id` is that of the rows' topic. `Attempt` records, outside of the transaction, tell other
+//! processes who is running, or why that has failed. In the mode `append`, a run reads only the new rows of the query's first
+//! table, the *driving table*: from the last run's `position`, which the query gets as `since`.
+//!
 //! Invariants:
 //! - The last run is read only after the earlier transaction has ended and its producer is fenced, so no row is written twice.
 //! - No row is written unless the creator may read all tables of the query, and write the topic.
@@ -31,6 +36,8 @@ pub fn check(prepared: &PreparedQuery, is_append: bool) -> Result<()> {
             "a scheduled table cannot read the catalog, because that differs from user to user"
         );
     }
+    // There is no driving table if a result row depends on several of its rows. `TABLE@..` is a committed snapshot, and not the
+    // live table with the topic's newest records.
     if is_append && prepared.planned.driving_table.as_ref().is_none_or(|name| name.contains('@')) {
         let hint = "It reads only the new rows of its first table, so it can filter them, compute from them and join other tables to them.";
         return Err(Error::unsupported(
@@ -221,7 +228,7 @@ async fn record_failure(client: KafkaClient<'_>, name: &str, attempt: Attempt, e
     Error { place: None, hint: None, ..error }
 }
 
-/// If a user has asked for the run, it returns only once queries see it.
+/// Tries one run. If a user has asked for it (`is_asked`), it returns only once queries see it.
 async fn attempt(
     engine: &Arc<Engine>,
     name: &str,
@@ -234,6 +241,7 @@ async fn attempt(
     let client = KafkaClient { broker, login: &views.login };
     let gone = || Error::new(code::NO_TABLE, format!("the scheduled table {name} was dropped"));
     let id = known.schedule(name).ok_or_else(gone)?.id.clone();
+    // The last failure stays visible while this attempt runs.
     let error = known.error(name).map(String::from);
 
     // Each run is later than the last, even if a clock has gone back.
@@ -250,6 +258,7 @@ async fn attempt(
     // Beginning fences any earlier run. Only after that is the last run in the topic final.
     let mut transaction = Transaction::begin(client, name, engine.bounds.timeout_ms + SPARE_MS).await?;
     let offset = record_attempt(client, name, &attempt).await?;
+    // Waits until that record is read, and no run's record of this table is undecided or unreadable.
     let state = views.read_past(broker, offset, |state| !state.is_run_unknown(name)).await?;
     let view = state
         .definitions
@@ -294,7 +303,8 @@ async fn attempt(
     }
 }
 
-/// The caller holds the table's lock. The run has a task of its own, so that it ends its transaction even if the caller is dropped.
+/// The caller holds `Views::lock_of` for the name, so that two runs of this process do not fence each other. The run has a task
+/// of its own, so that it ends its transaction even if the caller is dropped.
 pub async fn run(engine: &Arc<Engine>, name: &str, known: Arc<ViewsState>, is_asked: bool) -> Result<()> {
     let engine = engine.clone();
     let name = name.to_string();

@@ -1,4 +1,7 @@
 //! Starts the runs of scheduled tables when they are due.
+//!
+//! A *scheduled table* is a materialized view, and a *run* is one refresh of it. All processes share a topic with the
+//! definitions, runs and failures, in which `views.owner` is this one's name. `FENCED` means that another has taken a run over.
 
 use super::kafka::FENCED;
 use super::machine::schedule::due_ms;
@@ -28,7 +31,7 @@ pub async fn serve(engine: Arc<Engine>, report: impl Fn(Vec<String>)) {
     let views = &engine.views;
     let mut runs = JoinSet::new();
     let mut reported = Vec::new();
-    // Half of the turns stay for people.
+    // Of the queries that may run at once, half stay for people.
     let runs_max = usize::from(engine.bounds.queries / 2).max(1);
     // The tables whose failure the topic may lack, because it could not be written.
     let mut failures = BTreeSet::<String>::new();
@@ -43,6 +46,7 @@ pub async fn serve(engine: Arc<Engine>, report: impl Fn(Vec<String>)) {
 
         // The table that has been due for longest comes first.
         for (_, name) in by_due_time.iter().filter(|(due_ms, _)| *due_ms <= now_ms) {
+            // The lock is taken while this process creates or runs the table already.
             let Some(lock) = views.lock_of(name).try_lock_owned().ok().filter(|_| runs.len() < runs_max)
             else {
                 continue;
@@ -51,12 +55,14 @@ pub async fn serve(engine: Arc<Engine>, report: impl Fn(Vec<String>)) {
             let name = name.to_string();
             let state = state.clone();
             runs.spawn(async move {
+                // `false`: no user has asked for it, so it need not wait until queries see the run.
                 let result = super::run::run(&engine, &name, state, false).await;
                 tokio::time::sleep(if result.is_ok() { Duration::ZERO } else { PAUSE }).await;
                 EndedRun { name, result, _lock: lock }
             });
         }
 
+        // A failure is forgotten once its table is dropped, or is neither due nor failing according to the topic.
         failures.retain(|name| {
             by_due_time.iter().any(|(due_ms, scheduled)| {
                 *scheduled == name && (*due_ms <= now_ms || state.error(name).is_some())

@@ -98,6 +98,7 @@ impl Input {
                 self.buffer.first_chunk::<HEADER_BYTES>().filter(|_| self.skipping == 0)
             {
                 let length = match i32::from_be_bytes(*length) {
+                    // From the length field alone up to PostgreSQL's limit of 1 GiB. The byte of the kind is added.
                     length @ 4..=0x3fff_ffff => length as usize + 1,
                     length => fail!(PROTOCOL, "a message cannot have {length} bytes"),
                 };

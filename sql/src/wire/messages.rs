@@ -1,4 +1,8 @@
 //! Answers the messages of a client that has logged in: simple queries, and the steps of the extended protocol.
+//!
+//! A *portal* is a prepared statement with values for its parameters. It gets its `outcome`, a tag or rows, when it is *begun*,
+//! and the one named "" is the protocol's unnamed portal. `binary` says which columns are sent as binary, and one value stands
+//! for all. `entry.run_interruptible` ends work at a timeout or a cancel, and shows its text in `pg_stat_activity`.
 
 use super::frames::{GONE, Input, MESSAGE_BYTES_MAX, MessageFields, Output, put_text};
 use super::rows::{self, RowFormat, is_binary};
@@ -120,6 +124,7 @@ impl Conversation {
         if commands.len() > 1 {
             fail!(SYNTAX, "cannot insert multiple commands into a prepared statement");
         }
+        // A transaction that has failed refuses all but its end, or the return to a savepoint.
         commands.iter().try_for_each(|command| self.session.check_transaction(command))?;
 
         // The `$n` in a PREPARE belong to the statement that it makes.
@@ -182,6 +187,7 @@ impl Conversation {
         let parameters = if decoded.len() == 0 {
             Vec::new()
         } else {
+            // On a worker, because this thread serves all sockets.
             self.session.engine.spawn(async { decoded.collect::<Result<_>>() }).await??
         };
 
@@ -272,6 +278,7 @@ impl Conversation {
         };
 
         if let CommandOutcome::Rows(cursor) = &outcome {
+            // Fails if the columns are no longer those that were described to the client.
             statement.check(&cursor.columns)?;
             if binary.len() > 1 && binary.len() != cursor.columns.len() {
                 fail!(
@@ -372,6 +379,7 @@ impl Conversation {
     }
 
     async fn run(&mut self, input: &mut Input) -> Result<()> {
+        // Fired by `pg_terminate_backend`.
         let terminate = self.session.entry.terminate.clone();
         let idle = Duration::from_millis(self.session.engine.bounds.timeout_ms);
         self.ready();
@@ -388,7 +396,7 @@ impl Conversation {
             let received = terminate.run_until_cancelled(tokio::time::timeout(idle, wait)).await;
             let (kind, fields) = match received.ok_or_else(registry::terminated)? {
                 Ok(message) => message?,
-                // Open cursors hold memory, and files that will not stay.
+                // An idle client loses its cursors, because they hold memory, and read files that the lake may remove.
                 Err(_) => {
                     self.session.portals.clear();
                     continue;
@@ -414,7 +422,7 @@ impl Conversation {
     }
 }
 
-/// Gives back the output, for a last word.
+/// Serves a client until its connection ends. Gives back the output, so that the caller can send a fatal error.
 pub async fn converse(session: Session, mut input: Input, out: Output) -> (Output, Result<()>) {
     let mut conversation =
         Conversation { session, out, sql: "".into(), is_skipping: false, reported: Vec::new() };

@@ -145,6 +145,7 @@ impl Port {
         let mut take =
             |is_meant: fn(&str) -> bool| Vec::from_iter(given.extract_if(.., |(name, _)| is_meant(name)));
         let user = take(|name| name == "user").pop().map(|(_, user)| user).unwrap_or_default();
+        // Options of newer protocols begin like this. The client is told that none is known, and that the version is 3.0.
         let extensions = take(|name| name.starts_with("_pq_."));
         // There is one database, whatever it is called.
         take(|name| name == "database");
@@ -165,6 +166,7 @@ impl Port {
             let (frontend::PASSWORD, Some(mut password)) = input.next(STARTUP_BYTES_MAX).await? else {
                 fail!(PROTOCOL, "a password was expected")
             };
+            // `None` is the place for the token that the broker gives for the password.
             login.proof = Proof::Password(password.text()?, None.into());
             broker.log_in(&login).await?;
         } else if &*login.user == ANONYMOUS {
@@ -177,6 +179,7 @@ impl Port {
         };
         let session = Session::new(&self.engine, Arc::new(login), &given)?;
         out.send(backend::AUTHENTICATION, |out| out.put_i32(AUTHENTICATION_OK));
+        // What the client must send in a CancelRequest.
         out.send(backend::BACKEND_KEY_DATA, |out| {
             [session.entry.pid, session.entry.key].iter().for_each(|number| out.put_i32(*number))
         });
@@ -224,6 +227,7 @@ impl Port {
             Err(error) => (out, Err(error)),
         };
 
+        // `GONE` means that the connection is lost, so nobody would read it.
         if let Some(error) = ended.as_ref().err().filter(|error| error.code != GONE) {
             out.error("FATAL", error, "");
         }

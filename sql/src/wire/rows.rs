@@ -18,7 +18,8 @@ use std::time::Duration;
 
 /// Rows are encoded and sent in pieces of about this size.
 const PIECE_BYTES: usize = 512 << 10;
-/// A client that takes longer than this for a piece loses its query's turn until it has caught up.
+/// Only a few queries may run at once. A client that takes longer than this for a piece loses its query's place among them, its
+/// *turn*, until it has caught up.
 const SLOW_CLIENT: Duration = Duration::from_millis(200);
 /// Binary COPY begins with a signature, no flags and no extension, and ends with a row of -1 fields.
 const BINARY_COPY: CopyFraming =
@@ -33,7 +34,7 @@ struct CopyFraming {
 
 #[derive(Clone)]
 pub enum RowFormat {
-    /// Which columns are binary, as in `Portal`.
+    /// Which columns are binary, in the form that `is_binary` reads.
     Rows(Vec<bool>),
     Copy(CopyOptions),
 }
@@ -60,6 +61,7 @@ pub fn describe(out: &mut Output, columns: &Columns, binary: &[bool]) {
 
 /// A field of CSV as RFC 4180 has it. An empty text has quotes, so that it differs from null.
 pub fn csv_field(text: &str, delimiter: char) -> String {
+    // A line of only `\.` would end the data of PostgreSQL's COPY.
     let needs_quotes = text.is_empty() || text == "\\." || text.contains([delimiter, '"', '\n', '\r']);
     if needs_quotes { format!("\"{}\"", text.replace('"', "\"\"")) } else { text.into() }
 }
@@ -184,6 +186,7 @@ pub async fn send(
 
     let mut rows = cursor.take()?;
     let mut sent = 0;
+    // `left` is the command's own limit, as in FETCH 10, and `rows_max` that of the Execute message.
     let wanted = rows_max.min(cursor.left);
     while sent < wanted
         && let Some(mut batch) = rows.next(wanted - sent).await?

@@ -1,5 +1,7 @@
 //! The records of the topic `_lipno_sql`, and the state that they add up to.
 //!
+//! A view with a `Schedule` is a materialized view, here a *table*. Each *run* of its query writes rows to a topic of its name.
+//!
 //! | key | value |
 //! |---|---|
 //! | `view/NAME` | a `Definition` |
@@ -21,11 +23,12 @@ pub struct Creator {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// Tells a table from a dropped one of the same name.
+    /// The id of its topic. Runs and attempts have it too, which tells them from those of a dropped table of the same name.
     pub id: String,
     pub created_ms: i64,
     /// `None` if it runs only at REFRESH.
     pub every_ms: Option<i64>,
+    /// Each run adds to the earlier ones, instead of replacing them.
     pub is_append: bool,
     /// The names of its columns in the topic.
     pub stored: Vec<String>,
@@ -67,6 +70,7 @@ pub struct Attempt {
     /// The process, by a name that it has again after a restart.
     pub owner: String,
     pub began_ms: i64,
+    /// Its last sign of life, or its end.
     pub seen_ms: i64,
     pub has_ended: bool,
     /// Its own if it has ended, else that of the attempt before it.

@@ -1,5 +1,9 @@
 //! Decides when a process runs a scheduled table.
 //!
+//! A *scheduled table* is a materialized view, which runs every `every_ms` or else only at its creation and at REFRESH. `run`
+//! is its last success. An `attempt` is a later try, which is under way or, if it `has_ended`, has failed; `seen_ms` is its
+//! last sign of life. The `owner` of either is the process that made it.
+//!
 //! This only avoids wasted work. If two processes run at once, the transaction of the later one fences the other.
 
 use super::log::ViewsState;
@@ -23,18 +27,20 @@ pub fn due_ms(state: &ViewsState, name: &str, process: &str) -> Option<i64> {
             return Some(attempt.began_ms);
         }
         (Some(attempt), ..) if !attempt.has_ended => return Some(attempt.seen_ms.saturating_add(SILENCE_MS)),
-        // After those, because the transaction of a run that has stopped must be ended.
+        // Without a period, one run is enough. This comes after the arms above, because the transaction of a run that
+        // has stopped must be ended.
         (_, Some(_), None) => return None,
         (Some(failed), _, every_ms) => {
-            // A query that fails takes a tenth of the time at most, or as much as one that works.
+            // The pause is ten times as long as the failed attempt, but no longer than the period.
             let pause_ms =
                 failed.seen_ms.saturating_sub(failed.began_ms).saturating_mul(10).max(RETRY_MS_MIN);
             (failed.owner.as_str(), failed.seen_ms.saturating_add(pause_ms.min(every_ms.unwrap_or(i64::MAX))))
         }
-        // On the clock, as a chart's bars are. Runs that were missed are not made up for.
+        // At the next multiple of the period, such as the full hour. Runs that were missed are not made up for.
         (None, Some(run), Some(every_ms)) => {
             (run.owner.as_str(), (run.at_ms / every_ms.max(1) + 1).saturating_mul(every_ms))
         }
+        // No process has a head start here, so the CREATE statement has time to begin the first run itself.
         (None, None, _) => ("", schedule.created_ms),
     };
 
