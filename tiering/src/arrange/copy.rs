@@ -1,4 +1,8 @@
 //! Copies ordered files page by page without their typed columns, for `<table>_log`.
+//!
+//! That table keeps the records in the order of their offsets (in *ordered* files) once the topic's own table is sorted
+//! otherwise. It needs the fixed `kafka_*` columns, but not the *typed* ones that are decoded from them, whose ids begin at
+//! `FIRST_ID`.
 
 use super::output::JobOutput;
 use super::{RewriteContext, input};
@@ -73,6 +77,7 @@ pub async fn copy_bare(work: RewriteContext<'_>, inputs: &[DataFile]) -> Result<
 
             let new_name = OrderedFileName { random: output.random() as u32, ..name };
             output.add(new_name.path(work.location), name.day, parts, &footer);
+            // This stores the copies that wait in memory, if they are many or large.
             output.make_room().await?;
         }
     }

@@ -1,4 +1,4 @@
-//! Compresses a spill as small zstd frames, which `zstd::Decoder` reads as one stream.
+//! Compresses a spill (a sort's temporary file) as small zstd frames, which `zstd::Decoder` reads as one stream.
 //!
 //! zstd's own stream is slower, because it copies all bytes into a ring and then looks for matches across the ring's end.
 

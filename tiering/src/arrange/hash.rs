@@ -1,4 +1,6 @@
 //! A sum over all columns of some rows, which does not depend on their order.
+//!
+//! A job that rewrites files compares the sums of the old and the new ones, to prove that no row was lost or changed.
 
 use super::keys::ScalarColumn;
 use crate::LakeError;

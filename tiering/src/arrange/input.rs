@@ -1,5 +1,8 @@
 //! Reads data files of any size in bounded memory: their footers, some of their columns, or all rows.
 //!
+//! An *ordered* file is sorted by Kafka partition and offset, and an *arranged* one by the user's partitions and sort order. A
+//! *lot* is a set of files that are rewritten together, and a *spill* is a temporary file on the broker's disk.
+//!
 //! Invariant: a file that is read whole is checked against its checksums first, so that no damage gets new ones.
 
 use super::{ArrangeFailure, RewriteContext};
@@ -48,6 +51,7 @@ const FOOTERS_AT_ONCE: usize = 8;
 const CHECKED_BYTES_AT_ONCE: u64 = 1 << 20;
 const FOOTER_DAMAGED: &str = "its footer is damaged";
 
+/// A failure of the local disk says nothing against the table's files, so the job may be tried again.
 pub fn spill_failed(e: impl Into<Cause>) -> LakeError {
     Retry(Reason::of(e).at("spilling rows to the data folder"))
 }
@@ -237,6 +241,7 @@ pub struct FileLot {
     pub files: Vec<DataFile>,
     /// The offsets that the files cover, sorted and joined.
     pub ranges: Vec<PartitionSpan>,
+    /// The format, schemas and rules by which the values were decoded. A new file's footer can name only one such set.
     provenance: Option<Provenance>,
     /// Bad records were left out of some file.
     has_dropped: bool,
@@ -250,6 +255,7 @@ impl FileLot {
             return Ok(false);
         };
         if let Some(first) = self.files.first() {
+            // `value_counts` has an entry for each column that a file has, by field id.
             let has_same_columns = first.value_counts.keys().eq(file.value_counts.keys());
             if first.day != file.day || !has_same_columns {
                 return Ok(false);
@@ -408,7 +414,7 @@ pub async fn count_unfit(store: &Store, file: &DataFile, column: &Column) -> Res
 fn count_nulls_with_reason(batch: &RecordBatch, column_name: &str) -> u64 {
     let [first, second] = batch.columns() else { return 0 };
 
-    // A fill puts the typed columns first.
+    // In a file that was written again with further columns, the error column may follow the typed ones.
     let errors_come_first = batch.schema_ref().index_of(schema::ERROR).is_ok_and(|at| at == 0);
     let errors = if errors_come_first { first } else { second };
     let values = if errors_come_first { second } else { first };

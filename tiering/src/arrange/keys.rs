@@ -4,7 +4,9 @@
 //! | slot: 2 bytes | the partition values, if the slot is REST | sort keys | Kafka partition | offset |
 //! ```
 //!
-//! A slot is the number of a partition that gets files of its own.
+//! A slot is the number of an Iceberg partition that gets files of its own. Only so many do (`lake.partition.max`), and some
+//! values never. The rows of all others are *rest rows*: they share *rest files*, which are partitioned by append day alone, so
+//! that no engine skips them for a partition value.
 
 use crate::LakeError::{self, Damaged};
 use crate::columns::ColumnKind;
@@ -273,6 +275,7 @@ pub fn slot(key: &[u8]) -> u16 {
 }
 
 impl SortKeyEncoder {
+    /// The key of each row, in the layout at the top of this file.
     pub fn keys(&self, batch: &RecordBatch) -> Result<RowKeys, LakeError> {
         let partitioner = Partitioner::of(self.spec.as_deref(), batch)?;
         let tie_breakers = [schema::PARTITION, schema::OFFSET]
@@ -320,6 +323,7 @@ impl SortKeyEncoder {
 pub fn may_have<'a>(files: impl Iterator<Item = &'a DataFile>, column: i32, values: &dyn Array) -> Vec<bool> {
     let mut wanted_by_field = HashMap::new();
     let may_match = |file: &DataFile| {
+        // A file without partition values, such as a rest file, may have any value.
         let Some(partition) = &file.partition else { return true };
         for (field, value) in partition.spec.fields.iter().zip(&partition.values) {
             if field.source != column {

@@ -70,7 +70,8 @@ pub struct RewriteContext<'a> {
     /// A random number that makes the names of the new files unique.
     pub random: u64,
     pub sizes: RewriteSizes,
-    /// The job notes each path here before it stores a file there.
+    /// The job notes each path here before it stores a file there, so that the file is not removed as an orphan before its
+    /// commit.
     pub attempts: &'a AttemptedPaths,
     pub stop: &'a StopFlag,
 }

@@ -1,5 +1,7 @@
 //! Stores a job's new files, and proves them by reading them back.
 //!
+//! A file's *day* is the one on which its records were appended to the log. The store is a bucket or a local folder.
+//!
 //! Invariant: the job ends well only if each row is in its file's day, partition and order, and the sum over all columns of all
 //! rows is that of the inputs.
 
@@ -26,7 +28,8 @@ use parquet::file::metadata::ParquetMetaData;
 const STORED_AT_ONCE: usize = 16;
 const STORED_BYTES_AT_ONCE: i64 = 8 << 20;
 
-/// For many files a folder syncs its whole file system, which would write the spills too.
+/// So many files are synced at once. For many more, a store in a folder syncs its whole file system, which would also write the
+/// sort's temporary files (its spills).
 const SETTLED_AT_ONCE: usize = 8;
 
 /// Checks that the rows of one file are where its manifest entry says.
@@ -40,7 +43,8 @@ pub struct PlacementCheck {
 impl PlacementCheck {
     /// `sort_keys` are those of the file's sort order, if that is known.
     pub fn new(file: &DataFile, sort_keys: Option<&[SortKey]>) -> PlacementCheck {
-        // Only the file's own partition gets a slot, so a row of any other lands in the slot `REST`.
+        // A row's key begins with the number of its partition, the slot. Only the file's own partition gets one, so a row of any
+        // other lands in the catch-all slot `REST`.
         let keyer = SortKeyEncoder {
             spec: file.partition.as_ref().map(|partition| partition.spec.clone()),
             slots: file.partition.iter().map(|partition| (keys::encoded(&partition.values), 0)).collect(),
@@ -194,8 +198,10 @@ impl<'a> JobOutput<'a> {
         Ok(())
     }
 
+    /// Writes the files that wait in memory. In a folder they then go to the disk in the background, still without a sync.
     async fn store_waiting(&mut self) -> Result<(), LakeError> {
         let store = self.work.store;
+        // A path that is noted here is not removed as an orphan before its commit.
         self.work.attempts.lock().extend(self.unstored.iter().map(|file| file.path.clone()));
         self.unstored_bytes = 0;
 
@@ -205,9 +211,11 @@ impl<'a> JobOutput<'a> {
         self.wait_for_disk().await?;
         self.writing_out = Some(store.write_out(&written, self.work.stop.clone()));
         self.unsettled.extend(written);
+        // A test may have the process killed here.
         crash_points::reached(crash_points::ARRANGED);
 
-        // In a folder the job would otherwise wait for the disk. Reads from a bucket wait until the sort has freed its spills.
+        // A folder's files are read back now, while the disk writes them. A bucket's are read in `proven`, once the sort has
+        // freed its spills.
         match &mut self.proof {
             Some(proof) if store.is_folder() => proof.read_back(self.work, &self.files).await,
             _ => Ok(()),

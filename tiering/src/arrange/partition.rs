@@ -1,8 +1,11 @@
-//! Rewrites a lot of files by partition value and sort order.
+//! Rewrites files by the user's partitions and sort order, which is called *arranging* them.
+//!
+//! A *lot* is the files that one job takes, and its *ranges* are the offsets that they cover. A *slot* is the number of an
+//! Iceberg partition that gets files of its own. All other partitions have the slot `REST`, and share *rest files*.
 //!
 //! Invariants:
 //! - One file is open at a time, and the counter of partition values has a fixed size.
-//! - A row whose partition has no slot goes into a rest file, which is of spec 0.
+//! - A rest file is of spec 0, which partitions by append day alone.
 
 use super::hash::ContentSum;
 use super::input::{self, FileLot, RANGES, blame};
@@ -172,6 +175,7 @@ struct ArrangedWriter<'a> {
 impl ArrangedWriter<'_> {
     /// Begins a file for the partition that the first of `rows` is in.
     fn begin(&self, slot: u16, rows: &RecordBatch) -> Result<OpenFile, LakeError> {
+        // `wrong::is` holds only in a test that plants the bug.
         let is_partitioned = slot != REST || wrong::is(Rule::RestFileHasSpec);
         let spec = if is_partitioned { self.target.spec.clone() } else { None };
         let values = Partitioner::of(spec.as_deref(), rows)?.values(0);
@@ -217,7 +221,8 @@ impl ArrangedWriter<'_> {
 
         let mut covered = Vec::new();
         for (span, rows) in self.lot.ranges.iter().zip(rows_by_range) {
-            // Each file keeps the ranges without rows, because a cold table must go on covering them.
+            // Each file keeps the ranges without rows, such as those of transaction markers: a table that serves consumers
+            // (tiered storage) must cover every offset.
             if rows > 0 || span.rows == 0 {
                 covered.push(PartitionSpan { rows, ..*span });
             }
@@ -226,6 +231,7 @@ impl ArrangedWriter<'_> {
         for (key, value) in self.lot.footer_pairs() {
             builder.add_footer_pair(key, value);
         }
+        // The end offset, 0, is not used: the file's offsets are in `RANGES`.
         let FinishedFile { parts, footer, .. } = builder.finish(0).map_err(LakeError::damaged)?;
 
         // A rest file is sorted by its partition values first, which no sort order of the table says.
@@ -236,13 +242,14 @@ impl ArrangedWriter<'_> {
         let name = ArrangedFileName { day: self.day, spec_id, random: self.output.random() };
         let file = self.output.add(name.path(self.work.location), self.day, parts, &footer);
         file.partition = partition;
+        // `None` stands for the built-in order, by Kafka partition and offset.
         file.order = (order_id != SORT_ORDER_ID).then_some(order_id);
         Ok(())
     }
 }
 
-/// Arranges ordered files, or merges arranged ones. All must be of one append day and have the same columns. Those that were
-/// decoded otherwise than the first are left out.
+/// Arranges files that are in offset order, or merges arranged ones. Those that differ from the first in their append day, in
+/// their columns or in how their values were decoded are left out.
 pub async fn arrange(
     work: RewriteContext<'_>,
     inputs: &[DataFile],

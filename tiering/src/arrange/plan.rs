@@ -1,5 +1,8 @@
 //! Chooses the files to arrange, to merge and to put back in order. Pure.
 //!
+//! New rows arrive in *ordered* files, sorted by Kafka partition and offset. A job rewrites some of these, a *lot*, as *arranged*
+//! files, by the user's partitions and sort order. `<table>_log` may keep ordered copies of the arranged rows.
+//!
 //! Invariant: no choice has files of two append days, so that a day stays one range of offsets in each Kafka partition.
 
 use crate::iceberg::manifest::DataFile;
@@ -44,7 +47,8 @@ fn total_bytes(files: &[&DataFile]) -> i64 {
     files.iter().map(|file| file.bytes).sum()
 }
 
-/// The id of the spec that an arranged file was written for, even if it is a rest file.
+/// The id of the spec that an arranged file was written for. It is read from the name, because a file that mixes the rows of
+/// several partitions is listed under spec 0.
 pub fn spec_id(file: &DataFile) -> i32 {
     ArrangedFileName::parse(&file.path).map_or(0, |name| name.spec_id)
 }
@@ -76,7 +80,7 @@ struct JobKey {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct GroupKey<'a> {
     partition: Option<&'a Vec<Datum<'static>>>,
-    /// Once a day is complete, its files have no class and are merged whatever their sizes.
+    /// Classes are a factor of `MERGE_AT` apart. Once a day is complete, its files have none and are merged whatever their sizes.
     size_class: Option<u32>,
 }
 
@@ -144,6 +148,7 @@ impl FilesByLayout {
         let mut jobs: BTreeMap<JobKey, FileGroups<'_>> = BTreeMap::new();
         for file in self.arranged.iter().filter(|file| file.bytes < LARGE_BYTES).filter(is_usable) {
             let job = JobKey {
+                // `wrong::is` holds only in a test that plants the bug.
                 day: if wrong::is(Rule::MergeAcrossDays) { 0 } else { file.day },
                 spec_id: spec_id(file),
                 column_ids: file.value_counts.keys().copied().collect(),

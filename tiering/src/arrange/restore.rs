@@ -1,5 +1,9 @@
 //! Turns the arranged files of an append day into ordered files again.
 //!
+//! *Arranged* files follow the user's partitions and sort order, and *ordered* ones Kafka partition and offset. A *lot* is a set
+//! of files that are rewritten together. An ordered file covers one range of offsets, unless it is *shared*: then it lists
+//! several in its footer, and has `SHARED` for a partition. *Markers* are those of transactions, which have offsets but no rows.
+//!
 //! Invariant: the new files cover exactly the offsets that the day's lots covered, so they overlap no other ordered file.
 
 use super::RewriteContext;
@@ -172,10 +176,10 @@ impl OrderedWriter<'_> {
     }
 }
 
-/// The ranges with only markers, which a cold table must go on covering. They share a file with the first rows, because some
-/// engines refuse a file without any.
+/// The ranges with only markers. A cold table, which serves consumers (tiered storage), must go on covering them. They share a
+/// file with the first rows, because some engines refuse a file without any.
 fn rowless_ranges(lot: &FileLot) -> Vec<PartitionSpan> {
-    // No shared file may have dropped records, and no cold table has.
+    // `lake.bad.records=drop` has left records out. A shared file may not lack any, and a cold table never does.
     if lot.footer_pairs().iter().any(|(key, _)| *key == DROPPED) {
         return Vec::new();
     }
@@ -193,6 +197,7 @@ pub(crate) async fn order_lot(
     let schema = schema::with_typed_columns(&columns);
 
     let mut input_sum = ContentSum::default();
+    // The default keys sort by Kafka partition and offset.
     let mut sorter =
         RowSorter::new(Arc::new(SortKeyEncoder::default()), work.spill, work.sizes.run, work.stop);
     let mut add_batch = |_: &DataFile, batch: RecordBatch| {

@@ -81,7 +81,7 @@ fn estimate_row_bytes(batch: &RecordBatch) -> Vec<u32> {
     sizes
 }
 
-/// Rows in their order. The slot of each tells which partition's files it goes into.
+/// Rows in their order. A row's slot is the number at the start of its key, and tells which partition's files it goes into.
 pub struct SortedBatch {
     pub batch: RecordBatch,
     pub slots: Vec<u16>,

@@ -1,4 +1,7 @@
 //! Reads `lake.partition.by` and `lake.sort.by`, and finds their columns in a table.
+//!
+//! A table has the *fixed* `kafka_*` columns, and *typed* ones that are decoded from the records. Of these, a *root* is in no
+//! struct, list or map, and a *living* one has not been replaced by another. *Arranging* rewrites the files as the configs ask.
 
 use crate::columns::{Column, ColumnKind, Columns};
 use crate::iceberg::ledger::TableLayout;
@@ -193,6 +196,8 @@ fn source_column(config: &str, name: &str, columns: &Columns) -> Result<SourceCo
         return Err(explain_unknown_column(config, name, columns));
     };
 
+    // An heir, such as a column of a wider type, takes this one's name once all files have it. `is_open` says that some files may
+    // still lack the column itself.
     let is_being_replaced = columns.living().any(|heir| heir.takes_name && heir.after == Some(column.id));
     if column.is_open || is_being_replaced {
         return Err(format!("{config} names the column {name}, which some files still lack"));
@@ -206,6 +211,7 @@ fn explain_unknown_column(config: &str, name: &str, columns: &Columns) -> String
         .living_roots()
         .find(|column| crate::columns::path::shown(&column.path).eq_ignore_ascii_case(name));
     let is_nested = columns.living().any(|column| columns.full_name(column).eq_ignore_ascii_case(name));
+    // `id_by_name` knows only the fixed columns, and gives 0 for any other.
     let is_fixed = id_by_name(&name.to_ascii_lowercase()) != 0;
 
     if let Some(column) = by_path {
@@ -225,6 +231,7 @@ fn explain_unknown_column(config: &str, name: &str, columns: &Columns) -> String
 fn partition_field(name: &str, transform: Transform, columns: &Columns) -> Result<PartitionField, String> {
     let SourceColumn { id: source, name, kind } = source_column("lake.partition.by", name, columns)?;
     if transform.result_kind(kind).is_none() {
+        // `keeps_type`: one of the table's partition specs names the column, so it cannot get another type yet.
         let when = if columns.by_id(source).is_some_and(|column| column.keeps_type) {
             "once no snapshot has files that are partitioned by it"
         } else {
@@ -255,8 +262,9 @@ impl LayoutConfig {
         Ok(TableLayout { fields, keys: self.sort_keys(columns)? })
     }
 
-    /// The layout of a table that waits for its partition columns; `None` if the present one may stay. A spec of columns that are
-    /// no longer wanted as they are must go, because it fixes their types, and the new one may be waiting for another type.
+    /// The layout while `lake.partition.by` cannot be applied; `None` if the present one may stay. A spec fixes the types of
+    /// its columns (`keeps_type`), and the config may be waiting for just such a column to get another type. So the spec goes if
+    /// it has a column that the config does not partition by in its present type.
     pub fn interim(&self, columns: &Columns) -> Option<TableLayout> {
         let is_former_source = |column: &Column| column.keeps_type && !self.partitions_by(columns, column.id);
         if !columns.roots().any(is_former_source) || self.partition_fields(columns).all(|field| field.is_ok())

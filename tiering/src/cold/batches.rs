@@ -1,5 +1,7 @@
 //! Makes record batches of a partition's rows.
 //!
+//! They are for consumers of records that only the table still has, or for a new log that is restored from the table.
+//!
 //! Invariants:
 //! - A batch has neighbouring rows of one original batch, and is cut before 1 MiB.
 //! - It is neither compressed nor transactional, because the table has only committed records and no markers.
@@ -137,7 +139,8 @@ impl RebuiltBatches {
         self.end = self.end.max(end);
     }
 
-    /// Adds rows of a span. Those below `end` are skipped. The error says what is wrong with the file.
+    /// Adds rows of `span`, a range of offsets that their file covers. Those below `self.end` are skipped. The error says what is
+    /// wrong with the file.
     pub(super) fn add(&mut self, batch: &RecordBatch, span: &PartitionSpan) -> Result<(), &'static str> {
         let rows = RecordColumns::of(batch).ok_or(OTHER_COLUMNS)?;
         let origins = OriginColumns::of(batch).ok_or(OTHER_COLUMNS)?;
@@ -291,6 +294,7 @@ impl RebuiltBatches {
     /// Reaches `end` with a commit marker of no producer, which consumers skip. KafkaJS would not get past an empty batch.
     fn mark_end(&mut self) {
         if self.written_end < self.end {
+            // The leader epoch is -1. The key is version 0 and type 1 (commit), and the value version 0 and coordinator epoch 0.
             let mut batch = BatchBuilder::new(Codec::None).control().placed(self.end - 1, -1);
             batch.push(NewRecord {
                 timestamp: -1,
@@ -309,6 +313,7 @@ impl RebuiltBatches {
     /// Returns the batches, the last of which ends at `end`.
     pub fn into_buffer(mut self) -> Vec<u8> {
         self.close();
+        // `wrong::is` holds only in a test that plants the bug.
         if !wrong::is(Rule::LastEmptyBatchMissing) {
             if self.log_epoch.is_some() { self.fill(self.end) } else { self.mark_end() }
         }

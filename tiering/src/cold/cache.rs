@@ -25,6 +25,7 @@ fn is_over_limit(cache: &VecDeque<CachedFile>) -> bool {
 #[derive(Default)]
 pub struct ColdFileCache {
     cache: Mutex<VecDeque<CachedFile>>,
+    /// See `taking_unsealed`.
     is_salvaging: bool,
 }
 
@@ -56,6 +57,8 @@ impl ColdFileCache {
         entry: &ColdFileEntry,
     ) -> Result<Arc<ColdFile>, LakeError> {
         let file = self.open(store, entry).await?;
+        // `entry.has_values` says that the rows have kept their records' bytes, and `file.has_values()` also that no bad record
+        // was left out.
         if (file.has_checksums() && file.has_values()) || (self.is_salvaging && entry.has_values) {
             return Ok(file);
         }

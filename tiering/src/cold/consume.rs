@@ -1,4 +1,6 @@
 //! Reads what consumers ask of a data file: its records from an offset on, or their times.
+//!
+//! A *piece* is the part of a file that covers one range of a partition's offsets, its `span`.
 
 use super::batches::RebuiltBatches;
 use super::cache::ColdFileCache;
@@ -44,7 +46,7 @@ pub async fn read(
         }
     }
 
-    // The piece may end with offsets that have no rows, such as those of markers.
+    // The piece may end with offsets that have no rows, such as those of markers. `cover` only raises the end, so 0 does nothing.
     out.cover(if cursor.is_done() { piece.span.end } else { 0 });
     Ok(())
 }

@@ -1,4 +1,8 @@
 //! Finds the row of an offset in a data file, and reads on from there in steps.
+//!
+//! A *span* is a range of one partition's offsets that the file covers. The rows lie span after span, in offset order. Some
+//! offsets have no row, such as those of transaction markers, and a batch that could not be decoded has one row for all of its
+//! offsets.
 
 use super::file::{BATCH_ROWS_MAX, ColdFile, Projection, ROW_BYTES_MIN};
 use super::rows::OTHER_COLUMNS;

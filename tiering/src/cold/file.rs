@@ -1,5 +1,7 @@
 //! Reads ranges of a data file's rows, and asks the store only for the pages that hold them.
 //!
+//! A *span* is a range of one partition's offsets that the file covers. A *shared* file has spans of several partitions.
+//!
 //! Invariants:
 //! - If the file has checksums, no byte is parsed before its checksum was found right.
 //! - Memory is bounded by the bytes that the caller asks for, plus a page of each column.
@@ -190,6 +192,7 @@ impl ColdFile {
         &self.spans
     }
 
+    /// The count and the hash sum of each partition's rows, if the footer has them.
     pub(super) fn sums(&self) -> Option<RowSums> {
         RowSums::of_footer(self.footer())
     }
@@ -206,6 +209,7 @@ impl ColdFile {
     /// Whether each record that the file covers has a row with its bytes.
     pub fn has_values(&self) -> bool {
         let pairs = self.footer().file_metadata().key_value_metadata();
+        // `lake.bad.records=drop` leaves out whole records, and `lake.format=typed` their bytes (`entry.has_values`).
         let has_dropped = pairs.into_iter().flatten().any(|pair| pair.key == DROPPED);
         self.entry.has_values && !has_dropped
     }

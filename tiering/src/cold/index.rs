@@ -1,7 +1,7 @@
 //! Finds the data file that covers an offset, in one version of a table.
 //!
-//! A file of one partition has its range in its name. A shared file tells its ranges only in its footer, so shared files are
-//! searched by halves in the order of their times, and each footer is read at most once.
+//! A file of one partition has its range in its name. A *shared* file, of several, has them only in its footer, so shared files
+//! are searched by halves in the order of their times, and each footer is read at most once.
 
 use super::cache::ColdFileCache;
 use crate::LakeError::{self, Damaged};
@@ -116,7 +116,7 @@ impl SharedFile {
     }
 }
 
-/// The ordered data files of one version of a table, for looking up offsets.
+/// The data files of one version of a table that are in offset order, for looking up offsets.
 #[derive(Default)]
 pub struct ColdIndex {
     /// The files of single partitions, sorted by partition and first offset.
@@ -153,6 +153,7 @@ impl ColdIndex {
         }
 
         index.unshared.sort_by_key(|piece| piece.span);
+        // In the name of a shared file, `base` is no offset but the time at which its first rows were converted.
         index.shared.sort_by_key(|file| (file.entry.name.day, file.entry.name.base));
         index
     }

@@ -1,5 +1,9 @@
 //! Proves that stored files can be the only copy of their records.
 //!
+//! A *piece* is the part of a file that covers one range of a partition's offsets, its *span*. A *shared* file has several.
+//! *Checksums* are over a file's bytes. *Sums* count and add up the hashes of rows, so they stay the same when rows move to other
+//! files. `RowSums` sees a header's name that is no UTF-8 with U+FFFD in it, and `HeaderNameSum` with the bytes that were sent.
+//!
 //! Invariant: files are read from the store with the reader that consumers get them from, so the proof covers that reader, too.
 
 use super::batches::RebuiltBatches;
@@ -356,6 +360,7 @@ async fn read_with_names(
 }
 
 fn entry_of(store: &Store, file: &DataFile) -> Result<ColdFileEntry, LakeError> {
+    // With `None` the entry does not tell whether the rows have kept their values, which a comparison of sums does not ask.
     ColdFileEntry::of(store, file, None)
         .ok_or_else(|| Damaged(format!("{} is no data file of this lake", file.path).into()))
 }

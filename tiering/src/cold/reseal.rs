@@ -1,5 +1,8 @@
 //! Copies a data file's pages under a new footer, with checksums, sums and ranges that leave no hole.
 //!
+//! A file needs these before consumers may depend on it. The checksums are over its bytes, and the sums over the hashes of its
+//! rows.
+//!
 //! Invariant: a file that has checksums or sums is checked against them first, so that no damage gets new ones.
 
 use super::index::ColdFileEntry;
@@ -67,7 +70,7 @@ pub async fn reseal(
         store.get(&entry.path, INPUT_BYTES_MAX).await?.ok_or_else(|| entry.damaged("it is missing"))?;
     file.check_all(&source)?;
 
-    // A shared file has its ranges only in its footer. Any other also has its end in its name.
+    // A shared file, one of several partitions, has its ranges only in its footer. Any other also has its end in its name.
     let mut name = OrderedFileName { random, ..entry.name };
     let range_pair = if name.is_shared() {
         KeyValue::new(RANGES.to_string(), shared::format_spans(spans))
@@ -81,6 +84,7 @@ pub async fn reseal(
 
     let path = name.path(location);
     let bytes: usize = parts.iter().map(Bytes::len).sum();
+    // A path that is noted here is not removed as an orphan before its commit.
     attempts.lock().push(path.clone());
     store.put(&path, parts).await.map_err(|e| LakeError::at(format_args!("storing {path}"), e))?;
     Ok(stats::data_file(store.uri(&path), entry.name.day.0, bytes as i64, &footer))

@@ -40,7 +40,8 @@ impl<'a> TimeColumns<'a> {
         })
     }
 
-    /// The error of a row without a timestamp. Only such a row can stand for a batch, or have its time in there.
+    /// The `kafka_error` of a row without a timestamp. Only in such a row can it say that the row stands for an undecodable
+    /// batch, or hold a timestamp that overflows as microseconds.
     #[inline]
     fn error(&self, row: usize) -> Option<&str> {
         (self.timestamps.is_null(row) && self.errors.is_valid(row)).then(|| self.errors.value(row))
@@ -214,6 +215,7 @@ impl HeaderNameSum {
         let is_replaced = |at| has_replacement(rows.header_keys.value(at).as_bytes());
         for (row, offset) in rows.times.offsets.iter().enumerate() {
             if offsets.contains(offset) && rows.header_places(row).any(is_replaced) {
+                // The 1 keeps `is_empty` right even for a hash of 0.
                 self.0 += 1 + u128::from(rows.hash(row, *offset));
             }
         }

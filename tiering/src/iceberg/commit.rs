@@ -1,5 +1,8 @@
 //! Builds a commit that adds or removes whole data files: the objects to store and the table's next state.
 //!
+//! The *chain* is the current snapshot with its ancestors. Where expiry *cuts* it, a *root* becomes its start: a snapshot without
+//! a parent that adds all files that the table had then, so that a new incremental reader still gets every row.
+//!
 //! Invariants:
 //! - A commit is a pure function of the base and the addition.
 //! - Every object has a name that no other attempt uses.
@@ -139,7 +142,8 @@ fn merged_entries(base: &CommitBase, addition: &CommitInput) -> Vec<ManifestEntr
 
 /// Whether the next snapshot lists a manifest of the current one unchanged.
 fn stays_listed(manifest: &ManifestFile, addition: &CommitInput) -> bool {
-    // A manifest without files would keep its spec in the table, and so the types of that spec's columns.
+    // A manifest without files would keep a user's spec in the table, and while a spec is there its columns cannot change their
+    // types. `SPEC_ID` is the built-in spec, which always stays.
     let only_holds_spec = manifest.spec_id != SPEC_ID && manifest.added_files + manifest.existing_files == 0;
     !addition.merged.contains_key(&manifest.path) && !only_holds_spec
 }

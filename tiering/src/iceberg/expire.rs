@@ -285,7 +285,8 @@ impl TableMetadata {
             root.summary.insert(BEFORE.to_string(), id.to_string());
         }
 
-        // A mark on the current snapshot asks for another restart, so it stays.
+        // `COMPLETED` marks a snapshot from which on the files are complete, and so asks for a restart. This restart answers the
+        // older marks, but one on the current snapshot asks for another, so it stays.
         for snapshot in &mut self.snapshots {
             if Some(snapshot.snapshot_id) != self.current_snapshot_id {
                 snapshot.summary.remove(COMPLETED);
@@ -456,6 +457,7 @@ fn cut_for_age(now_ms: i64, retention: &SnapshotRetention, chain: &[&Snapshot]) 
 fn cut_for_completed_files(chain: &[&Snapshot]) -> Option<ChainCut> {
     // The newest snapshot has not been stored yet.
     let (_, stored) = chain.split_last()?;
+    // A commit sets `COMPLETED` if older rows have values from then on that their former files lack.
     let marked = stored.iter().rposition(|snapshot| snapshot.summary.contains_key(COMPLETED))?;
 
     // If the marked snapshot is an append, the files were already complete at its parent.

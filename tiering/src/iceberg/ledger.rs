@@ -1,5 +1,8 @@
 //! Gives a table's partition specs and sort orders their ids, and removes those that it no longer needs.
 //!
+//! Every table also has a built-in spec (`SPEC_ID`, by append day) and order (`SORT_ORDER_ID`, by Kafka partition and offset),
+//! which the ledger does not list. A table is *arranged* if the user has chosen others.
+//!
 //! Invariants:
 //! - The id of a spec or an order is never used for another one. A partition field that returns gets its former id.
 //! - A spec stays for as long as it is the default or a snapshot has a manifest of it.

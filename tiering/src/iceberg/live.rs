@@ -1,5 +1,8 @@
 //! The metadata of a live table: one snapshot without history, made of a committed version and live files.
 //!
+//! *Live files* hold the records that are not committed yet, so that a query of the live table sees them, too. `OFFSETS` has the
+//! next offset of each Kafka partition, and `STARTS` the first one of those that have lost rows to retention.
+//!
 //! Invariants:
 //! - The snapshot is dated in the past, because DuckDB reads a table as of the moment at which its query began.
 //! - There is no snapshot log and the operation is `overwrite`, so that engines take it neither for an older state nor for new

@@ -1,5 +1,8 @@
 //! Manifests and manifest lists of format version 2: the Avro files that list a snapshot's data files.
 //!
+//! *Spec 0* is the built-in partition spec, by the day on which records were appended to the log. New rows arrive in *ordered*
+//! files of that spec, sorted by Kafka partition and offset. *Arranged* files are rewritten by a user's spec or sort order.
+//!
 //! Invariants:
 //! - What is written is read back unchanged.
 //! - An added entry has no sequence number and inherits that of the commit that wins, so a manifest is written once however often

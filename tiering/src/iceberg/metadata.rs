@@ -23,7 +23,8 @@ pub const OFFSETS: &str = "lipno.offsets";
 pub const STARTS: &str = "lipno.offsets.start";
 /// Key of the first sequence number whose manifest list has `OFFSETS` and `STARTS`.
 const LISTED: &str = "lipno.offsets.listed";
-/// Marks the summary of a root, see `expire`.
+/// Marks the summary of a root: a snapshot without a parent that stands in for expired ones and adds all files that the table had
+/// then. The *chain* of the current snapshot's ancestors begins with it.
 pub const ROOT: &str = "lipno.root";
 /// Marks a snapshot whose files have values that those before them lack, until the chain begins with a root of them.
 pub const COMPLETED: &str = "lipno.completed";
@@ -241,7 +242,7 @@ impl TableMetadata {
         }
     }
 
-    /// Makes a new table a state table, which has neither partitions nor a sort order.
+    /// Makes a new table a state table (the newest row of each key), which has neither partitions nor a sort order.
     pub fn make_latest(&mut self) {
         self.schemas = vec![schema::latest(schema::SCHEMA_ID, &Columns::default())];
         self.last_column_id = schema::ids(&crate::schema::LATEST).into_iter().max().unwrap_or(0);

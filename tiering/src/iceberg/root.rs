@@ -1,5 +1,8 @@
 //! The root of a snapshot chain: it replaces an old snapshot and adds every file that the table had then.
 //!
+//! The *chain* is the current snapshot with its ancestors, and the *cut* is the snapshot at which expiry ends it. The *offset
+//! keys* tell each Kafka partition's next offset (`OFFSETS`) and, once retention has taken rows, its first (`STARTS`).
+//!
 //! A new incremental reader starts with what the oldest snapshot added. With a root, that is all rows.
 //!
 //! Invariants:

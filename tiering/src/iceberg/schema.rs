@@ -1,8 +1,10 @@
 //! A topic table's columns, partition spec and sort order in Iceberg's JSON.
 //!
+//! The *frozen* columns are the `kafka_*` ones that every such table has, and *typed* columns are decoded from the records.
+//!
 //! Invariants:
 //! - The schema is derived from the frozen columns of `crate::schema`, so ids, names and nullability match the data files.
-//! - Ordered files have one partition field, `day(kafka_append_time)`, and the sort order (partition, offset).
+//! - The built-in spec has one partition field, `day(kafka_append_time)`, and the built-in sort order is (partition, offset).
 
 use crate::columns::Columns;
 use crate::schema;
@@ -131,7 +133,7 @@ pub fn table(id: i32, columns: &Columns) -> Value {
     json!({ "type": "struct", "schema-id": id, "fields": fields })
 }
 
-/// The schema of a state table with these typed columns, including their docs.
+/// The schema of a state table (the newest row of each key) with these typed columns, including their docs.
 pub fn latest(id: i32, columns: &Columns) -> Value {
     let fields = fields_of(&schema::of_latest(columns), &columns.notes());
     json!({ "type": "struct", "schema-id": id, "fields": fields })

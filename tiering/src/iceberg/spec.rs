@@ -72,6 +72,7 @@ impl FieldSummary {
         let has_nulls = values.clone().any(|value| *value == Datum::Null);
         let non_null = values.filter(|value| **value != Datum::Null);
         FieldSummary {
+            // `wrong::is` holds only in a test that plants the bug.
             has_nulls: has_nulls && !wrong::is(Rule::SummaryWithoutNulls),
             lower: non_null.clone().min().and_then(|value| value.bound(kind)),
             upper: non_null.max().and_then(|value| value.bound(kind)),

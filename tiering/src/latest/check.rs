@@ -1,5 +1,8 @@
 //! Proves a state table: finds the last change of each key in the topic's table, without `fold`, and compares.
 //!
+//! A state table has the newest row of each key. A *rank* is the bytes that identify a key, and a *position* tells when a change
+//! was made at its source. A connector that restarts sends changes again, and such *repeated* ones do not count.
+//!
 //! A value that took a large part from an older row is compared only by its offset. Typed columns are compared with their row's
 //! `kafka_value`.
 
@@ -50,7 +53,7 @@ pub struct StateTableVersion<'a> {
     /// The files of its snapshot.
     pub listed: Vec<DataFile>,
     pub offsets: &'a BTreeMap<i32, i64>,
-    /// The first offsets that the topic's table still has.
+    /// The first offsets that the topic's table still has, only of the partitions that have lost older rows.
     pub starts: BTreeMap<i32, i64>,
 }
 
@@ -76,6 +79,7 @@ impl LastChange {
     fn of(event: &ChangeEvent, state: &StateTableVersion<'_>, placeholders: &Placeholders) -> LastChange {
         // Once old rows have gone, the table is not computed again when a schema decodes more.
         let is_decoded_alike = event.schema.is_none() || state.starts.is_empty();
+        // Debezium sends a placeholder for a large value that did not change, and the row has the older value in its place.
         let tells_value = is_decoded_alike && !placeholders.may_be_in(&event.row);
 
         LastChange {

@@ -1,5 +1,8 @@
 //! What a record means for its key's row: a plain value or tombstone, or an event of Debezium's.
 //!
+//! A *frame* is the schema id that a registry's serializer adds to a key or value. Bytes with a schema are decoded onto a *tape*:
+//! a reused buffer of cells, in which cell 0 is the whole value and a struct's fields are neighbours.
+//!
 //! Invariant: a value that cannot be decoded still replaces its key's row, so that no older row looks current.
 
 use super::{ChangePosition, KeyBytes, KeyRank, StateRow, rank};
@@ -35,6 +38,7 @@ pub(super) enum ChangeOp {
 #[derive(Clone, Default)]
 pub(super) struct ChangeEvent {
     pub op: ChangeOp,
+    /// The bytes by which the state table identifies and orders the key.
     pub rank: KeyRank,
     pub row: StateRow,
     /// For a half of a changed key: what both halves have in common.
@@ -180,6 +184,7 @@ fn parse_possible_event(bytes: &[u8]) -> Option<Json<'_>> {
 
 /// A JSON object with its members sorted and without the null ones. Other bytes stay as they are.
 fn canonical_key(bytes: &[u8]) -> Vec<u8> {
+    // `copy(true)` sorts the members.
     if bytes.trim_ascii_start().starts_with(b"{")
         && let Some(json) = parse_json(bytes)
         && let Json::Object(mut members) = json.copy(true)
@@ -282,7 +287,8 @@ pub(super) struct EventReader {
 impl EventReader {
     /// Decodes a key or a value by its schema, if it has one. JSON stays text.
     fn decode<'a>(&mut self, schemas: &SideSchemas, part: RecordPart<'a>) -> Result<Payload<'a>, String> {
-        // With a schema for unframed bytes, what looks like a registry's frame is part of the payload.
+        // `plain` is what `lake.value.schema` or `lake.key.schema` named for the record's append time. With such a schema, what
+        // looks like a registry's frame is part of the payload.
         let plain_name = schemas.plain.at(part.append_us);
         let framed = if plain_name.is_some() { None } else { part.framed };
         let name = plain_name.cloned().or(framed.map(|framed| SchemaName::Tag(framed.tag)));
@@ -315,6 +321,7 @@ impl EventReader {
         let members = part.bytes.trim_ascii_start().strip_prefix(b"{").unwrap_or_default().trim_ascii_start();
         let may_have_schema = members.starts_with(b"\"schema\"") || members.starts_with(b"\"payload\"");
         if may_have_schema && let Ok(schema) = self.inline.envelope(part.bytes, &mut self.tape) {
+            // In a schema of Connect's, the whole value has the type 0.
             return Payload::Typed(schema, 0);
         }
 

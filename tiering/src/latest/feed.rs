@@ -1,4 +1,7 @@
 //! Reads the records in a topic's table as events, one partition at a time and in the order of their offsets.
+//!
+//! The events are the changes for the state table, which has the newest row of each key. A *framing* is the schemas by which a
+//! file's records are decoded. Its `plain` ones come from the topic's configs, for *unframed* bytes, which carry no schema id.
 
 use super::event::{ChangeEvent, EventReader, KEY_CHANGE_HEADERS, RawRecord};
 use super::fold::PartitionEvents;
@@ -77,7 +80,8 @@ pub(super) struct ChangeFeed<'a> {
     source: &'a ChangeSource<'a>,
     /// The ranges of each partition, in the order of their offsets.
     ranges: BTreeMap<i32, Vec<FileRange>>,
-    /// Keys and values count in any case, whatever columns the topic's table has.
+    /// The topic's format, changed so that keys and values are always decoded, whatever `lake.format` and `lake.columns`
+    /// (`pinned`) say.
     format: Format,
     learner: Option<SchemaLearner>,
     reader: EventReader,
@@ -148,7 +152,7 @@ fn batches_from(
 }
 
 impl<'a> ChangeFeed<'a> {
-    /// Reads the footer of each shared file that is wanted.
+    /// Finds the offsets of each wanted file: in its name or, for a file that several partitions share, in its footer.
     pub async fn new(
         source: &'a ChangeSource<'a>,
         is_wanted: impl Fn(&DataFile) -> bool,
@@ -253,6 +257,7 @@ impl<'a> ChangeFeed<'a> {
     /// always for keys, and for values if the footer names no format either.
     fn framing(&self, provenance: Provenance) -> Framing {
         let mut framing = provenance.framing;
+        // Only the `plain` schemas are used, which depend on neither argument.
         let configured = self.format.framing(&Columns::default(), true);
 
         for side in RecordSide::BOTH {
@@ -284,6 +289,7 @@ impl<'a> ChangeFeed<'a> {
         if let Some(learner) = &mut self.learner {
             let mut needs = SchemaNeeds::default();
             needs.add(framing, &records, |index| is_wanted(index) && !columns.is_undecodable_batch(index));
+            // `|_| false`: no schema that is known is asked for again.
             learner.learn(&self.format, framing, needs, |_| false).await?;
         }
 

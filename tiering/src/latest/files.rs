@@ -1,4 +1,8 @@
 //! Reads and writes the Parquet files of a state table.
+//!
+//! A state table has the newest row of each key. Its *typed* columns are decoded from the values, and the *fixed* ones of
+//! `LATEST` follow them. An *lsn* is a change's position in the source database's log: without one it is 0 in a row and null in a
+//! file.
 
 use super::{ChangePosition, StateRow};
 use crate::LakeError;
@@ -125,6 +129,7 @@ pub(super) struct StateFileWriter {
 impl StateFileWriter {
     pub fn new(columns: &Columns) -> Result<StateFileWriter, ParquetError> {
         let schema = Arc::new(Schema::new(schema::of_latest(columns)));
+        // The usual settings declare the rows sorted by partition and offset, but these are sorted by key.
         let properties = WRITER_PROPERTIES.clone().into_builder().set_sorting_columns(None).build();
         let options = writer_options(&schema)?.with_properties(properties);
         Ok(StateFileWriter {
@@ -140,6 +145,7 @@ impl StateFileWriter {
             .enumerate()
             .filter_map(|(index, row)| Some(RowReason { row: index, text: row.error.clone()? }))
             .collect();
+        // `problems` say why a value did not decode, and `notes` why a column lacks what a decoded value had.
         let errors = merge_row_texts(change_errors, merge_row_texts(typed.problems, typed.notes));
         let lsns = rows.iter().map(|row| (row.position.lsn != 0).then_some(row.position.lsn));
 

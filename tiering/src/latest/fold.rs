@@ -1,5 +1,8 @@
 //! Applies changes to rows. Pure.
 //!
+//! The rows are the newest of each key, by the key's *rank*: the bytes that identify it. A *position* tells when a change was
+//! made: by the source's time and log position, or else by the append time. A *run* applies some events and ends in one commit.
+//!
 //! Debezium sends a changed key as a *pair* of events, often in two partitions: one *half* deletes the old key, and the other
 //! creates the new one.
 //!
@@ -77,6 +80,8 @@ pub(super) fn ready(
     note_lone_halves(partitions, lone_since_ms, now_ms);
     let is_awaited = |pair: i64| {
         let may_come = lone_since_ms.get(&pair).is_none_or(|since_ms| now_ms - since_ms < PAIR_WAIT_MS);
+        // A pair in `memory.pairs` was applied before, so its half is only repeated.
+        // `wrong::is` holds only in a test that plants the bug.
         may_come && !memory.pairs.contains(&pair) && !wrong::is(Rule::HalfAKeyChange)
     };
 
@@ -249,7 +254,7 @@ fn is_newer(current: &StateRow, change: &StateRow) -> bool {
 }
 
 /// Applies the events of all partitions. `rows` must have the current row of each event's key. Rows from before
-/// `FoldMemory::floor` are left for the caller to remove.
+/// the last truncate (`memory.floor`) are left for the caller to remove.
 pub(super) fn apply(
     rows: &mut TouchedRows,
     partitions: Vec<Vec<ChangeEvent>>,
@@ -260,7 +265,7 @@ pub(super) fn apply(
     let mut moved_rows: BTreeMap<i64, StateRow> = BTreeMap::new();
 
     for mut event in MergedEvents::new(partitions) {
-        // The tombstone right after an ignored delete must be ignored, too.
+        // The tombstone right after an ignored delete must be ignored, too. `spared` has that delete's key, by partition.
         let spared_key = memory.spared.remove(&event.row.partition);
         let is_spared = event.is_tombstone() && spared_key.is_some_and(|key| *key == *event.rank);
 
@@ -291,6 +296,7 @@ pub(super) fn apply(
             }
         } else {
             let moved = event.pair.and_then(|pair| moved_rows.get(&pair));
+            // Debezium sends a placeholder for a large value that did not change, so that value comes from an older row.
             placeholders.replace(&mut event.row, [moved, current.as_ref()]);
             *current = Some(event.row);
         }

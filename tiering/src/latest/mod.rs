@@ -1,7 +1,7 @@
 //! State tables: the newest row of each key, computed from the keys and values in a topic's table.
 //!
 //! A run reads the new records (`feed`), turns them into changes (`event`), applies these to the rows that they touch (`fold`),
-//! and writes the files of those rows again (`rewrite`, `files`) with the typed columns of `shaping`. `check` is the proof.
+//! and writes the files of those rows again (`rewrite`, `files`) with the typed columns of `shaping`. `check` verifies them.
 //!
 //! Invariants:
 //! - A row's typed columns are decoded from its `kafka_value` whenever its file is written, and all files have the same columns.
@@ -89,6 +89,7 @@ impl StateRow {
         self.key.len() + self.value.len() + 40
     }
 
+    /// Whether the change's value could not be decoded, so that `value` is not a row to take columns from.
     fn is_undecoded(&self) -> bool {
         self.error.as_deref().is_some_and(row_error::is_of_undecoded_change)
     }
@@ -99,7 +100,8 @@ impl StateRow {
 struct FoldMemory {
     /// The position of the last truncate. Rows from before it are gone.
     floor: Option<ChangePosition>,
-    /// The last changes of keys that were applied, so that a repeated half does not wait.
+    /// The ids of the last changed keys that were applied. Debezium sends each as a delete and a create, and one of these that
+    /// comes again must not wait for the other.
     pairs: VecDeque<i64>,
     /// The key of each partition whose last event was a repeated delete. Its tombstone is repeated, too.
     spared: BTreeMap<i32, Vec<u8>>,

@@ -89,6 +89,7 @@ impl Placeholders {
         }
 
         if !unknown.is_empty() {
+            // `AND` separates the reasons in a row's error, so it must not occur within one.
             let names = unknown.join(", ").replace(AND, ", ");
             row.error =
                 Some(format!("{CHANGE_ERROR_PREFIX}the source has not sent the unchanged values of {names}"));

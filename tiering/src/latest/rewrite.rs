@@ -1,5 +1,9 @@
 //! Merges changed rows into the files of a state table, by copy-on-write.
 //!
+//! A state table has the newest row of each key, sorted by the keys' *ranks*, and each file has one range of these. `saved` is
+//! what the table keeps between runs: its files (`parts`), its columns, and the position of the last truncate (`memory.floor`).
+//! `shaping` decodes values into columns, and adds the columns that they need.
+//!
 //! All files must have the same columns, but any row may bring a new one. A *pass* over the files in which that happens is
 //! void, and the next one writes all files.
 
@@ -55,6 +59,7 @@ pub(super) async fn rewrite_files(
         if !rewriter.pass.is_void {
             let Rewriter { mut saved, shaping, pass, .. } = rewriter;
             saved.parts = pass.files;
+            // All files have these columns now, so none stays marked as one that older files lack.
             let columns = shaping.shown().settled(&saved.shown);
             return Ok(RewrittenTable { saved, columns, added: pass.added });
         }
@@ -248,10 +253,12 @@ impl Rewriter<'_> {
 
         let store = self.source.store;
         let path = file.path(self.before.location);
+        // A path that is noted here is not removed as an orphan before its commit.
         self.before.attempts.lock().push(path.clone());
         self.files_stored += 1;
         store.put(&path, pieces).await.map_err(|e| LakeError::at(format_args!("storing {path}"), e))?;
 
+        // `NO_DAY`, because a state table is not partitioned.
         self.pass.added.push(stats::data_file(store.uri(&path), NO_DAY, bytes, &footer));
         self.pass.files.push(file);
         Ok(())

@@ -1,5 +1,8 @@
 //! One run: stores the files of a state table's next version.
 //!
+//! A state table has the newest row of each key in a topic's table. It is sorted by *rank*, the bytes that identify a key, and
+//! each of its files (`saved.parts`) has one range of ranks.
+//!
 //! Invariant: its memory is bounded by `RUN_BYTES` of changes, as many of the rows that they replace, and one file.
 
 use super::event::ChangeEvent;
@@ -29,11 +32,12 @@ pub struct StateBeforeRun<'a> {
     pub saved: StateCheckpoint,
     /// The next offset of each partition.
     pub offsets: BTreeMap<i32, i64>,
-    /// Shared files of the topic's table that have no records from these offsets on.
+    /// Files of several partitions in the topic's table that have no records from these offsets on. Their footers are not read.
     pub done: &'a BTreeSet<String>,
     /// The first offsets that the topic's table still has.
     pub starts: &'a BTreeMap<i32, i64>,
-    /// Since when halves of changed keys wait for their others. The caller keeps it between runs.
+    /// Debezium sends a changed key as a delete and a create. This tells since when each that came alone has waited for the
+    /// other. The caller keeps it between runs.
     pub seen: &'a Mutex<BTreeMap<i64, i64>>,
     /// A random text that makes the names of the new files unique.
     pub uuid: String,
@@ -106,6 +110,7 @@ async fn read_changes(
         let start = before.offsets.get(&partition).copied().unwrap_or(0);
         reads.push(feed.next(partition, start..end, bytes / behind.len() + 1).await?);
     }
+    // An event waits if it is one half of a changed key without the other, or ahead of a partition that has more to read.
     let ready_counts = fold::ready(&reads, &before.saved.memory, &mut before.seen.lock(), before.now_ms);
 
     let mut changes = ReadyChanges { events: Vec::new(), offsets: before.offsets.clone(), has_more: false };
@@ -202,6 +207,7 @@ pub async fn run(source: &ChangeSource<'_>, before: StateBeforeRun<'_>) -> Resul
     let mut saved = before.saved.clone();
     let has_missed_records =
         before.starts.iter().any(|(partition, start)| start > before.offsets.get(partition).unwrap_or(&0));
+    // Changes are lost if their file had not kept its values, or if retention took them before they were applied.
     saved.memory.has_gaps |= feed.has_skipped || has_missed_records;
 
     let shaping = StateShaper::new(&mut saved, source, events.iter().flatten());

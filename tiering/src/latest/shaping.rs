@@ -1,5 +1,8 @@
 //! The typed columns of a state table: those of its schemas, or else those that are inferred from its rows.
 //!
+//! A state table has the newest row of each key. A column is *declared* if a schema gave it its type, *living* unless another has
+//! replaced it, and *complete* (or settled) once no file lacks it.
+//!
 //! Invariant: a new column is complete at once, because the caller writes all files again when `shown` has changed.
 
 use super::event::ChangeEvent;
@@ -24,6 +27,7 @@ const ROUNDS_MAX: usize = 32;
 
 struct ColumnState {
     columns: Columns,
+    /// The JSON paths that had values but got no column.
     passed: PassedPaths,
     /// The last column id that was given out.
     last_id: i32,
@@ -33,6 +37,7 @@ struct ColumnState {
 #[derive(Clone)]
 struct SharedColumns {
     state: Arc<Mutex<ColumnState>>,
+    /// How often each path without a column has had a value, which decides whether it gets one.
     tally: Arc<Mutex<PathTally>>,
 }
 
@@ -61,6 +66,7 @@ impl SharedColumns {
     /// Applies a change to the columns. New ones get the next ids, and are complete at once.
     fn grow(&self, change: &ColumnsChange, passed: &PassedPaths) -> KnownColumns {
         let mut state = self.state.lock();
+        // `sorts` are the kinds of values that columns have held, and `left_out` the columns that new files omit.
         let grown = state.columns.with_sorts(&change.sorts).unwrap_or_else(|| state.columns.clone());
         let grown = grown.left_out(&change.left_out).with(&change.new, state.last_id + 1);
         let new_ids: Vec<i32> =
@@ -124,6 +130,7 @@ impl ColumnSource for SharedColumns {
         self.tally.clone()
     }
 
+    /// The table counts as new, because a change of columns writes all of its rows again anyway.
     fn has_rows(&self) -> bool {
         false
     }
@@ -142,10 +149,12 @@ impl ColumnSource for SharedColumns {
         Ok(self.grow(&change, passed))
     }
 
+    /// A topic's table shuts out older brokers here, before it gets columns that they do not know. A state table does nothing.
     async fn upgrade(&self) -> Result<(), LakeError> {
         Ok(())
     }
 
+    /// A state table does not report the keys that `lake.columns.max` leaves without a column.
     fn crowded(&self, _keys: usize) {}
 }
 
@@ -186,6 +195,8 @@ fn format_for_inference(source: &ChangeSource<'_>, saved: &StateCheckpoint) -> F
     };
     let pinned = topic.pinned.clone();
 
+    // Every row keeps its bytes, and stays even if they do not parse. Debezium's keys are a database's columns, so even rare ones
+    // get a column (`takes_rare`). `pinned` is `lake.columns`.
     Format {
         raw: true,
         typed: true,
@@ -233,9 +244,11 @@ impl StateShaper {
 
         let current = columns.current();
         let typing = if current.has_declared() {
+            // `is_asked` makes the decoder convert each value to its column's type.
             let as_declared =
                 |column: &Column| Column { is_asked: true, is_declared: true, ..column.clone() };
             let shown = Columns::new(current.living().map(as_declared).collect());
+            // `false`: what no column takes is not collected, because the row keeps its whole value.
             let decoder = RecordDecoder::json(&shown, false).ignoring_unknown_keys();
             Typing::Declared(shown, Box::new(decoder))
         } else {
@@ -256,6 +269,7 @@ impl StateShaper {
     /// Whether the files of that version have these columns.
     pub fn has_columns_of(&self, saved: &StateCheckpoint) -> bool {
         let in_files = saved.columns.iter().filter(|column| saved.shown.contains(&column.id));
+        // `reading` is how a column reads numbers: the unit of times, and the decimal mark.
         let in_files = in_files.map(|column| (column.id, &column.name, column.reading));
         let shown = self.shown().list().iter().map(|column| (column.id, &column.name, column.reading));
         shown.eq(in_files)

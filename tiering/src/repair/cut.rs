@@ -1,4 +1,4 @@
-//! Copies one range of an ordered file into a file of its own.
+//! Copies one range of an ordered file (one that is sorted by Kafka partition and offset) into a file of its own.
 //!
 //! Invariant: the new file is read back, and has the same values in every column.
 
@@ -25,6 +25,7 @@ pub async fn cut(
     forgets_dropped: bool,
 ) -> Result<Vec<DataFile>, LakeError> {
     let PartitionSpan { partition, base, end, .. } = range;
+    // The lot collects what the new footer takes over: how the values were decoded, and whether bad records were dropped.
     let mut lot = FileLot::default();
     lot.add(file, &DataFileFooter::read(work.store, file).await?)?;
 

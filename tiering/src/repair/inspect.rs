@@ -1,4 +1,7 @@
 //! Checks a data file, and describes it by its own footer.
+//!
+//! An *ordered* file is sorted by Kafka partition and offset, and its name has its offsets unless several partitions *share* it.
+//! An *arranged* file follows the user's partitions and sort order.
 
 use crate::LakeError::{self, Damaged};
 use crate::arrange::RewriteContext;
@@ -62,7 +65,7 @@ pub async fn inspect(work: RewriteContext<'_>, object: &ListedObject) -> Result<
     }
 
     let topic = footer.pair(TOPIC_ID).map(str::to_string);
-    // No field of a record gets this name.
+    // Only a file without the records' values has the column `value_rest`: no field of a record gets this name.
     let columns = footer.metadata.file_metadata().schema().get_fields();
     let has_values = columns.iter().all(|column| column.name() != VALUE_REST);
 

@@ -1,5 +1,7 @@
 //! The work on rows that the repair of a table needs. The crate `lake` decides which files a table gets.
 //!
+//! *Ordered* files are sorted by Kafka partition and offset, and *arranged* ones by the user's partitions and sort order.
+//!
 //! - `inspect` checks a data file, and describes it without a manifest.
 //! - `tally` sums up rows by ranges of offsets, so that files with different bounds can be compared.
 //! - `cut` copies a range of a file.
@@ -24,7 +26,8 @@ pub async fn lots(work: RewriteContext<'_>, files: &[DataFile]) -> Result<Vec<Ve
     Ok(lots.into_iter().map(|lot| lot.files).collect())
 }
 
-/// Turns one of `lots` into ordered files. It may have a merged file beside its inputs: each offset is taken from the first.
+/// Turns one group of `lots` into ordered files. The group may have both a merged file and the files that it was made of, so each
+/// offset is taken only from the first file that has it.
 pub async fn order(work: RewriteContext<'_>, files: &[DataFile]) -> Result<Vec<DataFile>, LakeError> {
     let mut seen = tally::SeenOffsets::default();
     let mut ordered = Vec::new();

@@ -1,4 +1,5 @@
-//! Sums up rows by ranges of offsets. The sums are those of `cold::rows`, so they cover what a consumer gets.
+//! Sums up rows by ranges of offsets, so that a repair can compare files with different bounds. A row's hash covers what a
+//! consumer gets: offset, timestamp, key, value and headers.
 
 use crate::LakeError::{self, Damaged};
 use crate::arrange::partition::{RecordPosition, partitions_and_offsets};
@@ -86,6 +87,7 @@ pub async fn tally(
         add_rows(&mut tallies, bounds, &seen.new_rows(&batch)?).ok_or_else(|| Damaged(OTHER_COLUMNS.into()))
     };
 
+    // Only the `kafka_*` columns are needed.
     let columns = schema::with_typed_columns(&Default::default());
     input::read_all(work, files, &columns, &mut each).await.map_err(|failure| failure.why)?;
     Ok(tallies)

@@ -1,5 +1,9 @@
 //! Chooses small data files and merges them into large ones.
 //!
+//! A file's name has its append day, its Kafka partition and its offsets `base..end`. *Shared* files, which have rows of several
+//! partitions, are not merged here. *Dead letters* are the bad records that `lake.bad.records=dlq` puts into a table of their
+//! own.
+//!
 //! Invariants:
 //! - Only neighbours in offset order with the same partition, day and typed columns are merged, so that the rows, their order and
 //!   the footer's facts stay the same.
@@ -244,6 +248,7 @@ pub async fn merge(
     let name = OrderedFileName { end: last.end, leader_epoch, random, ..*first };
     let path = name.path(location);
     let bytes: usize = parts.iter().map(|part| part.len()).sum();
+    // A path that is noted here is not removed as an orphan before its commit.
     attempts.lock().push(path.clone());
     store.put(&path, parts).await.map_err(|error| CompactError::Put(path.clone(), error))?;
     Ok(stats::data_file(store.uri(&path), first.day.0, bytes as i64, &footer))
@@ -251,7 +256,9 @@ pub async fn merge(
 
 /// What the merged file's footer takes over from that of an input.
 struct InputFooter {
+    /// The format, schemas and rules by which the values were decoded.
     provenance: Provenance,
+    /// How many records have no row because they did not parse.
     dropped: u64,
 }
 
@@ -278,7 +285,7 @@ async fn copy_file(
     }
 }
 
-/// Appends all rows of `input` to `output`, and checks them against the sums in its footer if it has any.
+/// Appends all rows of `input` to `output`, and checks them against the sums of row hashes in its footer if it has any.
 fn copy_rows<T: ChunkReader + 'static>(
     input: T,
     path: &str,

@@ -99,8 +99,10 @@ impl RetypeJob<'_> {
         }
 
         let footer = builder.metadata();
+        // The new files take over the old one's append day, its count of dropped bad records, and the schemas in its footer.
         conversion.begin_file(self.name.day, dropped_records(footer), Provenance::from_footer(footer));
         let batch_size = batch_rows(footer, BATCH_ROWS);
+        // A shared file has rows of several partitions, and its footer tells which rows are whose.
         if self.name.is_shared() {
             let spans = shared::spans_of_footer(footer).unwrap_or_default();
             builder = builder
@@ -122,6 +124,7 @@ impl RetypeJob<'_> {
             conversion.add_rows(rows).await?;
         }
 
+        // The range may end with offsets that have no rows, such as those of transaction markers.
         conversion.cover(self.range.to);
         Ok(Some(conversion.finish().await?))
     }

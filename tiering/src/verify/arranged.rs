@@ -1,5 +1,7 @@
 //! Reads arranged files for `verify`, which needs their rows by Kafka partition and offset.
 //!
+//! *Arranged* files follow the user's partitions and sort order instead. *Typed* columns are those decoded from the records.
+//!
 //! Each file is checked by itself: its checksums, its partition and sort order, and its typed columns against its values. What is
 //! left of a row is a *mark* with a hash of the rest, and the marks are sorted. They spill about ten bytes a row.
 
@@ -117,6 +119,8 @@ impl SortedMarks {
 
 /// Whether a row has a `kafka_error` if it must, and none unless it may.
 fn is_error_right(batch: &RowBatch, row: usize, verdict: ValueVerdict) -> bool {
+    // A `note` says that a column lacks what the value had. `of_record` is the part of the error that decoding does not give,
+    // such as a timestamp that is out of range.
     if batch.has_error(row) {
         verdict.is_unparsed || verdict.note.is_some() || !batch.parsed_error(row).of_record.is_empty()
     } else {
@@ -124,12 +128,14 @@ fn is_error_right(batch: &RowBatch, row: usize, verdict: ValueVerdict) -> bool {
     }
 }
 
-/// Checks each row against its own raw value, and returns the flags of its mark.
+/// Checks each row against its own raw value, and returns the flags of its mark. `lacking` are the table's columns that the file
+/// does not have, for which no row may have a value.
 fn check_rows(
     batch: &RowBatch,
     file: &mut DataFileRows,
     lacking: Option<&mut LackingColumns>,
 ) -> Result<Vec<i32>, LakeError> {
+    // With `lake.format=typed` there are no bytes to decode again.
     if file.lacks_raw_values() {
         let flags = (0..batch.len()).map(|row| if batch.value(row).is_none() { LACKS_VALUE } else { 0 });
         return Ok(flags.collect());
@@ -150,6 +156,7 @@ fn check_rows(
     let differing = differing_columns(batch, &decoded, file);
     for (row, row_flags) in flags.iter_mut().enumerate() {
         let verdict = decoded.verdict(row);
+        // A file of Lipno's format version 1 got its errors by other rules.
         let has_wrong_error = !file.provenance.has_v1_rules && !is_error_right(batch, row, verdict);
         if has_wrong_error || !verdict.has_schema_id(batch.schema_id(row)) {
             *row_flags |= WRONG_NOTE;
@@ -228,6 +235,7 @@ pub struct ArrangedFiles {
 }
 
 impl ArrangedFiles {
+    /// `ledger` has the table's sort orders, against which the files are checked.
     pub fn new(files: Vec<DataFile>, ledger: LayoutLedger, spill: PathBuf) -> ArrangedFiles {
         ArrangedFiles { files, ledger, spill, marks: Mutex::default() }
     }

@@ -1,5 +1,9 @@
 //! Walks a partition's rows and its log side by side in offset order, and counts what differs.
 //!
+//! An *ordered* file has its rows in that order, and a *shared* one has them so for several partitions. *Arranged* files are
+//! sorted otherwise, so their rows come as *marks*: offsets and hashes that were sorted beforehand. A record that does not parse
+//! may have no row: `lake.bad.records` may have *dropped* it, or put it into another table as a *dead letter*.
+//!
 //! Called by `verify`, which opens the files and hands them over in that order.
 
 use super::arranged::SortedMarks;
@@ -76,6 +80,7 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
         is_stopped: &'a dyn Fn() -> bool,
         progress: &'a mut dyn FnMut(u64),
     ) -> Self {
+        // If an arranged file has dropped records, its format tells what does not parse, because the topic's may have changed.
         let footer_with_drops = marks.as_ref().and_then(|marks| marks.footer_with_drops.as_ref());
         let file_parser = footer_with_drops.and_then(|footer| footer.parser());
         PartitionComparison {
@@ -119,6 +124,7 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
             self.parser = Some(parser);
         }
 
+        // These are the table's columns that the file does not have. None of its records may have a value for them.
         let mut lacking = LackingColumns::of_file(&file, self.scope.columns, self.scope.format);
         loop {
             self.check_stop()?;
@@ -135,10 +141,12 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
         }
     }
 
+    /// Whether only a sample of the offsets is compared (`is_part`), and the batch lies after it.
     fn starts_past_range(&self, batch: &RowBatch) -> bool {
         self.scope.is_part && batch.offsets.first().is_some_and(|offset| *offset >= self.scope.end)
     }
 
+    /// Compares rows with their records: the frozen (`kafka_*`) columns directly, and the typed ones by decoding again.
     fn compare_batch(
         &mut self,
         batch: &RowBatch,
@@ -171,6 +179,7 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
             let Some(expected) = expected else { continue };
             let mut verdict =
                 decoded.as_ref().map_or(ValueVerdict::default(), |decoded| decoded.verdict(row));
+            // A file of Lipno's format version 1 got its errors by other rules.
             if file.provenance.has_v1_rules {
                 verdict.allow_for_format_1(batch, row);
             }
@@ -218,6 +227,7 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
     /// Counts a row, checks its place and append time, and returns its record; `None` if there is nothing to compare it with.
     fn match_row(&mut self, place: RowPlace) -> Result<Option<ExpectedRow>, VerifyError> {
         let offset = place.offset;
+        // When only a sample of the offsets is compared, the file's other rows do not count.
         if self.scope.skips(offset) {
             return Ok(None);
         }
@@ -259,12 +269,15 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
 
     /// Whether a row has its record's append time, or a later one that it took over from the row before.
     fn is_append_time_right(&self, expected: &ExpectedRow, row_ms: i64, previous_ms: i64) -> bool {
+        // `own_ms` is when this log got the batch, and `latest_ms` the latest such time so far. `is_stamped` means LogAppendTime.
         let AppendTime { own_ms, latest_ms, is_stamped } = expected.appended;
         if expected.offset < self.scope.timed_from {
-            // The row may have got its time from another log, so only a time in the batch itself can be compared.
+            // Below `timed_from` the row may have got its time from another replica's log, or before a compaction. So only a time
+            // in the batch itself can be compared.
             return !is_stamped || row_ms >= own_ms;
         }
 
+        // `shared_ms` is when the lake went from one writing broker to several. A row may have it instead of an earlier time.
         let is_taken_over = row_ms == previous_ms || Some(row_ms) == self.scope.shared_ms;
         // The first row may have taken its time from one that is not compared.
         let follows_unknown_row = previous_ms == i64::MIN && expected.offset > 0;
@@ -281,6 +294,7 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
         while let Some(next) = self.log.peek()?
             && next.offset <= offset
         {
+            // A batch that cannot be decoded has one row for all of its offsets, up to `undecodable_to`.
             if next.undecodable_to.is_some_and(|last| offset <= last) {
                 self.report.undecodable += 1;
                 return Ok(self.log.take().map(|expected| ExpectedRow { offset, ..expected }));
@@ -291,6 +305,7 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
             self.count_record_without_row();
         }
 
+        // Retention may have deleted the record since the comparison began.
         if self.log.has_lost(offset) {
             self.report.before_log += 1;
         } else {
@@ -307,6 +322,8 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
 
         // A batch may straddle the compared range. An undecodable one has its row at its base offset.
         let row_offset = if is_undecodable { expected.base_offset } else { offset };
+        // A gap is a range of offsets that left the log before they reached the table. The table has recorded that loss and the
+        // report lists it apart, so a record that this log still has there does not count as missing.
         let is_in_gap = self.scope.gaps.iter().any(|(from, to)| (*from..*to).contains(&offset));
         if self.scope.skips(row_offset) || is_in_gap {
             return;

@@ -1,4 +1,6 @@
 //! Reads a partition's dead letters, so that `verify` can match them with the records that have no row.
+//!
+//! A dead letter is a record that did not parse, and that `lake.bad.records=dlq` has put into `<table>_dlq` instead of the table.
 
 use super::found::{DataFileRows, OpenError, RowBatch, SizedFile, fetch_groups, path_of};
 use super::row::RecordContent;
@@ -47,6 +49,7 @@ pub async fn read(
 
 fn add_letters(batch: &RowBatch, scope: &VerifyScope<'_>, letters: &mut Vec<DeadLetter>) {
     for (row, &offset) in batch.offsets.iter().enumerate() {
+        // When only a sample of the offsets is compared, the others are skipped.
         if !scope.skips(offset) {
             let content_hash = RecordContent::hash_of_row(batch, row, offset);
             letters.push(DeadLetter { offset, content_hash, is_matched: false });

@@ -1,5 +1,8 @@
 //! Reads the rows of one data file, and what its footer says about how they were made.
 //!
+//! The *frozen* columns are the `kafka_*` ones of every table, and *typed* columns are decoded from the records. A file's
+//! *provenance* is the format, schemas and rules by which that was done.
+//!
 //! Invariants:
 //! - A file in a local folder is read in place.
 //! - A file in a bucket is fetched whole, up to `FILE_BYTES_MAX`; small ones a few at once, up to `AHEAD_BYTES`.
@@ -108,7 +111,8 @@ impl DataFileRows {
         footer.all_rows(builder).map_err(lost)
     }
 
-    /// Whether the typed columns stand for the values. Only such a file has `value_rest`.
+    /// Whether the typed columns stand for the values (`lake.format=typed`). Only such a file has `value_rest`, the column for
+    /// what no other took.
     pub fn lacks_raw_values(&self) -> bool {
         self.columns.rest().is_some()
     }
@@ -184,7 +188,7 @@ impl FooterFacts {
     /// Prepares those rows of the file for comparison that `reader` gives.
     pub fn rows(&self, reader: BatchReader) -> Result<DataFileRows, LakeError> {
         let new_decoder = || self.provenance.decoder(&self.columns).transpose().map_err(LakeError::damaged);
-        // A file of format version 1 without typed columns records only how its dropped values were decoded.
+        // A file of Lipno's format version 1 without typed columns records only how its dropped values were decoded.
         let only_parses = self.provenance.has_v1_rules && self.columns.is_empty();
         Ok(DataFileRows {
             reader,

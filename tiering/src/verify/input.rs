@@ -41,6 +41,7 @@ impl Read for DiskReader {
             DiskFile::Lake(file) => file.read_at(buffer, self.position)?,
             DiskFile::Copy(copy) => {
                 let len = copy.file().read_at(buffer, self.position)?;
+                // This fails if the disk has refused a write of the copy, because the bytes may be wrong then.
                 copy.check()?;
                 len
             }

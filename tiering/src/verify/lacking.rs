@@ -9,7 +9,7 @@ use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef};
 use arrow_schema::{DataType, Field};
 
-/// The complete columns that one file lacks, with a decoder that fills them as a fill would.
+/// The complete columns that one file lacks, with a decoder that gives what they would hold if they were added to it.
 pub struct LackingColumns {
     ids: Vec<i32>,
     /// The lacking columns and the containers that they are in.
@@ -19,13 +19,14 @@ pub struct LackingColumns {
 
 /// Whether the table says that every file has this column's values, and those of the containers around it.
 fn is_complete(table: &Columns, column: &Column) -> bool {
+    // An open column is still being added to older files, and a replaced one gives way to a successor.
     table.upwards(column).all(|outer| !outer.is_open && !table.is_replaced(outer))
 }
 
 impl LackingColumns {
     /// Returns `None` if the file lacks no column that could have values.
     pub fn of_file(file: &DataFileRows, table: &Columns, format: &Format) -> Option<LackingColumns> {
-        // Format version 1 put a value into one column of several, and nothing says whether undecoded values were CSV.
+        // Lipno's format version 1 put a value into one column of several, and nothing says whether undecoded values were CSV.
         let provenance = &file.provenance;
         if provenance.has_v1_rules
             || (provenance.is_undecoded() && matches!(format.value, ValueFormat::Csv(_)))
@@ -33,6 +34,8 @@ impl LackingColumns {
             return None;
         }
 
+        // `marked` flags the columns whose types the user named, which decode otherwise. The column with the empty path is
+        // `value_rest`, which only has what no other took.
         let table = format.marked(table);
         let lacking: Vec<Column> = table
             .living()

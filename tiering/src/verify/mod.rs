@@ -1,5 +1,9 @@
 //! Verifies that a table has each offset of a partition's log exactly once, with equal content.
 //!
+//! A partition's rows are in files of its own, in *shared* files with other partitions, or in *arranged* files, which follow the
+//! user's partitions and sort order. *Dead letters* are bad records that `lake.bad.records=dlq` has put into a table of their
+//! own.
+//!
 //! Invariants:
 //! - It changes nothing.
 //! - It reads the log and the files with other code than wrote them. Only typed columns use the same decoder, which its own tests
@@ -58,7 +62,7 @@ pub struct VerifyScope<'a> {
     pub start: i64,
     /// The first offset that is not committed to the table.
     pub end: i64,
-    /// Ranges of offsets, each [from, to), that the table is known not to have.
+    /// Ranges of offsets, each [from, to), that left the log before they reached the table, and so are known to have no rows.
     pub gaps: &'a [(i64, i64)],
     /// The data files that have rows of this partition alone.
     pub files: &'a [DataFile],
@@ -72,7 +76,7 @@ pub struct VerifyScope<'a> {
     pub format: &'a Format,
     /// From this offset on, the log that is read has the very append times from which the rows got theirs.
     pub timed_from: i64,
-    /// The time that a row may have instead of an earlier one, because its lake became shared then.
+    /// When the lake went from one writing broker to several. A row may have this append time instead of an earlier one.
     pub shared_ms: Option<i64>,
 }
 
@@ -94,7 +98,7 @@ pub struct VerifyReport {
     pub rows: u64,
     /// Rows whose records have left the log. They count in `rows` too, and are checked only for duplicates.
     pub before_log: u64,
-    /// Rows of a cold table that count here instead of in `before_log`, because their files have their checksums and sums.
+    /// With tiered storage: rows that count here instead of in `before_log`, because their files have their checksums and sums.
     pub proven: u64,
     /// Rows that stand for a batch that cannot be decoded.
     pub undecodable: u64,
@@ -172,6 +176,8 @@ pub async fn verify(
     let groups = groups_in_offset_order(store, scope.files)?;
     let dead_letters = dead_letters::read(store, scope, &mut report).await?;
 
+    // A mark is the offset and hash of an arranged row. All partitions take theirs from one sorted stream, so it is locked until
+    // this one is compared.
     let mut marks_guard = match scope.arranged {
         Some(arranged) => Some(arranged.lock_marks(store, scope, &is_stopped).await?),
         None => None,

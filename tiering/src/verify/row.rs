@@ -1,5 +1,8 @@
 //! Compares one row of a file with its record: the frozen columns directly, and the typed ones by decoding the value again.
 //!
+//! The *frozen* columns are the `kafka_*` ones of every table. A file of `lake.format=typed` lacks the raw values, and has
+//! `value_rest` (the column with the empty path) for what no other column took. *Format version 1* is Lipno's, not Iceberg's.
+//!
 //! Called by `verify`.
 
 use super::found::{DataFileRows, RowBatch};
@@ -13,7 +16,8 @@ use schemas::frame::Tag;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-/// What a dead letter or an arranged row must have of its record. These are read before the log, so only a hash is kept.
+/// What a row must have of its record if it is in the table of bad records, or in a file that is not in offset order. Such rows
+/// are read before the log, so only a hash is kept.
 #[derive(Hash)]
 pub struct RecordContent<'a> {
     offset: i64,
@@ -218,6 +222,7 @@ pub fn differing_columns(
     decoded: &ExpectedColumns,
     file: &DataFileRows,
 ) -> Vec<DifferingColumn> {
+    // These columns were added later and computed from the other columns, because the file has no raw values.
     let derived_ids = &file.provenance.derived;
     let mut differing = Vec::new();
     for (column, expected) in file.columns.roots().zip(&decoded.arrays) {

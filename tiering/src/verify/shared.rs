@@ -1,5 +1,7 @@
 //! Reads the rows of shared files, partition by partition.
 //!
+//! A *shared* file has rows of several partitions. Its footer lists its *spans*: each a range of one partition's offsets.
+//!
 //! Invariants:
 //! - A shared file is read once for as many partitions as fit into memory, not once per partition.
 //! - An unreadable file is reported for every partition, because it is unknown whose rows it had.

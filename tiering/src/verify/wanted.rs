@@ -170,6 +170,7 @@ impl<S: VerifyLog> ExpectedRows<S> {
                 break;
             }
 
+            // The log's index has the wall time at which this replica appended the batch.
             let indexed_ms = chunk.append_ms(position);
             let is_stamped = header.is_log_append_time();
             let own_ms = if is_stamped { header.max_timestamp } else { indexed_ms };

@@ -1,5 +1,7 @@
 //! Writes the values of a struct, list or map as the JSON that they came from.
 //!
+//! One JSON key may have several fields in a struct, if its values have had several types. A newer field has a higher id.
+//!
 //! Invariant: of the fields that a key has, a typed one is written rather than text, and a newer one rather than an older one.
 //!
 //! Called by `written`.

@@ -1,5 +1,9 @@
 //! Rewrites a data file with the columns that it lacks, keeping its rows and their order.
 //!
+//! This is called a *fill*. A file's *provenance* is what its footer says of how its records were decoded, and the *framing* is
+//! the schemas in that. A column is *retired* once another has taken over its name and values, and *living* until then. A file of
+//! `lake.format=typed` has no raw values, but `value_rest`, the column with the empty path, for what no other column took.
+//!
 //! Invariants:
 //! - Existing columns are copied page by page, so only the new columns cost work.
 //! - New columns are decoded as the conversion would: from the raw values or, in a file without them, from its other columns.
@@ -96,12 +100,14 @@ pub async fn fill(
     let FilledFile { finished, unfit, new_columns } = job.run(store).await?;
 
     let bytes: usize = finished.parts.iter().map(Bytes::len).sum();
+    // A path that is noted here is not removed as an orphan before its commit.
     attempts.lock().push(path.to_string());
     store.put(path, finished.parts).await.map_err(|error| FillError::Put(path.to_string(), error))?;
 
     let mut new_file = stats::data_file(store.uri(path), file.day, bytes as i64, &finished.footer);
     if file.is_arranged() {
-        // New values may belong into other partitions, and a wider column may sort otherwise.
+        // The file follows the user's partitions and sort order. But new values may belong into other partitions, and a wider
+        // column may sort otherwise.
         if let Some(partition) = &file.partition
             && partition.spec.fields.iter().all(|field| new_columns.by_id(field.source).is_none())
         {
@@ -187,11 +193,14 @@ impl FillJob<'_> {
                 }
             }
         }
+        // A file gets a struct, list or map only as a whole, so this adds the other columns in it.
         table.trees_of(&columns)
     }
 
     /// Whether `kafka_error` may change: a new column may add reasons, and those of a retired column must go.
     fn may_change_reasons(&self, footer: &ParquetMetaData, new_columns: &Columns) -> bool {
+        // An inexact column follows older rules, which give no reason for a lost value unless the user named its type
+        // (`is_asked`).
         let may_add_reasons = new_columns.list().iter().any(|column| column.is_asked || !column.is_inexact);
         let has_retired_column = splice::field_ids(footer).into_iter().any(|id| self.is_retired(id));
         may_add_reasons || (has_retired_column && splice::has_values(footer, schema::ERROR))
@@ -233,7 +242,8 @@ impl FillJob<'_> {
         provenance.framing = framing;
         provenance.add(new_columns.list(), self.target.format);
         if !has_raw_values {
-            // Without raw values, 2026 and "2026" look the same, so use the earlier rules, which treat them alike.
+            // Without raw values, 2026 and "2026" look the same. So a column that the user has made a time or a date (`is_asked`)
+            // is listed in `earlier`, and decoded by older rules that treat them alike.
             for column in new_columns.living() {
                 if column.is_asked && (column.kind.is_timestamp() || column.kind == ColumnKind::Date) {
                     provenance.earlier.insert(column.id);
@@ -268,6 +278,8 @@ impl FillJob<'_> {
         }
 
         if !has_raw_values {
+            // The footer notes that these were computed from other columns, so their text may be formatted otherwise than it was
+            // sent.
             provenance.derived.extend(new_columns.list().iter().map(|column| column.id));
         }
         let finished =
@@ -311,10 +323,12 @@ fn read_needed_columns<T: ChunkReader + 'static>(
 
 /// Narrows the values that columns could not hold to those of the new columns.
 fn only_of_new_columns(mut unfit: ObservedValues, new_columns: &Columns) -> ObservedValues {
-    // A value that an extra column cannot hold says nothing about the existing plain one.
+    // A path has one plain column, which bears its name, and may have extra ones of other types. A value that an extra column
+    // cannot hold says nothing about the existing plain one.
     let has_new_plain_column = |path: &[String]| {
         new_columns.living().any(|column| column.role == ColumnRole::Plain && column.path == path)
     };
+    // `seen` counts values by path, and an inner path leads into a container. `taken` counts them by column id.
     unfit.seen.retain(|seen| path::is_inner(&seen.path) || has_new_plain_column(&seen.path));
     unfit.taken.retain(|id, _| new_columns.by_id(*id).is_some());
     unfit

@@ -1,5 +1,8 @@
 //! Gets the schemas that a file's rows name and that its footer lacks, as for rows that were written as bytes.
 //!
+//! A *framing* has the schemas by which a file's records are decoded, for each *side*: keys and values. `known` are those that
+//! were fetched, and `plain` names those that the topic's configs give to bytes without a schema id.
+//!
 //! Called by `fill`.
 
 use super::{FillError, FillJob, splice};
@@ -79,6 +82,7 @@ impl FillJob<'_> {
         let table = self.target.table;
         let format = self.target.format;
         let Some(registry) = &self.target.registry else { return Ok(None) };
+        // Schemas are of no use if no column was made for one and `lake.columns` (`pinned`) names none.
         if !table.has_declared() && format.pinned.is_none() {
             return Ok(None);
         }
@@ -87,6 +91,7 @@ impl FillJob<'_> {
         let stored = Provenance::from_footer(&footer);
         let mut framing = self.initial_framing(&footer, &stored);
         let needs = needed_schemas(source, &framing).map_err(|error| self.parquet_error(error))?;
+        // A subject's latest version may have changed, so it is asked for again.
         SchemaLearner::new(registry.clone())
             .learn(format, &mut framing, needs, is_latest_version)
             .await
@@ -116,6 +121,7 @@ impl FillJob<'_> {
     /// The file's own framing, with the topic's current settings for what the file has not decoded yet.
     fn initial_framing(&self, footer: &ParquetMetaData, stored: &Provenance) -> Framing {
         let table = self.target.table;
+        // `true`: the table has rows.
         let current = self.target.format.framing(table, true);
         let mut framing = stored.framing.clone();
         if self.target.lacking.iter().any(Column::is_key) {

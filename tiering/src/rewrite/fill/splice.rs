@@ -3,7 +3,7 @@
 //! Invariants:
 //! - Pages are copied unchanged.
 //! - Both files have the same rows in the same row groups.
-//! - The new columns come before the blobs, as in a converted file.
+//! - The new columns come before the *blobs* (key, value and headers), as in a file that is written from the log.
 //!
 //! Called by `fill`.
 
@@ -199,6 +199,7 @@ pub(super) fn join<T: ChunkReader>(
     let fields = columns.iter().map(|column| column.field.clone()).collect();
     let root =
         Type::group_type_builder(footer.file_metadata().schema().name()).with_fields(fields).build()?;
+    // Only a file in offset order declares sorting columns. One in the user's order (arranged) must not begin to.
     let is_ordered = footer.row_groups().iter().all(|group| group.sorting_columns().is_some());
     let properties = if is_ordered { WRITER_PROPERTIES.clone() } else { ARRANGED_WRITER_PROPERTIES.clone() };
     let mut output = SerializedFileWriter::new(FilePieces::default(), Arc::new(root), Arc::new(properties))?;
@@ -216,7 +217,7 @@ pub(super) fn join<T: ChunkReader>(
         writer.close()?;
     }
 
-    // The original's provenance and seal do not hold for the new file, which gets its own.
+    // The original's provenance (how it was decoded) and seal (its checksums) do not hold for the new file, which gets its own.
     for pair in footer.file_metadata().key_value_metadata().into_iter().flatten() {
         if !Provenance::has_key(&pair.key) && pair.key != seal::KEY {
             output.append_key_value_metadata(pair.clone());
@@ -228,5 +229,6 @@ pub(super) fn join<T: ChunkReader>(
 
     let (new_footer, parts) = seal::finish(&mut output)?;
     let rows = new_footer.file_metadata().num_rows() as usize;
+    // The leader epoch only serves to name a file, and this one has its name already.
     Ok(FinishedFile { parts, rows, footer: new_footer, leader_epoch: 0 })
 }

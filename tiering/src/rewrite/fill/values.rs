@@ -1,5 +1,8 @@
 //! Computes the values of a file's new columns, batch by batch, and the `kafka_error` that goes with them.
 //!
+//! They are decoded from the *raw* values in `kafka_value`. A file of `lake.format=typed` lacks these, so its values are first
+//! *rebuilt* as JSON from its other columns. `kafka_error` lists *reasons*: why a value did not parse, or did not fit a column.
+//!
 //! Called by `fill`.
 
 use super::written::{self, JsonRebuilder};
@@ -57,6 +60,7 @@ impl TypedSource {
             None => None,
         };
 
+        // For CSV both parts become one object, in which a field's text from `value_rest` wins over what a column made of it.
         if self.rebuilder.is_csv
             && let Some(rest) = &from_rest
         {
@@ -95,6 +99,8 @@ pub struct ColumnFiller<'a> {
 }
 
 impl<'a> ColumnFiller<'a> {
+    /// Sets up decoders that work as those did that wrote the file, which `provenance` describes. Its `is_inexact`, `earlier` and
+    /// `has_v1_rules` tell where older rules of decoding apply.
     pub fn new(
         provenance: &Provenance,
         decoded_columns: &'a Columns,
@@ -119,7 +125,7 @@ impl<'a> ColumnFiller<'a> {
             TypedSource { rest_id, rebuilder }
         });
 
-        // Rebuilt values are JSON, whatever the original format.
+        // Rebuilt values are JSON, whatever the original format. `false`: no new `value_rest` is collected.
         let json_decoder = typed_source.is_some().then(|| {
             RecordDecoder::json(decoded_columns, false)
                 .with_earlier(&provenance.earlier)
@@ -263,6 +269,7 @@ impl<'a> ColumnFiller<'a> {
         let mut lasting = Vec::new();
         for (row, text) in old_errors.into_iter().flatten().enumerate() {
             let Some(error) = text.map(RowError::parse) else { continue };
+            // `of_record` holds parts of the record that fit no column, such as a timestamp that is out of range.
             if !error.of_record.is_empty() {
                 about_records.push(RowReason { row, text: error.of_record.to_string() });
             }
@@ -276,7 +283,8 @@ impl<'a> ColumnFiller<'a> {
     }
 
     /// The old reasons that a fill does not decode again: those about keys without a column and, without the raw value, those
-    /// about the value as a whole or about a bare word, which now looks like text. `new_note` is what decoding has said this time.
+    /// about the value as a whole or about a bare word such as `NaN`, which now looks like text. `new_note` is what decoding has
+    /// said this time.
     fn lasting_reasons(&self, old_reasons: &str, new_note: &str) -> Option<String> {
         let lacks_raw = !self.has_raw_values();
         if lacks_raw && row_error::begins_with_undecoded_value(old_reasons) {

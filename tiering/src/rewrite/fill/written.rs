@@ -1,5 +1,8 @@
 //! Rebuilds one JSON object per row from the typed columns of a file that has no raw values.
 //!
+//! The columns that the file lacks are then decoded from these objects. A column's *path* is the JSON keys that lead to its
+//! values. One key may have several columns of different types, of which the newer has the higher id.
+//!
 //! Invariants:
 //! - Only the keys that the wanted columns need are written.
 //! - Numbers are written as numbers, and text, times and dates as strings, so that a decoder treats them like new values.
@@ -49,14 +52,14 @@ struct SourceTexts {
 /// Writes a file's typed columns back as JSON objects.
 pub struct JsonRebuilder {
     keys: Vec<KeyNode>,
-    /// The file is of format version 1, where a value went only into the first column that could take it.
+    /// The file is of Lipno's format version 1, where a value went only into the first column that could take it.
     pub is_format_1: bool,
     /// Text is that of CSV fields, which the decoder reads as such.
     pub is_csv: bool,
     table: Columns,
 }
 
-/// The keys that lead to a column's values.
+/// The keys that lead to a column's values, without the `*` that ends the path of a column for a whole object.
 fn path_of(column: &Column) -> &[String] {
     column.path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(&column.path)
 }
@@ -106,7 +109,7 @@ impl JsonRebuilder {
         for column in wanted.roots() {
             wanted_paths.push(path_of(column).to_vec());
             if column.is_asked {
-                // A user's `log.level` may mean one key with a dot, or two keys.
+                // The user has named this column, and a user's `log.level` may mean one key with a dot, or two keys.
                 wanted_paths.extend(spellings(&column.path));
             }
             if column.kind.is_container()
@@ -117,6 +120,7 @@ impl JsonRebuilder {
         }
 
         for column in table.roots() {
+            // The column with the empty path is `value_rest`, which has what no other took. The caller reads that itself.
             let is_source = !column.path.is_empty()
                 && ids_in_file.contains(&column.id)
                 && wanted_paths.iter().any(|path| may_hold(column, path));
