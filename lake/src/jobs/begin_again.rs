@@ -1,5 +1,8 @@
 //! Begins a lost table again from its topic's log, on an operator's request.
 //!
+//! A table is *lost* if its metadata or data files are missing. A cold topic *releases* records: it deletes them from the disks,
+//! and serves them from its table. `image.closed` has the deleted topics that still keep their logs.
+//!
 //! Invariants:
 //! - An intact table is left alone, and so is one whose records were released.
 //! - The new table is at an empty location.
@@ -47,6 +50,7 @@ pub struct BeginAgainPlan {
     /// Only the partitions that lack records.
     pub missing: Vec<MissingRecords>,
     #[serde(skip)]
+    /// How often the table had begun again when the plan was made, so that the plan applies only once.
     generation: u32,
 }
 
@@ -95,6 +99,7 @@ async fn plan(
     let logs =
         logs::all(broker, lake, topic).await.map_err(|error| TableRequestError::Unavailable(error.into()))?;
     let image = broker.metadata.image();
+    // Consumers of a cold topic may read from `first` on, so only the table has what lies between that and the log's start.
     if let Some(log) =
         logs.iter().find(|log| image.open_cold(log.id).is_some_and(|cold| cold.first < log.reach().log_start))
     {
@@ -138,7 +143,8 @@ pub async fn begin(
     plan: BeginAgainPlan,
 ) -> Result<BeginAgainPlan, TableRequestError> {
     let store = lake.store()?;
-    // The namespace's claim and folders may be lost, too.
+    // The folders may be lost too, and so may the marker that claims the namespace for this cluster. `false` (no rows there) lets
+    // `claim` write a missing marker anew.
     store.forget_folders();
     let claimed = claim(&store, &lake.namespace, &broker.metadata.image().cluster_id, false).await;
     lake.failures.asked_store(claimed.map_err(|error| tiering::LakeError::at("lake.url", error)))?;

@@ -1,5 +1,10 @@
 //! Keeps the state tables (`lake.latest`) of the tables that this broker owns, and proves them. `tiering::latest` has the rules.
 //!
+//! A *state table* has the newest row of each key. It is computed from the *ordered* files of the topic's table, which are sorted
+//! by partition and offset; a *shared* one has rows of several partitions. It is *stale* after that table was rebuilt or
+//! repaired. Debezium sends a changed key as two *halves*, a delete and a create, which are applied together. A *sweep* removes a
+//! table's orphan files.
+//!
 //! Invariants:
 //! - A version's files are held from before they are stored until its commit is answered, so no sweep removes them.
 //! - Offsets are committed with the version that has their changes, by a compare-and-set.
@@ -131,6 +136,7 @@ fn basis(config: &TopicConfig, table: &LakeTable) -> String {
     let uses_registry = [format.value == ValueFormat::Registry, format.key == KeyFormat::Registry];
     let configured_schemas =
         [&format.value_schema, &format.key_schema].map(|plain| (!plain.schemas.is_empty(), &plain.message));
+    // The newest column that was declared when the table had rows, and that no file lacks any more (it is not `open`).
     let last_filled = table.columns.iter().rfind(|column| column.details.had_rows && !column.open);
     serde_json::json!([uses_registry, configured_schemas, last_filled.map(|column| column.id)]).to_string()
 }
@@ -139,7 +145,7 @@ fn is_outdated(latest: &LakeLatest, config: &TopicConfig, table: &LakeTable) -> 
     latest.is_stale || latest.basis != basis(config, table)
 }
 
-/// Whether the topic's table has records beyond these offsets. One that has begun again can also have fewer.
+/// Whether the topic's table has records beyond these offsets. One that was lost and has begun again can also have fewer.
 fn has_more(table: &LakeTable, offsets: &BTreeMap<i32, i64>) -> bool {
     table.offsets.iter().any(|(partition, end)| offsets.get(partition) < Some(end))
 }
@@ -241,6 +247,7 @@ async fn run_if_rested(
     tracked: &mut TrackedTable,
 ) -> Option<()> {
     let began_ms = broker.clock.mono_ms();
+    // `must_pause`: the disk of the lake's folder is nearly full.
     if began_ms < tracked.rests_until_ms || keeper.lake.must_pause() {
         return Some(());
     }
@@ -323,8 +330,8 @@ struct SourceFiles {
     starts: BTreeMap<i32, i64>,
 }
 
-/// Lists the files that a state table is computed from. `None` while some rows are only in arranged files; the job
-/// `arrange` is restoring their order then.
+/// Lists the files that a state table is computed from. `None` while some rows are only in files that are sorted by the user's
+/// columns; the job `arrange` is restoring their order then.
 async fn source_files(store: &Store, table: &LakeTable) -> Result<Option<SourceFiles>, LakeError> {
     let metadata = record::metadata(store, table).await?;
     let files = files::by_kind(store, table).await?;
@@ -333,7 +340,7 @@ async fn source_files(store: &Store, table: &LakeTable) -> Result<Option<SourceF
     }
 
     let mut starts = metadata.starts();
-    // A table that has begun again lacks what the log had lost by then.
+    // A table that was lost and has begun again (`generation`) lacks what the log had lost by then: its gap from offset 0.
     for (partition, applied) in
         table.latest.iter().filter(|_| table.generation > 0).flat_map(|latest| &latest.offsets)
     {
@@ -373,6 +380,7 @@ fn source<'a>(
         store,
         files,
         offsets: table.offsets.clone(),
+        // A file with the column `value_rest` has not kept its records' values.
         rest_id: columns.rest().map(|column| column.id),
         format: config.lake_format.clone(),
         has_columns: columns.has_values(),
@@ -433,6 +441,7 @@ async fn commit_next(
     start: StartFrom,
     stop: &StopFlag,
 ) -> Result<RunOutcome, LakeError> {
+    // Fails while it is in doubt whether the lake is this cluster's.
     evidence::check_before_write(broker, lake).await?;
 
     let store = lake.store()?;
@@ -460,6 +469,7 @@ async fn commit_next(
     let offsets = if recomputes { BTreeMap::new() } else { latest.offsets.clone() };
     let done = if recomputes { &BTreeSet::new() } else { &*tracked.done };
     if latest.is_stale {
+        // Fails with `Damaged` if a file is lost, which makes `advance` start from scratch.
         saved.open_all(&store, &latest.location).await?;
     }
 
@@ -497,12 +507,14 @@ async fn commit_next(
 
     let next = LakeLatest { metadata: metadata.path, ..next };
     let command = Command::CommitLakeLatest { topic, generation: table.generation, next };
+    // From here on the table may name the new files, so dropping `held` must not delete them.
     lake.held.mark_proposed(held.names());
     let answer = role::propose(broker, lake, term, command).await.map(|answer| answer.outcome);
     // An earlier copy of the command may have been accepted. The next run sees that.
     record::accepted(answer).map_err(|why| LakeError::Conflict(Reason::of(why)))?;
 
-    // With saves, a version is copied once it is saved.
+    // Copy the version for readers without a catalog. If the cluster saves its metadata in the lake, that waits for the next
+    // save, because a restore takes unsaved versions back.
     if !broker.metadata.image().saves.is_on {
         let evidence = evidence::recent(broker, lake);
         lake.copies.copy(&store, &latest.location, latest.version + 1, metadata.bytes, evidence).await?;
@@ -543,6 +555,7 @@ async fn next_snapshot(
         is_overwrite: !removed.is_empty(),
         removed,
         offsets: after.offsets,
+        // Few snapshots stay, because each may be a copy of the whole table.
         retention: SnapshotRetention {
             all_ms: keep.all_ms.min(LATEST_KEPT_MS),
             min_snapshots: keep.min_snapshots.min(2),

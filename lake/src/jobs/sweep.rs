@@ -1,5 +1,11 @@
 //! Removes orphan files (a "sweep") and the files of dropped tables.
 //!
+//! A lake has a *sole writer*, or is *shared* by several brokers. A broker *holds* the names of the files that it stores until
+//! their commit is answered. A *writer term* is a broker's permit to commit files: Raft refuses those that were stored in an
+//! earlier one. A *save* is a copy of the cluster's metadata in the lake, from which a restore makes a new cluster. *Outer
+//! catalogs* are AWS Glue and Iceberg REST catalogs, which may still name older versions. The tables *beside* a topic's table
+//! have its bad records (dead letters), its rows in offset order (`<table>_log`) and the newest row of each key (state table).
+//!
 //! Invariants:
 //! - No file is removed that a broker may still commit. A sole writer knows these files by itself.
 //! - In a shared lake the order of steps ensures that, without a clock: files are listed, brokers that cannot be asked lose their
@@ -81,6 +87,7 @@ impl SweepCaches {
 /// commits of all files that they have released. `None` if this broker is no longer the owner, or another did not answer.
 async fn held_anywhere(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<PeerHeldFiles> {
     let ask_all = async || -> Result<PeerHeldFiles, LakeError> {
+        // This takes the writer terms of the brokers that are not live. The `keepers` are the others that still have one.
         let command = signed(broker.me, broker.epoch, role::term(broker), Command::SweepLakeTable { topic });
         accepted(broker.metadata.propose(command).await)?;
 
@@ -174,6 +181,7 @@ impl Sweeper<'_> {
         }
 
         let mut seen = self.cache.take(location);
+        // Only a sole writer gets this guard, which keeps the lake from becoming shared during the sweep.
         let done = match role::alone(self.broker, self.lake).await {
             Some(_alone) => self.sweep_as_sole_writer(location, &mut seen).await,
             None => self.sweep_among_writers(location, &mut seen).await,
@@ -235,9 +243,11 @@ impl Sweeper<'_> {
             return Ok(Some(SweepTotals::default()));
         }
 
+        // Replaced data files stay if the table has lost files, because a repair may need their rows.
         let has_rows = orphans
             .iter()
             .any(|file| file.path.ends_with(".parquet") && !tiering::layout::is_latest_file(&file.path));
+        // This waits for a save, and checks that no other cluster has written the lake or the table.
         let Some(removal) = TableRemoval::ask(self.broker, self.lake, self.topic, has_rows).await? else {
             return Ok(None);
         };
@@ -299,6 +309,7 @@ pub async fn table(
     let Some(table) = broker.metadata.image().lake.get(&topic).cloned() else { return Ok(Some(swept)) };
     for (_, location, _) in table.beside() {
         if table.latest.as_ref().is_some_and(|latest| latest.location == *location) {
+            // A state table's files go sooner, because each of its versions may be a copy of the whole table.
             sweeper.ages.orphan_ms = orphan_ms.min(LATEST_KEPT_MS);
         }
         let Some(more) = sweeper.sweep_location(location).await? else { return Ok(None) };
@@ -320,15 +331,19 @@ async fn empty_location(
     let store = lake.store()?;
     let mut removed = 0;
     loop {
+        // Only a sole writer without saves need not ask Raft and the other brokers. The guard keeps the lake from becoming
+        // shared.
         let alone = role::alone(broker, lake).await.filter(|_| !broker.metadata.image().saves.is_on);
         let found = store.list_all(location).await?;
         if alone.is_none() && held_anywhere(broker, lake, topic).await.is_none_or(|holding| holding.is_busy) {
             return Ok(None);
         }
 
+        // This waits for a save, and checks that the lake is this cluster's. `false`: no repair will need these rows.
         let Some(removal) = TableRemoval::ask(broker, lake, topic, false).await? else { return Ok(None) };
         if found.is_empty() {
             store.remove_folders(location).await?;
+            // The store remembers which folders are synced, and these are gone.
             store.forget_folders();
             return Ok(Some(removed));
         }
@@ -368,6 +383,8 @@ pub async fn dropped(
 }
 
 /// Whether this broker may look for a table's orphan files.
+/// It must maintain the table, count as live (`gives_roles`), and have current metadata. After a recovery or a restore the table
+/// must be verified first, because its files may be those of versions that the cluster has forgotten.
 fn may_sweep(broker: &Broker, lake: &Lake, topic: TopicId) -> bool {
     let image = broker.metadata.image();
     owns(broker, topic)

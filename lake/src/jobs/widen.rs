@@ -1,5 +1,8 @@
 //! Adds missing columns to a table's older files ("fills" them), so that a column's plain name has every row's value.
 //!
+//! A column is *widened* by a new one of a wider type, which takes over its name. A fill `is_due` while some files may lack a
+//! column. A table's *owner* is the one broker that maintains it.
+//!
 //! Invariants:
 //! - A file is replaced by one with the same rows and more columns, in commits that do nothing else.
 //! - A column gets its final name in the commit after which no file lacks it (`commit::write`).
@@ -151,9 +154,11 @@ pub async fn fill_on_pool(
 }
 
 /// Adds the columns that a table of format version 1 needs to be complete. Each is proposed only once.
+/// That version of Lipno's format put values that did not fit a column into further ones, so no column had them all.
 pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<(), LakeError> {
     let source = shaper::TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
     let KnownColumns { columns, passed } = source.columns();
+    // The closure says whether a double holds all integers of a column exactly. Find that out only if there may be work.
     if version_1_repairs(&columns, |_| false).is_empty() && version_1_repairs(&columns, |_| true).is_empty() {
         return Ok(());
     }
@@ -179,6 +184,7 @@ async fn widen(
     stop: &StopFlag,
 ) -> Result<usize, LakeError> {
     let store = lake.store()?;
+    // Keeps the job's new files from being removed as orphans. When it is dropped, it deletes those that were never proposed.
     let held = JobFiles::new(broker, lake, topic);
     let job = TableJob {
         broker,
@@ -227,12 +233,14 @@ async fn fill_table(job: &TableJob<'_>) -> Result<usize, LakeError> {
         job.check_charge()?;
 
         let format = format_of(job.broker, job.topic);
+        // `marked` flags the columns whose types the user has named. `is_ours` leaves out files that no broker has named.
         let all_columns = format.marked(&columns::of_table(table));
         let files = record::files(&job.store, table).await?.into_iter().filter(is_ours);
         let is_lacking = |file: &DataFile| {
             !setbacks.unreadable.contains(&file.path) && !to_fill(&format, &all_columns, file).is_empty()
         };
         let batch = for_one_commit(files.filter(is_lacking));
+        // Raise the cluster's metadata level, if files in this format need that.
         columns::upgrade_for(job.broker, &format).await?;
 
         let registry = schemas::of_table(job.broker, job.lake, job.topic);

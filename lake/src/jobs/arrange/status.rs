@@ -1,4 +1,8 @@
 //! What waits to be arranged in a table, and what its owner should know. The table's owner finds it out with each step.
+//!
+//! To *arrange* is to rewrite a table's *ordered* files, which are sorted by Kafka partition and offset, by the user's partitions
+//! and sort order. The table `<table>_log` has ordered *copies* of arranged rows, without the typed columns. A table's *owner* is
+//! the one broker that maintains it.
 
 use crate::table::columns;
 use crate::table::job::TableJob;
@@ -69,11 +73,13 @@ impl ArrangeStatus {
         spec_id: i32,
     ) -> ArrangeStatus {
         let waiting = if config.lake_layout.is_empty() { &[][..] } else { &files.ordered };
+        // `SPEC_ID` is the built-in spec, which has none of the user's partitions.
         let in_current_spec =
             || files.arranged.iter().filter(|file| spec_id != SPEC_ID && plan::spec_id(file) == spec_id);
         let partitions: BTreeSet<_> =
             in_current_spec().filter_map(|file| Some(&file.partition.as_ref()?.values)).collect();
 
+        // A file without partition values has the rest: the rows of all partitions that got no files of their own.
         let rest_rows = in_current_spec().filter(|file| file.partition.is_none()).map(|file| file.rows).sum();
         let too_many = (rest_rows > 0).then(|| {
             format!(
@@ -119,6 +125,7 @@ fn cure(table_columns: &Columns, column: &Column, config: &TopicConfig, files: &
     )
 }
 
+/// Says where the unfit values can still be read: in the text column of the same field, or else in the raw value.
 fn unfit_warning(table_columns: &Columns, column: &Column, count: u64, cure: &str) -> String {
     let text =
         table_columns.living().find(|other| other.role == ColumnRole::Text && other.path == column.path);

@@ -1,4 +1,12 @@
 //! One piece of an owner's work on an arranged table. Each ends with one commit, so that any owner can go on from there.
+//!
+//! *Ordered* files are sorted by Kafka partition and offset; *arranged* ones by the user's partitions and sort order. A *lot* is
+//! the ordered files that one step arranges, all of one append day. The table `<table>_log` has ordered *copies* of arranged
+//! rows, without the typed columns.
+//!
+//! Consumers of a *cold* topic get its old records from its table. They read ordered files only, from each partition's offset
+//! `first` on. A *shared* file has rows of several partitions, so only its footer tells their offsets; other ordered files have
+//! theirs in their names.
 
 use super::status::{self, ArrangeStatus, UnfitCounts};
 use crate::table::job::{FileReplacement, TableJob};
@@ -152,8 +160,10 @@ impl ArrangeStep<'_> {
         }
 
         let job = self.job;
+        // The ledger is a table property with the table's partition specs and sort orders, by their ids.
         let ledger = record::ledger(metadata)?.unwrap_or_default();
         let wanted = configs::layout(job.broker, job.topic, &columns::of_table(self.table));
+        // `None` means that the topic is gone. An inner error says why its configs give no layout yet.
         let Some(wanted) = wanted else { return Ok(WorkLeft::Until(i64::MAX)) };
         // Every commit makes the wanted layout the default, and gives it its ids.
         if wanted.as_ref().is_ok_and(|wanted| !metadata.has_layout(&ledger, wanted)) {
@@ -191,6 +201,7 @@ impl ArrangeStep<'_> {
                         && file.spec_id() == metadata.default_spec_id
                 };
                 let existing = partitions(files.arranged.iter().filter(has_same_day_and_spec));
+                // So many further partitions may get files of their own on this day. The rows of all others share files.
                 let room = layout_config.partitions_max.saturating_sub(existing.len());
                 self.arrange(&lot, &ArrangeTarget { spec, order, existing, room }).await?;
                 Ok(WorkLeft::More)
@@ -202,6 +213,7 @@ impl ArrangeStep<'_> {
     /// Brings `<table>_log` one step closer to what is needed. Returns false if it is that already.
     async fn update_log_table(&self, files: &FilesByLayout) -> Result<bool, LakeError> {
         if logs_all(self.image, self.config) {
+            // A day whose rows lack copies becomes ordered again, and gets its copies when it is arranged anew.
             let Some(day) = files.unlogged_days().first().copied() else { return Ok(false) };
             self.job.restore_order(self.table, files, day).await?;
             return Ok(true);
@@ -297,6 +309,7 @@ impl ArrangeStep<'_> {
             self.split_by_demand(taken).await?
         };
 
+        // Only a test that plants this bug skips the copies.
         if !wrong::is(Rule::ArrangedWithoutLog) {
             let location = self.job.log_location(self.table);
             let columns = columns::of_table(self.table);
@@ -319,7 +332,8 @@ impl ArrangeStep<'_> {
             return Ok(());
         };
 
-        // The others of their partitions were decoded otherwise, and the next step merges those.
+        // Nothing was gained, because a rewrite takes only inputs that were decoded alike. Leave these alone from now on, so that
+        // the next step merges the others.
         if files.len() >= taken.len() {
             self.memory.apart.extend(taken.into_iter().map(|file| (file.path, None)));
             return Ok(());
@@ -336,6 +350,7 @@ impl ArrangeStep<'_> {
     ) -> Result<(), LakeError> {
         let unordered = Some(unread_ends.into_iter().collect());
         let checked = self.cold().map(|_| Checked { unordered, ..Checked::default() });
+        // If this has changed, the topic became cold or consumers are to get older rows. A refusal is then only a conflict.
         let since =
             |image: &Image| image.cold.get(&self.job.topic).map(|cold| (cold.since, cold.wants_history));
 
@@ -357,7 +372,8 @@ fn partitions<'a>(
     files.filter_map(|file| Some(file.partition.as_ref()?.values.clone())).collect()
 }
 
-/// Whether all arranged rows need ordered copies: a state table is computed from these, and a restore fills a compacted topic.
+/// Whether all arranged rows need ordered copies: the table of each key's newest row (`lake.latest`) is computed from these, and
+/// a restore from the metadata in the lake (`saves`) refills a compacted topic (`clean`) from them.
 fn logs_all(image: &Image, config: &TopicConfig) -> bool {
     config.lake_latest.is_some() || (config.clean.is_some() && image.saves.is_on)
 }

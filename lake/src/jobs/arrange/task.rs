@@ -1,5 +1,8 @@
 //! Decides when the owner takes the next step of a table that is arranged.
 //!
+//! To *arrange* is to rewrite a table's files by the user's partitions and sort order. A table's *owner* is the one broker that
+//! maintains it.
+//!
 //! Invariants:
 //! - Steps run in the pool's slot for maintenance, so a broker has one at a time and none races a merge.
 //! - A table is looked at when its record or its configs have changed, or when rows are due.
@@ -72,6 +75,7 @@ pub(crate) struct Arranger<'a> {
 fn tables_to_arrange(broker: &Broker, image: &Image) -> BTreeMap<TopicId, StepBasis> {
     let mut tables = BTreeMap::new();
     for (id, table) in image.lake.iter() {
+        // A closed topic is deleted, and only keeps its logs until its table has all records.
         let Some(topic) = broker.topics.by_id(*id).filter(|topic| !topic.is_closed) else { continue };
         let config = topic.config.load_full();
         let has_layout = table.arranged.is_some() || !config.lake_layout.is_empty();
@@ -101,8 +105,11 @@ async fn step(
         let mut memory = std::mem::take(memory);
 
         async move || {
+            // Fails while it is in doubt whether the lake is this cluster's.
             evidence::check_before_write(&broker, &lake).await?;
             let store = lake.store()?;
+            // Keeps the job's new files from being removed as orphans. When it is dropped, it deletes those that were never
+            // proposed.
             let held = JobFiles::new(&broker, &lake, topic);
             let job = TableJob {
                 broker: &broker,
@@ -207,6 +214,7 @@ impl<'a> Arranger<'a> {
                     if status.waits_because != reason {
                         status.waits_because = reason;
                         status.waits_for_rebuild = false;
+                        // Have the table checked for lost files.
                         lake.lost.suspect(id);
                         lake.report(broker, id, &format!("arranging table {}: {why}", basis.table.table));
                     }

@@ -1,6 +1,13 @@
 //! Proves a table's older files, from the newest backwards: for a topic that becomes cold, after a restore, and for
 //! `lipno lake history`.
 //!
+//! Consumers of a *cold* topic get its old records from its table. A file is *proven* if it has checksums (is *sealed*), leaves
+//! no hole in the offsets, and agrees with the log. That holds from a partition's `proven_from` on; proven offsets below
+//! `blank_to` have no rows and no file. A cold partition is *open* once consumers read its table, and `first` is then the log
+//! start that they see.
+//!
+//! A *step* lowers `proven_from` from `was` to `from`. A *piece* is one partition's range of offsets in a file.
+//!
 //! Invariants:
 //! - A file is compared with the log wherever that still has its records.
 //! - A file without checksums, or before a hole, is copied under a new footer.
@@ -121,6 +128,7 @@ pub(super) async fn round(
     let steps: Vec<Proven> = steps.into_iter().map(|(_, step)| step).collect();
     let ends_history = cold.wants_history && is_done;
     if !steps.is_empty() || ends_history {
+        // By `since`, Raft ignores the steps if the topic has become cold anew or got a new table meanwhile.
         let change = ColdChange::Prove { since: cold.since, steps, ends_history };
         record::accepted(job.broker.metadata.propose(Command::Cold { topic: topic.id, change }).await)?;
     }
@@ -271,6 +279,7 @@ impl ProofRound<'_> {
             };
 
             let file = self.files.open(&self.job.store, &piece.entry).await?;
+            // Consumers cannot be served from a file that lacks the bytes of some records.
             if !file.has_values() {
                 return Ok(BackwardWalk { step, is_blocked: true });
             }
@@ -345,6 +354,7 @@ impl ProofRound<'_> {
             let log = ComparedLog {
                 offsets: offsets.start..offsets.end.min(committed),
                 read: &read,
+                // After an unclean election, the table may have rows where the log has an empty batch.
                 has_lost: true,
             };
 
@@ -364,8 +374,9 @@ impl ProofRound<'_> {
     }
 }
 
-/// Restores the order of one day that a cold topic's owner is about to prove. Returns false if there is none. `starts` has the
-/// first offset of each partition's log.
+/// Only files in offset order can be proven. This rewrites into such files one day that is to be proven and whose rows are only
+/// sorted by the user's columns (arranged). Returns false if there is none. `starts` has the first offset of each partition's
+/// log.
 async fn order_for_proof(
     job: &TableJob<'_>,
     table: &LakeTable,

@@ -4,6 +4,8 @@
 //! clients by milliseconds, and the kernel would have to clear new pages for the next window.
 //!
 //! A new buffer replaces spare ones of about its size, so these add little to the most memory that windows take.
+//!
+//! A *window* is record batches that were made from a table's rows, and wait in memory for a consumer.
 
 use bytes::Bytes;
 use parking_lot::Mutex;

@@ -2,6 +2,8 @@
 //!
 //! A folder is scanned as often as the logs are, and at their pace. A bucket checks its objects itself, so there only the files
 //! that a read has failed on are looked at.
+//!
+//! Consumers of a *cold* topic get its old records from its table.
 
 use super::{ColdTables, random_for_file_name};
 use crate::table::checks::UncommittedFiles;
@@ -77,6 +79,7 @@ pub(super) async fn check_files(
             Err(e) => {
                 let text = e.reason().at(format!("{why}, and it cannot be written again"));
                 let text = with_advice(&job.broker.metadata.image(), job.topic, text);
+                // If no consumer may read the file's records any more, its damage need not keep records on the disks.
                 let is_given_up = loss::is_given_up(&job.broker.metadata.image(), job.topic, file);
                 let harm = TableDamage { why: text.clone(), is_given_up };
                 let before = tables
@@ -90,6 +93,7 @@ pub(super) async fn check_files(
     Ok(())
 }
 
+/// Fails unless the log still has every record from the offset `from` on.
 fn check_log_has(log: &logs::SourceLog, from: i64) -> Result<(), LakeError> {
     const LACKS: &str = "the log no longer has its records. Put it back from a backup or an earlier version";
     if log.unbroken_from() <= from { Ok(()) } else { Err(Refused(LACKS.into())) }
@@ -101,7 +105,7 @@ fn append_time_ms(bounds: &BTreeMap<i32, Vec<u8>>) -> Option<i64> {
     Some(i64::from_le_bytes(*micros).div_euclid(1000))
 }
 
-/// Converts a damaged file's records from the log again, proves the new files, and commits them in its place.
+/// Converts a damaged file's records from the log again, compares the new files with the log, and commits them in its place.
 async fn rewrite(
     job: &TableJob<'_>,
     topic: &TopicEntry,
@@ -115,6 +119,7 @@ async fn rewrite(
 
     let name = entry.name;
     let logs = logs::all(job.broker, job.lake, topic).await?;
+    // The name of a file that several partitions share has no real partition, so no log matches it.
     let Some(log) = logs.iter().find(|log| log.partition() == name.partition) else {
         return Err(Refused(
             Reason::from(format!(
@@ -144,6 +149,7 @@ async fn rewrite(
     let format = columns::format_of(job.broker, job.topic);
     let mut change = FileReplacement::default();
 
+    // A schema that the registry has deleted is looked for in the table's files, of which there may be new ones.
     job.lake.schemas.search_again(job.topic);
     while range.start < name.end {
         let shaper = source.clone().shaper_of_old_rows(format.clone(), job.stop);
@@ -157,6 +163,7 @@ async fn rewrite(
         range.append_floor_ms = converted.append_floor_ms;
         change.add.extend(converted.data);
     }
+    // The new files end before the old one did, and a cold table's files must leave no hole.
     if range.base != name.end {
         return Err(Refused(
             Reason::from(format!("its last offsets have no rows. Run `lipno lake repair {}`", topic.name))
@@ -164,6 +171,7 @@ async fn rewrite(
         ));
     }
 
+    // A file of `<table>_log`, which keeps rows in offset order for consumers, is replaced by one there, without typed columns.
     let location = job.log_location(&table);
     let columns = job.broker.metadata.image().lake.get(&job.topic).map(|table| columns::of_table(table));
     if tiering::layout::location_of(&entry.path) == location {
@@ -176,6 +184,7 @@ async fn rewrite(
         .prove(name.partition, name.base..name.end, &read, job.stop)
         .await?;
     change.remove.insert(file.path.clone());
+    // `Checked` tells Raft that the files were read back, without which it refuses a commit to a cold table.
     if !job.commit_checked(change, Some(Checked::default())).await? {
         return Err(Refused("other commits were faster each time".into()));
     }

@@ -6,6 +6,9 @@
 //! - `status` says how far a topic is.
 //!
 //! The job `saves` makes the saves without which no record is released.
+//!
+//! To *prove* a file is to check that it can stand in for the log. To *release* a record is to delete it from a disk before
+//! `retention.ms`. A *save* is a copy of the cluster's metadata in the lake, from which a restore makes a new cluster.
 
 mod adopt;
 mod buffers;
@@ -83,7 +86,7 @@ pub struct ColdTables {
     pub(crate) files: ColdFileCache,
     troubles: Mutex<BTreeMap<TopicId, TableTroubles>>,
     buffers: buffers::WindowBuffers,
-    /// The logs that are set aside on this broker, as of the last look.
+    /// The segments that logs of this broker have lost and that are kept because they may be a last copy, as of the last look.
     pub set_aside: Mutex<Vec<storage::set_aside::KeptLog>>,
     /// The threads `lake-read`, started by the first read.
     readers: OnceLock<std::io::Result<Runtime>>,
@@ -143,6 +146,7 @@ impl ColdTables {
         };
 
         let mut slot = slot.lock().await;
+        // Another generation is another table: the old one was lost, so their versions cannot be compared.
         if let Some(cached) = slot.as_ref()
             && cached.table.generation == table.generation
             && (cached.table.version >= table.version || is_enough(cached))

@@ -1,5 +1,8 @@
 //! Sees whether the lake has the files of some offsets now.
 //!
+//! A cold topic asks this before it deletes records from a disk. A *shared* file has rows of several partitions. To `suspect` a
+//! table or a file is to have it checked for damage.
+//!
 //! Invariant: nothing comes from a cache. Each file takes one request: the table's metadata, manifest list and manifests and the
 //! footers of shared files are read, and the other data files are asked for their last byte, because a HEAD also finds an
 //! archived object, which nobody can read.
@@ -55,6 +58,7 @@ pub(super) async fn check(
     ranges: &[PartitionRange],
 ) -> Result<Vec<RangePresence>, LakeError> {
     let image = broker.metadata.image();
+    // Only a broker that reaches the lake has a writer term.
     if owners::term(&image, broker.me).is_some() {
         let found = tokio::time::timeout(PATIENCE, check_here(broker, tables, topic, ranges)).await;
         return found.map_err(|_| Retry("the lake's store does not answer".into()))?;
@@ -76,9 +80,11 @@ pub(crate) async fn check_here(
     topic: TopicId,
     ranges: &[PartitionRange],
 ) -> Result<Vec<RangePresence>, LakeError> {
+    // A bug that only a test switches on.
     if wrong::is(wrong::Rule::ReleaseWithoutFiles) {
         return Ok(ranges.iter().map(|range| RangePresence { end: range.offsets.end, lack: None }).collect());
     }
+    // Fails unless the lake is still this cluster's; files in another one would prove nothing.
     evidence::recent(broker, &tables.lake).await?;
 
     let image = broker.metadata.image();
@@ -113,9 +119,11 @@ impl FileSearch<'_> {
         unseen: &mut Vec<FilePiece>,
     ) -> Result<RangePresence, LakeError> {
         let mut end = range.offsets.start;
+        // Files below `proven_from` were not checked against the log, so they do not count.
         let is_proven = self.image.open_cold(range.id).is_some_and(|cold| cold.proven_from <= end);
 
         while is_proven && end < range.offsets.end {
+            // `Later`: the table ends before this offset. `Blank`: these offsets have no rows, and need no file.
             match place::of(self.image, range.id, end) {
                 Place::Later => break,
                 Place::Blank { to } => end = to,

@@ -1,5 +1,9 @@
 //! Reads windows of record batches from tables for consumers, and searches tables by time.
 //!
+//! A *window* is the batches of one read, which wait in memory for a consumer. A *piece* is one partition's range of offsets in a
+//! file; a *shared* file has several. An offset's `Place` is `Later` if the table ends before it, `Blank` if it has no row and
+//! needs no file, and else `File`. A table's *owner* is the one broker that maintains it.
+//!
 //! Invariants:
 //! - A read goes by one version of the table at a time. If a file is gone or damaged, it is tried again with the newest.
 //! - Reads run on threads of their own, at a lower priority, so that no produce or hot fetch waits for one.
@@ -165,6 +169,7 @@ impl TableReader {
         Box::pin(async { task?.await.map_err(|e| Damaged(Reason::of(e).at("the read ended badly")))? })
     }
 
+    /// A broker has a writer term if it is the lake's only writer, or has shown that it reaches a lake that brokers share.
     fn reaches_lake(&self) -> bool {
         owners::term(&self.broker.metadata.image(), self.broker.me).is_some()
     }
@@ -174,6 +179,7 @@ impl TableReader {
         let reason =
             why.reason().at(format!("partition {} cannot be read from offset {offset} on", id.partition.0));
         let text = if matches!(why, Damaged(_)) {
+            // Have the table checked for lost files.
             self.tables.lake.lost.suspect(id.topic);
             with_advice(&self.broker.metadata.image(), id.topic, reason)
         } else {
@@ -231,10 +237,11 @@ impl TableReader {
         let now_ms = self.broker.clock.mono_ms();
         let partition = id.partition.0;
 
+        // An older index will do if it has these offsets in files that were checked against the log (`proven_from`).
         let has_offsets = |cached: &IndexedTable| {
             let cold = cached.cold.as_ref().and_then(|topic| topic.partition(partition));
             let is_proven = cold.is_some_and(|cold| cold.proven_from <= wanted.start);
-            // A repair may have found the file of a gap.
+            // Not one with offsets that a repair gave up, because a later repair may have found their file.
             is_proven
                 && cached.table.repair.gaps.is_empty()
                 && cached.table.offsets.get(&partition).is_some_and(|end| wanted.end <= *end)
@@ -290,6 +297,7 @@ impl TableReader {
         }
 
         let batches = batches.into_inner();
+        // `damaged` counts the rows that stand for a batch whose CRC was wrong in the log.
         if batches.damaged() > 0 && !image.cold.contains_key(&id.topic) {
             return Err(Damaged("the batch was damaged before it became a row".into()));
         }
@@ -311,6 +319,7 @@ impl TableReader {
         let next_offset = batches.end();
 
         let Some(piece) = indexed.index.find(&store, files, id.partition.0, next_offset).await? else {
+            // This always fails, unless a test has planted the bug of skipping a hole.
             let next = place::past_hole(next_offset)
                 .ok_or_else(|| Damaged(format!("no file of the table covers offset {next_offset}").into()))?;
             batches.cover(next);

@@ -1,5 +1,10 @@
 //! The one place where records of cold topics leave a disk: segments that are due, damaged ones, and logs that were set aside.
 //!
+//! Consumers of a *cold* topic get its old records from its table. To *release* a record is to delete it from a disk before
+//! `retention.ms`. A cold partition is *open* once consumers read its table, and `first` is then the log start that they see. A
+//! *gap* is offsets whose records the table lacks. Segments are *set aside*, in a folder of their own, when a log is about to
+//! lose what may be a last copy.
+//!
 //! Invariants:
 //! - A record goes only just after its file was seen in the lake that the cluster remembers. A full disk does not lift that.
 //! - A round with nothing due sends no request.
@@ -84,6 +89,7 @@ pub(crate) async fn run(broker: Arc<Broker>, tables: Arc<ColdTables>) {
     }
 }
 
+/// The offsets that each replica here could release: by its local retention, or earlier on a disk that is nearly full.
 fn due_segments(broker: &Broker) -> Vec<DueRecords> {
     let image = broker.metadata.image();
     let now_ms = broker.agreed_now().wall_ms;
@@ -115,6 +121,7 @@ async fn due_set_aside(broker: &Broker, tables: &ColdTables) -> Vec<DueRecords> 
         });
 
         let image = broker.metadata.image();
+        // Records that were cut off a log may be in no table and on no replica, so they are left to the operator.
         for log in logs.iter().filter(|log| !log.offsets.has_cut_records()).cloned() {
             // Other replicas have the records after the table's end.
             let wanted = Cold::of(&image, log.id)
@@ -167,6 +174,8 @@ async fn round(broker: Arc<Broker>, tables: Arc<ColdTables>, due: Vec<DueRecords
         by_topic.entry(records.range.id.topic).or_default().push(records);
     }
 
+    // A broker without a writer term does not reach the lake; the one that it asks for the files does this check. `wrong::is` is
+    // false outside of tests.
     let is_writer = owners::term(&broker.metadata.image(), broker.me).is_some();
     if is_writer && !wrong::is(wrong::Rule::ReleaseWithoutFiles) {
         let evidence = timeout(LOOK_WAIT, evidence::fresh(&broker, &tables.lake)).await;
@@ -184,12 +193,14 @@ async fn round(broker: Arc<Broker>, tables: Arc<ColdTables>, due: Vec<DueRecords
 }
 
 /// Whether the table is known to lack files, or to have damaged ones, whose length may be right.
+/// Damage does not count if it `is_given_up`: no consumer may read those records any more.
 fn is_harmed(tables: &ColdTables, topic: TopicId) -> bool {
     let is_damaged =
         tables.with_troubles(topic, |troubles| troubles.damaged.values().any(|harm| !harm.is_given_up));
     is_damaged || tables.lake.lost.holds_logs(topic)
 }
 
+/// Releases records as far as their files are seen. A harmed table releases nothing, because the logs may be needed to mend it.
 async fn release_topic(broker: &Arc<Broker>, tables: &ColdTables, topic: TopicId, due: Vec<DueRecords>) {
     if is_harmed(tables, topic) {
         return;
@@ -245,6 +256,7 @@ fn accepted_gaps(broker: &Broker, replica: &Replica, offsets: &Range<i64>) -> Ve
 /// Deletes the due segments among the offsets `seen` in the lake, after setting aside the records of gaps.
 fn release_segments(broker: &Broker, replica: Arc<Replica>, is_disk_full: bool, seen: Range<i64>) {
     let now_ms = broker.agreed_now().wall_ms;
+    // `i64::MAX` tells the replica that its disk is full. It still stops at the high watermark and at the end of `seen`.
     let below = if is_disk_full { i64::MAX } else { replica.ends().high_watermark };
     let dir = replica.dir().clone();
 
@@ -252,6 +264,7 @@ fn release_segments(broker: &Broker, replica: Arc<Replica>, is_disk_full: bool, 
 
     let release = move |dir: &Dir| {
         for Range { start, end } in gaps {
+            // All of them count as cut off the log, so `due_set_aside` never discards them.
             let offsets = KeptOffsets { start, cut_from: start, end };
             if let Err(e) = set_aside::keep(&*dir.disk, &dir.path, replica.id, offsets) {
                 tracing::warn!(
@@ -295,6 +308,7 @@ fn note_outcome(broker: &Broker, tables: &ColdTables, topic: TopicId, why: Optio
 /// Releases a damaged log up to `offset` ahead of time. Returns whether the lake has those records.
 pub async fn early(broker: &Arc<Broker>, tables: &ColdTables, replica: &Replica, offset: i64) -> bool {
     let id = replica.id;
+    // No disk needs the records below `releasable`: they are deleted, or a restore from the lake would bring them back.
     let Some(cold) =
         replica.cold().filter(|cold| offset <= cold.releasable() && !is_harmed(tables, id.topic))
     else {

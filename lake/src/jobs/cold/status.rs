@@ -1,4 +1,9 @@
 //! What is on disk and what is cold, for `lipno lake status`, the console and the metrics.
+//!
+//! Consumers of a *cold* topic get its old records from its table. A cold partition is *open* once consumers read its table, and
+//! `first` is then the log start that they see. Before that, the table's *owner*, the broker that maintains it, *proves* the
+//! older files by comparing them with the log. A *save* is a copy of the cluster's metadata in the lake, from which a restore
+//! makes a new cluster.
 
 use super::ColdTables;
 use crate::table::no_answer::TableRequestError;
@@ -143,6 +148,7 @@ pub async fn open_history(broker: &Broker, topic: &TopicEntry) -> Result<(), Tab
             topic.name
         ))
     };
+    // No topic can be cold before all brokers know this level of the metadata's rules.
     if !broker.metadata.image().supports(metadata::COLD_LEVEL) {
         return Err(not_cold());
     }

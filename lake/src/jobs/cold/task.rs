@@ -1,5 +1,9 @@
 //! The work of a cold table's owner: it proves older files, moves `first` by `retention.ms`, and looks for damage.
 //!
+//! Consumers of a *cold* topic get its old records from its table. A table's *owner* is the one broker that maintains it. To
+//! *prove* a file is to check that it can stand in for the log. A cold partition is *open* once consumers read its table, and
+//! `first` is then the log start that they see.
+//!
 //! Invariant: each kind of work runs for one table at a time, and a failure of one table stops no other.
 //!
 //! Spawned by `service::start`.
@@ -68,6 +72,7 @@ async fn tidy_and_measure(broker: &Arc<Broker>, tables: &ColdTables) {
             drop(tokio::task::spawn_blocking(move || drop(unused)).await);
         }
 
+        // The first cold topic switches saves (copies of the metadata in the lake) on for good, so without them all stays 0.
         if image.saves.is_on {
             // On a blocking thread, because counting bytes may read an index.
             let broker = broker.clone();
@@ -103,6 +108,7 @@ async fn run_on_pool(
 
     let job = async move || {
         let store = tables.lake.store()?;
+        // Keeps the job's new files from being removed as orphans. When it is dropped, it deletes those that were never proposed.
         let held = JobFiles::new(&broker, &tables.lake, topic.id);
         let term = role::term(&broker);
         let job = TableJob {
@@ -197,6 +203,7 @@ async fn prove(broker: &Arc<Broker>, tables: &Arc<ColdTables>) {
     }
 }
 
+/// Whether consumers may ask for offsets that are not proven, or `lipno lake history` is to give them older ones.
 fn needs_proof(broker: &Broker, topic: TopicId) -> bool {
     broker.metadata.image().cold.get(&topic).is_some_and(|cold| cold.wants_history || !cold.is_proven())
 }
@@ -224,6 +231,7 @@ async fn scan(broker: &Arc<Broker>, tables: &Arc<ColdTables>) {
         let now_ms = broker.clock.now().wall_ms;
 
         for topic in topics {
+            // The id is only hashed to a fixed moment in each interval; -1 stands for the table.
             let id = TopicPartition { topic: topic.id, partition: PartitionIndex(-1) };
             if rules::damage::is_due(id, broker.me, interval_ms, after_ms, now_ms) {
                 let done =
@@ -252,6 +260,7 @@ async fn raise_first(broker: &Broker, tables: &ColdTables, topic: &TopicEntry) -
     let image = broker.metadata.image();
     let store = tables.lake.store()?;
     let now = broker.agreed_now();
+    // Not while `lipno lake history` moves `first` the other way.
     let may_expire =
         TableMarks::of(broker, &tables.lake, &image, topic.id).allow(TableWork::ExpireColdRecords);
     let Some(cold) = image.cold.get(&topic.id).filter(|_| may_expire && image.lake.contains_key(&topic.id))
@@ -272,6 +281,7 @@ async fn raise_first(broker: &Broker, tables: &ColdTables, topic: &TopicEntry) -
         let mut first = cold_partition.first;
         loop {
             match place::of(&image, id, offset) {
+                // The table ends here.
                 Place::Later => break,
                 Place::Blank { to } => {
                     offset = to;
@@ -298,6 +308,7 @@ async fn raise_first(broker: &Broker, tables: &ColdTables, topic: &TopicEntry) -
     if below.is_empty() {
         return Ok(());
     }
+    // `is_asked` is for a client's DeleteRecords.
     let change = ColdChange::Delete { below, is_asked: false };
     record::accepted(broker.metadata.propose(Command::Cold { topic: topic.id, change }).await)
 }

@@ -1,4 +1,7 @@
 //! The part of `lipno lake verify` for records that only a cold table has.
+//!
+//! Consumers of a *cold* topic get its old records from its table. With no log to compare them with, rows count as *proven* if
+//! their files match their checksums and leave no hole.
 
 use super::ColdTables;
 use lipno_broker::broker::Broker;
@@ -23,6 +26,7 @@ pub(crate) async fn add_proven(
 ) -> Result<VerifyReport, LakeError> {
     let image = broker.metadata.image();
     let store = tables.lake.store()?;
+    // Nothing is added unless consumers read the table, and it has rows whose records have left the log (`before_log`).
     let Some(partition) = image.open_cold(id) else { return Ok(report) };
     if report.before_log == 0 || !report.is_ok() {
         return Ok(report);
@@ -30,6 +34,7 @@ pub(crate) async fn add_proven(
 
     let indexed = tables.current_index(&store, &image, id.topic, broker.clock.mono_ms()).await?;
     let pieces = indexed.index.pieces(&store, &tables.files, id.partition.0, &|_| true).await?;
+    // Files must cover all from here on. Lower offsets were never checked against the log, have no rows, or have expired.
     let mut offset = partition.proven_from.max(partition.blank_to).max(partition.expired_to);
     let mut unproven = 0;
 
@@ -38,6 +43,7 @@ pub(crate) async fn add_proven(
             unproven += span.rows;
             continue;
         }
+        // These rows were compared with the log.
         if span.base >= report.start {
             continue;
         }
@@ -45,6 +51,7 @@ pub(crate) async fn add_proven(
             return Err(Stopped);
         }
 
+        // Only offsets that a repair has given up may lie between two files.
         let checked = if span.base > indexed.table.repair.past_gaps(id.partition.0, offset) {
             Err(Damaged(format!("no file covers offset {offset}").into()))
         } else if sound.contains(&entry.path) {
@@ -57,6 +64,7 @@ pub(crate) async fn add_proven(
                 sound.insert(entry.path.clone());
             }
             Err(Damaged(why)) => {
+                // The table's owner tries to write a suspect file again.
                 tables.with_troubles(id.topic, |troubles| troubles.suspects.insert(entry.path.clone()));
                 report.lost_files += 1;
                 unproven += span.rows;

@@ -1,5 +1,7 @@
 //! Deletes the old objects of live tables.
 //!
+//! A *live table* is a committed version plus temporary files with the newer records, made when an engine loads it.
+//!
 //! Invariant: only an object's age counts, so objects are found again after a kill, and no broker is asked whether it needs them.
 //!
 //! Called by the maintenance task of the table's owner.
@@ -20,12 +22,14 @@ pub async fn delete_old_objects(
     let now_ms = broker.clock.now().wall_ms;
     let prefix = layout::live_prefix(location);
     let before_ms = now_ms.saturating_sub(DELETE_MS);
+    // Staging files are what interrupted writes leave behind.
     store.sweep_old_staging(&prefix, before_ms).await?;
 
     let live_objects =
         store.list_all(&prefix).await?.into_iter().filter(|object| layout::is_live_object(&object.path));
     let (old, young): (Vec<_>, Vec<_>) = live_objects.partition(|object| object.modified_ms <= before_ms);
     if !old.is_empty() {
+        // The store deletes only with evidence that the lake is still this cluster's.
         let evidence = evidence::recent(broker, lake).await?;
         store.delete_all(&evidence, old.into_iter().map(|object| object.path).collect()).await?;
     }

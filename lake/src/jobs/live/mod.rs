@@ -39,11 +39,11 @@ const TABLES_MAX: usize = 256;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TopicTableKind {
     Records,
-    /// Dead letters get no live files, so a load commits what is new.
+    /// The rows of bad records. They get no live files, so a load commits what is new.
     DeadLetters,
-    /// The state table, which has no live table.
+    /// The state table, with the newest row of each key. It has no live table.
     Latest,
-    /// `<table>_log`, which has no live table.
+    /// `<table>_log`, with copies of rows in the order of their offsets. It has no live table.
     Log,
 }
 

@@ -1,6 +1,10 @@
 //! One attempt to load a live table: asks the leaders where the partitions end, has the missing records converted, and stores the
 //! metadata.
 //!
+//! A *live table* is a committed version plus *live files*, temporary ones with the newer records. A table's *record* is its
+//! entry in the cluster's Raft metadata, with its current metadata file and each partition's next offset. *Dead letters* are the
+//! rows of bad records, in a table of their own. A *drill* is a trial restore, which only reads another cluster's lake.
+//!
 //! Invariants:
 //! - One round of a table runs at a time. Loads that waited for it use its files if those cover the ends that they read.
 //! - Live files have only columns that the committed version shows. Otherwise an ordinary commit comes first.
@@ -175,6 +179,7 @@ impl LoadRound {
 
     /// What a consumer can read now, according to each partition's leader.
     async fn ends(&self) -> Result<PartitionEnds, LakeError> {
+        // Wait for the Raft entries that this broker has received but not applied.
         if let Some(arriving) = self.broker.metadata.arriving() {
             // A topic may have just got more partitions. The entries may also never be committed, so the wait is bounded.
             drop(tokio::time::timeout(Duration::from_millis(100), arriving).await);
@@ -230,6 +235,7 @@ impl LoadRound {
         }
 
         let Some(table) = table.filter(|table| !table.metadata.is_empty()) else {
+            // Wake the write task, which makes the first version.
             self.broker.hurry.wake();
             let why = self.lake.failures.last(self.topic).or_else(|| self.lake.trouble());
             return Err(Retry(why.unwrap_or_else(|| "the table has no first version yet".into()).into()));
@@ -296,6 +302,7 @@ impl LoadRound {
         // Live files may have only the columns that the committed version shows.
         let base = self.base(table, &record).await?;
         let shown: BTreeSet<i64> = base.table.current_schema().map(ids_in).into_iter().flatten().collect();
+        // The columns that new rows get values in.
         let active = record.format.active(&record.columns);
         let is_shown = active.list().iter().all(|column| shown.contains(&column.id.into()));
         let objects = if is_shown && self.rows == TopicTableKind::Records {
@@ -460,6 +467,7 @@ impl LoadRound {
         let store = self.store(record).await?;
         if let Some(base) = &table.base
             && base.metadata_uri == Some(store.uri(&committed.metadata))
+            // `plan` clears `served` when objects were lost or settings changed, and the version is then read again.
             && table.served.is_some()
         {
             return Ok(base.clone());

@@ -1,5 +1,8 @@
 //! What the brokers with a topic's logs do for a live table: say where the partitions end, convert records, and commit early.
 //!
+//! A *live table* is a committed version plus *live files*, temporary ones with the newer records. A *span* is a range of offsets
+//! of one partition, in one leader epoch.
+//!
 //! Invariants:
 //! - Nothing is kept between two questions.
 //! - Only the broker that would commit a partition converts it, so that a row has the append time that it will have in the table.
@@ -88,6 +91,7 @@ pub async fn answer(
     match question {
         LiveQuestion::Ends => plain(ends(broker, topic).await),
         LiveQuestion::Convert(spans) => {
+            // Keeps the folder of a dropped table from being emptied while files are stored in it.
             let _held = lake.held.job(topic);
             let (outcome, files) = convert(broker, lake, pool, topic, spans).await?;
             let stored = tokio::time::timeout(2 * SOON, store(broker, lake, files)).await;
@@ -127,6 +131,7 @@ pub async fn ends(broker: &Broker, topic: TopicId) -> BTreeMap<i32, ReadableRang
 
 /// Commits without waiting for `lake.commit.interval.ms`, until the table has these offsets.
 pub async fn commit(broker: &Broker, topic: TopicId, offsets: &[(i32, i64)]) {
+    // While this guard lives, the write task takes the topic's records as due.
     let _hurry = broker.hurry.begin(topic);
     let until = Instant::now() + Duration::from_millis(LAST_ROWS_MS_MAX);
     let mut images = broker.metadata.images();
@@ -161,6 +166,7 @@ fn converting_replica(broker: &Broker, topic: TopicId, span: &Span) -> Result<Ar
     let image = broker.metadata.image();
     let is_mine = |replica: &Arc<Replica>| {
         let epoch = owners::converts(&image, broker.me, replica.id).map(|epoch| epoch.0);
+        // An epoch is confirmed once the replica's log is known to agree with that leader's.
         epoch == Some(span.epoch) && replica.confirmed_epoch() == epoch
     };
     replica
@@ -207,6 +213,7 @@ pub async fn convert(
     let until = Instant::now() + SOON;
     for (replica, span) in replicas.iter().zip(&mut spans) {
         wait_until_readable(replica, span, until).await?;
+        // Append times go on from the row before, so that they never go back.
         span.append_ms = span.append_ms.or_else(|| owners::last_append_ms(&image, replica.id));
     }
 
@@ -224,6 +231,7 @@ pub async fn convert(
     let (spans, encoded) = match done {
         Ok((spans, Some(files))) => (spans, files),
         Ok((_, None)) => return Ok((ConversionOutcome::NeedsCommit, Vec::new())),
+        // A record does not fit the format, and `lake.bad.records=suspend` stops its partition there.
         Err(LakeError::Suspended(why)) => {
             return Ok((ConversionOutcome::Refused(why.to_string()), Vec::new()));
         }
@@ -284,6 +292,7 @@ async fn encode(
     });
 
     match tiering::write::live::encode(topic, spans, shaper, &read, stop).await {
+        // `FrozenColumns::add` has refused to change the columns.
         Err(ConvertError::Shape(ShapeError::Columns(Conflict(_)))) => Ok(None),
         done => Ok(done?),
     }
@@ -295,7 +304,7 @@ struct FrozenColumns {
     columns: Columns,
     /// The paths that have got no column.
     passed: PassedPaths,
-    /// A copy, because the commit of these rows counts them again.
+    /// The counts from which columns are inferred. A copy, because the commit of these rows counts them again.
     tally: Arc<Mutex<PathTally>>,
 }
 
@@ -327,7 +336,7 @@ impl ColumnSource for FrozenColumns {
             return Err(Conflict("the records need other columns".into()));
         }
 
-        // Paths without a column need no record, because live files are never filled.
+        // Raft need not learn of paths without a column, because no column is ever added to a live file later.
         Ok(KnownColumns { columns: self.columns.clone(), passed: self.passed.with(passed) })
     }
 
@@ -335,5 +344,6 @@ impl ColumnSource for FrozenColumns {
         Ok(())
     }
 
+    /// Keys that the column limit leaves out are reported when these rows are converted for their commit.
     fn crowded(&self, _keys: usize) {}
 }

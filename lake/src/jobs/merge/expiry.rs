@@ -1,4 +1,9 @@
 //! Chooses the files that `lake.retention.ms` removes. Pure; called by `merge`.
+//!
+//! A *shared* file has rows of several partitions, so only its footer tells their offsets; other ordered files have theirs in
+//! their names. *Dead letters* are the rows of bad records, in a table of their own. Consumers of a *cold* topic get its old
+//! records from its table. A cold partition is *open* once consumers read its table, and `first` is then the log start that they
+//! see.
 
 use super::files::VersionFiles;
 use crate::table::job::FileReplacement;

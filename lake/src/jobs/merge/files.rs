@@ -1,4 +1,8 @@
 //! The files that merges and expiry choose from.
+//!
+//! *Ordered* files are sorted by Kafka partition and offset; *arranged* ones by the user's partitions and sort order. The table
+//! `<table>_log` has ordered *copies* of arranged rows, without the typed columns. *Dead letters* are the rows of bad records, in
+//! a table of their own.
 
 use crate::table::files::named_one;
 use crate::table::job::FileReplacement;

@@ -1,5 +1,10 @@
 //! Merges a table's small files and removes those that are older than `lake.retention.ms`.
 //!
+//! *Ordered* files are sorted by Kafka partition and offset; *arranged* ones by the user's partitions and sort order. The table
+//! `<table>_log` has ordered *copies* of arranged rows, without the typed columns. A *shared* file has rows of several
+//! partitions, so only its footer tells their offsets; other ordered files have theirs in their names. *Dead letters* are the
+//! rows of bad records, in a table of their own. A *state table* has the newest row of each key.
+//!
 //! Invariants:
 //! - A new version has exactly the rows of the old one, except the expired rows.
 //! - It is proposed by the same compare-and-set as every commit, so a concurrent append forces a retry.
@@ -63,6 +68,7 @@ pub async fn merge_and_expire(
     stop: &StopFlag,
 ) -> Result<MergeOutcome, LakeError> {
     let store = lake.store()?;
+    // Keeps the job's new files from being removed as orphans. When it is dropped, it deletes those that were never proposed.
     let held = JobFiles::new(broker, lake, topic);
     let job = TableJob {
         broker,
@@ -101,6 +107,7 @@ impl Merger<'_> {
             else {
                 return Ok(done);
             };
+            // Fails if the table is no longer this broker's to maintain.
             self.job.check_charge()?;
 
             let now_ms = self.job.broker.clock.now().wall_ms;
@@ -111,6 +118,7 @@ impl Merger<'_> {
             }
 
             let marks = TableMarks::of(self.job.broker, self.job.lake, &image, self.job.topic);
+            // No rows expire while a rebuild runs, because it would have to start over.
             let may_expire = merges.is_empty() && marks.allow(TableWork::ExpireRows);
             let expired = match self.retention_ms().filter(|_| may_expire) {
                 Some(ms) => self.expired(&files, now_ms.saturating_sub(ms).saturating_mul(1000)).await?,
@@ -160,6 +168,7 @@ impl Merger<'_> {
             return true;
         }
 
+        // A stale one is about to be computed again, and needs all rows for that.
         let latest = table.latest.as_ref().filter(|latest| !latest.is_stale);
         expired.starts.iter().all(|(partition, end)| {
             let read_to = latest.and_then(|latest| latest.offsets.get(partition));
@@ -184,6 +193,7 @@ impl Merger<'_> {
             spans.insert(file.path.clone(), file_spans);
         }
 
+        // Consumers of a cold topic read old records from the table, so what they may still ask for stays.
         let cold = self.job.broker.metadata.image().cold.get(&self.job.topic).cloned();
         let cutoff_us = cold.map_or(before_us, |cold| unread_before(files, before_us, &spans, &cold));
         Ok(too_old(files, cutoff_us, &spans))
@@ -196,6 +206,7 @@ impl Merger<'_> {
         };
         let ranges = tiering::arrange::ranges(&self.job.store, &[&rows[..], &dead].concat()).await?;
         let cold = self.job.broker.metadata.image().cold.get(&self.job.topic).cloned();
+        // The day stays while consumers may still read any of it from the table.
         if let Some(cold) = cold
             && ranges.iter().any(|span| may_be_read(&cold, span.partition, span.end))
         {
@@ -230,7 +241,7 @@ impl Merger<'_> {
         result
     }
 
-    /// The files to merge next: first the table's own, then those in other locations, then its dead letters.
+    /// The files to merge next: first the table's own, then those of `<table>_log`, then its dead letters. `apart` are left out.
     fn next_inputs(
         &self,
         table: &LakeTable,
@@ -243,6 +254,7 @@ impl Merger<'_> {
         if self.job.lake.must_pause() {
             return None;
         }
+        // A rebuild is about to end, and could not replace a file that mixes rebuilt rows with newer ones.
         if !marks.allow(TableWork::Merge) {
             return None;
         }
@@ -260,6 +272,7 @@ impl Merger<'_> {
             return Some(MergeInputs { files, are_dead_letters: false });
         }
 
+        // A rebuild that has begun relies on where the copies and the files of dead letters end.
         if !may_merge_beside {
             return None;
         }
@@ -333,6 +346,7 @@ impl Merger<'_> {
             return Err(error.into());
         };
 
+        // `Mixed` is no damage: the file's values were decoded with other settings than its neighbour's.
         if matches!(error, CompactError::Mixed(_)) {
             tracing::debug!("lake: table {table}: {error}");
         } else {

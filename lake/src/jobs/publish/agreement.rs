@@ -2,6 +2,9 @@
 //!
 //! Such a broker leaves its tables unpublished, or takes others' entries for strays, and nothing else would show that.
 //!
+//! An *outer catalog* is AWS Glue or an Iceberg REST catalog, and what it has for one table is that table's *entry*. A *stray* is
+//! an entry without a table, and gets removed.
+//!
 //! Runs beside the loop of `task`, and before entries are removed.
 
 use super::{CatalogKind, OuterCatalog, names};

@@ -2,6 +2,8 @@
 //!
 //! An error says what to do next: after `Conflict`, read the entry again; after `Retry`, let all tables wait, because the catalog
 //! is away or throttles; after `Refused`, let only this table wait.
+//!
+//! An *outer catalog* is AWS Glue or an Iceberg REST catalog, and what it has for one table is that table's *entry*.
 
 use super::machine::{CallPace, CatalogEntry};
 use serde_json::Value;

@@ -6,6 +6,9 @@
 //!
 //! `machine` decides.
 //!
+//! An *outer catalog* is AWS Glue or an Iceberg REST catalog, and what it has for one table is that table's *entry*. A *sweep*
+//! removes a table's orphan files. *Dead letters* are the rows of bad records, in a table of their own.
+//!
 //! Invariants:
 //! - No commit waits for an outer catalog.
 //! - Without `lake.glue.database` and `lake.rest.url` there is no thread, call or state.

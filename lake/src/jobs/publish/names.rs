@@ -1,5 +1,9 @@
 //! Which tables are published in outer catalogs, and under which names.
 //!
+//! An *outer catalog* is AWS Glue or an Iceberg REST catalog, and what it has for one table is that table's *entry*. The tables
+//! *beside* a topic's table have its bad records (dead letters), its rows in offset order (`<table>_log`) and the newest row of
+//! each key (state table).
+//!
 //! Invariants:
 //! - A table with `lake.publish=false` stays out after its topic is deleted, and so does the audit log's.
 //! - An entry has the name that the table has in Lipno's own catalog, unless that is too long.
@@ -53,6 +57,7 @@ pub(super) fn is_a_table(image: &Image, name: &str) -> bool {
 
 fn is_published(broker: &Broker, image: &Image, id: TopicId, table: &LakeTable) -> bool {
     let name = image.topics.get(&id).map(|topic| &topic.name);
+    // The table of a deleted topic remembers that topic's setting in `publish`, and its name in `topic`.
     let topic_setting = name.map_or(table.publish, |name| image.publishes(name));
     let is_audit_log = table.topic == audit::TOPIC || name.is_some_and(|name| name == audit::TOPIC);
     topic_setting.unwrap_or_else(|| !is_audit_log && by_default(broker))
@@ -60,6 +65,7 @@ fn is_published(broker: &Broker, image: &Image, id: TopicId, table: &LakeTable) 
 
 /// A topic's table and then those beside it, as far as they are published. `<table>_log` never is.
 pub fn of_topic(broker: &Broker, image: &Image, topic: TopicId) -> Vec<PublishedTable> {
+    // If the cluster saves its metadata in the lake, this is the saved version, because a restore takes later ones back.
     let Some(table) = image.published_table(topic) else { return Vec::new() };
     if table.dropped || table.metadata.is_empty() || !is_published(broker, image, topic, &table) {
         return Vec::new();

@@ -1,5 +1,9 @@
 //! How far the entries of outer catalogs are behind their tables, and why.
 //!
+//! An *outer catalog* is AWS Glue or an Iceberg REST catalog, and what it has for one table is that table's *entry*. A table's
+//! *owner* is the one broker that maintains it. If the cluster *saves* its metadata in the lake, a commit is published only once
+//! it is saved.
+//!
 //! Invariant: only a table's owner knows this. Nothing here calls a catalog.
 //!
 //! Called by `lipno lake status`, `lipno cluster status` and the metrics.

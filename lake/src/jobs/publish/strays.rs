@@ -1,5 +1,7 @@
 //! Checks the broker's rights at an outer catalog, and removes the entries that have lost their tables ("strays").
 //!
+//! An *outer catalog* is AWS Glue or an Iceberg REST catalog, and what it has for one table is that table's *entry*.
+//!
 //! Invariants:
 //! - Every broker checks its rights at its start, and until they are right. Only the lake's first writer removes entries.
 //! - Only entries that this cluster has made are removed, and never a file.
@@ -97,6 +99,7 @@ async fn remove<C: Catalog>(publisher: &Publisher<'_, C>, name: &str) -> Result<
                             "{name} stays for now, because another broker does not say whether it publishes it"
                         ).into()));
                     }
+                    // A broker with another default for `lake.publish` may be publishing the table.
                     has_table = !others.other_default.is_empty();
                 }
                 pass.read_record(

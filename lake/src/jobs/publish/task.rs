@@ -1,5 +1,8 @@
 //! The loop that keeps the entries of this broker's tables current, once for each outer catalog.
 //!
+//! An *outer catalog* is AWS Glue or an Iceberg REST catalog, and what it has for one table is that table's *entry*. A *pass* is
+//! one attempt to bring an entry up to date. A *stray* is an entry without a table. A *sweep* removes a table's orphan files.
+//!
 //! Invariants:
 //! - It runs on a thread of its own, because it parses whole metadata files.
 //! - A file is noted for sweeps to keep in the same moment in which it is read from the image.
@@ -182,6 +185,7 @@ impl<'a, C: Catalog> Publisher<'a, C> {
         }
     }
 
+    /// Whether this broker maintains the table, and the cluster counts this very process as live (`gives_roles`).
     fn is_mine(&self, image: &Image, wanted: &PublishedTable) -> bool {
         let me = self.broker.me;
         owners::owner(image, wanted.topic) == Some(me) && image.gives_roles(me, self.broker.incarnation)
@@ -196,6 +200,7 @@ impl<'a, C: Catalog> Publisher<'a, C> {
         let mut schedule = self.outer.schedule.lock();
         let now_ms = self.now_ms();
         schedule.follow(now_ms, files);
+        // A commit that a restore would take back is not published yet, but counts as lag.
         schedule.await_saves(now_ms, |name| tables.get(name).is_some_and(|table| table.is_unsaved));
     }
 
@@ -283,6 +288,7 @@ impl<'a, C: Catalog> Publisher<'a, C> {
             }
         }
 
+        // A pass has found the database or namespace missing, so all other entries must be made again.
         if self.connection.was_emptied.take() {
             schedule.doubt_all(now_ms);
         }
@@ -334,6 +340,7 @@ impl<'a, C: Catalog> Publisher<'a, C> {
                     return Ok(Some(SyncedEntry { file, change: EntryChange::Unchanged }));
                 }
                 (PassStep::Done(PassOutcome::Taken), _) => return Err(Refused(TAKEN.into())),
+                // Only `strays` deletes entries.
                 (PassStep::Done(_) | PassStep::Delete | PassStep::Update { .. }, _) => return Ok(None),
             }
         }

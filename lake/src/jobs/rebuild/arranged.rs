@@ -1,7 +1,10 @@
 //! What a rebuild does besides for an arranged table, whose files do not have their rows in the order of offsets.
 //!
-//! An arranged day takes part through stand-ins: its copies in `<table>_log`, or else one entry for each of its ranges. If the log
-//! lacks records of such a range, the day's order is restored in the table first.
+//! An arranged day takes part through stand-ins: its copies in `<table>_log`, or else one entry for each of its ranges. If the
+//! log lacks records of such a range, the day's order is restored in the table first.
+//!
+//! *Arranged* files are sorted by the user's columns, one append day at a time. The table `<table>_log` has ordered *copies* of
+//! arranged rows, without the typed columns.
 //!
 //! Invariant: an arranged file is removed only if the table had it when the rebuild last began to go through all partitions.
 
@@ -68,8 +71,10 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         table: &LakeTable,
         files: &FilesByLayout,
     ) -> Result<Vec<NamedFile>, RebuildError> {
+        // A copy with the column `value_rest` lacks its records' values, so it cannot stand in.
         let rest_column = columns::of_table(table).rest().map(|rest| rest.id);
         let mut stand_ins = Vec::new();
+        // The days of which some rows have no copy.
         let unlogged = files.unlogged_days();
 
         for day in BTreeSet::from_iter(files.arranged.iter().map(|file| file.day)) {
@@ -94,6 +99,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
                 },
             };
 
+            // Each range gets the day's youngest file, whose append time limits those of the rebuilt rows.
             let Some(youngest) = day_files.iter().max_by_key(|file| bound(&file.upper, APPEND_TIME)) else {
                 continue;
             };
@@ -126,6 +132,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
 
         let table = self.record()?;
         match job.restore_order(&table, &files::by_kind(&self.store, &table).await?, day.0).await {
+            // As after a merge, the caller reads the table again and retries.
             Err(Conflict(_)) => Err(RebuildError::Merged),
             Err(why) => Err(LakeError::at(format_args!("the log lacks records of {day}"), why).into()),
             Ok(()) => Ok(()),

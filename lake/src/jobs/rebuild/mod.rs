@@ -1,5 +1,12 @@
 //! Rebuilds a table in the topic's current format: `lipno lake rebuild`.
 //!
+//! The new files collect in a hidden *shadow* table until the *swap*, the commit that puts them in place of the old ones.
+//! *Ordered* files are sorted by Kafka partition and offset; *arranged* ones by the user's partitions and sort order. A *shared*
+//! file has rows of several partitions. Consumers of a *cold* topic get its old records from its table. Its new files are
+//! *proven*: read back and compared with their source. A log has a *hole* where an unclean election left offsets empty that the
+//! table has rows for; only a read finds one, which then raises `unbroken_from`. A *writer term* is a broker's permit to commit
+//! files: Raft refuses those that were stored in an earlier one.
+//!
 //! Invariants:
 //! - The table is untouched until one commit adds the new files and removes the old ones.
 //! - Progress is recorded in Raft regularly, so that an interrupted rebuild resumes where it was.
@@ -140,6 +147,7 @@ async fn rewrite(
 ) -> Result<RebuildReport, LakeError> {
     // Held until the end: a stored file is protected first by its held name, and later by the Raft record.
     let held = lake.held.rebuild(topic.id);
+    // A schema that the registry has deleted is looked for in the table's files, of which there may be new ones.
     lake.schemas.search_again(topic.id);
 
     let mut begun = 0;
@@ -248,6 +256,7 @@ async fn begin<'a, P: FnMut(JobProgress)>(
     let start = Command::StartLakeRebuild {
         topic: topic.id,
         location: format!("{}/rebuild/{random:08x}", table.location),
+        // A rebuild that was begun with the same format is resumed; another format begins a new one.
         format: format!("{format:?}"),
     };
     accepted(broker.metadata.propose(start).await)?;
@@ -281,6 +290,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     /// Rebuilds all rows and swaps the files; catches up and tries again if the table has moved on meanwhile.
     async fn run(&mut self, is_stopped: impl Fn() -> bool) -> Result<RebuildReport, RebuildError> {
         for pass in 0..TRIES {
+            // Merges wait from the second pass on, because a file that mixes rebuilt rows with newer ones cannot be replaced.
             self.lake.held.set_catching_up(self.topic.id, pass > 0);
             // Record the progress even after a failure.
             let rebuilt = self.rebuild_all(&is_stopped).await;
@@ -302,6 +312,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     /// Rebuilds all rows of the table.
     async fn rebuild_all(&mut self, is_stopped: &impl Fn() -> bool) -> Result<(), RebuildError> {
         let mut view = self.view(ArrangedFiles::AsStandIns).await?;
+        // The swap may remove only those arranged files that this pass goes through.
         self.arranged.passed.clone_from(&view.arranged);
 
         // Check before hours of work, because rows may have expired while the rebuild was stopped.
@@ -310,6 +321,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         self.resume_ends(&view, &rebuilt_files).await?;
         self.resume_times(&view, rebuilt_files).await?;
 
+        // Partitions with few records come first, so that they can share files.
         self.rebuild_quiet_partitions(&view, is_stopped).await?;
 
         let mut tries = 0;
@@ -339,6 +351,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         if !role::is_in_charge(self.broker, self.topic.id, self.term) {
             return Err(Conflict("the table has got another owner. Run it again to continue".into()).into());
         }
+        // Some partition has no in-sync replica on a broker that writes the lake.
         if let Some(why) = role::unread(&self.broker.metadata.image(), self.topic.id) {
             return Err(Retry(why.into()).into());
         }
@@ -437,7 +450,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             // The file can only stay as a whole, but its first rows are rebuilt already.
             None if start > name.base => return Err(RebuildError::StartOver(MERGED)),
             None if view.shared.contains_key(&file.path) => {
-                // A range with only markers gets no file, because a fill of an empty one would never end.
+                // A range with only transaction markers gets no file, because adding a column to an empty one would never end.
                 let extracted = self.extract(&view.table, source).await?;
                 if extracted.rows > 0 { vec![extracted] } else { Vec::new() }
             }
@@ -470,6 +483,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         }
     }
 
+    /// What decodes records into the table's typed columns, in this rebuild's format.
     fn shaper(&self) -> RowShaper<AnyColumnSource> {
         let source =
             TableColumns { broker: self.broker.clone(), lake: self.lake.clone(), topic: self.topic.id };

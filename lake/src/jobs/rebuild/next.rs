@@ -1,5 +1,8 @@
 //! Decides what a rebuild does next with a partition, and which of the table's files it replaces.
 //!
+//! *Dead letters* are the rows of bad records, in a table of their own. Only the log can give them again. A file's name has its
+//! offsets [base, end).
+//!
 //! Invariants:
 //! - The functions are pure.
 //! - A row is rebuilt once, either from the log or from the file that has it.

@@ -1,5 +1,9 @@
 //! The commit in which a rebuild's files replace the table's.
 //!
+//! That commit is the *swap*. Until then the new files are in a hidden table, `shadow`, whose `offsets` say how far each
+//! partition is rebuilt, and `log_from` from where on out of the log. A *shared* file has ranges of several partitions, and an
+//! *arranged* one is sorted by the user's columns. *Dead letters* are the rows of bad records, in a table of their own.
+//!
 //! Invariant: the rebuild's own metadata is removed only after that commit has succeeded. Called by the rebuild.
 
 use super::next::{self, ReplacedFiles, SwapObstacle};
@@ -154,6 +158,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             return Ok(SwapOutcome::Done(report));
         }
 
+        // Consumers of a cold topic read from the table, so its files must leave no hole in the offsets.
         let checked = match self.cold_coverage(&view, &removed, &files).await? {
             ColdCoverage::NotCold => None,
             ColdCoverage::Complete(checked) => Some(checked),
@@ -173,6 +178,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             removed,
             dead_removed,
             starts: BTreeMap::new(),
+            // A column that some files still lack stays out of the schema, unless it is there already.
             shows_open: false,
             is_overwrite: true,
             checked,
@@ -198,8 +204,10 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         stored: StoredTableVersion,
         kept_files: usize,
     ) -> Result<bool, RebuildError> {
+        // What is committed together with the version, such as that of the dead letters.
         let beside = stored.beside();
         let StoredTableVersion { base, metadata, bytes, dead_letters, .. } = stored;
+        // Whether the rebuild has read every JSON key of every row. It has not if old files stay.
         let saw_all = kept_files == 0 && self.format.sees_all();
         let ends = Some(CompletedRebuild { location: self.shadow.location.clone(), saw_all });
         let topic = self.topic.id;
@@ -211,6 +219,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         match answer {
             CommitOutcome::Conflict => return Ok(false),
             CommitOutcome::Refused => {
+                // If a new owner or format explains the refusal, report that instead.
                 self.may_go_on(&|| false)?;
                 return Err(Refused(
                     "the commit of the new files was refused; the broker's log has the reason".into(),
@@ -227,6 +236,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         }
 
         if record.metadata == metadata {
+            // Copy the version for readers without a catalog.
             version_hint::publish(self.broker, self.lake, &self.store, topic, &record, bytes, dead_letters)
                 .await;
         }
@@ -241,10 +251,12 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     async fn remove_shadow(&self) -> Result<(), tiering::LakeError> {
         let paths =
             self.store.list_all(&self.shadow.location).await?.into_iter().map(|file| file.path).collect();
+        // The store deletes only with evidence that the lake is still this cluster's.
         let evidence = evidence::recent(self.broker, self.lake).await?;
 
         self.store.delete_all(&evidence, paths).await?;
         self.store.remove_folders(&self.shadow.location).await?;
+        // The store remembers which folders are synced, and these are gone.
         self.store.forget_folders();
         Ok(())
     }

@@ -1,5 +1,8 @@
 //! What a rebuild does besides for a cold table.
 //!
+//! Consumers of a *cold* topic get its old records from its table. `cold_ends` is `None` for any other, and else has where each
+//! partition's last new file ends. The *swap* is the commit that puts the new files in place of the old ones.
+//!
 //! Invariant: each new file is compared with the log or with the file that it was made from, and the files leave no hole.
 
 use super::{RebuildError, RebuildJob, TableView};
@@ -81,7 +84,8 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
 
         let image = self.broker.metadata.image();
         let cold = image.cold.get(&self.topic.id).and_then(|cold| cold.partition(partition));
-        // Older files may lack values, and are proven if they are ever opened.
+        // Compare only offsets that were checked before (`proven_from`) or that consumers may read (`first`). Older files may
+        // lack values, and are checked if consumers are ever to get them.
         if cold
             .is_some_and(|cold| offsets.end > cold.proven_from || (cold.is_open && offsets.end > cold.first))
         {

@@ -1,5 +1,7 @@
 //! Rebuilds partitions with few records in the log into shared files, as the lake write task writes them.
 //!
+//! Such partitions are *quiet*, and a *shared* file has ranges of offsets of several of them.
+//!
 //! Invariant: a range that cannot share a file is left to the rebuild of its own partition, which reports any error.
 //!
 //! Called by the rebuild, before it goes through the partitions one by one.
@@ -32,7 +34,8 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         view: &TableView,
         is_stopped: &impl Fn() -> bool,
     ) -> Result<(), RebuildError> {
-        // A cold table's ranges are proven one by one, and merges put small files together later.
+        // Only topics that keep bad records as rows may share files. If consumers read the table (`cold_ends`), its ranges are
+        // compared with the log one by one, and merges put small files together later.
         if !may_share(self.broker, self.topic.id) || self.cold_ends.is_some() {
             return Ok(());
         }

@@ -43,6 +43,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         for step in &steps {
             self.shadow.offsets.insert(step.partition, step.to);
             if let Some(from) = step.from_log {
+                // Only the first offset that came from the log is noted. Rows before it came from the table's files.
                 self.shadow.log_from.entry(step.partition).or_insert(from);
             }
         }
@@ -60,6 +61,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     /// Records the held ranges in Raft, so that they need not be rebuilt again.
     pub(super) async fn checkpoint(&mut self) -> Result<(), RebuildError> {
         let UnrecordedRanges { steps, files, .. } = std::mem::take(&mut self.held);
+        // The command has the first step in fields of its own, and the others in `more`.
         let mut steps = steps.into_iter();
         let Some(RebuildStep { partition, to, from_log }) = steps.next() else { return Ok(()) };
 

@@ -2,6 +2,9 @@
 //!
 //! Each replica has its own append times, and a replica that was copied later has the times of the copying.
 //!
+//! A lake is *shared* if several brokers write it; only then does a view have `last_append_ms`, the time of each partition's last
+//! row. A *floor* is the earliest time that a partition's next row may get.
+//!
 //! Invariants:
 //! - In a shared lake no row gets a later time than the newest row of its old file, so it stays in its day.
 //! - Within a partition times never go back: neither where another broker resumes the rebuild, nor where new rows follow the

@@ -1,5 +1,7 @@
 //! Runs a rebuild, then infers column types again from the values where an earlier config chose other types.
 //!
+//! A *path* names a field within the records' values. To *fill* a column is to write the older files again with it.
+//!
 //! Invariants:
 //! - Types change only after all files were written in the current format, and only if they keep the records' values.
 //! - The new column takes over the name in the same way as a wider column does.
@@ -43,6 +45,7 @@ pub(crate) async fn rebuild(
     is_stopped: impl Fn() -> bool,
     progress: impl FnMut(JobProgress),
 ) -> Result<RebuildReport, LakeError> {
+    // Some partition has no in-sync replica on a broker that writes the lake.
     if let Some(why) = role::unread(&broker.metadata.image(), topic.id) {
         return Err(Retry(why.into()));
     }
@@ -54,6 +57,7 @@ pub(crate) async fn rebuild(
     let done = super::rewrite(broker, lake, topic, stop, &is_stopped, progress).await?;
 
     let has_same_format = || format_of(broker, topic.id) == format;
+    // `kept` counts the old files that stay because they lack the records' values.
     if !paths.is_empty() && done.kept == 0 && has_same_format() {
         let is_stopped = || stop.is_set() || is_stopped() || !has_same_format();
         retype(&table, &format, &paths, fill_older_files, is_stopped).await.map_err(|error| {
@@ -79,6 +83,7 @@ async fn bytes_of(store: &Store, file: &DataFile) -> Result<Bytes, LakeError> {
 async fn outdated(table: &TableColumns, format: &Format) -> Result<ValuePaths, LakeError> {
     let columns = table.columns().columns;
     let mut paths = ValuePaths::new();
+    // Types can be inferred again only if the files keep the values (`raw`), and the format infers columns from all keys.
     if columns.is_empty() || !format.raw || !format.sees_all() {
         return Ok(paths);
     }
@@ -120,6 +125,7 @@ async fn retype(
     }
 
     for _ in 0..TRIES {
+        // `passed` has the paths that were seen and got no column; it is handed back unchanged.
         let KnownColumns { columns, passed } = table.columns();
         let new = anew::retyped(format, &columns, &observed);
         if new.is_empty() {

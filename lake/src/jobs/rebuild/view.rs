@@ -1,4 +1,8 @@
 //! Reads the version of a table that a rebuild works from, and sorts its files by partition.
+//!
+//! *Ordered* files are sorted by Kafka partition and offset; *arranged* ones by the user's partitions and sort order.
+//! `<table>_log` has ordered *copies* of arranged rows. A lake is *shared* if several brokers write it. A table is *cold* if
+//! consumers read old records from it; only then is `cold_ends` set.
 
 use super::next::PartitionFiles;
 use super::{RebuildError, RebuildJob, arranged, times};
@@ -32,6 +36,7 @@ pub(super) struct TableView {
 /// How arranged days appear among the partitions' files of a view.
 #[derive(PartialEq)]
 pub(super) enum ArrangedFiles {
+    /// As if they were ordered files: by their copies, or else by one entry for each range of offsets.
     AsStandIns,
     LeftOut,
 }

@@ -2,6 +2,9 @@
 //!
 //! Ranges end wherever any file begins or ends, so a file has all of a range or none of it.
 //!
+//! *Ordered* files are sorted by Kafka partition and offset; *arranged* ones by the user's partitions and sort order. The table
+//! `<table>_log` has ordered *copies* of arranged rows, without the typed columns.
+//!
 //! Invariants:
 //! - Each range has one source, so no offset comes back twice.
 //! - A file that the table's manifests list wins against all that differ from it.
@@ -35,9 +38,10 @@ pub(super) struct RangeOffer {
     pub shape: SourceShape,
     /// It is known to lack no row.
     pub is_complete: bool,
-    /// The sum of its rows; `None` if it lacks the bytes of some records, so that it cannot be compared.
+    /// The sum of its rows' hashes; `None` if it cannot be compared, as when it lacks the bytes of some records.
     pub sum: Option<u128>,
     pub rows: i64,
+    /// The highest leader epoch of its rows.
     pub epoch: i32,
 }
 

@@ -1,4 +1,8 @@
 //! Makes ordered files fit for consumers: each has checksums, and ends where the next file or a gap begins.
+//!
+//! *Ordered* files are sorted by partition and offset. A file's footer has its *spans*, the offsets that it covers of each
+//! partition, and if it is *sealed* its checksums. A *gap* is offsets that are recorded as lost, which consumers skip; a *hole*
+//! is offsets in neither a file nor a gap.
 
 use super::plan::{OffsetRange, joined};
 use crate::table::job::TableJob;
@@ -42,6 +46,7 @@ impl OffsetCoverage<'_> {
         let TableJob { broker, store, attempts, stop, .. } = self.job;
         let mut ordered = Vec::new();
         for file in files {
+            // Files that are not ordered are skipped, because consumers never read them.
             let Some(entry) = ColdFileEntry::of(store, file, None) else { continue };
             let footer = ColdFile::open(store, &entry).await?;
             ordered.push(CoveringFile {

@@ -1,5 +1,14 @@
 //! Gets the data files that a plan calls for. A sound file in the right folder is used as it is; all else is copied.
 //!
+//! The purpose `Mend` repairs a table in its place. The others make a new topic: `Revive` from a known table, `LostAndFound` from
+//! files that a restore left out, and `Stray` from an unknown folder.
+//!
+//! *Ordered* files are sorted by Kafka partition and offset; *arranged* ones by the user's partitions and sort order. A *lot* is
+//! a group of arranged files of one day. The table `<table>_log` has ordered *copies* of arranged rows, without the typed
+//! columns. A *shared* file has rows of several partitions, so only its footer tells their offsets; other ordered files have
+//! theirs in their names. *Dead letters* are the rows of bad records, in a table of their own. Consumers of a *cold* topic get
+//! its old records from its table. So its new files are compared with their source.
+//!
 //! Invariant: no object is removed, moved or replaced.
 
 use super::RepairPurpose;
@@ -103,6 +112,7 @@ impl FileMaker<'_> {
         if source.shape == SourceShape::Lot {
             files = repair::order(self.job.work(self.location, &self.columns()), &files).await?;
         }
+        // Consumers of a new topic read its table, and a file that notes dropped records counts as unfit for them.
         let dropped =
             if !is_mend && source.has_dropped() { DroppedRecords::Forget } else { DroppedRecords::Remember };
         let files = self.trim(&files, ranges, self.location, dropped).await?;
@@ -138,6 +148,7 @@ impl FileMaker<'_> {
             let may_stay = match self.survey.purpose {
                 RepairPurpose::Mend => layout::location_of(&file.path) == self.job.store.uri(location),
                 RepairPurpose::Revive => !forgets_dropped,
+                // Their column ids may mean other columns, so they are always written again, without typed ones.
                 RepairPurpose::LostAndFound | RepairPurpose::Stray => false,
             };
             if may_stay && parts == spans {
@@ -167,6 +178,7 @@ impl FileMaker<'_> {
         }
     }
 
+    /// What decodes records into the table's typed columns.
     fn shaper(&self) -> RowShaper<AnyColumnSource> {
         let TableJob { broker, lake, topic, stop, .. } = *self.job;
         let table = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };

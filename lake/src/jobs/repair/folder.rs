@@ -1,4 +1,8 @@
 //! Finds the data files of one Iceberg table, in its folder and in `lost+found/`, and checks each of them.
+//!
+//! A file is *listed* if the committed version's manifests name it. `lost+found/` has the files whose rows a restore left out.
+//! The purposes `LostAndFound` and `Stray` make a new topic from those, or from an unknown folder, and have only the files to go
+//! by. A *sweep* removes orphan files, but none whose path is in a job's `attempts`.
 
 use super::choose::FileStanding;
 use super::remains::MetadataRemains;
@@ -136,6 +140,7 @@ impl RepairJob<'_> {
             objects.iter().filter(|object| !self.inspected.contains_key(&object.path)).collect();
         self.job.attempts.lock().extend(unread.iter().map(|object| object.path.clone()));
 
+        // Nothing is written, so the work needs neither a location nor columns.
         let columns = Default::default();
         let work = self.job.work("", &columns);
         let inspect = |object| async move { (object, repair::inspect(work, object).await) };
@@ -153,6 +158,7 @@ impl RepairJob<'_> {
 
     /// The ids of the topics whose files belong to the table.
     fn topics_of_files(&self, table: &LakeTable, objects: &[ListedObject]) -> BTreeSet<String> {
+        // A table that was made from another one has copied files, whose footers still name the former topic.
         if self.purpose != RepairPurpose::Stray {
             return table
                 .repair
@@ -195,6 +201,7 @@ impl RepairJob<'_> {
         mut file: InspectedFile,
     ) -> Result<CandidateFile, String> {
         let home = object.path.strip_prefix(&layout::lost_and_found("")).unwrap_or(&object.path);
+        // It is in `lost+found/`, or an earlier repair has left it out of the table and `kept` it.
         let is_aside = layout::location_of(&object.path) != own.location || table.repair.kept.contains(home);
         let standing = match remains.listed.get(&self.job.store.uri(home)) {
             Some(listed) if (listed.bytes, listed.rows) != (file.entry.bytes, file.entry.rows) => {

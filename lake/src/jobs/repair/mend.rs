@@ -1,5 +1,9 @@
 //! Repairs a table in its place.
 //!
+//! A *survey* reads what is left of three tables: the topic's `own`, its `copies` in offset order (`<table>_log`), and the `dead`
+//! letters, the rows of bad records. A *gap* is offsets that are given up as lost. Consumers of a *cold* topic get its old
+//! records from its table. A *sweep* removes a table's orphan files.
+//!
 //! Invariant: the commit is a compare-and-set on the version that was surveyed. Appends wait from the last survey until then.
 
 use super::cover::{OffsetCoverage, by_partition};
@@ -49,6 +53,7 @@ impl RepairJob<'_> {
         let turn = lake.commit_lock(topic);
         let _own_appends_wait = turn.write().await;
         let _others_wait = pauses::ask_for(broker, lake, topic).await;
+        // A schema that the registry has deleted is looked for in the table's files, of which there may be new ones.
         lake.schemas.search_again(topic);
 
         let mut attempts = 0;
@@ -71,6 +76,7 @@ impl RepairJob<'_> {
             lake.lost.forget(topic);
             lake.failures.forget(topic);
             on_mended();
+            // Copy the version for readers without a catalog.
             version_hint::mend(broker, lake, &self.job.store, topic).await;
         }
         Ok(report)
@@ -82,6 +88,7 @@ impl RepairJob<'_> {
         let survey = self.survey().await?;
         let plan = RepairPlan::of(&survey);
         let report = RepairReport::of(&job.store, request, &survey, &plan);
+        // The table is whole, or it lacks records and the operator has not accepted that.
         if report.outcome != RepairOutcome::Planned {
             return Ok(report);
         }
@@ -105,6 +112,7 @@ impl RepairJob<'_> {
             kept: self.kept_paths(&survey, &report, &files),
             ..survey.table.repair.clone()
         };
+        // The table of each key's newest row is computed again if it has lost files itself, or if rows have come back.
         let is_latest_stale = survey.lost_state.is_some() || !report.gaps_closed.is_empty();
         let next = RepairedTable {
             repair,
@@ -125,7 +133,7 @@ impl RepairJob<'_> {
         Ok(RepairReport { outcome: RepairOutcome::Done, ..report })
     }
 
-    /// Fills the files that come back into the table, because they may lack columns that it has got since they were replaced.
+    /// Writes the files that come back into the table again, if they lack columns that it has got since they were replaced.
     async fn with_all_columns(
         &self,
         survey: &TableSurvey,
@@ -139,6 +147,7 @@ impl RepairJob<'_> {
             files.into_iter().partition(|file| survey.own.remains.listed.contains_key(&file.path));
         let filled = fill::complete(broker, lake, store, *topic, table, new.clone(), attempts).await?;
         if image.cold.contains_key(topic) {
+            // Check that each rewritten file has the records of its original.
             checks::successors(store, &new, &filled).await?;
         }
         Ok([listed, filled].concat())

@@ -5,10 +5,12 @@
 //! 3. `files` and `cover` get the data files, and `version` stores metadata for them.
 //! 4. `mend` commits that to the same table, or `revive` to a new topic.
 //!
+//! A *sweep* removes a table's orphan files.
+//!
 //! Invariants:
 //! - Each committed offset has at most one row, and no row comes back that has expired.
 //! - No record is given up unless the operator accepts that.
-//! - Nothing is deleted, and later sweeps leave the files that may be the only copy of a row (`is_kept`).
+//! - Nothing is deleted, and later sweeps leave the files that may be the only copy of a row.
 //!
 //! Called by the HTTP API on the table's owner, on the thread of rebuilds.
 
@@ -94,6 +96,7 @@ struct RepairJob<'a> {
 }
 
 impl RepairJob<'_> {
+    /// Fails if the repair was stopped, or the table is no longer this broker's to maintain.
     fn may_go_on(&self) -> Result<(), LakeError> {
         if (self.is_stopped)() { Err(Stopped) } else { self.job.check_charge() }
     }
@@ -122,6 +125,7 @@ pub(crate) async fn run(
         revive::place(broker, &request.name, 1)?;
     }
 
+    // Fails if this cluster only reads the lake, or if the tables say that their lake is at another place.
     evidence::check_before_repair(broker, lake).await?;
     // Ask for the namespace's marker again, because in a lake that is not mounted every file looks lost.
     let store = lake.claim(&image, layout::namespace(stray::home(&table.location))).await?;
@@ -147,12 +151,14 @@ pub(crate) async fn run(
     let report = RepairReport::of(&job.store, request, &survey, &plan);
 
     if request.purpose == RepairPurpose::LostAndFound {
+        // The operator has now seen the files in `lost+found/`, so the status stops pointing them out.
         lake.findings.late_files.lock().remove(&topic);
     }
     if request.purpose != RepairPurpose::Mend && report.rows == 0 {
         return Err(nothing_to_bring_back(&report));
     }
     if !report.faults.is_empty() {
+        // Have the table checked, so that its status shows the loss even if nothing is repaired now.
         lake.lost.suspect(topic);
     }
     if !request.acts || report.outcome != RepairOutcome::Planned {
@@ -161,6 +167,7 @@ pub(crate) async fn run(
 
     // First, because an older broker could not read the command.
     columns::raise(broker, REPAIR_LEVEL).await?;
+    // Only the version hint may show that another copy of the cluster has written the table. Note that before it is replaced.
     door::note_fork(broker, lake, topic).await?;
     if request.purpose == RepairPurpose::Mend {
         return repair.mend(request, on_mended).await;

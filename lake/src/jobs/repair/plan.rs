@@ -2,6 +2,14 @@
 //!
 //! Offsets without a row are normal: transaction markers, aborted and dropped records. They count as missing only if the rows
 //! that were found do not add up to those that the table had, or if a cold table must cover them.
+//!
+//! The survey has the folders of the table (`own`) and of its *dead letters*, the rows of bad records. A *source* is a file in
+//! offset order, a copy of one in `<table>_log`, or a *lot*: files of one day that are *arranged*, sorted by the user's columns.
+//! It is `Listed` if the committed manifests name it, and `Doubtful` if it is uncommitted or was put aside. A *kept* source is
+//! never removed as an orphan. A *gap* is offsets that are recorded as lost.
+//!
+//! Consumers of a *cold* topic get its old records from its table. Its files must leave no hole from `covered_from` on. The
+//! purpose `Mend` repairs a table in its place; the others make a new cold topic.
 
 use super::RepairPurpose;
 use super::choose::{FileStanding, RangeOffer, SourceChoice, SourceShape, choose};
@@ -34,6 +42,7 @@ impl OffsetRange {
 
     /// Whether a file may have had some of these offsets, by its manifest entry.
     fn may_be_in(&self, file: &DataFile) -> bool {
+        // The name of one partition's file has its offsets. For other files, only the column bounds tell.
         if let Some(name) = OrderedFileName::parse(&file.path).filter(|name| !name.is_shared()) {
             return name.partition == self.partition && name.base < self.end && self.start < name.end;
         }
@@ -45,6 +54,7 @@ impl OffsetRange {
             && overlaps(OFFSET, self.start, self.end - 1)
     }
 
+    /// Whether a lost file may have had some of these offsets. Any may have, if not all manifests could be read.
     fn may_be_lost_from(&self, folder: &TableFolder) -> bool {
         !folder.remains.lists_all || folder.lost.iter().any(|file| self.may_be_in(file))
     }
@@ -113,7 +123,9 @@ fn is_of_another_history(
         return false;
     }
 
+    // Without an epoch the topic is gone, and there is no history to compare with.
     let Some(leader_epoch) = facts.leader_epoch else { return standing == FileStanding::Doubtful };
+    // A break is the epoch and the first offset of a new history. From there on, rows of older epochs are void.
     let is_too_old = match facts.cold.as_ref().filter(|cold| !cold.breaks.is_empty()) {
         Some(cold) => cold.breaks.iter().any(|&(epoch, from)| from <= offset && tally.epoch < epoch),
         // It is not known where the histories part.
@@ -199,6 +211,7 @@ impl RepairPlan {
         let mut dead_offers = self.offers(survey, facts, range, &dead);
         dead_offers
             .retain(|offer| offer.standing == FileStanding::Listed || range.may_be_lost_from(&survey.dead));
+        // `false` chooses among the files alone, as if the log did not have the range.
         let dead = choose(&dead_offers, false);
 
         let mut offers = self.offers(survey, facts, range, &own);

@@ -1,5 +1,7 @@
 //! Reads what is left of a table's Iceberg metadata.
 //!
+//! A *sweep* removes a table's orphan files.
+//!
 //! Invariant: only an object that is missing or damaged counts as lost. If the store does not answer, the repair fails.
 
 use crate::table::record;
@@ -33,6 +35,7 @@ impl MetadataRemains {
         objects: &[ListedObject],
     ) -> Result<MetadataRemains, LakeError> {
         let mut remains = MetadataRemains::default();
+        // Without a version there is nothing to read. The empty list is complete only if no rows were committed.
         if table.metadata.is_empty() {
             return Ok(MetadataRemains { lists_all: table.offsets.is_empty(), ..remains });
         }

@@ -1,4 +1,9 @@
 //! What a repair tells its operator: what it found, what is missing, and what became of it. Pure.
+//!
+//! The purpose `Mend` repairs a table in its place. The others make a new topic: `Revive` from a known table, `LostAndFound` from
+//! files that a restore left out, and `Stray` from an unknown folder. A *gap* is offsets that are recorded as lost. A *sweep*
+//! removes a table's orphan files. A *state table* has the newest row of each key. The survey has `lost_state` if that lacks
+//! files, and in `starts` the offsets below which rows have expired.
 
 use super::choose::{SourceChoice, SourceShape};
 use super::folder::is_uncommitted;
@@ -246,6 +251,7 @@ fn notes_on_new_topic(name: &str, survey: &TableSurvey, plan: &RepairPlan) -> Ve
     }
 
     let columns = columns::of_table(table);
+    // Rows get no typed columns if the cluster does not know their files' columns, or if they come from `<table>_log`.
     let is_bare =
         survey.purpose.has_only_files() || taken.iter().any(|source| source.shape == SourceShape::LogCopy);
     let mut taken_files = taken.iter().flat_map(|source| source.entries());

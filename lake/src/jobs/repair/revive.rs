@@ -1,5 +1,9 @@
 //! Makes a new cold topic from the files of another topic's table. Its records keep their partitions and offsets.
 //!
+//! Consumers of a *cold* topic get its old records from its table. The purpose `Revive` copies a known table. `LostAndFound`
+//! (files that a restore left out) and `Stray` (an unknown folder) have only files to go by. A *gap* is offsets that are recorded
+//! as lost, which consumers skip.
+//!
 //! Invariant: the files are copied, and the old table stays as it is, because the caller may only have the right to read it.
 
 use super::cover::{OffsetCoverage, by_partition};
@@ -28,6 +32,7 @@ pub(super) fn place(broker: &Broker, name: &str, partitions: usize) -> Result<Ve
     let mut allowed = limits::CREATED_PARTITIONS_MAX;
     topic_admin::check_name(name).map_err(refused)?;
     topic_admin::take_partitions(broker, partitions, &mut allowed).map_err(refused)?;
+    // -1 is the default replication factor, and `true` says that the topic has a table.
     let assignment = topic_admin::assignment(broker, partitions as i32, -1, true).map_err(refused)?;
 
     let id = TopicId(broker.fresh_uuid());
@@ -79,6 +84,7 @@ fn record_of(survey: &TableSurvey, extents: &BTreeMap<i32, OffsetRange>) -> Lake
             ..LakeTable::default()
         },
     };
+    // Where each partition's last file ends; the next one begins there, so that files leave no hole.
     table.rows_end = table.offsets.clone().into_iter().chain(ends).collect();
     table
 }
@@ -111,6 +117,7 @@ impl RepairJob<'_> {
         let assignment = place(broker, name, count)?;
 
         let epochs = plan.ranges.iter().filter_map(|planned| planned.rows.offer()).map(|offer| offer.epoch);
+        // The footers of the copied files still name these topics, and a later repair must accept them.
         let former_topics = [&survey.table.repair.former_topics[..], &[self.job.topic]].concat();
         let mut new = RevivedTopic {
             name: name.to_string(),
@@ -129,6 +136,7 @@ impl RepairJob<'_> {
 
         let mut commands = vec![Command::ReviveTopic(Box::new(new))];
         if broker.config.default_replication_factor.is_none() && metadata::machine::may_move(&image).is_ok() {
+            // Nobody chose its replication factor, so it may gain replicas once there are more brokers.
             commands.push(Command::LetGrow { topic: id });
         }
         let answer = role::propose(broker, lake, job.term, Command::Many(commands)).await;
@@ -146,11 +154,13 @@ async fn copy_table(
     new: &mut RevivedTopic,
 ) -> Result<(), LakeError> {
     let location = &new.table.location;
+    // No logs are given, because a new topic takes rows only from files.
     let mut files = FileMaker { job, survey, plan, location }.make(&[]).await?.own;
 
     let mut gaps = plan.ranges_where(PlannedRange::is_gap);
     if survey.purpose == RepairPurpose::Revive {
         for (&partition, &committed) in &new.table.offsets {
+            // The offsets that the old table never had, because its log had lost them first.
             let older = survey.table.gaps_of_log(partition).filter(|(_, end)| *end <= committed);
             gaps.extend(older.map(|(start, end)| OffsetRange { partition, start, end }));
         }

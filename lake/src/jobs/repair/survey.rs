@@ -1,6 +1,16 @@
 //! Collects all that a repair goes by: what the cluster remembers of a table, and what its files have of each range of offsets.
 //!
 //! It changes nothing. A second survey of the same job reads only the files that the first one did not.
+//!
+//! The purpose `Mend` repairs a table in its place. The others make a new topic: `Revive` from a known table, `LostAndFound` from
+//! files that a restore left out, and `Stray` from an unknown folder. The last two have only files to go by.
+//!
+//! *Ordered* files are sorted by Kafka partition and offset; *arranged* ones by the user's partitions and sort order. The table
+//! `<table>_log` has ordered *copies* of arranged rows, without the typed columns. *Dead letters* are the rows of bad records, in
+//! a table of their own. A *state table* has the newest row of each key. A file is `Listed` if the committed manifests name it,
+//! and `Doubtful` if it is uncommitted or was put aside. A *gap* is offsets that are recorded as lost. Consumers of a *cold*
+//! topic get its old records from its table. A cold partition is *open* once consumers read its table, and `first` is then the
+//! log start that they see.
 
 use super::choose::{FileStanding, SourceShape};
 use super::folder::{CandidateFile, TableFolder};
@@ -21,7 +31,7 @@ use tiering::repair::{self, RowPosition, RowTally};
 use tiering::schema;
 use tiering::write::shared::PartitionSpan;
 
-/// An ordered file, or a lot of arranged ones.
+/// An ordered file, or a *lot*: arranged files with the same day, columns and decoding.
 pub(super) struct RowSource {
     pub files: Vec<CandidateFile>,
     pub shape: SourceShape,
@@ -42,6 +52,7 @@ impl RowSource {
         self.files.iter().map(|candidate| &candidate.file.entry)
     }
 
+    /// The standing of its least trusted file.
     pub fn standing(&self) -> FileStanding {
         self.files.iter().map(|candidate| candidate.standing).min().unwrap_or(FileStanding::Doubtful)
     }
@@ -58,6 +69,7 @@ impl RowSource {
         own.rev().find(|(_, tally)| tally.rows > 0).map_or(0, |(_, tally)| tally.epoch)
     }
 
+    /// Whether `lake.bad.records=drop` has left records out of it.
     pub fn has_dropped(&self) -> bool {
         self.files.iter().any(|candidate| candidate.file.has_dropped)
     }
@@ -82,6 +94,7 @@ pub(super) struct PartitionFacts {
 
 impl PartitionFacts {
     /// From this offset on, the files of a cold table leave no hole.
+    /// Lower offsets were never checked against the log, have no rows, or have expired.
     pub fn covered_from(&self) -> i64 {
         self.cold.as_ref().map_or(i64::MAX, |cold| cold.proven_from.max(cold.blank_to).max(cold.expired_to))
     }
@@ -152,6 +165,7 @@ impl TableSurvey {
             let state = image.topics.get(&job.job.topic).and_then(|topic| topic.partition(index));
             let log = job.logs.iter().find(|log| log.partition() == index);
             let start = *self.starts.get(&index).unwrap_or(&0);
+            // `rows_end` is where the last file ends. Committed offsets after it have no rows.
             let end = *self.table.rows_end.get(&index).unwrap_or(committed);
             let facts = PartitionFacts {
                 wanted: start..end,
@@ -204,6 +218,7 @@ impl TableSurvey {
             add(index, &[facts.wanted.start, facts.wanted.end]);
             add(index, &[facts.in_log.start, facts.in_log.end]);
             add(index, &[facts.covered_from()]);
+            // A break is where a new history begins, after an unclean election or a restore.
             for &(_, offset) in facts.cold.iter().flat_map(|cold| &cold.breaks) {
                 add(index, &[offset]);
             }
@@ -278,6 +293,7 @@ impl RepairJob<'_> {
         if let Some(topic) = topic.filter(|_| self.purpose == RepairPurpose::Mend) {
             let found: Vec<SourceLog> = logs::all(self.job.broker, self.job.lake, &topic).await?;
             for (log, earlier) in found.iter().zip(&self.logs) {
+                // Keep the holes that earlier reads have found in the log.
                 log.learn_from(earlier);
             }
             self.logs = found;
@@ -400,6 +416,7 @@ impl RepairJob<'_> {
             FileStanding::Unlisted => survey.own.is_whole_on(candidate.file.entry.day),
             FileStanding::Doubtful => true,
         };
+        // An unlisted file of a whole day was replaced, and matters only if it may close a gap.
         arranged.retain(|candidate| {
             !is_apart(candidate) || has_gaps || candidate.standing == FileStanding::Doubtful
         });
@@ -438,6 +455,7 @@ impl RepairJob<'_> {
         self.may_go_on()?;
         let starts = Vec::from_iter(starts);
         let files: Vec<DataFile> = source.entries().cloned().collect();
+        // Nothing is written, so the work needs neither a location nor columns.
         let mut tallies = repair::tally(self.job.work("", &Default::default()), &files, &starts).await?;
         for start in starts {
             tallies.entry(start).or_default();

@@ -23,6 +23,7 @@ pub(super) struct FreshVersion<'a> {
     pub former: Option<&'a TableMetadata>,
     pub files: Vec<DataFile>,
     pub columns: Columns,
+    /// By partition, the offset below which rows have expired.
     pub starts: BTreeMap<i32, i64>,
 }
 
@@ -59,6 +60,7 @@ impl FreshVersion<'_> {
             files: self.files,
             starts: self.starts,
             offsets: self.table.offsets.clone(),
+            // A column that some files lack is in the schema only if it was before, or if the former schema is lost.
             columns: shown(&self.columns, &table, self.former.is_none()),
             ..CommitInput::default()
         };

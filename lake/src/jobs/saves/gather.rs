@@ -1,6 +1,10 @@
 //! Collects what a save has besides the image: group offsets, the ends of partitions, and the records of two topics.
 //!
-//! Invariant: high watermarks are read after the group offsets, so that all that a group had produced by its commit is below them.
+//! A *save* is a copy of the cluster's metadata in the lake, from which a restore makes a new cluster. The *image* is that
+//! metadata. A `Mark` is a topic, a partition, the log start that clients see, and the high watermark.
+//!
+//! Invariant: high watermarks are read after the group offsets, so that all that a group had produced by its commit is below
+//! them.
 
 use crate::table::saves::format::{GroupOffset, GroupOffsetsPart};
 use bytes::Bytes;

@@ -1,5 +1,8 @@
 //! The last commits and the last save of a clean stop, so that a restore afterwards loses nothing.
 //!
+//! A *save* is a copy of the cluster's metadata in the lake, from which a restore makes a new cluster. The first of the brokers
+//! that write the lake stores it.
+//!
 //! Invariants:
 //! - Group offsets are read before the commits, so the tables have reached them.
 //! - All of it takes `lake.saves.stop.wait.ms` at most, whatever the store does.
@@ -59,6 +62,7 @@ pub struct LastSave {
 pub async fn begin(broker: &Arc<Broker>, saving: &SaveState) -> Option<LastSave> {
     let image = broker.metadata.image();
     let patience = Duration::from_millis(broker.config.lake.stop_wait_ms);
+    // A drill (a trial restore) only reads the lake, and nothing is written while it is in doubt whose lake this is.
     let can_save = image.saves.is_on
         && !saving.lake.is_drill
         && saving.lake.findings.doubt().is_none()
@@ -153,6 +157,8 @@ async fn commit_and_save(
     let asked = join_all(others.into_iter().map(|id| ask::one::<()>(broker, id, &question, commit_patience)));
     let (own, theirs) = tokio::join!(commit_own(broker, &saving.lake, commit_patience), asked);
 
+    // The task that saves picks the notes up, and `fence` waits for a save that begins from now on. Only the last broker's notes
+    // stay for later saves, because otherwise the groups move on.
     *saving.stop_notes.lock() = Some(notes);
     let saved = tokio::time::timeout_at(deadline, saves::fence(broker)).await;
     saving.stop_notes.lock().take_if(|notes| !notes.is_last_broker);
@@ -167,6 +173,7 @@ async fn commit_and_save(
 fn stable_ends(broker: &Broker) -> BTreeMap<TopicId, BTreeMap<i32, i64>> {
     let image = broker.metadata.image();
     let mut ends = BTreeMap::<TopicId, BTreeMap<i32, i64>>::new();
+    // `wants`: the topic is to have a table.
     for topic in broker.topics.all().iter().filter(|topic| wants(topic)) {
         for replica in
             topic.locals().filter(|replica| owners::converts(&image, broker.me, replica.id).is_some())
@@ -204,6 +211,7 @@ async fn commit_own(broker: &Broker, lake: &Lake, patience: Duration) -> Result<
             ));
         }
 
+        // While its guard lives, a topic's records are committed without waiting for `lake.commit.interval.ms`.
         if hurried.len() != ends.len() {
             hurried = ends.keys().map(|topic| broker.hurry.begin(*topic)).collect();
         }

@@ -4,6 +4,9 @@
 //! - `table::saves::format` has their bytes, and `newest` reads them for a restore.
 //! - `records` keeps what a save needs of the two topics without a table, and `last` saves at a clean stop.
 //!
+//! A save *counts* once it is stored and no other cluster's save is found around it. A *drill* is a trial restore, which only
+//! reads the lake. A cold topic *releases* records: it deletes them from the disks, and serves them from its table.
+//!
 //! Invariant: where there are saves, a file is removed only if it was listed before a save that does not need it (`fence`).
 
 pub mod gather;

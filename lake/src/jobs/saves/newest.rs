@@ -1,5 +1,9 @@
 //! Reads the newest save, and takes the lake over with the next one. For `lipno restore` and `lipno cluster recover`.
 //!
+//! A *save* is a numbered copy of the cluster's metadata in the lake. It is *whole*, or has only the changes since the one that
+//! it `follows`; its secrets are empty if they have not changed. A *part* is a further object that it names. A *takeover* is the
+//! save by which a restored cluster replaces the old one.
+//!
 //! Invariant: a takeover counts only if it directly follows the saves that were read, and a listing shows no later one.
 
 use crate::table::saves::format::{self, GroupOffsetsPart, Save, SaveNotes};
@@ -151,6 +155,7 @@ impl SaveReader {
 
     /// The evidence for moving files: the caller's own save, with the number `takeover`, is still the newest.
     pub async fn evidence(&self, takeover: u64) -> Result<RemovalEvidence, LakeError> {
+        // The store moves and deletes only with this token. It is made first, so that its age counts from before the listing.
         let evidence = RemovalEvidence::attest(&self.store);
         if format::numbers(&self.store, &self.namespace).await?.into_iter().max() != Some(takeover) {
             return Err(LakeError::Refused("another restore has taken the lake over meanwhile".into()));
@@ -191,6 +196,7 @@ impl SaveReader {
         }
 
         restore::took_over(image, id, number, at_ms);
+        // Each namespace has a marker that names the one cluster which may write there.
         let tables = image.lake.values().map(|table| layout::namespace(&table.location));
         for namespace in tables.chain([self.namespace.as_str()]).collect::<BTreeSet<_>>() {
             claim::take_over(&self.store, namespace, &image.cluster_id).await?;

@@ -1,5 +1,9 @@
 //! The records of `_schemas` and `_lipno_sql` that a save needs: the newest of each key, as compaction would leave them.
 //!
+//! A *save* is a copy of the cluster's metadata in the lake, from which a restore makes a new cluster. It has each topic's
+//! records in a *part*, an object of its own. A *scheduled table* is a materialized view: each *run* of its query writes rows to
+//! a topic of its name, and notes their offsets under the key `run/NAME` in `_lipno_sql`.
+//!
 //! Invariant: a scheduled table also keeps the last run whose rows are in its table, and all later ones, because a restore goes
 //! back to that run.
 
@@ -162,6 +166,7 @@ impl KeptRecords {
         let committed = |key: &[u8]| {
             let scheduled = str::from_utf8(key).ok()?.strip_prefix("run/").filter(|_| name == SQL_TOPIC)?;
             let table = image.names.get(scheduled).and_then(|id| image.lake.get(id));
+            // Without a table in the lake there is no run to go back to, so only the last few stay.
             Some(table.map_or(i64::MAX, |table| table.offsets.get(&0).copied().unwrap_or(0)))
         };
 

@@ -1,5 +1,11 @@
 //! Stores the saves, on the lake's first writer, and copies saved versions for readers without a catalog, on each table's owner.
 //!
+//! A *save* is a numbered copy of the cluster's metadata (the image) in the lake, for `lipno restore`. It is *whole*, or has only
+//! the changes since the one before; a *chain* is a whole one and those after it. A *part* is a further object that a save names.
+//! A save *counts* once the one before it is known to be this cluster's, and a listing shows no later one. While `saves.asked` is
+//! above `saves.answered`, somebody waits for a save. The store deletes only with `evidence` that the lake is still this
+//! cluster's.
+//!
 //! Invariants:
 //! - The records of `_schemas` are read after the image, so that every saved row has its schema.
 //! - A part is stored before the save that names it.
@@ -101,6 +107,7 @@ async fn measure_age(broker: &Broker, saving: &SaveState) {
     }
 }
 
+/// Whether this broker stores the saves: it is the lake's first writer, and the cluster counts this very process as live.
 fn is_saver(broker: &Broker, image: &Image) -> bool {
     image.saves.is_on
         && owners::writers(image).next() == Some(broker.me)
@@ -158,7 +165,7 @@ impl<'a> SaveTask<'a> {
         }
     }
 
-    /// Finds the cluster's line of saves. Fails if the lake is not the one that the cluster remembers.
+    /// Finds the namespace with the cluster's saves. Fails if the lake is not the one that the cluster remembers.
     async fn find_line(&mut self, image: &Image) -> Result<(), LakeError> {
         let standing =
             tokio::time::timeout(STEP_TIMEOUT, evidence::standing(self.broker, &self.saving.lake)).await;
@@ -166,8 +173,10 @@ impl<'a> SaveTask<'a> {
             LakeStanding::InDoubt(why) => return Err(Refused(why)),
             LakeStanding::Own { line } => {
                 self.line = line;
+                // `wrong::is` is false unless a test plants that bug, to check that it is found.
                 self.anchor = if wrong::is(wrong::Rule::AnyLakeWillDo) { 0 } else { image.saves.number };
             }
+            // The lake lacks the last save, but has all files that consumers need. A whole save mends that.
             LakeStanding::SavesLost { line } => {
                 self.line = line;
                 self.anchor = 0;
@@ -219,6 +228,7 @@ impl<'a> SaveTask<'a> {
         let now_ms = self.broker.clock.mono_ms();
         let is_due = self.last.as_ref().is_none_or(|last| saved::differs(&image, last))
             || metadata::lake::saves::has_unsaved_table(&image)
+            // A save was announced in Raft, and has not come to count.
             || image.saves.pending.is_some()
             || self.is_chain_broken
             || image.saves.asked > image.saves.answered
@@ -242,6 +252,7 @@ impl<'a> SaveTask<'a> {
         loop {
             let event = match action {
                 Action::Done(number) => return self.finish(&store, number, stored).await,
+                // A restored cluster has taken the lake over, so this one never saves again.
                 Action::Again(_) if self.broker.metadata.image().is_replaced() => {
                     let by = self.broker.metadata.image().saves.replaced_by.clone().unwrap_or_default();
                     tracing::error!("{}", saves::replaced(&by));
@@ -269,6 +280,7 @@ impl<'a> SaveTask<'a> {
             }
             Action::Read(number) => {
                 let save = Save::load(store, &namespace, number).await?;
+                // An empty command, after which the image has all that was committed when the save was read.
                 accepted(self.broker.metadata.propose(Command::Many(Vec::new())).await)?;
                 self.notes = save.as_ref().map(|save| save.notes.clone()).unwrap_or_default();
                 Ok(Event::Read(save.map(|save| save.head)))
@@ -278,6 +290,7 @@ impl<'a> SaveTask<'a> {
                 *stored = Some(self.store_save(store, id, number, follows, at_ms).await?);
                 Ok(Event::Stored { at_ms })
             }
+            // `save_if_due` handles `Done` and `Again` itself.
             Action::List | Action::Done(_) | Action::Again(_) => self.list(store).await.map(Event::Listed),
         }
     }
@@ -317,7 +330,8 @@ impl<'a> SaveTask<'a> {
         }
     }
 
-    /// Adds the group offsets to `notes` if they are due. A save goes on without them, because releases wait for it.
+    /// Adds the group offsets to `notes` if they are due. A save goes on without them, because cold topics wait for it before
+    /// they delete records from the disks.
     async fn add_offsets(&mut self, store: &Store, notes: &mut SaveNotes) -> Result<(), LakeError> {
         let now_ms = self.broker.clock.mono_ms();
         let interval_ms = self.broker.config.lake.offsets_interval_ms;
@@ -429,6 +443,7 @@ impl<'a> SaveTask<'a> {
         });
         let object = encode.await.map_err(LakeError::retry)??;
 
+        // Tests can have the process killed at these two points.
         crash_points::reached(crash_points::SAVE);
         self.put_save(store, number, object).await?;
         crash_points::reached(crash_points::SAVED);
@@ -485,7 +500,8 @@ impl<'a> SaveTask<'a> {
     }
 }
 
-/// Copies the versions that have just been saved. Maintenance mends what this misses.
+/// Writes `version-hint.text` and its metadata file for the tables whose versions have just been saved. Maintenance mends what
+/// this misses.
 async fn copy_hints(broker: &Broker, lake: &Lake) {
     let mut images = broker.metadata.images();
     let mut before = broker.metadata.image().saves.clone();

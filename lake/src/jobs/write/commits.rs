@@ -1,4 +1,9 @@
 //! The write task's commits of rows: the files behind the ranges of a table's commit machine, and what a commit waits for.
+//!
+//! A *range* is offsets of one partition that are converted together; it is *cut* when its end is chosen. A *writer term* is a
+//! broker's permit to commit files: Raft refuses those that were stored in an earlier one. A table's *generation* rises when it
+//! was lost and has *begun again*, empty and at another location. *Dead letters* are the rows of bad records, in a table of their
+//! own.
 
 use super::machine::commit::{CommitMachine, CommitPiece, TableRecord};
 use crate::table::commit::answer::CommitOutcome;
@@ -35,6 +40,7 @@ pub struct RangeOrigin {
     pub generation: u32,
     /// Append time of the range's last row, if the lake is shared.
     pub append_ms: Option<i64>,
+    /// The offsets that its files cover, and whether they were compared with the log; only where files leave no holes.
     pub rows: Option<LakeRows>,
 }
 
@@ -187,6 +193,7 @@ impl TableCommits {
             starts: BTreeMap::new(),
             shows_open: false,
             is_overwrite: false,
+            // A table that consumers read takes only commits that have this. The proof of new rows travels in their `moves`.
             checked: Some(Checked::default()),
         }
     }
@@ -231,8 +238,10 @@ pub async fn write_rows(
         Ok(())
     };
     check_generation()?;
+    // If older files still lack a column, as in a table too large to wait for, the schema shows it all the same.
     version.shows_open = fill_older_files(version.topic).await?;
 
+    // Give way to other brokers that have asked for a pause, unless this one is about to ask for its own.
     if !is_starved {
         lake.pauses.wait(broker, topic).await;
     }

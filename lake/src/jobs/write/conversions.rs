@@ -1,5 +1,8 @@
 //! Converts ranges of logs into files in the store; many small ranges share one thread of the pool.
 //!
+//! A *range* is offsets of one partition. Consumers of a *cold* topic get its old records from its table. So its files need a
+//! *proof*: they are read back and compared with the log. A lake's folder is *shared* if several brokers write it.
+//!
 //! Invariants:
 //! - Every range is reported once, even if its thread dies.
 //! - A file's name is noted before the file is stored.
@@ -190,6 +193,7 @@ impl ConversionJob {
     ) {
         // On a full disk only conversions make room for a cold topic.
         let makes_room = |order: &ConversionOrder| order.needs_proof && is_disk_full(broker, &order.replica);
+        // A job that somebody waits for runs at ordinary CPU priority instead of a low one.
         if self.orders.iter().any(|order| broker.hurry.has(order.replica.id.topic))
             || self.orders.first().is_some_and(makes_room)
         {
@@ -203,6 +207,7 @@ impl ConversionJob {
                 id,
                 broker: broker.clone(),
                 lake: lake.clone(),
+                // Files whose names are in this list are not removed as orphans.
                 attempts: lake.held.range(id),
                 reports: reports.clone(),
                 is_sent: false,
@@ -250,6 +255,7 @@ async fn convert_shared(lake: &Arc<Lake>, orders: Vec<PendingRange>, stop: &Stop
     let mut alone = Vec::new();
     for pending in orders {
         let topic = pending.report.id.topic;
+        // Only topics that keep bad records as rows may share files, because the others count them per partition's file.
         if pending.order.is_small() && may_share(&pending.report.broker, topic) {
             tables.entry(topic).or_default().push(pending);
         } else {
@@ -415,6 +421,7 @@ impl ConversionReport {
             Err(why) => {
                 match why {
                     Stopped => {}
+                    // A record does not fit the format, and `lake.bad.records=suspend` makes its partition wait.
                     LakeError::Suspended(why) => self.lake.suspended(
                         &self.broker,
                         self.id.topic,

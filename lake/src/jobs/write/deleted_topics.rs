@@ -1,5 +1,8 @@
 //! Finishes deleted topics: aborts their open transactions and reports where their logs end.
 //!
+//! A deleted topic is *closed* at first: gone for clients, but with its logs kept under another name until its table has every
+//! record. `closed.name` is the name that it had.
+//!
 //! Invariants:
 //! - Only a leader that accepts no more records reports an end.
 //! - Nothing runs while no topic is closed.
@@ -35,9 +38,11 @@ pub async fn run(broker: Arc<Broker>) {
         let image = broker.metadata.image();
         let shown =
             image.closed.keys().filter_map(|id| broker.topics.by_id(*id)).filter(|topic| topic.is_closed);
+        // With a position that is always 0, `look` gives the time since each topic was first seen here.
         let topics = ages.look(broker.clock.mono_ms(), shown.map(|topic| (topic.id, 0, topic)));
         let youngest_ms = topics.iter().map(|(_, age_ms)| *age_ms).min().unwrap_or(0);
         if youngest_ms == 0 {
+            // Wake the write task, because the records of a newly deleted topic are due at once.
             broker.hurry.wake();
         }
 
@@ -53,6 +58,7 @@ async fn finish_topic(broker: &Arc<Broker>, image: &Image, topic: &TopicEntry, a
 
     let mut ends = Vec::new();
     for replica in topic.locals() {
+        // `None` unless this replica leads, all its records are committed, and no transaction is open.
         let Some((leader_epoch, log_ends)) = replica.final_ends() else { continue };
         let partition = replica.id.partition.0;
         let start = log_ends.log_start;

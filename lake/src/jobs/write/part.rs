@@ -1,4 +1,10 @@
 //! The lake write task's state for a partition that has new records for its table.
+//!
+//! A *range* is offsets that are converted together; it is *cut* when its end is chosen. A *hole* is offsets that no file covers,
+//! such as transaction markers between two files. Consumers of a *cold* topic get its old records from its table. So its files
+//! leave no holes, and need a *proof*: a comparison with the log. A *writer term* is a broker's permit to commit files: Raft
+//! refuses those that were stored in an earlier one. A table's *generation* rises when it was lost and has *begun again*, empty
+//! and at another location.
 
 use super::commits::{RangeFiles, RangeOrigin};
 use super::conversions::ConversionOrder;
@@ -84,6 +90,7 @@ impl PartitionUpload {
             table.offsets.get(&id.partition.0) == Some(&start) && self.leaves_no_holes(broker, image);
         let base = table.rows_end.get(&id.partition.0).copied().filter(|_| follows).unwrap_or(start);
 
+        // Append times must not go back. If several brokers write the lake, Raft has that of the last row.
         let append_floor_ms = owners::last_append_ms(image, id).or(self.append_floor_ms);
         let location = table.location.clone();
         let needs_proof = image.cold.contains_key(&id.topic);
@@ -111,6 +118,7 @@ impl PartitionUpload {
 
     /// What the commit of the converted range carries besides its offsets.
     pub fn origin(&self, image: &Image) -> RangeOrigin {
+        // Raft needs the time only if another broker, whose replica has other append times, may write the next rows.
         let append_ms = self.append_floor_ms.filter(|_| image.shared_lake.is_some());
         RangeOrigin {
             epoch: self.epoch,

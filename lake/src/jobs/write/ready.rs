@@ -1,6 +1,10 @@
 //! Creates or cleans a topic's table before its first rows.
 //!
-//! Invariant: in a folder that is not shared, nothing is written into a table while it has files at or past its committed offsets.
+//! A lake is *shared* if several brokers write it. A *save* is a copy of the cluster's metadata in the lake, from which a restore
+//! makes a new cluster.
+//!
+//! Invariant: in a folder that is not shared, nothing is written into a table while it has files at or past its committed
+//! offsets.
 
 use crate::table::lake::Lake;
 use crate::table::machine::exclusion::TableWork;
@@ -29,12 +33,15 @@ pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result
     if image.shared_lake.is_some()
         && let Some(table) = image.lake.get(&topic)
     {
+        // Forget which version was last copied for readers without a catalog: another broker may have removed the table at this
+        // location, and a new one begins at version 1.
         lake.copies.forget(table);
     }
     Ok(())
 }
 
 async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
+    // Fails while it is in doubt whether the lake is this cluster's.
     evidence::check_before_write(broker, lake).await?;
     let image = broker.metadata.image();
     if image.shared_lake.is_some() {
@@ -46,6 +53,8 @@ async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(
     }
 
     let Some(state) = image.topics.get(&topic) else { return Err(Refused("the topic was deleted".into())) };
+    // A closed topic is deleted, and keeps its logs under another name until its table has all records. That table leaves the
+    // usual location to a new topic of the same name.
     let closed = image.closed.get(&topic);
     let table = layout::table_name(closed.map_or(&state.name, |closed| &closed.name));
     let mut location = layout::location(&lake.namespace, &table);
@@ -75,9 +84,11 @@ pub(crate) async fn clean(
     table: &LakeTable,
 ) -> Result<(), LakeError> {
     let store = lake.store_of(image, layout::namespace(&table.location)).await?;
+    // After a recovery or a restore nothing goes until the table is verified, because the cluster may have forgotten commits.
     if !TableMarks::of(broker, lake, image, topic).allow(TableWork::RemoveOrphans) || !store.is_folder() {
         return Ok(());
     }
+    // Only a lake's sole writer gets this guard, which keeps the lake from becoming shared while files are removed.
     let Some(_alone) = role::alone(broker, lake).await else { return Ok(()) };
 
     let mut uncommitted = Vec::new();
@@ -98,6 +109,8 @@ pub(crate) async fn clean(
         return Ok(());
     }
 
+    // These rows were never in the table, so no repair needs them. `ask` gives `None` if the files must stay all the same, as
+    // when another copy of the cluster has written the table.
     let has_replaced_rows = false;
     let Some(removal) = TableRemoval::ask(broker, lake, topic, has_replaced_rows).await? else {
         return Ok(());

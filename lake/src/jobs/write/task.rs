@@ -1,5 +1,9 @@
 //! The lake write task: observes partitions, runs conversions and drives their tables' commits, as the machines decide.
 //!
+//! A *range* is offsets of one partition that are converted together; it is *cut* when its end is chosen. The *machines* decide
+//! and do no I/O: one cuts each partition's ranges, and one commits each table's. Files whose names are in `lake.held` are not
+//! removed as orphans. A *cold* topic deletes records from its disks once they are in its table.
+//!
 //! Invariants:
 //! - A file is in the store before its offset is proposed, and only the Raft record makes it part of the table.
 //! - Produce and fetch never run or wait for this code: a timer polls the partitions, and the pool converts the ranges.
@@ -84,7 +88,7 @@ struct WriteTask {
     /// Since when each topic has records that its table lacks. All its partitions are cut at once, so that quiet ones share
     /// files.
     since_ms: BTreeMap<TopicId, i64>,
-    /// The moves that have had their early commit: see `part::cold_move_epoch`.
+    /// The cold partitions that get a new replica and have had their early commit for that, each with its partition epoch.
     moves: BTreeMap<TopicPartition, i32>,
     /// Ranges that wait for a slot of the pool; those in `tableless` wait for their table first.
     waiting: VecDeque<DueRange>,
@@ -143,6 +147,7 @@ pub async fn run(
 
     'running: loop {
         let wait = Duration::from_millis(task.observe_all() as u64);
+        // Conversions that get no CPU at their low priority are stopped, and start again at a higher one.
         lake.pool.stop_starved(task.broker.clock.mono_ms());
         task.start_conversions();
 
@@ -152,6 +157,7 @@ pub async fn run(
             tokio::select! {
                 () = stop.asked.notified() => break 'running,
                 () = &mut timer => break,
+                // Somebody waits for a commit, so poll at once.
                 () = task.broker.hurry.wait() => break,
                 Some(_) = task.effects.join_next(), if !task.effects.is_empty() => {}
                 Some(report) = arrived.recv() => {
@@ -189,6 +195,7 @@ impl WriteTask {
             Action::Convert { start, to } => {
                 crash_points::reached(crash_points::CUT);
                 part.began = self.broker.clock.instant_now();
+                // The term is this broker's permit to commit. Raft refuses the range's files if it has changed by then.
                 part.term = role::term(&self.broker);
                 self.line_up(DueRange { id, start, to });
             }
@@ -301,6 +308,7 @@ impl WriteTask {
 
         match action {
             commit::Action::Write(pieces) => {
+                // The version's metadata objects are held under a partition index that no topic has.
                 let attempts = self.lake.held.range(TopicPartition { topic, partition: METADATA_PARTITION });
                 let write = self
                     .lake
@@ -410,6 +418,7 @@ impl WriteTask {
         }
 
         self.on_commit(topic, commit::Event::WriteFailed);
+        // The data files went into a place that was not the lake, so the ranges are given up and converted again.
         if error.find_cause::<FilesGone>().is_some() {
             self.on_commit(topic, commit::Event::Replaced);
         }
@@ -428,6 +437,7 @@ impl WriteTask {
 
     /// Gives waiting ranges to the pool, in order, while it has free slots.
     fn start_conversions(&mut self) {
+        // Nothing is written while it is in doubt whether the lake is this cluster's.
         while !self.waiting.is_empty() && self.lake.findings.doubt().is_none() {
             let Some(slot) = self.lake.pool.slot() else { return };
             let is_full = self.is_full();

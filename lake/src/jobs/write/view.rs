@@ -1,4 +1,7 @@
 //! A partition as its upload machine sees it.
+//!
+//! That machine decides when records are converted to Parquet. `committed` is the first offset that the table lacks, or `None`
+//! before the partition's first commit. `is_enabled` says whether the machine may begin conversions.
 
 use super::machine::upload::{PartitionView, UploadMachine};
 use lipno_broker::replicas::Replica;

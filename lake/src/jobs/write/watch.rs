@@ -1,5 +1,8 @@
 //! Tells the lake write task which partitions have new records, at almost no cost for idle ones.
 //!
+//! An *image* is one state of the cluster's metadata. Images share what has not changed, and `unshared` gives the entries that
+//! may differ. A table's *generation* rises when it was lost and has *begun again*, empty and at another location.
+//!
 //! Invariants:
 //! - A partition is reported once it has readable records that were not there at its last report, including records from before
 //!   its topic was switched on.
@@ -104,6 +107,7 @@ impl PartitionWatch {
         for id in changed {
             self.topics.remove(id);
             self.missing.remove(id);
+            // `wants`: the topic is to have a table.
             let Some(entry) = topics.by_id(*id).filter(|topic| wants(topic)) else { continue };
 
             let unreported = |replica: &Arc<Replica>| WatchedPartition {

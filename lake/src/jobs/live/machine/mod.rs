@@ -1,5 +1,8 @@
 //! Decides what a live table consists of: one committed version, the live files that still fit it, and the ranges to convert.
 //!
+//! *Live files* are temporary Parquet files with records that are not committed yet. A *load* is an engine's request for the
+//! table. `wrong::is` is false unless a test plants that bug, to check that it is found.
+//!
 //! Invariants:
 //! - A live file counts only if it begins exactly where the version, or the live file before it, ends in each of its partitions.
 //! - It counts only in the leader epochs and with the columns that it was made for.

@@ -206,6 +206,7 @@ impl Catalog for GlueCatalog<'_> {
         let body = json!({ "DatabaseName": self.config.database, "TableInput": input });
         if unless(MISSING, self.call("CreateTable", body.clone()).await)?.is_none() {
             self.make_database().await?;
+            // The other tables' entries have gone with the database; this has them all published again.
             self.connection.was_emptied.set(true);
             self.call("CreateTable", body).await?;
         }
@@ -228,6 +229,7 @@ impl Catalog for GlueCatalog<'_> {
         unless(MISSING, self.call("DeleteTable", self.table_request(name)).await).map(drop)
     }
 
+    /// The entries that this cluster has made and that are not `wanted` any more.
     async fn strays(&self, wanted: &BTreeSet<String>) -> Result<Vec<StrayEntry>, LakeError> {
         let mut body = json!({ "DatabaseName": self.config.database, "MaxResults": 100 });
         let mut strays = Vec::new();
@@ -237,6 +239,7 @@ impl Catalog for GlueCatalog<'_> {
             };
             for table in items(&page, "/TableList") {
                 let name = text(table, "/Name");
+                // `Changed` is an entry of ours through which an engine has committed.
                 let is_ours = matches!(
                     entry::read(self.connection, table).origin,
                     EntryOrigin::Ours | EntryOrigin::Changed

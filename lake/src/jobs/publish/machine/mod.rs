@@ -1,7 +1,7 @@
 //! Decides how tables are published in an outer catalog, such as AWS Glue.
 //!
-//! `PublishPass` brings one entry up to date. `PublishSchedule` says when, and which files a sweep must keep for the entries. `CallPace`
-//! rations the calls.
+//! `PublishPass` brings one entry up to date. `PublishSchedule` says when, and which files a sweep must keep for the entries.
+//! `CallPace` rations the calls.
 
 mod pace;
 mod pass;

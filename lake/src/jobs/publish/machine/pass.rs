@@ -1,5 +1,8 @@
 //! The steps that bring one entry of an outer catalog in line with the table's record in Raft.
 //!
+//! An *outer catalog* is AWS Glue or an Iceberg REST catalog, and what it has for one table is that table's *entry*. `wrong::is`
+//! is false unless a test plants that bug, to check that it is found.
+//!
 //! Invariants:
 //! - The entry is read before the record, and replaced only if it is still the one that was read. So it never goes back.
 //! - Any change but to a newer version of the same table needs a record that is known to be current.

@@ -1,5 +1,10 @@
 //! When each table of one broker is published in one outer catalog, and what is known of its entry.
 //!
+//! An *outer catalog* is AWS Glue or an Iceberg REST catalog, and what it has for one table is that table's *entry*. A *pass* is
+//! one attempt to bring an entry up to date, made by the table's *owner*, the broker that maintains it. A *sweep* removes a
+//! table's orphan files. If the cluster *saves* its metadata in the lake, only saved commits are published, because a restore
+//! takes later ones back. `wrong::is` is false unless a test plants that bug, to check that it is found.
+//!
 //! Invariants:
 //! - There is no queue of versions: a pass sends the newest, so one call catches up after an outage.
 //! - Of the tables that are due, the one that has waited longest goes first.
@@ -276,8 +281,8 @@ impl PublishSchedule {
 
     /// A pass has failed, so its table pauses, and after a general failure the others too. `random` varies the pause.
     pub fn failed(&mut self, name: &str, now_ms: i64, failure: &PassFailure, random: u64) {
-        // Only a table's first failure makes the others wait, because the catalog may fail for that table alone. Passes that ran at
-        // the same time count as one.
+        // Only a table's first failure makes the others wait, because the catalog may fail for that table alone. Passes that ran
+        // at the same time count as one.
         let is_first = self.tables.get(name).is_some_and(|table| table.failing.is_none());
         if !failure.is_general {
             self.failing = None;
@@ -304,6 +309,7 @@ impl PublishSchedule {
     }
 
     /// The metadata files that a sweep must keep with their current snapshots. `None` if it must be put off.
+    /// `ages` says how long a sweep leaves orphan files, and the metadata files of former versions.
     pub fn kept(&self, name: &str, now_ms: i64, ages: &SweepAges) -> Option<Vec<String>> {
         if wrong::is(Rule::SweepIgnoresEntry) {
             return Some(Vec::new());

@@ -1,8 +1,8 @@
 //! The commit that makes a REST catalog's table show a version of ours, for catalogs that cannot register it with `overwrite`.
 //!
 //! Invariants:
-//! - Afterwards the table has only our current snapshot and the one before. Ours has no parent and is an `overwrite`, so that a reader of changes
-//!   fails instead of skipping rows.
+//! - Afterwards the table has only our current snapshot and the one before. Ours has no parent and is an `overwrite`, so that a
+//!   reader of changes fails instead of skipping rows.
 //! - The commit fails if the table's UUID, its schema or its branch `main` has changed since they were read.
 //! - The catalog writes its metadata files into `outer/`, because a sweep would take them for orphan files in `metadata/`.
 //!
@@ -141,8 +141,10 @@ pub fn has_layouts(catalog_table: &Value, target: &TargetVersion) -> bool {
     // One that we have dropped may name a column that is gone.
     let is_ours =
         |layout: &Value| partition_specs.iter().any(|ours| ours.get("spec-id") == layout.get("spec-id"));
+    // Only a table that ever had a layout of its user's has the ledger property.
     let has_former = target.table.properties.contains_key(ledger::PROPERTY)
         && !items(catalog_table, "/partition-specs").iter().all(is_ours);
+    // The first spec and the first order are the built-in ones, which every table has from its start.
     !has_former
         && partition_specs.iter().skip(1).all(|spec| catalog_has("/partition-specs", "spec-id", spec))
         && sort_orders.iter().skip(1).all(|order| catalog_has("/sort-orders", "order-id", order))

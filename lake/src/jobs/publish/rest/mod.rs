@@ -1,6 +1,9 @@
 //! The client of Iceberg REST catalogs.
 //!
-//! A new table is registered. A later version is registered with `overwrite`; if the catalog lacks that, it gets a commit (`commit`).
+//! A new table is registered. A later version is registered with `overwrite`; if the catalog lacks that, it gets a commit
+//! (`commit`).
+//!
+//! An *entry* is what the catalog has for one table. `unless(status)` turns an answer with that status into `None`.
 //!
 //! Invariants:
 //! - A table is never dropped to show a newer version of it, unless its partition specs or sort orders have changed, or a restore
@@ -190,6 +193,7 @@ impl<'a> RestCatalog<'a> {
             return Ok(());
         }
 
+        // The store deletes only with evidence that the lake is still this cluster's.
         let evidence = evidence::recent(self.broker, self.lake).await?;
         let paths = files.into_iter().map(|file| file.path).collect();
         Ok(store.unless_denied(store.delete_all(&evidence, paths).await)?)
@@ -221,6 +225,7 @@ impl<'a> RestCatalog<'a> {
 
         let is_suffix =
             |part: &str| part.is_empty() || part == "dlq" || (part.len() >= 8 && id.starts_with(part));
+        // An entry's name that would be too long keeps only its first 200 bytes, an id and its end.
         let is_cut = table.get(..200).is_some_and(|start| name.starts_with(start));
         let is_named = is_cut || name.strip_prefix(&table).is_some_and(|rest| rest.split('_').all(is_suffix));
 
@@ -266,6 +271,7 @@ impl Catalog for RestCatalog<'_> {
     async fn create(&self, name: &str, target: &TargetVersion) -> Result<(), LakeError> {
         if self.register(name, target, Registration::New).await?.unless(404)?.is_none() {
             self.make_namespace().await?;
+            // The other tables' entries have gone with the namespace; this has them all published again.
             self.connection.was_emptied.set(true);
             self.register(name, target, Registration::New).await?.ok()?;
         }
@@ -305,6 +311,7 @@ impl Catalog for RestCatalog<'_> {
         self.call_table("DELETE", name, "?purgeRequested=false", &Value::Null).await?.unless(404).map(drop)
     }
 
+    /// The entries that are not `wanted`, and that this cluster has made or that cannot be read.
     async fn strays(&self, wanted: &BTreeSet<String>) -> Result<Vec<StrayEntry>, LakeError> {
         let mut names = self.list_tables().await?;
         // No table of ours has another name, and `.` or `..` would change the path of a call.

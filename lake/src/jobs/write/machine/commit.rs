@@ -1,5 +1,8 @@
 //! The state machine that commits converted ranges of a table's partitions as new table versions, one at a time.
 //!
+//! A table's *record* is its entry in the cluster's Raft metadata, with its current metadata file and each partition's next
+//! offset. A proposal is a compare-and-set on its version, `base`.
+//!
 //! Invariants:
 //! - A version is proposed only on top of the one that it was built on.
 //! - The next version is not built until the outcome of the last is known.
@@ -56,7 +59,7 @@ pub enum Event {
     Record(Option<TableRecord>),
     /// Some time has passed.
     Tick,
-    /// The table was restarted after some of the ranges were converted, so no version with them can be stored.
+    /// The table was lost and has begun again, or the ranges' files are gone, so no version with them can be stored.
     Replaced,
 }
 

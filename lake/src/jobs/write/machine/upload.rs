@@ -1,5 +1,8 @@
 //! The state machine that moves one partition into the lake: pending -> uploaded -> proposed -> committed.
 //!
+//! A *range* is offsets that are converted to Parquet together; it is *cut* when its end is chosen. The *record* is the table's
+//! entry in Raft, which has the partition's next offset. Below the *durable end*, the log is synced on this replica.
+//!
 //! Invariants:
 //! - A range starts where the Raft record ends, or at the log start if that is later.
 //! - A range never passes the high watermark, the last stable offset or the durable end.

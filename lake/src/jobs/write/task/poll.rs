@@ -1,4 +1,8 @@
 //! The lake write task's poll: shows each partition to its upload machine, and drops the state that is no longer needed.
+//!
+//! A partition's *upload machine* decides when to *cut* a range, that is, to choose offsets to convert. A table's *commit
+//! machine* commits those. `lake.held` keeps uncommitted files from being removed as orphans, a version's metadata under
+//! `METADATA_PARTITION`.
 
 use super::WriteTask;
 use crate::jobs::write::commits::TableCommits;
@@ -55,6 +59,7 @@ impl WriteTask {
         self.since_ms.retain(|topic, _| findings.waiting.contains(topic) && !findings.due.contains(topic));
         self.moves.retain(|id, _| cold_move_epoch(&image, *id).is_some());
 
+        // Give new topics an empty table, and retry the tables that ranges wait for.
         self.find_missing(&image);
         self.make_tables();
         self.ask_again();
@@ -81,6 +86,7 @@ impl WriteTask {
         findings: &mut PollFindings,
     ) {
         let Some(part) = self.parts.get_mut(&id) else { return };
+        // False if the replica has moved to another broker.
         if !part.follow(image, self.broker.me, self.watch.topic(id.topic)) {
             return;
         }
@@ -98,10 +104,12 @@ impl WriteTask {
 
         // It is kept even if another broker converts it, because that broker may die before it commits.
         findings.with_work.insert(id);
+        // It has an epoch only while this broker is the one to convert it.
         if is_idle && part.epoch.is_none() {
             return;
         }
 
+        // Makes a follower keep its new records in the page cache.
         part.replica.note_conversion(now_ms);
         let mut view = view(topic, &part.replica, part.epoch.is_some(), committed);
         let since_ms = if is_idle {
@@ -111,8 +119,10 @@ impl WriteTask {
             now_ms
         };
 
-        // A move gets one early commit, so its epoch is noted when it is first seen.
+        // A new replica of a topic with tiered storage begins at the table's end. So such a move gets one early commit, and its
+        // epoch is noted when it is first seen.
         let move_epoch = cold_move_epoch(image, id).filter(|_| is_idle);
+        // Nor do records wait if their topic is deleted (closed), or if somebody waits for their commit (`hurry`).
         let is_due = topic.is_closed
             || move_epoch.is_some_and(|epoch| self.moves.insert(id, epoch) != Some(epoch))
             || self.broker.hurry.has(id.topic)
@@ -125,7 +135,7 @@ impl WriteTask {
         self.on_upload(id, Event::Observe(view));
     }
 
-    /// Lets the busy commit machines retry, and tells those whose table has begun again.
+    /// Lets the busy commit machines retry, and tells those whose table was lost and has begun again, in a new generation.
     fn tick_commits(&mut self, image: &Image) {
         let busy: Vec<TopicId> =
             self.commits.iter().filter(|(_, table)| !table.machine.is_idle()).map(|(id, _)| *id).collect();

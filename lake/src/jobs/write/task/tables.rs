@@ -1,4 +1,8 @@
 //! The part of the lake write task that creates or cleans a topic's table before its first rows.
+//!
+//! To *clean* a table is to remove files that were never committed. A *range* is offsets of one partition that are due for
+//! conversion; it waits in `tableless` for its table, then in `waiting` for a thread of the pool. A table's *owner* is the one
+//! broker that maintains it.
 
 use super::{DueRange, TableState, WriteTask};
 use crate::jobs::write::commits::TableCommits;
@@ -50,10 +54,12 @@ impl WriteTask {
 
     /// Gives tables without rows their first version, which is empty.
     pub(super) fn make_tables(&mut self) {
+        // `must_pause`: the disk of the lake's folder is nearly full.
         if self.missing.is_empty() || self.lake.must_pause() {
             return;
         }
 
+        // `asked` counts the tables that are being created or cleaned, and `writes` limits the versions that are being stored.
         let room = TABLES_AT_ONCE.saturating_sub(self.asked).min(self.writes.available_permits());
         let image = self.broker.metadata.image();
         for _ in 0..room {
