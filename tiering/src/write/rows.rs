@@ -167,7 +167,8 @@ impl RecordRows {
         starts
     }
 
-    /// Where each run with one leader epoch begins among the `wanted` rows.
+    /// Where each run with one leader epoch begins among the rows at the sorted positions `wanted`. A file's footer lists these
+    /// runs, and a file of dead letters takes only the rows of bad records.
     pub(super) fn epochs_of(&self, wanted: &[usize]) -> Vec<EpochStart> {
         let mut starts = Vec::new();
         for &row in wanted {

@@ -111,6 +111,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         // Make appends wait, because otherwise the swap would never win on a table with constant commits.
         let turn = self.lake.commit_lock(self.topic.id);
         let _own_appends_wait = turn.write().await;
+        // The other brokers wait until these are dropped.
         let mut pauses = Vec::new();
 
         // They keep waiting between attempts, because the commit that was under way when they began to wait may still win.

@@ -124,7 +124,8 @@ async fn read_snapshots(
     Ok(())
 }
 
-/// Another metadata file of a table; `None` if it is of no use.
+/// Reads a metadata file in place of the committed one. `None` if it is missing or damaged, or says that its table is at another
+/// location (`Refused`). A store that does not answer ends the repair.
 async fn other_version(
     store: &Store,
     table: &LakeTable,
