@@ -190,6 +190,7 @@ def with_types(context: Context, read: Callable[[Glue, int, Iterator[int]], None
 @pytest.mark.case("glue: PyIceberg reads and filters every type")
 @pytest.mark.needs("minio")
 @pytest.mark.limit(180)
+@pytest.mark.full
 def test_in_pyiceberg(context: Context) -> None:
     def read(glue: Glue, port: int, stages: Iterator[int]) -> None:
         for count in stages:

@@ -13,13 +13,13 @@ from cases.support.rest_catalog import WAYS, with_catalog
 from cases.support.spark import Spark
 from cases.support.topics import alter, create, delete, send
 from cases.support.trino import Trino, of_s3
-from cases.support.variants import JVM_ENGINES
+from cases.support.variants import JVM_ENGINES, variant
 
 
 @pytest.mark.case("rest catalog that takes {way}: a stale entry stays readable, and no file goes")
 @pytest.mark.needs("minio", "java")
 @pytest.mark.limit(180)
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("way", [variant(way, full=way == "overwrites") for way in WAYS])
 def test_follows(context: Context, way: str) -> None:
     with with_catalog(context, way, *SWEEPS) as (broker, outer):
         catalog = outer.catalog()
@@ -50,7 +50,7 @@ def test_follows(context: Context, way: str) -> None:
 @pytest.mark.case("rest catalog that takes {way}: entries follow their tables, whatever others do")
 @pytest.mark.needs("minio", "java")
 @pytest.mark.limit(180)
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("way", [variant(way, full=way == "commits") for way in WAYS])
 def test_with_others(context: Context, way: str) -> None:
     with with_catalog(context, way) as (broker, outer):
         published.follows_tables(broker, outer.catalog())

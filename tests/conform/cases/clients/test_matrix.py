@@ -159,10 +159,16 @@ ONLY_FULL = ("commit and resume", "idempotent through kills")
 APART = ("kafka-python", "exactly once through kills")
 
 
+def is_full(name: str, what: str) -> bool:
+    """In the gate, only the newer version of a library goes through the slow scenarios."""
+    is_older = name in ("java-3.9", "librdkafka-2.0.2")
+    return what in ONLY_FULL or (is_older and what in ("a group of three", "exactly once through kills"))
+
+
 @pytest.mark.case("client: {name}: {what}")
 @pytest.mark.parametrize(
     ("name", "what"),
-    [of_client(name, what, full=what in ONLY_FULL) for name in CLIENTS for what in SCENARIOS if (name, what) != APART],
+    [of_client(name, what, full=is_full(name, what)) for name in CLIENTS for what in SCENARIOS if (name, what) != APART],
 )
 def test_scenario(context: Context, name: str, what: str) -> None:
     SCENARIOS[what](context, name)

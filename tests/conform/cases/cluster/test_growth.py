@@ -172,6 +172,7 @@ def upgrade(context: Context, cluster: Cluster, goes_on) -> None:
 @pytest.mark.case("cluster: a rolling upgrade under load, and replicas move afterwards")
 @pytest.mark.needs("java")
 @pytest.mark.limit(240)
+@pytest.mark.full
 def test_rolling_upgrade(context: Context) -> None:
     """librdkafka produces, and Java copies that in transactions."""
     older = os.environ.get("OLDER_LIPNO")

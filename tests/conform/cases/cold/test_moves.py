@@ -82,13 +82,13 @@ def test_upgraded(context: Context) -> None:
     context.note(f"{len(acked):,} records, {replays.count + 2} replays")
 
 
-def send_flights(bootstrap: str, sample: int) -> list[tuple[int, int, bytes, bytes]]:
+def send_flights(bootstrap: str) -> list[tuple[int, int, bytes, bytes]]:
     """Returns partition, offset, key and value of each, in the order in which readers give them."""
     from flights.data import flights
 
     sent = []
     producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "queue.buffering.max.messages": FLIGHTS})
-    for place, (_, carrier, value) in enumerate(flights(sample)):
+    for place, (_, carrier, value) in enumerate(flights(1)):
         offset, partition = divmod(place, PARTITIONS)
         producer.produce("flights", value, carrier, partition)
         sent.append((partition, offset, carrier.encode(), value))
@@ -100,16 +100,16 @@ def send_flights(bootstrap: str, sample: int) -> list[tuple[int, int, bytes, byt
 @pytest.mark.case("cold: the flights come back from a copy of the bucket")
 @pytest.mark.needs("minio")
 @pytest.mark.limit(400)
+@pytest.mark.full
 def test_flights_from_copy(context: Context, minio: s3.Minio, folder: str) -> None:
-    sample = 1 if context.full else 8
     buckets = Buckets(minio)
     original = BucketLake(buckets, "original")
     settings = ["lake.commit.interval.ms=2000", "log.retention.check.interval.ms=500"]
     with Cluster(context.binary, Path(folder), [*settings, *original.settings], envs=[SECRET] * 3) as cluster:
         first = cluster.brokers[0]
         create_cold(cluster, "flights")
-        sent = send_flights(cluster.bootstrap, sample)
-        expect(len(sent), len(range(0, FLIGHTS, sample)))
+        sent = send_flights(cluster.bootstrap)
+        expect(len(sent), FLIGHTS)
         wait_for("the rows", lambda: status(first, "flights")["rows"] == len(sent), 300)
         settled(first, "flights")
         wait_released(first, "flights", len(sent))

@@ -212,5 +212,6 @@ def test_connect_on_one(context: Context) -> None:
 @pytest.mark.case("programs: Kafka Connect copies files on three brokers through restarts")
 @pytest.mark.needs("java")
 @pytest.mark.limit(300)
+@pytest.mark.full
 def test_connect_on_three(context: Context) -> None:
     on_three(context, connect)

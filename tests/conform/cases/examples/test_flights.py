@@ -70,6 +70,7 @@ def test_flights(context):
 @pytest.mark.case("flights: the same with kill -9 of the broker and of a member")
 @pytest.mark.limit(420)
 @pytest.mark.alone
+@pytest.mark.full
 def test_flights_with_kills(context):
     with_kills(context)
 
@@ -92,7 +93,7 @@ def with_kills(context, settings=()):
             broker.kill()
             broker.start()
 
-        kills = [(p, kill) for p in ((20, 40) if not context.full else (13, 21, 29, 37, 45))]
+        kills = [(p, kill) for p in (13, 21, 29, 37, 45)]
         steps = [
             (0, lambda: j.join("confluent")),
             (5, lambda: j.join("kafka-python")),
@@ -104,10 +105,8 @@ def with_kills(context, settings=()):
         ]
         return sorted(steps + kills, key=lambda s: s[0])
 
-    # Held to a rate, so that all three libraries are in the middle when the broker dies. The clients in pure Python need
-    # minutes for all flights.
-    size = {"rate": 6000} if context.full else {"rate": 500, "sample": 8}
-    run_job(context, plan, may_repeat=True, settings=settings, idempotent=True, **size)
+    # Held to a rate, so that all three libraries are in the middle when the broker dies.
+    run_job(context, plan, may_repeat=True, settings=settings, idempotent=True, rate=6000)
 
 
 @pytest.mark.case("flights: the same on three brokers, of which each is killed in turn")

@@ -19,7 +19,7 @@ PLACES = [
     variant("one broker", "S3", full=True),
     variant("three brokers", "private folder", full=True),
     variant("three brokers", "shared folder", full=True),
-    variant("three brokers", "S3"),
+    variant("three brokers", "S3", full=True),
 ]
 
 

@@ -245,6 +245,7 @@ def test_random_values(context: Context) -> None:
 
 @pytest.mark.case("latest: on three brokers with a lake in S3 and in Glue")
 @pytest.mark.limit(240)
+@pytest.mark.full
 def test_in_s3(context: Context, moto: s3.Moto) -> None:
     glue = Glue(moto.port)
     try:

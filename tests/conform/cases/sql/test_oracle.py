@@ -130,8 +130,9 @@ def test_random_ones(context: Context, both: tuple[Connection, Connection]) -> N
 @pytest.mark.case("sql: the 22 queries of TPC-H have PostgreSQL's answers")
 @pytest.mark.needs("postgres")
 @pytest.mark.limit(400)
+@pytest.mark.full
 def test_of_tpch(context: Context) -> None:
-    d, columns, queries = tpch(0.05 if context.full else 0.01)
+    d, columns, queries = tpch(0.05)
     with sql_broker(context) as broker, postgres(context) as theirs, connect(port_of(broker)) as ours:
         for name, own in columns.items():
             table = Table(name, own, d.execute(f"FROM {name}").fetchall())
