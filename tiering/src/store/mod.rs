@@ -30,6 +30,7 @@ mod staged;
 mod wire;
 
 use crate::pool::StopFlag;
+use crate::reason::{Cause, Reason};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, TryStreamExt};
@@ -39,6 +40,7 @@ use object_store::path::Path as ObjectPath;
 use object_store::{
     Error, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload, UpdateVersion,
 };
+use std::fmt;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -74,12 +76,27 @@ pub enum StoreError {
 }
 
 /// How a put failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug)]
 pub enum PutError {
-    #[error("not stored: {0}")]
-    NotStored(String),
-    #[error("it is unknown whether the object was stored: {0}")]
-    Unknown(String),
+    NotStored(Reason),
+    Unknown(Reason),
+}
+
+impl fmt::Display for PutError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            PutError::NotStored(why) => write!(f, "not stored: {why}"),
+            PutError::Unknown(why) => write!(f, "it is unknown whether the object was stored: {why}"),
+        }
+    }
+}
+
+impl std::error::Error for PutError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            PutError::NotStored(why) | PutError::Unknown(why) => why.cause(),
+        }
+    }
 }
 
 /// What lies directly below a prefix.
@@ -164,8 +181,8 @@ fn sync(path: &Path) -> Result<(), StoreError> {
     File::open(path).and_then(|file| file.sync_all()).map_err(io_error_at(path))
 }
 
-fn not_stored(why: impl ToString) -> PutError {
-    PutError::NotStored(why.to_string())
+fn not_stored(cause: impl Into<Cause>) -> PutError {
+    PutError::NotStored(Reason::of(cause))
 }
 
 /// Runs blocking file work of the store. It begins before the result is awaited.
@@ -373,7 +390,7 @@ impl Store {
         let Backend::Local(local) = &self.backend else { return self.write(path, parts).await };
         let name = ObjectPath::parse(path).map_err(not_stored)?;
         let file = local.objects.path_to_filesystem(&name).map_err(not_stored)?;
-        staged::create(&file, &parts).map_err(|e| PutError::Unknown(io_error_at(&file)(e).to_string()))
+        staged::create(&file, &parts).map_err(|e| PutError::Unknown(Reason::of(io_error_at(&file)(e))))
     }
 
     /// Begins at once to send written objects of a folder to the disk, slowly. Await the result before `make_durable`,
@@ -392,7 +409,7 @@ impl Store {
     pub async fn make_durable(&self, paths: &[&str]) -> Result<(), PutError> {
         let Some(local) = self.folder() else { return Ok(()) };
         let files = paths.iter().map(|path| local.root.join(path)).collect();
-        local.make_durable(files).await.map_err(|e| PutError::Unknown(e.to_string()))
+        local.make_durable(files).await.map_err(|e| PutError::Unknown(Reason::of(e)))
     }
 
     /// Starts reading an object; `None` if there is none.
@@ -480,8 +497,8 @@ async fn put_once(store: &dyn ObjectStore, name: &ObjectPath, payload: PutPayloa
             | Error::PermissionDenied { .. }
             | Error::Unauthenticated { .. }
             | Error::NotImplemented { .. }),
-        ) => Err(PutError::NotStored(e.to_string())),
-        Err(e) => Err(PutError::Unknown(e.to_string())),
+        ) => Err(not_stored(e)),
+        Err(e) => Err(PutError::Unknown(Reason::of(e))),
     }
 }
 

@@ -10,6 +10,7 @@
 use super::PutError;
 use super::s3::{PrefixClients, error_with_advice};
 use super::wire::{RequestStatus, StatusRecorder, with_transfer_timeout};
+use crate::reason::Reason;
 use object_store::path::Path as ObjectPath;
 use object_store::{Error, ObjectStoreExt, PutMode, PutOptions, PutPayload};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -32,21 +33,21 @@ const TRANSIENT_CODES: [&str; 4] =
 pub(super) enum PutOutcome {
     Stored,
     /// An object with this name exists.
-    Taken(String),
+    Taken(Reason),
     /// Another request for the name is under way: 409 ConditionalRequestConflict.
-    Conflict(String),
+    Conflict(Reason),
     /// The store was never asked.
-    NotSent(String),
+    NotSent(Reason),
     /// The store wants to be asked later.
-    Busy(String),
+    Busy(Reason),
     /// It will not be stored, however often it is tried.
-    Refused(String),
-    Unclear(String),
+    Refused(Reason),
+    Unclear(Reason),
 }
 
 impl PutOutcome {
-    /// `failure` is the client's error message, if the try has failed.
-    fn classify(failure: Option<String>, status: RequestStatus) -> PutOutcome {
+    /// `failure` is the client's error, if the try has failed.
+    fn classify(failure: Option<Reason>, status: RequestStatus) -> PutOutcome {
         let Some(why) = failure else { return PutOutcome::Stored };
         match status {
             RequestStatus::NotSent => PutOutcome::NotSent(why),
@@ -55,7 +56,10 @@ impl PutOutcome {
                 304 | 412 => PutOutcome::Taken(why),
                 409 => PutOutcome::Conflict(why),
                 429 | 503 => PutOutcome::Busy(why),
-                400 if TRANSIENT_CODES.iter().any(|code| why.contains(code)) => PutOutcome::Busy(why),
+                // `object_store` gives the response's body only as part of its message.
+                400 if TRANSIENT_CODES.iter().any(|code| why.to_string().contains(code)) => {
+                    PutOutcome::Busy(why)
+                }
                 // A time-out of the store, or a region that is said to be another one.
                 408 | 500 | 502 | 504.. => PutOutcome::Unclear(why),
                 300.. => PutOutcome::Refused(why),
@@ -69,9 +73,14 @@ impl PutOutcome {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PutRefusal {
     #[error("{0}")]
-    Taken(String),
+    Taken(Reason),
     #[error("{0}")]
-    Other(String),
+    Other(Reason),
+}
+
+/// Keeps the client's error, under a message that says what helps.
+fn reason_of(error: Error) -> Reason {
+    Reason::new(error_with_advice(&error), error)
 }
 
 /// The backoff before the next try, with jitter so that waiting puts do not all retry at once.
@@ -102,7 +111,7 @@ struct PutRetries {
 
 impl PutRetries {
     /// Pauses before the next try. Fails with `why`, the last try's error, if the time for retries is over.
-    async fn wait_or_give_up(&mut self, pause: Duration, why: String) -> Result<(), PutError> {
+    async fn wait_or_give_up(&mut self, pause: Duration, why: Reason) -> Result<(), PutError> {
         let first_failed_at = *self.first_failed_at.get_or_insert_with(Instant::now);
         if first_failed_at.elapsed() >= RETRY_TIME_MAX {
             return Err(if self.may_be_stored { PutError::Unknown(why) } else { PutError::NotStored(why) });
@@ -131,7 +140,7 @@ impl PrefixClients {
         options.extensions.insert(recorder.clone());
 
         let failure = self.puts.put_opts(name, payload, options).await.err();
-        PutOutcome::classify(failure.map(|e| error_with_advice(&e)), recorder.status())
+        PutOutcome::classify(failure.map(reason_of), recorder.status())
     }
 
     /// Tries a conditional put up to `times` times, while the store is busy or reports a conflict. Nothing is read back.
@@ -142,7 +151,7 @@ impl PrefixClients {
         times: u32,
         pause: Duration,
     ) -> Result<(), PutRefusal> {
-        let mut last_refusal = PutRefusal::Other(format!("{name} was never tried"));
+        let mut last_refusal = PutRefusal::Other(format!("{name} was never tried").into());
         for _ in 0..times {
             last_refusal = match self.try_put(name, text.into()).await {
                 PutOutcome::Stored => return Ok(()),
@@ -184,17 +193,19 @@ impl PrefixClients {
                     match self.read_back(name, &payload).await {
                         Ok(ReadBack::SameBytes) => return Ok(()),
                         Ok(ReadBack::OtherBytes) => {
-                            return Err(PutError::Unknown(format!("{name} exists with other content")));
+                            return Err(PutError::Unknown(
+                                format!("{name} exists with other content").into(),
+                            ));
                         }
                         Ok(ReadBack::Missing) => why,
-                        Err(e) => error_with_advice(&e),
+                        Err(e) => reason_of(e),
                     }
                 }
             };
 
             retries.wait_or_give_up(backoff(name.as_ref(), tries), why).await?;
         }
-        Err(PutError::Unknown(format!("{name} was never tried")))
+        Err(PutError::Unknown(format!("{name} was never tried").into()))
     }
 
     /// Compares the object of this name with `payload`.

@@ -361,7 +361,11 @@ async fn a_put_is_stored_refused_or_unknown() {
     mock.fail_next("PUT", 400, "ExpiredToken", 1);
     let began = Instant::now();
     let ended = put(&store, "e").await.unwrap_err();
-    assert!(matches!(&ended, PutError::NotStored(why) if why.contains("temporary key")), "{ended}");
+    assert!(
+        matches!(&ended, PutError::NotStored(why) if why.to_string().contains("temporary key")),
+        "{ended}"
+    );
+    assert!(crate::LakeError::from(ended).find_cause::<object_store::Error>().is_some());
     assert!(began.elapsed() < Duration::from_secs(1) && last_request(&mock).method == "PUT", "not looked up");
     mock.fail_next("GET", 400, "ExpiredToken", 1);
     assert!(store.get("a", 10).await.unwrap_err().to_string().contains("temporary key"));
