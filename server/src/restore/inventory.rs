@@ -214,3 +214,25 @@ impl Inventory {
         Ok(survey)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::unless_lost;
+    use std::io;
+    use tiering::Reason;
+    use tiering::store::{PutError, StoreError};
+
+    const EIO: i32 = 5;
+    const EACCES: i32 = 13;
+
+    fn failed_sync(code: i32) -> Result<(), PutError> {
+        let source = io::Error::from_raw_os_error(code);
+        Err(PutError::Unknown(Reason::of(StoreError::Io { path: "ns/t".into(), source })))
+    }
+
+    #[test]
+    fn a_restore_goes_on_if_it_may_not_sync_a_folder() {
+        assert_eq!(unless_lost(failed_sync(EACCES)), Ok(None));
+        assert!(unless_lost(failed_sync(EIO)).is_err());
+    }
+}

@@ -20,6 +20,15 @@ fn a_folder_or_a_file_url() {
 }
 
 #[tokio::test]
+async fn a_failed_sync_keeps_its_cause() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(dir.path()).unwrap();
+
+    let error = crate::LakeError::from(store.make_durable(&["missing"]).await.unwrap_err());
+    assert_eq!(error.find_cause::<io::Error>().unwrap().kind(), io::ErrorKind::NotFound);
+}
+
+#[tokio::test]
 async fn objects_come_and_go() {
     let dir = tempfile::tempdir().unwrap();
     let store = Arc::new(Store::open(&dir.path().join("new/lake")).unwrap());
