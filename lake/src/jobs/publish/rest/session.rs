@@ -185,9 +185,10 @@ impl<'a> RestSession<'a> {
             .call_logged_in("GET", &format!("{}/v1/config{query}", self.config.url), &Value::Null)
             .await?;
         // No table can be published without it, whatever the status.
-        let config = answer
-            .ok()
-            .map_err(|why| Retry(format!("{why}. Check lake.rest.url and lake.rest.warehouse").into()))?;
+        let config = answer.ok().map_err(|why| {
+            LakeError::retry(why)
+                .map_text(|why| format!("{why}. Check lake.rest.url and lake.rest.warehouse"))
+        })?;
 
         let setting = |key: &str| {
             let all = ["overrides", "defaults"].map(|part| text(&config, &format!("/{part}/{key}")));
