@@ -286,6 +286,9 @@ the sender has [its share of the port](../operate/security.md#http); 431 and 400
 `/v1` is the reading half of [Iceberg's REST catalog](https://iceberg.apache.org/rest-catalog-spec/). Every request that would change
 something is refused with 403, because only the broker writes the tables.
 
+The catalog's errors have the header `lipno-reason`, so that `lipno-sql` need not read their messages. It is `not-live` (404) if the table
+exists but has no live form, `live-unavailable` (503) if the live table cannot be loaded now, and otherwise `other`.
+
 | request | needs | answer |
 |---|---|---|
 ",
