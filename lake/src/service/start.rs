@@ -134,7 +134,8 @@ pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<tokio::tas
     tasks
 }
 
-/// Checks that the bucket refuses to replace an object. An error aborts startup.
+/// Checks the settings for AWS, and that the bucket refuses to replace an object, which commits rely on. An error aborts
+/// startup, so a bucket that is merely unreachable gives none.
 async fn probe_bucket(broker: &Broker, service: &LakeService) -> Result<(), LakeError> {
     let lake = &service.shared;
     let store = lake.store()?;

@@ -189,7 +189,7 @@ impl<'a> Planner<'a> {
         let mut clauses =
             SelectClauses { items: self.items(&query.projection, is_empty)?, ..SelectClauses::default() };
 
-        // Of no rows only an aggregate without GROUP BY makes one, so else the other clauses do not matter.
+        // An empty input gives a row only with an aggregate and no GROUP BY. Otherwise the other clauses do not matter.
         if is_empty && (!keys.is_empty() || self.frame()?.aggregates.is_empty()) {
             self.frame()?.aggregates.clear();
             return Ok(clauses);

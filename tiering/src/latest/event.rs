@@ -314,6 +314,7 @@ impl EventReader {
 
     /// Unwraps Kafka Connect's `{"schema": ..., "payload": ...}`, or JSON in a frame. Other bytes stay as they are.
     fn decode_without_schema<'a>(&mut self, part: RecordPart<'a>) -> Payload<'a> {
+        // An envelope whose schema is null declares no types, so its payload is read as plain JSON.
         if let Some(payload) = InlineDecoder::untyped(part.bytes) {
             return Payload::Bytes(payload.into());
         }
