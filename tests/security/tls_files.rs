@@ -22,7 +22,9 @@ impl Folder {
     pub fn with(script: &str) -> Folder {
         let dir = tempfile::tempdir().unwrap();
         let script = format!("{TOOLS}root ca; issue localhost ca\n{script}");
-        let run = std::process::Command::new("sh").args(["-ec", &script]).current_dir(&dir).output().unwrap();
+        let mut shell = std::process::Command::new("sh");
+        // Without a locale, keytool garbles a password that is not ASCII.
+        let run = shell.args(["-ec", &script]).env("LC_ALL", "C.UTF-8").current_dir(&dir).output().unwrap();
         assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stderr));
         Folder(dir)
     }

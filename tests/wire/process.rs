@@ -8,6 +8,7 @@ use protocol::message::k00_produce::ProduceResponse;
 use protocol::message::k02_list_offsets::ListOffsetsResponse;
 use protocol::message::k15_describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use protocol::message::k18_api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -72,9 +73,8 @@ impl Broker {
         Broker { child, line, address, stderr }
     }
 
-    fn signal(&self, name: &str) {
-        let status = Command::new("kill").args([name, &self.child.id().to_string()]).status().unwrap();
-        assert!(status.success());
+    fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     /// Exit code and everything that was logged.
@@ -86,7 +86,7 @@ impl Broker {
     }
 
     fn stop(self) -> String {
-        self.signal("-TERM");
+        self.signal(Signal::TERM);
         let (code, text) = self.end();
         assert_eq!(code, Some(0), "{text}");
         text
@@ -212,7 +212,7 @@ fn a_folder_in_use_names_the_process() {
     b.stop();
     // After kill -9 the folder is free at once.
     let b = Broker::start(dir.path(), &[]);
-    b.signal("-KILL");
+    b.signal(Signal::KILL);
     drop(b);
     Broker::start(dir.path(), &[]).stop();
 }
@@ -257,7 +257,7 @@ fn sigterm_answers_what_is_in_flight_and_leaves_a_clean_folder() {
         a.topics[0].partitions[0].offset
     };
     until("it is under way", || end_of(&mut c) > 100);
-    b.signal("-TERM");
+    b.signal(Signal::TERM);
     let acknowledged = producing.join().unwrap();
     assert!(waiting.read_frame().is_some(), "the long poll is answered");
     let (code, text) = b.end();
@@ -291,11 +291,11 @@ fn a_second_signal_does_not_wait() {
         let described: DescribeGroupsResponse = c.call(15, 5, &describe);
         described.groups[0].members.len() == 2
     });
-    b.signal("-TERM");
+    b.signal(Signal::TERM);
     let mut b = b;
     until("the stop has closed the port", || std::net::TcpStream::connect(b.address).is_err());
     assert!(b.child.try_wait().unwrap().is_none(), "it waits for the request in flight");
-    b.signal("-INT");
+    b.signal(Signal::INT);
     let (code, text) = b.end();
     assert_eq!(code, Some(1), "{text}");
 }

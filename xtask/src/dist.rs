@@ -39,6 +39,8 @@ pub struct Release {
     binary: Binary,
     /// The licences of the libraries in the programs.
     notices: String,
+    /// The authorities that the image trusts, in PEM.
+    certificates: Vec<u8>,
     /// The commit, and its time in both spellings.
     revision: String,
     seconds: u64,
@@ -116,6 +118,7 @@ fn release(version: String, binary: Binary) -> Result<Release, String> {
         architecture,
         binary,
         notices: crate::licences::notices()?,
+        certificates: image::certificates()?,
         revision,
         seconds,
         created,
@@ -197,6 +200,7 @@ mod tests {
                 glibc: "2.34".into(),
             },
             notices: "zstd".into(),
+            certificates: Vec::new(),
             revision: "abc".into(),
             seconds: 1_000_000_000,
             created: "2001-09-09T01:46:40Z".into(),

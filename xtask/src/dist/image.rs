@@ -67,7 +67,7 @@ fn root(r: &Release) -> Result<Tree, String> {
     for library in r.binary.libraries.iter().chain(&resolvers(&r.binary.libraries)) {
         root.file(library.to_string_lossy().trim_start_matches('/'), 0o755, super::read(library)?);
     }
-    root.file("etc/ssl/certs/ca-certificates.crt", 0o644, certificates()?);
+    root.file("etc/ssl/certs/ca-certificates.crt", 0o644, r.certificates.clone());
     for package in COPIED_FROM {
         let path = format!("usr/share/doc/{package}/copyright");
         if let Ok(text) = std::fs::read(Path::new("/").join(&path)) {
@@ -95,7 +95,7 @@ fn resolvers(libraries: &[PathBuf]) -> Vec<PathBuf> {
     names.filter_map(|name| Some(folder?.join(name))).filter(|l| l.is_file()).collect()
 }
 
-fn certificates() -> Result<Vec<u8>, String> {
+pub fn certificates() -> Result<Vec<u8>, String> {
     let failed = |e: std::io::Error| format!("{CERTIFICATES}: {e}: install Debian's package ca-certificates");
     let entries = std::fs::read_dir(CERTIFICATES).map_err(failed)?;
     let mut files = entries.map(|e| e.map(|e| e.path())).collect::<Result<Vec<_>, _>>().map_err(failed)?;
