@@ -165,9 +165,9 @@ fn java_25() -> Option<PathBuf> {
     found.find(is_new)
 }
 
-/// There is a `python3`, and it is new enough for the client suite.
+/// There is a `python3`, it is new enough for the client suite, and it can make environments.
 pub fn has_python() -> bool {
-    let is_new = "import sys; sys.exit(sys.version_info < (3, 11))";
+    let is_new = "import ensurepip, sys; sys.exit(sys.version_info < (3, 11))";
     has("python3") && process::output("python3", &["-c", is_new]).is_ok()
 }
 

@@ -75,6 +75,10 @@ pub fn run(args: &[String]) -> Result<(), String> {
         return Ok(());
     }
     let options = options(args)?;
+    if options.is_tried {
+        trial::check_needs()?;
+    }
+
     let folder = crate::process::target().join("packages");
     std::fs::create_dir_all(&folder).map_err(|e| format!("{}: {e}", folder.display()))?;
     let version = options.version.unwrap_or_else(|| env!("CARGO_PKG_VERSION").into());

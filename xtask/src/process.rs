@@ -1,5 +1,6 @@
 //! Runs other programs: finds the project's root, calls cargo, and turns exit codes into errors.
 
+use std::ffi::OsString;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -26,10 +27,16 @@ pub fn is_ci() -> bool {
     std::env::var("CI").is_ok_and(|v| v == "true" || v == "1")
 }
 
-/// True if `program` is on the PATH.
+/// The PATH, and then the folders where Debian and Go install programs without adding them to it.
+fn search_path() -> OsString {
+    let mut path = std::env::var_os("PATH").unwrap_or_else(|| "/usr/bin".into());
+    path.push(":/usr/sbin:/sbin:/usr/local/go/bin");
+    path
+}
+
+/// True if the commands of this module would find `program`.
 pub fn has(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|d| d.join(program).is_file())
+    std::env::split_paths(&search_path()).any(|d| d.join(program).is_file())
 }
 
 static IS_FOR_ONE_RUN: AtomicBool = AtomicBool::new(false);
@@ -56,7 +63,7 @@ fn as_from_a_shell(command: &mut Command) -> &mut Command {
     if command.get_current_dir().is_none() {
         command.current_dir(root());
     }
-    command.stdin(Stdio::null())
+    command.env("PATH", search_path()).stdin(Stdio::null())
 }
 
 /// Runs a command in the project's root with its output shown.

@@ -9,12 +9,18 @@ use std::process::Command;
 
 const NEEDED: [&str; 6] = ["unshare", "ip", "apt-get", "systemctl", "kcat", "python3"];
 
-/// `written` are the packages, `later` is the Debian package of a later version.
-pub fn run(written: &[PathBuf], later: &Path) -> Result<(), String> {
+/// Says what the trials lack on this machine, so that nobody learns it only after the builds.
+pub fn check_needs() -> Result<(), String> {
     let missing: Vec<&str> = NEEDED.into_iter().filter(|p| !has(p)).collect();
     if !missing.is_empty() {
         return Err(format!("to try packages, install {}", missing.join(", ")));
     }
+    check(apart("python3").args(["-c", "import yaml"]))
+        .map_err(|why| format!("trying packages takes root, and python3 with PyYAML: {why}"))
+}
+
+/// `written` are the packages, `later` is the Debian package of a later version.
+pub fn run(written: &[PathBuf], later: &Path) -> Result<(), String> {
     let [tarball, deb, image] = written else { return Err("packages are missing".into()) };
     let tries = root().join("xtask/dist/try");
     check(apart("sh").arg(tries.join("service.sh")).args([deb, later, tarball]))?;
