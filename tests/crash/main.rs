@@ -122,7 +122,8 @@ fn histories(
     let shim = shim.as_deref();
     let run = history::Run { program: &a.broker, dir, seed: a.seed, has_power_cuts, shim, env: Vec::new() };
     if a.wrong {
-        run.wrong()?;
+        // Most of the planted bugs show only in a power cut.
+        missing.map_or_else(|| run.wrong(), |why| skip("histories of wrong brokers", why))?;
     }
     if a.history > 0 {
         run.until(a.history, progress, more)?;

@@ -4,7 +4,7 @@
 //! Power cuts and the full disk need root, loop devices, mkfs.ext4 and mkfs.xfs (Debian: xfsprogs). Failed syncs need a C
 //! compiler. A part that cannot run is skipped by name, and fails under CI. `check` runs this command too.
 
-use crate::process::{check, run as call, target};
+use crate::process::{check_noting_skips, run as call, target};
 use std::process::Command;
 
 /// What `check` runs.
@@ -37,7 +37,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
         return Ok(());
     }
     call("cargo", &["build", "--workspace", "--bin", "lipno", "--bin", "crash"])?;
-    check(&mut harness("crash", args))
+    check_noting_skips(&mut harness("crash", args))
 }
 
 /// The same without the build, in a folder that no run of another kind uses.

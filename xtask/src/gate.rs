@@ -116,7 +116,7 @@ impl Gate {
             return skips::note(&format!("{name}: no {}", absent.join(", ")));
         }
 
-        let skips_before = skips::all().len();
+        let skips_before = skips::count();
         println!("\n== {name}");
         let (began, processors) = (now(), Processors::read());
         let mut step = Step { kept: lock(&self.state).kept.clone(), parts: Vec::new() };
@@ -129,7 +129,7 @@ impl Gate {
         step.parts.iter().for_each(|(part, s)| state.times.add(&format!("{name}: {part}"), *s));
 
         // A resumed run must not forget a skip, so it repeats the step.
-        let is_whole = skips::all().len() == skips_before;
+        let is_whole = skips::count() == skips_before;
         match result.and_then(|()| if is_whole { state.kept.add(name, seconds) } else { Ok(()) }) {
             Ok(()) => {
                 println!("== {name}: ok, {seconds} s, processors {busy} % busy");

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::File;
+use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -75,6 +76,24 @@ pub fn run(program: &str, args: &[&str]) -> Result<(), String> {
 pub fn check(command: &mut Command) -> Result<(), String> {
     let shown = format!("{command:?}");
     let status = as_from_a_shell(command).status().map_err(|e| format!("{shown}: {e}"))?;
+    if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
+}
+
+/// Like `check`, for a test program, which may print that it has left something out.
+pub fn check_noting_skips(command: &mut Command) -> Result<(), String> {
+    let shown = format!("{command:?}");
+    let failed = |e: std::io::Error| format!("{shown}: {e}");
+    let mut child = as_from_a_shell(command).stdout(Stdio::piped()).spawn().map_err(failed)?;
+
+    let output = BufReader::new(child.stdout.take().ok_or("the child has no standard output")?);
+    for line in output.split(b'\n') {
+        let line = line.map_err(failed)?;
+        let line = String::from_utf8_lossy(&line);
+        println!("{line}");
+        crate::skips::note_from(&line);
+    }
+
+    let status = child.wait().map_err(failed)?;
     if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
 }
 

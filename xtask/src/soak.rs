@@ -6,7 +6,7 @@
 use crate::gate::Gate;
 use crate::kept::Kept;
 use crate::process::{self, check, root, target};
-use crate::{conform, crash, sim, tools};
+use crate::{conform, crash, sim, skips, tools};
 use std::hash::{BuildHasher as _, RandomState};
 use std::io::Write as _;
 use std::path::Path;
@@ -136,12 +136,17 @@ pub fn steps(gate: &Gate, minutes: u64, seed: Option<u64>) -> Result<(), String>
     while let Some(suite) = longest_unrun(&suites, &std::fs::read_to_string(&history).unwrap_or_default()) {
         suite.slice.build()?;
         let own_seed = seed.unwrap_or_else(new_seed).to_string();
+        let skips_before = skips::count();
         let mut has_passed = false;
         gate.needed_step(&format!("soak: {} --seed {own_seed}", suite.name), &[], |_| {
             suite.slice.run(&own_seed).inspect(|()| has_passed = true)
         });
 
-        let result = if has_passed { "passed" } else { "failed" };
+        let result = match (has_passed, skips::count() > skips_before) {
+            (true, false) => "passed",
+            (true, true) => "skipped some",
+            (false, _) => "failed",
+        };
         append(&history, &[suite.name, &own_seed, commit.trim(), result])?;
         if !has_passed && seed.is_none() {
             append(&root().join(FAILED_SEEDS), &[suite.name, &own_seed])?;

@@ -35,9 +35,6 @@ impl Run<'_> {
         }
         for (what, rule, faults) in CLUSTER_RULES {
             let faults = fault::named(faults)?;
-            if !self.has_power_cuts && faults.iter().any(|f| f.needs_own_disks()) {
-                return Err(format!("{what}: it takes power cuts to find this"));
-            }
             self.find(what, ("CRASH_TEST_WRONG", rule), |run, seed, counts| {
                 run.three(seed, &faults, CLUSTER_KILLS, counts)
             })?;
