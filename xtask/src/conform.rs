@@ -352,7 +352,14 @@ fn run_with(brokers: &Brokers, args: &[String], env: &[(&str, &OsStr)]) -> Resul
     let result = check(pytest.envs(env.iter().copied()));
     // The file is missing only if the suite has failed at its start.
     std::fs::read_to_string(logs.join("skipped")).unwrap_or_default().lines().for_each(skips::note);
-    result.map_err(|e| format!("{e}\nthe logs of this run are in {}", logs.display()))
+    result.map_err(|e| format!("{e}\nthe logs of this run are in {}", set_aside(&logs).display()))
+}
+
+/// Moves the logs of a failure where the next run does not delete them, because a race may not show again. Returns their folder.
+fn set_aside(logs: &Path) -> PathBuf {
+    let unused =
+        (1..u32::MAX).map(|n| logs.with_file_name(format!("failed-{n}"))).find(|folder| !folder.exists());
+    unused.filter(|folder| std::fs::rename(logs, folder).is_ok()).unwrap_or_else(|| logs.to_path_buf())
 }
 
 /// The folder of the last run's logs.
