@@ -20,7 +20,10 @@ pub fn steps(gate: &Gate) {
     gate.step("release: schedules of a table's writers", &[], |_| {
         check(&mut ignored_tests(&["--lib", "more_schedules"]))
     });
-    gate.step("release: bounds", &[], |_| check(&mut ignored_tests(&["--test", "bounds"])));
+    gate.step("release: bounds", &[], |_| {
+        conform::build()?;
+        check(&mut ignored_tests(&["--test", "bounds"]))
+    });
     gate.step("release: histories find planted bugs", &[], |_| crash::run(&["--wrong".into()]));
     gate.step("release: cold reads", &["python3"], |_| conform::run(&["--cold".into()]));
 
