@@ -3,7 +3,7 @@
 //! Each step builds what it needs, so that `--only` can run it alone. The random suites are in `soak`.
 
 use crate::gate::{Gate, Step};
-use crate::process::check;
+use crate::process::{check, check_noting_skips};
 use crate::{conform, crash, dist, licences, soak};
 use std::path::PathBuf;
 use std::process::Command;
@@ -52,7 +52,10 @@ fn upgrade(step: &mut Step) -> Result<(), String> {
 
     conform::build_all()?;
     conform::run_built(&part_arguments(step, "upgrade"), &[("OLDER_LIPNO", older.as_os_str())])?;
-    check(ignored_tests(&["--test", "security", "older_and_newer"]).env("OLDER_LIPNO", &older))
+    check(ignored_tests(&["--test", "security", "older_and_newer"]).env("OLDER_LIPNO", &older))?;
+
+    // This seed chooses a rolling upgrade from the older program.
+    check_noting_skips(crash::beside_others(&["--changes", "1", "--seed", "1"]).env("OLDER_LIPNO", &older))
 }
 
 /// The program that `OLDER_LIPNO` names, or else a build of the last release from git's history.
