@@ -12,6 +12,7 @@ mod trial;
 
 use crate::process;
 use binary::Binary;
+pub use binary::build_broker;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

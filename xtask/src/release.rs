@@ -4,7 +4,7 @@
 
 use crate::gate::{Gate, Step};
 use crate::process::{check, check_noting_skips};
-use crate::{conform, crash, dist, licences, soak};
+use crate::{conform, crash, dist, licences, soak, sql};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -32,6 +32,10 @@ pub fn steps(gate: &Gate) {
             conform::run(&part_arguments(step, part))
         });
     }
+
+    // The packages need both builds, which together take more than an hour on two cores.
+    gate.step("release: optimised broker", &[], |_| dist::build_broker());
+    gate.step("release: optimised SQL", &[], |_| sql::release().map(drop));
     gate.step("release: packages", &["systemctl"], |_| dist::run(&["--try".into()]));
 }
 

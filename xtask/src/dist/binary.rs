@@ -14,12 +14,16 @@ pub struct Binary {
     pub glibc: String,
 }
 
+pub fn build_broker() -> Result<(), String> {
+    process::run("cargo", &["build", "--profile", "dist", "--package", "lipno", "--locked"])
+}
+
 /// Builds, unless there is a binary already, and writes it to `folder` without symbols. So it does with `lipno-sql`, which it looks
 /// for beside a given binary.
 pub fn make(given: Option<&Path>, folder: &Path) -> Result<Binary, String> {
     let built = process::target().join("dist/lipno");
     if given.is_none() {
-        process::run("cargo", &["build", "--profile", "dist", "--package", "lipno", "--locked"])?;
+        build_broker()?;
     }
     let out = folder.join("lipno");
     process::check(Command::new("strip").arg("-o").arg(&out).arg(given.unwrap_or(&built)))?;
