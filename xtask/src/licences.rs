@@ -39,15 +39,14 @@ pub fn advisories() -> Result<(), String> {
 pub fn notices() -> Result<String, String> {
     let mut crates_by_text = BTreeMap::<String, BTreeSet<String>>::new();
     for manifest in PROGRAMS {
-        for package in linked_packages(manifest)? {
-            let title = format!("{} ({})", name_and_version(&package), text_of(&package, "license"));
-            let mut texts = Vec::new();
-            let folder = Path::new(text_of(&package, "manifest_path")).with_file_name("");
-            collect_notices(&folder, &mut texts).map_err(|e| format!("{}: {e}", folder.display()))?;
-
+        let packages = linked_packages(manifest)?;
+        for package in &packages {
+            let title = format!("{} ({})", name_and_version(package), text_of(package, "license"));
+            let mut texts = packed_notices(package)?;
             if texts.is_empty() {
-                texts.push(format!("The licence's text is at {}.", text_of(&package, "repository")));
+                texts = unpacked_notices(package, &packages)?;
             }
+
             for text in texts {
                 crates_by_text.entry(text).or_default().insert(title.clone());
             }
@@ -62,6 +61,31 @@ pub fn notices() -> Result<String, String> {
         all += &format!("\n{}\n{}\n\n{text}\n", "=".repeat(80), Vec::from_iter(crates).join("\n"));
     }
     Ok(all)
+}
+
+fn packed_notices(package: &Value) -> Result<Vec<String>, String> {
+    let folder = Path::new(text_of(package, "manifest_path")).with_file_name("");
+    let mut texts = Vec::new();
+    collect_notices(&folder, &mut texts).map_err(|e| format!("{}: {e}", folder.display()))?;
+    Ok(texts)
+}
+
+/// For a crate that was published without its licence: that of another crate from its repository, or else Apache's, which is the
+/// same text for all authors.
+fn unpacked_notices(package: &Value, all: &[Value]) -> Result<Vec<String>, String> {
+    let is_sibling =
+        |other: &&Value| ["repository", "license"].iter().all(|field| other[field] == package[field]);
+    for sibling in all.iter().filter(is_sibling) {
+        let texts = packed_notices(sibling)?;
+        if !texts.is_empty() {
+            return Ok(texts);
+        }
+    }
+
+    if text_of(package, "license").split(" OR ").any(|licence| licence == "Apache-2.0") {
+        return Ok(vec![include_str!("../../LICENSE").into()]);
+    }
+    Err(format!("{} comes without the text of its licence", name_and_version(package)))
 }
 
 fn text_of<'a>(package: &'a Value, field: &str) -> &'a str {
