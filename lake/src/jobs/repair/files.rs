@@ -91,7 +91,8 @@ impl FileMaker<'_> {
         layout::dead_letters(self.location, &self.job.topic.to_string())
     }
 
-    /// Adds ordered files with a source's rows in `ranges`. A new topic gets no dead letters.
+    /// Adds ordered files with the rows that a source, which is one ordered file or one lot, has in `ranges`.
+    /// A new topic gets no dead letters: they stay in their old table, and the report says that consumers do not get them.
     async fn add_source(
         &self,
         next: &mut NextFiles,
@@ -117,6 +118,7 @@ impl FileMaker<'_> {
             if !is_mend && source.has_dropped() { DroppedRecords::Forget } else { DroppedRecords::Remember };
         let files = self.trim(&files, ranges, self.location, dropped).await?;
 
+        // In a new topic these rows lack their typed columns until the rebuild that the report advises.
         if source.shape == SourceShape::LogCopy && is_mend {
             for file in files {
                 self.add_with_columns(next, file).await?;
