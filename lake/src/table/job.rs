@@ -109,6 +109,7 @@ impl TableJob<'_> {
             checks::replacement(&self.store, table, &change.remove, &change.add, self.stop).await?;
         }
 
+        // Raft refuses a commit to a cold table without `Checked`, which says that the new files were read back.
         let expired = change.starts.iter().map(|(partition, below)| (*partition, *below)).collect();
         self.commit_checked(change, Some(Checked { expired, ..Checked::default() })).await
     }
@@ -157,12 +158,16 @@ impl TableJob<'_> {
                 append_guards = Some((local_guard, remote_pause));
             }
 
+            // Stores the next version's metadata. `beside` is what is committed with it, such as the dead letters'
+            // version.
             let stored = commit::write(self.lake, self.version_input(&change, checked.clone())).await?;
             let beside = stored.beside();
             let StoredTableVersion { base, metadata, bytes, dead_letters, next, .. } = stored;
 
             // From here on the table may name the job's files, so they must stay even if the job fails.
             self.lake.held.mark_proposed(&self.attempts);
+            // Asks Raft to commit on top of version `base`. It adds no offsets (`Vec::new()`) and ends no rebuild
+            // (`None`).
             let answer = propose(
                 self.broker,
                 self.lake,
@@ -190,6 +195,7 @@ impl TableJob<'_> {
             }
 
             if let Some(record) = record.filter(|record| record.metadata == metadata) {
+                // Copies the version for readers without a catalog. A failure there does not fail the commit.
                 version_hint::publish(
                     self.broker,
                     self.lake,

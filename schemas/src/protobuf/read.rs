@@ -334,6 +334,7 @@ impl<'a> ProtobufReader<'a> {
             place = self.tape.next_sibling(place);
         }
 
+        // Of entries with equal keys, `finish_map` keeps the last.
         if is_map { self.tape.finish_map(entries) } else { Ok(Cell::List(items)) }
     }
 

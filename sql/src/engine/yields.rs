@@ -56,6 +56,7 @@ impl ExecutionPlan for YieldExec {
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
         let batches = self.0.execute(partition, context)?.map(|batch| {
             std::thread::yield_now();
+            // Fails the query if the process has too much resident memory. It looks only once in a few milliseconds.
             crate::memory::check_throttled()?;
             batch
         });

@@ -178,6 +178,7 @@ impl Lake {
             );
         };
 
+        // Opens the folder or bucket with the table's files. The catalog's `config` may have an access key for it.
         let root = self.stores.root(place, &metadata.location, &config).await?;
         Ok(Table::new(&metadata, snapshot, fields, root, self.manifests.clone()))
     }

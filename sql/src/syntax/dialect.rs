@@ -53,7 +53,8 @@ impl Dialect for Postgres {
     }
 
     /// Asked at the start of each query. `FROM ((SELECT * FROM ((..` is tried again and again without reaching an expression, and
-    /// no hook on that way can fail, so this one unwinds.
+    /// no hook on that way can fail, so this one unwinds. The parser's caller catches that, and reports the statement
+    /// as too complex.
     fn supports_from_first_select(&self) -> bool {
         if self.is_out_of_steps() {
             std::panic::resume_unwind(Box::new(()));

@@ -44,6 +44,7 @@ fn options(given: &std::collections::BTreeMap<String, String>) -> Result<Schedul
         .suggest(other, KNOWN));
     }
 
+    // A number without a unit is in seconds, and `length` is in microseconds.
     let ms = |name: &str| {
         given
             .get(name)
@@ -163,7 +164,8 @@ impl<'a> ViewChange<'a> {
             .map_err(unknown_outcome)
     }
 
-    /// The definition to store, once its columns, its sources and its size are checked.
+    /// The definition to store, once its columns, its size and its sources are checked. The sources (`prepared.names`)
+    /// are all tables and views that the query reads.
     fn define(&self, new: &NewView, prepared: &PreparedQuery) -> Result<Definition> {
         let mut shape = Vec::from_iter(
             prepared.planned.columns.iter().map(|column| (column.name.clone(), column.ty.full_name())),
@@ -289,6 +291,7 @@ impl<'a> ViewChange<'a> {
         let prepared = engine.prepare(&self.session.request(&new.query, Vec::new())).await?;
         let view = self.define(new, &prepared)?;
         let Some(options) = options else { return self.put(Some(&view)).await.map(drop) };
+        // Refuses a query that reads the catalog, and in the mode `append` one that cannot run on new rows alone.
         run::check(&prepared, options.is_append)?;
         self.schedule(view, options).await
     }

@@ -49,6 +49,7 @@ const SMALL_BYTES: usize = 4 << 20;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Projection {
     Offsets,
+    /// Includes the column of errors, which holds a timestamp that overflows as microseconds.
     Times,
     Records,
 }
@@ -117,6 +118,7 @@ async fn read_footer(
     let mut tail = read_tail(store, entry, end.clone(), footer_start).await?;
 
     let mut checksums = None;
+    // A footer with checksums says where the pages end. One CRC covers all from there on, and `of` checks it.
     if let Some(pages_end) = seal::tail_start(&tail) {
         tail = read_tail(store, entry, end, pages_end).await?;
         checksums = Some(PageChecksums::of(&tail, pages_end).ok_or_else(damaged)?);
@@ -407,6 +409,7 @@ impl ColdFile {
     }
 
     /// Reads the first of `rows`: at least one, and about `bytes` of them.
+    /// A small shared file gives all of `rows` with the columns of `Records`, whatever `projection` and `bytes` say.
     pub(super) async fn read(
         &self,
         store: &Store,

@@ -6,7 +6,8 @@
 //! `Text` column beside that has all values as text, and an `Extra` one has an alias. An *heir* (`takes_name`) gets the name of
 //! the column in its `after` once older files are backfilled; a column that is replaced so is *retired*, and the others are
 //! *living*. A column `is_open` while its backfill is pending, `is_late` if any file may lack its values, and `keeps_type` if a
-//! partition spec names it.
+//! partition spec names it. A *root* is a column that is in no struct, list or map. A column `is_key` if it comes from
+//! the Kafka record's key. `sanitise` gives the column name that a path gets by default.
 
 use super::decide::InferenceOptions;
 use super::decode::json::{CsvFormat, RecordDecoder};
@@ -138,6 +139,7 @@ impl Format {
     }
 
     /// How keys and values are decoded in a table with these columns, before any schema is known.
+    /// `plain` has the schemas for bytes that name none. Under `Guess`, each key may be a JSON object, text or neither.
     pub fn framing(&self, all: &Columns, has_rows: bool) -> Framing {
         // A table that exists does not get columns for its text keys by itself, because all of its files would be written again.
         let is_guessed =
@@ -199,6 +201,7 @@ impl Format {
             _ => RecordDecoder::json(columns, has_rest),
         };
 
+        // Beside older brokers it follows their decoding rules (`inexact`). The empty framing gives it no schemas yet.
         let decoder = decoder.inexact(self.is_held_back).framed(&self.value, &Framing::default());
         // Keys without a column matter only for inference and for `value_rest`.
         Some(if self.infers() || has_rest { decoder } else { decoder.ignoring_unknown_keys() })
@@ -214,7 +217,7 @@ impl Format {
         self.infers() && self.decodes_values()
     }
 
-    /// Whether columns are inferred.
+    /// Whether columns are inferred: `lake.columns` is not set, or has a `*` for all other keys.
     pub fn infers(&self) -> bool {
         self.pinned.as_ref().is_none_or(|pinned| pinned.others)
     }
@@ -401,6 +404,7 @@ fn column_meant_by_name<'a>(pin: &NewColumn, all: &'a Columns) -> Option<&'a Col
 fn watch_sorts(columns: &mut [NewColumn], options: InferenceOptions) {
     let usual_mark = options.dialect.map(|dialect| dialect.default_mark());
     for column in columns {
+        // `FRESH`: it has had no values yet, and the sorts of all will be noted.
         column.sorts = ValueSorts::FRESH;
         column.reading.mark = if column.kind.is_number() { usual_mark } else { None };
         watch_sorts(&mut column.children, options);
@@ -448,6 +452,7 @@ fn descends_from_late(all: &Columns, column: &Column) -> bool {
 fn column_for_pin(pin: &NewColumn, all: &Columns, names: &mut ColumnNames) -> Option<NewColumn> {
     let Some(namesake) = all.living_roots().find(|column| column.name.eq_ignore_ascii_case(&pin.name)) else {
         let after = all.living().filter(|column| column.path == pin.path).last().map(|column| column.id);
+        // No column is added if the name is in use, as by a retired column.
         return names.take(&pin.name).then(|| NewColumn { after, ..pin.clone() });
     };
     if namesake.keeps_type {

@@ -1,5 +1,9 @@
 //! Samples a batch that has more keys than the decoder tracks, to find the frequent ones.
 //!
+//! A *key* is a field's name in a value, and a *path* is the keys that lead to a field. The decoder counts the values
+//! that no column took: by path in `unfit.seen`, or in `unfit.untracked` if it has no room for the path. `is_record` is
+//! false for a row that stands for a broken Kafka batch.
+//!
 //! Invariants:
 //! - The same rows give the same keys.
 //! - The decoder is left empty.
@@ -60,6 +64,7 @@ pub fn decode_for_inference(
         return Ok(decoded);
     }
 
+    // Give these paths their room in the decoder before other keys can take it.
     for path in &frequent {
         decoder.tree.track_path(path);
     }

@@ -2,7 +2,9 @@
 //!
 //! A state table has the newest row of each key, sorted by the keys' *ranks*, and each file has one range of these. `saved` is
 //! what the table keeps between runs: its files (`parts`), its columns, and the position of the last truncate (`memory.floor`).
-//! `shaping` decodes values into columns, and adds the columns that they need.
+//! `shaping` decodes values into columns, and adds the columns that they need; its `save` copies the current ones into
+//! `saved`. A rank is a key's length, its first bytes and a hash of the rest. `TouchedRows` has the new row of each
+//! changed key by rank, or `None` if the key has no row now.
 //!
 //! All files must have the same columns, but any row may bring a new one. A *pass* over the files in which that happens is
 //! void, and the next one writes all files.
@@ -150,6 +152,7 @@ impl Rewriter<'_> {
 
         for file in old_files {
             let path = file.path(self.before.location);
+            // The typed columns are not read, because `flush` decodes them again from each row's value.
             for batch in files::open(self.source.store, &path, ReadColumns::Fixed).await? {
                 for old_row in files::rows(&batch.map_err(LakeError::damaged)?, |_| true)? {
                     let old_rank = rank(&old_row.key);

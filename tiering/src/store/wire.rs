@@ -163,6 +163,7 @@ impl HttpService for WatchedClient {
         Self: 'b,
     {
         match &self.demands {
+            // `exchange` sends a put again with a checksum if the bucket has refused it for lack of one.
             Some(demands) => Box::pin(demands.exchange(request, |request| self.send(request))),
             None => Box::pin(self.send(request)),
         }

@@ -1,7 +1,8 @@
 //! Decides when the owner takes the next step of a table that is arranged.
 //!
 //! To *arrange* is to rewrite a table's files by the user's partitions and sort order. A table's *owner* is the one broker that
-//! maintains it.
+//! maintains it, and its *record* is its entry in the Raft metadata. A *step* does the table's most urgent piece of
+//! arranging, if it has any.
 //!
 //! Invariants:
 //! - Steps run in the pool's slot for maintenance, so a broker has one at a time and none races a merge.
@@ -37,7 +38,9 @@ const PAUSE_MS_MAX: i64 = 60_000;
 struct StepBasis {
     table: Arc<LakeTable>,
     config: Arc<TopicConfig>,
+    /// Set if consumers get the topic's old records from its table.
     cold: Option<Arc<ColdTopic>>,
+    /// The cluster stores copies of its metadata in the lake.
     has_saves: bool,
 }
 
@@ -50,6 +53,7 @@ struct TableSchedule {
     due_ms: i64,
     /// Until this time on the monotonic clock, a changed basis does not cause a step.
     rests_until_ms: i64,
+    /// What one step leaves for the next, such as the files that cannot be arranged.
     memory: ArrangeMemory,
 }
 
@@ -80,6 +84,7 @@ fn tables_to_arrange(broker: &Broker, image: &Image) -> BTreeMap<TopicId, StepBa
         let config = topic.config.load_full();
         let has_layout = table.arranged.is_some() || !config.lake_layout.is_empty();
 
+        // `metadata` is the path of the table's metadata file, and is empty before the first commit.
         if has_layout && !table.metadata.is_empty() && role::owns(broker, *id) {
             let cold = image.cold.get(id).cloned();
             tables

@@ -68,6 +68,7 @@ pub struct LiveTables {
 }
 
 impl LiveTables {
+    /// The pool is `awaited`: queries wait for its jobs, so these do not run at a lowered priority.
     pub(crate) fn new(lake: &Arc<Lake>, cores: usize) -> LiveTables {
         LiveTables {
             lake: lake.clone(),
@@ -120,6 +121,7 @@ pub async fn load(
     let wait_ms = broker.config.lake.live_wait_ms;
     let until = began + Duration::from_millis(wait_ms);
     let table = live.table((topic, rows), broker.clock.mono_ms());
+    // The round notes here what it waits for, or why it last failed, for the message of a timeout.
     let awaited = Arc::new(Mutex::new(String::new()));
     let round = LoadRound {
         broker: broker.clone(),
@@ -157,7 +159,7 @@ pub async fn load(
     loaded
 }
 
-/// Runs rounds, with a growing pause between them, until one succeeds or fails for good.
+/// Runs rounds (attempts at the load), with a growing pause between them, until one succeeds or fails for good.
 async fn keep_trying(
     round: LoadRound,
     table: Arc<tokio::sync::Mutex<CachedTable>>,

@@ -83,7 +83,9 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         if arranged_files == ArrangedFiles::AsStandIns {
             files.extend(self.stand_ins(&table, &listed).await?);
         }
+        // The first offset of each partition that `lake.retention.ms` has left in the table.
         let starts = record::metadata(&self.store, &table).await?.starts();
+        // The files of the second table, which has the rows of bad records.
         let dead = match &table.dead_letters {
             Some(dead_letters) => named(&self.store, &record::as_table(dead_letters)).await?,
             None => Vec::new(),
@@ -117,6 +119,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
     }
 
     /// Lists a file that several partitions share once for each of its ranges, and any other file as it is.
+    /// Fails with `Merged` if a shared file is gone, which usually means that a merge has replaced it.
     pub(super) async fn split_shared(&self, files: Vec<NamedFile>) -> Result<FileRanges, RebuildError> {
         let mut ranges = Vec::with_capacity(files.len());
         let mut shared = BTreeMap::new();

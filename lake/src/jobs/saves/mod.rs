@@ -113,6 +113,8 @@ pub fn notes(broker: &Broker, image: &Image) -> Vec<String> {
         notes.push(format!("a restore gives users and ACLs back only with the cluster's secret: keep a copy of it from {place} elsewhere"));
     }
 
+    // A lake is safe if it is shared or there is only one broker. It also counts as unsafe once another cluster has
+    // taken it over (`is_replaced`), but sharing does not help then.
     if !image.cold.is_empty() && !image.is_lake_a_safe_place() && !image.is_replaced() {
         notes.push(
             "cold topics release nothing more, because the lake is a folder of one broker: share it".into(),

@@ -48,6 +48,7 @@ pub struct TableLag {
     pub bytes: u64,
     /// Partitions whose log has lost records, which the next commit will record as a gap.
     pub new_gaps: usize,
+    /// How many fields of records got no column because the table is at its limit of columns.
     pub keys_without_column: usize,
     /// What keeps records out of the table, unless they are simply not due yet.
     pub why: Option<String>,
@@ -64,6 +65,7 @@ pub struct TableLag {
     #[serde(default)]
     pub cold_error: Option<String>,
     /// From the table's owner. Older releases do not send it.
+    /// Set if `cold_error` is about a failure to check the table's older files against the log.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_proof_failing: bool,
     /// How far the table is rewritten by the user's partitions and sort order.
@@ -87,6 +89,7 @@ impl TableLag {
         self.is_proof_failing |= other.is_proof_failing;
     }
 
+    /// The lag of one partition whose table ends at `committed`. Records that wait for a transaction to end count too.
     fn of(replica: &Replica, committed: Option<i64>, now_ms: i64) -> TableLag {
         let (from, end) = progress::lacking(replica, committed);
         let new_gaps = usize::from(committed.unwrap_or(0) < replica.ends().log_start);
@@ -128,6 +131,7 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, request: &LagRequest) -
         return lag;
     }
 
+    // `reason_of` gives a failure only until the table gets a newer version.
     // `lost` knows the tables that lack files. The failure of such a table gets the advice to repair it.
     let failed = match (lake.failures.reason_of(image, id), lake.lost.why(id)) {
         (Some(why), Some(_)) => Some(with_advice(image, id, why)),
@@ -141,6 +145,8 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, request: &LagRequest) -
 
     // In a shared lake, keep a failure despite newer versions, because other brokers' commits do not show that it is over.
     let failed = failed.or_else(|| image.shared_lake.as_ref().and(lake.failures.last(id)));
+    // A partition is suspended at a bad record under `lake.bad.records=suspend`. `trouble` is what stops all tables,
+    // such as a failing store or a full disk.
     let suspended = || replicas().find_map(|(replica, _)| obstacles::suspended(&entry, table?, replica));
     let open_transaction = || replicas().find_map(|(replica, _)| obstacles::transaction(replica));
     TableLag {

@@ -26,7 +26,7 @@ const WATCH_PAUSE: Duration = Duration::from_secs(2);
 const DOUBT_SLOWNESS: u32 = 10;
 const DOUBT_STANDS_MAX: Duration = Duration::from_secs(60);
 
-/// Looks at the lake now, and logs a doubt that is new.
+/// Looks at the lake now, and logs a doubt that is new. While the last look's doubt stands, returns that look instead.
 async fn look_now(broker: &Broker, lake: &Lake) -> Result<LastLook, LakeError> {
     let began = Instant::now();
     let last = lake.findings.last.lock().clone();
@@ -128,6 +128,7 @@ pub(crate) async fn check_before_repair(broker: &Broker, lake: &Lake) -> Result<
 
 /// Keeps the status current while nothing is written. A bucket that was found to be the cluster's costs no request here.
 pub(crate) async fn watch(broker: &Broker, lake: &Lake) {
+    // Waits until this broker may write the lake. False once the metadata service has stopped.
     while role::until_writer(broker).await {
         let image = broker.metadata.image();
         // This set has the tables that were checked for commits of another copy of the cluster. Forget those that are gone.

@@ -54,6 +54,7 @@ impl CsvFormat {
     /// What the format says about how numbers are written.
     pub(crate) fn dialect(&self) -> CsvDialect {
         let delimiter = self.delimiter.unwrap_or_else(|| detect_delimiter(&self.header));
+        // `is_rebuilt` is only for values that were made again from a file's columns.
         CsvDialect { decimal: self.decimal, delimiter, is_rebuilt: false }
     }
 
@@ -154,7 +155,7 @@ impl CsvReader {
 
         let detected = detect_delimiter(header);
         let quote = format.quote_char();
-        // The header may use another delimiter than the records.
+        // The header may use another delimiter than the records. A lenient syntax accepts quotes that RFC 4180 forbids.
         let header_syntax = CsvSyntax {
             delimiter: format.delimiter.filter(|delimiter| header.contains(*delimiter)).unwrap_or(detected),
             quote,
@@ -228,7 +229,8 @@ impl CsvReader {
         })
     }
 
-    /// The value of a field that begins like a number.
+    /// The value of a field that begins like a number. A *mark* is a point, a comma, a space or an apostrophe, and
+    /// `cast::marked` parses a number with the given decimal mark if its groups of digits are well formed.
     fn parse_numeric_field<'a>(&self, field: &'a str, trimmed: &str) -> ScannedValue<'a> {
         // A number as JSON writes it needs no closer look, unless its point may separate thousands.
         if let Some(number) = cast::strict(trimmed)
@@ -329,6 +331,7 @@ impl RecordDecoder {
     /// Decodes one CSV record into the current row, or says why it is none.
     pub(super) fn decode_csv_record(&mut self, text: &str, csv: &mut CsvReader) -> Result<(), String> {
         csv.leftovers.clear();
+        // Only today's rules accept quotes that RFC 4180 forbids.
         csv.syntax.is_lenient = !self.is_inexact;
 
         match csv.classify(text) {

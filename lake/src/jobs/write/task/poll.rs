@@ -42,10 +42,12 @@ impl WriteTask {
     /// Polls the partitions that have work; returns the milliseconds until the next poll.
     pub(super) fn observe_all(&mut self) -> i64 {
         let image = self.broker.metadata.image();
+        // Brings the set of watched partitions up to date. True if topics came, went or changed.
         if self.watch.follow(&image, &self.broker.topics) {
             self.tables.retain(|id, _| self.broker.topics.by_id(*id).is_some());
         }
         let shortest_interval_ms = self.watch.interval_ms().unwrap_or(i64::MAX).min(POLL_MS_MAX * 10);
+        // The partitions whose readable end has moved since the last poll.
         for replica in self.watch.news() {
             self.track_partition(&image, replica);
         }
@@ -56,6 +58,8 @@ impl WriteTask {
         for id in partitions {
             self.observe_partition(&image, id, now_ms, &mut findings);
         }
+        // `since_ms` has when each topic's records began to wait, and `moves` the reassignments that had their early
+        // commit.
         self.since_ms.retain(|topic, _| findings.waiting.contains(topic) && !findings.due.contains(topic));
         self.moves.retain(|id, _| cold_move_epoch(&image, *id).is_some());
 
@@ -86,7 +90,8 @@ impl WriteTask {
         findings: &mut PollFindings,
     ) {
         let Some(part) = self.parts.get_mut(&id) else { return };
-        // False if the replica has moved to another broker.
+        // An idle partition takes over a new leader epoch, a new replica and other brokers' commits here. False if the
+        // replica has moved to another broker.
         if !part.follow(image, self.broker.me, self.watch.topic(id.topic)) {
             return;
         }
@@ -128,6 +133,7 @@ impl WriteTask {
             || self.broker.hurry.has(id.topic)
             || now_ms - since_ms >= wait_ms(image, id.topic, &view);
         if is_due {
+            // With no interval to wait out, the machine may cut at once.
             view.interval_ms = 0;
             findings.due.insert(id.topic);
         }
