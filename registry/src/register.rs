@@ -5,6 +5,9 @@
 //! subjects with its own ids. In the mode `IMPORT`, schemas bring their ids from another registry, and compatibility is not
 //! checked. With `normalize`, parts of a schema whose order means nothing are sorted.
 //!
+//! A reference's `target` is the subject and version that it names. A schema's `source` is its text with those of all
+//! that it refers to. An *effective* setting is the subject's own, or one inherited from its context or the registry.
+//!
 //! Invariants:
 //! - An id stands for one schema. Raft reserves each new one, so that none is given out twice even if the topic loses records.
 //! - Registering a schema that its subject has already returns that version, in any mode and at any level.
@@ -281,6 +284,7 @@ impl State {
 
     /// A schema that needs a new id passes twice. The first time ends in `NeedId(n)`, which has Raft reserve an id above `n`,
     /// and the second has that id in `ids.fresh`. `ids.highest` is the highest that Raft has reserved for any request.
+    /// Nothing is stored here: `Write` has the records to store, and the answer that counts once they are stored.
     pub(crate) fn register(
         &mut self,
         subject: &str,
@@ -315,6 +319,7 @@ impl State {
             };
             return Err(Failure::new(code::NOT_PERMITTED, format!("Subject {subject} {why}")));
         }
+        // Fails if the registry as a whole has reached its limit in bytes.
         self.check_room()?;
 
         // Soft-deleted versions keep their numbers.
@@ -403,6 +408,7 @@ impl State {
 
     /// Checks that the id and the version of an imported schema are no other's.
     fn prepare_import(&mut self, subject: &str, parsed: &mut ParsedDraft, id: i32) -> Result<(), Failure> {
+        // The holder is a version that has this id already, in any subject of the same context.
         let holder = self.holder_of_id(id, subject).cloned();
         if let Some(holder) = &holder
             && !self.is_same_schema(holder, parsed)

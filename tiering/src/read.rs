@@ -72,6 +72,7 @@ pub async fn offsets(store: &Store, snapshot: &Snapshot) -> Result<BTreeMap<Stri
 }
 
 /// A data file's name without its random part, which changes when the file gets more columns.
+/// A path that does not parse as such a name is returned whole.
 fn stable_name(store: &Store, file: &DataFile) -> String {
     match store.path_of(&file.path).and_then(|path| OrderedFileName::parse(&path)) {
         Some(name) => OrderedFileName { random: 0, ..name }.path(""),
@@ -163,6 +164,7 @@ async fn state_at_cut(store: &Store, table: &TableMetadata, cut: ChainCut) -> Re
 }
 
 /// Reads what a root snapshot needs to replace the snapshot at which the history is cut.
+/// If that cannot be read, `at_cut` is `None`, and the history is cut without a root.
 pub async fn root(store: &Store, table: &TableMetadata, cut: ChainCut) -> RootPlan {
     let state = state_at_cut(store, table, cut).await;
     if let Err(e) = &state {

@@ -63,7 +63,9 @@ pub async fn prepare(broker: &Arc<Broker>, secret: &Secret) -> Result<Arc<LakeSe
     Ok(Arc::new(service))
 }
 
-/// Checks the store, and whose lake it is, so that an old copy of a data folder takes no record.
+/// Checks the store, and whose lake it is, so that an old copy of a data folder takes no record. Then, in a folder,
+/// removes files that were never committed. A lake that may not be this cluster's still gives `Ok`: the doubt is noted,
+/// and stops writes to tables.
 async fn check_store_and_clean(broker: &Broker, service: &LakeService) -> Result<(), LakeError> {
     let lake = &service.shared;
     match &lake.place {
@@ -85,6 +87,7 @@ async fn check_store_and_clean(broker: &Broker, service: &LakeService) -> Result
         return Ok(());
     }
 
+    // Reads the store, and fails if the lake is in doubt, as an unmounted folder or another cluster's lake is.
     let ownership = tokio::time::timeout(PROBE_TIMEOUT, evidence::check_before_write(broker, lake)).await;
     // With saves, cleaning waits for the first write, because it needs a save, and none is made before the broker is ready.
     if ownership != Ok(Ok(())) || lake.is_in_s3() || image.saves.is_on {
@@ -109,7 +112,11 @@ pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<tokio::tas
         return Vec::new();
     }
 
+    // A callback by which a write waits until a small table's older files have a new column.
     let fill_older_files = service.fill_older_files(broker);
+    // `cold` frees disks of records that consumers can get from tables, and checks those tables. `publish` updates Glue
+    // and REST catalogs, `lost` finds tables that lack files, `sharing` makes this broker one of the lake's writers,
+    // and `latest` keeps the tables with the newest row of each key.
     let mut tasks = vec![
         tokio::spawn(cold::release::run(broker.clone(), service.cold.clone())),
         tokio::spawn(cold::task::run(broker.clone(), service.cold.clone())),
@@ -128,6 +135,7 @@ pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<tokio::tas
         tokio::spawn(maintenance::run(broker.clone(), service.clone())),
     ];
 
+    // The vendor makes temporary S3 keys for engines. A trial key shows a wrong role or right at the start.
     if let Some(vendor) = service.vendor.get() {
         tasks.push(tokio::spawn(keys::try_out(broker.clone(), lake.clone(), vendor.clone())));
     }
@@ -139,7 +147,8 @@ pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<tokio::tas
 async fn probe_bucket(broker: &Broker, service: &LakeService) -> Result<(), LakeError> {
     let lake = &service.shared;
     let store = lake.store()?;
-    // The vendor makes temporary keys with which an engine reads a single table.
+    // The vendor makes temporary keys with which an engine reads a single table. `calls` is the client for STS and
+    // Glue.
     if let (Some(config), Some(calls)) = (&broker.config.lake.vending, store.calls()) {
         let vendor = keys::KeyVendor::new(config, calls)?;
         service.vendor.get_or_init(|| Arc::new(vendor));
@@ -158,6 +167,7 @@ async fn probe_bucket(broker: &Broker, service: &LakeService) -> Result<(), Lake
     };
 
     // An unreachable store does not keep the broker from serving; it is probed again before the first write.
+    // `asked_store` returns the result, and keeps its error for `failures.of_store`.
     if let Err(why) = lake.failures.asked_store(probed) {
         broker.metrics.lake.failed(&why.to_string());
     }

@@ -110,12 +110,13 @@ impl ProtobufSchema {
         print::file(&self.file, form)
     }
 
-    /// A text that is equal for schemas that a registry takes for one.
+    /// A text that is equal for schemas that a registry takes for one. Even without `normalize`, it hides what a trip
+    /// through a descriptor changes: how maps are written, and where `oneof`s stand among the fields.
     pub fn identity(&self, normalize: bool) -> String {
         print::file(&self.file, if normalize { TextForm::Normal } else { TextForm::Identity })
     }
 
-    /// Without the positions of its parts in the text, which would triple its size.
+    /// The file's descriptor in Base64, without the positions of its parts in the text, which would triple its size.
     pub fn descriptor(&self) -> String {
         let mut bytes = self.file.encode_to_vec();
 

@@ -73,7 +73,8 @@ fn compute_before_grouping(
 }
 
 impl<'a> Planner<'a> {
-    /// A name is that of an input column before it is that of an item.
+    /// Plans one key of GROUP BY. A number is a position in the select list. A name means an input column if there is
+    /// one, and else an item.
     fn key(&mut self, node: &'a ast::Expr, items: &[Column]) -> Result<TypedExpr> {
         let is_input = match without_brackets(node) {
             ast::Expr::Identifier(word) => {
@@ -133,6 +134,7 @@ impl<'a> Planner<'a> {
         let mut aliases = Vec::new();
         for key in clauses.keys.iter().flatten() {
             if !keys.iter().any(|(other, _)| *other == key.expr) {
+                // `alias` computes the key under a unique name, and `column` refers to it in the nodes above.
                 let NamedExpr { alias, column } =
                     self.name("key", TypedExpr { expr: Self::group_key(key), ty: key.ty })?;
                 aliases.push(alias);

@@ -110,6 +110,7 @@ impl Shell {
     /// Returns whether all went well.
     async fn run(&mut self, sql: &str) -> bool {
         let sql: Arc<str> = expanded(sql.trim_start_matches('\u{feff}')).into();
+        // The session's entry in the list of sessions shows its statement, and ends it on a cancel or a timeout.
         let entry = self.session.entry.clone();
         let timeout = self.session.timeout();
 
@@ -121,6 +122,7 @@ impl Shell {
         // A reader that has had enough, such as `head`, is no failure.
         let failure = result.err().filter(|error| error.code != print::CLOSED);
         if let Some(error) = &failure {
+            // An open transaction is now aborted, and accepts only its end.
             self.session.note_error();
             eprint!("{}", print::error(error, &sql));
         }

@@ -369,7 +369,7 @@ impl Unit {
             Unit::Decade => months / 120,
             Unit::Century => months / 1_200,
             Unit::Millennium => months / 12_000,
-            // A whole year has 365.25 days.
+            // `length` counts months of 30 days, but a whole year has 365.25 days: 126 hours more than 360.
             Unit::Epoch => checked(interval.length() + i128::from(months / 12) * i128::from(126 * HOUR))?,
             _ => fail!(UNSUPPORTED, "unit \"{self:?}\" not supported for type interval"),
         })

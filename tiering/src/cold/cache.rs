@@ -25,7 +25,7 @@ fn is_over_limit(cache: &VecDeque<CachedFile>) -> bool {
 #[derive(Default)]
 pub struct ColdFileCache {
     cache: Mutex<VecDeque<CachedFile>>,
-    /// See `taking_unsealed`.
+    /// For a restore: `open_for_consumers` also accepts files that lack checksums or records that could not be decoded.
     is_salvaging: bool,
 }
 

@@ -3,6 +3,10 @@
 //! A *sort* is a class of values, finer than a type. A column's `reading` has the `unit` in which its numbers count time since
 //! 1970, its decimal `mark` in CSV, and whether that unit or mark is only a guess from its values.
 //!
+//! A value's `scalar` is the text of a number or a string. `Digits` is a decimal number as it was written: `scaled(n)`
+//! is it times 10^n, rounded down, and `whole` is it as an `i64` if it is exactly one. A CSV dialect's `default_mark`
+//! is the configured one, or else a comma if the delimiter is `;` and a point otherwise.
+//!
 //! Invariants:
 //! - The functions are pure.
 //! - The result depends on the value, the column and the CSV format alone, so `verify` gets it again.
@@ -70,7 +74,9 @@ fn is_calendar(digits: &str) -> bool {
 }
 
 /// What a number in a column of dates or times says about its unit. `Text`: it is no count since 1970 at all.
+/// `NoDays`: it is unlikely as days. `Count`: nothing speaks against days or milliseconds.
 fn count_sort(kind: ColumnKind, digits: Digits<'_>) -> ValueSort {
+    // `bare` is the digits of a number without a minus, a point or an exponent.
     if digits.bare().is_some_and(is_calendar) {
         return ValueSort::Text;
     }
@@ -123,6 +129,7 @@ impl ConversionTarget {
 
     /// Whether it is a CSV field such as `1.250`, and the column's values disagree with each other or with the delimiter about it.
     fn is_unsure(&self, value: ScannedValue<'_>) -> bool {
+        // `Both`: the column has fractions with either mark. `PointOrGroup` is `1.250`, and `CommaOrGroup` is `1,250`.
         let unsure: &[ValueSort] = match self.reading.mark {
             Some(DecimalMark::Both) => &[ValueSort::PointOrGroup, ValueSort::CommaOrGroup],
             Some(DecimalMark::Comma) if self.reading.is_guess => &[ValueSort::PointOrGroup],
@@ -162,6 +169,7 @@ impl ConversionTarget {
         let may_be_number = match self.dialect.filter(|dialect| value.is_field(*dialect)) {
             Some(dialect) => match CsvNumber::parse(&text, dialect) {
                 Some(number) if self.takes_csv_number(number.sort, dialect) => {
+                    // `1.200` and `1,200` are read by the column's mark if it has exactly one, else by the default.
                     return number.read(dialect.effective_mark(self.reading.mark), read);
                 }
                 Some(_) => false,
@@ -242,10 +250,12 @@ impl ConversionTarget {
 
         let is_count = self.with_digits(value, |_| Some(())).is_some();
         if !is_count {
+            // `cast::text` has no case for `Timestamp`. As `Timestamptz`, a time without a zone is read as UTC.
             let kind = if self.kind == ColumnKind::Date { ColumnKind::Date } else { ColumnKind::Timestamptz };
             return cast::text(kind, &text).map(ConvertedCell::exact);
         }
 
+        // Other digits are refused if they look like a year, a date without separators, or seconds since 1970.
         let is_meant_as_count = self.reading.unit.is_some() || self.is_earlier || value.is_number();
         if !is_meant_as_count && cast::is_unlikely_time(self.kind, &text) {
             return None;
@@ -253,7 +263,8 @@ impl ConversionTarget {
         self.with_digits(value, |digits| self.convert_count(digits))
     }
 
-    /// Converts a number of days, or of the column's unit, since 1970.
+    /// Converts a number of days, or of the column's unit, since 1970. `None` outside the years 1 to 9999, which all
+    /// readers can show. A time is not exact if its unit is only assumed and makes it unlikely.
     fn convert_count(&self, digits: Digits<'_>) -> Option<ConvertedCell> {
         let sort = count_sort(self.kind, digits);
         if sort == ValueSort::Text {

@@ -87,7 +87,7 @@ impl PassedPaths {
         PassedPaths((0..len).map(|index| self.word(index) | other.word(index)).collect())
     }
 
-    /// Marks every path as passed, for when paths went unrecorded.
+    /// Makes `has` true for every path, for when paths went unrecorded. The bits of single paths stay.
     pub fn add_all(&mut self) {
         self.0.resize(ALL_PATHS_WORD, 0);
         self.0.push(1);

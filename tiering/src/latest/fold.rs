@@ -6,6 +6,8 @@
 //! Debezium sends a changed key as a *pair* of events, often in two partitions: one *half* deletes the old key, and the other
 //! creates the new one.
 //!
+//! An event `is_debezium` if its value came in Debezium's envelope. A *tombstone* is a delete without that envelope.
+//!
 //! Invariants:
 //! - Within a partition the offset decides, and between partitions the position.
 //! - Both halves of a changed key are applied in one run, unless one has waited `PAIR_WAIT_MS` for the other.
@@ -250,6 +252,7 @@ fn remember_pair(pairs: &mut VecDeque<i64>, event: &ChangeEvent) {
 /// Whether a key's current row is newer than a change that arrives after it.
 fn is_newer(current: &StateRow, change: &StateRow) -> bool {
     let is_later_elsewhere = current.partition != change.partition && current.position > change.position;
+    // A change was sent again if it has a lower position in the source's log, and no later time.
     is_later_elsewhere || change.position.is_repeated_after(current.position)
 }
 
@@ -275,6 +278,7 @@ pub(super) fn apply(
             ChangeOp::Upsert | ChangeOp::Delete => remember_pair(&mut memory.pairs, &event),
             ChangeOp::Other => {}
         }
+        // Only upserts and deletes go on. `Keyless` is a record without a key, and `Other` is about no row.
         if !event.changes_one_row() {
             continue;
         }

@@ -125,13 +125,15 @@ impl S3Settings {
 
         // The profile's addressing style counts only together with the profile's endpoint.
         if endpoint.is_none() {
+            // No variable names an endpoint here, so this is the profile's `endpoint_url`, for S3 or for all services.
             endpoint = endpoints.named("s3")?;
             if endpoint.is_some() && profiles.get("s3.addressing_style") == Some("virtual") {
                 path_style.get_or_insert(false);
             }
         }
 
-        // The client derives only the usual host, and those of S3 Express. The FIPS hosts take no bucket in the path.
+        // `at_aws` is AWS's own endpoint, which differs for FIPS, dual stack and other AWS partitions. The client
+        // derives only the usual host, and those of S3 Express. The FIPS hosts take no bucket in the path.
         let at_aws = endpoints.at_aws("s3", &region);
         let client_derives_host =
             at_aws == format!("https://s3.{region}.amazonaws.com") || env.is_on("AWS_S3_EXPRESS");
@@ -204,6 +206,7 @@ fn check_other_urls(config: &S3Config, env: &AwsEnvironment) -> Result<(), Store
         }
     }
 
+    // `AWS_CONTAINER_CREDENTIALS_FULL_URI`, where a container gets its keys.
     if let Some(url) = env.get(FULL_URI) {
         // A container's URL may have a query. `checked_url` refuses any, so it is only shown an invalid one.
         let (without_query, query) = url.split_once('?').unwrap_or((url, ""));

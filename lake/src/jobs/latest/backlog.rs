@@ -1,4 +1,7 @@
 //! Tracks since when each state table is behind, and why, for the status and the metrics.
+//!
+//! A *state table* has the newest row of each key, and is computed from the topic's table. It is *due* while this
+//! broker has to compute a new version of it.
 
 use parking_lot::Mutex;
 use protocol::ids::TopicId;

@@ -1,9 +1,13 @@
 //! Keeps a rebuild's files in a shadow table, whose metadata is recorded in Raft, until the real table takes them.
 //!
+//! A *rebuild* writes a table's files again in the topic's current format. A *range* is offsets of one partition, and
+//! its *step* says where it ends. `self.shadow` is the shadow table's record in Raft, plus the offsets of the ranges
+//! that are *held*: rebuilt, but not yet recorded.
+//!
 //! Invariants:
 //! - One commit records many ranges, because most partitions of a large topic have few rows.
 //! - A file and all of its ranges are recorded together, so that no range is rebuilt twice.
-//! - An unrecorded file is protected by its held name, and is rebuilt again if the broker stops first.
+//! - Orphan sweeps spare an unrecorded file, whose name is in `attempts`. It is rebuilt if the broker stops first.
 //!
 //! Called by the rebuild.
 
@@ -65,7 +69,9 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         let mut steps = steps.into_iter();
         let Some(RebuildStep { partition, to, from_log }) = steps.next() else { return Ok(()) };
 
+        // `record` reads the real table's newest record in Raft, which has the shadow table's in `rebuild`.
         let table = self.record()?;
+        // `base` caches the shadow table's Iceberg metadata from the last checkpoint.
         let base = match self.base.take() {
             Some(base) => base,
             None => {
@@ -111,11 +117,14 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             from_log,
             more: steps.collect(),
         };
+        // `term` is this broker's permit to commit, as of the start of this attempt; Raft refuses an old one.
+        // `accepted` turns a refusal or an unknown outcome into an error.
         let answer = accepted(
             role::propose(self.broker, self.lake, self.term, step).await.map(|answered| answered.outcome),
         );
 
-        // The record decides, not the answer: if it names the new metadata, the commit was made.
+        // The command may have been sent twice, so the record decides: if it names the new metadata, the commit was
+        // made.
         let recorded =
             self.record()?.rebuild.clone().ok_or_else(|| Conflict("the rebuild was cancelled".into()))?;
         if recorded.metadata != metadata.path {

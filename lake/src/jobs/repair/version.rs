@@ -28,7 +28,8 @@ pub(super) struct FreshVersion<'a> {
 }
 
 impl FreshVersion<'_> {
-    /// Stores the version, and returns the path of its metadata file.
+    /// Stores the version's manifests, manifest list and metadata file, and returns the path of the last. It does not
+    /// commit the version in Raft.
     pub async fn store(self, job: &TableJob<'_>) -> Result<String, LakeError> {
         let now_ms = job.broker.clock.now().wall_ms;
         let location_uri = job.store.uri(self.location);
@@ -66,6 +67,7 @@ impl FreshVersion<'_> {
         };
 
         let base = Arc::new(CommitBase { table, metadata_uri: None, manifests: Vec::new() });
+        // The objects' names are added to `attempts`, so that the sweep for orphan files spares them.
         let (metadata, _) = store_all(&job.store, &job.attempts, base, addition).await?;
         Ok(metadata.path)
     }

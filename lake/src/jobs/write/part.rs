@@ -25,6 +25,7 @@ use tiering::write::convert::ConvertedRange;
 const FIRST_MS: i64 = 5_000;
 
 pub struct PartitionUpload {
+    /// Takes one range at a time from its cut to its commit.
     pub machine: UploadMachine,
     pub replica: Arc<Replica>,
     /// The leader epoch in which the machine cuts its ranges; none while this broker is not to convert the partition.
@@ -70,6 +71,9 @@ impl PartitionUpload {
     /// Whether files are to leave no hole. Holes remain where records get no row on purpose: each file counts its own.
     fn leaves_no_holes(&self, broker: &Broker, image: &Image) -> bool {
         let bad = broker.topics.by_id(self.replica.id.topic).map(|topic| topic.config.load().lake_format.bad);
+        // From the cluster's feature level `COLD_LEVEL` on, Raft notes where files end. A record that cannot be decoded
+        // still gets a row with `Raw`, and stops the conversion with `Suspend`; the other policies leave it out of the
+        // table.
         image.level >= COLD_LEVEL && matches!(bad, Some(BadRecords::Raw | BadRecords::Suspend))
     }
 
@@ -85,7 +89,8 @@ impl PartitionUpload {
         let replica = self.replica.clone();
         let id = replica.id;
 
-        // To leave no hole, the files cover the offsets from where the committed files end.
+        // To leave no hole, the files cover the offsets from where the committed files end (`rows_end`). That may be
+        // before the table's next offset (`offsets`), which also passes offsets without rows.
         let follows =
             table.offsets.get(&id.partition.0) == Some(&start) && self.leaves_no_holes(broker, image);
         let base = table.rows_end.get(&id.partition.0).copied().filter(|_| follows).unwrap_or(start);
@@ -97,7 +102,8 @@ impl PartitionUpload {
         ConversionOrder { replica, base, start, to, needs_proof, append_floor_ms, location }
     }
 
-    /// Takes the files and the proof out of the result of a conversion.
+    /// Moves the files and the proof out of the result of a conversion, and keeps them for the commit. A proof is
+    /// recorded as the first offset of each leader epoch in the range.
     pub fn take_result(&mut self, broker: &Broker, converted: &mut ConvertedRange) {
         let rows = LakeRows {
             base: converted.covers.start,
@@ -140,8 +146,10 @@ impl PartitionUpload {
             self.replica = replica.clone();
         }
 
+        // The leader epoch, if this broker is to convert: as the leader, or in place of one that does not write the
+        // lake.
         let epoch = owners::converts(image, me, self.replica.id);
-        // The replica applies an image a moment later, and may be truncating its log until then.
+        // The replica may still truncate its log until it has confirmed that it agrees with this epoch's leader.
         let epoch = epoch.filter(|epoch| self.replica.confirmed_epoch() == Some(epoch.0));
 
         let committed = committed(image, self.replica.id);

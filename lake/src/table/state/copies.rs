@@ -52,6 +52,7 @@ impl VersionCopies {
         }
 
         store.put_over(&layout::metadata_copy(location, version), bytes).await?;
+        // A crash test may kill the process here, between the copy and its hint.
         crash_points::reached(crash_points::COPY);
         store.put_over(&layout::version_hint(location), version.to_string().into()).await?;
 
@@ -72,6 +73,7 @@ impl VersionCopies {
         }
 
         let deleted = store.delete_all(&evidence.await?, copies).await;
+        // A store that denies deletes does not fail the copy; the status reports it.
         Ok(store.unless_denied(deleted)?)
     }
 

@@ -248,7 +248,8 @@ impl<'a> JsonScanner<'a> {
         is_here
     }
 
-    /// Goes past a key, its colon and a space after that, if they are here.
+    /// Goes past `prefix`, the text `"key":`, and one optional space, if it is here. A key that needs escapes never
+    /// matches.
     #[inline(always)]
     pub fn consume_member_prefix(&mut self, prefix: &MemberPrefix) -> bool {
         let Some(len) = self.bytes.get(self.at..).and_then(|rest| prefix.length_in(rest)) else {

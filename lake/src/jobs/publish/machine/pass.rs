@@ -3,6 +3,8 @@
 //! An *outer catalog* is AWS Glue or an Iceberg REST catalog, and what it has for one table is that table's *entry*. `wrong::is`
 //! is false unless a test plants that bug, to check that it is found.
 //!
+//! An *image* is a broker's copy of the metadata in Raft, and may lag behind it.
+//!
 //! Invariants:
 //! - The entry is read before the record, and replaced only if it is still the one that was read. So it never goes back.
 //! - Any change but to a newer version of the same table needs a record that is known to be current.
@@ -85,7 +87,8 @@ pub struct PublishPass {
     is_record_current: bool,
 }
 
-/// Compares the versions of two metadata files. `None` if they are not of the same table.
+/// Compares the versions in the names of two metadata files. `None` if they are not of the same table, or if a name is
+/// not of the form `<version>-<uuid>.metadata.json`.
 pub(super) fn compare_versions(left: &str, right: &str) -> Option<std::cmp::Ordering> {
     let (left_folder, _) = left.rsplit_once('/')?;
     let (right_folder, _) = right.rsplit_once('/')?;
