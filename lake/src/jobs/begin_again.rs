@@ -80,7 +80,7 @@ pub async fn plan_for(
     Err(refusal.unwrap_or_else(|| TableRequestError::NotFound(format!("there is no topic {}", logged(name)))))
 }
 
-/// Makes the plan for one topic. Refuses if its table is intact.
+/// Makes the plan for one topic. Refuses if its table is intact, or has the only copy of released records.
 async fn plan(
     broker: &Arc<Broker>,
     lake: &Lake,
@@ -127,6 +127,7 @@ async fn plan(
 /// The records that retention or compaction has removed from a log, if any.
 fn missing_records(log: &logs::SourceLog) -> Option<MissingRecords> {
     let reach = log.reach();
+    // From `whole_from` on, neither of them has removed a record.
     let compacted_below = reach.whole_from.max(reach.log_start);
     (compacted_below > 0).then_some(MissingRecords {
         partition: log.partition(),
@@ -147,6 +148,7 @@ pub async fn begin(
     // `claim` write a missing marker anew.
     store.forget_folders();
     let claimed = claim(&store, &lake.namespace, &broker.metadata.image().cluster_id, false).await;
+    // `asked_store` records or clears the store's failure for all tables, and passes the result through.
     lake.failures.asked_store(claimed.map_err(|error| tiering::LakeError::at("lake.url", error)))?;
 
     // The new location has a random part, because files of this topic's earlier tables may reappear.

@@ -182,6 +182,7 @@ impl Lake {
             return self.store();
         }
 
+        // `asked_store` records or clears the failure that `trouble` reports, and passes the result through.
         let store = self.failures.asked_store(self.claim(image, namespace).await)?;
         self.claimed.lock().insert(namespace.to_string());
         Ok(store)
@@ -204,6 +205,7 @@ impl Lake {
             tiering::claim::take_over(&store, namespace, &image.cluster_id).await?;
         }
 
+        // This fails on another cluster's marker. A missing marker is written, but with `has_rows` it is an error.
         let claimed = claim(&store, namespace, &image.cluster_id, has_rows).await;
         claimed.map(|()| store).map_err(|e| LakeError::at("lake.url", e))
     }

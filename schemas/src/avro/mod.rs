@@ -158,6 +158,8 @@ impl AvroSchema {
         Ok(types::Field { name: name.into(), ty: self.type_id(id)? })
     }
 
+    /// The type that a node's values decode to. A logical type, such as a date, overrides that of the encoding.
+    /// `of_fields` makes a struct, or a boolean if there are no fields, because Parquet has no empty struct.
     fn value_type(&self, id: NodeId) -> Result<Type, DecodeError> {
         let node = self.node(id)?;
 

@@ -106,6 +106,7 @@ impl<'a> Planner<'a> {
         }
     }
 
+    /// Plans an operator whose sides are planned. Those without a rule here are functions named by their symbol.
     pub(super) fn operator(&mut self, name: &str, left: TypedExpr, right: TypedExpr) -> Result<TypedExpr> {
         if let Some(operator) = comparison(name) {
             let sides = self.comparable_pair(name, left, right)?;
@@ -252,7 +253,8 @@ impl<'a> Planner<'a> {
             (None, _) => (u8::MAX, u8::MAX),
         };
 
-        // Beyond 38 digits a type is kept only while its scale leaves room for large numbers.
+        // Beyond 38 digits a type is kept only while its scale leaves room for large numbers, and never with a scale
+        // above `numeric::SCALE` (32). Otherwise the operator's function for plain `numeric` computes it row by row.
         if precision > 38 && scale > 12 || i64::from(scale) > numeric::SCALE {
             return self.function(name, vec![left, right]);
         }
@@ -369,6 +371,7 @@ impl<'a> Planner<'a> {
                     .collect::<Result<_>>()?;
                 Ok(TypedExpr::boolean(if is_any { nodes::any_of(items) } else { nodes::all_of(items) }))
             }
+            // The array itself is NULL.
             Some(_) => Ok(TypedExpr::null(Ty::Bool)),
             None => self.over_array(name, is_any, value, array),
         }
@@ -406,6 +409,7 @@ impl<'a> Planner<'a> {
 
         let name = if is_any { "any" } else { "all" };
         let traits = CallTraits { takes_nulls: true, is_volatile: false };
+        // `rule` runs for each row. `operator` is passed only to tell this function from others with its name.
         Ok(TypedExpr::boolean(udf::row_wise(name, operator, Ty::Bool, traits, args, rule)))
     }
 }

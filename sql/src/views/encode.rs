@@ -54,6 +54,7 @@ fn lake_type(ty: Ty) -> String {
         Ty::Float4 => "float".into(),
         Ty::Float8 => "double".into(),
         Ty::Bytea => "binary".into(),
+        // These have the same names in `lake.columns` as in their rows of `pg_type`.
         Ty::Date | Ty::Timestamp | Ty::Timestamptz => ty.row().name.into(),
         _ => "string".into(),
     }
@@ -83,6 +84,7 @@ fn to_json(value: &Value<'_>, ty: Ty) -> Option<String> {
         (Value::Bool(value), _) => value.to_string(),
         (Value::Float(value), _) if !value.is_finite() => return None,
         (Value::Numeric(value), Ty::Numeric) => {
+            // Only a check that the rounded number fits the column's precision.
             numeric::unscaled(value, NUMERIC_PRECISION, NUMERIC_SCALE)?;
             numeric::rounded(value, NUMERIC_SCALE.into()).normalized().to_plain_string()
         }
@@ -112,7 +114,8 @@ impl JsonRowEncoder {
     /// `result_columns` are the query's columns now. A `*` may have brought new ones, and a table's may have become wider.
     pub fn new(view: &Definition, result_columns: &[ResultColumn], run_ms: i64) -> Result<JsonRowEncoder> {
         let map_column = |(index, column): (usize, StoredColumn)| {
-            // A column that the view has renamed is found by its place, and any other by its name.
+            // `view.names` is the definition's column list in brackets, which renames the first columns. Those are
+            // found by their place, and any other by its name.
             let is_meant = |(place, candidate): &(usize, &ResultColumn)| {
                 if index < view.names.len() {
                     *place == index
@@ -134,7 +137,7 @@ impl JsonRowEncoder {
     fn cast_losslessly(&self, value: &Value<'_>, from: Ty, to: Ty) -> Option<Value<'static>> {
         let converted =
             cast::is_possible(from, to).then(|| cast::cast(value, from, to, self.clock).ok())??;
-        // Only an array rounds it to its type's scale.
+        // A decimal is rounded to its type's scale only when it is put into an Arrow array.
         let converted = Value::at(&array_of(to, &[converted]).ok()?, 0).into_owned();
         (cast::cast(&converted, to, from, self.clock).ok()? == *value).then_some(converted)
     }

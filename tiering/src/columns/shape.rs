@@ -5,6 +5,11 @@
 //! *sort*, a class finer than a type. The *framing* is the schemas and the key format with which rows are decoded. A format
 //! `is_held_back` while brokers before format version 8 are in the cluster.
 //!
+//! *Named* (`pinned`) columns are the user's, from `lake.columns`; *declared* ones come from a schema. A column is
+//! *living* until another takes over its name and values. An *inner* path leads into a *container*: a struct, list or
+//! map column. Of a decoded batch, `objects` counts the rows that decoded, `problems` lists the others, and
+//! `unfit.used` has the schemas that decoded rows.
+//!
 //! Invariants:
 //! - A column is in the table's Raft record before any file has it.
 //! - A file's columns are those of its first rows.
@@ -190,6 +195,8 @@ impl<S: ColumnSource> RowShaper<S> {
         let Some(learner) = &mut self.learner else { return Ok(false) };
         let before = self.framing.clone();
 
+        // Collect the schemas that the rows name, except in rows that stand for a broken batch. `learn` adds them to
+        // the framing, and its closure says whether a known one is fetched again.
         let mut needs = SchemaNeeds::default();
         needs.add(&self.framing, &rows.records(), |row| rows.is_record(row));
         learner
@@ -204,7 +211,8 @@ impl<S: ColumnSource> RowShaper<S> {
         Ok(self.framing != before)
     }
 
-    /// What becomes of records whose values do not decode.
+    /// What becomes of records whose values do not decode: `lake.bad.records`. But they are always kept if schemas gave
+    /// the table its first columns when it had rows already, without the user asking.
     pub fn bad_record_policy(&self) -> BadRecords {
         self.format.bad_records_in(&self.all)
     }
@@ -359,6 +367,7 @@ impl<S: ColumnSource> RowShaper<S> {
 
     /// The changes that the schemas of the decoded rows need.
     fn declared_changes(&self, decoded: &DecodedBatch) -> InferredChanges {
+        // `is_filling` is for backfills, and `keeps_json` for tables that have only the newest row of each key.
         let table = DeclaringTable {
             format: &self.format,
             all: &self.all,
@@ -457,11 +466,13 @@ impl<S: ColumnSource> RowShaper<S> {
 
     /// The changes that the decoded values themselves call for.
     async fn inferred_changes(&mut self, decoded: &DecodedBatch) -> Result<InferredChanges, ShapeError> {
+        // `marked` flags the columns whose type the user named.
         let existing = &self.format.marked(&self.all);
         let options = self.format.options(&self.all);
         let unfit = &decoded.unfit;
         if !self.format.infers() {
-            // Named columns may still need another unit or decimal mark.
+            // Named columns may still need another unit or decimal mark. `taken` counts the values of new sorts that
+            // columns did take. The closure says that no `long` column is known to fit a double.
             let taken = ObservedValues { taken: unfit.taken.clone(), ..ObservedValues::default() };
             return Ok(widened(existing, &taken, options, |_| false));
         }
@@ -495,6 +506,7 @@ impl<S: ColumnSource> RowShaper<S> {
                 self.had_values_without_column(path)
                     || self.all.living_roots().any(|other| other.path == *path)
             });
+            // A column with a predecessor (`after`) is backfilled anyway in the files that have the predecessor.
             column.is_late |= had_other_spelling
                 || (column.after.is_none() && self.had_values_without_column(&column.path));
         }
@@ -503,11 +515,13 @@ impl<S: ColumnSource> RowShaper<S> {
 
     /// Whether older rows may have values at this path that no column of the path took.
     fn had_values_without_column(&self, path: &[String]) -> bool {
+        // Objects at the path count, too, because a string column would hold them.
         self.passed.has(path) || had_objects(path, &self.all, &self.passed)
     }
 
     /// The columns that a table of format version 1 needs, because that version spread a path's values over several columns.
     async fn repairs(&mut self) -> Result<Vec<NewColumn>, ShapeError> {
+        // A dry run, as if every `long` fitted a double, spares the look-ups if there is nothing to repair.
         if !self.format.infers() || version_1_repairs(&self.all, |_| true).is_empty() {
             return Ok(Vec::new());
         }
@@ -595,6 +609,7 @@ impl<S: ColumnSource> RowShaper<S> {
             ));
         }
 
+        // The decoder returns `value_rest`, the JSON of what no other column took, apart from the other columns.
         if let Some(rest) = rest
             && let Some(index) = self.active.rest_position()
             && let Some(column) = columns.get_mut(index)
@@ -610,6 +625,7 @@ impl<S: ColumnSource> RowShaper<S> {
             blame_missing_schemas(rows, &mut problems, &mut rows_without_schema);
         }
 
+        // `kept` are the rows that keep their raw value although a schema has decoded it.
         let may_drop_raw = self.may_drop_raw_schema_values();
         let mut kept = Vec::new();
         for SchemaDecodedRow { row, is_whole_in_columns } in by_schema {

@@ -1,7 +1,9 @@
 //! One run: stores the files of a state table's next version.
 //!
 //! A state table has the newest row of each key in a topic's table. It is sorted by *rank*, the bytes that identify a key, and
-//! each of its files (`saved.parts`) has one range of ranks.
+//! each of its files (`saved.parts`) has one range of ranks. The `source` is one version of the topic's table, whose
+//! records the `feed` reads as change events. `saved.memory` is what earlier events mean for later ones, such as the
+//! position of the last truncate.
 //!
 //! Invariant: its memory is bounded by `RUN_BYTES` of changes, as many of the rows that they replace, and one file.
 
@@ -115,6 +117,8 @@ async fn read_changes(
 
     let mut changes = ReadyChanges { events: Vec::new(), offsets: before.offsets.clone(), has_more: false };
     for (((partition, end), mut read), ready_count) in behind.into_iter().zip(reads).zip(ready_counts) {
+        // Go on at the first event that waits, or else after those read. A read that reached `end` has no resume
+        // offset.
         let next_offset = if let Some(first_waiting) = read.events.get(ready_count) {
             first_waiting.row.offset
         } else {
@@ -136,6 +140,7 @@ async fn read_touched_rows(
     events: &[Vec<ChangeEvent>],
     bytes_max: usize,
 ) -> Result<Option<TouchedRows>, LakeError> {
+    // Only upserts and deletes touch one row. A key keeps `None` if the state table has no row for it.
     let keyed = events.iter().flatten().filter(|event| event.changes_one_row());
     let mut rows: TouchedRows = keyed.map(|event| (event.rank.clone(), None)).collect();
     let mut bytes = 0;
@@ -158,6 +163,7 @@ async fn read_touched_rows(
                 places.push(place);
                 true
             };
+            // This returns the rows whose keys `claim_place` accepts, so they line up with `places`.
             let found = files::rows(&batch.map_err(LakeError::damaged)?, claim_place)?;
 
             bytes += found.iter().map(StateRow::bytes).sum::<usize>();
@@ -210,9 +216,13 @@ pub async fn run(source: &ChangeSource<'_>, before: StateBeforeRun<'_>) -> Resul
     // Changes are lost if their file had not kept its values, or if retention took them before they were applied.
     saved.memory.has_gaps |= feed.has_skipped || has_missed_records;
 
+    // Work out the typed columns from the events' schemas, and note in `saved` where Debezium's newest one was seen.
     let shaping = StateShaper::new(&mut saved, source, events.iter().flatten());
+    // Bring `rows` to their state after the events, with `None` for a deleted key. Where Debezium sent a placeholder
+    // for an unchanged large value, the old value is put back.
     fold::apply(&mut rows, events, &mut saved.memory, &Placeholders::new(&source.placeholder));
 
+    // Only files with touched keys are rewritten, or all of them after a truncate or a change of columns.
     let RewrittenTable { saved, columns, added } =
         rewrite_files(source, &before, shaping, saved, &rows).await?;
     Ok(StateAfterRun { saved, offsets, columns, added, has_more })

@@ -44,6 +44,7 @@ pub(super) struct Endpoints {
 
 impl Endpoints {
     pub fn new(env: &AwsEnvironment, profiles: &Profiles) -> Endpoints {
+        // `or_profile` reads the variable `AWS_<KEY>`, or else the profile's setting.
         let is_on =
             |key| env.or_profile(profiles, key).is_some_and(|value| value.eq_ignore_ascii_case("true"));
         let ignores_profile = is_on("ignore_configured_endpoint_urls");

@@ -109,6 +109,7 @@ impl SortedMarks {
                 Some(_) => return Ok(self.pending.pop()),
                 None => {
                     let Some(rows) = self.sorted.next()? else { return Ok(None) };
+                    // `slots` has one entry for each row.
                     let marks = (0..rows.slots.len()).map(|row| RowMark::decode(&rows.batch, row));
                     self.pending.extend(marks.rev());
                 }
@@ -119,8 +120,9 @@ impl SortedMarks {
 
 /// Whether a row has a `kafka_error` if it must, and none unless it may.
 fn is_error_right(batch: &RowBatch, row: usize, verdict: ValueVerdict) -> bool {
-    // A `note` says that a column lacks what the value had. `of_record` is the part of the error that decoding does not give,
-    // such as a timestamp that is out of range.
+    // `verdict` comes from decoding the value again. Its `note` says that a column lacks what the value had; that is
+    // not `Needed` if it is only about keys without a column. `of_record` is the part of the error that decoding does
+    // not give, such as a timestamp that is out of range.
     if batch.has_error(row) {
         verdict.is_unparsed || verdict.note.is_some() || !batch.parsed_error(row).of_record.is_empty()
     } else {
@@ -152,6 +154,7 @@ fn check_rows(
     }
 
     let mut flags = vec![0; batch.len()];
+    // Decode as the file's writer did. If the file has no decoder, or that fails as a whole, no row is flagged.
     let Some(decoded) = decode_again(&records, file) else { return Ok(flags) };
     let differing = differing_columns(batch, &decoded, file);
     for (row, row_flags) in flags.iter_mut().enumerate() {
@@ -209,6 +212,7 @@ impl MarkCollector<'_> {
         let footer = FooterFacts::read(builder.metadata(), builder.schema(), self.columns)?;
         let mut file = footer.all_rows(builder)?;
         let mut lacking = LackingColumns::of_file(&file, self.columns, self.format);
+        // The writer left bad records out, so the comparison with the log must expect records without a row.
         if file.dropped > 0 {
             self.footer_with_drops = Some(footer);
         }
@@ -264,6 +268,7 @@ impl ArrangedFiles {
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<SortedMarks, VerifyError> {
         let never_set = StopFlag::default();
+        // The default keys sort by Kafka partition and offset.
         let sorter = RowSorter::new(
             Arc::new(SortKeyEncoder::default()),
             &self.spill,
@@ -279,6 +284,7 @@ impl ArrangedFiles {
         };
 
         let mut lost = Vec::new();
+        // The groups only say which files are fetched together.
         for group in input::data_file_groups(&self.files) {
             let opened =
                 join_all(group.iter().map(|file| input::open(store, &self.spill, file, &never_set))).await;

@@ -52,6 +52,7 @@ type PartitionEnds = BTreeMap<i32, ReadableRange>;
 /// What a broker keeps of a live table between loads.
 #[derive(Default)]
 pub(super) struct CachedTable {
+    /// Remembers the live files of earlier loads for reuse, and the time of the last conversion.
     machine: LiveMachine<DataFile>,
     made_for: FileSettings,
     /// The newest committed version that was read, without its history.
@@ -84,7 +85,8 @@ struct SnapshotContent {
     offsets: BTreeMap<i32, i64>,
 }
 
-/// A plan, with the record that it was made for.
+/// A plan, with the record that it was made for. A plan has the usable live files, the offset ranges that are still to
+/// be converted (`missing`), and each partition's next offset once they are (`offsets`).
 struct PlannedLoad {
     record: TableRecord,
     plan: LoadPlan<DataFile>,
@@ -158,10 +160,12 @@ impl LoadRound {
         }
 
         let done = self.catch_up(table, record, plan, &ends).await;
+        // The pause before the next conversion counts from now, even if this one failed.
         table.machine.converted(self.broker.clock.mono_ms());
         done
     }
 
+    /// Asks another broker about this topic. The metadata level is the cluster's feature version.
     async fn ask<T: DeserializeOwned>(
         &self,
         to: BrokerId,
@@ -319,7 +323,7 @@ impl LoadRound {
                 return Err(Conflict("the table's columns changed during each attempt".into()));
             }
 
-            // Ask only once for each committed version.
+            // With many live files, an ordinary commit should replace them. Ask only once for each committed version.
             if plan.wants_commit() && table.hurried_version != Some(record.table.version) {
                 table.hurried_version = Some(record.table.version);
                 self.ask_for_commit(&plan.offsets)?;
@@ -347,6 +351,7 @@ impl LoadRound {
         for (index, item) in items {
             let partition = image.topics.get(&self.topic).and_then(|topic| topic.partition(index));
             let Some(writer) = partition.and_then(|partition| owners::converter(&image, partition)) else {
+                // `unread` explains which partitions no broker can convert, and why.
                 let why = role::unread(&image, self.topic);
                 return Err(Retry(why.unwrap_or_else(|| "no broker writes the lake".into()).into()));
             };
@@ -355,7 +360,8 @@ impl LoadRound {
         Ok(grouped)
     }
 
-    /// Adds live files to the plan, and returns those that this broker has yet to store. `None` if a commit must come first.
+    /// Adds live files to the plan, takes their ranges out of `plan.missing`, and returns the files that this broker
+    /// has yet to store. `None` if a commit must come first.
     async fn convert(&self, plan: &mut LoadPlan<DataFile>) -> Result<Option<Vec<UnstoredObject>>, LakeError> {
         let began_ms = self.broker.clock.mono_ms();
         let wait = self.until - Instant::now();
@@ -521,6 +527,8 @@ impl LoadRound {
             files: plan.files().cloned().collect(),
             offsets,
         };
+        // Build table metadata with one snapshot: the committed files plus the live ones. `state.objects` are its new
+        // manifests and metadata file, if it needs any.
         let mut state = live::state(&base, &addition).map_err(LakeError::damaged)?;
 
         let objects = std::mem::take(&mut state.objects)

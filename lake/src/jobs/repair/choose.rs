@@ -1,6 +1,7 @@
 //! Decides where a repaired table gets one range of offsets from. Pure.
 //!
-//! Ranges end wherever any file begins or ends, so a file has all of a range or none of it.
+//! A *source* is one ordered file, or a *lot*: arranged files with the same day, columns and decoding. Ranges end
+//! wherever any file begins or ends, so a file has all of a range or none of it.
 //!
 //! *Ordered* files are sorted by Kafka partition and offset; *arranged* ones by the user's partitions and sort order. The table
 //! `<table>_log` has ordered *copies* of arranged rows, without the typed columns.

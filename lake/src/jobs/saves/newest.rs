@@ -115,6 +115,7 @@ impl SaveReader {
         ))
     }
 
+    /// Reads those of these saves that are not cached yet. `Conflict` if one was deleted since it was listed.
     async fn load(&mut self, numbers: &[u64]) -> Result<(), LakeError> {
         let unread: Vec<u64> =
             numbers.iter().copied().filter(|number| !self.loaded.contains_key(number)).collect();
@@ -183,7 +184,9 @@ impl SaveReader {
             at_ms,
             follows: None,
         };
+        // With no earlier image to compare with (`None`), the save is whole.
         let object = Save::encode(&head, notes, image, None, secret)?;
+        // `put` never replaces an object, so only one writer gets this number.
         let stored = self.store.put(&format::path(&self.namespace, number), vec![object]).await;
 
         let highest = format::numbers(&self.store, &self.namespace).await?.into_iter().max();

@@ -46,6 +46,7 @@ async fn probe_metadata_files(
     drop(image);
 
     for (id, table) in next.iter().filter_map(|id| Some((*id, active_table(broker, *id)?))) {
+        // Only the one broker that maintains a table probes it. A failed probe makes it a suspect, too.
         if role::owns(broker, id) && store.is_gone(&table.metadata).await.unwrap_or(true) {
             lake.lost.suspect(id);
         }
@@ -70,6 +71,7 @@ async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
             // unreadable.
             let is_given_up =
                 !files.is_empty() && files.iter().all(|file| loss::is_given_up(&image, topic, file));
+            // `confirm` is true only for a table that was not known to lack files, so the warning is not repeated.
             if lake.lost.confirm(topic, TableDamage { why: why.clone(), is_given_up }) {
                 tracing::warn!("lake: table {} lacks files: {why}", seen.table);
             }
@@ -80,6 +82,7 @@ async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
 
 /// Sleeps for `pause`, or until a table that lacks files is repaired, which another broker may do.
 async fn rest(broker: &Broker, lake: &Lake, pause: Duration) {
+    // These tables are known to lack files. A repair shows as a change of `repair` in the table's Raft metadata.
     let harmed = lake.lost.topics();
     let repairs =
         || Vec::from_iter(harmed.iter().map(|topic| Some(active_table(broker, *topic)?.repair.clone())));
@@ -104,7 +107,8 @@ async fn check_tables(broker: Arc<Broker>, lake: Arc<Lake>, last: Option<TopicId
     last
 }
 
-/// Runs until the broker stops.
+/// Checks tables until the broker stops. `until_writer` waits while this broker may not write the lake, and is false
+/// once the metadata service has stopped.
 pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
     if !role::until_writer(&broker).await {
         return;

@@ -48,6 +48,7 @@ impl WriteTask {
 
     /// Whether rows of the topic are being converted, or soon will be.
     pub(super) fn has_rows(&self, topic: TopicId) -> bool {
+        // `parts` has only the partitions with work to do.
         let first = TopicPartition { topic, partition: PartitionIndex(0) };
         self.parts.range(first..).next().is_some_and(|(id, _)| id.topic == topic)
     }
@@ -71,6 +72,8 @@ impl WriteTask {
             }
 
             if matches!(self.tables.get(&topic.id), Some(TableState::Ready)) {
+                // `Create` makes the table's commit state machine store a version without rows, so that readers find
+                // it.
                 self.commits.entry(topic.id).or_insert_with(|| TableCommits::new(topic.name.clone()));
                 self.on_commit(topic.id, commit::Event::Create);
             } else {
@@ -85,6 +88,7 @@ impl WriteTask {
             Ok(()) => {
                 self.tables.insert(topic, TableState::Ready);
                 self.waiting.extend(self.tableless.remove(&topic).into_iter().flatten());
+                // No rows will bring the first version, so `make_tables` must store an empty one if there is none.
                 if !self.has_rows(topic) {
                     self.missing.extend(self.broker.topics.by_id(topic));
                 }
@@ -124,12 +128,14 @@ impl WriteTask {
             }
             self.tables.remove(&topic);
             for cut in self.tableless.remove(&topic).into_iter().flatten() {
+                // The conversion never began, so it has left no files in the store.
                 self.on_upload(cut.id, Event::ConvertFailed { leftovers: vec![] });
             }
         }
     }
 
-    /// Starts to create or clean a topic's table, unless that is done, in progress or has just failed.
+    /// Starts to create or clean a topic's table, unless that is done, in progress or has just failed. The result comes
+    /// back to `take_table`.
     pub(super) fn ask_for_table(&mut self, topic: TopicId) {
         let now_ms = self.broker.clock.now().mono_ms;
         match self.tables.get(&topic) {
