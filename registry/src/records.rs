@@ -80,7 +80,7 @@ impl Record {
     }
 }
 
-/// One batch, so that a change is stored as a whole or not at all.
+/// One batch, so that a change is stored as a whole or not at all. `Batch` is a `Result` of its bytes and header.
 pub fn batch(records: &[Record], now_ms: i64) -> Batch {
     let mut builder = BatchBuilder::new(Codec::None);
     for record in records {

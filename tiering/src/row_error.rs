@@ -229,6 +229,7 @@ pub fn join(of_records: Vec<RowReason>, mut reasons: Vec<RowReason>) -> Vec<RowR
             reason.text.insert_str(0, "field ");
         }
     }
+    // A row that is in both lists gets one text: the record's part, `AND`, and the reasons.
     merge_row_texts(of_records, reasons)
 }
 

@@ -5,6 +5,10 @@
 //! repaired. Debezium sends a changed key as two *halves*, a delete and a create, which are applied together. A *sweep* removes a
 //! table's orphan files.
 //!
+//! A *run* applies new records and commits one version. Its `StateCheckpoint`, kept in a table property, has the files,
+//! columns and whatever else the next run needs. `LakeTable` and `LakeLatest` are Raft's records of the two tables:
+//! `offsets` are each partition's next offset, and `metadata` is a path, empty before the first commit.
+//!
 //! Invariants:
 //! - A version's files are held from before they are stored until its commit is answered, so no sweep removes them.
 //! - Offsets are committed with the version that has their changes, by a compare-and-set.
@@ -150,7 +154,8 @@ fn has_more(table: &LakeTable, offsets: &BTreeMap<i32, i64>) -> bool {
     table.offsets.iter().any(|(partition, end)| offsets.get(partition) < Some(end))
 }
 
-/// Whether this broker is to compute a new version of the topic's state table.
+/// Whether this broker is to compute a new version of the topic's state table. None is computed while the cluster has
+/// brokers too old for the metadata format `SCHEMAS_LEVEL`.
 fn is_due(broker: &Broker, image: &Image, topic: TopicId, tracked: &TrackedTable, table: &LakeTable) -> bool {
     let is_behind = || {
         table.latest.as_ref().is_none_or(|latest| {
@@ -197,7 +202,8 @@ fn refresh_tracked(tables: &mut BTreeMap<TopicId, TrackedTable>, broker: &Broker
         tables.entry(topic.id).or_insert_with(|| TrackedTable::new(config.clone())).config = config.clone();
     }
 
-    // This broker may have started since a topic was deleted.
+    // This broker may have started since a topic was deleted. Its last records are then applied by the configs that the
+    // state table's record has kept.
     for (id, table) in &image.lake {
         if let Some(latest) = &table.latest
             && !image.topics.contains_key(id)
@@ -227,6 +233,7 @@ pub(crate) async fn keep(broker: Arc<Broker>, keeper: Arc<LatestKeeper>) -> Opti
                 due.push(*topic);
             }
         }
+        // Starts the clock of the lag for tables that have just become due, and forgets the others.
         keeper.behind.keep_only(&due, broker.clock.mono_ms());
         if due.is_empty() {
             images.changed().await.ok()?;
@@ -351,6 +358,7 @@ async fn source_files(store: &Store, table: &LakeTable) -> Result<Option<SourceF
             starts.insert(*partition, start);
         }
     }
+    // `log` are the files of `<table>_log`: ordered copies of the rows that are sorted by the user's columns.
     Ok(Some(SourceFiles { files: [files.ordered, files.log].concat(), starts }))
 }
 
@@ -362,7 +370,8 @@ struct SourceTable<'a> {
     files: Vec<DataFile>,
 }
 
-/// Gathers what is needed to decode the table's records. Fails if the topic's configs exclude each other.
+/// Gathers what is needed to decode the table's records. Fails if the topic's configs exclude each other. `lake_latest`
+/// holds the text that Debezium sends in place of an unavailable value.
 fn source<'a>(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
@@ -406,6 +415,7 @@ async fn load_base(
 
     let mut base = objects::load(store, broker, topic, &name, &current).await?;
     if current.metadata.is_empty() {
+        // Gives the empty table a state table's schema, without partitions or a sort order.
         base.table.make_latest();
     }
     Ok(base)
@@ -446,6 +456,7 @@ async fn commit_next(
 
     let store = lake.store()?;
     let held = JobFiles::new(broker, lake, topic);
+    // Taken before any file is stored. Raft refuses the commit if this broker's term as a writer has ended since.
     let term = role::term(broker);
     let image = broker.metadata.image();
     let Some(table) = image.lake.get(&topic).filter(|table| is_due(broker, &image, topic, tracked, table))
@@ -465,6 +476,7 @@ async fn commit_next(
     let is_outdated = is_outdated(&latest, &tracked.config, table);
     // Once old rows have gone, only the state table has their changes.
     let recomputes = start == StartFrom::Scratch || (is_outdated && starts.is_empty());
+    // `emptied` keeps only the last column id, so that no id is used twice.
     let saved = if recomputes { previous.emptied() } else { previous.clone() };
     let offsets = if recomputes { BTreeMap::new() } else { latest.offsets.clone() };
     let done = if recomputes { &BTreeSet::new() } else { &*tracked.done };
@@ -516,6 +528,7 @@ async fn commit_next(
     // Copy the version for readers without a catalog. If the cluster saves its metadata in the lake, that waits for the next
     // save, because a restore takes unsaved versions back.
     if !broker.metadata.image().saves.is_on {
+        // The check that the lake is still this cluster's. `copy` awaits it only before it deletes old copies.
         let evidence = evidence::recent(broker, lake);
         lake.copies.copy(&store, &latest.location, latest.version + 1, metadata.bytes, evidence).await?;
     }

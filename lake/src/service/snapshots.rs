@@ -187,7 +187,8 @@ pub fn no_partition(topic: &TopicEntry, partition: i32) -> TableRequestError {
     TableRequestError::NotFound(format!("topic {} has no partition {partition}", topic.name))
 }
 
-/// Sets a group's offsets to a snapshot's end. As with Kafka's own reset, the group must be empty.
+/// Sets a group's offsets to a snapshot's end, at whichever broker coordinates it. As with Kafka's own reset, the group
+/// must be empty. If the coordinator does not answer, this fails although the offsets may have been set.
 pub async fn seek(
     broker: &Arc<Broker>,
     topic: &TopicEntry,

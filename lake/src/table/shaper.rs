@@ -32,6 +32,7 @@ impl TableColumns {
         format: Arc<Format>,
         source: impl FnOnce(TableColumns) -> S,
     ) -> RowShaper<AnyColumnSource> {
+        // Looks up the records' schemas. It is `None` while the cluster has brokers too old for that.
         let registry = schemas::of_table(&self.broker, &self.lake, self.topic);
         RowShaper::new(format, AnyColumnSource::new(source(self))).with_registry(registry)
     }
@@ -94,6 +95,7 @@ impl ColumnSource for TableColumns {
         upgrade(&self.broker).await
     }
 
+    /// Notes that `keys` fields of a batch got no column because of the column limit. Warns only the first time.
     fn crowded(&self, keys: usize) {
         let columns = self.columns().columns;
         let is_first_time = self.lake.tallies.note_crowded(self.topic, keys, columns.len());

@@ -125,6 +125,7 @@ pub fn row_wise(
     rule: impl Fn(&[Value<'_>]) -> Result<Value<'static>> + Send + Sync + 'static,
 ) -> Expr {
     let run = move |args: &[Arg], rows: usize| {
+        // Refuses an Arrow type that `Value::at` does not know, and would read as null.
         args.iter().try_for_each(|arg| Value::check_readable(&arg.array))?;
 
         let input_bytes: usize = args.iter().map(|arg| arg.array.get_buffer_memory_size()).sum();

@@ -4,6 +4,10 @@
 //! `pg_index`. Its `driving_table` is its first table, if each row comes from one row of that alone, so that a materialized
 //! view can read only the new ones. A *frame* holds the columns that expressions see, and with a `scalar_clause` it refuses
 //! aggregates. `nodes::nothing(true)` is one row without columns.
+//!
+//! `self.name` and `self.name_opaque` give a value a unique name. They return `value AS name` for the node that
+//! computes it, and the column by which later nodes refer to it. Only with `self.name` does the value's size count
+//! toward the limit of the expressions that use it.
 
 use super::names::{find, schema_and_name, start};
 use super::subquery::{Decorrelated, decorrelate};
@@ -103,6 +107,7 @@ impl<'a> Planner<'a> {
         kind: JoinType,
         on: &'a JoinConstraint,
     ) -> Result<Relation> {
+        // Fails once the statement has too many relations.
         self.count_relation()?;
 
         // Whatever is joined to an empty catalog table gives no rows, so it need not be understood.
@@ -125,6 +130,7 @@ impl<'a> Planner<'a> {
             }
             (None, _) => self.factor(factor),
         };
+        // If the join stays empty, any error but "too complex" becomes `None`, and the fallback is used.
         Self::tolerate_error(stays_empty, joined)?
             .or(fallback)
             .ok_or_else(|| Error::internal("a join has no result"))
@@ -187,6 +193,7 @@ impl<'a> Planner<'a> {
         };
 
         let rows = with_alias(Relation { plan, ..rows }, alias, None)?;
+        // In the subquery, the left side's columns were placeholders. In the join's conditions they are columns again.
         let on = correlations
             .into_iter()
             .map(|correlation| self.resolve_outer_columns(correlation))

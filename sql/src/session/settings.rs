@@ -106,6 +106,7 @@ fn zone_of(text: &str) -> Result<Zone> {
         .map_or_else(|| Zone::parse(text), |hours| Ok(Zone::Fixed((hours * 3.6e9) as i64)))
 }
 
+/// Reads a timeout. A number without a unit is in milliseconds; an interval's `length` is in microseconds.
 fn milliseconds(text: &str) -> Result<u64> {
     u64::try_from(Interval::parse(text, "ms")?.length() / 1_000)
         .map_err(|_| Error::new(code::BAD_ARGUMENT, "a timeout cannot be negative"))

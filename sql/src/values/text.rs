@@ -58,7 +58,8 @@ fn write_array(out: &mut String, items: &[Value<'_>], element: Ty, zone: Zone) {
     out.push('}');
 }
 
-/// Writes nothing for null.
+/// Writes nothing for null. `time::write` prints the date, then the time of day if it is given a separator for that,
+/// then the offset from UTC if it is given one.
 pub fn write(out: &mut String, value: &Value<'_>, ty: Ty, zone: Zone) {
     match (value, ty) {
         (Value::Null, _) => {}
@@ -193,6 +194,7 @@ pub fn parse(text: &str, ty: Ty, clock: Clock) -> Result<Value<'static>> {
         Ty::Float8 => text.trim().parse::<f64>().ok().map(Into::into),
         Ty::Decimal(..) | Ty::Numeric => Some(numeric::parse(text)?.into()),
         Ty::Bytea => bytea(text).map(Into::into),
+        // A number without a unit is in seconds.
         Ty::Interval => Some(Interval::parse(text, "second")?.into()),
         Ty::Jsonb => json::canonical(text).map(Into::into),
         Ty::Date | Ty::Time | Ty::Timestamp | Ty::Timestamptz => {

@@ -184,6 +184,7 @@ pub async fn send(
         zone: session.clock().zone,
     });
 
+    // After an error the rows are not put back, so every later read of this cursor fails here.
     let mut rows = cursor.take()?;
     let mut sent = 0;
     // `left` is the command's own limit, as in FETCH 10, and `rows_max` that of the Execute message.
@@ -215,6 +216,7 @@ pub async fn send(
             }
         }
     }
+    // This also gives up the query's turn, so that an idle cursor keeps no other query waiting.
     cursor.put_back(rows);
     cursor.left -= sent;
 

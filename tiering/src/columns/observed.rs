@@ -305,6 +305,7 @@ pub struct ObservedValues {
 }
 
 impl ObservedValues {
+    /// Whether there is nothing to infer columns from. The schemas in `used` do not count.
     pub fn is_empty(&self) -> bool {
         self.seen.is_empty() && self.untracked == 0 && self.taken.is_empty()
     }

@@ -264,6 +264,7 @@ pub fn append(base: &CommitBase, addition: &CommitInput) -> Result<PreparedCommi
     let snapshot_id = addition.snapshot_id;
     let sequence = base.table.next_sequence();
     let mut evolved = base.table.clone();
+    // The schema with these columns becomes the current one first, because the manifests' headers hold it.
     evolved.evolve(&addition.columns);
     let schema = evolved.schema_for_manifests()?.clone();
     let mut builder = CommitBuilder { addition, schema, objects: Vec::new() };
@@ -294,9 +295,11 @@ pub fn append(base: &CommitBase, addition: &CommitInput) -> Result<PreparedCommi
         cut,
     };
     let mut table = evolved.append(&append, base.metadata_uri.as_deref(), &addition.retention);
+    // Sets the default partition spec and sort order, adds the new files' specs, and drops unused ones.
     table.update_layout(addition.layout.as_ref(), &addition.files, &manifests)?;
 
     let path = layout::metadata_file(&addition.location, addition.version, &addition.uuid);
+    // This may trim `table` to fit the size limit of a metadata file. It also tells whether a cut is due.
     let (bytes, due_cut) = table.to_bytes_within(&addition.retention)?;
     Ok(PreparedCommit {
         next: CommitBase { table, metadata_uri: Some(builder.uri(&path)), manifests },

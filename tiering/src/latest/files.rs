@@ -41,6 +41,7 @@ pub(super) async fn open(
     path: &str,
     columns: ReadColumns,
 ) -> Result<ParquetRecordBatchReader, LakeError> {
+    // The outer error is a store that did not answer. The inner one is `Damaged`: the file is missing or broken.
     let builder = crate::verify::open(store, path).await??;
 
     let mut roots = Vec::new();

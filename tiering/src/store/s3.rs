@@ -247,6 +247,7 @@ impl BucketClients {
             .with_http_connector(connector.clone());
         let keys = match &settings.key {
             Some(key) => fixed_keys(key, env),
+            // No key is in the config or the variables, so it comes from an AWS profile or the machine's role.
             None => identity::keys(bucket, &builder, issuers)?,
         };
         let builder = builder.with_credentials(keys.clone());

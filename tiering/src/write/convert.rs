@@ -294,6 +294,7 @@ impl<'a, S: ColumnSource> RangeConverter<'a, S> {
         append_ms: i64,
         is_aborted: bool,
     ) -> Result<(), ConvertError> {
+        // The later of the two times, unless the floor came from a clock that was far ahead.
         let append_ms = append_time(append_ms, self.result.append_floor_ms).max(0);
         self.result.append_floor_ms = append_ms;
 
@@ -377,6 +378,7 @@ impl<'a, S: ColumnSource> RangeConverter<'a, S> {
         rows: &RecordRows,
         typed: Option<&TypedColumns>,
     ) -> Result<Vec<usize>, ConvertError> {
+        // `Drop` spares a value whose schema is missing, because a rebuild can decode it once the schema is there.
         let bad_rows = self.shaper.set_aside(typed);
         if bad_rows.is_empty() {
             return Ok(bad_rows);
@@ -394,6 +396,7 @@ impl<'a, S: ColumnSource> RangeConverter<'a, S> {
                 let problems = typed.map(|typed| typed.problems.clone()).unwrap_or_default();
                 builder.write_only(rows.clone(), problems, &bad_rows)?;
             }
+            // `Raw` keeps a bad row in the table, with its error. With `Suspend`, decoding has already failed.
             BadRecords::Raw | BadRecords::Suspend => return Ok(Vec::new()),
         }
         Ok(bad_rows)

@@ -1,6 +1,7 @@
 //! Rebuilds partitions with few records in the log into shared files, as the lake write task writes them.
 //!
-//! Such partitions are *quiet*, and a *shared* file has ranges of offsets of several of them.
+//! Such partitions are *quiet*, and a *shared* file has ranges of offsets of several of them. A *rebuild* converts a
+//! table's records again, and its `view` is the version of the table that it works from.
 //!
 //! Invariant: a range that cannot share a file is left to the rebuild of its own partition, which reports any error.
 //!
@@ -44,6 +45,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         let mut small: Vec<SmallRange<'_>> =
             logs.iter().filter_map(|log| self.small_range(view, log)).collect();
         while small.len() >= RANGES_MIN {
+            // Fails if the rebuild was stopped, the table's owner or format has changed, or a log is out of reach.
             self.may_go_on(is_stopped)?;
             let rest = small.split_off(small.len().min(RANGES_MAX));
             small = self.write_shared_file(view, small).await?;
@@ -72,6 +74,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             .iter()
             .map(|range| self.range_of_log(view, range.log, range.start, range.to, range.before_ms))
             .collect();
+        // All ranges note their file's name in the job's one list, which keeps it from being removed as an orphan.
         let attempts: Vec<AttemptedPaths> = vec![self.attempts.clone(); small.len()];
         let read = |index: usize, from| match small.get(index) {
             Some(range) => view.chunk_at(range.log, from, range.to),
@@ -98,6 +101,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             };
 
             let partition = range.log.partition();
+            // The partition's next range goes on from this append time.
             self.append_floors_ms.insert(partition, part.append_floor_ms);
             self.rows += part.rows;
             steps.push(RebuildStep { partition, to: part.end, from_log: Some(range.start) });
@@ -109,6 +113,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
 
         let last_partition = steps.last().and_then(|step| usize::try_from(step.partition).ok());
         let is_stuck = steps.is_empty();
+        // Moves the rebuild's offsets on. Steps and files are recorded in Raft only once enough have accumulated.
         self.keep(steps, files).await?;
         self.report_progress(last_partition.unwrap_or(0) + 1);
         Ok(if is_stuck { Vec::new() } else { left })

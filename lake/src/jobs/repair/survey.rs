@@ -11,6 +11,10 @@
 //! and `Doubtful` if it is uncommitted or was put aside. A *gap* is offsets that are recorded as lost. Consumers of a *cold*
 //! topic get its old records from its table. A cold partition is *open* once consumers read its table, and `first` is then the
 //! log start that they see.
+//!
+//! A folder's `candidates` are its usable data files, `lost` the listed ones that are missing or damaged, and `remains`
+//! what can be read of its metadata, which `is_current` if it is the committed version. The folder is *whole* on a day
+//! if all its manifests were read and no file of that day is lost.
 
 use super::choose::{FileStanding, SourceShape};
 use super::folder::{CandidateFile, TableFolder};
@@ -231,6 +235,8 @@ impl TableSurvey {
 }
 
 impl RepairJob<'_> {
+    /// Reads the table's folders, cuts the offsets into ranges, and counts each source's rows in them. An unknown
+    /// folder has no record in the cluster, so `self.stray` stands in for one.
     pub(super) async fn survey(&mut self) -> Result<TableSurvey, LakeError> {
         let image = self.job.broker.metadata.image();
         let table = image.lake.get(&self.job.topic).filter(|table| !table.dropped).cloned();
@@ -304,6 +310,7 @@ impl RepairJob<'_> {
     /// Asks the logs of a topic that is copied where its consumers begin, so that deleted records stay away, and where they end.
     async fn find_live_offsets(&self, image: &Image, survey: &mut TableSurvey) -> Result<(), LakeError> {
         let Some(topic) = self.job.broker.topics.by_id(self.job.topic) else {
+            // The topic is deleted, and the table's record has kept where its consumers began then.
             survey.first_offsets.clone_from(&survey.table.first_offsets);
             return Ok(());
         };
@@ -410,6 +417,7 @@ impl RepairJob<'_> {
             survey.own.candidates.iter().filter(|candidate| candidate.file.entry.is_arranged()).collect();
 
         // A lot mixes its files' rows, so those that may be of another history get lots of their own.
+        // `repair.gaps` are the offsets for which an earlier repair found no file.
         let has_gaps = !survey.table.repair.gaps.is_empty();
         let is_apart = |candidate: &&CandidateFile| match candidate.standing {
             FileStanding::Listed => false,
