@@ -152,6 +152,7 @@ impl State {
                 self.insert_version(subject, *number, value)?
             }
             (RecordKey::Schema(subject, number), None) => self.remove_version(subject, *number),
+            // A setting is the config or the mode of a subject, or of the whole registry if the subject is empty.
             (RecordKey::Setting(setting, subject), Some(value)) => {
                 let mut members = json_object(value)?;
                 // These three describe the record, not the setting.
@@ -228,6 +229,7 @@ impl State {
             }
             return;
         };
+        // `key.bytes()` is the spelling that this registry writes, which `tombstones` always includes.
         if key.bytes() != key_bytes && self.spellings.entry(key.clone()).or_default().insert(key_bytes.into())
         {
             self.bytes += key_bytes.len();

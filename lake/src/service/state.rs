@@ -22,6 +22,7 @@ use tiering::pool::JobPool;
 pub struct LakeService {
     pub shared: Arc<Lake>,
 
+    /// Stops the task that writes new records to the tables.
     pub(super) write_stop: Arc<WriteStop>,
     /// Adds new columns to older files.
     pub(super) widener: Arc<Widener>,
@@ -41,7 +42,7 @@ pub struct LakeService {
     /// With `lake.catalog.client.config=vended`.
     pub vendor: OnceLock<Arc<KeyVendor>>,
 
-    /// Runs `lipno lake verify`, one proof at a time, alongside the conversions.
+    /// Runs `lipno lake verify`, one check at a time, while records go on being written to the tables.
     pub audits: Arc<JobPool>,
     /// Runs rebuilds and repairs, one at a time.
     pub rebuilds: Arc<JobPool>,
@@ -50,6 +51,7 @@ pub struct LakeService {
 }
 
 impl LakeService {
+    /// Makes the state of each job. A `side_pool` runs one job at a time, and shares the main pool's CPU priority.
     pub(super) fn new(broker: &Broker, secret: &Secret) -> Result<LakeService, LakeError> {
         let cores = std::thread::available_parallelism().map_or(1, |count| count.get());
         let shared = Arc::new(Lake::new(broker, cores)?);
@@ -88,6 +90,7 @@ impl LakeService {
     pub async fn stop(&self) {
         self.write_stop.ask();
 
+        // Each of these is a `JobPool`: the threads of one kind of work.
         self.shared.pool.stop().await;
         self.audits.stop().await;
         self.rebuilds.stop().await;

@@ -14,7 +14,7 @@ use tiering::layout::OrderedFileName;
 use tiering::rewrite::compact::NamedFile;
 use tiering::store::Store;
 
-/// The files of the version that the record names.
+/// The files of the version that the record names, divided into ordered, arranged, and those of `<table>_log`.
 pub async fn by_kind(store: &Store, table: &LakeTable) -> Result<FilesByLayout, LakeError> {
     Ok(FilesByLayout::of(record::files(store, table).await?, record::log_files(store, table).await?))
 }

@@ -20,7 +20,7 @@ pub fn as_table(record: &DeadLetters) -> LakeTable {
     LakeTable { location: record.location.clone(), metadata: record.metadata.clone(), ..LakeTable::default() }
 }
 
-/// Reads the Iceberg metadata file that the table's record names.
+/// Reads the Iceberg metadata file that the table's record names. Fails with `Refused` if the lake was moved.
 pub async fn metadata(store: &Store, record: &LakeTable) -> Result<TableMetadata, LakeError> {
     let at = store.uri(&record.metadata);
     let bytes = fetch(store, &at).await?;
@@ -28,6 +28,7 @@ pub async fn metadata(store: &Store, record: &LakeTable) -> Result<TableMetadata
 
     let root = table.location.strip_suffix(&record.location).and_then(|root| root.strip_suffix('/'));
     // Only a store that is opened read-only, as for a trial restore, may stand in for a lake at another place.
+    // From then on it reads the URIs below `root` from its own paths.
     if table.location != store.uri(&record.location) && !root.is_some_and(|root| store.stand_in_for(root)) {
         return Err(Refused(format!(
             "{at} says that its table is at {}: the lake was moved. Put it back there, or set lake.url to that place",
@@ -61,6 +62,7 @@ pub fn ledger(table: &TableMetadata) -> Result<Option<LayoutLedger>, LakeError> 
 }
 
 /// The result of a proposal to the cluster's metadata. A proposal whose outcome is unknown gives `Retry`.
+/// `Conflict` means that another writer has changed the table, so the caller must read it again and start over.
 pub(crate) fn accepted(answer: Result<Outcome, MetadataError>) -> Result<(), LakeError> {
     match answer {
         Ok(Outcome::Refused(e @ (Refusal::LakeVersion { .. } | Refusal::LakeConflict { .. }))) => {
@@ -83,6 +85,7 @@ pub(crate) fn gaps(table: &LakeTable, partition: i32, log_start: i64) -> Vec<(i6
 }
 
 /// Whether the topic's table was lost and has begun again at another location since `generation`, which counts such beginnings.
+/// False if the topic has no table, or no `generation` is given.
 pub fn is_past(image: &Image, topic: TopicId, generation: Option<u32>) -> bool {
     image.lake.get(&topic).zip(generation).is_some_and(|(record, generation)| record.generation != generation)
 }

@@ -318,6 +318,7 @@ impl DecodePlan {
         FieldPlan { number: field.number(), index, encoding, cardinality: cardinality(field) }
     }
 
+    /// The type of an ordinary message. Without fields it is a boolean, because Parquet has no empty struct.
     fn struct_type(&self, fields: &[FieldDescriptor], types: &mut Vec<Type>) -> Type {
         let typed = |field: &FieldDescriptor| types::Field {
             name: field.name().into(),
@@ -329,6 +330,7 @@ impl DecodePlan {
     /// Adds a field's type, unless that is a message's and so has its id already.
     fn field_type(&self, field: &FieldDescriptor, types: &mut Vec<Type>) -> TypeId {
         let ty = match field.kind() {
+            // The keys of a `Type::Map` are always strings, so it names only the type of its values.
             Kind::Message(entry) if field.is_map() => {
                 Type::Map(self.field_type(&entry.map_entry_value_field(), types))
             }

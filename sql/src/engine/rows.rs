@@ -91,6 +91,7 @@ fn batch_of(columns: &[ResultColumn], rows: &[Vec<Value<'_>>]) -> Result<RecordB
 impl QueryJob {
     /// Runs the plan once, and sends its rows, or for EXPLAIN its lines.
     async fn attempt(&mut self, PreparedQuery { planned, tables, .. }: PreparedQuery) -> Result<()> {
+        // `row_bytes` guesses what the expressions add to each row, so that wide rows come in smaller batches.
         let (plan, context) =
             execute::physical(&self.engine, planned.plan, &tables, planned.row_bytes).await?;
         *self.progress.lock() = Progress { tables: tables.clone(), plan: Some(plan.clone()) };
@@ -99,6 +100,7 @@ impl QueryJob {
             let mut batches = execute_stream(plan.clone(), context)?;
             while let Some(batch) = batches.next().await.transpose()? {
                 if self.explain.is_none() && batch.num_rows() > 0 {
+                    // Fails on an Arrow type that `Value` cannot read, which the client would otherwise get as nulls.
                     batch.columns().iter().try_for_each(|column| Value::check_readable(column))?;
                     self.has_sent = true;
                     // Fails only if the rows were dropped, which also ends this task.

@@ -18,7 +18,8 @@ fn index_by_id(wanted: &Field, fields: &Fields) -> Option<usize> {
     fields.iter().position(|field| id_of(field) == id_of(wanted))
 }
 
-/// A file's values in the form of the table's field, which has its ids. What the file lacks is null.
+/// Converts a file's values to the type of the table's field `wanted`, matching struct fields by id. What the file
+/// lacks is null. The result's type has no ids, which DataFusion would take for a difference between types.
 fn conformed(array: &ArrayRef, wanted: &Field) -> Result<ArrayRef> {
     Ok(match (wanted.data_type(), array.data_type(), without_ids(wanted).data_type()) {
         (DataType::Struct(with_ids), DataType::Struct(in_file), DataType::Struct(fields)) => {
@@ -86,6 +87,7 @@ impl FieldIdAdapter {
         let run = move |args: &[Arg], _| {
             conformed(&args.first().ok_or_else(|| Error::internal("no column"))?.array, &wanted)
         };
+        // `name` tells the functions of different columns apart, because DataFusion may compute equal ones only once.
         let function = Arc::new(Udf::new("conform", name, result.data_type().clone(), run).into());
         Ok(Arc::new(ScalarFunctionExpr::new(
             "conform",

@@ -325,6 +325,7 @@ pub fn plan(query: &ast::Query, context: &PlanContext) -> Result<Result<PlannedQ
 pub fn constants(args: &[ast::Expr], types: &[Ty], context: &PlanContext) -> Result<Vec<TypedExpr>> {
     let mut planner = Planner::new(context);
     let cast_argument = |(index, arg)| {
+        // An argument sees no table. "EXECUTE" names the clause in the error for an aggregate or a window.
         let value = planner.constant(arg, "EXECUTE")?;
         let ty = types.get(index).copied().filter(|ty| *ty != Ty::Unknown).unwrap_or(value.ty);
         planner.cast(value, ty)

@@ -91,6 +91,7 @@ impl Printer {
         })
     }
 
+    /// Prints a batch, with times in `zone`. A table's rows wait until there are `MEASURED_ROWS`, or until `end`.
     pub fn rows(&mut self, batch: &RecordBatch) -> Result<()> {
         for row in 0..batch.num_rows() {
             let cells =
@@ -132,6 +133,7 @@ impl Printer {
 }
 
 /// As psql shows it.
+/// `error.place` is the line and column in `sql`, both counted from 1.
 pub fn error(error: &Error, sql: &str) -> String {
     let mut out = format!("ERROR: {}\n", escaped(&error.message));
     if let Some(place) = error.place

@@ -226,6 +226,7 @@ impl Ty {
             Ty::Int4 => DataType::Int32,
             Ty::Int8 | Ty::Oid | Ty::Reg(_) => DataType::Int64,
             Ty::Decimal(precision, scale) => DataType::Decimal128(precision, scale as i8),
+            // All values are held with one large scale, so that DataFusion can sort, join and sum them as integers.
             Ty::Numeric => DataType::Decimal256(76, numeric::SCALE as i8),
             Ty::Float4 => DataType::Float32,
             Ty::Float8 => DataType::Float64,
@@ -234,6 +235,7 @@ impl Ty {
             Ty::Date => DataType::Date32,
             Ty::Time => DataType::Time64(TimeUnit::Microsecond),
             Ty::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, None),
+            // Microseconds in UTC, as in the lake's tables.
             Ty::Timestamptz => tiering::schema::timestamp(),
             // Its nanoseconds hold microseconds, for PostgreSQL's range. DataFusion only carries such values.
             Ty::Interval => DataType::Interval(IntervalUnit::MonthDayNano),

@@ -25,6 +25,7 @@ pub async fn read(
     bytes: usize,
     out: &mut RebuiltBatches,
 ) -> Result<(), LakeError> {
+    // `out` makes Kafka record batches of rows. Its `end()` is the next offset, and its `len()` is in bytes.
     let first_offset = out.end();
     let file = files.open_for_consumers(store, &piece.entry).await?;
     let mut cursor = RowCursor::at(store, file, &piece.span, first_offset).await?;
@@ -75,6 +76,7 @@ pub async fn times(
             let batch = batch?;
             let times = TimeColumns::of(&batch).ok_or_else(|| piece.entry.damaged(OTHER_COLUMNS))?;
 
+            // The cursor begins at an earlier row if no row has the first offset.
             let rows = times.offsets.iter().copied().enumerate();
             for (row, offset) in rows.skip_while(|(_, offset)| *offset < offsets.start) {
                 if offset >= offsets.end

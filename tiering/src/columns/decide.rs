@@ -5,6 +5,10 @@
 //! `CommaOrGroup` (`1,200`) and `Pair` (`2,4`) are `AMBIGUOUS`, and `PointGroups` is `1.234.567`. `deciding()` counts the values
 //! that have a say in a type.
 //!
+//! `Number` is a fraction with a point, `CommaNumber` one with a comma, and `GROUPED` sorts, like `1,234.50`, show the
+//! mark between thousands. `Json` is an array or object as text. `values()` counts what `deciding()` does, plus the
+//! texts that stand for "no value". A *path* is the keys that lead to a value in a record.
+//!
 //! A column's *reading* is its unit of time or decimal mark. Its `sorts` are those that it has had; they are *complete* if it has
 //! noted them from its start (`FRESH`). It `is_asked` if the user named its type in `lake.columns`.
 //!
@@ -95,6 +99,7 @@ enum EarlierNumbers {
 }
 
 /// The decimal mark that a CSV column's values show, or else the usual one. `None` for JSON.
+/// The usual one, `default_mark`, is a comma if the delimiter is a semicolon, and else a point.
 fn decimal_mark(counts: &SortCounts, dialect: Option<CsvDialect>) -> Option<DecimalMark> {
     let dialect = dialect?;
     // `lake.csv.decimal` sets the mark.
@@ -136,6 +141,7 @@ fn classify(
     earlier: EarlierNumbers,
 ) -> NumberCounts {
     // Of `1.200` and `1,200`, the mark makes one a fraction and the other a thousand.
+    // With no mark or with `Both`, the dialect's usual mark decides.
     let reads_comma =
         options.dialect.is_some_and(|dialect| dialect.effective_mark(mark) == DecimalMark::Comma);
     let read_as_fraction = if reads_comma { ValueSort::CommaOrGroup } else { ValueSort::PointOrGroup };
@@ -210,6 +216,7 @@ pub(super) fn first_type(counts: &SortCounts, options: InferenceOptions) -> Type
     } else {
         ColumnKind::Long
     };
+    // How many of the values a column of that kind would hold.
     let held = if number_kind == ColumnKind::Double { numbers - large } else { classes.wholes };
 
     // Codes are digits too, so a numeric column of only the other values would give meaningless sums.
@@ -267,6 +274,7 @@ fn sorts_held_by(kind: ColumnKind) -> &'static [ValueSort] {
 
 /// The unit in which all of a new column's first numbers are likely times, if milliseconds are not.
 fn guessed_unit(column: &Column, taken: &SortCounts) -> Option<EpochUnit> {
+    // The first three are likely times in that unit but not in milliseconds. `Count` is any other number.
     let number_sorts = [ValueSort::Seconds, ValueSort::Micros, ValueSort::Nanos, ValueSort::Count];
     let had_no_numbers = column.sorts.is_complete() && !column.sorts.has_any(&number_sorts);
     let numbers = taken.sum(&number_sorts);
@@ -303,6 +311,7 @@ fn revise_number(
     options: InferenceOptions,
     fits_double: bool,
 ) -> ColumnRevision {
+    // A column remembers only which sorts it has had, so each of them counts as one value.
     let all = column.sorts.counts().plus(taken).plus(unfit);
 
     // Only a column that has noted all of its sorts can tell that another decimal mark suits it better.

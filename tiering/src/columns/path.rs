@@ -62,6 +62,7 @@ pub fn joined(path: &[String], more: &[&str]) -> Vec<String> {
 /// The other paths that read the same with dots between their keys: `["log.level"]` for `["log", "level"]`.
 pub fn spellings(path: &[String]) -> Vec<Vec<String>> {
     let parts: Vec<&str> = path.iter().flat_map(|key| key.split('.')).collect();
+    // `EVERY_KEY` is `*`, which ends the path of a column that takes a whole object.
     let has_odd_part = parts.iter().any(|part| part.is_empty() || *part == super::EVERY_KEY);
     if !(2..=PARTS_MAX).contains(&parts.len()) || has_odd_part {
         return Vec::new();

@@ -196,6 +196,7 @@ impl TableMetadata {
         };
 
         if let Some(wanted) = wanted {
+            // New partition fields get ids above `PARTITION_FIELD_ID`, which the built-in spec's field has.
             self.last_partition_id = self.last_partition_id.max(PARTITION_FIELD_ID);
             self.default_spec_id =
                 ledger.register_spec(&wanted.fields, &self.schemas, &mut self.last_partition_id);

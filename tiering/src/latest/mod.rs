@@ -156,7 +156,7 @@ pub struct StateCheckpoint {
 }
 
 impl StateCheckpoint {
-    /// Reads the table's property. Fails with `Damaged` if that is not ours.
+    /// Reads the table's property. Without one the state is empty; one that does not parse fails with `Damaged`.
     pub fn of(table: &TableMetadata) -> Result<StateCheckpoint, LakeError> {
         let Some(text) = table.properties.get(PROPERTY) else { return Ok(StateCheckpoint::default()) };
         serde_json::from_str(text).map_err(|e| LakeError::Damaged(Reason::of(e).at(PROPERTY)))

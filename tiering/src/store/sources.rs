@@ -2,6 +2,9 @@
 //!
 //! `KeyRules::Aws` are the rules of boto3 and the AWS CLI, and `KeyRules::Earlier` those of older releases of the broker.
 //!
+//! A profile has up to two sections: one in AWS's `credentials` file and one in its `config` file. `profiles.get` reads
+//! the *chosen* profile, which is the one that the environment names, or else `default`.
+//!
 //! Invariants:
 //! - A key, its secret and its token come from one file.
 //! - The choice by `KeyRules::Earlier` never changes, because running clusters have their identities by it.
@@ -130,6 +133,7 @@ fn by_earlier_rules(env: &AwsEnvironment, profiles: &Profiles) -> Option<KeySour
 /// Takes the first of: a role that the profile assumes, a web identity, the profile's own keys, and a container that
 /// `object_store` cannot ask. `None` leaves it to the machine.
 fn by_aws_rules(env: &AwsEnvironment, profiles: &Profiles) -> Result<Option<KeySource>, String> {
+    // A variable such as `AWS_ROLE_ARN` wins over the profile's `role_arn`.
     let setting = |key| env.or_profile(profiles, key).map(str::to_string);
     let assumes_role = profiles.get("source_profile").or(profiles.get("credential_source")).is_some()
         && profiles.get("role_arn").is_some();

@@ -73,6 +73,7 @@ impl ArrangeStatus {
         spec_id: i32,
     ) -> ArrangeStatus {
         let waiting = if config.lake_layout.is_empty() { &[][..] } else { &files.ordered };
+        // `plan::spec_id` is the spec that a file was written for, even if the file has no partition values.
         // `SPEC_ID` is the built-in spec, which has none of the user's partitions.
         let in_current_spec =
             || files.arranged.iter().filter(|file| spec_id != SPEC_ID && plan::spec_id(file) == spec_id);
@@ -104,7 +105,8 @@ impl ArrangeStatus {
     }
 }
 
-/// What is left to do until a column can get another type.
+/// Advice for a warning: what is left to do until a column can get another type. It keeps its type for as long as one
+/// of the table's partition specs names it (`keeps_type`).
 fn cure(table_columns: &Columns, column: &Column, config: &TopicConfig, files: &FilesByLayout) -> String {
     let specs = files.arranged.iter().filter_map(|file| Some(&file.partition.as_ref()?.spec));
     let has_files = specs.flat_map(|spec| &spec.fields).any(|field| field.source == column.id);
@@ -153,7 +155,7 @@ pub(super) async fn add_unfit(
     let mut earlier_counts = std::mem::take(known);
 
     for column in table_columns.roots().filter(|column| column.keeps_type) {
-        // Only a file with both an error and a null in this column is worth reading.
+        // An unfit value leaves a null here and a reason in the error column, so only a file with both is read.
         let may_have = |file: &&DataFile| {
             file.null_counts.get(&error_column) != Some(&file.rows)
                 && file.null_counts.get(&column.id) > Some(&0)
@@ -184,6 +186,7 @@ pub(super) async fn add_unfit(
         }
     }
 
+    // These are the partition columns for which `lake.columns` names another type or unit of time.
     for column in config.lake_format.overruled(&table_columns) {
         let unit = if column.kind.is_timestamp() || column.reading.unit.is_some() {
             " and keeps its unit,"

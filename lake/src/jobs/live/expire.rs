@@ -21,6 +21,7 @@ pub async fn delete_old_objects(
     let store = lake.store()?;
     let now_ms = broker.clock.now().wall_ms;
     let prefix = layout::live_prefix(location);
+    // `DELETE_MS` leaves a query at least an hour to read an object.
     let before_ms = now_ms.saturating_sub(DELETE_MS);
     // Staging files are what interrupted writes leave behind.
     store.sweep_old_staging(&prefix, before_ms).await?;

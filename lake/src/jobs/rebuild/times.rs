@@ -1,5 +1,8 @@
 //! Chooses the append times of rebuilt rows.
 //!
+//! A *rebuild* writes a table's files again in the topic's current format. A *view* is one version of the table, with
+//! each partition's old files; `name.end` is the offset at which a file ends.
+//!
 //! Each replica has its own append times, and a replica that was copied later has the times of the copying.
 //!
 //! A lake is *shared* if several brokers write it; only then does a view have `last_append_ms`, the time of each partition's last
@@ -73,7 +76,8 @@ impl TableView {
 }
 
 impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
-    /// A range to convert from the log. `before_ms` is the append time of the record before it.
+    /// Describes the conversion of the log's offsets [start, to). Its floor is the time that the partition's rebuilt
+    /// rows have reached, raised within the limits to `before_ms`, the append time of the record before `start`.
     pub(super) fn range_of_log(
         &self,
         view: &TableView,
@@ -97,11 +101,13 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         view: &TableView,
         rebuilt_files: Vec<NamedFile>,
     ) -> Result<(), RebuildError> {
+        // If the job has floors, it knows already which times its rows have reached.
         if view.last_append_ms.is_empty() || !self.append_floors_ms.is_empty() {
             return Ok(());
         }
 
         let youngest = youngest_by_uri(&rebuilt_files);
+        // `split_shared` lists a file with rows of several partitions once for each, but without its column bounds.
         for NamedFile { name, file } in self.split_shared(rebuilt_files).await?.ranges {
             let floor = self.append_floors_ms.entry(name.partition).or_default();
             if let Some(&youngest_ms) = youngest.get(&file.path) {

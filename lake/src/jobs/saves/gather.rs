@@ -44,6 +44,7 @@ pub enum GatherQuestion {
     Records(TopicId, i64),
 }
 
+/// Answers for this broker. A `plain` answer is only JSON, without record batches beside it.
 pub async fn answer(broker: &Arc<Broker>, question: GatherQuestion) -> Result<PeerAnswer, AskError> {
     match question {
         GatherQuestion::Groups => plain(groups(broker).await?),
@@ -73,6 +74,7 @@ async fn groups(broker: &Broker) -> Result<Vec<GroupOffset>, AskError> {
     let loaded = broker.groups.loaded();
     let Some(topic) = image.topic(OFFSETS_TOPIC) else { return Ok(Vec::new()) };
     let mut led = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.leader == broker.me);
+    // Each partition of the offsets topic that this broker leads must be loaded in its current leader epoch.
     let is_loaded = led.all(|(index, partition)| {
         loaded.served.iter().any(|term| term.partition == index && term.epoch == partition.leader_epoch.0)
     });
@@ -104,6 +106,7 @@ async fn records(broker: &Broker, topic: TopicId, from: i64) -> Result<PeerAnswe
     let no_leader = || AskError::refused("it does not know the end of the topic");
     let replica =
         broker.topics.by_id(topic).and_then(|topic| topic.local(0).cloned()).ok_or_else(no_leader)?;
+    // As for ListOffsets "latest": only a leader answers, and not while its end may be out of date.
     let ends = latest(broker, &replica).await.ok_or_else(no_leader)?.ends;
 
     let mut next = from.max(ends.log_start);
@@ -174,7 +177,7 @@ pub(super) async fn offsets(broker: &Arc<Broker>) -> Result<GroupOffsetsPart, La
     Ok(GroupOffsetsPart { at_ms, groups, marks: marks(broker).await? })
 }
 
-/// Collects the high watermarks from the leaders of all partitions.
+/// Collects the high watermarks from the live brokers. A partition that none of them leads is left out.
 pub(super) async fn marks(broker: &Arc<Broker>) -> Result<Vec<Mark>, LakeError> {
     ask_live_brokers(broker, GatherQuestion::Marks).await
 }

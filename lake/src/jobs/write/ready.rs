@@ -20,7 +20,8 @@ use protocol::ids::TopicId;
 use tiering::LakeError::{self, Refused};
 use tiering::layout;
 
-/// Creates a topic's table, or cleans the existing one, so that it may be written. An error names the topic.
+/// Creates a topic's table, or cleans the existing one, so that it may be written. An error names the topic, and is
+/// kept for `lipno lake status`.
 pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
     if let Err(why) = make_or_clean(broker, lake, topic).await {
         let image = broker.metadata.image();
@@ -40,12 +41,14 @@ pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result
     Ok(())
 }
 
+/// Cleans the topic's table if it has one. Otherwise it chooses a location, and records a new table there in Raft.
 async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
     // Fails while it is in doubt whether the lake is this cluster's.
     evidence::check_before_write(broker, lake).await?;
     let image = broker.metadata.image();
     if image.shared_lake.is_some() {
-        // Another broker may have removed a dropped table from the same place.
+        // Another broker may have removed a dropped table from the same place, so the store must sync its folders again
+        // when it next uses them.
         lake.store()?.forget_folders();
     }
     if let Some(table) = image.lake.get(&topic) {
@@ -59,8 +62,10 @@ async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(
     let table = layout::table_name(closed.map_or(&state.name, |closed| &closed.name));
     let mut location = layout::location(&lake.namespace, &table);
 
-    // If the location has files that belong to no known table, use another one so that they are never mixed in.
+    // `store_of` first claims the namespace for this cluster, and fails if it cannot.
     let store = lake.store_of(&image, &lake.namespace).await?;
+    // If the location has files that belong to no known table, use another one so that they are never mixed in. The
+    // note in which a restore lists the offsets that it gave to new records does not count.
     let listing = store.list(&location).await?;
     if closed.is_some()
         || !listing.folders.is_empty()
@@ -99,6 +104,7 @@ pub(crate) async fn clean(
                 store.sweep_staging(&folder).await?;
             }
             for object in store.list_all(&folder).await? {
+                // False also for a file that a repair keeps, or whose offsets cannot be read.
                 if is_beyond(&store, table, &object.path).await {
                     uncommitted.push(object);
                 }
@@ -118,5 +124,6 @@ pub(crate) async fn clean(
     for object in &uncommitted {
         tracing::info!("lake: removing {}, which was never committed", object.path);
     }
+    // Files whose rows a restore has abandoned go to `lost+found/`. The default is a stop flag that nobody sets.
     removal.remove(uncommitted, &Default::default()).await
 }

@@ -26,6 +26,7 @@ pub struct LakeFailures {
     store: Mutex<Option<String>>,
 }
 
+/// The table's version in the cluster's metadata, which each commit raises; 0 if the topic has no table.
 fn version(image: &Image, topic: TopicId) -> u64 {
     image.lake.get(&topic).map_or(0, |table| table.version)
 }
@@ -59,7 +60,7 @@ impl LakeFailures {
         self.reason_of(image, topic).map(|why| why.to_string())
     }
 
-    /// Like `of`, with more than the message.
+    /// Like `of`, but with the error that caused the failure beside its message.
     pub fn reason_of(&self, image: &Image, topic: TopicId) -> Option<Reason> {
         let tables = self.tables.lock();
         tables

@@ -32,9 +32,12 @@ enum UsualValue {
 /// Reads the next value into the slot. `None` if it needs the slow path; the scanner's position is then meaningless.
 #[inline(always)]
 fn set_usual_value(scanner: &mut JsonScanner<'_>, slot: &mut ColumnSlot, row: usize) -> Option<UsualValue> {
+    // A slot's `plainly` setters return false if the value needs more than to be stored, as one of another type does.
     let from = scanner.at;
     let is_set = match scanner.peek() {
         b'"' => {
+            // A plain string has no escapes. It is the first `len` bytes of `rest`. The first setter is for text
+            // columns, and the second parses dates and times.
             let (rest, len) = scanner.read_plain_string()?;
             let inside_quotes = TextSpan { from: from + 1, to: scanner.at - 1 };
             slot.set_text_plainly(row, rest, len)
@@ -91,7 +94,8 @@ impl RecordDecoder {
             if value == UsualValue::Set {
                 self.undo_log.push(RowEvent::Set { slot: node.only, row: row as u32 });
             }
-            // What a duplicate of this key would have to undo: these events, and no leftover member.
+            // A duplicate of this key would have to undo these events. `kept` is a member's place among the row's
+            // values that no column took, so this one has none.
             node.row = stamp;
             node.kept = NONE;
             node.log = log_from..self.undo_log.len() as u32;

@@ -1,5 +1,8 @@
 //! Encodes one column of a row group: whole numbers, times, doubles, text or bytes, outside any container.
 //!
+//! `runs` is Parquet's hybrid of run-length encoding and bit-packing. A dictionary's `plain` is its values in the plain
+//! encoding, which is also the form from which `bounds.add` takes the chunk's minimum and maximum.
+//!
 //! Invariants:
 //! - Pages refer to the dictionary until that is too large; all later ones are plain.
 //! - A page has at most the rows that the properties allow, and ends after the slice of rows that takes it past their bytes.
@@ -314,6 +317,7 @@ impl ChunkEncoder {
         } else {
             for (rest, len) in values {
                 page.body.extend_from_slice(&(len as u32).to_le_bytes());
+                // Appends the first `len` bytes of `rest`, however long the value is.
                 crate::columns::push_short(&mut page.body, rest, len);
             }
         }

@@ -268,11 +268,13 @@ impl PublishSchedule {
         table.answered(now_ms, Some(file));
         table.sent.remove(file);
         if change == EntryChange::Written {
+            // Earlier requests fail from now on, but the entry may have named their files for a while.
             table.former.extend(std::mem::take(&mut table.sent).into_keys().map(|file| (file, now_ms)));
             table.written_ms = Some(began_ms);
         }
 
-        // The pass may have begun in an earlier time as the owner.
+        // The pass may have begun when this broker was the owner before, so `file` may be older than `first_file`.
+        // Files of different tables have no order.
         table.was_in_sync |= file == table.wanted
             || compare_versions(file, &table.first_file).is_some_and(|order| order.is_ge());
         table.failing = None;
