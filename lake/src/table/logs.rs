@@ -222,7 +222,8 @@ impl SourceLog {
         }
     }
 
-    /// The next whole batches of the offsets [from, to), which the table has committed.
+    /// The next whole batches of the offsets [from, to), which the table has committed. Offsets that turn out to have
+    /// no records are noted for `unbroken_from`.
     pub fn chunk_at(&self, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
         let chunk = self.read(from, to)?;
         let end = match &chunk {
@@ -233,6 +234,7 @@ impl SourceLog {
         Ok(chunk)
     }
 
+    /// Reads batches here or from the leader, whose answer also updates `reach`. A damaged batch is an error.
     fn read(&self, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
         let remote = match &self.source {
             LogSource::Local(replica) => return sound_chunk_at(replica, from, to),

@@ -185,6 +185,7 @@ impl<'a> AvroReader<'a> {
             Kind::Array(items) => self.read_blocks(*items, false, depth).map(Cell::List),
             Kind::Map(values) => {
                 let entries = self.read_blocks(*values, true, depth)?;
+                // Of equal keys only the last stays, because engines refuse a map that has a key twice.
                 self.tape.finish_map(entries)
             }
             _ => Err("a union is in a union"),

@@ -2,7 +2,7 @@
 //!
 //! Each entry is `name|alias(arguments) result` and the rule for one row, in which `call.int(1)` is the second argument. `?`
 //! marks an optional argument, and `...` any number. A null argument gives null unless the entry says `lax`. With `set`, each
-//! element of the result is a row.
+//! element of the result is a row. An omitted argument reads as null, and a null array has no `elements`.
 
 use super::udf::check_result_size;
 use super::{Call, FunctionTable, ok};

@@ -18,7 +18,8 @@ use sqlparser::ast::{self, LimitClause, OrderByExpr, OrderByKind, SetExpr, SetOp
 use std::sync::Arc;
 
 impl<'a> Planner<'a> {
-    /// Plans a query with its CTEs in scope. Each CTE is planned where it is used.
+    /// Plans a query with its CTEs in scope. Each CTE is planned where it is used, and counts each time against the
+    /// statement's limit of relations.
     pub(super) fn query(&mut self, query: &'a ast::Query) -> Result<Relation> {
         self.count_relation()?;
         if query.with.as_ref().is_some_and(|with| with.recursive) {
@@ -45,6 +46,7 @@ impl<'a> Planner<'a> {
     /// The constant of LIMIT, OFFSET or FETCH. A null is the same as none.
     fn row_count(&mut self, expr: Option<&'a ast::Expr>, clause: &'static str) -> Result<Option<usize>> {
         let Some(expr) = expr else { return Ok(None) };
+        // The first `constant` plans an expression that has no table of its own; the second gives its value, if known.
         match self.constant(expr, clause).and_then(|value| self.cast(value, Ty::Int8))?.constant() {
             Some(Value::Int(count @ 0..)) => Ok(Some(count.min(1 << 60) as usize)),
             Some(Value::Null) => Ok(None),
@@ -129,6 +131,7 @@ impl<'a> Planner<'a> {
             .iter()
             .map(|row| row.content.iter().map(|expr| self.constant(expr, "VALUES")).collect())
             .collect::<Result<Vec<Vec<_>>>>()?;
+        // Each row becomes a relation: its expressions over `nothing(true)`, which is one row without columns.
         let named = |row: Vec<TypedExpr>| {
             (1..).zip(row).map(|(index, value)| Column::new(format!("column{index}"), value)).collect()
         };
@@ -307,6 +310,7 @@ impl<'a> Planner<'a> {
         };
         let copies =
             self.function("generate_series", vec![TypedExpr { expr: lit(1_i64), ty: Ty::Int8 }, times])?;
+        // One row for each element of the series, so none if `times` is below 1. `false`: a null array gives no row.
         nodes::unnest(plan, vec![self.name_opaque("copy", copies).alias], false)
     }
 }

@@ -129,6 +129,7 @@ fn privileges(catalog: &Catalog, env: &StatementEnv) -> Vec<Row> {
 /// A row of `columns`, from `column_name` to `datetime_precision`.
 fn column(position: i32, attribute: &Attribute) -> Row {
     let is_array = attribute.ty.element().is_some();
+    // `row()` is the type's row of `pg_type`, or for an array that of its elements.
     let data_type = if is_array { "ARRAY" } else { attribute.ty.row().sql_name };
     let udt_prefix = if is_array { "_" } else { "" };
 

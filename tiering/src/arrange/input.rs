@@ -352,7 +352,7 @@ pub async fn open(
     Ok(input)
 }
 
-/// Splits files into the groups that are fetched together.
+/// Splits files, in their order, into groups that are fetched together, each limited in files and in bytes.
 pub fn data_file_groups(files: &[DataFile]) -> Vec<Vec<&DataFile>> {
     fetch_groups(files.iter().map(|file| SizedFile { file, bytes: file.bytes }).collect())
 }
@@ -391,6 +391,7 @@ fn read_file(
             return Err(Stopped);
         }
         let mut batch = batch.map_err(|e| damaged(file, e))?;
+        // Columns are matched by field id, because names may have changed. One that the file lacks is an error.
         batch = conform_batch(schema, &batch).map_err(|e| damaged(file, e))?;
         each(file, batch)?;
     }

@@ -137,6 +137,7 @@ impl<'a> InferenceEvidence<'a> {
     fn is_map(&self, object: &[String]) -> bool {
         let objects = self.tally.of(object).get(ValueSort::Object);
         let is_common = objects * SHARE >= self.tally.rows;
+        // With 0 objects, keys that do not repeat are no sign of a map, so a rare object is not judged by that.
         let mut keys = ObjectKeys { objects: if is_common { objects } else { 0 }, ..ObjectKeys::default() };
 
         let in_batch = self.outer_values().map(|seen| (&seen.path, &seen.counts));
@@ -159,6 +160,7 @@ impl<'a> InferenceEvidence<'a> {
             }
         }
 
+        // The keys are made up (such as ids) or do not repeat, or they are many and their values have one coarse type.
         keys.is_map() || keys.has_many()
     }
 
@@ -278,6 +280,7 @@ pub fn infer(
             None => batch.pass_over(seen),
         }
     }
+    // This also revises the columns that held all their values, but got some of a new sort.
     batch.reviser.finish()
 }
 
@@ -285,6 +288,7 @@ pub fn infer(
 fn is_mostly_containers(counts: &SortCounts) -> bool {
     let arrays = counts.get(ValueSort::Array);
     let objects = counts.get(ValueSort::Struct);
+    // `deciding` is `values()` without those that stand for "no value".
     arrays.max(objects) * 2 > counts.deciding() + objects
 }
 
@@ -333,7 +337,8 @@ impl BatchInference<'_> {
             && (self.options.takes_rare || self.evidence.is_common_enough(seen))
     }
 
-    /// A struct, list or map for the values at a path, without its name and path.
+    /// A struct, list or map for the values at a path, without its name and path. Its columns use up `containers.room`;
+    /// `None` if there are no values or no room for any column in it.
     fn infer_container(&mut self, seen: &PathCounts) -> Option<NewColumn> {
         self.containers.container(self.survey.at(&seen.path)?)
     }
@@ -369,6 +374,7 @@ impl BatchInference<'_> {
             self.reviser.changes.new.push(list);
         }
 
+        // Adds an heir of another type, or a text column beside it, if the values need that.
         self.reviser.revise(plain, &seen.counts);
     }
 
@@ -376,11 +382,13 @@ impl BatchInference<'_> {
     fn replace_struct_by_map(&mut self, seen: &PathCounts) -> bool {
         let InferenceEvidence { existing, tally, .. } = self.evidence;
         let Some(old) = entered(&seen.path).and_then(|id| existing.by_id(id)) else { return false };
+        // A column is current unless it or a container around it is being replaced.
         if old.is_asked || !self.reviser.is_current(old) {
             return false;
         }
 
-        // A real struct gets a new field now and then, but its objects have the old ones, too.
+        // A real struct gets a new field now and then, but its objects have the old ones, too. At a step, `Object`
+        // counts the objects with old and new keys, and `Struct` those with only new ones.
         let in_tally = tally.of(&seen.path);
         let with_new_keys = in_tally.sum(&[ValueSort::Object, ValueSort::Struct]);
         let with_only_new_keys = in_tally.get(ValueSort::Struct);
@@ -396,6 +404,7 @@ impl BatchInference<'_> {
         }
 
         let Some(map) = self.containers.map(members) else { return false };
+        // The map becomes the struct's heir, unless a partition spec names the struct.
         self.reviser.replace_once(old, &map);
         true
     }

@@ -43,7 +43,8 @@ pub enum ValueFit {
     No,
 }
 
-/// The builder for a column's type.
+/// The builder for a column's type. Its `set` fills skipped rows with nulls and always returns true, so that it can end
+/// a chain of conditions.
 enum Cells {
     Bool(ScalarBuilder<bool>),
     Int(ScalarBuilder<i32>),
@@ -78,7 +79,8 @@ pub struct ColumnSlot {
 }
 
 impl RecordDecoder {
-    /// Fills the columns with these ids by the rules before version 3 (`Provenance::earlier`).
+    /// Has the columns with these ids filled by the rules before version 3, as in an older file. By those, for
+    /// example, a column of times reads a string of digits like a number.
     pub(crate) fn with_earlier(mut self, ids: &BTreeSet<i32>) -> RecordDecoder {
         for slot in &mut self.slots {
             slot.target.is_earlier = ids.contains(&slot.id);
@@ -169,7 +171,8 @@ impl ColumnSlot {
 
     /// The value's sort, if the column has not had it and must know of it.
     pub fn new_sort(&self, value: ScannedValue<'_>) -> Option<ValueSort> {
-        // A number that was made from another column does not show how it was written.
+        // A CSV column has a `dialect`. Its numbers that were rebuilt from a file's columns are no CSV fields, and do
+        // not show how they were written.
         let known =
             self.watched.filter(|_| self.target.dialect.is_none_or(|dialect| value.is_field(dialect)))?;
         Some(self.target.sort(value)).filter(|sort| !known.has(*sort))
@@ -178,6 +181,8 @@ impl ColumnSlot {
     /// Sets the row's value, if that is all there is to do for it. Nearly all values take this way.
     #[inline(always)]
     pub fn set_plainly(&mut self, row: usize, value: ScannedValue<'_>) -> bool {
+        // A value of a new sort must take the slow way. `Plain` is a string without escapes. In a column of times or
+        // dates, all values but numbers have the sort `Text`.
         let knows = |sort| self.watched.is_none_or(|known| known.has(sort));
         match (&mut self.cells, value) {
             (Cells::Long(cells), ScannedValue::Int(number, _)) if knows(ValueSort::Int) => {

@@ -84,6 +84,8 @@ impl SharedColumns {
     fn declare(&self, format: &Format, schemas: &[UsedSchema]) {
         for _ in 0..ROUNDS_MAX {
             let KnownColumns { columns, passed } = self.columns();
+            // No older file needs a backfill, because all are written again. `keeps_json`: rows are kept as JSON, where
+            // text cannot be told from Base64, so a binary column cannot take strings.
             let table = DeclaringTable {
                 format,
                 all: &columns,
@@ -188,6 +190,7 @@ fn relative_to_after(mut pinned: Pinned) -> Pinned {
 /// The topic's format, adapted to inferring columns from rows whose framing and envelopes are gone.
 fn format_for_inference(source: &ChangeSource<'_>, saved: &StateCheckpoint) -> Format {
     let topic = &*source.format;
+    // Once the topic's table has typed columns of values (`has_columns`), a value that is no JSON object is bad.
     let value = match &topic.value {
         ValueFormat::Auto if !source.has_columns => ValueFormat::Auto,
         ValueFormat::Csv(_) => topic.value.clone(),
@@ -227,6 +230,7 @@ impl StateShaper {
             let Some(schema) = &event.schema else { continue };
 
             if event.is_debezium {
+                // A position is when the change was made, so a late event does not bring an older schema back.
                 if event.row.position >= saved.declared_at {
                     saved.declared_at = event.row.position;
                     newest_of_debezium = Some(schema);

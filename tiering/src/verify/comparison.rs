@@ -102,7 +102,7 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
         if (self.is_stopped)() { Err(VerifyError::Stopped) } else { Ok(()) }
     }
 
-    /// Compares the partition's rows of a shared file.
+    /// Compares the partition's rows of a shared file. If they cannot be read, the report counts the file as lost.
     pub fn compare_part(&mut self, part: &SharedFilePart) -> Result<(), VerifyError> {
         match part.rows() {
             Ok(rows) => self.compare_file(&part.path, part.day, rows),
@@ -113,7 +113,8 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
         }
     }
 
-    /// Compares the rows of a file whose name has the append day `day`.
+    /// Compares the rows of a file whose name has the append day `day`. A file that cannot be read is no error, but
+    /// counts as lost in the report.
     pub fn compare_file(&mut self, path: &str, day: Day, mut file: DataFileRows) -> Result<(), VerifyError> {
         self.has_dropped_records |= file.dropped > 0;
         let has_value_schemas = !file.provenance.framing.values.known.is_empty();
@@ -169,6 +170,7 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
                 .add_difference(|| format!("offsets {first} to {last}: the column {name} lacks values"));
         }
 
+        // `None` if the file has no decoder or that fails; the typed columns are then not compared.
         let decoded = decode_again(&records, file);
         let differing = match &decoded {
             Some(decoded) => differing_columns(batch, decoded, file),
@@ -177,6 +179,7 @@ impl<'a, S: VerifyLog> PartitionComparison<'a, S> {
 
         for (row, expected) in expected_rows.iter().enumerate() {
             let Some(expected) = expected else { continue };
+            // What the row should say of its value: whether it parsed, its note in `kafka_error`, and its schema id.
             let mut verdict =
                 decoded.as_ref().map_or(ValueVerdict::default(), |decoded| decoded.verdict(row));
             // A file of Lipno's format version 1 got its errors by other rules.

@@ -155,6 +155,7 @@ async fn floors(
     for (partition, cold_partition) in (0..).zip(&cold.partitions) {
         raise(partition, cold_partition.expired_to);
     }
+    // Only the gaps whose records the table never had count, not those that a repair has accepted.
     for partition in table.gaps.keys() {
         if let Some((_, gap_end)) = table.gaps_of_log(*partition).last() {
             raise(*partition, gap_end);
@@ -232,6 +233,7 @@ impl ProofRound<'_> {
         let BackwardWalk { mut step, is_blocked } =
             self.walk_back(partition, cold_partition, &pieces, target, is_in_log).await?;
         let is_last = step.from <= target || is_blocked;
+        // `OpenAt` opens the partition and can only raise its `first`; `BackTo` can only lower that.
         step.first = match purpose {
             ProofPurpose::Opening if is_blocked => {
                 return Err(lacks_records_error(topic, partition, step.from));
@@ -358,6 +360,7 @@ impl ProofRound<'_> {
                 has_lost: true,
             };
 
+            // Fails if the files differ from the log, and else gives the start of each leader epoch in these offsets.
             let proven = cold::prove(store, &self.files, &pieces, log, job.stop).await;
             let proven = proven.map_err(|error| match error {
                 LakeError::Damaged(why) => LakeError::Damaged(why.with_advice("Run lipno lake rebuild")),
@@ -404,6 +407,7 @@ async fn order_for_proof(
     let lowest = wanted.values().copied().min().unwrap_or(i64::MAX);
 
     let files = files::by_kind(&job.store, table).await?;
+    // A day is unlogged if some of its rows are in no file in offset order.
     for day in files.unlogged_days().into_iter().rev() {
         let mut candidates = files.arranged_on(day);
         candidates.retain(|file| bound(&file.upper, schema::OFFSET).is_none_or(|last| last >= lowest));

@@ -120,16 +120,20 @@ fn committed(broker: &Broker, replica: &Replica) -> i64 {
 pub async fn ends(broker: &Broker, topic: TopicId) -> BTreeMap<i32, ReadableRange> {
     let Some(entry) = broker.topics.by_id(topic) else { return BTreeMap::new() };
     let readable_of = async |replica: &Arc<Replica>| {
+        // `None` if ListOffsets would refuse to give the latest offset: this broker does not lead, or may be behind.
         let leading = latest(broker, replica).await?;
         let ends = leading.ends;
         let readable =
             ReadableRange::new(leading.epoch, ends.log_start, ends.high_watermark, ends.last_stable);
+        // The start becomes 0 if the table has all records before it, so that a live table that builds on an older
+        // version does not skip them as lost.
         Some((replica.id.partition.0, readable.given_committed(committed(broker, replica))))
     };
     join_all(entry.locals().map(readable_of)).await.into_iter().flatten().collect()
 }
 
-/// Commits without waiting for `lake.commit.interval.ms`, until the table has these offsets.
+/// Commits without waiting for `lake.commit.interval.ms`, until the table has these offsets. Gives up silently after
+/// `LAST_ROWS_MS_MAX`.
 pub async fn commit(broker: &Broker, topic: TopicId, offsets: &[(i32, i64)]) {
     // While this guard lives, the write task takes the topic's records as due.
     let _hurry = broker.hurry.begin(topic);
@@ -286,6 +290,7 @@ async fn encode(
     let topic = table.topic;
     let format = format_of(&table.broker, topic);
     let tally = Arc::new(Mutex::new(table.tally().lock().clone()));
+    // The shaper decodes records into typed columns, and asks `FrozenColumns` for any that are missing.
     let shaper = table.shaper(format, |table| {
         let KnownColumns { columns, passed } = table.columns();
         FrozenColumns { table, columns, passed, tally }
@@ -321,6 +326,7 @@ impl ColumnSource for FrozenColumns {
         self.table.has_rows()
     }
 
+    /// Whether a double holds every integer that the column with this id has so far.
     async fn is_exact(&self, id: i32) -> Result<bool, LakeError> {
         self.table.is_exact(id).await
     }
@@ -340,6 +346,7 @@ impl ColumnSource for FrozenColumns {
         Ok(KnownColumns { columns: self.columns.clone(), passed: self.passed.with(passed) })
     }
 
+    /// An ordinary conversion shuts older brokers out of the table here. A live one leaves the table as it is.
     async fn upgrade(&self) -> Result<(), LakeError> {
         Ok(())
     }

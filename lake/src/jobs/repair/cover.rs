@@ -37,8 +37,9 @@ fn range_of(span: &PartitionSpan) -> OffsetRange {
 }
 
 impl OffsetCoverage<'_> {
-    /// Replaces the files that need another footer. Returns the gaps, with the offsets that no file could be stretched over. The
-    /// plan has found that those have no rows.
+    /// Replaces each of `files` that needs another footer or folder by a checked copy, which is not yet committed.
+    /// Returns the gaps, with the holes that no file could be stretched over. The repair's plan has found that those
+    /// have no rows.
     pub async fn complete(
         self,
         files: impl Iterator<Item = &mut DataFile>,

@@ -150,7 +150,8 @@ impl KeptRecords {
         self.by_key.values().flatten().map(record_bytes).sum()
     }
 
-    /// Reads on to the topic's end. No later save may have an older image than `image`.
+    /// Reads on to the topic's end. Runs are dropped by how far their tables are in `image`, so no later save may have
+    /// an older image.
     pub async fn follow(&mut self, broker: &Arc<Broker>, image: &Image, name: &str) -> Result<(), LakeError> {
         let topic = broker.metadata.image().topic(name).cloned();
         let id = topic.as_ref().map(|topic| topic.id);

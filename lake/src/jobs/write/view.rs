@@ -10,6 +10,7 @@ use lipno_broker::topics::TopicEntry;
 /// Whether the log has readable records that the table lacks.
 pub fn has_new(replica: &Replica, committed: Option<i64>) -> bool {
     let ends = replica.ends();
+    // `next` is the later of `committed` and the log start.
     UploadMachine::new(committed).next(ends.log_start) < ends.high_watermark.min(ends.last_stable)
 }
 

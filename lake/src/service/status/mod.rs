@@ -139,6 +139,7 @@ pub fn keys_without_column(lake: &Lake, topic: &TopicEntry, columns: &Columns) -
     if has_room(columns, topic.config.load().lake_format.columns_max) {
         0
     } else {
+        // The count that a conversion has noted, less the columns that were added since.
         lake.tallies.crowded(topic.id, columns.len())
     }
 }
@@ -309,6 +310,7 @@ async fn add_size(
     is_store_away: &mut bool,
 ) {
     let read = async |table: &LakeTable| record::metadata(&*lake.store()?, table).await;
+    // The advice for a damaged table is to run `lipno lake repair`.
     let explained = |error: LakeError| match error {
         LakeError::Damaged(why) => with_advice(&broker.metadata.image(), id, why),
         error => error.to_string(),
@@ -397,6 +399,7 @@ pub async fn status(
     let store_error = store_error.or_else(|| denies_deletes.then(|| NO_DELETES.to_string()));
 
     let writers = metadata::lake::owners::writers(&image).map(|id| id.0).collect();
+    // The vendor makes the store's access keys for single tables.
     let keys_error = service.vendor.get().and_then(|vendor| vendor.error());
     LakeOverview {
         tables,

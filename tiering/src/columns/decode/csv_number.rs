@@ -161,6 +161,8 @@ impl<'a> CsvNumber<'a> {
 
     /// Tells numbers from the codes and texts that look like them.
     fn classify(&self, digits: Digits<'_>, sign: Sign, punctuation: Option<Punctuation>) -> ValueSort {
+        // An integer is `Int` up to 2^53, `BigInt` in 64 bits and `Wide` in 38 digits. Any other number is `Number`,
+        // and one that is too large for these is `Text`.
         let sort_by_size = digits.sort();
         let has_leading_zero = digits.has_leading_zero();
 
@@ -194,7 +196,8 @@ impl<'a> CsvNumber<'a> {
             self.decimal_mark.unwrap_or(if column_mark == DecimalMark::Comma { ',' } else { '.' });
         let read_signed = |plain: &str| read(Digits::parse(plain)?.negated(self.is_negative));
 
-        // Any mark but a decimal point must be removed or replaced first.
+        // `marked` removes group separators (also blanks and apostrophes) and makes the decimal mark a point. It gives
+        // `None` if the separators are misplaced.
         if self.unsigned.contains(|next| is_mark(next) && (next != '.' || decimal_mark != '.')) {
             marked(self.unsigned, decimal_mark, read_signed)
         } else {

@@ -148,12 +148,14 @@ impl<'a> RestCatalog<'a> {
             || !commit::has_layouts(catalog_table, target)
             || commit::has_former_list(catalog_table, target)
         {
-            // No commit changes a table's UUID, as when the name has gone to a new topic, or gives a partition spec our id.
+            // No commit changes a table's UUID, as when the name has gone to a new topic, gives a partition spec our id
+            // (`has_layouts`), or replaces a snapshot's manifest list from before a restore (`has_former_list`).
             self.delete(name).await?;
             return self.create(name, target).await;
         }
 
         let send = async |request: Value| self.call_table("POST", name, "", &request).await?.ok();
+        // A first commit, if needed, tells the catalog to write its own metadata files to the table's `outer` folder.
         let moved = match commit::metadata_path(catalog_table, target) {
             Some(request) => Some(send(request).await?),
             None => None,
@@ -196,6 +198,7 @@ impl<'a> RestCatalog<'a> {
         // The store deletes only with evidence that the lake is still this cluster's.
         let evidence = evidence::recent(self.broker, self.lake).await?;
         let paths = files.into_iter().map(|file| file.path).collect();
+        // A bucket that denies deletes is no error here; the lake's status reports it.
         Ok(store.unless_denied(store.delete_all(&evidence, paths).await)?)
     }
 
@@ -252,6 +255,8 @@ impl Catalog for RestCatalog<'_> {
         let metadata =
             body.get("metadata").ok_or_else(|| Retry("the catalog's answer has no table metadata".into()))?;
 
+        // `file` is our metadata file of the version that the entry shows; after a commit, `location` is the catalog's
+        // own. `is_changed` means that somebody else has committed through the catalog.
         let commit::ShownVersion { file, is_changed } = commit::shown_version(metadata, &location);
         let origin = if !self.connection.is_inside(text(metadata, "/location")) {
             EntryOrigin::Other
@@ -278,6 +283,8 @@ impl Catalog for RestCatalog<'_> {
         Ok(())
     }
 
+    /// Makes the entry show `target`. A refused `overwrite` returns `Conflict`, and the next try is a commit, for which
+    /// `found` must have all snapshots (`is_whole`).
     async fn update(&self, name: &str, found: &LoadedEntry, target: &TargetVersion) -> Result<(), LakeError> {
         if self.needs_commits(name) && found.is_whole {
             let done = self.commit(name, found, target).await;
