@@ -61,6 +61,7 @@ pub fn is_due(broker: &Broker, topic: TopicId, table: &LakeTable) -> bool {
     if broker.topics.by_id(topic).is_none() {
         return false;
     }
+    // `metadata`, the path of the table's metadata file, is empty before the first commit.
     if table.metadata.is_empty()
         || table.dropped
         || !table.columns.iter().any(|column| column.open && !column.retired)
@@ -75,7 +76,8 @@ pub fn is_due(broker: &Broker, topic: TopicId, table: &LakeTable) -> bool {
 
 /// Whether a file has a name that a broker gives. No other file is filled.
 pub(crate) fn is_ours(file: &DataFile) -> bool {
-    // Only such a name has a successor. The 0 stands for the random part of the new name, which is not used.
+    // Only such a name has a successor, the name for the file that replaces it. The 0 stands for the random part of the
+    // new name, which is not used.
     layout::successor(&file.path, 0).is_some()
 }
 
@@ -145,6 +147,7 @@ impl ColumnFiller<'_> {
 }
 
 /// Fills files that are about to be committed with the columns that were added while they were written.
+/// Fails with a `Conflict` if their values have made the table get yet more columns.
 pub async fn complete(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,

@@ -135,6 +135,7 @@ impl<'a> SourceLoader<'a> {
         Ok(self.visible_tables.insert(visible_tables))
     }
 
+    /// Whether the view exists for this user. On a broker without logins and ACLs, everybody sees everything.
     async fn is_visible(&mut self, view: &Definition, views: &ViewsState) -> Result<bool> {
         if !self.engine.lake.broker.has_logins().await? || view.is_created_by(&self.request.login) {
             return Ok(true);
@@ -222,6 +223,7 @@ impl<'a> SourceLoader<'a> {
                 }
 
                 self.tables.insert(full_name.into(), table.clone());
+                // With offsets, only the rows of that one run are read.
                 return Ok(Source::Runs(table, columns, is_newest.then_some(offsets)));
             }
             tokio::time::sleep(LOAD_PAUSE).await;
@@ -247,13 +249,14 @@ impl<'a> SourceLoader<'a> {
                         .with_hint(format!("Its history has the column {RUN_AT}.")));
                 }
                 Some(_) => match self.runs(name, base_name(name, views), view, views).await {
-                    // The answer must be the one for any other name.
+                    // Go on as for a plain table, so that the refusal does not reveal that this is a scheduled one.
                     Err(error) if error.code == code::FORBIDDEN => {}
                     found => return found,
                 },
                 None if !name.contains('@') && self.is_visible(view, views).await? => {
                     let sql = view.sql.clone();
                     let query = self.engine.run_blocking(move || syntax::parse_query(&sql)).await?;
+                    // `names` are the column names that CREATE VIEW gave in brackets.
                     return Ok(Source::View(query, view.names.clone()));
                 }
                 None => {}

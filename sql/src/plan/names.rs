@@ -1,5 +1,7 @@
 //! Finds the column that a name means, and gives a result's columns their names.
 //!
+//! `name` gives an identifier as SQL means it: in lower case unless it has quotes.
+//!
 //! `frames` has the columns of each query that is being read, the outermost first, and a *level* is an index into it. Inside a
 //! subquery, a column of an outer query is a placeholder with the id `level:name`. `plan_columns` has each column's Arrow type.
 
@@ -101,6 +103,7 @@ fn intrinsic_name(node: &ast::Expr) -> Option<String> {
 }
 
 /// The name of a column without an alias.
+/// A cast of a nameless value gets its type's name in `pg_type`, such as `int4`.
 pub fn title(node: &ast::Expr) -> String {
     use ast::Expr::*;
     intrinsic_name(node).unwrap_or_else(|| match node {

@@ -125,6 +125,7 @@ fn expect(parser: &mut Parser<'_>, words: &str) -> Result<()> {
     }
 }
 
+/// The next identifier, in lower case unless it has quotes.
 fn identifier(parser: &mut Parser<'_>) -> Result<String> {
     Ok(name(&parser.parse_identifier()?))
 }
@@ -182,6 +183,7 @@ fn options(parser: &mut Parser<'_>) -> Result<BTreeMap<String, String>> {
     Ok(in_brackets(parser, read_item)?.into_iter().collect())
 }
 
+/// The parts of a dotted name, each in lower case unless it has quotes.
 fn parts(name: &ObjectName) -> Vec<String> {
     name.0.iter().filter_map(|part| part.as_ident()).map(super::name).collect()
 }
@@ -300,6 +302,8 @@ fn fetch(parser: &mut Parser<'_>, is_move: bool) -> Result<Command> {
     Ok(Command::Fetch { name: identifier(parser)?, rows, is_move })
 }
 
+/// Parses what follows COPY. Only a delimiter's first character counts, and a NULL text of 100 bytes or more is
+/// ignored.
 fn copy(parser: &mut Parser<'_>) -> Result<Command> {
     let query = if parser.consume_token(&Token::LParen) {
         let query = query(parser)?;
@@ -362,6 +366,7 @@ fn create_view(parser: &mut Parser<'_>, start: &str, sql: &str) -> Result<Comman
     expect(parser, "as")?;
 
     // The query is stored as the user wrote it, so its text is cut out by the places of its tokens.
+    // `position_in` counts characters from 1, and line 0 means that a token has no place.
     let offset = |place: Location| if place.line > 0 { position_in(sql, place) - 1 } else { 0 };
     let first = offset(parser.peek_token().span.start);
     let query = query(parser)?;

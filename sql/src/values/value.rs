@@ -148,6 +148,7 @@ impl<'a> Value<'a> {
                 left.partial_cmp(right).unwrap_or(left.is_nan().cmp(&right.is_nan()))
             }
             (Value::Numeric(left), Value::Numeric(right)) => left.cmp(right),
+            // `length` is in microseconds, with months of 30 days.
             (Value::Interval(left), Value::Interval(right)) => left.length().cmp(&right.length()),
             (Value::Array(left), Value::Array(right)) => left
                 .iter()
@@ -247,6 +248,7 @@ pub fn array_of(ty: Ty, values: &[Value<'_>]) -> Result<ArrayRef> {
             Value::Numeric(value) => numeric::unscaled(value, precision, scale),
             _ => None,
         }),
+        // A `numeric` without a scale is rounded to a fixed number of decimals, and held as a 256-bit integer.
         Ty::Numeric => primitives::<Decimal256Type>(ty, values, |value| match value {
             Value::Numeric(value) => numeric::wide(value),
             _ => None,

@@ -51,7 +51,7 @@ fn without_typed_columns(
         writer.close()?;
     }
 
-    // The copy has other bytes, so it gets checksums of its own.
+    // `seal::KEY` has the file's checksums. The copy has other bytes, so `seal::finish` gives it its own.
     for pair in metadata.file_metadata().key_value_metadata().into_iter().flatten() {
         if pair.key != seal::KEY {
             out.append_key_value_metadata(pair.clone());

@@ -62,6 +62,7 @@ impl RowCursor {
         rows: &Range<usize>,
         offset: i64,
     ) -> Result<usize, LakeError> {
+        // Parquet's page index gives a row to start from, so that earlier pages are not read.
         let mut above = file.row_before(rows, offset);
         let mut search = RowCursor { file: file.clone(), rows: above..rows.end };
 

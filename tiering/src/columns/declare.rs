@@ -5,6 +5,11 @@
 //! `crowded` counts those that failed at the column limit. A new column is backfilled into all older files if it `is_late`, and
 //! else into those that have the column in its `after`.
 //!
+//! The *nesting* (`lake.nesting`) is `Flat` if each field of a struct is a top-level column and an array is JSON text,
+//! `Lists` if a list column stands beside that text, and `Nested` if structs, lists and maps stay what they are. A
+//! column is *living* until another has replaced it. A path's *plain* column is the one that has, or will have, its
+//! name.
+//!
 //! Invariants:
 //! - The result is a pure function of the columns and the schemas, and it is empty once it was applied.
 //! - Fields are matched by name. A field whose column cannot hold it gets a column that holds both types, so no change of a
@@ -171,6 +176,7 @@ fn changes_for_schema(
         return None;
     }
 
+    // Unless the topic sets a nesting, a table keeps that of its first column of values.
     let usual_nesting = match first_column {
         Some(_) => all.usual_nesting(),
         None if used.schema.is_json() => Nesting::Lists,
@@ -278,10 +284,12 @@ impl SchemaWalker<'_> {
             // At the deepest level, every container is JSON text.
             LEVELS_MAX
         } else {
+            // `upwards` gives the parent and the containers around it.
             parent.map_or(0, |parent| existing.upwards(parent).count())
         };
         let NewColumn { kind, children, .. } = self.column_tree_or_text(type_id, level);
 
+        // Older rows may have values for the column if its path was passed, or if they had objects there.
         let is_late = self.is_late
             || self.passed.has(&path)
             || (parent.is_none() && had_objects(&path, existing, self.passed));
@@ -290,6 +298,7 @@ impl SchemaWalker<'_> {
         // The user may have named a column for this path under another name.
         let after = existing.living().filter(|column| column.path == path).last().map(|column| column.id);
 
+        // Each call on `names` takes a name that is still free in this struct, or at the top level.
         let names = self.reviser.names(parent);
         let name = match path.as_slice() {
             [.., key] if parent.is_some() => names.primary(std::slice::from_ref(key)),
@@ -394,6 +403,8 @@ impl SchemaWalker<'_> {
                     !column.is_declared && kind == ColumnKind::String && !column.kind.is_container();
                 if kind != column.kind && !is_left_to_inference {
                     let wider = NewColumn { kind, is_declared: true, ..NewColumn::default() };
+                    // Adds a column that takes this one's name after the backfill, unless a partition spec names this
+                    // one or it is being replaced already.
                     self.reviser.replace_once(column, &wider);
                 }
             }

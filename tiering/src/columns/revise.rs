@@ -4,6 +4,10 @@
 //! values, finer than a type, and a *reading* is a unit of time or a decimal mark. An *heir* is a column that replaces another
 //! once a *fill* has written it into older files. The other is then *retired*, and no longer *living*.
 //!
+//! A path's *plain* column has, or will have, the path's name. A *root* is a top-level column, and `upwards` gives a
+//! column and the containers around it. `deciding` counts the values that have a say in a type, and leaves out those
+//! that stand for "no value".
+//!
 //! Invariants:
 //! - The result is a pure function of the columns and the observed values, including its order.
 //! - A column that replaces another takes over its name.
@@ -53,13 +57,15 @@ fn columns_by_path(existing: &Columns) -> BTreeMap<&[String], PathColumns<'_>> {
         match column.role {
             ColumnRole::Plain => path.plain = Some(column),
             ColumnRole::Text => path.text = Some(column),
+            // Further columns of the path, such as one under a user's own name, or a list beside JSON text.
             ColumnRole::Extra | ColumnRole::List => {}
         }
     }
     paths
 }
 
-/// A column of the type `new` that replaces `old`, and takes its name once older rows are backfilled.
+/// A column of the type `new` that replaces `old`, and takes its name once older rows are backfilled. `after` has it
+/// filled into the files that have `old`.
 pub(super) fn heir_of(old: &Column, new: impl Into<NewColumn>, names: &mut ColumnNames) -> NewColumn {
     NewColumn {
         // Until then it is `NAME__2`, or has the next free number.
@@ -138,7 +144,7 @@ impl<'a> ColumnReviser<'a> {
             return;
         }
 
-        // Without columns for its keys, an object needs text.
+        // Without columns for its keys, an object needs text, so it is counted as a value of JSON text.
         let mut unfit = *unfit;
         let is_nested = column.kind.is_container() || self.options.nesting == super::Nesting::Nested;
         if is_nested && unfit.get(ValueSort::Object) > 0 && !self.has_columns_below(column) {
@@ -156,6 +162,7 @@ impl<'a> ColumnReviser<'a> {
         }
 
         // Unchanged sorts are sent with an heir, too, which is then refused if another writer has seen further sorts.
+        // `is_held_back`: the changes must suit brokers before format version 8.
         let guards_heir = revision.heir.is_some() && column.is_watched() && !self.options.is_held_back;
         if revision.sorts != column.sorts || guards_heir {
             self.changes.sorts.push(SortsChange { id: column.id, from: column.sorts, to: revision.sorts });
@@ -255,6 +262,8 @@ pub fn widened(
     let mut reviser = ColumnReviser::new(existing, unfit, options, &fits_double);
     for seen in &unfit.seen {
         let Some(column) = reviser.plain_column(&seen.path) else {
+            // Of the paths without a column, only those in a container are noted. One that ends with the step itself
+            // and has no values only counts objects, such as those with a key that their struct lacks.
             let only_counts_objects = path::entered(&seen.path).is_some() && seen.counts.values() == 0;
             if !only_counts_objects && container_of(&seen.path).is_some() {
                 reviser.changes.passed.push(seen.path.clone());

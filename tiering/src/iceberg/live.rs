@@ -153,6 +153,7 @@ fn add_manifests(
     let path = layout::live_object(location, uuid, "-list.avro");
     let uri = object_uri(base, addition, &path);
     let offsets = [(OFFSETS.to_string(), offsets_text(&addition.offsets))].into();
+    // `None`: the snapshot has no parent. The 1 only makes the Avro sync marker differ from the manifest's.
     let bytes = manifest::write_list(&manifests, snapshot_id, None, sequence, sync_marker(uuid, 1), &offsets);
     objects.push(MetadataObject { path, bytes: bytes.into() });
     Ok(uri)

@@ -42,6 +42,7 @@ fn items_of_bytes(text: &str, item: impl Fn(i8) -> String) -> String {
 }
 
 impl Placeholders {
+    /// `text` is the placeholder as Debezium sends it for a string.
     pub fn new(text: &str) -> Placeholders {
         let plain = quoted(text);
         let bytes = quoted(&BASE64.encode(text));
@@ -68,6 +69,8 @@ impl Placeholders {
     }
 
     /// Gives each member that is a placeholder its value in the first of the `older` rows that has it.
+    /// These are the row under the former key, if the key has changed, and the key's current row. A member that neither
+    /// has is removed, and named in the row's error.
     pub fn replace(&self, row: &mut StateRow, older: [Option<&StateRow>; 2]) {
         if !self.may_be_in(row) {
             return;

@@ -67,6 +67,8 @@ pub async fn cut(
         leader_epoch,
         random: work.random as u32,
     };
+    // `proven` stores the file, reads it back, and fails unless its rows have the checksum `sum`. With `&[]` no sort
+    // order is checked.
     let mut output = JobOutput::proving(work, &schema, &[]);
     output.add(name.path(work.location), name.day, parts, &footer);
     output.proven(sum).await

@@ -1,5 +1,7 @@
 //! One piece of an owner's work on an arranged table. Each ends with one commit, so that any owner can go on from there.
 //!
+//! A table's *owner* is the broker that maintains it, and its *record* is its entry in the Raft metadata.
+//!
 //! *Ordered* files are sorted by Kafka partition and offset; *arranged* ones by the user's partitions and sort order. A *lot* is
 //! the ordered files that one step arranges, all of one append day. The table `<table>_log` has ordered *copies* of arranged
 //! rows, without the typed columns.
@@ -104,6 +106,7 @@ impl ArrangeStep<'_> {
 
         let mut status = ArrangeStatus::of(self.table, self.config, &files, metadata.default_spec_id);
         let left = self.work(&metadata, &files).await?;
+        // Adds warnings of values that do not fit a partition column, whose type cannot change.
         status::add_unfit(&mut status, self.job, self.table, self.config, &files, &mut self.memory.unfit)
             .await?;
 
@@ -189,6 +192,7 @@ impl ArrangeStep<'_> {
 
         let layout_config = &self.config.lake_layout;
         let tomorrow_ms = (i64::from(today.0) + 1) * DAY_MS;
+        // With an empty `layout_config` the user wants neither partitions nor a sort order, so no lot is arranged.
         match (wanted, files.next(now_ms, layout_config.interval_ms, &apart)) {
             (Err(why), _) => Ok(WorkLeft::Waits(why)),
             (_, NextLot::At(due_ms)) if !layout_config.is_empty() => {
@@ -269,6 +273,7 @@ impl ArrangeStep<'_> {
     }
 
     /// Writes the rows of `inputs` in the target's layout. `None` if an input is damaged; later steps leave that file alone.
+    /// The outcome's `taken` are the inputs that were used: those with the first one's day, columns and decoding.
     async fn rewrite(
         &mut self,
         inputs: &[DataFile],
@@ -327,6 +332,7 @@ impl ArrangeStep<'_> {
         order: SortOrder,
     ) -> Result<(), LakeError> {
         let spec = inputs.first().and_then(|first| ledger.spec(plan::spec_id(first))).cloned().map(Arc::new);
+        // With `room: 0`, no further partition gets files of its own.
         let target = ArrangeTarget { spec, order, existing: partitions(inputs.iter()), room: 0 };
         let Some(ArrangeOutcome { taken, files }) = self.rewrite(inputs, &target).await? else {
             return Ok(());
@@ -348,6 +354,7 @@ impl ArrangeStep<'_> {
         change: FileReplacement,
         unread_ends: BTreeMap<i32, i64>,
     ) -> Result<(), LakeError> {
+        // A cold topic's commit tells Raft below which offsets the rows are then only in arranged files.
         let unordered = Some(unread_ends.into_iter().collect());
         let checked = self.cold().map(|_| Checked { unordered, ..Checked::default() });
         // If this has changed, the topic became cold or consumers are to get older rows. A refusal is then only a conflict.

@@ -95,7 +95,8 @@ impl OuterCatalog {
     }
 }
 
-/// The URIs of the metadata files that a sweep of the table at `location` must keep. `None` if the sweep must be put off.
+/// The URIs of the metadata files that a sweep of the table at `location` must keep, because an entry may name them or
+/// did so lately. `None` if the sweep must be put off, because this broker is not sure what an entry names.
 pub(crate) fn files_to_keep(
     broker: &Broker,
     outers: &[OuterCatalog],
@@ -104,6 +105,7 @@ pub(crate) fn files_to_keep(
     ages: &SweepAges,
 ) -> Option<Vec<String>> {
     let image = broker.metadata.image();
+    // `of_topic` gives those of a topic's tables that are published, such as its own and that of its dead letters.
     let entries = if outers.is_empty() { Vec::new() } else { names::of_topic(broker, &image, topic) };
     let Some(entry) = entries.iter().find(|entry| entry.location == location) else {
         return Some(Vec::new());

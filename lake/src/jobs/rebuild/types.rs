@@ -1,5 +1,8 @@
 //! Runs a rebuild, then infers column types again from the values where an earlier config chose other types.
 //!
+//! A *rebuild* writes a table's files again in the topic's current *format*: what its configs say on how records become
+//! columns. A *sort* is a class of values, finer than a type.
+//!
 //! A *path* names a field within the records' values. To *fill* a column is to write the older files again with it.
 //!
 //! Invariants:
@@ -133,6 +136,7 @@ async fn retype(
             return Ok(());
         }
 
+        // This adds nothing if another writer has added columns meanwhile. Either way it gives the current ones.
         let extended = table.add(columns.len(), new.into(), &passed).await?.columns;
         // Retype each path only once, because rows that came meanwhile may need a wider type than these values.
         for added in extended.list().iter().skip(columns.len()) {

@@ -96,6 +96,7 @@ impl LastSave {
     pub async fn finish(mut self, broker: &Arc<Broker>, saving: &SaveState) {
         let saved = async {
             if let Some(offsets) = &mut self.offsets {
+                // Read the log starts and high watermarks again, because clients could still write after `begin`.
                 offsets.marks = gather::marks(broker).await?;
             }
             let notes = StopNotes { offsets: self.offsets, is_last_broker: true };

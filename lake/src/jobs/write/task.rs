@@ -4,6 +4,9 @@
 //! and do no I/O: one cuts each partition's ranges, and one commits each table's. Files whose names are in `lake.held` are not
 //! removed as orphans. A *cold* topic deletes records from its disks once they are in its table.
 //!
+//! A *version* is a new state of a table's Iceberg metadata. The table's *record* in Raft names the current one, and
+//! has each partition's next offset. A *term* is this broker's permit to commit; Raft refuses an old one.
+//!
 //! Invariants:
 //! - A file is in the store before its offset is proposed, and only the Raft record makes it part of the table.
 //! - Produce and fetch never run or wait for this code: a timer polls the partitions, and the pool converts the ranges.
@@ -146,6 +149,7 @@ pub async fn run(
     };
 
     'running: loop {
+        // `observe_all` polls the partitions that have work, and returns the time until the next poll.
         let wait = Duration::from_millis(task.observe_all() as u64);
         // Conversions that get no CPU at their low priority are stopped, and start again at a higher one.
         lake.pool.stop_starved(task.broker.clock.mono_ms());
@@ -197,6 +201,7 @@ impl WriteTask {
                 part.began = self.broker.clock.instant_now();
                 // The term is this broker's permit to commit. Raft refuses the range's files if it has changed by then.
                 part.term = role::term(&self.broker);
+                // The range goes into `waiting`, or into `tableless` if its table is not ready.
                 self.line_up(DueRange { id, start, to });
             }
             Action::Propose { from, to } => self.propose(id, from, to),
@@ -229,12 +234,13 @@ impl WriteTask {
         None
     }
 
-    /// Hands a converted range to its table's commits.
+    /// Hands a converted range to its table's commits, to move the partition's committed offset from `from` to `to`.
     fn propose(&mut self, id: TopicPartition, from: Option<i64>, to: i64) {
         let Some(part) = self.parts.get_mut(&id) else { return };
         let partition = id.partition.0;
         let name = part.known_as(&self.broker.metadata.image());
         let table = self.commits.entry(id.topic).or_insert_with(|| TableCommits::new(name));
+        // The machine gets only offsets. The files and their `origin`, such as leader epoch and term, wait in `table`.
         table.hold(partition, part.origin(&self.broker.metadata.image()), part.converted_files.clone());
 
         let piece = CommitPiece { partition, from, start: part.converted_start, to, file_holder: partition };
@@ -269,8 +275,10 @@ impl WriteTask {
         }
     }
 
+    /// Tells a partition's upload machine that its range is converted and stored.
     fn take_converted(&mut self, id: TopicPartition, mut converted: ConvertedRange) {
         if let Some(part) = self.parts.get_mut(&id) {
+            // Moves what `propose` needs, such as the manifest entries, into `part`. The fields read below stay.
             part.take_result(&self.broker, &mut converted);
         }
 
@@ -318,6 +326,8 @@ impl WriteTask {
                 let lake = self.lake.clone();
                 let writes = self.writes.clone();
                 let fill = self.fill_older_files.clone();
+                // Starved: this broker has lost so many commits that it asks the others to pause. The generation rises
+                // when a lost table begins again, and rows that were converted for an earlier one are not committed.
                 let standing =
                     CommitStanding { is_starved: table.is_starved(), generation: table.generation() };
 
@@ -329,6 +339,8 @@ impl WriteTask {
                 self.effects.spawn_on(store, &self.lake.tasks.handle());
             }
             commit::Action::Propose { base, metadata, pieces } => {
+                // `moves` are the offsets that the partitions gain, and `beside` is what else the commit carries, such
+                // as the dead letters. The `None` below says that it completes no rebuild.
                 let beside = table.beside(&metadata);
                 let lake = self.lake.clone();
                 let moves = table.moves(&pieces);
@@ -343,6 +355,7 @@ impl WriteTask {
             commit::Action::ReadRecord => {
                 return Some(commit::Event::Record(commits::record(&broker.metadata.image(), topic)));
             }
+            // The range's commit has ended, with or without success.
             commit::Action::Answer { piece, outcome } => {
                 table.release(piece.partition);
                 let id = TopicPartition { topic, partition: PartitionIndex(piece.partition) };
@@ -354,6 +367,7 @@ impl WriteTask {
     }
 
     /// Publishes the stored version for readers without a catalog, if it has become the current one.
+    /// `take_committed` then also makes it the base of the next version.
     fn publish(&mut self, topic: TopicId) {
         let image = self.broker.metadata.image();
         let Some(record) = image.lake.get(&topic) else { return };
@@ -396,12 +410,14 @@ impl WriteTask {
             WriteReport::Written(topic, Err(error)) => self.take_failed_write(topic, error),
             WriteReport::Commit(topic, answer) => {
                 if let Some(table) = self.commits.get_mut(&topic) {
+                    // Counts the conflicts in a row, after too many of which other brokers are asked to pause.
                     table.answered(answer);
                 }
                 self.on_commit(topic, commit::Event::Proposed(answer));
             }
             WriteReport::Table(topic, result) => {
                 self.asked = self.asked.saturating_sub(1);
+                // On success the table's ranges go from `tableless` to `waiting`.
                 self.take_table(topic, result);
             }
         }
@@ -414,6 +430,7 @@ impl WriteTask {
             self.lake.failed(&self.broker, topic, error.reason());
         }
         if let Some(table) = self.commits.get_mut(&topic) {
+            // Ends the pause in commits that other brokers may have been asked for.
             table.let_others_go_on();
         }
 
@@ -452,10 +469,12 @@ impl WriteTask {
                     continue;
                 }
                 let Some(table) = image.lake.get(&id.topic) else {
+                    // The range waits in `tableless` until its table is created.
                     self.line_up(cut);
                     continue;
                 };
 
+                // A job that is full refuses the range, which is then the first for the next slot.
                 if job.add(part.order(&self.broker, &image, table, start, to)).is_err() {
                     self.waiting.push_front(DueRange { id, start, to });
                     break;

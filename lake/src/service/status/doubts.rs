@@ -26,6 +26,7 @@ pub fn of(topic: &str, format: &Format, columns: &Columns) -> Vec<DoubtfulColumn
     let has_decimal_mark = matches!(&format.value, ValueFormat::Csv(csv) if csv.decimal.is_some());
     let with_repair = |ColumnDoubt { column, mut text, repair }| {
         let repair = match repair {
+            // The column `id` may need the type `other`. The `?` drops the doubt if the user has named its unit by now.
             DoubtRepair::Type(id, other) => {
                 repair_command(topic, "lake.columns", &format.columns_config_with(columns, id, &other)?)
             }
@@ -37,6 +38,7 @@ pub fn of(topic: &str, format: &Format, columns: &Columns) -> Vec<DoubtfulColumn
                 );
                 repair_command(topic, "lake.csv.decimal", &mark.to_string())
             }
+            // A column that the user has named may be misspelled.
             DoubtRepair::Name => "compare its name in lake.columns with the keys of the records".into(),
         };
         Some(DoubtfulColumn { column, why: text, repair })

@@ -44,7 +44,8 @@ pub(crate) async fn note_fork(broker: &Broker, lake: &Lake, topic: TopicId) -> R
 
     let store = lake.store()?;
     if is_forked(broker, &store, topic).await? {
-        // The newer copy may have switched saves on, which is a reason to write nothing at all.
+        // The newer copy may have switched saves on, which is a reason to write nothing at all. So `fresh` reads the
+        // store anew, and fails unless that gives evidence.
         if image.saves.number == 0 {
             evidence::fresh(broker, lake).await?;
         }
@@ -107,6 +108,8 @@ impl<'a> TableRemoval<'a> {
         topic: TopicId,
         has_replaced_rows: bool,
     ) -> Result<Option<TableRemoval<'a>>, LakeError> {
+        // This fails while it is in doubt whose lake this is. `fresh` below reads the store anew, and fails unless that
+        // gives evidence.
         evidence::check_before_write(broker, lake).await?;
         // Wait for a new save, because the last one may still need the listed files.
         saves::fence(broker).await?;

@@ -58,7 +58,7 @@ impl LakeFindings {
         self.reason_for_doubt().map(|why| why.to_string())
     }
 
-    /// Like `doubt`, with more than the message.
+    /// Like `doubt`, but as a `Reason`, which can also carry the error that caused it.
     pub(crate) fn reason_for_doubt(&self) -> Option<Reason> {
         match &self.last.lock().as_ref()?.standing {
             LakeStanding::InDoubt(why) => Some(why.clone()),

@@ -166,6 +166,7 @@ impl<F: Clone> LiveMachine<F> {
             for span in &dated.part.spans {
                 if let Some(rest) = uncovered.get_mut(&span.partition) {
                     rest.start = span.end;
+                    // The next conversion goes on from the append time of this span's last row.
                     rest.append_ms = span.append_ms;
                 }
                 plan.offsets.insert(span.partition, span.end);
