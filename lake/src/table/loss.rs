@@ -34,6 +34,7 @@ pub async fn find_loss(store: &Store, table: &LakeTable) -> Result<Option<TableL
     let mut lacking = Vec::new();
 
     for table in [table].into_iter().chain(&side_tables) {
+        // It has no version yet, and so no files to lose.
         if table.metadata.is_empty() {
             continue;
         }
@@ -97,7 +98,8 @@ pub(crate) fn is_given_up(image: &Image, topic: TopicId, file: &DataFile) -> boo
             .all(|index| i32::try_from(index).ok().and_then(is_deleted) == Some(true))
 }
 
-/// The first file that a table lacks, unless its records were deleted from a cold topic anyway.
+/// Describes a table's first problem. `None` also if the table is being dropped, or if it lacks only files whose
+/// records were deleted from a cold topic anyway.
 pub(super) async fn lack(
     broker: &Broker,
     store: &Store,

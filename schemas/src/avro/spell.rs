@@ -24,7 +24,8 @@ fn relative_name(name: &str, namespace: &str) -> Json<'static> {
     json_string(if namespace_of(&full) == namespace { short_name(&full) } else { &full })
 }
 
-/// The members with these keys, in their order. Null counts as absent, except as a default.
+/// The members with these keys, in their order. Null counts as absent, except as a default. With `normalize`, `copy`
+/// sorts the keys of the objects in a value.
 fn attributes(json: &Json<'_>, keys: &[&'static str], normalize: bool) -> Vec<Member> {
     let mut members = Vec::new();
     for &key in keys {

@@ -189,7 +189,8 @@ impl<'a> Planner<'a> {
         let mut clauses =
             SelectClauses { items: self.items(&query.projection, is_empty)?, ..SelectClauses::default() };
 
-        // An empty input gives a row only with an aggregate and no GROUP BY. Otherwise the other clauses do not matter.
+        // An empty input is taken to give a row only with an aggregate in the select list and no GROUP BY. Otherwise
+        // the other clauses are not read.
         if is_empty && (!keys.is_empty() || self.frame()?.aggregates.is_empty()) {
             self.frame()?.aggregates.clear();
             return Ok(clauses);
@@ -237,6 +238,8 @@ impl<'a> Planner<'a> {
     ) -> Result<Relation> {
         let mut aliases = Vec::new();
         let shown = Vec::from_iter(clauses.items.iter().map(|item| Self::order_key(&item.value)));
+        // `name` gives `value AS unique_name` for the projection, and the column by which later nodes refer to it.
+        // `Unknown` is the type of a string literal or a null that nothing has given a type yet.
         for item in clauses.items.iter_mut().filter(|item| item.value.ty != Ty::Unknown) {
             let expr = if is_distinct { Self::group_key(&item.value) } else { item.value.expr.clone() };
             let NamedExpr { alias, column: value } =
@@ -290,6 +293,7 @@ impl<'a> Planner<'a> {
         let rows = self.from(&query.from)?;
         let rows = self.filter(rows, query.selection.as_ref(), "WHERE")?;
 
+        // `may_join` lets subqueries in these clauses become joins.
         let frame = QueryFrame {
             columns: rows.columns,
             order: rows.order,
@@ -325,12 +329,14 @@ impl<'a> Planner<'a> {
         });
 
         // SQL's order: grouping, HAVING with its subqueries, windows, sets, and then DISTINCT.
+        // `group` also rewrites `clauses` and `frame` to use the columns of the grouping keys.
         let mut plan = if is_grouped { self.group(rows.plan, &mut clauses, &mut frame)? } else { rows.plan };
         for SubqueryJoin { right, on } in frame.joins {
             plan = nodes::join(plan, right, JoinType::Left, on)?;
         }
         plan = nodes::filter(plan, std::mem::take(&mut clauses.having))?;
         plan = frame.windows.into_iter().try_fold(plan, with_window)?;
+        // With `false`, a set that is null gives no row.
         plan = nodes::unnest(plan, frame.sets, false)?;
 
         // DISTINCT ON keeps the first row of each partition.

@@ -132,6 +132,7 @@ pub fn table(schema: Option<&str>, name: &str) -> Option<&'static SystemTable> {
 /// `format_type`. The modifier of a `numeric` is its precision and scale in one number, plus 4.
 pub fn type_name(oid: i64, modifier: Option<i64>) -> String {
     match (u32::try_from(oid).ok().and_then(Ty::of_oid), modifier.filter(|modifier| *modifier >= 4)) {
+        // An array has the `row` of its elements, so this also matches `numeric[]`.
         (Some(ty), Some(modifier)) if ty.row().ty == Ty::Numeric => {
             let precision = (modifier - 4) >> 16;
             let scale = (modifier - 4) & 0xffff;
@@ -150,6 +151,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
+    /// Gives each relation an object id. `has_columns` says whether the relations were listed with their columns.
     pub fn new(visible: impl IntoIterator<Item = CatalogRelation>, has_columns: bool) -> Catalog {
         let mut relations = BTreeMap::new();
         for listed in visible {

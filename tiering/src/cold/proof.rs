@@ -76,6 +76,7 @@ impl TableReader<'_> {
             if let Some((cursor, piece)) = &mut self.current
                 && !cursor.is_done()
             {
+                // About `STEP_BYTES` of rows become Kafka batches again, from the offset `end` on.
                 let mut out = RebuiltBatches::new(self.end, STEP_BYTES);
                 for rows in cursor.next(self.store, Projection::Records, STEP_BYTES).await? {
                     out.add(&rows?, &piece.span).map_err(|why| piece.entry.damaged(why))?;
@@ -84,6 +85,7 @@ impl TableReader<'_> {
                 self.buffer = out.finish();
             } else {
                 let Some((piece, rest)) = self.unopened.split_first() else { return Ok(()) };
+                // With an ordinary cache, this fails for a file that lacks checksums or the bytes of any record.
                 let file = self.files.open_for_consumers(self.store, &piece.entry).await?;
                 let cursor = RowCursor::at(self.store, file, &piece.span, self.end).await?;
                 self.current = Some((cursor, piece));
@@ -420,6 +422,7 @@ pub async fn check_replacement(
 
     // Footers do not tell the bytes behind a U+FFFD, so in this rare case the old files are read, too.
     let mut old_names = HeaderNameSum::default();
+    // The sum is empty unless some header's name has one.
     if !new_names.is_empty() {
         for file in before {
             read_with_names(store, &entry_of(store, file)?, &mut old_names, stop).await?;

@@ -128,6 +128,7 @@ impl ContainerInferrer {
         }
         self.room = self.room.checked_sub(1)?;
 
+        // `needs_text`: the chosen type does not hold all values.
         let choice = decide::first_type(counts, self.options);
         if choice.needs_text && place == ChildPlace::InListOrMap {
             Some(NewColumn::text())
@@ -145,6 +146,8 @@ impl ContainerInferrer {
         }
 
         let members = survey.at(&[IN_OBJECT])?;
+        // A map is chosen if the keys are made up or seldom repeat. If there are also keys that most objects have,
+        // nearly every object must bring a new one, because those would lose their own types in a map.
         if members.keys(objects).is_only_map() {
             return self.map(members);
         }
@@ -184,6 +187,7 @@ impl ContainerInferrer {
             let is_wanted = self.is_common_enough(key, member)
                 || (!is_made_up(key) && member.counts.total() == highest_count);
             if is_wanted && let Some(field) = self.column(key, member, ChildPlace::InStruct) {
+                // `primary` makes a column name of the key, with a number if another field has that name.
                 fields.push(NewColumn { name: names.primary(&field.path), ..field });
             }
         }

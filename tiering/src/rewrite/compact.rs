@@ -199,6 +199,7 @@ fn choose_by_size(neighbours: &[&NamedFile], today: Day) -> Option<Vec<NamedFile
 }
 
 /// Merges files into one, which is stored and not committed. `columns` are all typed columns of the table.
+/// `inputs` are neighbours in offset order, and `random` goes into the new file's name.
 pub async fn merge(
     store: &Arc<Store>,
     topic: TopicId,
@@ -221,6 +222,7 @@ pub async fn merge(
         }
     }
 
+    // The merged file gets only the typed columns that its inputs have.
     let columns = columns.of_file(|id: i32| first_file.value_counts.contains_key(&id));
     let failed = |error: ParquetError| CompactError::Parquet(location.to_string(), error);
     let mut output = DataFileBuilder::new(topic, first.partition, first.base, &columns).map_err(failed)?;

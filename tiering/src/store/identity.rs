@@ -117,6 +117,8 @@ fn log_source(source: &KeySource) {
     tracing::info!("the broker uses {source} for the lake's store");
 }
 
+/// Warns that the broker keeps the earlier choice, and says how to get AWS's. `Stored` is a key in a profile, `Process`
+/// a `credential_process`, and `Assumed` a role that is assumed with another source's key.
 fn warn_of_difference(kept: &KeySource, aws: &KeySource) {
     let remedy = match (kept, aws) {
         (KeySource::Stored(_) | KeySource::Process(_), KeySource::Assumed { .. }) => {

@@ -28,11 +28,14 @@ pub async fn read(
     }
 
     let mut letters = Vec::new();
+    // The files of a group are fetched together, so its number of files and its bytes are limited.
     for group in fetch_groups(paths_and_sizes) {
         let paths: Vec<&str> = group.iter().map(String::as_str).collect();
         for opened in DataFileRows::open_all(store, &paths, scope.columns).await {
             match opened {
                 Ok(mut file) => {
+                    // A batch that cannot be decoded ends the file without an error. The comparison then finds no dead
+                    // letters for the remaining records.
                     while let Ok(Some(batch)) = file.next() {
                         add_letters(&batch, scope, &mut letters);
                     }

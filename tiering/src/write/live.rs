@@ -117,6 +117,7 @@ impl<S: ColumnSource> LiveEncoder<S> {
         for ChunkBatch { header, bytes: batch, append_ms } in batches(chunk) {
             check_batch_offsets(&header, offset, span.end)?;
 
+            // Append times never go back, unless the previous one is so far ahead that its clock was wrong.
             let append_ms = append_time(append_ms, span.append_ms.unwrap_or(0)).max(0);
             let day = Day::of_ms(append_ms);
             if day != self.buffered_day || self.buffered.bytes() >= ENCODE_BYTES {
@@ -152,6 +153,7 @@ impl<S: ColumnSource> LiveEncoder<S> {
         for from in (0..all.len()).step_by(SHAPED_ROWS_MAX) {
             let rows = all.slice(from, SHAPED_ROWS_MAX.min(all.len() - from));
             let typed = self.shaper.shape(&rows).await?;
+            // The rows that `lake.bad.records` keeps out of the table, and that `write` therefore skips.
             let bad_rows = self.shaper.set_aside(typed.as_ref());
 
             let file = match self.files.entry(self.buffered_day) {

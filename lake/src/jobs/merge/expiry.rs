@@ -112,6 +112,7 @@ pub(super) struct DayFiles {
 
 /// The files and the dead letters of a table's oldest append day, if all of them are past the retention.
 pub(super) fn oldest_day(files: &VersionFiles, before_us: i64) -> Option<DayFiles> {
+    // `table` has the files in offset order, and `arranged` those rewritten by the user's partitions and sort order.
     let rows = || files.table.iter().map(|named| &named.file).chain(&files.arranged);
     let dead = || files.dead.iter().map(|named| &named.file);
     let day = rows().chain(dead()).map(|file| file.day).min()?;
@@ -132,6 +133,7 @@ pub(super) fn may_be_read(cold: &ColdTopic, partition: i32, end: i64) -> bool {
 }
 
 /// Lowers the retention cutoff to the first row of each file that consumers of a cold topic may still read.
+/// `spans` has, by URI, the offsets of only those shared files that are past the retention.
 pub(super) fn unread_before(
     files: &VersionFiles,
     before_us: i64,

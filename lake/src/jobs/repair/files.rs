@@ -56,9 +56,11 @@ pub(super) struct FileMaker<'a> {
 
 impl FileMaker<'_> {
     /// Collects the arranged files that stay, then the planned ranges from other files, then those from the logs.
-    /// For a new topic, whole files are still those of the old table: `cover` copies them.
+    /// For a new topic, whole files are still those of the old table: the module `cover` copies them later.
     pub async fn make(&self, logs: &[SourceLog]) -> Result<NextFiles, LakeError> {
         let survey = self.survey;
+        // A day stays arranged only in a `Mend`, if that day is intact and no dead letters are lost. Other days become
+        // ordered files again. `listed` has the files of the table's committed version.
         let stays = |file: &&DataFile| survey.keeps_arranged(file.day);
         let arranged = survey.own.remains.listed.values().filter(|file| file.is_arranged());
         let mut next = NextFiles {
@@ -80,7 +82,8 @@ impl FileMaker<'_> {
         Ok(next)
     }
 
-    /// The table's columns now, since a conversion may add some. The ids in `lost+found/` may mean other columns.
+    /// The table's typed columns now, since a conversion may add some. None for `LostAndFound` and `Stray`, in whose
+    /// files the ids may mean other columns.
     fn columns(&self) -> Columns {
         let image = self.job.broker.metadata.image();
         let table = image.lake.get(&self.job.topic).unwrap_or(&self.survey.table);
@@ -110,6 +113,7 @@ impl FileMaker<'_> {
             return Ok(());
         }
 
+        // Only ordered files can be trimmed, so a lot is first written again as such.
         if source.shape == SourceShape::Lot {
             files = repair::order(self.job.work(self.location, &self.columns()), &files).await?;
         }
@@ -140,6 +144,7 @@ impl FileMaker<'_> {
         let forgets_dropped = dropped == DroppedRecords::Forget;
         let mut trimmed = Vec::new();
         for file in files {
+            // The file's offsets come from its name, or else from its footer. Their count of `rows` is not used.
             let spans = match OrderedFileName::parse(&file.path).filter(|name| !name.is_shared()) {
                 Some(OrderedFileName { partition, base, end, .. }) => {
                     vec![PartitionSpan { partition, base, end, rows: 0 }]
@@ -168,6 +173,8 @@ impl FileMaker<'_> {
         Ok(trimmed)
     }
 
+    /// Describes the conversion of `range` into files of this table, with no lower limit on append times. `base` is the
+    /// offset at which the first file begins, and `start` the first one that is read.
     fn conversion(&self, range: OffsetRange) -> ConversionRange {
         ConversionRange {
             location: self.location.to_string(),
@@ -196,6 +203,7 @@ impl FileMaker<'_> {
 
         let range =
             self.conversion(OffsetRange { partition: name.partition, start: name.base, end: name.end });
+        // `retype` stores the rows again with typed columns. It gives `None` if the file lacks the raw values.
         let done = retype(&range, &path, &self.columns(), self.shaper(), store, attempts, stop).await?;
         let done = done.ok_or_else(undecodable)?;
 
@@ -214,8 +222,10 @@ impl FileMaker<'_> {
     /// The append times of the rows before and after a range. New rows must keep between them, whatever this replica's times are.
     fn times_around(&self, range: OffsetRange) -> std::ops::RangeInclusive<i64> {
         let mut earliest = 0;
+        // `append_ms` has the append time of each partition's last committed row, if the cluster keeps it.
         let mut latest = self.survey.table.append_ms.get(&range.partition).copied().unwrap_or(i64::MAX);
         for planned in self.plan.ranges.iter().filter(|planned| planned.range.partition == range.partition) {
+            // An offer names the file or lot that a range is taken from, and the tally sums up its rows in that range.
             let Some(offer) = planned.rows.offer().filter(|offer| offer.rows > 0) else { continue };
             let Some(source) = self.survey.sources.get(offer.source) else { continue };
             let Some(tally) = source.tallies.get(&planned.range.position()) else { continue };
@@ -240,13 +250,17 @@ impl FileMaker<'_> {
         let times = self.times_around(range);
         let committed = self.survey.table.offsets.get(&range.partition).copied().unwrap_or(range.end);
         let end = batch_end(log, range, committed)?;
+        // `appended_by` lowers later append times to this one. It leaves no batch out.
         let read =
             |from| log.chunk_at(from, end).map(|chunk| chunk.map(|chunk| chunk.appended_by(*times.end())));
 
         let mut left = ConversionRange { to: end, append_floor_ms: *times.start(), ..self.conversion(range) };
         let mut made = NextFiles::default();
+        // One conversion may end early. The next one's files begin where its files end, so that no hole is left.
         while left.start < end {
             let done = convert(&left, self.shaper(), &read, store, attempts, stop).await;
+            // An unclean election may have left holes in the log where the table had rows. Only a read finds them, so
+            // this is asked afterwards.
             if log.unbroken_from() > range.start {
                 return Err(left_log(range));
             }

@@ -79,14 +79,15 @@ struct SaveTask<'a> {
     last_whole_number: u64,
     /// When the last whole save was made, on the monotonic clock.
     last_whole_ms: i64,
-    /// The records of each of `KEPT_TOPICS`.
+    /// The records of each of `KEPT_TOPICS`: the topics of the schema registry and of SQL views, which have no table.
     records: [KeptRecords; 2],
     /// The group offsets that were stored last.
     offsets: Option<GroupOffsetsPart>,
     offsets_due_ms: i64,
 }
 
-/// Runs until the broker stops.
+/// Runs until the broker stops. `evidence::watch` checks whose the lake is, so that the status stays current while
+/// nothing is written.
 pub async fn run(broker: Arc<Broker>, saving: Arc<SaveState>) {
     tokio::join!(
         measure_age(&broker, &saving),
@@ -116,6 +117,7 @@ fn is_saver(broker: &Broker, image: &Image) -> bool {
 
 /// Whether this broker's config asks for saves that the cluster could make, but does not yet.
 fn should_turn_on(broker: &Broker, image: &Image) -> bool {
+    // `COLD_LEVEL` is the feature level of the metadata that brought saves.
     broker.config.lake.saves && !image.saves.is_on && image.supports(COLD_LEVEL)
 }
 
@@ -124,6 +126,7 @@ async fn keep_saving(broker: &Arc<Broker>, saving: &SaveState) {
     let interval = Duration::from_millis(broker.config.lake.save_interval_ms);
     let mut images = broker.metadata.images();
     while images.wait_for(|image| is_saver(broker, image) || should_turn_on(broker, image)).await.is_ok() {
+        // The first request for a save also turns saves on.
         if should_turn_on(broker, &broker.metadata.image())
             && broker.metadata.propose(Command::Save(SaveChange::Ask)).await.is_err()
         {
@@ -239,6 +242,7 @@ impl<'a> SaveTask<'a> {
 
         self.find_line(&image).await?;
         // A save is followed by version hints, which would hide that a newer copy of the cluster has written a table.
+        // So each table to which that may have happened is checked first, and if it has, is marked to keep its files.
         for topic in door::to_check(&image) {
             door::note_fork_once(self.broker, &self.saving.lake, topic).await?;
         }
@@ -247,6 +251,8 @@ impl<'a> SaveTask<'a> {
         let is_whole = self.is_chain_broken
             || image.saves.number >= self.last_whole_number + CHAIN_MAX
             || now_ms - self.last_whole_ms >= WHOLE_MS;
+        // The `Saver` is a state machine that names each next step, until the save counts (`Done`) or must be begun
+        // anew later (`Again`).
         let mut action = self.saver.begin(&image, self.broker.fresh_uuid(), is_whole);
         let mut stored = None;
         loop {
@@ -279,6 +285,7 @@ impl<'a> SaveTask<'a> {
                 accepted(self.broker.metadata.propose(Command::Save(change)).await).map(|()| Event::Proposed)
             }
             Action::Read(number) => {
+                // `None` if the save is torn or damaged.
                 let save = Save::load(store, &namespace, number).await?;
                 // An empty command, after which the image has all that was committed when the save was read.
                 accepted(self.broker.metadata.propose(Command::Many(Vec::new())).await)?;
@@ -335,6 +342,8 @@ impl<'a> SaveTask<'a> {
     async fn add_offsets(&mut self, store: &Store, notes: &mut SaveNotes) -> Result<(), LakeError> {
         let now_ms = self.broker.clock.mono_ms();
         let interval_ms = self.broker.config.lake.offsets_interval_ms;
+        // A clean stop leaves these, perhaps with offsets that it has read itself, which are saved even if none are
+        // due.
         let stop_notes = self.saving.stop_notes.lock().clone();
         notes.is_stopped = stop_notes.as_ref().is_some_and(|stop| stop.is_last_broker);
         let stop_offsets = stop_notes.and_then(|stop| stop.offsets);
@@ -356,6 +365,7 @@ impl<'a> SaveTask<'a> {
             }
         };
 
+        // `marks` are the partitions' log starts and high watermarks.
         let has_changed = self
             .offsets
             .as_ref()
@@ -405,6 +415,7 @@ impl<'a> SaveTask<'a> {
         let before = self.last.take().filter(|_| follows.is_some());
         let mut notes = self.notes.clone();
         if before.is_none() {
+            // Claims the namespace for this cluster if need be, and fails if it is another's.
             self.saving.lake.store_of(&self.broker.metadata.image(), &self.line).await?;
             // What an earlier attempt has stored may be named by no save.
             self.remove_unnamed_parts(store).await;
@@ -496,6 +507,7 @@ impl<'a> SaveTask<'a> {
         }
 
         let evidence = evidence::fresh(self.broker, &self.saving.lake).await?;
+        // This only tidies up, so a store that forbids deletes does not fail the save.
         Ok(store.unless_denied(store.delete_all(&evidence, paths).await)?)
     }
 }
@@ -507,6 +519,7 @@ async fn copy_hints(broker: &Broker, lake: &Lake) {
     let mut before = broker.metadata.image().saves.clone();
     while images.wait_for(|image| image.saves.id != before.id).await.is_ok() {
         let now = broker.metadata.image().saves.clone();
+        // Images share what has not changed, and `unshared` gives only the entries that may differ.
         let changed = now
             .tables
             .unshared(&before.tables)

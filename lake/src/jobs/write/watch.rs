@@ -73,7 +73,8 @@ fn reconfigured_topics(old: &Image, new: &Image) -> Vec<TopicId> {
 }
 
 impl PartitionWatch {
-    /// Applies the changes since the last call; returns true if topics came, went or changed. `newest` is the newest image.
+    /// Applies the changes since the last call; `newest` is the newest image. Returns true if topics came, went or
+    /// changed, but not for a change of only their configs or tables.
     pub fn follow(&mut self, newest: &Arc<Image>, topics: &Topics) -> bool {
         self.missing.retain(|id| newest.lake.get(id).is_none_or(|table| table.metadata.is_empty()));
 
@@ -116,7 +117,7 @@ impl PartitionWatch {
                 reported_end: i64::MIN,
             };
             self.partitions.extend(entry.locals().map(unreported));
-            // A topic that is deleted before it had any record gets no table.
+            // A closed topic is a deleted one. If it never had a record, it gets no table.
             if !entry.is_closed && newest.lake.get(id).is_none_or(|table| table.metadata.is_empty()) {
                 self.missing.insert(*id);
             }
@@ -137,6 +138,7 @@ impl PartitionWatch {
         self.topics.get(&id).map(|topic| &topic.entry)
     }
 
+    /// The topics whose table is still to be created.
     pub fn missing(&self) -> impl Iterator<Item = &Arc<TopicEntry>> {
         self.missing.iter().filter_map(|id| self.topic(*id))
     }

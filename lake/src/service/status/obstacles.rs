@@ -34,6 +34,7 @@ pub fn suspended(topic: &TopicEntry, table: &LakeTable, replica: &Replica) -> Op
     // Only the columns that the topic's current format fills.
     let columns = format.active(&columns::of_table(table));
     let partition = replica.id.partition.0;
+    // The offsets that consumers can read and the table still lacks.
     let (mut from, end) = behind(replica, table.offsets.get(&partition).copied());
     for _ in 0..SEARCHED_CHUNKS_MAX {
         let chunk = chunk_at(replica, from, end).ok()??;
@@ -45,7 +46,8 @@ pub fn suspended(topic: &TopicEntry, table: &LakeTable, replica: &Replica) -> Op
     None
 }
 
-/// The error that would suspend the chunk's conversion, or else the offset after the chunk. `None` if the chunk is empty.
+/// The error that would suspend the chunk's conversion from offset `from` on, or else the offset after the chunk.
+/// `None` if the chunk is empty or cannot be judged, as with a format that has no typed columns.
 fn first_bad_record(
     format: &Format,
     columns: &Columns,
@@ -73,6 +75,7 @@ fn first_bad_record(
         let mut decoder = format.decoder(columns)?;
         // Whether a value fits its schema is known only to the conversion.
         let has_schemas = columns.has_declared() || !format.value_schema.schemas.is_empty();
+        // So with schemas no row is decoded here. Nor is one that holds a broken batch in place of a record.
         decoder.decode(rows.values(), |row| rows.is_record(row) && !has_schemas);
         let decoded = decoder.finish().ok()?;
 

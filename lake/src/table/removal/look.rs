@@ -38,6 +38,7 @@ async fn read_line(store: &Store, namespace: &str) -> Result<SaveLine, LakeError
 
     for number in seen.numbers.clone().into_iter().rev() {
         let Some(save) = Save::load(store, namespace, number).await? else { continue };
+        // The clusters from which the one that made this save was restored.
         seen.former_clusters = saved::former_clusters(&save.changes)
             .map_err(|e| Damaged(Reason::of(e).at(format!("save {number}"))))?;
         seen.newest = Some(save.head);
@@ -69,6 +70,7 @@ pub async fn find_line(store: &Store, image: &Image, usual: &str) -> Result<Save
         }
     }
 
+    // A line is related if its newest save is of this cluster, of a successor, or of one that it was restored from.
     lines.retain(|line| line.namespace == usual || line.seen.are_related_to(image));
     let rank = |line: &SaveLine| {
         let is_own = line.seen.newest.as_ref().is_some_and(|head| head.cluster_id == image.cluster_id);
@@ -91,6 +93,7 @@ pub(super) async fn other_place(
     }
 
     // A table that gets no rows any more must not hold up those that have begun again here.
+    // `wants`: the topic is to have a table. An empty `metadata` means that the table has no version yet.
     let written =
         image.lake.iter().filter(|(id, _)| broker.topics.by_id(**id).is_some_and(|topic| wants(&topic)));
     let tables =
@@ -122,6 +125,7 @@ pub(super) async fn standing(
         return Err(Refused("a drill only reads the lake".into()));
     }
 
+    // Once several brokers write the lake, the namespace in the metadata counts, not this broker's config.
     let usual = before.shared_lake.as_ref().map_or(&lake.namespace, |shared| &shared.namespace);
     // `wrong::is` is true only in tests that switch these bugs on.
     if wrong::is(Rule::AnyLakeWillDo) || (wrong::is(Rule::RemovalWithoutEvidence) && !before.saves.is_on) {
@@ -134,6 +138,7 @@ pub(super) async fn standing(
         ));
     }
 
+    // If the last look has found the cluster's own line, the other namespaces need not be searched again.
     let SaveLine { namespace: line, seen } = match lake.findings.own_line() {
         Some(line) if before.saves.number > 0 => read_line(store, &line).await?,
         _ => find_line(store, &before, usual).await?,
@@ -147,6 +152,7 @@ pub(super) async fn standing(
     }
 
     match verdict {
+        // The lake has the cluster's last save, and nobody else has saved since.
         SavesVerdict::Remembered => Ok(LakeStanding::Own { line }),
         SavesVerdict::NeverSaved
             if !before.saves.is_on && seen.newest.is_none() && !seen.numbers.is_empty() =>
@@ -163,6 +169,7 @@ pub(super) async fn standing(
             "{} has the saves of cluster {owner}, so it is not this cluster's lake. Bring that back, or correct lake.url",
             store.uri("")
         ).into())),
+        // A copy of this cluster, or a successor, has saved later.
         SavesVerdict::Overtaken { by } => give_way(broker, store, by).await,
     }
 }
@@ -177,6 +184,7 @@ async fn give_way(broker: &Broker, store: &Store, by: String) -> Result<LakeStan
     }
 
     let answer = broker.metadata.propose(Command::Save(SaveChange::Replaced { by: by.clone() })).await;
+    // A cluster that was already marked as replaced refuses the command, which is then no error.
     if !broker.metadata.image().is_replaced() {
         accepted(answer)?;
     }
@@ -194,6 +202,8 @@ async fn by_marker(
         return Ok(LakeStanding::Own { line });
     }
 
+    // If no table has rows there, this writes a missing marker, or takes over that of a cluster from which this one was
+    // restored.
     match lake.claim(image, &line).await {
         Ok(_) => Ok(LakeStanding::Own { line }),
         Err(Refused(why) | Damaged(why)) => Ok(LakeStanding::InDoubt(why)),

@@ -1,4 +1,5 @@
-//! The pauses of commits that other brokers have asked this one for.
+//! The pauses of commits that other brokers have asked this one for. A broker asks when its own commit to a table keeps
+//! losing the race.
 
 use lipno_broker::broker::Broker;
 use parking_lot::Mutex;
@@ -15,7 +16,7 @@ const POLL_EVERY: Duration = Duration::from_millis(20);
 pub struct RequestedPauses(Mutex<BTreeMap<(TopicId, u64), i64>>);
 
 impl RequestedPauses {
-    /// Begins, renews or ends a pause.
+    /// Begins, renews or ends a pause. The broker that asks chooses `id`, so that it ends only its own pause.
     pub fn set(&self, topic: TopicId, id: u64, is_over: bool, now_ms: i64) {
         let mut ends = self.0.lock();
         ends.insert((topic, id), if is_over { now_ms } else { now_ms + LASTS_MS });

@@ -78,7 +78,8 @@ impl RecordDecoder {
         row: usize,
     ) {
         let cell = record.tape.get(position);
-        // `set_cell` is not called in a closure, which would not be inlined.
+        // `only_slot` is set if the field has a single column, of its own type. `set_cell` gives false for a cell of
+        // another type. It is not called in a closure, which would not be inlined.
         if let Some(slot_id) = plan.only_slot
             && let Some(slot) = self.slots.get_mut(slot_id as usize)
             && slot.set_cell(row, cell, record.tape)
@@ -93,6 +94,7 @@ impl RecordDecoder {
     /// The slow path of `put_cell`: for a field with children, with several columns, or with a column of another type.
     #[inline(never)]
     fn put_cell_slowly(&mut self, record: &mut TapeRecord<'_>, plan: &FieldPlan, cell: Cell, row: usize) {
+        // These take the field as one value, whereas containers pass its parts on to their children.
         for column in &plan.whole_columns {
             let Some(slot) = self.slots.get_mut(column.slot as usize) else { continue };
             let is_set = column.has_own_type && slot.set_cell(row, cell, record.tape);
@@ -105,6 +107,7 @@ impl RecordDecoder {
             self.put_container(record, container, cell, row);
         }
 
+        // Flattened fields have top-level columns of their own. A struct's fields lie side by side on the tape.
         if let Cell::Struct(_, first_field) = cell {
             for field in &plan.flattened {
                 self.put_cell(record, &field.plan, first_field + field.index, row);
@@ -122,6 +125,8 @@ impl RecordDecoder {
     ) {
         let Some(slot) = self.slots.get_mut(container.slot as usize) else { return };
         let cells_per_element = slot.width;
+        // Like Arrow's list offsets, `spans` say which rows of the child columns belong to each row of the container. A
+        // struct's fields use the struct's own row, so it has no elements.
         let first_child_row = slot.spans().map_or(0, |spans| spans.begin(row));
         let children = container.children.as_slice();
         let tape = record.tape;
@@ -171,6 +176,7 @@ impl RecordDecoder {
         let Some(slot) = self.slots.get_mut(slot_id as usize) else { return };
         let kind = slot.target.kind;
         let is_replaced = slot.is_replaced;
+        // A column is "asked" if the user has named its type.
         let is_inferred = !slot.is_asked();
 
         // JSON has neither bytes nor NaN, so these two go to the column directly.

@@ -24,7 +24,8 @@ pub struct RestAnswer {
 }
 
 impl RestAnswer {
-    /// The body, if the call has succeeded.
+    /// The body, if the call has succeeded. `Conflict` tells the caller to read the table again and start over, `Retry`
+    /// to try the same later, and `Refused` that a config or a right must change first.
     pub fn ok(self) -> Result<Value, LakeError> {
         match self.status {
             200..300 => Ok(self.body),
@@ -71,6 +72,7 @@ impl<'a> RestSession<'a> {
         RestSession { connection, config, token: Mutex::default(), paths: Mutex::default() }
     }
 
+    /// Makes one call. An error status is an `Ok` answer too, with a message made from its body.
     async fn send(&self, call: ServiceCall<'_>) -> Result<RestAnswer, LakeError> {
         let ServiceCall { method, url, .. } = call;
         let reply = self.connection.send(call).await?;
@@ -130,6 +132,7 @@ impl<'a> RestSession<'a> {
 
         let asked_at = Instant::now();
         let answer = self.send(ServiceCall { method: "POST", url, headers, body, signed_for: None }).await?;
+        // `text` gives the string at a JSON pointer, or an empty one if there is none.
         let token = text(&answer.body, "/access_token").to_string();
         if token.is_empty() {
             let why = if answer.message.is_empty() { "the answer has none" } else { &answer.message };
@@ -210,6 +213,7 @@ impl<'a> RestSession<'a> {
 
         let list =
             async |base: &str| self.call_logged_in("GET", &format!("{base}/namespaces"), &Value::Null).await;
+        // `checked_url` checks only the form of an HTTP or HTTPS URL, and strips the slashes at its end.
         let why = match checked_url("the catalog's overrides.uri", override_uri) {
             Err(e) => e.to_string(),
             Ok(url) if url.starts_with("http:") && self.config.url.starts_with("https:") => {
