@@ -105,7 +105,7 @@ impl Args {
             drop(std::fs::write("/proc/self/oom_score_adj", "1000"));
             child::tell_broker(&serde_json::json!({ "ready": address }));
         } else {
-            // Only a warning, because the broker may come later.
+            // Asked only to see whether the broker answers. A failure is just a warning, because it may come later.
             if let Err(error) = engine.lake.broker.has_logins().await {
                 tracing::warn!("{error}");
             }

@@ -263,6 +263,7 @@ async fn verify_sample(broker: &Arc<Broker>, lake: &Arc<Lake>) -> ControlFlow<()
     let sampled = on_the_pool(lake, job).await;
 
     let may_lack_files = match &sampled {
+        // There was nothing to compare.
         Ok(None) => false,
         Ok(Some(report)) => report.lost_files > 0,
         Err(_) => true,
@@ -300,7 +301,7 @@ async fn fill_older_files(broker: Arc<Broker>, service: Arc<LakeService>, topic:
         || broker.metadata.image().lake.get(&topic).is_some_and(|table| fill::is_due(&broker, topic, table));
     let term = role::term(&broker);
 
-    // A table of format version 1 may first need further columns to show all of its values.
+    // A table of Lipno's format version 1 (not Iceberg's) may first need further columns to show all of its values.
     let repaired = widen::repair(&broker, &service.shared, topic).await;
     let done = match repaired {
         Ok(()) if is_due() => {
@@ -367,12 +368,14 @@ async fn sweep_and_merge(
     // Fails while it is in doubt whether the store has this cluster's lake.
     evidence::check_before_write(broker, lake).await?;
     // The version hint is overwritten below, and may be the only sign that a newer copy of the cluster wrote the table.
+    // If one did, this stores a marker that says so.
     door::note_fork(broker, lake, topic).await?;
 
     // The sweep keeps the versions that outer catalogs, such as Glue, still name.
     let published = |location: &str, ages: &SweepAges| {
         publish::files_to_keep(broker, &service.outers, topic, location, ages)
     };
+    // `None` means that it must be repeated later.
     let swept = match sweep::table(broker, lake, &service.sweeps, &published, topic, location, stop).await {
         Ok(swept) => swept,
         Err(Stopped) => return Err(Stopped),

@@ -265,6 +265,7 @@ impl JsonSchema {
     }
 }
 
+/// Parses and checks a schema, and derives its column types. `imports` are the named documents that it may refer to.
 pub fn parse(source: &Source) -> Result<Schema, String> {
     let mut documents = vec![Document { name: String::new(), json: Json::parse(&source.text)?.to_static() }];
     for (name, text) in &source.imports {

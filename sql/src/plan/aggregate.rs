@@ -246,6 +246,7 @@ impl<'a> Planner<'a> {
     ) -> Result<TypedExpr> {
         if value.ty.is_float() {
             // DataFusion's extremes of floats mind neither NaN nor infinity, and skip files by bounds that leave NaN out.
+            // So they get its rank: a `bigint` that sorts as the float does in PostgreSQL.
             let rank = kernels::float_rank(self.cast(value.clone(), Ty::Float8)?.expr);
             let rank = self.add_aggregate(function, vec![rank], Ty::Int8, clauses)?.expr;
             return Ok(TypedExpr { expr: kernels::float_of_rank(rank, value.ty), ty: value.ty });

@@ -126,6 +126,7 @@ pub fn of_value(value: &Value<'_>, ty: Ty, zone: Zone) -> String {
         }
         (Value::Int(value), Ty::Timestamp | Ty::Timestamptz) => {
             let mut out = String::new();
+            // The value and the zone's offset east of UTC are both in microseconds.
             let offset = (ty == Ty::Timestamptz).then(|| zone.offset(*value));
             time::write(&mut out, value.saturating_add(offset.unwrap_or(0)), Some('T'), offset);
 

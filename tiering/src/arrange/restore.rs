@@ -34,6 +34,7 @@ pub(crate) async fn split_into_lots(
 
     'files: while let Some((file, footer)) = footers.try_next().await.map_err(|failure| failure.why)? {
         for lot in &mut lots {
+            // `add` returns false, and leaves the lot as it is, if the file does not go with its others.
             if lot.add(file, &footer)? {
                 continue 'files;
             }
@@ -126,6 +127,7 @@ impl OrderedWriter<'_> {
 
         if let Some(done) = self.open.take_if(|open| !continues_range || open.is_full(self.work)) {
             self.close(done, cut_at)?;
+            // Closed files wait in memory. This stores them once they are many or large.
             self.output.make_room().await?;
         }
 
@@ -163,6 +165,7 @@ impl OrderedWriter<'_> {
             builder.add_footer_pair(shared::RANGES, shared::format_spans(&shared::coalesce_spans(rowless)));
             PartitionSpan { partition: SHARED, base: 0, end: 1, ..covered }
         };
+        // These say how the values were decoded, and whether bad records were dropped.
         for (key, value) in self.lot.footer_pairs() {
             builder.add_footer_pair(key, value);
         }
@@ -229,6 +232,8 @@ pub(crate) async fn order_lot(
     if let Some(last) = writer.open.take() {
         writer.close(last, None)?;
     }
+    // Stores the remaining files. Fails unless all, read back, have the row count and the sum of row hashes of the
+    // input.
     writer.output.proven(input_sum).await
 }
 

@@ -58,7 +58,7 @@ fn is_unwanted_date(format: &Format, column: &Column) -> bool {
 fn has_csv_format_changed(file: &Provenance, format: &Format) -> bool {
     match (&file.format, &format.value) {
         (Some(ValueFormat::Csv(written)), ValueFormat::Csv(current)) => {
-            // Format version 1 did not say whether its delimiter was set.
+            // A file of Lipno's format version 1 does not say whether its delimiter was set.
             let delimiter = if file.has_v1_rules { current.delimiter } else { written.delimiter };
             *current != CsvFormat { delimiter, ..written.clone() }
         }
@@ -116,6 +116,7 @@ pub fn count_sorts(format: &Format, paths: &ValuePaths, file: Bytes) -> Result<O
 
 /// Replacement columns for those that need another type. `observed` covers all of their values.
 pub fn retyped(format: &Format, all: &Columns, observed: &ObservedValues) -> Vec<NewColumn> {
+    // `None`: the names of the top-level columns, which have no parent.
     let mut names = all.taken_names(None);
     let options = format.options(all);
 
@@ -138,7 +139,8 @@ fn better_type(
     options: InferenceOptions,
 ) -> Option<ColumnType> {
     let choice = decide::first_type(counts, options);
-    // `first_type` ignores objects and bare words such as `NaN`.
+    // `first_type` is what a new column would get; `needs_text` says that this does not hold all values. It ignores
+    // objects and bare words such as `NaN`.
     let only_text_holds_all = choice.needs_text || counts.sum(&[ValueSort::Object, ValueSort::Word]) > 0;
     let new_type = if only_text_holds_all { ColumnType::text() } else { choice.column_type };
 

@@ -1,6 +1,7 @@
 //! A cache of the objects that a table's snapshots refer to, kept from one sweep to the next.
 //!
-//! A table has thousands of snapshots and each is written once, so a sweep reads only the new ones.
+//! A *sweep* removes orphan files. A table has thousands of snapshots and each is written once, so a sweep reads only
+//! the new ones.
 //!
 //! Invariants:
 //! - A manifest is listed by consecutive snapshots, and never again after one that omits it.
@@ -71,7 +72,8 @@ impl SweepCache {
         self.lists.len() * 16 + manifests.sum::<usize>()
     }
 
-    /// Adds the versions whose metadata files are at `uris` to what `table` refers to.
+    /// Adds the metadata files at `uris` and their current snapshots to `table`, the sweep's own copy, so that their
+    /// objects stay. A snapshot whose list is not cached is left out if it has lost a manifest.
     pub(super) async fn add_kept(
         &mut self,
         store: &Store,

@@ -165,6 +165,7 @@ pub fn frozen_difference(
 ) -> Option<&'static str> {
     let has_bad_time = matches!(expected.timestamp, Some(RecordTime::OutOfRangeMs(_)));
     let has_bad_name = expected.headers.iter().any(|header| str::from_utf8(&header.name).is_err());
+    // Such a row stands for a whole record batch that cannot be decoded.
     let is_undecodable = expected.undecodable_to.is_some();
     let has_note = verdict.note.is_some_and(|note| note == ErrorNote::Needed || batch.has_error(row));
     let expects_error = verdict.is_unparsed || has_note || has_bad_time || has_bad_name || is_undecodable;

@@ -58,10 +58,12 @@ pub(crate) async fn run(broker: Arc<Broker>, tables: Arc<ColdTables>) {
     let mut seen_changes = None;
 
     loop {
+        // A counter that rises when this process sets a log aside or discards one.
         let changes = Some(set_aside::changes());
         let set_aside_changed = changes != seen_changes;
         seen_changes = changes;
 
+        // `troubles.release` is why the last round kept records of a topic.
         let has_failed = tables.troubles.lock().values().any(|troubles| troubles.release.is_some());
         let pause = if has_failed { interval.min(RETRY) } else { interval };
         let is_round_due = last_round.elapsed() >= pause;
@@ -123,7 +125,7 @@ async fn due_set_aside(broker: &Broker, tables: &ColdTables) -> Vec<DueRecords> 
         let image = broker.metadata.image();
         // Records that were cut off a log may be in no table and on no replica, so they are left to the operator.
         for log in logs.iter().filter(|log| !log.offsets.has_cut_records()).cloned() {
-            // Other replicas have the records after the table's end.
+            // Other replicas have the records after the table's end, `committed`. Only an open partition has a `Cold`.
             let wanted = Cold::of(&image, log.id)
                 .map(|cold| log.offsets.start.max(cold.first)..log.offsets.end.min(cold.committed));
             match wanted.filter(|offsets| !offsets.is_empty()) {
@@ -207,6 +209,7 @@ async fn release_topic(broker: &Arc<Broker>, tables: &ColdTables, topic: TopicId
     }
 
     let ranges = Vec::from_iter(due.iter().map(|due| due.range.clone()));
+    // For each range: the `end` up to which the lake has its files, and in `lack` what is wrong there, if anything.
     let mut found = presence::check(broker, tables, topic, &ranges).await;
     let lacks_files = match &found {
         Ok(presences) => presences.iter().any(|presence| presence.lack.is_some()),
@@ -305,7 +308,7 @@ fn note_outcome(broker: &Broker, tables: &ColdTables, topic: TopicId, why: Optio
     }
 }
 
-/// Releases a damaged log up to `offset` ahead of time. Returns whether the lake has those records.
+/// Releases a damaged log up to `offset` ahead of time, if the lake has those records. Returns whether it did.
 pub async fn early(broker: &Arc<Broker>, tables: &ColdTables, replica: &Replica, offset: i64) -> bool {
     let id = replica.id;
     // No disk needs the records below `releasable`: they are deleted, or a restore from the lake would bring them back.

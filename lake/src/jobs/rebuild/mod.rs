@@ -156,6 +156,7 @@ async fn rewrite(
         let mut found_hole = false;
         let outcome = match begin(broker, lake, topic, stop, held.names.clone(), &mut progress).await {
             Ok(mut job) => {
+                // Carry over the holes that the last attempt found.
                 for (log, earlier) in job.logs.iter().zip(earlier_logs.iter()) {
                     log.learn_from(earlier);
                 }
@@ -311,6 +312,8 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
 
     /// Rebuilds all rows of the table.
     async fn rebuild_all(&mut self, is_stopped: &impl Fn() -> bool) -> Result<(), RebuildError> {
+        // The table's files by partition. An arranged day is listed by its ordered copies, or else by its offset
+        // ranges.
         let mut view = self.view(ArrangedFiles::AsStandIns).await?;
         // The swap may remove only those arranged files that this pass goes through.
         self.arranged.passed.clone_from(&view.arranged);
@@ -318,6 +321,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         // Check before hours of work, because rows may have expired while the rebuild was stopped.
         let rebuilt_files = self.files().await?;
         self.expired_files(&view, &rebuilt_files).await?;
+        // Restore `cold_ends` and `append_floors_ms` from the files that are rebuilt already.
         self.resume_ends(&view, &rebuilt_files).await?;
         self.resume_times(&view, rebuilt_files).await?;
 
@@ -381,7 +385,8 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             .clone())
     }
 
-    /// Rebuilds one range of a partition and passes it to `keep`; returns false if none is left.
+    /// Rebuilds one range of a partition; returns false if none is left. `keep` advances the offsets of `shadow`, and
+    /// has the new files wait in `held` until a checkpoint records them in Raft.
     async fn step(&mut self, view: &TableView, log: &SourceLog) -> Result<bool, RebuildError> {
         let partition = log.partition();
         let Some(known) = view.partitions.get(&partition) else { return Ok(false) };
@@ -389,6 +394,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         match self.next_range(known, log) {
             NextRange::Done => return Ok(false),
             NextRange::Lost => return Err(RebuildError::StartOver(LOST)),
+            // There are no rows up to `to`, so only the progress moves.
             NextRange::Nothing { to } => {
                 self.keep(vec![RebuildStep { partition, to, from_log: None }], Vec::new()).await?
             }
@@ -422,6 +428,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
 
         self.append_floors_ms.insert(partition, converted.append_floor_ms);
         self.rows += converted.rows;
+        // `dead` are the files for the dead-letter table.
         let files = converted.data.into_iter().chain(converted.dead).collect();
         self.keep(vec![RebuildStep { partition, to: converted.end, from_log: Some(start) }], files).await
     }
@@ -438,6 +445,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         let partition = log.partition();
         let NamedFile { name, file } = source;
         if file.is_arranged() {
+            // This commits ordered files for the day to the table itself, so the caller needs a new view.
             self.restore_order(name.day).await?;
             return Err(RebuildError::Ordered);
         }
@@ -498,6 +506,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         start: i64,
         to: i64,
     ) -> Result<Option<ConvertedRange>, RebuildError> {
+        // The append time of the record before `start` may raise the floor for the rows' append times.
         let range = self.range_of_log(view, log, start, to, log.glance(start, to)?.append_ms_before);
         let read = |from| view.chunk_at(log, from, to);
         let done = convert(&range, self.shaper(), &read, &self.store, &self.attempts, self.stop).await;
@@ -559,6 +568,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         view: &TableView,
         rebuilt_files: &[NamedFile],
     ) -> Result<BTreeSet<String>, RebuildError> {
+        // Each entry covers the offsets [base, end) of one partition, and `expired` is the first that retention left.
         let ranges = self.split_shared(rebuilt_files.to_vec()).await?.ranges;
         let mut with_expired_rows = BTreeSet::new();
         let mut with_live_rows = BTreeSet::new();

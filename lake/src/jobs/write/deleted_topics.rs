@@ -113,6 +113,7 @@ async fn abort_transactions(broker: &Arc<Broker>, topic: &TopicEntry, name: &str
     let Some(are_committing) = hanging::are_committing(broker, asked).await else { return };
 
     let to_abort = open.into_iter().zip(are_committing).filter(|(_, is_committing)| !is_committing);
+    // `write_unasked` appends a marker without the coordinator, unless the producer has changed since it was listed.
     let written = join_all(to_abort.map(|((producer, partition), _)| {
         markers::write_unasked(
             broker,

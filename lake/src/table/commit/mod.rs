@@ -172,6 +172,7 @@ async fn store_version(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTa
     };
     let mut files = input.files;
     let mut removed = input.removed;
+    // Moves the files of `<table>_log` out of both collections.
     let copies = side_tables.take_copies(&mut files, &mut removed);
 
     // A table with offsets but no metadata has committed files that no manifest names yet.
@@ -188,6 +189,8 @@ async fn store_version(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTa
         fill::complete(&input.broker, lake, &input.store, input.topic, table, files, &input.attempts).await?;
     checks::successors(&input.store, &unfilled, &files).await?;
 
+    // The manifests that this commit writes again. `find_removed` adds those that list a file to remove, and fails with
+    // `Conflict` if such a file is no longer in the table.
     let mut merged = read::entries(&input.store, manifests_to_merge(&base.manifests)).await?;
     find_removed(&input.store, &base, &removed, &mut merged).await?;
 
@@ -196,6 +199,7 @@ async fn store_version(lake: &Arc<Lake>, input: VersionInput) -> Result<StoredTa
     // These columns stay open, because future rows will lack them.
     let left_out = columns::format_of(&input.broker, input.topic).leaves_out(&columns);
     complete_ids.retain(|id| !left_out.contains(id));
+    // A column that takes over a name waits for earlier ones that take the same name.
     let settled = columns.ready_to_settle(&complete_ids);
 
     let mut offsets = table.offsets.clone();

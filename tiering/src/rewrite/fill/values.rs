@@ -109,6 +109,7 @@ impl<'a> ColumnFiller<'a> {
         table: &Columns,
         error_columns: ErrorColumns,
     ) -> ColumnFiller<'a> {
+        // How numbers are written in CSV. `is_rebuilt`: only the rebuilt JSON's strings are read as CSV fields.
         let dialect = match &provenance.format {
             Some(ValueFormat::Csv(csv)) if !provenance.is_inexact => {
                 Some(CsvDialect { is_rebuilt: true, ..csv.dialect() })
@@ -215,6 +216,7 @@ impl<'a> ColumnFiller<'a> {
         };
 
         decoder.decode_records(&records, is_wanted);
+        // `problems` are the rows that did not parse, and `notes` those that did but have a value that a column lacks.
         let DecodedBatch { columns, notes, problems, unfit, schema_ids, .. } = decoder.finish()?;
         self.unfit.add(unfit);
 

@@ -170,6 +170,7 @@ impl SharedRows {
                     return progress;
                 }
 
+                // Append times do not go back, unless the last one was so far ahead that its clock was wrong.
                 let append_ms = append_time(append_ms, progress.last_append_ms).max(0);
                 let day = Day::of_ms(append_ms);
                 if *self.day.get_or_insert(day) != day {
@@ -197,6 +198,7 @@ impl SharedRows {
         name: OrderedFileName,
     ) -> Result<FinishedFile, ConvertError> {
         let rows = self.builder.take()?;
+        // `None` if the rows get no typed columns. Otherwise the footer says how they were decoded: their provenance.
         let typed = shaper.shape(&rows).await?;
 
         let mut file = DataFileBuilder::new(topic, SHARED, name.base, shaper.columns())?;
