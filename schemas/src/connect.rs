@@ -36,6 +36,7 @@ impl Node {
         Node { encoding, logical: LogicalType::Plain }
     }
 
+    /// The type of its decoded values, in which a logical type such as a date overrides the encoding.
     fn value_type(&self) -> Type {
         match &self.encoding {
             // Parquet has no struct without fields, so such a value is `true`.
@@ -106,6 +107,8 @@ impl ConnectSchema {
         Schema { types, parsed: ParsedSchema::Connect(self) }
     }
 
+    /// Decodes `json` as a value of the node `id`. The tape's `*_cell` methods apply the logical type: they turn an
+    /// integer into a date, for example, or big-endian bytes into a decimal.
     fn read_cell(
         &self,
         id: TypeId,
@@ -208,6 +211,7 @@ impl ConnectSchema {
             tape.append_child(&mut children, value)
         };
 
+        // At most one loop runs: only an object has members, and only an array has items.
         for (key, value) in json.members() {
             add_entry(key, value)?;
         }
@@ -219,6 +223,7 @@ impl ConnectSchema {
             }
         }
 
+        // Of equal keys the last wins, because query engines refuse a map that has a key twice.
         tape.finish_map(children)
     }
 }

@@ -198,6 +198,7 @@ impl Sweeper<'_> {
     }
 
     /// Those of `files` that are old enough, not `held`, and not used by the table as it is now.
+    /// Finds no orphans while `current` gives `None`.
     async fn orphans_among(
         &self,
         files: Vec<ListedObject>,
@@ -259,6 +260,7 @@ impl Sweeper<'_> {
 
         let swept =
             SweepTotals { objects: orphans.len() as u64, bytes: orphans.iter().map(|file| file.bytes).sum() };
+        // Files with rows that a restore has abandoned are moved to `lost+found/` instead.
         removal.remove(orphans, self.stop).await?;
         Ok(Some(swept))
     }
@@ -377,7 +379,8 @@ pub async fn dropped(
         }
     }
 
-    // Use `role::propose`: a late copy of the command would free the location for another table while a retry empties it.
+    // `role::propose` repeats the command until it is answered. Otherwise a late copy could free the location for
+    // another table while a retry empties it.
     let answer = role::propose(broker, lake, term, Command::ForgetLakeTable { topic }).await;
     accepted(answer.map(|answer| answer.outcome))
 }

@@ -67,6 +67,7 @@ struct TableView {
     starts: BTreeMap<i32, i64>,
 }
 
+/// Lists the files of the table's current version by kind. The data folder is where the proof of arranged files spills.
 async fn load_view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<TableView, LakeError> {
     let image = broker.metadata.image();
     let table = image
@@ -151,6 +152,7 @@ pub async fn prove(
     mut progress: impl FnMut(JobProgress),
 ) -> Result<TableVerdict, LakeError> {
     if !broker.metadata.image().lake.contains_key(&topic.id) {
+        // `trouble` is what affects all tables, such as a failing store or a full disk.
         let why = obstacle(broker, service, topic).await.or_else(|| service.shared.trouble());
         if let Some(why) = why {
             return Err(Refused(format!("topic {} has no table: {why}", topic.name).into()));
@@ -255,6 +257,7 @@ pub async fn sample(
 ) -> Result<Option<VerifyReport>, LakeError> {
     let store = lake.store()?;
     let mut seen = load_view(broker, &store, topic).await?;
+    // Only the partitions with an in-sync replica on this broker are sampled.
     let logs = logs::here(broker, topic);
     let compare = async |view: &TableView| {
         let chosen = choose_sample(&store, &logs, view, rows, random).await?;
@@ -374,6 +377,7 @@ struct ProofScope<'a> {
     to: Option<i64>,
 }
 
+/// Compares a partition's rows in `scope` with its log. Differences are in the report, and an error means no verdict.
 async fn prove_partition(
     store: &Store,
     seen: &TableView,

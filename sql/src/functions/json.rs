@@ -95,11 +95,13 @@ fn to_json(call: &Call<'_>, index: usize) -> String {
     json::of_value(call.value(index), call.ty(index), call.env.clock.zone)
 }
 
+/// Fails if the arguments together exceed the size limit of a function's result, before that result is built.
 fn check_size(call: &Call<'_>) -> Result<()> {
     check_result_size(call.args.iter().map(Value::size).sum())
 }
 
-/// Turns a member into the result: JSON for `->`, and text for `->>`.
+/// Turns a member into the result. `json::canonical`, for `->`, prints it as PostgreSQL prints `jsonb`.
+/// `json::unquoted`, for `->>`, gives a string without its quotes, and `None` for JSON's null.
 type Render = fn(&str) -> Option<String>;
 
 fn member(call: &Call<'_>, render: Render) -> Option<String> {
@@ -124,6 +126,7 @@ fn has_key(json: &str, key: &str) -> bool {
     }
 }
 
+/// The rendered elements of the first argument. If it is no array, that is an error for `jsonb`, and else gives `None`.
 fn elements(call: &Call<'_>, render: Render) -> Result<Option<Vec<Value<'static>>>> {
     match json::open(&json_argument(call, 0)) {
         Some(Level::Array(items)) => check_result_size(items.len() * size_of::<Value>())

@@ -1,13 +1,14 @@
 //! Subqueries in expressions. Each is turned into aggregates over its rows, and then runs in one of three ways:
 //!
-//! In a subquery's plan, a column of an outer query is a placeholder, which `resolve_outer_columns` makes a column again.
-//! `self.frame()` is the query around the subquery: it left-joins what is put into its `joins`, but only in clauses that set
-//! `may_join`. `rows.is_empty` marks a catalog table that never has rows, whose columns are null constants. `name_opaque` gives
-//! a value a unique column: an `alias` for the node that computes it, and a `column` for those above.
-//!
 //! - once, if it uses no column of an outer query;
 //! - decorrelated into a join, if it depends on the outer query only by equalities in its WHERE;
 //! - else once for each different set of outer values, as in PostgreSQL.
+//!
+//! In a subquery's plan, a column of an outer query is a placeholder, which `resolve_outer_columns` makes a column
+//! again. `self.frame()` is the query around the subquery: it left-joins what is put into its `joins`, but only in
+//! clauses that set `may_join`. `rows.is_empty` marks a catalog table that never has rows, whose columns are null
+//! constants. `name_opaque` gives a value a unique column: an `alias` for the node that computes it, and a `column` for
+//! those above. `TypedExpr::internal` wraps a value that only the plan uses, whose SQL type is never read.
 
 use super::names::outer_column;
 use super::{NamedExpr, Planner, Relation, SubqueryJoin, TypedExpr, nodes};
@@ -210,6 +211,7 @@ impl<'a> Planner<'a> {
             Ok(found)
         };
 
+        // `memory::check` fails the query once the process is over its memory limit.
         let run = move |args: &[Arg], rows: usize| {
             let values = |row| {
                 args.iter()
@@ -306,6 +308,7 @@ impl<'a> Planner<'a> {
         self.plan_subquery(ScalarAggregate { rows: rows.plan, aggregates: vec![count_alias], value }, Some(1))
     }
 
+    /// `ARRAY(subquery)`: the values of its only column, in the order of its rows.
     pub(super) fn array_of_rows(&mut self, rows: Relation) -> Result<TypedExpr> {
         let value = self.only_column(&rows)?;
         let ty = value.ty.array();
@@ -351,6 +354,7 @@ impl<'a> Planner<'a> {
             return self.over_array("=", true, value, array);
         }
 
+        // Both get a common type. `order_key` makes Arrow compare floats and intervals as PostgreSQL does.
         let [value, item] = self.comparable_pair("=", value, item)?.each_ref().map(Self::order_key);
         let NamedExpr { alias, column: has_null } = self.name_opaque(
             "has_null",

@@ -213,6 +213,7 @@ fn user(_: &Catalog, env: &StatementEnv) -> Vec<Row> {
     vec![row![&*env.user, USER]]
 }
 
+/// The rows of `pg_attribute`: one for each column of a table or view, whose id is `oid`.
 fn attributes(catalog: &Catalog, _: &StatementEnv) -> Vec<Row> {
     let row = |RelationColumn { oid, number, attribute, .. }| {
         let ty = attribute.ty;

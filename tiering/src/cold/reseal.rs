@@ -52,10 +52,12 @@ fn copy_with_pairs(
     for pair in new_pairs {
         out.append_key_value_metadata(pair);
     }
+    // Writes the footer with the new checksums under `seal::KEY`, and returns it and the file's bytes in parts.
     seal::finish(&mut out)
 }
 
-/// Stores the file again, in the table at `location`. `spans` are its own, but each may end later. The new file is in no snapshot.
+/// Stores the file again, in the table at `location`. `spans` are its offset ranges, one for each Kafka partition, but
+/// each may end later than it did. The new file is in no snapshot.
 pub async fn reseal(
     store: &Store,
     location: &str,
@@ -65,6 +67,7 @@ pub async fn reseal(
     attempts: &AttemptedPaths,
     stop: &StopFlag,
 ) -> Result<DataFile, LakeError> {
+    // `read_back` computes the sums and compares them with the footer's, if any. `check_all` checks the checksums.
     let (file, sums) = read_back(store, entry, stop).await?;
     let source =
         store.get(&entry.path, INPUT_BYTES_MAX).await?.ok_or_else(|| entry.damaged("it is missing"))?;

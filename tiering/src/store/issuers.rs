@@ -36,6 +36,7 @@ pub(super) struct IssuedKey {
 }
 
 impl IssuedKey {
+    /// Fails if the key has no id, or has a character other than visible ASCII, because it must fit into HTTP headers.
     fn new(access_key: AccessKey, expires_ms: Option<i64>) -> Result<IssuedKey, String> {
         Ok(IssuedKey { key: access_key.checked()?.into(), expires_ms })
     }

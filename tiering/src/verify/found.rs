@@ -166,11 +166,13 @@ impl FooterFacts {
         }
 
         let provenance = Provenance::from_footer(footer);
+        // Gives each column the rules by which this file filled it, which may differ from the table's current ones.
         let columns = provenance.columns(typed_columns.into_iter());
         Ok(FooterFacts { columns, provenance, dropped: dropped_records(footer) })
     }
 
     /// A decoder that tells which values the file's writer could not parse.
+    /// `None` if the writer decoded no values, or the footer's CSV header cannot be used.
     pub fn parser(&self) -> Option<RecordDecoder> {
         self.provenance.decoder(&self.columns)?.ok()
     }
@@ -180,6 +182,7 @@ impl FooterFacts {
         &self,
         builder: ParquetRecordBatchReaderBuilder<ParquetInput>,
     ) -> Result<DataFileRows, LakeError> {
+        // Batches get fewer rows if the rows are large.
         let batch_size = batch_rows(builder.metadata(), BATCH_ROWS);
         let reader = builder.with_batch_size(batch_size).build().map_err(LakeError::damaged)?;
         self.rows(Box::new(reader))
@@ -315,6 +318,7 @@ impl RowBatch {
         self.errors.is_valid(row)
     }
 
+    /// The parts of a row's `kafka_error`, which also keeps timestamps and header names that their columns cannot hold.
     pub fn parsed_error(&self, row: usize) -> RowError<'_> {
         if self.has_error(row) { RowError::parse(self.errors.value(row)) } else { RowError::default() }
     }

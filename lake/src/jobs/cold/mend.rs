@@ -25,6 +25,7 @@ use tiering::iceberg::schema::id_by_name;
 use tiering::write::convert::{ConversionRange, convert};
 
 /// Reads a file against its checksums, at most `rate` bytes a second.
+/// A file without checksums passes if it can be opened.
 async fn scan(job: &TableJob<'_>, entry: &ColdFileEntry, rate: Option<u64>) -> Result<(), LakeError> {
     let file = ColdFile::open(&job.store, entry).await?;
     let mut position = 0;
@@ -41,6 +42,9 @@ async fn scan(job: &TableJob<'_>, entry: &ColdFileEntry, rate: Option<u64>) -> R
 }
 
 /// Checks the files with these paths, or all of them, newest first.
+/// A damaged file is written again. If that fails, the result is still `Ok`, but the file is noted in
+/// `troubles.damaged`, which the status shows and which keeps this broker from deleting its local copy of the topic's
+/// records.
 pub(super) async fn check_files(
     job: &TableJob<'_>,
     tables: &ColdTables,
@@ -49,6 +53,7 @@ pub(super) async fn check_files(
 ) -> Result<(), LakeError> {
     let Some(table) = job.broker.metadata.image().lake.get(&job.topic).cloned() else { return Ok(()) };
     let files = data_files(&job.store, &table).await?;
+    // The `None` only affects whether an entry counts as having raw values, which does not matter for checksums.
     let mut entries: Vec<(ColdFileEntry, &DataFile)> =
         files.iter().filter_map(|file| Some((ColdFileEntry::of(&job.store, file, None)?, file))).collect();
     tables.with_troubles(job.topic, |troubles| {
@@ -135,6 +140,7 @@ async fn rewrite(
     let append_floor_ms = append_time_ms(&file.lower).unwrap_or(0);
     let last_ms = append_time_ms(&file.upper).unwrap_or(i64::MAX);
     let random = random_for_file_name(job.broker);
+    // The offsets `start..to` are read. The next file begins at `base`, where the last one ended, to leave no hole.
     let mut range = ConversionRange {
         location: table.location.clone(),
         id: log.id,
@@ -152,6 +158,7 @@ async fn rewrite(
     // A schema that the registry has deleted is looked for in the table's files, of which there may be new ones.
     job.lake.schemas.search_again(job.topic);
     while range.start < name.end {
+        // The shaper decodes records into typed columns. `convert` stores the files, and may end early at a size limit.
         let shaper = source.clone().shaper_of_old_rows(format.clone(), job.stop);
         let converted = convert(&range, shaper, &read, &job.store, &job.attempts, job.stop).await;
         // If the log has lost the records meanwhile, that is the error to report.

@@ -31,6 +31,7 @@ impl VersionFiles {
     }
 
     /// The files as they will be once the change is committed.
+    /// `arranged` is left as it is, and an added file is left out unless it has the name of an ordered file.
     pub fn after(mut self, change: &FileReplacement, store: &Store) -> VersionFiles {
         let kinds = [
             (&mut self.table, &change.add, &change.remove),

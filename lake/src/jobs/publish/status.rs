@@ -43,6 +43,7 @@ pub struct CatalogStatus {
     pub error: Option<String>,
 }
 
+/// Each catalog with its failure, or else with the first other broker whose configs for it differ.
 pub fn catalogs(outers: &[OuterCatalog]) -> Vec<CatalogStatus> {
     let error = |outer: &OuterCatalog| {
         let failure = outer.failure.lock().clone().map(|failure| failure.why);
@@ -82,9 +83,10 @@ pub(crate) fn of_topic(
     for outer in outers {
         for table in &tables {
             let mut progress = outer.schedule.lock().progress(&table.name, now_ms).unwrap_or_default();
-            // The loop may not have seen the newest commit yet.
+            // The task that publishes may not have seen the newest commit yet.
             let is_behind = table.is_unsaved
                 || progress.file.as_ref().is_none_or(|file| !file.ends_with(&table.metadata));
+            // An entry that is behind shows at least 1 ms, so that 0 means up to date.
             progress.lag_ms = progress.lag_ms.max(i64::from(is_behind));
             entries.push(entry_status(outer, &table.name, progress));
         }

@@ -44,6 +44,7 @@ impl TableFolder {
         self.remains.lists_all && self.lost.iter().all(|file| file.day != day)
     }
 
+    /// Whether some of the table's metadata, or a listed file, is missing or damaged.
     pub fn is_broken(&self) -> bool {
         !self.remains.faults.is_empty()
     }
@@ -83,6 +84,7 @@ impl RepairJob<'_> {
         }
         if !self.purpose.has_only_files() {
             folder.remains = MetadataRemains::read(&store, own, &objects).await?;
+            // Adds a fault if an older snapshot cannot be read. `sound_metadata` has the objects that were read before.
             folder.remains.check_history(&store, &mut self.sound_metadata).await?;
         }
 
@@ -122,6 +124,7 @@ impl RepairJob<'_> {
     ) -> Result<Vec<ListedObject>, LakeError> {
         let store = &self.job.store;
         let history = restored_history(&self.job.broker.metadata.image(), store, self.job.topic).await?;
+        // There is no history if the cluster was never restored, or the table was dropped.
         let Some(history) = history else { return Ok(Vec::new()) };
         let listed = MetadataRemains::read(store, table, &objects).await?.listed;
 
@@ -134,7 +137,8 @@ impl RepairJob<'_> {
         Ok(late)
     }
 
-    /// Reads the objects that no earlier survey has read. No sweep that begins from now on removes them.
+    /// Reads the objects that are not in `self.inspected` yet, and notes there what each has or why it is damaged. No
+    /// sweep that begins from now on removes them.
     async fn inspect_all(&mut self, objects: &[ListedObject]) -> Result<(), LakeError> {
         let unread: Vec<_> =
             objects.iter().filter(|object| !self.inspected.contains_key(&object.path)).collect();
@@ -192,6 +196,7 @@ impl RepairJob<'_> {
     }
 
     /// Judges how sure it is that a sound file belongs to the table `own`. The error says why it cannot be used.
+    /// `Listed` is the surest, then `Unlisted` (it was replaced, or its manifest is lost), then `Doubtful`.
     fn candidate(
         &self,
         table: &LakeTable,
@@ -200,6 +205,7 @@ impl RepairJob<'_> {
         object: &ListedObject,
         mut file: InspectedFile,
     ) -> Result<CandidateFile, String> {
+        // The path that the file had before any move to `lost+found/`.
         let home = object.path.strip_prefix(&layout::lost_and_found("")).unwrap_or(&object.path);
         // It is in `lost+found/`, or an earlier repair has left it out of the table and `kept` it.
         let is_aside = layout::location_of(&object.path) != own.location || table.repair.kept.contains(home);

@@ -68,10 +68,12 @@ impl SchemaCache {
     /// Lets the next job that writes old rows again search all files, because other brokers may have added some since the last
     /// search.
     pub(crate) fn search_again(&self, topic: TopicId) {
+        // Files are searched only for a larger extent than the noted one, and such a job asks for `All`.
         self.searched.lock().entry(topic).and_modify(|extent| *extent = SearchExtent::Sample);
     }
 
-    /// Adds the schemas of a file. They count as old, so that the registry is asked first.
+    /// Adds the key and value schemas with which a data file was decoded (its `framing`). They count as old, so that
+    /// the registry is asked first.
     pub(in crate::table) fn add_all(&self, topic: TopicId, framing: &Framing) {
         for side in RecordSide::BOTH {
             for (name, schema) in &framing.side(side).known {

@@ -127,6 +127,7 @@ pub fn compact(mut raw: &[u8], out: &mut Vec<u8>) {
 /// Appends text that deviates from JSON as valid, compact JSON: bare words become strings, and strings are escaped correctly.
 pub fn mend(raw: &str, out: &mut Vec<u8>) {
     let mut scanner = JsonScanner::new(raw);
+    // `is_at_end` also skips white space, which is how the output becomes compact.
     while !scanner.is_at_end() {
         let first = scanner.peek();
         if matches!(first, b'{' | b'}' | b'[' | b']' | b',' | b':') {
@@ -136,6 +137,7 @@ pub fn mend(raw: &str, out: &mut Vec<u8>) {
         }
 
         let from = scanner.at;
+        // The scanner counts what it accepts beyond JSON, such as `NaN` or an unknown escape.
         let deviations_before = scanner.deviations();
         if scanner.skip_scalar(first).is_err() {
             return;

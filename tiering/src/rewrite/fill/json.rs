@@ -27,6 +27,7 @@ struct ChildTexts<'a> {
 }
 
 /// The JSON text of each row of `array`, which holds `column` of `table`.
+/// Dates and times become strings in ISO 8601, and bytes become strings in Base64.
 pub fn texts(table: &Columns, column: &Column, array: &ArrayRef) -> Result<StringArray, ArrowError> {
     if let Some(structs) = array.as_struct_opt() {
         container_texts(table, column, array, structs.columns(), None)
