@@ -81,6 +81,7 @@ impl State {
             }
             // Registering a schema that the subject has already changes nothing, so it can be answered.
             Call::Register { subject, draft, normalize } => {
+                // A draft with only metadata or rules gets the latest schema, and version -1 the latest number.
                 let draft = self.complete_from_latest(subject, draft);
                 self.lookup(subject, &draft, *normalize, VersionFilter::Living)
                     .map(one_version)
@@ -262,6 +263,7 @@ impl State {
         source: &mut Source,
     ) -> Result<(), Failure> {
         for reference in &draft.references {
+            // A reference that names no context is in that of `subject`.
             let key = reference.target(subject);
             let target = self.version_at(&key).filter(|target| target.content.schema_type == source.format);
             let Some(target) = target else {

@@ -108,6 +108,7 @@ pub async fn claim(
     if has_rows {
         return Err(ClaimError::Missing { path, content });
     }
+    // Unlike `put_over`, `put` syncs the object and never replaces one, so only one cluster can win.
     let Err(put_error) = store.put(&object, vec![Bytes::from(content)]).await else { return Ok(()) };
 
     // Another table of this cluster was quicker, or the put's outcome is unknown: read the marker to find out.

@@ -128,6 +128,7 @@ impl LakeJoiner<'_> {
         }
     }
 
+    /// Proposes a change to Raft, again and again until it is answered or the broker stops.
     async fn propose(&self, uri: &str, change: LakeSharing) -> Result<(), JoinError> {
         let command =
             Command::ShareLake { id: self.broker.me, epoch: self.broker.epoch, uri: uri.into(), change };
@@ -146,7 +147,8 @@ impl LakeJoiner<'_> {
             return Ok(());
         }
 
-        // `Passing`, because the sole writer reports its store's failures elsewhere.
+        // `store_of` checks the claim, or stores it in a new namespace. A failure is `Passing`, because the sole writer
+        // reports its store's failures elsewhere.
         let uri = lake.store_of(image, &namespace).await.map_err(|e| JoinError::Passing(e.into()))?.uri("");
         // Jobs hold `alone` for reading while they remove uncommitted files without asking other brokers. Wait for them, and keep
         // new ones out until the lake is shared, or they could remove what another broker is about to commit.
@@ -223,6 +225,7 @@ impl LakeJoiner<'_> {
                 tiering::claim::content(&image.cluster_id)
             )));
         }
+        // Some cluster has a claim there. `store_of` fails if that is a foreign one.
         self.lake.store_of(image, &shared.namespace).await.map_err(|e| JoinError::Trouble(e.into()))?;
         let me = self.broker.me;
         let others: Vec<BrokerId> = members(image).filter(|id| *id != me && image.is_live(*id)).collect();

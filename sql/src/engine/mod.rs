@@ -197,9 +197,11 @@ impl Engine {
                         reads_catalog: context.env.catalog.is_some(),
                     });
                 }
+                // A table or a view. A failure to load it is stored too, and the planner reports it.
                 Err(MissingInput::Source(name)) => {
                     drop(context.sources.insert(name.clone(), loader.source(&name).await))
                 }
+                // What `pg_catalog` and `information_schema` show. It is loaded again only if it lacks needed columns.
                 Err(MissingInput::Catalog { with_columns })
                     if context
                         .env

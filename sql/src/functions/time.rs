@@ -4,6 +4,10 @@
 //! has the first argument's type. `call.int(n)` reads a date as days since 1970, a timestamp as microseconds since 1970, and a
 //! time as microseconds since midnight. `call.zone(n)` is the session's zone for a `timestamptz`, and else UTC. A zone's
 //! `local` turns an instant into the time on its clock, and `instant` turns that back.
+//!
+//! An omitted number reads as 0, and with `set` each element of the result is a row. `time::midnight` turns days into
+//! microseconds; like `time::checked`, it fails beyond the calendar. `a.plus(b, -1)` is `a - b`. An interval's `length`
+//! is in microseconds, with months of 30 days, and `Interval::of_micros` splits microseconds into days and the rest.
 
 use super::udf::check_result_size;
 use super::{Call, FunctionTable, ok};

@@ -82,6 +82,7 @@ impl<'a> Planner<'a> {
             return Ok(Some(rows));
         };
 
+        // In the subquery, the frame's columns are placeholders. The join needs them as columns.
         let mut on = correlations
             .into_iter()
             .map(|correlation| self.resolve_outer_columns(correlation))
@@ -95,7 +96,7 @@ impl<'a> Planner<'a> {
         Ok(None)
     }
 
-    /// `None` if the term has become a join.
+    /// Plans one operand of the condition's ANDs; `None` if it has become a semi or anti join in `conditions`.
     fn term(
         &mut self,
         term: &'a ast::Expr,

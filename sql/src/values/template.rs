@@ -164,7 +164,8 @@ pub fn of_time(instant: i64, zone: Option<Zone>, template: &str) -> Result<Strin
     Ok(out)
 }
 
-/// Takes a key's value off the front of `rest`. A number is read to its end unless another key follows at once.
+/// Takes a key's value off the front of `rest`. A number is read to its end unless another key follows at once
+/// (`is_packed`). Names count from 1, and a fraction of a second comes in microseconds.
 fn read_key(rest: &mut &str, key: &str, is_packed: bool) -> Option<i64> {
     let names: &[&str] = match key {
         "MONTH" | "MON" => &MONTHS,

@@ -125,6 +125,8 @@ impl Port {
         fail!(PROTOCOL, "no startup message has come")
     }
 
+    /// Has the Kafka broker check the client's password, and opens a session that holds one of the `places`. If that
+    /// broker has neither logins nor ACLs, any user gets in without a password.
     async fn log_in(
         &self,
         Startup { version, fields, has_tls }: Startup,
@@ -163,6 +165,7 @@ impl Port {
         if broker.has_logins().await? && &*login.user != ANONYMOUS {
             out.send(backend::AUTHENTICATION, |out| out.put_i32(CLEARTEXT_PASSWORD));
             out.flush().await?;
+            // A message above the limit comes without its fields, and so fails here too.
             let (frontend::PASSWORD, Some(mut password)) = input.next(STARTUP_BYTES_MAX).await? else {
                 fail!(PROTOCOL, "a password was expected")
             };
@@ -223,6 +226,7 @@ impl Port {
         drop(login_guard);
 
         let (mut out, ended) = match logged_in {
+            // Answers the client's messages until the session ends.
             Ok((session, _place)) => messages::converse(session, input, out).await,
             Err(error) => (out, Err(error)),
         };

@@ -109,7 +109,7 @@ pub fn day(days: i32) -> Option<Cell> {
     DAYS.contains(&days).then_some(Cell::Date(days))
 }
 
-/// Casts text to `kind`.
+/// Casts text to `kind`. For `timestamptz` it may be milliseconds, a date with a time, or a date alone for midnight.
 pub fn text(kind: ColumnKind, text: &str) -> Option<Cell> {
     let text = text.trim();
     match kind {

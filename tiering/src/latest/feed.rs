@@ -176,6 +176,7 @@ impl<'a> ChangeFeed<'a> {
             partition_ranges.sort_by_key(|range| (range.span.base, range.span.end));
         }
 
+        // Under `Registry` every key must name a schema. Under `Auto`, one that names a known schema is decoded by it.
         let key =
             if source.format.key == KeyFormat::Registry { KeyFormat::Registry } else { KeyFormat::Auto };
         let format = Format { typed: true, pinned: None, key, ..(*source.format).clone() };
@@ -204,7 +205,8 @@ impl<'a> ChangeFeed<'a> {
         joined
     }
 
-    /// The partition's events at these offsets, or the first of them that have about `bytes`.
+    /// The partition's events at these offsets, or the first of them that have about `bytes`. A file that has not kept
+    /// its values gives no events and no error, but sets `has_skipped`.
     pub async fn next(
         &mut self,
         partition: i32,
@@ -285,7 +287,7 @@ impl<'a> ChangeFeed<'a> {
             columns.partitions.value(index) == partition && offsets.contains(&columns.offsets.value(index))
         };
 
-        // Ask the registry for the schemas that these records name and the file does not have.
+        // Add to `framing`, from the registry, the schemas that these records name and the file does not have.
         if let Some(learner) = &mut self.learner {
             let mut needs = SchemaNeeds::default();
             needs.add(framing, &records, |index| is_wanted(index) && !columns.is_undecodable_batch(index));
@@ -295,6 +297,7 @@ impl<'a> ChangeFeed<'a> {
 
         for index in (0..batch.num_rows()).filter(|index| is_wanted(*index)) {
             let append_us = records.append_us.get(index).copied().unwrap_or(0);
+            // `position` says when the change was made. The append time and LSN 0 stay unless the value has its own.
             let row = StateRow {
                 partition,
                 offset: columns.offsets.value(index),
@@ -311,6 +314,8 @@ impl<'a> ChangeFeed<'a> {
                 is_key_change: records.headers.is_some_and(|headers| has_key_change_header(headers, index)),
             };
             let mut event = ChangeEvent { row, ..ChangeEvent::default() };
+            // Decodes key and value into the event. A null value makes it a delete; without a key it is marked
+            // `Keyless`.
             self.reader.read(&mut event, framing, record);
             events.push(event);
         }

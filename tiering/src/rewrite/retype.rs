@@ -45,7 +45,8 @@ pub enum RetypeError {
 }
 
 /// Rewrites the file's rows that are in `range`, which ends where the file, or its part for this partition, ends. Returns `None`
-/// if the file has no raw values. `columns` are all typed columns of the table.
+/// if the file has no raw values. `columns` are all typed columns of the table, and `shaper` decodes values into the
+/// new ones. `attempts` collects the paths that may exist in the store afterwards, even after a failure.
 pub async fn retype<S: ColumnSource>(
     range: &ConversionRange,
     path: &str,

@@ -33,6 +33,7 @@ impl RemovalEvidence {
 }
 
 impl Store {
+    /// Fails if the store was opened read-only, or the evidence is too old or of another lake.
     fn check_evidence(&self, evidence: &RemovalEvidence) -> Result<(), StoreError> {
         self.check_writable()?;
         if evidence.root != self.uri("") || evidence.seen_at.elapsed() >= VALID_FOR {

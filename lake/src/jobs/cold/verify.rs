@@ -15,7 +15,8 @@ use tiering::verify::VerifyReport;
 const EXAMPLES_MAX: u64 = 10;
 
 /// For `verify` of a cold table: reads the files back whose records have left the log, and counts their rows as proven. `sound`
-/// has the paths of those that were read back for other partitions.
+/// has the paths of those that were read back for other partitions. A hole or a damaged file is no error: it is counted
+/// in the report's `lost_files`.
 pub(crate) async fn add_proven(
     broker: &Broker,
     tables: &ColdTables,
@@ -33,6 +34,7 @@ pub(crate) async fn add_proven(
     }
 
     let indexed = tables.current_index(&store, &image, id.topic, broker.clock.mono_ms()).await?;
+    // This partition's part of each file, in the order of offsets. `|_| true` leaves out no file.
     let pieces = indexed.index.pieces(&store, &tables.files, id.partition.0, &|_| true).await?;
     // Files must cover all from here on. Lower offsets were never checked against the log, have no rows, or have expired.
     let mut offset = partition.proven_from.max(partition.blank_to).max(partition.expired_to);

@@ -26,7 +26,8 @@ pub(super) enum ColdCoverage {
 }
 
 impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
-    /// The next file of a partition begins where the rebuild's last one ends, or where the table's first one begins.
+    /// Sets `cold_ends`, so that a partition's next file begins where the rebuild's last one ends, or else where the
+    /// table's first one begins.
     pub(super) async fn resume_ends(
         &mut self,
         view: &TableView,
@@ -37,6 +38,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         }
 
         let mut ends = BTreeMap::new();
+        // A file that several partitions share comes once for each of its ranges, with that range's offsets in `name`.
         for NamedFile { name, .. } in self.split_shared(rebuilt_files.to_vec()).await?.ranges {
             let end = ends.entry(name.partition).or_insert(name.end);
             *end = name.end.max(*end);
@@ -77,6 +79,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         new: &[DataFile],
     ) -> Result<(), RebuildError> {
         let Some(ends) = &mut self.cold_ends else { return Ok(()) };
+        // A piece is the part of a file that has this partition's rows. They come in the order of their offsets.
         let after = UncommittedFiles::new(&self.store, new).pieces(partition).await?;
         if let Some(last) = after.last() {
             ends.insert(partition, last.span.end);
@@ -89,6 +92,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         if cold
             .is_some_and(|cold| offsets.end > cold.proven_from || (cold.is_open && offsets.end > cold.first))
         {
+            // Look up the full manifest entry, because `old` lacks some fields if several partitions share the file.
             let old: Vec<DataFile> =
                 view.cold_files.iter().filter(|file| file.path == old.path).cloned().collect();
             let before = UncommittedFiles::new(&self.store, &old).pieces(partition).await?;
@@ -116,6 +120,8 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             .chain(added)
             .cloned()
             .collect();
+        // `rows_end` gives where each partition's last file would end, or `None` if files would leave a hole or
+        // overlap.
         Ok(match checks::rows_end(&self.store, &view.table, cold, &files).await? {
             Some(rows_end) => ColdCoverage::Complete(Checked { rows_end, ..Checked::default() }),
             None => ColdCoverage::HasHole,

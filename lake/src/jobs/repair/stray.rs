@@ -39,6 +39,7 @@ pub(super) fn record(lake: &Lake, image: &Image, folder: &str) -> Result<LakeTab
         ));
     }
 
+    // `beside` lists the topic's other tables: its dead letters, `<table>_log` and `<table>_latest`.
     let has_it =
         |table: &LakeTable| table.location == location || table.beside().any(|(_, at, _)| at == location);
     if let Some(known) = image.lake.values().find(|table| has_it(table)) {

@@ -60,6 +60,7 @@ pub async fn propose(
 
     // The command was sent more than once, and an earlier copy may have been accepted, whatever the answer to the last one is.
     if let Ok(role::ProposalAnswer { outcome, is_repeated: true }) = &answer {
+        // `fate` checks whether the version after `base` has this file. `Open`: the broker's metadata cannot tell.
         match fate(&broker.metadata.image(), topic, base, &file, Some(outcome)) {
             Fate::Committed => return CommitOutcome::Done,
             Fate::Open => return CommitOutcome::Unknown,
@@ -71,7 +72,8 @@ pub async fn propose(
     classify(broker, topic, answer.map(|answer| answer.outcome))
 }
 
-/// Tells what Raft's answer means for a commit, and logs why it did not succeed.
+/// Tells what Raft's answer means for a commit, and logs why it did not succeed. After `Conflict` the version must be
+/// built again, because the table has changed; after `Refused` it can never be accepted.
 fn classify(broker: &Broker, topic: TopicId, outcome: Result<Outcome, MetadataError>) -> CommitOutcome {
     let name = || name_of(&broker.metadata.image(), topic);
     match outcome {

@@ -120,6 +120,7 @@ impl<'a> OutsideRegistry<'a> {
     /// Fetches a schema without its imports. Its subject is empty if neither the name nor the answer has one.
     async fn version(&self, name: &SchemaName) -> Result<Option<Version>, String> {
         let path = match name {
+            // A tag is a schema's id or GUID. A registry's ids are `i32`, so a larger one names no schema.
             SchemaName::Tag(Tag::Id(id)) if i32::try_from(*id).is_err() => return Ok(None),
             SchemaName::Tag(Tag::Id(id)) => format!("schemas/ids/{id}"),
             SchemaName::Tag(tag) => format!("{GUIDS}{tag}"),

@@ -98,11 +98,13 @@ impl RecordDecoder {
     #[inline]
     pub(super) fn place(&mut self, node_id: u32, value: ScannedValue<'_>, is_covered: bool) -> bool {
         let Some(node) = self.tree.get(node_id) else {
+            // The key got no node, as when it is too long or there are too many paths, so its value is only counted.
             self.untracked += u64::from(!is_covered);
             return is_covered;
         };
 
-        // Nearly all paths have one column, and it holds their values.
+        // Nearly all paths have one column (`only`), and it holds their values. `set_plainly` declines a value that
+        // needs more than storing, such as one of a new sort.
         if let Some(slot) = self.slots.get_mut(node.only as usize)
             && slot.set_plainly(self.row, value)
         {
@@ -135,6 +137,7 @@ impl RecordDecoder {
         let column_count = node.slots.len();
         let is_in_container = node.level > 0;
 
+        // No column is inferred for a path whose type the user named.
         let mut columns_suffice = node.is_asked;
         let mut is_exact_somewhere = false;
         let mut is_changed_somewhere = false;
@@ -181,7 +184,8 @@ impl RecordDecoder {
         Placement { is_taken: is_exact_somewhere && !is_changed_somewhere, columns_suffice }
     }
 
-    /// Whether the value may be a reason to give its path a column of a wider type.
+    /// Whether the value may be a reason to give its path a column of a wider type. `Code` is digits with a leading
+    /// zero, and `Int` an integer that a double holds exactly.
     fn may_widen(&self, value: ScannedValue<'_>) -> bool {
         let never = [
             ValueSort::Text,
@@ -205,6 +209,7 @@ impl RecordDecoder {
             return;
         };
 
+        // With a type the reason reads "'x' is not a long", and without one "NaN is not a JSON value".
         let names_type = column.is_asked || !matches!(value, ScannedValue::Word(_));
         let reason = value.refusal(names_type.then_some(column.kind));
         self.add_column_reason(slot_id, &reason);
