@@ -82,6 +82,7 @@ pub async fn before_rows(
         match fill_on_owner(broker, widener, topic).await {
             FillAnswer::Done => return Ok(record().is_some_and(|table| is_due(&table))),
             FillAnswer::Busy => {}
+            // This conflict has the commit retried, and counts as no failure.
             FillAnswer::Elsewhere => return Err(Conflict(COLUMN_WIDENED.into())),
             FillAnswer::Failed(why) => return Err(Retry(why.into())),
         }
@@ -157,6 +158,7 @@ pub async fn fill_on_pool(
 /// That version of Lipno's format put values that did not fit a column into further ones, so no column had them all.
 pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<(), LakeError> {
     let source = shaper::TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
+    // `passed` has the paths that were seen in records and got no column. They stay as they are.
     let KnownColumns { columns, passed } = source.columns();
     // The closure says whether a double holds all integers of a column exactly. Find that out only if there may be work.
     if version_1_repairs(&columns, |_| false).is_empty() && version_1_repairs(&columns, |_| true).is_empty() {
@@ -172,6 +174,7 @@ pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> R
 
     let new = version_1_repairs(&columns, |id| exact.contains(&id));
     if !new.is_empty() {
+        // This adds nothing, and still succeeds, if the number of columns has changed meanwhile.
         source.add(columns.len(), new.into(), &passed).await?;
     }
     Ok(())
@@ -233,7 +236,8 @@ async fn fill_table(job: &TableJob<'_>) -> Result<usize, LakeError> {
         job.check_charge()?;
 
         let format = format_of(job.broker, job.topic);
-        // `marked` flags the columns whose types the user has named. `is_ours` leaves out files that no broker has named.
+        // `marked` flags the columns whose types the user has named. `is_ours` leaves out files with names that no
+        // broker would give.
         let all_columns = format.marked(&columns::of_table(table));
         let files = record::files(&job.store, table).await?.into_iter().filter(is_ours);
         let is_lacking = |file: &DataFile| {
@@ -266,6 +270,7 @@ async fn fill_table(job: &TableJob<'_>) -> Result<usize, LakeError> {
         if filled_count > 0 || (is_last && setbacks.unreadable.is_empty()) {
             match job.commit(change).await {
                 Ok(true) => replaced += filled_count,
+                // Appends won each attempt to commit, so the batch is filled again.
                 Ok(false) if setbacks.retries < RETRIES_MAX => setbacks.retries += 1,
                 Ok(false) => return Err(Conflict("the table changed during each attempt".into())),
                 // A merge may have removed the files that were to be replaced.

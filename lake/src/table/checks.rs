@@ -36,7 +36,7 @@ impl<'a> UncommittedFiles<'a> {
         }
     }
 
-    /// The parts of the files that have a partition's rows.
+    /// The parts of all files that have a partition's rows, in the order of their offsets.
     pub async fn pieces(&self, partition: i32) -> Result<Vec<FilePiece>, LakeError> {
         self.index.pieces(self.store, &self.files, partition, &|_| true).await
     }
@@ -58,7 +58,8 @@ impl<'a> UncommittedFiles<'a> {
     }
 }
 
-/// Checks the files that are to replace those with the URIs `removed`. Arranged ones do not count, because no consumer reads them.
+/// Checks that `added` have the rows, and cover the offsets, of the files with the URIs `removed`. Arranged ones do not
+/// count, because no consumer reads them.
 pub(crate) async fn replacement(
     store: &Store,
     table: &LakeTable,
@@ -66,6 +67,7 @@ pub(crate) async fn replacement(
     added: &[DataFile],
     stop: &StopFlag,
 ) -> Result<(), LakeError> {
+    // This lists only ordered files.
     let mut before = data_files(store, table).await?;
     before.retain(|file| removed.contains(&file.path));
     let ordered_count = removed.iter().filter(|uri| ArrangedFileName::parse(uri).is_none()).count();
@@ -77,7 +79,8 @@ pub(crate) async fn replacement(
     cold::check_replacement(store, &before, &added, stop).await
 }
 
-/// Checks the files of `after` that differ from those of `before`, position by position.
+/// Checks that rewritten files have the rows of their originals. `after` has each file of `before`, or its replacement,
+/// at the same position.
 pub(crate) async fn successors(
     store: &Store,
     before: &[DataFile],
@@ -95,7 +98,8 @@ pub(crate) async fn successors(
     cold::check_replacement(store, &replaced, &replacements, &StopFlag::default()).await
 }
 
-/// Where each partition's last file would end if the table had these files; `None` if they leave a hole in its proven offsets.
+/// Where each partition's last file would end if the table had these files; `None` if they overlap or leave a hole in
+/// its proven offsets.
 pub(crate) async fn rows_end(
     store: &Store,
     table: &LakeTable,

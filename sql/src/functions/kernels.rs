@@ -151,7 +151,8 @@ fn short_quotient(dividend: Decimal, divisor: Decimal) -> Option<i256> {
     Some(i256::from_i128(digits).wrapping_mul(to_stored_scale))
 }
 
-/// Divides two columns of decimals, with big numbers only in the rows that need them.
+/// Divides two columns of decimals, with big numbers only in the rows that need them. `numeric::wide` turns such a
+/// number into the 256 bits of a `Ty::Numeric`.
 pub fn quotient(args: [Expr; 2]) -> Expr {
     binary("/", Ty::Numeric, args, |left, right, rows| {
         let digits = |arg: &Arg, row| {
@@ -193,6 +194,7 @@ fn of_times(array: &dyn Array, rule: impl Fn(i64) -> Result<i64>) -> Result<Prim
 
 /// `None` if the cast has no faster form than that of `values::cast`.
 pub fn cast(arg: &Expr, from: Ty, to: Ty, zone: Zone) -> Option<Expr> {
+    // `digits` gives the precision and scale of an integer or decimal type, and `None` for any other.
     let is_wider =
         from.digits().zip(to.digits()).is_some_and(|((from_digits, from_scale), (to_digits, to_scale))| {
             from_scale <= to_scale && from_digits - from_scale <= to_digits - to_scale

@@ -53,6 +53,7 @@ pub fn coalesce(first: Expr, second: Expr) -> Expr {
     case(vec![(first.clone().is_not_null(), first)], second)
 }
 
+/// A call of an aggregate function without DISTINCT, FILTER or ORDER BY.
 pub fn aggregated(function: Arc<AggregateUDF>, arg: Expr) -> Expr {
     Expr::AggregateFunction(AggregateFunction::new_udf(function, vec![arg], false, None, Vec::new(), None))
 }
@@ -86,6 +87,7 @@ pub fn filter(input: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPlan> 
 pub fn join(left: LogicalPlan, right: LogicalPlan, kind: JoinType, on: Vec<Expr>) -> Result<LogicalPlan> {
     // Only an inner join can be without a condition. The others get `true`.
     let on = (kind != JoinType::Inner || !on.is_empty()).then(|| all_of(on));
+    // The whole condition is given as a filter, with no equijoin keys. `false` turns off NOT IN's rules for nulls.
     let join = Join::try_new(
         Arc::new(left),
         Arc::new(right),

@@ -79,6 +79,7 @@ impl<'a> Planner<'a> {
             self.plan_columns
                 .entry(nodes::name_of(&alias))
                 .and_modify(|column| column.data_type = field.data_type().clone());
+            // `table_value` derives the SQL type from Arrow's, and converts structs and maps to `jsonb`.
             let value = types.get(index).map_or_else(
                 || self.table_value(field.data_type(), named.expr.clone()),
                 |ty| TypedExpr { ty: *ty, ..named.clone() },
@@ -153,6 +154,7 @@ impl<'a> Planner<'a> {
                 rows.rename(names.iter().cloned())?;
                 Ok(rows)
             }
+            // A scheduled table. Its columns are in its topic's table under their `stored_name`, or else are null.
             Source::Runs(table, stored_columns, run) => {
                 let mut rows = self.topic_table(name, table)?;
                 let mut columns = Vec::new();
@@ -221,6 +223,7 @@ impl<'a> Planner<'a> {
         );
 
         let mut rows = self.scan("generate_series", Arc::new(table), &[])?;
+        // The column has the widest integer type of the arguments, and at least `integer`.
         let ty = args.iter().map(|arg| arg.ty).fold(Ty::Int4, Ty::max);
         rows.columns.iter_mut().for_each(|only| {
             only.value = TypedExpr {

@@ -87,6 +87,7 @@ impl PlacementCheck {
 struct ReadBackProof<'a> {
     schema: &'a SchemaRef,
     sort_keys: &'a [SortKey],
+    /// The count of their rows and the sum of the rows' hashes, which does not depend on their order.
     sum: ContentSum,
     files_read: usize,
 }

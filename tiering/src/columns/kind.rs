@@ -86,7 +86,7 @@ impl ColumnKind {
         matches!(self, ColumnKind::Struct | ColumnKind::List | ColumnKind::Map)
     }
 
-    /// Whether brokers before format version 8 know it.
+    /// Whether brokers before version 8 of Lipno's own format, not Iceberg's, know this type.
     pub fn predates_version_8(self) -> bool {
         matches!(
             self,

@@ -121,12 +121,13 @@ impl TableHistory {
             && !name.is_shared()
             && !self.restores.points.is_empty()
         {
+            // The name has the leader epoch of the file's last batch, so the last record is judged.
             let last_offset = name.end.saturating_sub(1);
             return Ok(self.lacks_record(day, name.partition, last_offset, name.leader_epoch));
         }
 
         match self.lacks_rows_of(store, object, day).await {
-            // It is gone, or still arriving.
+            // It is gone, or still arriving. An unreadable file that exists counts as abandoned.
             Err(Damaged(_)) => Ok(store.size_of(&object.path).await?.is_some()),
             verdict => verdict,
         }

@@ -34,7 +34,9 @@ fn fresh_for(source: &KeySource, lifetime: Option<Duration>) -> Duration {
     };
 
     match source {
+        // The key is written in an AWS profile.
         KeySource::Stored(_) => FILE_FRESH,
+        // The key comes from a `credential_process`.
         KeySource::Process(_) => by_expiry.min(PROCESS_FRESH),
         _ => by_expiry,
     }

@@ -198,6 +198,7 @@ pub struct DataFileBuilder {
     /// Bytes of complete row groups and of the one under construction, as of the last encoding.
     encoded_bytes: usize,
     rows: usize,
+    /// Where each run of rows with one leader epoch begins. `note_epoch` adds an entry only if the epoch changes.
     epochs: Vec<EpochStart>,
     footer_pairs: Vec<(&'static str, String)>,
     sums: RowSums,
@@ -336,7 +337,8 @@ impl DataFileBuilder {
         self.append(&batch)
     }
 
-    /// Adds only the rows in the sorted list `wanted`, with their values and problems, to a file without typed columns.
+    /// Adds only the rows in the sorted list `wanted` to a file of dead letters, which has no typed columns. `problems`
+    /// say why their values did not decode, and go into `kafka_error`.
     pub fn write_only(
         &mut self,
         rows: RecordRows,

@@ -102,6 +102,7 @@ impl Drop for ColdTables {
 }
 
 impl ColdTables {
+    /// Each `side_pool` runs one job at a time, beside those of the lake's main pool.
     pub(crate) fn new(lake: &Arc<Lake>) -> ColdTables {
         ColdTables {
             lake: lake.clone(),
@@ -155,6 +156,7 @@ impl ColdTables {
         }
 
         let files = data_files(store, table).await?;
+        // The new index keeps what the previous one has read of the files' footers.
         let previous = slot.as_ref().map(|cached| &cached.index);
         let indexed = Arc::new(IndexedTable {
             table: table.clone(),
@@ -187,5 +189,6 @@ fn random_for_file_name(broker: &Broker) -> u32 {
 
 /// Whether a file is older than `retention_ms`. A negative retention keeps everything.
 fn is_expired(entry: &ColdFileEntry, retention_ms: i64, now_ms: i64) -> bool {
+    // `age_ms` is a point in time: the file's largest timestamp, or else its last append time.
     retention_ms >= 0 && now_ms.saturating_sub(entry.age_ms) > retention_ms
 }

@@ -103,6 +103,7 @@ impl Merger<'_> {
 
         for _ in 0..CHANGES_MAX {
             let image = self.job.broker.metadata.image();
+            // `metadata` names the table's metadata file, and is empty until it has one.
             let Some(table) = image.lake.get(&self.job.topic).filter(|table| !table.metadata.is_empty())
             else {
                 return Ok(done);
@@ -126,6 +127,7 @@ impl Merger<'_> {
             };
             let expired_count = (expired.remove.len() + expired.dead_remove.len()) as u64;
             if expired_count > 0 && self.state_table_has_read(table, &expired) {
+                // False means that appends won each attempt. The next pass tries again.
                 if !self.job.commit(expired).await? {
                     return Ok(done);
                 }
@@ -133,6 +135,7 @@ impl Merger<'_> {
                 continue;
             }
 
+            // Plan as if the collected merges were committed, so that their outputs can be merged further.
             let files = files.after(&merges, &self.job.store);
             let Some(inputs) = self.next_inputs(table, &marks, &files, Day::of_ms(now_ms), &done.unmergeable)
             else {
@@ -168,8 +171,9 @@ impl Merger<'_> {
             return true;
         }
 
-        // A stale one is about to be computed again, and needs all rows for that.
+        // `latest` is the state table. A stale one is about to be computed again, and needs all rows for that.
         let latest = table.latest.as_ref().filter(|latest| !latest.is_stale);
+        // `starts` has each partition's first offset after the expiry.
         expired.starts.iter().all(|(partition, end)| {
             let read_to = latest.and_then(|latest| latest.offsets.get(partition));
             read_to.is_some_and(|read_to| read_to >= end)
@@ -263,6 +267,8 @@ impl Merger<'_> {
             location_of(&file.path) == self.job.store.uri(&table.location)
         };
         let (own, copies): (Vec<_>, Vec<_>) = files.table.iter().cloned().partition(is_own);
+        // A merge into a shared file comes before one within a partition. `may_share` is false if bad records are
+        // dropped or become dead letters; then only files that are shared already go into one.
         let choose_from = |files: &[NamedFile]| {
             shared::plan(files, today, apart, may_share(self.job.broker, self.job.topic))
                 .or_else(|| plan(files, today, apart))
@@ -283,7 +289,7 @@ impl Merger<'_> {
         Some(MergeInputs { files, are_dead_letters: true })
     }
 
-    /// Lists the files of the table's current version.
+    /// Lists the files of the table's current version. The result's `table` has the ordered files and the copies.
     async fn files(&self, table: &LakeTable) -> Result<VersionFiles, LakeError> {
         let dead = match &table.dead_letters {
             Some(dead_letters) => named(&self.job.store, &record::as_table(dead_letters)).await?,
@@ -300,7 +306,8 @@ impl Merger<'_> {
         Ok(VersionFiles { table, dead, arranged: all.arranged })
     }
 
-    /// Merges the inputs into one stored file.
+    /// Merges the inputs into one stored file, and returns the change to commit. A merge into a shared file skips
+    /// inputs that were made differently from the first, so these stay.
     async fn merge(&self, table: &LakeTable, inputs: &MergeInputs) -> Result<FileReplacement, CompactError> {
         let TableJob { broker, topic, stop, .. } = self.job;
         let TableJob { store, attempts, .. } = &self.job;

@@ -57,6 +57,7 @@ async fn remove_all<C: Catalog>(publisher: &Publisher<'_, C>) -> Result<(), Lake
         return Ok(());
     }
 
+    // The names of all tables that are to be published.
     let wanted = names::all(publisher.broker, &publisher.broker.metadata.image()).into_keys().collect();
     let mut first_error = Ok(());
     for StrayEntry { name, read_error } in publisher.catalog.strays(&wanted).await? {
@@ -78,6 +79,8 @@ async fn remove_all<C: Catalog>(publisher: &Publisher<'_, C>) -> Result<(), Lake
 
 /// Removes one entry, if this cluster has made it and current metadata confirms that no broker publishes it.
 async fn remove<C: Catalog>(publisher: &Publisher<'_, C>, name: &str) -> Result<(), LakeError> {
+    // The pass asks for the entry and then for the *record*, what Raft says of the name. Before it says `Delete`, it
+    // asks for the record again with `is_current`: from metadata that has caught up with all commits.
     let mut pass = PublishPass::default();
     loop {
         match pass.step() {
@@ -102,6 +105,7 @@ async fn remove<C: Catalog>(publisher: &Publisher<'_, C>, name: &str) -> Result<
                     // A broker with another default for `lake.publish` may be publishing the table.
                     has_table = !others.other_default.is_empty();
                 }
+                // `NotInCharge` ends the pass and leaves the entry. `Nothing` says that no table has the name.
                 pass.read_record(
                     if has_table { RaftRecord::NotInCharge } else { RaftRecord::Nothing },
                     is_current,

@@ -30,6 +30,8 @@ const LOST_NAMES_MAX: usize = 1_000;
 fn offsets_to_cover(survey: &TableSurvey) -> BTreeMap<i32, OffsetRange> {
     let mut ranges = BTreeMap::new();
     for (&partition, facts) in &survey.partitions {
+        // `wanted` is what is committed and has not expired. Holes are allowed below `covered_from`, which is
+        // `i64::MAX` unless the topic is cold.
         let start = facts.covered_from().max(facts.wanted.start);
         ranges.insert(partition, OffsetRange { partition, start, end: facts.wanted.end });
     }
@@ -39,6 +41,7 @@ fn offsets_to_cover(survey: &TableSurvey) -> BTreeMap<i32, OffsetRange> {
 /// Whether a folder needs new metadata to list exactly `files`.
 fn has_changed(folder: &TableFolder, files: &[DataFile]) -> bool {
     let uris: BTreeSet<&String> = files.iter().map(|file| &file.path).collect();
+    // `remains.listed` has the files of the committed version by URI, as far as its manifests can be read.
     folder.is_broken() || !folder.remains.listed.keys().eq(uris)
 }
 
@@ -105,6 +108,8 @@ impl RepairJob<'_> {
             gaps: plan.ranges_where(PlannedRange::is_gap),
             copies_to: None,
         };
+        // This replaces files in `files` by copies whose footers also cover the rowless offsets that follow them. It
+        // returns the planned gaps and the holes that remain.
         let gaps = coverage.complete(files.own.iter_mut().chain(&mut files.copies)).await?;
 
         let repair = LakeRepair {
@@ -157,6 +162,7 @@ impl RepairJob<'_> {
     fn kept_paths(&self, survey: &TableSurvey, report: &RepairReport, files: &NextFiles) -> BTreeSet<String> {
         let path_of = |uri: &String| self.job.store.path_of(uri);
         let mut kept = survey.table.repair.kept.clone();
+        // The report's files are damaged or disagree with others, but may have the only copy of some rows.
         kept.extend(report.kept.iter().filter_map(|file| path_of(&file.file)));
 
         // Somebody may put a lost file back. The sweep knows those of one partition by the offsets in their names.
@@ -169,6 +175,7 @@ impl RepairJob<'_> {
                 kept.remove(&path);
             }
         }
+        // Sweeps remove nothing under `lost+found/` anyway.
         kept.retain(|path| !path.starts_with(&layout::lost_and_found("")));
         kept
     }
@@ -183,6 +190,8 @@ impl RepairJob<'_> {
     ) -> Result<RepairedTable, LakeError> {
         let job = self.job;
         let table = &*survey.table;
+        // `former` is what is left of the old metadata, whose UUID, schemas and partition specs stay. `starts` has the
+        // offsets below which rows have expired.
         let version = |location, former, files| FreshVersion {
             topic_name,
             table,

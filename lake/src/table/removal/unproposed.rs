@@ -48,10 +48,12 @@ pub(crate) struct JobFiles<'a> {
 }
 
 impl<'a> JobFiles<'a> {
+    /// Registers the job in `lake.held`, so that sweeps leave the files in its `names`.
     pub fn new(broker: &'a Arc<Broker>, lake: &'a Arc<Lake>, topic: TopicId) -> JobFiles<'a> {
         JobFiles { broker, lake, topic, held: lake.held.job(topic) }
     }
 
+    /// The shared list in which the job notes each path before it stores a file there.
     pub fn names(&self) -> &AttemptedPaths {
         &self.held.names
     }

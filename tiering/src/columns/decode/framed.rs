@@ -111,6 +111,7 @@ fn is_printable_text(bytes: &[u8]) -> bool {
 impl RecordDecoder {
     /// Makes the decoder use these schemas for the keys and values that have one, in a topic of this format.
     pub fn framed(mut self, format: &ValueFormat, framing: &Framing) -> RecordDecoder {
+        // A framing is empty if it has no schemas and its key format decodes no key without one.
         let is_needed = !framing.is_empty()
             || matches!(format, ValueFormat::Registry | ValueFormat::Connect | ValueFormat::Bytes);
         self.schema_reader = is_needed.then(|| {
@@ -129,6 +130,7 @@ impl RecordDecoder {
             self.decode(records.values, is_wanted);
             return;
         };
+        // `known` has the schemas at hand. Without any, `Auto` and `Bytes` give a key no columns.
         let reads_keys = !reader.framing.keys.known.is_empty()
             || !matches!(reader.framing.key_format, KeyFormat::Auto | KeyFormat::Bytes);
 
@@ -166,7 +168,8 @@ impl RecordDecoder {
         }
     }
 
-    /// Finds or makes the plan for a schema, and marks it as used in this batch.
+    /// Finds or makes the plan for a schema, and marks it as used in this batch. `root` is the id of the schema's type
+    /// that the whole key or value has.
     #[inline]
     fn use_plan(
         &self,
@@ -216,6 +219,7 @@ impl RecordDecoder {
                 return Ok(Payload::Json(framed.payload()?));
             }
             schema = known.schema()?;
+            // This gives the record's type, which for Protobuf the frame names, and the bytes after the frame.
             (root, body) = schema.open(&framed)?;
         } else {
             return Ok(Payload::NoSchema);
@@ -287,6 +291,7 @@ impl RecordDecoder {
                     i64::from_be_bytes(bytes.try_into().map_err(|_| "it does not have eight bytes")?);
                 self.read_avro_key(state, &AVRO_LONG, &avro_long(number))?
             }
+            // `Guess` is what `Auto` means in a compacted topic.
             KeyFormat::Guess if is_printable_text(bytes) => match self.read_json_key(state, bytes) {
                 Ok(plan) => plan,
                 Err(_) => self.read_avro_key(state, &AVRO_STRING, &avro_string(bytes))?,
@@ -369,6 +374,8 @@ impl RecordDecoder {
             Ok(Payload::NoSchema) => {
                 let expects_schemas =
                     reader.format == ValueFormat::Registry || !reader.framing.values.known.is_empty();
+                // A row in `rows_without_schema` is spared by `lake.bad.records=drop`, because a rebuild can decode it
+                // once the schema is there. Other values are tried as JSON or CSV.
                 if expects_schemas && value.framed.is_some_and(|framed| !framed.looks_like_json()) {
                     self.rows_without_schema.insert(self.row);
                     self.push_problem(format!(
@@ -410,6 +417,7 @@ impl RecordDecoder {
             self.schema_ids.push(RowSchemaId { row: self.row, id: schema_id });
         }
 
+        // This counts the row as decoded, reports its reasons, and counts its values for the inference of columns.
         self.accept_row();
         self.clear_row_state();
         self.next_row();

@@ -147,6 +147,7 @@ impl FillJob<'_> {
 
     /// Builds the new file. A local file is read in place, any other is fetched whole.
     async fn run(&self, store: &Store) -> Result<FilledFile, FillError> {
+        // `learn_framing` asks the registry for the schemas that the file's records need; `None` keeps the file's own.
         let gone = || FillError::Gone(self.path.to_string());
         match store.local_path(self.path) {
             Some(local) => {
@@ -186,6 +187,7 @@ impl FillJob<'_> {
 
         let mut columns = lacking.clone();
         if keys_differ || values_differ {
+            // `active` leaves the columns that the topic's format fills.
             for column in format.active(table).living() {
                 let differs = if column.is_key() { keys_differ } else { values_differ };
                 if differs && !column.path.is_empty() {
@@ -220,6 +222,7 @@ impl FillJob<'_> {
                 && !column.path.is_empty()
                 && new_columns.by_id(column.id).is_none()
         });
+        // This sets each column's rules of decoding to those that the provenance notes for this file.
         provenance.columns(copied.chain(new_columns.list()).cloned())
     }
 
@@ -235,6 +238,7 @@ impl FillJob<'_> {
         let footer = splice::metadata(source).map_err(broken)?;
         let has_raw_values = self.has_raw_values(&footer);
         let mut provenance = Provenance::from_footer(&footer);
+        // In such a file, `kafka_error` does not say yet which values fail to parse.
         let was_never_decoded = provenance.is_undecoded();
 
         let framing = framing.unwrap_or_else(|| provenance.framing.clone());
