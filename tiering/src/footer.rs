@@ -178,7 +178,8 @@ impl Provenance {
             || key.starts_with("lipno.csv.")
     }
 
-    /// One footer for these rows and for `others`, if they were made alike.
+    /// One footer for these rows and for `others`, if any. `None` unless they were made alike, and the union of their
+    /// schemas decodes all rows as before.
     pub fn joined(&self, others: Option<&Provenance>) -> Option<Provenance> {
         let others = others.unwrap_or(self);
         let framing = self.framing.joined(&others.framing)?;
@@ -197,6 +198,7 @@ impl Provenance {
     /// Notes added columns. `format` applies if the file's values were not decoded before.
     pub fn add(&mut self, columns: &[Column], format: &Format) {
         if self.is_undecoded() {
+            // Columns of the record's key alone leave the values undecoded, which `Bytes` stands for.
             let value =
                 if columns.iter().all(Column::is_key) { ValueFormat::Bytes } else { format.value.clone() };
             let framing = std::mem::take(&mut self.framing);

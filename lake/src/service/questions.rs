@@ -48,8 +48,10 @@ pub enum LakeQuestion {
     /// It gathers what goes into a save, a copy of the cluster's metadata in the lake.
     Saves(saves::gather::GatherQuestion),
     /// Answered with `()`.
+    /// During a clean stop, it asks a broker to commit its records, or to have all committed and then save.
     Stop(saves::last::StopQuestion),
     /// Answered with a `cold::presence::RangePresence` for each range.
+    /// It asks how much of each range of offsets the lake has.
     Files(TopicId, Vec<cold::presence::PartitionRange>),
 }
 
@@ -69,6 +71,7 @@ pub async fn last_rows(broker: &Broker, topic: TopicId, patience: Duration) -> V
 }
 
 /// Answers another broker: JSON, and the bytes of a log that go with it.
+/// `plain` makes an answer of JSON alone.
 pub async fn answer(
     broker: &Arc<Broker>,
     service: &Arc<LakeService>,
@@ -79,6 +82,7 @@ pub async fn answer(
         LakeQuestion::Publishing => plain(agreement::PublishSettings::of(broker)),
         LakeQuestion::Sees { path } => plain(sharing::sees(broker, &service.shared, &path).await?),
         LakeQuestion::Held { topic } => {
+            // `is_busy` says that this broker may still store more files for the table.
             let holding = PeerHeldFiles {
                 paths: service.shared.held.of(topic),
                 is_busy: service.shared.held.has(topic),
@@ -109,6 +113,7 @@ pub async fn answer(
         LakeQuestion::LastRows { topic, patience_ms } => {
             let Some(entry) = broker.topics.by_id(topic) else { return plain(0) };
             let patience = Duration::from_millis(patience_ms.min(lipno_broker::limits::LAST_ROWS_MS_MAX));
+            // Commits this broker's records at once, and counts those that are left after `patience`.
             plain(final_commit::own_rows(broker, &entry, patience).await)
         }
     }

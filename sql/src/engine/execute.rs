@@ -97,6 +97,7 @@ pub(super) async fn physical(
 }
 
 /// Runs the subqueries that cannot become joins: the plan calls it for each different set of the outer row's values.
+/// Each plan that it gets has one row and one column.
 pub(super) fn runner(engine: Arc<Engine>, cancel: CancellationToken) -> SubqueryRunner {
     Arc::new(move |plan| {
         let state = state_for(&engine, true);

@@ -2,6 +2,7 @@
 //!
 //! A string or a NULL has the type `Ty::Unknown` until its place gives it one. `self.steps` counts work, so that a statement
 //! that is too complex is refused. `self.row_bytes` guesses what constants add to each row, so that batches can be sized.
+//! `TypedExpr::exactly` makes a constant of just the given type; `TypedExpr::of` narrows a `numeric` to its digits.
 
 use super::names::place;
 use super::{Planner, QueryFrame, TypedExpr, nodes, typed};
@@ -52,7 +53,8 @@ fn number(digits: &str) -> Result<TypedExpr> {
             &Value::Int(integer),
             if i32::try_from(integer).is_ok() { Ty::Int4 } else { Ty::Int8 },
         ),
-        // Beyond the digits of `numeric`, such a number is mostly meant for a double.
+        // A number with more digits after the point (`SCALE`) or before it (`wide`) than `numeric` holds here is mostly
+        // meant for a double.
         Err(_) => match numeric::parse(digits)? {
             decimal
                 if decimal.fractional_digit_count() > numeric::SCALE || numeric::wide(&decimal).is_none() =>
@@ -69,7 +71,8 @@ fn negated(is_negated: bool, value: TypedExpr) -> TypedExpr {
 }
 
 impl<'a> Planner<'a> {
-    /// Plans an expression, gives its errors a place, and counts its size as work.
+    /// Plans an expression, gives its errors a position in the SQL text, and counts its size as work. Fails if it is
+    /// too large or too deep.
     pub(super) fn expr(&mut self, node: &'a ast::Expr) -> Result<TypedExpr> {
         let value =
             self.with_depth_limit(|planner| planner.any_expr(node)).map_err(|error| error.at(place(node)))?;
@@ -124,7 +127,8 @@ impl<'a> Planner<'a> {
                 };
                 self.row_bytes += value.expr.as_literal().map_or(0, |literal| literal.size() / 2);
 
-                // An earlier use may have given an untyped parameter its type.
+                // An earlier use may have given an untyped parameter its type. That happens only while the statement is
+                // described, when there are no values, so a null stands in.
                 Ok(self.parameters.get(&index).map_or_else(|| value.clone(), |ty| TypedExpr::null(*ty)))
             }
             other => Err(Error::unsupported(format!("the constant {other}"))),
@@ -134,6 +138,7 @@ impl<'a> Planner<'a> {
     /// A cast as it is written. One to `varchar(n)` or `char(n)` also cuts the text.
     fn cast_to(&mut self, value: TypedExpr, written: &DataType) -> Result<TypedExpr> {
         let ty = typed::type_of(written)?;
+        // A `numeric` without a precision gets the narrowest decimal type that loses nothing.
         let converted = if ty == Ty::Numeric { self.as_numeric(value)? } else { self.cast(value, ty)? };
 
         let length = match written {

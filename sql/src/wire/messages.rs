@@ -49,6 +49,7 @@ fn parameter(given: Option<Bytes>, is_binary: bool, ty: Ty, clock: Clock) -> Res
 impl Conversation {
     /// Ends an exchange: reports the settings that have changed, and sends ReadyForQuery.
     fn ready(&mut self) {
+        // Unless a transaction is open, this closes all portals but cursors WITH HOLD, and ends local settings.
         self.session.end_implicit_transaction();
         let settings = self.session.settings.lock().reported();
         for Setting { name, value } in settings.iter().filter(|setting| !self.reported.contains(setting)) {
@@ -167,7 +168,8 @@ impl Conversation {
             );
         }
 
-        // A binary value cannot be read without its type, which only planning finds.
+        // A binary value cannot be read without its type. `describe` plans the statement, and writes the types that it
+        // finds into `statement.parameters`.
         if types
             .iter()
             .zip(&given)
@@ -197,7 +199,7 @@ impl Conversation {
         Ok(())
     }
 
-    /// Begins a portal if that has not happened.
+    /// Begins a portal if that has not happened, and returns its outcome; `None` if its statement is empty.
     async fn begin_portal(&mut self, name: &str) -> Result<Option<CommandOutcome>> {
         let portal = self.session.portal(name)?;
         let statement = portal.statement.clone();
@@ -255,7 +257,8 @@ impl Conversation {
 
         match columns {
             Some(columns) => {
-                // A client that binds binary results has chosen them by the columns that it knew.
+                // A client that binds a format for each column chose them by the columns that it was last told, so fail
+                // if those have changed.
                 if binary.len() > 1 {
                     statement.check(&columns)?;
                 }
@@ -361,10 +364,12 @@ impl Conversation {
         };
 
         match result {
+            // The connection is broken, or the session was terminated.
             Err(error) if [GONE, code::TERMINATED].contains(&error.code) => return Err(error),
             Err(error) => {
                 crate::log::failure(&error, &self.sql);
                 self.out.error("ERROR", &error, &self.sql);
+                // Marks an open transaction as failed.
                 self.session.note_error();
                 self.session.portals.remove("");
                 self.is_skipping = true;

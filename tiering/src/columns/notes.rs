@@ -38,6 +38,7 @@ pub enum DoubtRepair {
 
 /// Whether the column's values leave room for another decimal mark.
 fn is_mark_guessed(column: &Column) -> bool {
+    // Values such as `1.5` (`FRACTIONS`) and `1,234,567` (`GROUPED`) show what a mark is for.
     let is_shown = column.sorts.has_any(&ValueSort::FRACTIONS) || column.sorts.has_any(&ValueSort::GROUPED);
     let is_disputed = column.reading.is_guess || column.reading.mark == Some(DecimalMark::Both);
     !is_shown || (is_disputed && column.sorts.has_any(&[ValueSort::PointOrGroup, ValueSort::CommaOrGroup]))
@@ -55,6 +56,7 @@ fn describe_decision(column: &Column) -> Option<String> {
         return Some("both decimal marks occur, so 1.200 and 1,200 are guessed".into());
     }
 
+    // The mark is worth a note if it decides a value's meaning, or if values have a decimal comma.
     let mark_matters =
         sorts.has_any(&AMBIGUOUS) || sorts.has_any(&[ValueSort::CommaNumber, ValueSort::GroupedCommaNumber]);
     if mark_matters && let Some(mark) = reading.mark {
@@ -164,6 +166,7 @@ impl Columns {
             ));
         }
 
+        // The `Plain` column has the path's name. A `Text` column beside it holds every value of that path as text.
         if column.role != ColumnRole::Plain || column.kind == ColumnKind::String {
             return None;
         }

@@ -2,6 +2,7 @@
 //!
 //! A *frame* is the schema id that a registry's serializer adds to a key or value. Bytes with a schema are decoded onto a *tape*:
 //! a reused buffer of cells, in which cell 0 is the whole value and a struct's fields are neighbours.
+//! A *state table* has the newest row of each key.
 //!
 //! Invariant: a value that cannot be decoded still replaces its key's row, so that no older row looks current.
 
@@ -222,6 +223,7 @@ impl ChangeEvent {
         };
 
         self.is_debezium = true;
+        // Without a time from the source database, the record's append time stays. An `lsn` of 0 means none.
         self.row.position = ChangePosition {
             time_us: envelope.time_us().unwrap_or(self.row.position.time_us),
             lsn: envelope.lsn().unwrap_or(0),
@@ -300,6 +302,7 @@ impl EventReader {
         }
 
         let schema = known.schema()?;
+        // `root` is the value's type in the schema. For Protobuf, the frame or else the config names the message.
         let (root, payload) = match framed {
             Some(framed) => schema.open(&framed)?,
             None => (schema.root(&schemas.plain.message)?, part.bytes.into()),

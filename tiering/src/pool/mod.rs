@@ -201,6 +201,7 @@ impl JobPool {
             let Some(thread) = job.thread.get() else { continue };
             let Some(times) = thread.cpu_times() else { continue };
 
+            // `check` gives a time only if the job starves: runnable for half a second, with at most a tenth of a CPU.
             if let Some(waited_ms) = job.starvation.lock().check(now_ms, thread.is_runnable(), times.ran_ms) {
                 job.is_starved.store(true, Ordering::Release);
                 // It counts as a job that ran for 0 ms and only waited, so the next ones leave the idle class.

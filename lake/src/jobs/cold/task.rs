@@ -35,7 +35,7 @@ const RETRY_MS: i64 = 5_000;
 enum ColdWork {
     /// Prove the next of the table's older files.
     Adopt,
-    /// Check the files with these paths, or all.
+    /// Check the files with these paths, or all, and write damaged ones again from the log.
     CheckFiles(Option<BTreeSet<String>>),
 }
 
@@ -53,6 +53,7 @@ pub async fn run(broker: Arc<Broker>, tables: Arc<ColdTables>) {
 async fn owned_topics(broker: &Broker) -> Vec<Arc<TopicEntry>> {
     drop(broker.metadata.images().wait_for(|image| !image.cold.is_empty()).await);
     let image = broker.metadata.image();
+    // An owner is in charge only while it has a writer term, without which Raft refuses its commits.
     let own = image.cold.keys().filter(|topic| {
         role::owns(broker, **topic) && role::is_in_charge(broker, **topic, role::term(broker))
     });
@@ -139,7 +140,8 @@ enum Activity {
     Scanning,
 }
 
-/// Keeps a failure for the status, and logs it unless it is the same as before.
+/// Keeps a failure for the status, and logs it unless it is the same as before. A success clears it, and so does a stop
+/// or a race lost to another writer (`Conflict`).
 fn note_outcome(
     broker: &Broker,
     tables: &ColdTables,
@@ -208,7 +210,7 @@ fn needs_proof(broker: &Broker, topic: TopicId) -> bool {
     broker.metadata.image().cold.get(&topic).is_some_and(|cold| cold.wants_history || !cold.is_proven())
 }
 
-/// Takes a table's suspect files, and adds the damaged ones, which an operator may have put back.
+/// Takes the files that a read has failed on, and adds the damaged ones, which an operator may have put back.
 fn take_paths_to_check(tables: &ColdTables, topic: TopicId) -> BTreeSet<String> {
     let mut by_topic = tables.troubles.lock();
     let Some(troubles) = by_topic.get_mut(&topic) else { return BTreeSet::new() };
@@ -259,6 +261,7 @@ async fn expire(broker: &Broker, tables: &ColdTables) {
 async fn raise_first(broker: &Broker, tables: &ColdTables, topic: &TopicEntry) -> Result<(), LakeError> {
     let image = broker.metadata.image();
     let store = tables.lake.store()?;
+    // This broker's time, corrected if no other broker's clock agrees with it.
     let now = broker.agreed_now();
     // Not while `lipno lake history` moves `first` the other way.
     let may_expire =

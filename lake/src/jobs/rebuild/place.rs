@@ -52,9 +52,12 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         for (partition, known) in &view.partitions {
             let to = self.shadow.offsets.get(partition).copied().unwrap_or(0);
             let log_from = self.shadow.log_from.get(partition).copied();
+            // Picks the partition's files that end by `to`. Those that the rebuild took over unchanged count as `kept`.
             let replaced = match next::exchange(known, to, log_from, rebuilt_files) {
                 Ok(replaced) => replaced,
+                // A file begins before `to` and ends after it.
                 Err(SwapObstacle::Short) => return Ok(None),
+                // Dead letters are replaced only from `log_from` on, and a merged file now has some from both sides.
                 Err(SwapObstacle::Merged) => return Err(RebuildError::StartOver(MERGED)),
             };
 
@@ -130,6 +133,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
 
     /// Makes one attempt at the commit, against the table's newest version.
     async fn try_swap(&mut self) -> Result<SwapOutcome, RebuildError> {
+        // Arranged files are left out of `view.partitions`; `view.arranged` names them.
         let view = self.view(ArrangedFiles::LeftOut).await?;
         let rebuilt_files = self.files().await?;
         let paths: BTreeSet<String> = rebuilt_files.iter().map(|named| named.file.path.clone()).collect();
@@ -138,7 +142,8 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         else {
             return Ok(SwapOutcome::Short);
         };
-        // A file that was arranged after the last pass began may have rows that are not rebuilt.
+        // `passed` has the arranged files that the rebuild's last pass over the table went through. A newer one may
+        // have rows that are not rebuilt.
         if !view.arranged.is_subset(&self.arranged.passed) {
             return Ok(SwapOutcome::Short);
         }
@@ -155,6 +160,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             kept,
         };
         if files.is_empty() && removed.is_empty() && dead.is_empty() && dead_removed.is_empty() {
+            // There is nothing to commit, so only the rebuild's entry in Raft is removed.
             cancel(self.broker, self.topic).await?;
             return Ok(SwapOutcome::Done(report));
         }
@@ -185,6 +191,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             checked,
         };
 
+        // Stores the next version's metadata on top of version `stored.base`, without committing it.
         let stored = match commit::write(self.lake, write).await {
             // Rows that came meanwhile were not checked, and `checked` would move the end of the last file back.
             Ok(stored) if is_cold && stored.base != view.table.version => return Ok(SwapOutcome::Overtaken),
@@ -213,9 +220,12 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
         let ends = Some(CompletedRebuild { location: self.shadow.location.clone(), saw_all });
         let topic = self.topic.id;
         let path = metadata.clone();
+        // The commit adds no offsets (`vec![]`), and ends the rebuild.
         let answer =
             propose(self.broker, self.lake, topic, self.term, base, path, vec![], beside, ends).await;
 
+        // The table's entry in Raft. After `Unknown`, the swap counts as done if this names the new metadata file, or
+        // no longer has a rebuild.
         let record = self.record()?;
         match answer {
             CommitOutcome::Conflict => return Ok(false),

@@ -3,6 +3,7 @@
 //! Consumers of a *cold* topic get its old records from its table. The purpose `Revive` copies a known table. `LostAndFound`
 //! (files that a restore left out) and `Stray` (an unknown folder) have only files to go by. A *gap* is offsets that are recorded
 //! as lost, which consumers skip.
+//! A planned range has an *offer* if a file can give all or some of its rows.
 //!
 //! Invariant: the files are copied, and the old table stays as it is, because the caller may only have the right to read it.
 
@@ -68,7 +69,9 @@ fn first_offsets(
     offsets
 }
 
-/// The new table's record, without its names.
+/// The new table's entry in Raft, without its names. `offsets` has each partition's next offset; for a stray table that
+/// is the end of all that it had (`wanted`), even if files are lost. `passed` is a Bloom filter of the fields that got
+/// no column.
 fn record_of(survey: &TableSurvey, extents: &BTreeMap<i32, OffsetRange>) -> LakeTable {
     let ends = extents.values().map(|extent| (extent.partition, extent.end));
     let mut table = match survey.purpose {
@@ -111,11 +114,13 @@ impl RepairJob<'_> {
             table.location = layout::location_apart(&table.location, &id.to_string());
         }
 
+        // Where consumers of the old topic began in each partition.
         let remembered = &survey.first_offsets;
         let count =
             table.offsets.keys().next_back().map_or(1, |last| *last as usize + 1).max(remembered.len());
         let assignment = place(broker, name, count)?;
 
+        // The new topic's leader epoch must be above that of every copied row.
         let epochs = plan.ranges.iter().filter_map(|planned| planned.rows.offer()).map(|offer| offer.epoch);
         // The footers of the copied files still name these topics, and a later repair must accept them.
         let former_topics = [&survey.table.repair.former_topics[..], &[self.job.topic]].concat();
@@ -140,6 +145,7 @@ impl RepairJob<'_> {
             commands.push(Command::LetGrow { topic: id });
         }
         let answer = role::propose(broker, lake, job.term, Command::Many(commands)).await;
+        // Only a refusal of the first command fails the job; one of `LetGrow` is ignored.
         let first_outcome =
             |all: metadata::Outcome| all.refusal().cloned().map_or(all, metadata::Outcome::Refused);
         record::accepted(answer.map(|answered| first_outcome(answered.outcome)))
@@ -154,7 +160,8 @@ async fn copy_table(
     new: &mut RevivedTopic,
 ) -> Result<(), LakeError> {
     let location = &new.table.location;
-    // No logs are given, because a new topic takes rows only from files.
+    // No logs are given, because a new topic takes rows only from files. `own` is the files of the table itself,
+    // without dead letters. Those that are taken whole are still in the old table's folder.
     let mut files = FileMaker { job, survey, plan, location }.make(&[]).await?.own;
 
     let mut gaps = plan.ranges_where(PlannedRange::is_gap);
@@ -168,8 +175,11 @@ async fn copy_table(
 
     let coverage =
         OffsetCoverage { job, wanted: extents(plan), gaps: joined(gaps), copies_to: Some(location) };
+    // `complete` copies those to `location`, and puts the copies into `files`. It returns the gaps, together with the
+    // ranges without rows that no file's footer could be extended over.
     new.repair.gaps = by_partition(&coverage.complete(files.iter_mut()).await?);
 
+    // Below `starts`, rows have expired.
     let version = FreshVersion {
         topic_name: &new.name,
         table: &new.table,

@@ -87,7 +87,7 @@ impl SideTables<'_> {
     ) -> Result<Option<LakeArranged>, LakeError> {
         // The ledger lists the user's partition specs and sort orders. A table that never had any has none.
         let Some(ledger) = record::ledger(next)? else { return Ok(None) };
-        // First, because an older broker would apply the commit without these fields.
+        // Raise the cluster's metadata level first: an older broker would apply the commit without these fields.
         columns::raise(self.broker, ARRANGE_LEVEL).await?;
         // Raft keeps other columns from taking the names of these. Lower ids are the `kafka_` columns, which never change.
         let partition_columns = ledger.sources().into_iter().filter(|id| *id >= COLUMN_ID_FIRST).collect();
@@ -117,6 +117,8 @@ impl SideTables<'_> {
         let mut side_table = old.cloned().unwrap_or_else(new);
 
         let base = load(store, broker, topic, &side_table.table, &record::as_table(&side_table)).await?;
+        // The manifests that the commit writes again: the small ones once there are many, and those that name a removed
+        // file. `find_removed` adds the latter, and fails if such a file has left the table.
         let mut merged = read::entries(store, manifests_to_merge(&base.manifests)).await?;
         find_removed(store, &base, &removed, &mut merged).await?;
 

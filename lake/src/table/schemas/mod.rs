@@ -2,6 +2,8 @@
 //!
 //! A topic has an *outage* while its registry does not give a schema that its rows need. They wait, and once the wait is *given
 //! up* they are written without typed columns. `wrong::is` is true only in tests that switch a bug on.
+//! A schema is named by a `Tag`, the id that a record carries, or by a subject and a version (`None` is the latest).
+//! Its `Source` is its definition as the registry gives it. `framing_of` reads the schemas in a data file's footer.
 //!
 //! Invariants:
 //! - Only a registry's own word says that a schema does not exist. Any other failure makes rows wait.
@@ -221,6 +223,7 @@ impl SchemaLookup {
             image.lake.get(&self.topic).is_some_and(|table| columns::of_table(table).has_declared());
         let extent = if self.rewrite.is_some() { SearchExtent::All } else { SearchExtent::Sample };
 
+        // `Sample` is less than `All`, so a search of all files may still follow one of a sample.
         if has_used && searched.lock().get(&self.topic) < Some(&extent) {
             let recalled = match &self.rewrite {
                 Some(stop) => self.cache_all_files(stop).await,
@@ -286,6 +289,7 @@ impl SchemaLookup {
             };
 
             match cause {
+                // The topic's configs no longer name this subject and version.
                 OutageCause::Schema(name @ SchemaName::Subject(..)) if !is_named(name) => true,
                 OutageCause::Schema(name) => self.find(name, SchemaNeed::default()).await.is_ok(),
                 OutageCause::Subject(side) => self.has_subject(*side).await.is_ok(),

@@ -83,6 +83,7 @@ impl RecordDecoder {
         Ok(())
     }
 
+    /// Reads the record's object for the column of whole objects, if there is one, and then again member by member.
     fn decode_outermost(&mut self, scanner: &mut JsonScanner<'_>) -> Result<(), SyntaxError> {
         let opening_brace = scanner.at;
         let is_covered = self.set_whole_object(scanner, ROOT)?;
@@ -306,7 +307,8 @@ impl RecordDecoder {
             return Ok(is_taken);
         }
 
-        // Inference counts the objects that bring new keys.
+        // Inference counts the objects that bring new keys. `events_to_count` has grown if a member fitted no column,
+        // or was a new sort of value for one.
         if self.is_inferring && has_columns_below && self.events_to_count > counted_before {
             self.note_unfit(node_id, ValueSort::Object);
         }
@@ -316,6 +318,7 @@ impl RecordDecoder {
             let events = self.undo_log.get(log_from..).unwrap_or_default();
             let is_taken_below = has_columns_below && (is_taken || events.iter().any(RowEvent::is_set));
             if !is_taken_below {
+                // A refusal goes into the row's error. `OddJson` is text that need not be strict JSON.
                 self.set_all_columns(node_id, ScannedValue::OddJson(scanner.text_since(start)));
             }
         }

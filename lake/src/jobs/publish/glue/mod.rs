@@ -1,4 +1,5 @@
 //! The client of AWS Glue's Data Catalog: JSON over POST, signed with the bucket's keys.
+//! An *entry* is a table in Glue, which points to the metadata file of one version of an Iceberg table.
 //!
 //! Invariants:
 //! - Each update has the `VersionId` that was read, and `SkipArchive`, because Glue keeps only 100,000 versions of a table.
@@ -88,7 +89,7 @@ fn unless(code: &str, answer: Result<Value, GlueFault>) -> Result<Option<Value>,
     }
 }
 
-/// Glue's URL, unless it is AWS's own. Fails if a variable has an invalid one.
+/// Glue's URL from the config, the environment or the AWS profile; `None` means AWS's own. Fails if it is invalid.
 pub fn endpoint(calls: &ServiceClient, config: &GlueConfig) -> Result<Option<String>, LakeError> {
     Ok(calls.endpoint("lake.glue.endpoint", config.endpoint.as_deref(), "glue")?)
 }
@@ -163,6 +164,7 @@ impl<'a> GlueCatalog<'a> {
 }
 
 impl Catalog for GlueCatalog<'_> {
+    /// Creates the database if it is missing, and tries the broker's rights without changing a table.
     async fn check(&self) -> Result<(), LakeError> {
         self.make_database().await?;
 
@@ -198,10 +200,12 @@ impl Catalog for GlueCatalog<'_> {
             .ok_or_else(|| Retry("Glue answers GetTable without a table".into()))?
             .take();
         let entry = entry::read(self.connection, &body);
+        // `is_whole` is false only for a catalog that was asked to leave out older snapshots.
         Ok(Some(LoadedEntry { location: entry.file.clone(), entry, body, is_whole: true }))
     }
 
     async fn create(&self, name: &str, target: &TargetVersion) -> Result<(), LakeError> {
+        // Null: there is no former entry whose description, owner and the like would be kept.
         let input = entry::input(name, &Value::Null, target, &self.connection.cluster_id);
         let body = json!({ "DatabaseName": self.config.database, "TableInput": input });
         if unless(MISSING, self.call("CreateTable", body.clone()).await)?.is_none() {
