@@ -73,6 +73,7 @@ enum Order {
 pub type BrokerLines = mpsc::Receiver<String>;
 
 impl Certificate {
+    /// Makes this the certificate that the SQL server shows its clients.
     pub fn set(self, tls: &Tls) -> Result<()> {
         let bytes = |text: &String| BASE64.decode(text).map_err(Error::internal);
         tls.set(self.chain.iter().map(bytes).collect::<Result<_>>()?, bytes(&self.key)?)

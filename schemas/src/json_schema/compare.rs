@@ -2,6 +2,7 @@
 //! shown: an object without `additionalProperties` may have any value under any other key, so it cannot get a typed property.
 //!
 //! A `Subschema` is a schema at any level, with the document in which its `$ref`s start. A *sum* is an `anyOf` or a `oneOf`.
+//! `Json::items` is empty for all but an array, and `Json::members` for all but an object.
 //! Work is counted in *steps*, and the comparison gives up beyond `STEPS_MAX`, so that no schema can keep it busy for long.
 
 use super::{JsonSchema, STEPS_MAX, Subschema, TYPE_NAMES};
@@ -407,6 +408,7 @@ impl<'a> Comparison<'a> {
     /// The reader may have a `not` only as the writer has it, apart from the order of keys.
     fn check_not(&mut self, reader: Subschema<'a>, writer: Subschema<'a>) -> bool {
         let Some(excluded) = reader.keyword("not") else { return true };
+        // `true` sorts the keys of every object in the copy.
         let sorted = |json: &Json<'_>| json.copy(true);
 
         writer.keyword("not").map(sorted) == Some(sorted(excluded))

@@ -94,6 +94,7 @@ impl<'a> Planner<'a> {
             }
         };
 
+        // `self.constant` plans an expression that sees no table; `value.constant` is its value if it is a literal.
         let value = self
             .constant(expr, "a window's frame")
             .and_then(|value| self.coerce(value, ty, "a window's frame"))?;
@@ -173,7 +174,8 @@ impl<'a> Planner<'a> {
         Ok(OverClause { partition, order, frame })
     }
 
-    /// Has the query compute a window function, and returns its column.
+    /// Has the query compute a window function, and returns its column. Equal calls share one. Fails in a clause that
+    /// allows no window functions, such as WHERE.
     pub(super) fn windowed(
         &mut self,
         fun: WindowFunctionDefinition,
@@ -213,6 +215,7 @@ impl<'a> Planner<'a> {
             .find(|function| function.name() == name)
             .ok_or_else(|| no_function(name, &args))?;
 
+        // `unify` casts the value, and the default of `lag` or `lead`, to their common type, which the result has too.
         let (exprs, ty) = match (name, args.as_slice()) {
             ("row_number" | "rank" | "dense_rank", []) => (Vec::new(), Ty::Int8),
             ("percent_rank" | "cume_dist", []) => (Vec::new(), Ty::Float8),
@@ -240,7 +243,8 @@ impl<'a> Planner<'a> {
             return Ok(column);
         }
 
-        // DataFusion counts in unsigned integers, which PostgreSQL lacks.
+        // DataFusion counts in unsigned integers, which PostgreSQL lacks. So the planner's note of the column's Arrow
+        // type is corrected, and the result is cast.
         self.plan_columns
             .entry(super::nodes::name_of(&column.expr))
             .and_modify(|column| column.data_type = DataType::UInt64);

@@ -140,6 +140,7 @@ impl RunJob<'_> {
         let driving_table = driving_table.filter(|_| is_append);
         let since = request.since.clone();
 
+        // `None` asks for the query's rows, and not for an EXPLAIN.
         let mut rows = Rows::new(self.engine, request, prepared, None);
         let mut pending = Vec::new();
         let mut bytes = 0;
@@ -228,7 +229,8 @@ async fn record_failure(client: KafkaClient<'_>, name: &str, attempt: Attempt, e
     Error { place: None, hint: None, ..error }
 }
 
-/// Tries one run. If a user has asked for it (`is_asked`), it returns only once queries see it.
+/// Tries one run. If a user has asked for it (`is_asked`), it returns only once queries see it. `known` is what the
+/// caller has read of `TOPIC`, and may be out of date.
 async fn attempt(
     engine: &Arc<Engine>,
     name: &str,
@@ -292,6 +294,8 @@ async fn attempt(
     let ended = transaction.end(result.is_ok()).await;
 
     match result.and(ended) {
+        // Reads `TOPIC` until it shows this run, a later one or none; 0 waits for no particular record. If that fails,
+        // the error is returned although the run is committed.
         Ok(()) if is_asked => views
             .read_past(broker, 0, |state| {
                 state.run(name).is_none_or(|run| run.at_ms >= job.run.at_ms) && !state.is_run_unknown(name)

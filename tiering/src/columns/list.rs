@@ -96,6 +96,7 @@ impl Column {
         if self.is_inexact {
             return false;
         }
+        // A column of numbers from CSV: a later field may show that the decimal mark is another.
         if self.reading.mark.is_some() {
             return true;
         }
@@ -105,6 +106,7 @@ impl Column {
             // Numbers may show another unit of time, and the first value ends the warning that no record has had the field.
             is_time || self.sorts == ValueSorts::FRESH
         } else {
+            // Real text, digits with a leading zero (`Code`) and JSON fit no other type than a string.
             let is_undecided = self.sorts.is_complete()
                 && !self.sorts.has_any(&[ValueSort::Text, ValueSort::Code, ValueSort::Json]);
             self.kind == ColumnKind::String && is_undecided
@@ -235,6 +237,7 @@ fn promote_extra_columns(list: &mut [Column]) {
 }
 
 fn should_become_plain(column: &Column, list: &[Column]) -> bool {
+    // `sanitise` gives a path's default column name: its keys, joined by `_` and made a valid name.
     let has_paths_name =
         column.role == ColumnRole::Extra && !column.is_retired && column.name == sanitise(&column.path);
     has_paths_name
@@ -423,7 +426,8 @@ impl Columns {
         self.list.iter().any(|column| column.is_declared)
     }
 
-    /// The table's `lake.nesting` if the topic sets none.
+    /// The table's `lake.nesting` if the topic sets none: that of its first column of the value. `Flat` keeps arrays as
+    /// JSON text; `Lists`, which new tables get, adds a list column beside that text.
     pub fn usual_nesting(&self) -> Nesting {
         match self.list.iter().find(|column| !column.is_key()) {
             Some(first) => first.nesting.unwrap_or(Nesting::Flat),

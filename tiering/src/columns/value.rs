@@ -65,7 +65,7 @@ impl<'a> ScannedValue<'a> {
         }
     }
 
-    /// The sort by the rules before version 4.
+    /// The sort by the rules before version 4. `EXACT_MAX` is 2^53, up to which a double holds every integer.
     pub fn sort(&self) -> ValueSort {
         match self {
             ScannedValue::Bool(..) => ValueSort::Bool,
@@ -103,7 +103,8 @@ impl<'a> ScannedValue<'a> {
                 CsvNumber::parse(&text, dialect).map(|number| number.sort)
             }
             _ if self.is_number() => Digits::parse(&text).map(|digits| digits.sort()),
-            // A number in quotes may also be text.
+            // A string that is a number by JSON's grammar (`strict`) may also be text. Its *weak* sort counts as a
+            // number only in a column that has other numbers.
             _ if cast::strict(&text).is_some() => Digits::parse(&text).map(|digits| digits.sort().weak()),
             _ => None,
         };
@@ -173,6 +174,7 @@ impl<'a> ScannedValue<'a> {
             }
             ScannedValue::Escaped(text) => scan::unescape(text.as_bytes(), out),
             ScannedValue::SpacedJson(text) => scan::compact(text.as_bytes(), out),
+            // Written as valid JSON: bare words become strings, and strings are escaped correctly.
             ScannedValue::OddJson(text) => scan::mend(text, out),
         }
     }
@@ -187,6 +189,7 @@ impl<'a> ScannedValue<'a> {
             (Some(ColumnKind::Binary), _) => format!("'{shown}' is not Base64"),
             (Some(ColumnKind::Int), _) => format!("'{shown}' is not an int"),
             (Some(kind), _) => format!("'{shown}' is not a {kind}"),
+            // A bare word such as `NaN`, which "is not a JSON value".
             (None, _) => format!("{shown}{NO_JSON}"),
         }
     }
@@ -208,6 +211,7 @@ impl<'a> ScannedValue<'a> {
     /// which cast no large integer to a double and take any digits for a time.
     pub fn cast(&self, kind: ColumnKind, is_earlier: bool) -> Option<Cell> {
         let is_numeric = matches!(kind, ColumnKind::Long | ColumnKind::Double);
+        // A large integer becomes a double only if that prints with the same digits.
         let cast_large =
             |text: &str| if kind == ColumnKind::Double && !is_earlier { cast::large(text) } else { None };
 
@@ -227,6 +231,7 @@ impl<'a> ScannedValue<'a> {
             | ScannedValue::Code(_)
             | ScannedValue::Escaped(_) => {
                 let text = self.scalar()?;
+                // Digits such as `2026` or `20260101` are hardly milliseconds or days since 1970.
                 if !is_earlier && cast::is_unlikely_time(kind, &text) {
                     return None;
                 }

@@ -7,6 +7,9 @@
 //! - After an unclear outcome the object is read back: if it has the same bytes, the put succeeded.
 //! - If that does not decide it, the put is `Unknown`, and its name is never used for anything else.
 //!
+//! `for_lake` gives a bucket's clients for the lake's prefix. If that has a different escaped form, the first call asks
+//! the bucket under which form the lake lies, and so can fail.
+//!
 //! A local folder is served through `object_store` like any other store; only syncing and the removal of staging files are
 //! special.
 
@@ -390,6 +393,7 @@ impl Store {
         let Backend::Local(local) = &self.backend else { return self.write(path, parts).await };
         let name = ObjectPath::parse(path).map_err(not_stored)?;
         let file = local.objects.path_to_filesystem(&name).map_err(not_stored)?;
+        // Writes a staging file and links it to the name, which fails if that is taken. Nothing is synced.
         staged::create(&file, &parts).map_err(|e| PutError::Unknown(Reason::of(io_error_at(&file)(e))))
     }
 

@@ -215,6 +215,7 @@ pub async fn verify(
         comparison.compare_part(&part)?;
     }
 
+    // This also accounts for the arranged rows, the log's records and the dead letters that are left by now.
     comparison.finish()
 }
 

@@ -221,7 +221,8 @@ impl RecordRows {
         })
     }
 
-    /// The rows as one Arrow batch of a file with the typed columns that were decoded.
+    /// The rows as one Arrow batch of a file with the typed columns that were decoded. Without `typed`, it has no such
+    /// columns and keeps every raw value.
     pub fn finish(
         mut self,
         schema: &Arc<Schema>,

@@ -4,6 +4,9 @@
 //! file; a *shared* file has several. An offset's `Place` is `Later` if the table ends before it, `Blank` if it has no row and
 //! needs no file, and else `File`. A table's *owner* is the one broker that maintains it.
 //!
+//! The *image* is the cluster's metadata. A table's *index* finds the piece of an offset in one version of the table.
+//! `troubles` has a table's last failed read, and the files (`suspects`) that its owner is to check.
+//!
 //! Invariants:
 //! - A read goes by one version of the table at a time. If a file is gone or damaged, it is tried again with the newest.
 //! - Reads run on threads of their own, at a lower priority, so that no produce or hot fetch waits for one.
@@ -81,6 +84,7 @@ impl ReadHook {
 }
 
 impl Tables for ReadHook {
+    /// Reads a window in the background. `loaded` gives it, or the failure, to the broker and wakes waiting fetches.
     fn load(&self, load: Load) {
         let Some(reader) = self.reader() else { return };
         let runtime = reader.tables.lake.runtime.clone();
@@ -174,12 +178,13 @@ impl TableReader {
         owners::term(&self.broker.metadata.image(), self.broker.me).is_some()
     }
 
-    /// Keeps a failure for the status, and logs it unless it is the same as before.
+    /// Keeps a failure for the status, and logs it unless it is the same as before. After `Failure::Damaged` a fetch
+    /// fails at once; after `Passing` it waits a while for another try.
     fn note_failure(&self, id: TopicPartition, offset: i64, why: &LakeError) -> Failure {
         let reason =
             why.reason().at(format!("partition {} cannot be read from offset {offset} on", id.partition.0));
         let text = if matches!(why, Damaged(_)) {
-            // Have the table checked for lost files.
+            // Have the table checked for lost files, and tell the operator of `lipno lake repair`.
             self.tables.lake.lost.suspect(id.topic);
             with_advice(&self.broker.metadata.image(), id.topic, reason)
         } else {
@@ -280,6 +285,7 @@ impl TableReader {
 
             match place::of(&image, id, next_offset) {
                 Place::Later => break,
+                // `cover` moves the end of the batches past offsets without records.
                 Place::Blank { to } => batches.lock().await.cover(to),
                 Place::File => {
                     let add_piece = |store, indexed| self.add_piece(store, indexed, id, bytes, &batches);
@@ -297,11 +303,13 @@ impl TableReader {
         }
 
         let batches = batches.into_inner();
-        // `damaged` counts the rows that stand for a batch whose CRC was wrong in the log.
+        // `damaged` counts the batches whose CRC was wrong in the log. Only a topic with `remote.storage.enable` (in
+        // `image.cold`) serves them as they are.
         if batches.damaged() > 0 && !image.cold.contains_key(&id.topic) {
             return Err(Damaged("the batch was damaged before it became a row".into()));
         }
         let end = batches.end();
+        // The buffer returns to its pool when the last slice of these bytes is dropped.
         Ok((self.tables.buffers.lend(batches.into_buffer()), end))
     }
 
@@ -358,6 +366,8 @@ impl TableReader {
         .await
     }
 
+    /// Does `search` in one version of the table. Pieces come in offset order, so with `since_ms` the first hit wins.
+    /// Without it, they are read by their files' highest timestamps (`newest_ms`), until none can beat the best.
     async fn search_in(
         &self,
         store: Arc<Store>,

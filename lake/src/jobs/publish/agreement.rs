@@ -5,6 +5,9 @@
 //! An *outer catalog* is AWS Glue or an Iceberg REST catalog, and what it has for one table is that table's *entry*. A *stray* is
 //! an entry without a table, and gets removed.
 //!
+//! A *writer* is a live broker that may write tables. A broker's `lake.publish` says whether a table gets an entry if
+//! its topic does not say.
+//!
 //! Runs beside the loop of `task`, and before entries are removed.
 
 use super::{CatalogKind, OuterCatalog, names};

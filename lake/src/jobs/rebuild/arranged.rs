@@ -1,5 +1,7 @@
 //! What a rebuild does besides for an arranged table, whose files do not have their rows in the order of offsets.
 //!
+//! A *rebuild* writes a table's rows again, from the log or from its files. A *range* is offsets of one partition.
+//!
 //! An arranged day takes part through stand-ins: its copies in `<table>_log`, or else one entry for each of its ranges. If the
 //! log lacks records of such a range, the day's order is restored in the table first.
 //!
@@ -36,7 +38,8 @@ pub(super) fn uris(files: &FilesByLayout) -> BTreeSet<String> {
     files.arranged.iter().chain(&files.log).map(|file| file.path.clone()).collect()
 }
 
-/// Ranges that hold all rows of files whose footers cannot all be read.
+/// Ranges that hold all rows of files whose footers cannot all be read. They come from the manifests' column bounds, so
+/// they may be too wide, and their rows are not counted.
 fn ranges_by_bounds(files: &[DataFile], table: &LakeTable) -> Vec<PartitionSpan> {
     let span_of = |(partition, committed): (&i32, &i64)| {
         let may_have_partition = |file: &&DataFile| {
@@ -103,6 +106,7 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             let Some(youngest) = day_files.iter().max_by_key(|file| bound(&file.upper, APPEND_TIME)) else {
                 continue;
             };
+            // No object has this name. It only carries the day and the range, so its other parts are 0.
             let name = |span: &PartitionSpan| OrderedFileName {
                 day: Day(day),
                 partition: span.partition,
@@ -130,9 +134,10 @@ impl<P: FnMut(JobProgress)> RebuildJob<'_, P> {
             stop: self.stop,
         };
 
+        // The table as the cluster's metadata has it now.
         let table = self.record()?;
         match job.restore_order(&table, &files::by_kind(&self.store, &table).await?, day.0).await {
-            // As after a merge, the caller reads the table again and retries.
+            // Other commits came first. `Merged` makes the caller read the table again and retry a few times.
             Err(Conflict(_)) => Err(RebuildError::Merged),
             Err(why) => Err(LakeError::at(format_args!("the log lacks records of {day}"), why).into()),
             Ok(()) => Ok(()),

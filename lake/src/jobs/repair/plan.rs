@@ -8,6 +8,10 @@
 //! It is `Listed` if the committed manifests name it, and `Doubtful` if it is uncommitted or was put aside. A *kept* source is
 //! never removed as an orphan. A *gap* is offsets that are recorded as lost.
 //!
+//! Ranges end wherever a file begins or ends (`bounds`). A source's *tally* of a range has the count, the sum of hashes
+//! and the highest leader epoch of its rows there. A range is taken from a source that has `All` of it, from the
+//! fullest `Part`, from the `Log`, or from `Nothing`. A folder's `remains` are what is left of its metadata.
+//!
 //! Consumers of a *cold* topic get its old records from its table. Its files must leave no hole from `covered_from` on. The
 //! purpose `Mend` repairs a table in its place; the others make a new cold topic.
 
@@ -128,7 +132,7 @@ fn is_of_another_history(
     // A break is the epoch and the first offset of a new history. From there on, rows of older epochs are void.
     let is_too_old = match facts.cold.as_ref().filter(|cold| !cold.breaks.is_empty()) {
         Some(cold) => cold.breaks.iter().any(|&(epoch, from)| from <= offset && tally.epoch < epoch),
-        // It is not known where the histories part.
+        // It is not known where the histories part, only that epochs before `unclean_epoch` may have lost records.
         None => standing == FileStanding::Doubtful && Some(tally.epoch) < facts.unclean_epoch,
     };
     is_too_old || tally.epoch > leader_epoch
@@ -181,6 +185,7 @@ impl RepairPlan {
     /// Chooses the sources of one range among those `covering` it, unless the table is not to have that range.
     fn add_range(&mut self, survey: &TableSurvey, range: OffsetRange, covering: Covering<'_>) {
         let Some(facts) = survey.partitions.get(&range.partition) else { return };
+        // `wanted` is the offsets that are committed and have not expired. The table never had those in `gaps_of_log`.
         let was_never_there =
             survey.table.gaps_of_log(range.partition).any(|(start, end)| (start..end).contains(&range.start));
         let is_wanted = facts.wanted.contains(&range.start) && !was_never_there;
@@ -198,6 +203,7 @@ impl RepairPlan {
             return;
         }
 
+        // `past_gaps` moves an offset on only if it is in a gap of an earlier repair.
         let was_gap = survey.table.repair.past_gaps(range.partition, range.start) > range.start;
         let must_be_covered = is_wanted && range.start >= facts.covered_from();
         // For a new topic, rows without values are as good as lost.
@@ -227,6 +233,7 @@ impl RepairPlan {
             offer.is_complete |= offer.rows + dead.rows() == range.count();
         }
 
+        // `Mend` leaves the listed lots and copies of a day that has lost nothing as they are, so they come first.
         let stays = |offer: &&RangeOffer| {
             survey.sources.get(offer.source).is_some_and(|source| survey.stays_arranged(source))
         };
@@ -237,7 +244,8 @@ impl RepairPlan {
             SourceChoice::Nothing
         } else {
             match choose(&offers, false) {
-                // Whether the others need the log shows only when all rows are counted.
+                // The log replaces a complete source that is doubtful, or unlisted and contradicted by another. Whether
+                // the other choices need the log shows only when all rows are counted.
                 SourceChoice::All(_) => choose(&offers, is_in_log),
                 lacking => lacking,
             }
@@ -276,18 +284,24 @@ impl RepairPlan {
         for &(index, source) in covering {
             let tally = source.tallies.get(&range.position()).copied().unwrap_or_default();
             let standing = source.standing();
+            // `has_only_files`: the cluster has no record of these files' offsets, and so no history to compare with.
             if !survey.purpose.has_only_files() && is_of_another_history(facts, standing, range.start, &tally)
             {
                 self.keep(index, format!("it disagrees with the topic's history at {range}"));
                 continue;
             }
+            // Rows without raw values (`lake.format=typed`) can give neither consumers their records nor a copy its
+            // typed columns.
             if !source.has_values && (is_for_consumers || source.shape == SourceShape::LogCopy) {
                 continue;
             }
 
+            // A lost file leaves no trace in the rest of its lot, so a lot is whole only if its day has lost no file.
             // While a day's files get a new column, two lots share their ranges.
             let is_whole_lot = survey.keeps_arranged(source.day())
                 || (listed_lots == 1 && survey.own.is_whole_on(source.day()));
+            // Equal records give other sums if values are absent, `lake.bad.records=drop` has left rows out, or another
+            // lot has some of the rows.
             let is_comparable = source.has_values
                 && !source.has_dropped()
                 && (source.shape != SourceShape::Lot || listed_lots < 2);
@@ -313,7 +327,8 @@ impl RepairPlan {
         offers: &[RangeOffer],
         choice: SourceChoice,
     ) {
-        // A rebuild turns rows into dead letters, and dead letters into rows.
+        // Offers disagree if their sums differ, unless the one with fewer rows is incomplete. Different counts are no
+        // disagreement with dead letters, because a rebuild turns rows into dead letters and back.
         let has_dead_letters = survey.table.dead_letters.is_some();
         let disagree = |one: &RangeOffer, other: &RangeOffer| {
             one.disagrees_with(other) && (one.rows == other.rows || !has_dead_letters)

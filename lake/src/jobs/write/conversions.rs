@@ -59,6 +59,7 @@ pub async fn send(to: &mpsc::Sender<WriteReport>, report: WriteReport) {
 /// Removes the files of an uncommitted range, but only from a folder that is not shared. Elsewhere the sweep for orphan files
 /// removes them, because once another broker has committed later rows, the offsets no longer show whether a commit with an
 /// unknown outcome named these files.
+/// Files that it leaves alone, as all in S3, are reported as gone too: `Discarded(false)` only asks for another try.
 pub async fn discard(
     broker: Arc<Broker>,
     lake: Arc<Lake>,
@@ -85,6 +86,7 @@ pub async fn discard(
 
 async fn delete_file(broker: &Broker, lake: &Lake, path: &str) -> Result<(), LakeError> {
     let store = lake.store()?;
+    // Every removal needs recent evidence that the store has this cluster's lake.
     let evidence = evidence::recent(broker, lake).await?;
     Ok(store.delete(&evidence, path).await?)
 }
@@ -118,6 +120,7 @@ impl ConversionOrder {
         bytes.is_ok_and(|bytes| bytes < RANGE_BYTES_MAX)
     }
 
+    /// The input of the conversion, with a new random part for the names of its files.
     fn range(&self, report: &ConversionReport) -> ConversionRange {
         let random = u32::from_be_bytes(*report.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
         // Append times continue from the previous row, even across a restart.
@@ -147,6 +150,7 @@ impl ConversionOrder {
             converted.proof = Some(
                 files.prove(self.replica.id.partition.0, converted.start..converted.end, &read, stop).await?,
             );
+            // A test can have the process crash here.
             tiering::crash_points::reached(tiering::crash_points::PROVEN);
         }
         Ok(converted)
@@ -361,6 +365,7 @@ async fn all_proven(
 /// The shaper that maps the topic's records to its table's columns.
 fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> RowShaper<AnyColumnSource> {
     let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
+    // `identity`: it works on the table's own columns, with nothing wrapped around them.
     source.shaper(columns::format_of(broker, topic), std::convert::identity)
 }
 
@@ -403,6 +408,7 @@ impl ConversionReport {
         self.lake.failed(&self.broker, self.id.topic, self.with_partition(why));
     }
 
+    /// Starts to remove, in the background, every file that this range has tried to store. A failure is only logged.
     fn remove_files(&self) {
         unproposed::remove(&self.broker, &self.lake, self.id.topic, self.attempts.lock().clone());
     }

@@ -108,6 +108,8 @@ fn parse_key(body: &str) -> Option<TableAccessKey> {
 }
 
 impl Sts {
+    /// Chooses the endpoint: one that the config, the environment or the AWS profile names; else the S3 endpoint if
+    /// that is not AWS's (`other_store`, such as MinIO); else AWS's own, which needs a role.
     pub fn new(config: &VendingConfig, calls: &ServiceClient) -> Result<Sts, LakeError> {
         let named = calls.endpoint("lake.s3.sts.endpoint", config.sts_endpoint.as_deref(), "sts")?;
         let url = match (named.or_else(|| calls.other_store.clone()), &config.role_arn) {

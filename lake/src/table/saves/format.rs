@@ -64,6 +64,7 @@ pub struct BrokerSettings {
 }
 
 impl BrokerSettings {
+    /// The interval is a sum: a save is due after `offsets_interval_ms`, which is checked every `save_interval_ms`.
     pub fn of(broker: &lipno_broker::broker::Broker) -> BrokerSettings {
         // `live` has the configs that can change while the broker runs.
         let live = broker.live.load();
@@ -227,6 +228,7 @@ impl Save {
         before: Option<&Image>,
         secret: &Secret,
     ) -> Result<Bytes, LakeError> {
+        // `public` gives what differs between two images, without the secrets, as JSON.
         let changes =
             saved::public(image, before.unwrap_or(&Image::default())).map_err(LakeError::refused)?;
         let secrets = if before.is_some_and(|before| saved::have_same_secrets(image, before)) {
@@ -241,7 +243,8 @@ impl Save {
         pack(&[&head_and_notes, &changes, &secrets])
     }
 
-    /// Reads a save. Gives `Ok(None)` if it is torn or damaged, and `Conflict` if it is gone.
+    /// Reads a save. Gives `Ok(None)` if it is torn, damaged or has another number inside, and `Conflict` if it is
+    /// gone.
     pub async fn load(store: &Store, namespace: &str, number: u64) -> Result<Option<Save>, LakeError> {
         let object = store.get(&path(namespace, number), BYTES_MAX as u64).await?;
         let object = object.ok_or_else(|| {
