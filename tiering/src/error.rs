@@ -127,6 +127,7 @@ impl From<LakeError> for String {
 /// Makes an error of one kind from its reason.
 type Kind = fn(Reason) -> LakeError;
 
+/// The kind of a store's error. `NotOurs` is a name that is no file of this lake.
 fn of_store(e: &StoreError) -> Kind {
     match e {
         StoreError::Store(_) | StoreError::Io { .. } => Retry,
@@ -142,6 +143,8 @@ fn of_log(e: &LogError) -> Kind {
     if matches!(e, LogError::Corrupt(_) | LogError::Damaged { .. }) { Damaged } else { Retry }
 }
 
+/// The kind of an error in writing a log's records as Parquet. `Shape` means that rows could not get their typed
+/// columns, and `Missing` that the log lacks records that it should have.
 fn of_conversion(e: &ConvertError) -> Kind {
     match e {
         ConvertError::Log(e) => of_log(e),
@@ -205,6 +208,7 @@ impl From<FillError> for LakeError {
     fn from(e: FillError) -> LakeError {
         let kind: Kind = match &e {
             FillError::Store(e) => of_store(e),
+            // A fill adds new columns to older files. `Schemas`: getting their records' schemas has failed.
             FillError::Put(..) | FillError::Schemas(_) => Retry,
             FillError::Gone(_) => Conflict,
             FillError::Parquet(..) | FillError::Arrow(..) => Damaged,
@@ -219,6 +223,7 @@ impl From<RetypeError> for LakeError {
         let kind: Kind = match &e {
             RetypeError::Store(e) => of_store(e),
             RetypeError::Convert(e) => of_conversion(e),
+            // The file does not have the columns that every table of a topic has.
             RetypeError::Columns(_) => Retry,
             RetypeError::Gone(_) => Conflict,
             RetypeError::Parquet(..) | RetypeError::Arrow(..) => Damaged,
@@ -242,6 +247,7 @@ impl From<ImportError> for LakeError {
     fn from(e: ImportError) -> LakeError {
         let kind: Kind = match &e {
             ImportError::Store(e) => of_store(e),
+            // An import reads files from before the table's first Iceberg commit, so no merge explains a missing one.
             ImportError::Gone(_) | ImportError::Parquet(..) => Damaged,
         };
         kind(Reason::of(e))
@@ -264,6 +270,7 @@ impl From<VerifyError> for LakeError {
         let kind: Kind = match &e {
             VerifyError::Store(e) => of_store(e),
             VerifyError::Log(e) => of_log(e),
+            // From checking files that are sorted by the user's columns. It is a `LakeError` already.
             VerifyError::Arranged(e) => return e.clone(),
             VerifyError::LogEnds { .. } | VerifyError::Stopped => Retry,
         };

@@ -281,6 +281,7 @@ fn literal(text: &str) -> String {
     )
 }
 
+/// `format(template, ..)` with `%s`, `%I` (a name) and `%L` (a literal), but without positions and widths.
 fn format(call: &Call<'_>) -> Result<Value<'static>> {
     let mut out = String::new();
     let mut chars = call.text(0).chars();
@@ -354,7 +355,8 @@ fn with_regex(
     })
 }
 
-/// The groups of the first match, or the whole match if the pattern has none.
+/// The groups of the first match, or the whole match if the pattern has none. `None` if nothing matches, and also if
+/// the groups could exceed the size limit of a value.
 fn groups(regex: &Regex, text: &str) -> Option<Vec<Value<'static>>> {
     let found = regex
         .captures(text)
@@ -426,6 +428,7 @@ fn record_matches(call: &Call<'_>) -> Result<Value<'static>> {
         };
         // A header is a JSON object with a `key` as text and a `value` as `\x` and hexadecimal digits.
         let in_header = |header: &Value<'_>| {
+            // The `false` matters only for arrays: it keeps a key of digits from being read as an index.
             let part = |name: &str| json::unquoted(json::member(header.text()?, &name.into(), false)?);
             part("key").is_some_and(|key| has(key.as_bytes()))
                 || part("value").and_then(|hex| text::bytea(&hex)).is_some_and(|value| has(&value))

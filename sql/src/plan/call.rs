@@ -21,7 +21,7 @@ fn slots(function: &Function) -> impl Iterator<Item = SignatureType> {
     function.args.iter().chain(function.args.last().into_iter().cycle()).copied()
 }
 
-/// The type of `anyelement` in this call.
+/// The type of `anyelement` in this call: text if no argument tells it, and `None` if the arguments do not fit one.
 fn element(function: &Function, args: &[TypedExpr]) -> Option<Ty> {
     let mut generic_args = slots(function).zip(args).filter(|(slot, arg)| {
         matches!(slot, SignatureType::AnyElement | SignatureType::AnyArray) && arg.ty != Ty::Unknown
@@ -114,6 +114,7 @@ impl<'a> Planner<'a> {
         Ok(args)
     }
 
+    /// Plans a call as it is written, of a scalar, aggregate, window or set-returning function.
     pub(super) fn call(&mut self, call: &'a ast::Function) -> Result<TypedExpr> {
         let (schema, name) = schema_and_name(&call.name);
         let list = match &call.args {
@@ -180,11 +181,13 @@ impl<'a> Planner<'a> {
         if list(frame).len() > 2 * crate::limits::COLUMNS_MAX {
             return Err(crate::syntax::too_complex());
         }
+        // `alias` is the expression under a generated name, and `column` refers to it by that name.
         let NamedExpr { alias, column } = self.name_opaque(kind, value);
         list(self.frame()?).push(alias);
         Ok(column)
     }
 
+    /// Plans a call with planned arguments. A set-returning function gives its rows as one array.
     pub(super) fn function(&mut self, name: &str, args: Vec<TypedExpr>) -> Result<TypedExpr> {
         Ok(self.function_or_set(name, args)?.0)
     }
@@ -242,6 +245,7 @@ impl<'a> Planner<'a> {
         }
 
         let element = element(function, &args).unwrap_or(Ty::Text);
+        // `as_numeric` chooses the narrowest form of `numeric` that loses nothing.
         let cast_to_slot = |(slot, arg): (SignatureType, TypedExpr)| match slot {
             SignatureType::Is(Ty::Numeric) => self.as_numeric(arg),
             SignatureType::Is(ty) => self.cast(arg, ty),
@@ -252,6 +256,7 @@ impl<'a> Planner<'a> {
         let args = slots(function).zip(args).map(cast_to_slot).collect::<Result<Vec<_>>>()?;
 
         let types = Vec::from_iter(args.iter().map(|arg| arg.ty));
+        // It is 0 without a second argument, and `None` if that is no constant integer.
         let second_constant = args.get(1).map_or(Some(0), |arg| arg.constant()?.int());
 
         // With a constant unit, a kernel can work on the whole column.
@@ -293,6 +298,8 @@ impl<'a> Planner<'a> {
             self.row_bytes = self.row_bytes.saturating_add(guess.min(1 << 30));
         }
 
+        // The rule computes one row's value. `detail` tells this overload from others of its name, and the traits say
+        // whether it takes nulls and is volatile.
         let rule = function.rule;
         let exprs = args.into_iter().map(|arg| arg.expr).collect();
         let detail = types.clone();

@@ -93,6 +93,7 @@ impl Session {
         }
     }
 
+    /// The session's `statement_timeout`, capped by the server's limit.
     pub fn timeout(&self) -> Duration {
         Duration::from_millis(
             self.settings.lock().timeout_ms().unwrap_or(u64::MAX).min(self.engine.bounds.timeout_ms),
@@ -144,6 +145,7 @@ impl Session {
         self.env().clock
     }
 
+    /// What the engine needs to plan a query in this session.
     pub fn request(&self, query: &Arc<Query>, parameters: Vec<TypedExpr>) -> QueryRequest {
         // Above "read committed" and "read uncommitted", a transaction keeps seeing the same state of each
         // table.
@@ -170,6 +172,7 @@ impl Session {
         }
     }
 
+    /// Loads the query's tables and plans it. It runs only as the rows are read.
     async fn rows(
         &self,
         query: &Arc<Query>,
@@ -193,7 +196,8 @@ impl Session {
             .ok_or_else(|| Error::new(code::NO_CURSOR, format!("cursor \"{name}\" does not exist")))
     }
 
-    /// The one without a name is replaced.
+    /// Keeps a prepared statement; the one without a name is replaced. If the process has taken too much memory, this
+    /// fails, but the statement stays.
     pub fn add_statement(&mut self, name: String, statement: Arc<Statement>) -> Result<()> {
         let bytes = |(name, prepared): (&String, &Arc<Statement>)| {
             name.len() + prepared.sql.len() + 32 * prepared.parameters.lock().len()
@@ -351,6 +355,7 @@ impl Session {
             return Ok(CommandOutcome::Rows(Cursor { left, tag: "FETCH ", ..cursor }));
         }
 
+        // All handles share the rows. After an error they are not put back, so later reads of the cursor fail.
         let mut rows = cursor.take()?;
         let mut moved = 0;
         while moved < left
@@ -362,6 +367,8 @@ impl Session {
         done(&format!("MOVE {moved}"))
     }
 
+    /// `EXECUTE name(args)`. `parameters` are the values of any `$n` inside `args`, which in turn are cast to the
+    /// prepared query's types and become its parameters.
     async fn run_prepared(
         &mut self,
         name: &str,
@@ -419,6 +426,7 @@ impl Session {
             }
             Command::Prepare { name, types, query } => {
                 let types = types.iter().map(plan::type_of).collect::<Result<_>>()?;
+                // With 0, no parameters of unknown type are added to the declared ones.
                 let statement = Statement::new(sql.clone(), Some(Command::Query(query.clone())), types, 0);
                 self.add_statement(name.clone(), statement)?;
                 done("PREPARE")
@@ -435,9 +443,11 @@ impl Session {
             Command::DiscardAll => {
                 self.statements.clear();
                 self.portals.retain(|name, _| name.is_empty());
+                // This is RESET ALL.
                 self.settings.lock().set("all", None, false)?;
                 done("DISCARD ALL")
             }
+            // A command that is accepted, but has no effect here.
             Command::Nothing(tag) => done(tag),
             _ => Err(Error::internal("this command has to wait")),
         }
@@ -472,6 +482,7 @@ impl Session {
             }
             Command::Declare { name, query, is_binary, is_held } => {
                 let rows = self.rows(query, parameters, None).await?;
+                // The query has its values already, so the portal and its statement get no parameters.
                 let cursor = Cursor { is_binary: *is_binary, ..Cursor::new(rows, "SELECT ") };
                 let statement =
                     Statement::new(sql.clone(), Some(Command::Query(query.clone())), Vec::new(), 0);

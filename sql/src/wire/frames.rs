@@ -149,6 +149,7 @@ pub fn split(stream: Box<dyn Stream>) -> (Input, Output) {
     )
 }
 
+/// Appends a message: its kind, a length that counts itself, and the fields that `write` adds.
 pub fn message(out: &mut Vec<u8>, kind: u8, write: impl FnOnce(&mut Vec<u8>)) {
     out.push(kind);
     with_length(out, LENGTH_BYTES, write);
@@ -160,6 +161,7 @@ pub fn put_text(out: &mut Vec<u8>, text: &str) {
 }
 
 impl Output {
+    /// Only buffers the message. Nothing reaches the client before `flush`.
     pub fn send(&mut self, kind: u8, write: impl FnOnce(&mut Vec<u8>)) {
         message(&mut self.buffer, kind, write);
     }

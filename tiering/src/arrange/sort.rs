@@ -350,6 +350,7 @@ impl<'a> RowSorter<'a> {
         }
 
         let encoder = writer.into_inner().map_err(spill_failed)?;
+        // `Spill::finish` rewinds the temporary file, so that a merge reads it from its start.
         let file = ZstdFrameWriter::finish(encoder)
             .and_then(Spill::finish)
             .map_err(|e| spill_failed(ArrowError::from(e)))?;

@@ -13,17 +13,26 @@ type AddResult = Result<KnownColumns, LakeError>;
 
 /// `ColumnSource` with boxed futures, which `dyn` needs.
 trait DynColumnSource {
+    /// All typed columns of the table, and the paths of keys that had values but got none.
     fn columns(&self) -> KnownColumns;
+    /// Counts of the table's values that had no column, over all batches.
     fn tally(&self) -> Arc<Mutex<PathTally>>;
+    /// Whether rows were committed to the table.
     fn has_rows(&self) -> bool;
+    /// Whether a double holds exactly every integer that the column has so far.
     fn is_exact(&self, id: i32) -> LocalBoxFuture<'_, Result<bool, LakeError>>;
+    /// Makes the change, unless another writer came first: the table must still have `expected_len` columns, and the
+    /// kinds of values that the change begins with. It also records `passed`, the paths that had values but got no
+    /// column. Returns the current state, whoever changed it.
     fn add<'a>(
         &'a self,
         expected_len: usize,
         change: ColumnsChange,
         passed: &'a PassedPaths,
     ) -> LocalBoxFuture<'a, AddResult>;
+    /// Makes sure that no broker before Lipno's format version 8 will read the table.
     fn upgrade(&self) -> LocalBoxFuture<'_, Result<(), LakeError>>;
+    /// Reports how many keys got no column because of the column limit.
     fn crowded(&self, keys: usize);
 }
 

@@ -1,5 +1,7 @@
 //! Derives the names of typed columns from their paths.
 //!
+//! A *path* is the keys that lead to a value in a record. It may have several columns, of different types.
+//!
 //! Invariants:
 //! - A name uses only `[a-z0-9_]`, because not every engine accepts more; other scripts are transliterated.
 //! - It has 1 to 100 bytes and does not start with a digit.
@@ -42,7 +44,8 @@ fn looks_like_conflict(name: &str) -> bool {
     base.len() < name.len() && base.ends_with("__")
 }
 
-/// A name without the number that a column has while it waits for the plain name.
+/// A name without its suffix of `__` and a number. A column that replaces another has such a suffix until every file
+/// that needs it has it, and then takes the plain name.
 pub fn plain(name: &str) -> &str {
     match name.rsplit_once("__") {
         Some((plain, _)) if looks_like_conflict(name) => plain,

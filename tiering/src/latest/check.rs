@@ -1,7 +1,11 @@
-//! Proves a state table: finds the last change of each key in the topic's table, without `fold`, and compares.
+//! Verifies a state table: finds the last change of each key in the topic's table, and compares. It does not use
+//! `fold`, which computes the state table.
 //!
 //! A state table has the newest row of each key. A *rank* is the bytes that identify a key, and a *position* tells when a change
 //! was made at its source. A connector that restarts sends changes again, and such *repeated* ones do not count.
+//!
+//! The argument `source` is one version of the topic's table. `saved` is the checkpoint that the state table keeps for
+//! its next update: its files, its columns and, as `floor`, the position of the last truncate.
 //!
 //! A value that took a large part from an older row is compared only by its offset. Typed columns are compared with their row's
 //! `kafka_value`.
@@ -115,6 +119,7 @@ async fn last_changes(
     is_in_round: impl Fn(&KeyRank) -> bool,
     report: &mut StateTableReport,
 ) -> Result<BTreeMap<KeyRank, LastChange>, LakeError> {
+    // The feed reads the rows of all data files as change events.
     let mut feed = ChangeFeed::new(source, |_| true).await?;
     let placeholders = Placeholders::new(&source.placeholder);
     let saved_truncate = state.saved.memory.floor;
@@ -155,6 +160,8 @@ async fn last_changes(
     Ok(changes)
 }
 
+/// Counts a row of the state table, as different unless it is the result of `last`, its key's last change. If the key
+/// has no change and the row's offset has gone from the topic's table, it counts as unchecked.
 fn compare_row(
     row: &StateRow,
     last: Option<LastChange>,
@@ -216,6 +223,7 @@ pub async fn check(
     if !lists_saved_files(source, state) {
         report.differs(|| "its snapshot lists other files than its ranges of keys".into());
     }
+    // A file that is missing or has no footer ends the check with a verdict, and not with an error.
     match state.saved.open_all(source.store, state.location).await {
         Ok(()) => {}
         Err(LakeError::Damaged(why)) => {
@@ -224,6 +232,7 @@ pub async fn check(
         Err(error) => return Err(error),
     }
 
+    // It decodes values into typed columns. Given no new events, it begins with the checkpoint's columns.
     let mut shaping = StateShaper::new(&mut state.saved.clone(), source, std::iter::empty());
     let rounds = round_count(source, state);
     for round in 0..rounds {

@@ -72,6 +72,8 @@ pub fn is_removable(object: &ListedObject, now_ms: i64, ages: &SweepAges, curren
         return age_ms >= age_ms_min;
     }
 
+    // Data files have three forms of names: for rows in the order of offsets, for rows by the user's partitions and
+    // sort order, and for the table that has the newest row of each key.
     let is_data = OrderedFileName::parse(&object.path).is_some()
         || ArrangedFileName::parse(&object.path).is_some()
         || layout::is_latest_file(&object.path);
@@ -97,6 +99,7 @@ pub async fn unused_objects(
     cache: &mut SweepCache,
     stop: &StopFlag,
 ) -> Result<Vec<ListedObject>, SweepError> {
+    // `None`: the table is no longer at this location, or it is unknown what outer catalogs name.
     let Some(NeededVersions { version, metadata, kept }) = current else { return Ok(Vec::new()) };
     candidates.retain(|object| is_removable(object, now_ms, ages, version));
     if candidates.is_empty() {
@@ -106,6 +109,7 @@ pub async fn unused_objects(
     let uri = store.uri(&metadata);
     let mut table: TableMetadata = serde_json::from_slice(&read(store, &uri).await?)
         .map_err(|e| SweepError::Unreadable(uri.clone(), e.into()))?;
+    // This adds the kept versions to `table`, so that their objects count as referenced in the next step.
     cache.add_kept(store, &mut table, &kept).await?;
     let referenced = cache.referenced_by(store, &table, stop).await?;
 

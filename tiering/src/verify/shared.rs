@@ -67,6 +67,7 @@ pub struct SharedFilePart {
 }
 
 impl SharedFilePart {
+    /// The rows for comparison, with decoders that work like those that wrote the file, as its footer tells.
     pub fn rows(&self) -> Result<DataFileRows, LakeError> {
         self.footer.rows(Box::new(std::iter::once(Ok(self.rows.clone()))))
     }
@@ -97,6 +98,8 @@ impl SharedFiles {
         Ok(cache.spans.clone().unwrap_or_default())
     }
 
+    /// A partition's rows in all these files. A missing or broken file is no error, but is reported in `lost`.
+    /// `columns` are the table's typed columns.
     pub(super) async fn rows_of_partition(
         &self,
         store: &Store,
@@ -125,6 +128,7 @@ impl SharedFiles {
 
         let mut spans_by_file = Vec::with_capacity(self.files.len());
         for file in &self.files {
+            // The outer error says that the store did not answer, the inner one that the file is gone or broken.
             let spans = match open(store, &path_of(store, file)?).await? {
                 Ok(builder) => spans_of_footer(builder.metadata()).unwrap_or_default(),
                 Err(_) => Vec::new(),
@@ -176,6 +180,7 @@ impl SharedFiles {
             }
 
             let path = path_of(store, file)?;
+            // A store that does not answer fails the call. A file that is gone or broken goes into `lost`.
             let parts = open(store, &path).await?.and_then(|builder| {
                 if spans.is_empty() {
                     return Err(Damaged(format!("{path} does not say which offsets it has").into()));
@@ -208,6 +213,7 @@ fn read_parts(
     spans: &[PartitionSpan],
     is_wanted: impl Fn(&PartitionSpan) -> bool,
 ) -> Result<Vec<SharedFilePart>, LakeError> {
+    // Which of the table's typed `columns` the file has, and how its values were decoded.
     let footer = Arc::new(FooterFacts::read(builder.metadata(), builder.schema(), columns)?);
     let day = OrderedFileName::parse(path).map_or(Day(0), |name| name.day);
 

@@ -73,6 +73,7 @@ pub struct ColdStatus {
     pub is_proof_failing: bool,
 }
 
+/// A topic's status; `None` unless it is cold. To *release* records is to remove them from the brokers' disks.
 pub(crate) fn of(
     image: &Image,
     topic: TopicId,
@@ -98,7 +99,9 @@ pub(crate) fn of(
     })
 }
 
-/// What this broker finds wrong with a table as the cold part of its log.
+/// What this broker finds wrong with a table as the cold part of its log. The first of these wins: on the owner, a
+/// damaged file that could not be written again, and why its work stands still; then a recent failed read; then why
+/// this broker keeps records on disk that are due for removal.
 pub(crate) fn error(broker: &Broker, tables: &ColdTables, topic: TopicId) -> Option<String> {
     let by_topic = tables.troubles.lock();
     let image = broker.metadata.image();

@@ -92,7 +92,8 @@ pub struct ReplacedFiles {
     pub kept: usize,
 }
 
-/// Which of a partition's files a rebuild up to `to` replaces. `log_from` is the offset where the log took over.
+/// Which of a partition's files a rebuild up to `to` replaces. `log_from` is the offset where the log took over, if it
+/// did. `rebuilt_files` has the URIs of the rebuild's result, including the files that it took over unchanged.
 pub fn exchange(
     known: &PartitionFiles,
     to: i64,

@@ -4,6 +4,11 @@
 //! files that a restore left out, and `Stray` from an unknown folder. A *gap* is offsets that are recorded as lost. A *sweep*
 //! removes a table's orphan files. A *state table* has the newest row of each key. The survey has `lost_state` if that lacks
 //! files, and in `starts` the offsets below which rows have expired.
+//!
+//! The *survey* is what a repair found in the folders of the table (`own`), of `<table>_log` and of the dead letters. A
+//! *source* is one data file, or a group of files that were sorted together by the user's columns. The *plan* chooses
+//! where each range of offsets comes from, and its `taken` has the chosen sources by their indexes. `has_only_files`
+//! holds for `LostAndFound` and `Stray`, where the cluster knows neither offsets nor columns.
 
 use super::choose::{SourceChoice, SourceShape};
 use super::folder::is_uncommitted;
@@ -77,6 +82,7 @@ pub struct RepairReport {
 }
 
 impl RepairReport {
+    /// The report on a plan that is not carried out yet, so its outcome is never `Done`.
     pub(super) fn of(
         store: &Store,
         request: &RepairRequest,
@@ -106,7 +112,8 @@ impl RepairReport {
             None => notes_on_mending(&request.name, survey),
         };
 
-        // A file that must be kept calls for a repair only while sweeps could still remove it.
+        // A file that must be kept calls for a repair only while sweeps could still remove it: if no earlier repair has
+        // recorded it as kept, and it is not below `lost+found/`.
         let is_safe = |path: String| {
             survey.table.repair.kept.contains(&path) || path.starts_with(&layout::lost_and_found(""))
         };
@@ -169,6 +176,7 @@ fn missing(plan: &RepairPlan) -> Vec<MissingRange> {
 fn kept(survey: &TableSurvey, plan: &RepairPlan) -> Vec<KeptFile> {
     let mut all: BTreeMap<String, String> =
         survey.folders().iter().flat_map(|folder| folder.unusable.clone()).collect();
+    // These sources may have the only copy of some rows.
     for (index, why) in &plan.kept {
         let files = survey.sources.get(*index).into_iter().flat_map(|source| source.entries());
         all.extend(files.map(|file| (file.path.clone(), why.clone())));
@@ -185,6 +193,7 @@ fn kept(survey: &TableSurvey, plan: &RepairPlan) -> Vec<KeptFile> {
 
 fn notes_on_mending(name: &str, survey: &TableSurvey) -> Vec<String> {
     let mut notes = Vec::new();
+    // Broken means that some object of the table is missing or damaged.
     if survey.own.is_broken() {
         notes.push("the table's history begins with the repair, so engines that follow its snapshots must start again".into());
     }

@@ -39,7 +39,8 @@ pub(crate) async fn load(
     Ok(CommitBase { table, metadata_uri: Some(store.uri(&record.metadata)), manifests })
 }
 
-/// Builds on a blocking thread, because a table with many snapshots takes milliseconds and clients should not wait for that.
+/// Builds the next version's manifests, manifest list and metadata file in memory. It runs on a blocking thread,
+/// because a table with many snapshots takes milliseconds and clients should not wait for that.
 async fn build(base: Arc<CommitBase>, addition: Arc<CommitInput>) -> Result<PreparedCommit, LakeError> {
     let built = tokio::task::spawn_blocking(move || append(&base, &addition)).await;
     built.map_err(LakeError::retry)?.map_err(LakeError::damaged)

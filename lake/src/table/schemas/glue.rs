@@ -14,6 +14,7 @@ fn signing_client(broker: &Broker, lake: &Lake) -> Result<Arc<ServiceClient>, St
         return Ok(calls);
     }
 
+    // That stand-in store is opened once and cached. `calls` gives its client for other services than S3.
     if lake.schemas.glue.get().is_none() {
         let store = Store::open_s3(&Bucket::unused(), &broker.config.lake.s3).map_err(|e| e.to_string())?;
         lake.schemas.glue.get_or_init(|| Arc::new(store));
@@ -30,6 +31,7 @@ pub async fn source(broker: &Broker, lake: &Lake, id: [u8; 16]) -> Result<Option
 
     let calls = signing_client(broker, lake)?;
     let region = config.glue_region.as_ref().unwrap_or(&calls.region);
+    // The endpoint comes from the config, else from AWS's variables or profile, else it is AWS's own.
     let url = calls
         .endpoint("lake.glue.endpoint", config.glue_endpoint.as_deref(), "glue")
         .map_err(|e| e.to_string())?;

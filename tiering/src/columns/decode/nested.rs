@@ -4,6 +4,10 @@
 //! children are below an extra node, the *step* into it, whose key is reserved. A node's `level` counts the containers around it.
 //! `note_unfit` counts a value without a column, for inference. A *reason* is a text in the row's `kafka_error`.
 //!
+//! A value's *sort* is its class for inference, such as integer or text. `place` gives a value to the columns of its
+//! path, and says whether one took it. `NOT_COVERED` says that no column holds a whole object around the value. The
+//! *undo log* lists what the current record has set and counted, so that it can be taken back.
+//!
 //! Invariants:
 //! - Each container column reads its value by itself, and its children are decoded like the keys of a record.
 //! - A survey only counts: it changes no cell and gives no reason, so `verify` needs no `lake.nesting`.
@@ -128,7 +132,8 @@ impl RecordDecoder {
             }
         }
 
-        // Read the value again for the columns that are no containers.
+        // Read the value again for the columns that are no containers. Only an object outside of containers is
+        // flattened into a column for each key, down to `DEPTH_MAX` keys. All else is offered as JSON text.
         scanner.at = start;
         let is_taken = if is_in_container || is_array || depth as usize >= DEPTH_MAX {
             let value = read_json_text(scanner, depth)?;
@@ -180,6 +185,7 @@ impl RecordDecoder {
         if node.level > 0 {
             return node.may_nest;
         }
+        // `lake.nesting`: `Lists` adds a list beside each array's JSON text, and `Nested` also makes structs and maps.
         match self.nesting {
             Nesting::Flat => false,
             Nesting::Lists => is_array && node.has_string,
@@ -216,6 +222,7 @@ impl RecordDecoder {
         let Some(slot) = self.slots.get_mut(slot_id as usize) else { return Err(scan::NO_VALUE) };
         let kind = slot.target.kind;
         let cells_per_child = slot.width;
+        // The spans are the container's Arrow offsets and nulls. `begin` returns the row of this value's first child.
         let first_row = slot.spans().map_or(0, |spans| spans.begin(row));
 
         // An element has at least two bytes with its comma, so narrow ones need no counting.
@@ -278,7 +285,8 @@ impl RecordDecoder {
         let is_empty = scanner.peek_token() == b'}';
         let is_exact = self.decode_members(scanner, inside, depth, NOT_COVERED)? || is_empty;
 
-        // Keys that got no node are charged to this struct, not to the whole batch.
+        // `untracked` counts values whose key got no node, because the tree is full or the key too long. They are
+        // charged to this struct, as `Text` at its step, and not to the whole batch.
         if self.untracked > untracked_before {
             self.note_unfit(inside, ValueSort::Text);
         }
@@ -363,6 +371,7 @@ impl RecordDecoder {
 
     /// Counts the keys of an object that an inferred column takes as a whole, if this record is in the sample.
     pub(super) fn sample_keys(&mut self, text: &str, slot_id: u32, node_id: u32, depth: u32) {
+        // A column is asked if the user named it.
         let is_inferred = self.slots.get(slot_id as usize).is_some_and(|slot| !slot.is_asked());
         if self.is_inferring && is_inferred && self.records_seen <= SAMPLED_RECORDS {
             // The text was scanned before, so it has no syntax error.

@@ -81,6 +81,7 @@ fn was_container(text: &str, row: usize, sources: &[SourceTexts]) -> bool {
 }
 
 /// Objects with the members of both arrays. Those of `rest` come last, so the text of a CSV field wins over what a column made of it.
+/// `rest` is from the column `value_rest`, which has what no typed column took.
 pub fn overlaid(rebuilt: &BinaryArray, rest: &BinaryArray) -> BinaryArray {
     rebuilt.iter().zip(rest).map(|(rebuilt, rest)| join_objects(rebuilt, rest)).collect()
 }
@@ -105,6 +106,7 @@ impl JsonRebuilder {
             table: table.clone(),
         };
 
+        // The roots are the columns that are in no struct, list or map.
         let mut wanted_paths = Vec::new();
         for column in wanted.roots() {
             wanted_paths.push(path_of(column).to_vec());
@@ -290,6 +292,7 @@ impl JsonRebuilder {
                 source.column.kind == kind && (!self.is_format_1 || source.column.id < text_column_id)
             })
         };
+        // `EXACT_MAX` is 2^53. `Huge` is an integer beyond 64 bits, or a number beyond all doubles.
         let would_be_held = match number {
             JsonNumber::Int(integer) => {
                 was_offered_to(ColumnKind::Long)

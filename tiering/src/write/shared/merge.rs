@@ -158,6 +158,7 @@ pub async fn merge(
     let name = OrderedFileName { day: first_name.day, partition: SHARED, base, end, leader_epoch: 0, random };
 
     let write_error = |error| CompactError::Parquet(location.to_string(), error);
+    // The typed columns that the inputs have, without retired ones.
     let file_columns = columns.of_file(|id| first_file.value_counts.contains_key(&id));
     let mut builder = DataFileBuilder::new(topic, SHARED, base, &file_columns).map_err(write_error)?;
     builder.write_sorted(&batches).map_err(write_error)?;
@@ -199,6 +200,7 @@ async fn read_inputs(
             Err(CompactError::Mixed(_)) => continue,
             result => result?,
         };
+        // `joined` unites the schemas of both footers, and gives `None` if the rows were decoded in different ways.
         let Some(provenance) = rows.provenance.joined(all.provenance.as_ref()) else { continue };
 
         memory_bytes += rows.batches.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();

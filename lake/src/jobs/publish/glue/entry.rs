@@ -18,12 +18,15 @@ const COMMENT: &str = "lipno.comment";
 const LINE_MAX: usize = 255;
 const TYPE_MAX: usize = 131_072;
 
-/// Reads which metadata file a Glue table names, and who has made it so.
+/// Reads which metadata file a Glue table names, and who has made it so: a broker (`Ours`), an engine that committed
+/// through our entry (`Changed`), or somebody who registered a table of this lake (`ByHand`).
 pub fn read(connection: &CatalogConnection, table: &Value) -> CatalogEntry {
     let parameter = |key: &str| text(table, &format!("/Parameters/{key}")).to_string();
     let file = parameter(LOCATION);
     let cluster = parameter(CLUSTER);
+    // The former clusters are those that this one was restored from.
     let has_our_mark = cluster == connection.cluster_id || connection.former_clusters.contains(&cluster);
+    // Inside means in one of this cluster's namespaces of the lake.
     let is_file_inside = connection.is_inside(&file);
 
     let origin = if !is_file_inside && !connection.is_inside(text(table, "/StorageDescriptor/Location")) {
@@ -146,8 +149,10 @@ fn storage_descriptor(before: &Value, target: &TargetVersion) -> Map<String, Val
     storage
 }
 
-/// The `TableInput` that shows `target`. `before` is the entry as `GetTable` gave it, or null.
+/// The `TableInput` that shows `target`, the table version to publish. `before` is the entry as `GetTable` gave it, or
+/// null.
 pub fn input(name: &str, before: &Value, target: &TargetVersion, cluster_id: &str) -> Value {
+    // The empty JSON pointer stands for the whole entry.
     let mut input = members(before, "");
     input.retain(|key, value| {
         ["Description", "Owner", "Retention"].contains(&key.as_str()) && *value != "" && !value.is_null()

@@ -166,10 +166,12 @@ impl CommitMachine {
                 self.begin(actions)
             }
             (State::Proposed(_), Event::Proposed(CommitOutcome::Done)) => self.done(actions),
+            // It can never be accepted, as when the table is gone or this broker may no longer write it.
             (State::Proposed(_), Event::Proposed(CommitOutcome::Refused)) => {
                 self.answer_all(ProposalOutcome::Refused, actions);
                 self.begin(actions)
             }
+            // The table has changed since the version was built. The record tells which ranges it still lacks.
             (State::Proposed(_), Event::Proposed(CommitOutcome::Conflict)) => {
                 actions.push(Action::ReadRecord);
                 State::Reading(None)
