@@ -210,8 +210,8 @@ fn is_exact_in(file: &DataFile, id: i32) -> bool {
     })
 }
 
-/// Proposes new columns, passed paths, and the columns that new files leave out, if the table still has the `have` columns that
-/// the proposer saw.
+/// Proposes new columns, passed paths, and the columns that new files leave out, if the table still has the `have`
+/// columns that the proposer saw. Also returns `Ok`, with nothing added, if another writer has changed them first.
 pub(super) async fn add(
     broker: &Broker,
     topic: TopicId,
@@ -284,6 +284,8 @@ async fn declare(
     let all = of_table(table);
     let mut passed = PassedPaths::from_words(&table.passed);
 
+    // What those schemas need besides the given columns. `is_filling`: the rows are in files already. `keeps_json` is
+    // only for tables of each key's newest row.
     let needed_beside = |all| {
         let table = DeclaringTable {
             format: &format,
@@ -302,6 +304,7 @@ async fn declare(
     }
 
     // Another writer may have added some of them meanwhile, without knowing that older rows have values for them.
+    // `left_out` tells the record that files lack these columns although their rows may have values.
     let left_out = all
         .list()
         .iter()
@@ -357,12 +360,14 @@ pub async fn widen(
         let image = broker.metadata.image();
         let Some(table) = image.lake.get(&topic) else { return Ok(false) };
         let format = format_of(broker, topic);
+        // `marked` flags the columns whose types the user named.
         let all = format.marked(&of_table(table));
         let exact = exact_integer_columns(broker, store, topic, &all, unfit).await?;
 
         // If the format infers no columns, only the values that went into existing columns count.
         let named = ObservedValues { taken: unfit.taken.clone(), ..ObservedValues::default() };
         let unfit = if format.infers() { unfit } else { &named };
+        // Works out the changes that these values need; `exact` says which integer columns a double could hold.
         let widening = widened(&all, unfit, format.options(&all), |id| exact.contains(&id));
 
         let passed_before = PassedPaths::from_words(&table.passed);

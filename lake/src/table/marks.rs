@@ -27,6 +27,7 @@ impl<'a> TableMarks<'a> {
         self.obstacle(work).is_none()
     }
 
+    /// The first mark on the table that this kind of work must wait for; `None` if it may run.
     pub fn obstacle(&self, work: TableWork) -> Option<TableMark> {
         work.obstacle(|mark| self.has(mark))
     }
@@ -39,13 +40,16 @@ impl<'a> TableMarks<'a> {
         match mark {
             TableMark::RebuildBegun => table.is_some_and(|table| table.rebuild.is_some()),
             TableMark::RebuildRunning => self.lake.held.is_being_rebuilt(self.topic),
+            // The rebuild has been through all rows once, and only catches up with new ones.
             TableMark::RebuildCatchingUp => self.lake.held.is_catching_up(self.topic),
+            // Older files may lack a column that they are to get.
             TableMark::Widening => table.is_some_and(|table| fill::is_due(self.broker, self.topic, table)),
             TableMark::Proving => cold.is_some_and(|cold| !cold.is_proven()),
             // `lipno lake history` is opening the table's older rows to consumers.
             TableMark::OpeningHistory => cold.is_some_and(|cold| cold.wants_history),
             // A recovery or a restore may have taken the table back, and `lipno lake verify` has not passed it since.
             TableMark::Unverified => table.is_some_and(|table| table.is_unverified),
+            // Some job on this broker may still store objects for the table.
             TableMark::Storing => self.lake.held.has(self.topic),
         }
     }

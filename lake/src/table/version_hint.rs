@@ -59,6 +59,7 @@ pub async fn publish(
 
 /// Repairs copies that failed, were interrupted by a kill, or whose hint a slower broker has replaced, because readers without a
 /// catalog would otherwise lag until the next commit. Returns false on a failure, which is counted.
+/// Also returns false if a new commit overtakes each attempt.
 pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -> bool {
     // The version that outside readers may get: the last saved one if there are saves, else the current one.
     let record = || {
@@ -71,6 +72,7 @@ pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -
     let catch_up = async |location: &str, metadata: &str, version: u64| {
         let uri = store.uri(metadata);
         let bytes = async || read::fetch(store, &uri).await;
+        // Reads the stored hint, and writes the copy and the hint only if they are not current.
         let copied =
             lake.copies.catch_up(store, location, version, bytes, evidence::recent(broker, lake)).await;
         if let Err(why) = &copied {

@@ -3,6 +3,7 @@
 //! Each entry is `name|alias(arguments) result` and the rule for one row, in which `call.int(1)` is the second argument. `a|b`
 //! are alternative types, and `?` marks an optional argument. The result `same` has the first argument's type, and `rounded` is
 //! a decimal whose scale is the second argument, or else 0.
+//! The result `anyelement` is like `same`, but a `numeric` loses its fixed scale. A missing argument reads as 0.
 
 use super::{Call, FunctionTable, ok};
 use crate::error::{Error, Result, code, fail};

@@ -70,6 +70,7 @@ impl TypedExpr {
 }
 
 /// A type as a statement writes it.
+/// A `numeric(p)` above 38 digits, or one whose scale is above 30 or its precision, becomes a plain `numeric`.
 pub fn type_of(written: &DataType) -> Result<Ty> {
     let name = written.to_string().to_lowercase().replace('"', "");
     let found = match written {
@@ -176,7 +177,7 @@ impl Planner<'_> {
             .map_or(Ok(converted), |number| TypedExpr::of(&number, Ty::Numeric))
     }
 
-    /// Between an object's id and its name.
+    /// Casts between an object's id and its name, row by row. A NULL stays NULL and never reaches the rule.
     fn cast_name(&mut self, value: TypedExpr, to: Ty) -> Result<TypedExpr> {
         let Some(catalog) = self.context.env.catalog.clone() else {
             // This ends the planning. The engine loads the list of the user's tables, and plans again.
@@ -195,6 +196,7 @@ impl Planner<'_> {
         })
     }
 
+    /// Any cast that CAST allows. For a parameter without a type, it notes the type and returns a NULL in its place.
     pub(super) fn cast(&mut self, value: TypedExpr, to: Ty) -> Result<TypedExpr> {
         let from = value.ty;
         let clock = self.context.env.clock;
@@ -246,7 +248,7 @@ impl Planner<'_> {
         })
     }
 
-    /// A value that Arrow finds equal to another where PostgreSQL does.
+    /// A value that Arrow finds equal to another where PostgreSQL does: floats get a single zero and a single NaN.
     pub(super) fn group_key(value: &TypedExpr) -> Expr {
         if value.ty.is_float() {
             kernels::float_key(value.expr.clone(), value.ty)
@@ -261,6 +263,7 @@ impl Planner<'_> {
             return Self::group_key(value);
         }
 
+        // Intervals are ordered by their length in microseconds, with months of 30 days.
         let length = |args: &[Value<'_>]| match args {
             [Value::Interval(interval)] => {
                 Ok(Value::Int(interval.length().clamp(i64::MIN.into(), i64::MAX.into()) as i64))

@@ -33,8 +33,8 @@ pub fn common(left: Ty, right: Ty) -> Option<Ty> {
         return common(*left, *right).map(Ty::array);
     }
 
-    // `Ty` is ordered from narrow to wide. Decimals meet with the most digits of either, before and after the
-    // point.
+    // `Ty` is ordered from narrow to wide. A decimal meets another, or an integer, with the most digits of either,
+    // before and after the point.
     let narrow = left.min(right);
     let wide = left.max(right);
     if let (Some((narrow_digits, narrow_scale)), Ty::Decimal(wide_digits, wide_scale)) =
@@ -72,7 +72,8 @@ pub fn is_possible(from: Ty, to: Ty) -> bool {
     }
 }
 
-/// For types that `is_possible` allows.
+/// Converts one value between types that `is_possible` allows. A number is checked against a narrower type's range, and
+/// rounded to a decimal's scale, only later, when it goes into an Arrow array.
 pub fn cast(value: &Value<'_>, from: Ty, to: Ty, clock: Clock) -> Result<Value<'static>> {
     let overflow = || Error::new(code::OUT_OF_RANGE, format!("{to} out of range"));
     Ok(match (value, to) {

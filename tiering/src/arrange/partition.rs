@@ -74,6 +74,7 @@ impl FrequentValues {
     }
 
     /// Counts the encoded partition values of a batch's rows, unless they cannot have files of their own.
+    /// Values cannot if, for example, they are too long, or DuckDB would wrongly skip their partition.
     fn add_partitions(&mut self, spec: Option<&PartitionSpec>, batch: &RecordBatch) -> Result<(), LakeError> {
         let partitioner = Partitioner::of(spec, batch)?;
         let mut encoded = Vec::new();
@@ -97,6 +98,8 @@ impl FrequentValues {
 }
 
 /// Chooses the inputs that go together, and the partitions that get files of their own.
+/// Inputs go together if they have the same append day, columns and decoding. The encoder has the slots of the chosen
+/// partitions.
 async fn survey(
     work: RewriteContext<'_>,
     inputs: &[DataFile],
@@ -193,6 +196,7 @@ impl ArrangedWriter<'_> {
             && (open.slot != slot || open.builder.size() >= self.work.sizes.file)
         {
             self.close()?;
+            // Closed files wait in memory. This stores them if they are many or large.
             self.output.make_room().await?;
         }
         let mut open = match self.open.take() {
@@ -228,6 +232,7 @@ impl ArrangedWriter<'_> {
             }
         }
         builder.add_footer_pair(RANGES, shared::format_spans(&covered));
+        // Carry over how the inputs were decoded, and whether records were dropped from any of them.
         for (key, value) in self.lot.footer_pairs() {
             builder.add_footer_pair(key, value);
         }
@@ -289,6 +294,7 @@ pub async fn arrange(
     // Free the sort's memory before the new files are read back.
     drop(sorted);
     writer.close()?;
+    // Stores the files and reads them back. Fails unless the count and the summed hashes of their rows are the inputs'.
     let files = writer.output.proven(input_sum).await?;
     Ok(ArrangeOutcome { taken: lot.files, files })
 }

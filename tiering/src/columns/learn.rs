@@ -69,6 +69,7 @@ impl SchemaNeeds {
             for row in 0..arrow_array::Array::len(records.values) {
                 let Some(part) = records.part(side, row) else { continue };
                 let tagged = part.framed.map(|framed| SchemaName::Tag(framed.tag));
+                // A schema that the configs set for the row's append time wins over the row's own tag.
                 let Some(name) = configured.at(part.append_us).or(tagged.as_ref()) else { continue };
                 if !is_record(row) {
                     continue;
@@ -148,6 +149,7 @@ impl SchemaLearner {
     }
 
     /// Adds the needed schemas to `framing`. It asks again for those that it has if `renews` says so.
+    /// A schema that is missing, is not asked for or finds no room in `framing` is no error: `has_unknown` notes it.
     pub async fn learn(
         &mut self,
         format: &Format,
@@ -191,6 +193,7 @@ impl SchemaLearner {
     ) -> Result<bool, LakeError> {
         let ids = SchemaIds::of(format, side);
         match name {
+            // A subject comes from the configs, not from a record's bytes.
             SchemaName::Subject(..) => Ok(true),
             SchemaName::Tag(Tag::Id(_) | Tag::Guid(_)) if ids == SchemaIds::Possible => {
                 self.topic_has_subject(side).await

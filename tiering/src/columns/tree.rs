@@ -2,6 +2,7 @@
 //!
 //! A *slot* is a column's index in the decoder. A path leads into a struct, list or map by a reserved key, the *step*. One that
 //! ends in `EVERY_KEY` (`*`) is that of a column for the whole object.
+//! A path's *plain* column is its main one, which has its name. A column is *asked* if the user named its type.
 //!
 //! Invariants:
 //! - Node 0 is the outermost object.
@@ -118,6 +119,7 @@ impl KeyNode {
         self.has_string |= is_string;
 
         // A string column gives way if it has had only values such as `n/a`, or if it was made under another `lake.nesting`.
+        // `is_watched`: a new sort of value may still change the column. `deciding` counts those with a say in a type.
         let is_undecided = column.is_watched() && column.sorts.counts().deciding() == 0;
         let was_made_flat = column.parent.is_none() && column.nesting != Some(Nesting::Nested);
         self.may_nest &= is_string && (is_undecided || was_made_flat);
@@ -317,7 +319,7 @@ impl KeyTree {
         }
     }
 
-    /// What was counted, in the order of first sight.
+    /// What was counted, in the order of first sight. `untracked` is the number of values whose key got no node.
     pub fn observed(&self, untracked: u64) -> ObservedValues {
         let seen = (0..).zip(&self.nodes).filter(|(_, node)| !node.counts.is_zero());
         let seen = seen.map(|(id, node)| PathCounts { path: self.path(id), counts: node.counts }).collect();

@@ -58,6 +58,7 @@ async fn current_snapshot(store: &Store, uri: &str) -> Result<Option<KeptSnapsho
     };
 
     let current = snapshots.into_iter().find(|snapshot| snapshot.snapshot_id == current_snapshot_id);
+    // `is_manifest` accepts only the file names that brokers give to manifests and manifest lists.
     Ok(current.filter(|snapshot| layout::is_manifest(&snapshot.manifest_list)))
 }
 

@@ -24,7 +24,7 @@ fn is_complete(table: &Columns, column: &Column) -> bool {
 }
 
 impl LackingColumns {
-    /// Returns `None` if the file lacks no column that could have values.
+    /// Returns `None` if the file lacks no column that could have values, or if it is not known how to decode them.
     pub fn of_file(file: &DataFileRows, table: &Columns, format: &Format) -> Option<LackingColumns> {
         // Lipno's format version 1 put a value into one column of several, and nothing says whether undecoded values were CSV.
         let provenance = &file.provenance;
@@ -48,6 +48,8 @@ impl LackingColumns {
         }
 
         let columns = table.trees_of(&lacking);
+        // The provenance, from the footer, says how the file was decoded. `add` extends it to these columns, with the
+        // topic's format if the values were never decoded.
         let mut provenance = provenance.clone();
         provenance.add(columns.list(), format);
         let decoder = provenance.decoder(&columns)?.ok()?.ignoring_unknown_keys();

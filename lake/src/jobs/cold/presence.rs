@@ -1,7 +1,7 @@
 //! Sees whether the lake has the files of some offsets now.
 //!
-//! A cold topic asks this before it deletes records from a disk. A *shared* file has rows of several partitions. To `suspect` a
-//! table or a file is to have it checked for damage.
+//! A *cold* topic, whose consumers get old records from its table, asks this before it deletes records from a disk. A
+//! *shared* file has rows of several partitions. To `suspect` a table or a file is to have it checked for damage.
 //!
 //! Invariant: nothing comes from a cache. Each file takes one request: the table's metadata, manifest list and manifests and the
 //! footers of shared files are read, and the other data files are asked for their last byte, because a HEAD also finds an
@@ -91,6 +91,7 @@ pub(crate) async fn check_here(
     let store = tables.lake.store()?;
     let table = image.lake.get(&topic).ok_or_else(|| Retry("the topic has no table".into()))?;
     let files = data_files(&store, table).await.inspect_err(|_| tables.lake.lost.suspect(topic))?;
+    // The index finds the file of an offset. `None`: it takes over no footers from an earlier index.
     let index = index_of(&store, table, &files, None);
     let search =
         FileSearch { broker, tables, store: &store, image: &image, index, footers: ColdFileCache::default() };
@@ -119,7 +120,8 @@ impl FileSearch<'_> {
         unseen: &mut Vec<FilePiece>,
     ) -> Result<RangePresence, LakeError> {
         let mut end = range.offsets.start;
-        // Files below `proven_from` were not checked against the log, so they do not count.
+        // Files count only if consumers read the partition's table (`open_cold`), and only from `proven_from` on,
+        // because those below were not checked against the log.
         let is_proven = self.image.open_cold(range.id).is_some_and(|cold| cold.proven_from <= end);
 
         while is_proven && end < range.offsets.end {

@@ -87,6 +87,7 @@ async fn serve(broker: &Broker, lake: &Lake, outer: &OuterCatalog) {
 async fn connect_and_publish(broker: &Broker, lake: &Lake, outer: &OuterCatalog) -> Result<(), LakeError> {
     let store = lake.store()?;
     let config = &broker.config.lake;
+    // The client for Glue and REST catalogs shares the bucket's keys, so a lake in a folder has none.
     let calls = store.calls().ok_or_else(|| Refused("the lake is not in S3".into()))?;
     let connection = CatalogConnection::new(store, calls, &broker.metadata.image());
     connection.namespaces.borrow_mut().insert(lake.namespace.clone());
@@ -173,7 +174,8 @@ impl<'a, C: Catalog> Publisher<'a, C> {
         owners::writers(image).find(|id| !lacking.contains(id)) == Some(self.broker.me)
     }
 
-    /// Compares the brokers' configs now and then.
+    /// Finds now and then which other writers lack this catalog or have another `lake.publish`. A change wakes the
+    /// removal of strays, because it may make this broker the one that removes them.
     async fn compare_configs(&self) {
         loop {
             let current = ConfigDisagreement::find(self.broker, self.outer).await;
@@ -211,6 +213,7 @@ impl<'a, C: Catalog> Publisher<'a, C> {
         loop {
             let image = images.borrow_and_update().clone();
             let tables = names::all(self.broker, &image);
+            // By these namespaces the connection knows whether an entry's file is in this cluster's part of the lake.
             let namespaces = image.lake.values().map(|table| layout::namespace(&table.location).to_string());
             self.connection.namespaces.borrow_mut().extend(namespaces);
 
@@ -278,8 +281,10 @@ impl<'a, C: Catalog> Publisher<'a, C> {
                     tracing::info!("lake: table {name} is current in {} again", self.outer.place);
                 }
             }
+            // The table is no longer this broker's, so the schedule forgets it.
             Ok(None) => schedule.left(&name),
             Err(why) => {
+                // `Retry` is taken for an outage, which may pause the other tables too. `random` is the pause's jitter.
                 let failure = PassFailure { is_general: matches!(why, Retry(_)), why: why.to_string() };
                 if !was_failing {
                     tracing::warn!("lake: table {name} cannot be published in {}: {why}", self.outer.place);
@@ -300,6 +305,7 @@ impl<'a, C: Catalog> Publisher<'a, C> {
         let file = ours.map(|found| found.entry.file.as_str());
         self.outer.schedule.lock().answered(name, self.now_ms(), file);
 
+        // A catalog may have written a metadata file of its own, `location`, which must be kept as well.
         if let Some(found) = ours
             && found.location != found.entry.file
         {
@@ -309,6 +315,7 @@ impl<'a, C: Catalog> Publisher<'a, C> {
 
     /// Brings one entry in line with its table. `None` if the table is not this broker's.
     async fn pass(&self, name: &str) -> Result<Option<SyncedEntry>, LakeError> {
+        // This state machine compares the entry with the table's record in Raft, and says what to read or write next.
         let mut pass = PublishPass::default();
         let mut found: Option<LoadedEntry> = None;
         loop {

@@ -5,7 +5,8 @@
 //! 3. `files` and `cover` get the data files, and `version` stores metadata for them.
 //! 4. `mend` commits that to the same table, or `revive` to a new topic.
 //!
-//! A *sweep* removes a table's orphan files.
+//! A *sweep* removes a table's orphan files, except those that a job *holds*. A *source* is one data file in offset
+//! order, or a set of files that have their rows in the user's partitions and sort order.
 //!
 //! Invariants:
 //! - Each committed offset has at most one row, and no row comes back that has expired.
@@ -121,13 +122,14 @@ pub(crate) async fn run(
     let table =
         stray.as_ref().or(image.lake.get(&topic)).ok_or_else(|| Refused("the topic has no table".into()))?;
     if request.purpose != RepairPurpose::Mend {
-        // Check the name first, because the survey reads all files.
+        // Try whether a topic of this name, with one partition, could be created, before the survey reads all files.
         revive::place(broker, &request.name, 1)?;
     }
 
     // Fails if this cluster only reads the lake, or if the tables say that their lake is at another place.
     evidence::check_before_repair(broker, lake).await?;
-    // Ask for the namespace's marker again, because in a lake that is not mounted every file looks lost.
+    // Ask again for the marker that names the namespace's cluster, because in a lake that is not mounted every file
+    // looks lost. `home` strips a leading `lost+found/`.
     let store = lake.claim(&image, layout::namespace(stray::home(&table.location))).await?;
     // Not `JobFiles`, which removes its files after a failure: this job also holds files that it has not made.
     let held = lake.held.job(topic);
@@ -161,15 +163,17 @@ pub(crate) async fn run(
         // Have the table checked, so that its status shows the loss even if nothing is repaired now.
         lake.lost.suspect(topic);
     }
+    // Unless it is `Planned`, the table is whole, or records are missing and the operator has not accepted that.
     if !request.acts || report.outcome != RepairOutcome::Planned {
         return Ok(report);
     }
 
-    // First, because an older broker could not read the command.
+    // Raise the cluster's metadata version first, because an older broker could not read the repair's command.
     columns::raise(broker, REPAIR_LEVEL).await?;
     // Only the version hint may show that another copy of the cluster has written the table. Note that before it is replaced.
     door::note_fork(broker, lake, topic).await?;
     if request.purpose == RepairPurpose::Mend {
+        // This surveys again while appends wait, so it does not take the plan from above.
         return repair.mend(request, on_mended).await;
     }
     repair.revive(&request.name, &survey, &plan).await?;
@@ -177,6 +181,7 @@ pub(crate) async fn run(
     Ok(RepairReport { outcome: RepairOutcome::Done, ..report })
 }
 
+/// The refusal when no row was found. It names the first file that is damaged or disagrees with others, if any.
 fn nothing_to_bring_back(report: &RepairReport) -> LakeError {
     let unused = report.kept.first().map(|kept| format!(". {}: {}", kept.file, kept.why)).unwrap_or_default();
     Refused(

@@ -149,7 +149,8 @@ impl TableCommits {
         self.origins.values().map(|origin| origin.generation).min()
     }
 
-    /// Ranges that are held, as a commit names them.
+    /// Ranges that are held, as a commit names them: each has the offsets `start..to`, and moves its partition's
+    /// committed offset on from `from`.
     pub fn moves(&self, pieces: &[CommitPiece]) -> Vec<LakeMove> {
         let to_move = |&CommitPiece { partition, from, start, to, .. }: &CommitPiece| {
             let RangeOrigin { epoch, append_ms, rows, .. } =
@@ -160,6 +161,8 @@ impl TableCommits {
     }
 
     /// Describes the version that adds these ranges, and notes the oldest writer term among them.
+    /// `attempts` will get each object's path before it is stored. An append removes no file and moves no first offset
+    /// (`starts`); `write_rows` decides `shows_open`.
     pub fn prepare_write(
         &mut self,
         broker: &Arc<Broker>,
@@ -199,6 +202,7 @@ impl TableCommits {
     }
 
     /// What the proposal of the stored version carries besides the path `metadata` and the offsets.
+    /// That is, for example, the dead letters' new version. It is empty if `metadata` is not the stored version's.
     pub fn beside(&self, metadata: &str) -> CommitExtras {
         self.stored
             .as_ref()
@@ -238,7 +242,8 @@ pub async fn write_rows(
         Ok(())
     };
     check_generation()?;
-    // If older files still lack a column, as in a table too large to wait for, the schema shows it all the same.
+    // Has the table's owner add new columns to older files. True if some still lack one, as in a table too large to
+    // wait for; the schema then shows that column all the same.
     version.shows_open = fill_older_files(version.topic).await?;
 
     // Give way to other brokers that have asked for a pause, unless this one is about to ask for its own.

@@ -228,13 +228,14 @@ impl RecordDecoder {
         }
     }
 
-    /// Adds a row for a value that is JSON or CSV.
+    /// Adds a row for a value that is JSON or CSV. One that does not decode gives nulls and an entry in `problems`.
     pub(super) fn push_text(&mut self, value: &[u8]) {
         self.records_seen += 1;
         self.last_stamp += 1;
         self.stamp = self.last_stamp;
 
         match self.decode_text(value) {
+            // Only now are the row's reasons reported, and its values counted for inference.
             Ok(TextContent::Record) => self.accept_row(),
             Ok(TextContent::Blank) => {}
             Err(reason) => {
@@ -288,6 +289,8 @@ impl RecordDecoder {
 
     /// Returns what the batch has counted for inference, and resets the tree for the next batch.
     fn take_observed(&mut self) -> ObservedValues {
+        // `seen` gets the values that no column took, `taken` the new sorts of watched columns, and `used` the schemas
+        // that decoded rows.
         let mut observed = self.tree.observed(take(&mut self.untracked));
         let new_sorts = self.slots.iter_mut().map(|slot| (slot.id, take(&mut slot.taken)));
         observed.taken = new_sorts.filter(|(_, counts)| !counts.is_zero()).collect();
@@ -304,6 +307,8 @@ impl RecordDecoder {
     /// Decodes a JSON or CSV value into the current row. After an error the caller must undo the row.
     fn decode_text(&mut self, value: &[u8]) -> Result<TextContent, String> {
         let is_json = self.csv.is_none();
+        // Only JSON may have a schema registry's prefix, which gives `schema_id`. `note` is a warning about text that
+        // could still be read.
         let text::ValueText { text, schema_id, note } = text::read(value, is_json);
         self.batch_bytes = self.batch_bytes.saturating_add(text.len());
         if self.batch_bytes > BATCH_BYTES_MAX {

@@ -3,7 +3,8 @@
 //! A *framing* has the schemas by which a file's records are decoded, for each *side*: keys and values. `known` are those that
 //! were fetched, and `plain` names those that the topic's configs give to bytes without a schema id.
 //!
-//! Called by `fill`.
+//! Called by `fill`, which adds to a file the columns that it is `lacking`. A file's `Provenance`, in its footer, says
+//! how its rows were decoded.
 
 use super::{FillError, FillJob, splice};
 use crate::columns::framing::SideSchemas;
@@ -69,6 +70,7 @@ fn revert_to_stored(learned: &mut SideSchemas, stored: &SideSchemas) {
         }
     }
 
+    // `has_unknown` says that rows may name a schema that `known` lacks, as they do once a learned one is dropped.
     let has_unknown = learned.has_unknown || learned.known != known;
     *learned = SideSchemas { has_unknown, known, plain: stored.plain.clone() };
 }
