@@ -16,11 +16,15 @@ let changesUnderWay = 0;
 /** Who is logged in, as of the last answer. `app.js` sets it before any page is shown. */
 export const current = { session: /** @type {Session} */ ({}) };
 
-/** Whether this console may change anything at all. */
+/**
+ * Whether this console may change anything at all. `shut` is set if the visitor has not logged in and other machines
+ * can reach this port, unless console.enable=true.
+ */
 export const canChange = () => !current.session.read_only && !current.session.shut;
 
 /**
- * A query without its empty parameters. A group's name may be empty, so it stays.
+ * A query string without its empty parameters. A group's name may be empty, so `group` stays, and so does `confirm`,
+ * which repeats the name of what a request destroys.
  * @param {Params} params
  */
 export function query(params) {
@@ -47,6 +51,7 @@ export const reason = (error) => (error instanceof Error ? error.message : Strin
  */
 export async function request(path, params, init) {
   const answer = await fetch(`console/v1/${path}${query(params)}`, init).catch(() => {
+    // Only changes name a method.
     throw new Error(init.method ? `${NO_ANSWER}, so it is unknown whether the change was made` : NO_ANSWER);
   });
   if (answer.ok) return answer;

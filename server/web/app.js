@@ -94,6 +94,7 @@ function Login({ error }) {
   const submit = (event) => {
     event.preventDefault();
     const fields = Object.fromEntries(new FormData(/** @type {HTMLFormElement} */ (event.currentTarget)));
+    // The answer sets the session's cookie. `change` then repeats all polls, by which `App` learns of the login.
     change(() => send("POST", "session", {}, fields)).then(
       () => location.hash.startsWith("#/login") && location.replace("#/"),
       (failure) => setRefusal(reason(failure)),
@@ -126,7 +127,8 @@ function navigation(session, section) {
 }
 
 /**
- * The page is loaded anew, so that nothing of this user stays in it. The change never ends, so no poll runs until then.
+ * The page is loaded anew, so that nothing of this user stays in it. `change` pauses all polls until its promise
+ * settles, which this one never does.
  */
 const logOut = () => change(() => send("DELETE", "session").finally(() => new Promise(() => location.reload())));
 
@@ -143,7 +145,11 @@ const sessionFooter = (session) => html`
     <span class="faint">Broker ${session.node_id} · version ${session.version}</span>
   </footer>`;
 
-/** @param {{ session: Session, error?: string }} props */
+/**
+ * The session's `missing` has sentences on brokers that do not serve. Its `shut`, if set, says why a visitor without a
+ * login sees no messages and can change nothing.
+ * @param {{ session: Session, error?: string }} props
+ */
 function Frame({ session, error }) {
   const [section = "", item] = here().parts;
   const noAnswer = `broker ${session.node_id} does not answer. This page goes on by itself when it is back`;

@@ -1,4 +1,6 @@
 // A chart of values over time. It is SVG, so the style sheet gives it the colours of the theme.
+//
+// A `Point` is an array: a time in milliseconds since 1970, and then the values at that time. The oldest comes first.
 
 import { seconds } from "./format.js";
 import { html } from "./parts.js";
@@ -73,6 +75,7 @@ export function Chart({ points, lines, unit, isDuration = false }) {
   const lastTickMs = endMs - (endMs % stepMs);
   const ticks = Array.from({ length: Math.floor(spanMs / stepMs) + 1 }, (_, n) => lastTickMs - n * stepMs);
   const ticksInside = ticks.filter((ms) => x(ms) >= LEFT && x(ms) < width - 26);
+  // `seconds` gives local time as "2026-01-31 14:05:09", so this is "14:05:09" or "14:05".
   const timeOfDay = (/** @type {number} */ ms) => seconds(ms).slice(11, stepMs < 60000 ? 19 : 16);
   const tickLabel = (/** @type {number} */ ms) =>
     html`<text x=${x(ms)} y=${HEIGHT - 5} text-anchor="middle">${timeOfDay(ms)}</text>`;

@@ -46,6 +46,7 @@ export function Form({ title, verb, confirm, isWide, isBlocked, run, onClose, ch
     const fields = Object.fromEntries([...form].map(([key, value]) => [key, String(value)]));
 
     setState({ isBusy: true, error: "" });
+    // `change` pauses all polls while `run` works and then repeats them, so that the page shows the outcome.
     change(() => run(fields)).then(onClose, (failure) => setState({ isBusy: false, error: reason(failure) }));
   };
 

@@ -10,7 +10,7 @@ import { h } from "./vendor/preact.js";
 export const html = htm.bind(h);
 
 /**
- * A name that a user has chosen.
+ * A name that a user has chosen. Its control characters are made visible, so that it cannot pose as another.
  * @param {string} text
  */
 export const name = (text) => (text === "" ? html`<i class="faint">empty name</i>` : html`<bdi>${visible(text)}</bdi>`);
@@ -100,6 +100,8 @@ export function loaded({ data, error }, show) {
  */
 
 /**
+ * Sorts nothing itself: a heading puts its column's `sort` into the address, and the broker sorts by that. `usualSort`
+ * is the broker's default order; without it, no heading is a link.
  * @template T
  * @param {string} label
  * @param {T[]} rows
@@ -154,7 +156,8 @@ export function pager({ page, pages, total }) {
 export const valueOf = (event) => /** @type {HTMLInputElement} */ (event.currentTarget).value;
 
 /**
- * Filters a list, which the broker does.
+ * A box that keeps its text in the address as `search`, by which the broker or the page filters a list. The `true`
+ * keeps typing from adding entries to the browser's history.
  * @param {string} label
  */
 export const search = (label) => html`

@@ -34,7 +34,7 @@ export const path = (...parts) => parts.map(encodeURIComponent).join("/");
 export const link = (parts, params = {}) => `#/${path(...parts)}${query(params)}`;
 
 /**
- * The address of this view with other parameters.
+ * The address of this view with these parameters changed. One that is null is removed.
  * @param {Params} params
  */
 export const linkWith = (params) => link(here().parts, { ...here().params, ...params });
@@ -45,5 +45,6 @@ export const linkWith = (params) => link(here().parts, { ...here().params, ...pa
  */
 export function go(address, replaces = false) {
   history[replaces ? "replaceState" : "pushState"](null, "", address);
+  // The History API fires no event, and the app redraws at this one.
   dispatchEvent(new Event("hashchange"));
 }

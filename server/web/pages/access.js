@@ -1,4 +1,7 @@
 // Users, ACLs, and the newest refusals of the audit log.
+//
+// `action` makes a button, from its text and CSS class, that opens a form whose submission calls `run`. A form's
+// `confirm` is a name that the user must type first.
 
 import { canChange, current, send, useData } from "../api.js";
 import { action, choice, field } from "../dialog.js";
@@ -142,6 +145,7 @@ function Acls() {
     },
   });
 
+  // `settings` are the authorizer's, and null while ACLs are off.
   const list = loaded(state, ({ acls, settings }) => {
     const warnings = [
       !settings && "ACLs are not in force, so everybody may do everything",
@@ -155,7 +159,7 @@ function Acls() {
 }
 
 /**
- * A row that is too long for a list of messages is no JSON any more.
+ * The broker cuts long values in a list of messages. Such a row is no JSON any more, so its text becomes the detail.
  * @param {Message} message
  * @returns {Record<string, string | null>}
  */
@@ -186,8 +190,11 @@ function refusalList(messages) {
 }
 
 function Refusals() {
+  // Searches from the newest event back for either text; `false`: new events are not followed. `read` and `left` count
+  // the offsets searched and still to search. `error` is of the request, and `errors` are of partitions.
   const reading = useMessages("_lipno_audit", REFUSED, false);
   const { messages, isReading } = reading;
+  // Without data, `loaded` shows "Loading".
   const none = isReading ? loaded({}, () => null) : !reading.error && empty("Nothing was refused");
 
   return html`
@@ -207,6 +214,7 @@ function Refusals() {
 /** @param {string} tab */
 function tabBody(tab) {
   const { shut, has_audit_log, may } = current.session;
+  // `shut` is set if the visitor has not logged in and other machines can reach this port, unless console.enable=true.
   if (shut) return empty("Users and ACLs are not shown here");
   if (tab !== "refusals") return tab === "acls" ? html`<${Acls} />` : html`<${Users} />`;
 

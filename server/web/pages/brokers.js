@@ -1,4 +1,7 @@
 // The brokers with their roles and disks, and the moves of replicas. A rebalance or a drain shows its plan first.
+//
+// A broker's `duty` is `serving`, `draining` (its replicas move to other brokers) or `leaving` (the same, and then it
+// is removed). Its `role` is that in Raft, whose leader is the controller.
 
 import { canChange, current, send, useData } from "../api.js";
 import { Form, Opener, action } from "../dialog.js";
@@ -57,9 +60,12 @@ function planView({ partitions, copies, plan }, brokers, isIdle) {
  *   the plan, and a POST begins it.
  */
 function PlanForm({ title, planPath, brokers, onClose }) {
+  // `everyMs: 0` turns periodic polling off, so the plan stays while the user reads it.
   /** @type {Loaded<Plan>} */
   const state = useData(planPath, {}, { everyMs: 0 });
+  // A drain without moves still has an effect: the broker gets no new replicas.
   const isIdle = planPath === "rebalance" && state.data?.partitions === 0;
+  // The id is a hash of the moves. The broker refuses if it would now plan others.
   const run = () => send("POST", planPath, { plan: state.data?.id });
 
   return html`
@@ -157,6 +163,8 @@ export function Brokers() {
   const mayMove = canChange() && current.session.may.alter_cluster && brokers.length > 1;
   const rebalance = { text: "Rebalance", kind: "primary", title: "Rebalance", planPath: "rebalance", brokers };
 
+  // `health` says whether all is well, which old data cannot tell after a failed poll. `gaps` are sentences on what the
+  // figures lack, as when a broker does not answer.
   const show = (/** @type {Brokers} */ { status, moves, disks, gaps }) => html`
     ${!state.error && health(status)}
     ${notice("warn", gaps)}

@@ -20,7 +20,11 @@ function inLargerUnits({ name, value }) {
   return unit && amount >= 1000 && Number.isSafeInteger(amount) && html` <span class="faint">${unit(amount)}</span>`;
 }
 
-/** @param {{ topic: string, config: Config, onClose: () => void }} props */
+/**
+ * A config `is_set` if the topic has a value of its own, which sending null removes. With `confirm`, the form has the
+ * user type the topic's name first.
+ * @param {{ topic: string, config: Config, onClose: () => void }} props
+ */
 function ConfigForm({ topic, config, onClose }) {
   const [isDefault, setDefault] = useState(false);
   const run = (/** @type {Record<string, string>} */ fields) =>

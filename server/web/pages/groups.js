@@ -1,4 +1,7 @@
 // Consumer groups, the slowest first, and one group with its members and offsets.
+//
+// `lag` counts offsets, and `lag_ms` is how long the oldest uncommitted message has been in the log. `gaps` are
+// sentences on what the figures lack, as when a broker does not answer.
 
 import { canChange, send, useData } from "../api.js";
 import { Chart } from "../chart.js";
@@ -13,7 +16,8 @@ const stateBadge = (text) =>
   badge(text === "Stable" ? "good" : ["Empty", "Dead"].includes(text) ? "plain" : "warn", text);
 
 /**
- * A change of under 5 % a minute is the ordinary ripple between two commits.
+ * A change of under 5 % a minute is the ordinary ripple between two commits. `trend` is the lag's growth in offsets a
+ * second, or null if unknown. `is_partial`: a partition is not counted, because its leader did not answer.
  * @param {GroupRow} group
  */
 function trend({ trend: perSecond, lag, lag_ms, is_partial, is_outside, state }) {
@@ -33,7 +37,7 @@ function trend({ trend: perSecond, lag, lag_ms, is_partial, is_outside, state })
 }
 
 /**
- * A partition without a leader may add to a lag.
+ * A partial lag lacks the partitions whose leaders did not answer, so it is a lower bound.
  * @param {GroupRow} group
  * @param {string} text
  */
@@ -74,6 +78,7 @@ export function GroupList({ topic }) {
     ? "No group has committed an offset in this topic."
     : "A group appears when its first consumer joins.";
   const none = params.search ? empty("No group has this in its name") : empty("No groups", hint);
+  // The broker sorts the rows; "time" tells `table` which order is the default.
   const body = loaded(
     loading,
     ({ groups, gaps }) => html`
@@ -96,6 +101,7 @@ export const Groups = () => html`<${Head} title="Groups" /><${GroupList} />`;
 function actions(group, { member_count, topics, may }) {
   const hasMembers = member_count > 0;
 
+  // A button that opens a form, in which the user must type the name in `confirm` before `run` is called.
   const remove = action("Delete", "", {
     title: "Delete the group",
     confirm: group,
@@ -149,7 +155,10 @@ function membersCard({ members, assignor }) {
   return card("Members", body, assignor && html`<span class="faint">Assignor: ${name(assignor)}</span>`);
 }
 
-/** @param {Point[]} history */
+/**
+ * Each point is `[time, lag, lag_ms]`.
+ * @param {Point[]} history
+ */
 function lagCharts(history) {
   const asTime = [{ title: "Oldest unread message, since its arrival", index: 2 }];
   const inMessages = [{ title: "Offsets not committed", index: 1 }];
@@ -162,6 +171,8 @@ function lagCharts(history) {
 
 /** @param {Group} group */
 function details(group) {
+  // The group's row of the list, with its lag over all topics that the user may describe. It is null if the broker's
+  // last survey of the cluster lacks the group.
   const { sums } = group;
   const tiles = [
     { title: "Behind", value: sums ? GROUP_COLUMNS.time.cell(sums) : UNKNOWN },

@@ -1,4 +1,9 @@
 // One message: how it is shown, downloaded and sent.
+//
+// A `Content` is a key or value of a message or header. It has `text` if it is UTF-8, and else `base64`. If it
+// `is_cut`, the broker has sent only its start; `bytes` is always its whole size. One with a schema also has `decoded`,
+// with its `json` or an `error`. `visible` replaces control characters with signs; with `true` it keeps line breaks and
+// tabs.
 
 import { get, send, useData } from "../api.js";
 import { Dialog, action, field, pairs } from "../dialog.js";
@@ -128,6 +133,7 @@ function contentSection(title, content, file) {
 }
 
 /**
+ * With `whole`, the broker sends one message, and cuts its key and value at megabytes instead of kilobytes.
  * @param {number} partition
  * @param {number} offset
  */
@@ -147,7 +153,10 @@ function headerSection({ headers, header_count }) {
     ${list}`;
 }
 
-/** @param {{ topic: string, partition: number, offset: number, onClose: () => void }} props */
+/**
+ * Loads the message without periodic polling (`everyMs: 0`).
+ * @param {{ topic: string, partition: number, offset: number, onClose: () => void }} props
+ */
 export function MessageDialog({ topic, partition, offset, onClose }) {
   /** @type {Loaded<Messages>} */
   const state = useData(path("topics", topic, "messages"), wholeMessageParams(partition, offset), { everyMs: 0 });
@@ -230,7 +239,8 @@ function csv(all) {
 }
 
 /**
- * Saves the messages of a list. Those that the list has cut are read again.
+ * Saves the messages of a list. Those that the list has cut are read again. One that the broker no longer returns, or
+ * that is too large even alone, is saved cut and marked so.
  * @param {string} topic
  * @param {Message[]} shown
  * @param {"csv" | "jsonl"} format
@@ -267,7 +277,10 @@ function messageFields({ is_compacted, partitions }) {
     ${field("Headers", { name: "headers", rows: 2 }, "One on each line, as name=value.", "textarea")}`;
 }
 
-/** @param {TopicRow} topic */
+/**
+ * A button that opens a form. Afterwards, `sent` in the address makes the list read again and say where the message is.
+ * @param {TopicRow} topic
+ */
 export const sendButton = (topic) =>
   action("Send message", "primary", {
     title: "Send a message",

@@ -12,6 +12,11 @@ const PAGE = 50;
 /** The most messages in the list, so that it stays quick. */
 const SHOWN_MAX = 1000;
 const LIVE_MS = 1000;
+/**
+ * `next` and `newer` are the broker's cursors, with a position for each partition: `next` goes on in the direction of
+ * the read, and `newer` reads forward from where the logs ended. `read` and `left` count offsets, matching or not.
+ * `errors` are of partitions that could not be read.
+ */
 const EMPTY_LIST = {
   messages: /** @type {Message[]} */ ([]),
   next: "",
@@ -44,6 +49,7 @@ export function useMessages(topic, params, isLive) {
    */
   async function readPage(list, ownTurn) {
     const wantedCount = list.messages.length + PAGE;
+    // From the second request on, the broker may search the topic's Iceberg table with SQL, unless `log` forbids it.
     // If SQL was not used once, it is not tried again, because each try may take its whole timeout.
     let skipsSql = false;
 
@@ -164,6 +170,7 @@ function Controls({ topic, again }) {
     else go(address);
   };
 
+  // Ten minutes ago by default. `seconds` gives local time as "2026-01-31 14:05:09".
   const startTime = seconds(Number(params.time ?? Date.now() - 600000)).replace(" ", "T");
   const inputs = {
     offset: { name: "offset", type: "number", min: 0, required: true, defaultValue: params.offset },
@@ -195,6 +202,7 @@ function Controls({ topic, again }) {
 }
 
 /**
+ * `kind` has CSS classes: `spare` hides a column on narrow screens, and `rest` gives it the remaining width.
  * @param {string} topic
  * @param {Message[]} messages
  */
@@ -219,7 +227,8 @@ const messageTable = (topic, messages) =>
   ]);
 
 /**
- * Many programs write JSON in ASCII, so "Ž" is stored as "\u017d".
+ * Many programs write JSON in ASCII, so "Ž" is stored as "\u017d". The broker finds messages with any of these
+ * spellings. It ignores case, but cannot do so for an escaped letter, and it limits the bytes of a search.
  * @param {string} text
  */
 function spellings(text) {
@@ -264,6 +273,7 @@ function progressRow(reading, mode) {
  * @param {ReadMode} mode
  */
 function noMessages(reading, { search, isLive }) {
+  // Without data, `loaded` shows "Loading".
   if (reading.isReading) return loaded({}, () => null);
   if (reading.error) return null;
 
@@ -287,6 +297,7 @@ function moreButton(reading, { search, isLive }) {
 }
 
 /**
+ * Closing takes the message out of the address; `true`: without a new entry in the browser's history.
  * @param {string} topic
  * @param {string} position As the address has it: `partition:offset`.
  */
@@ -302,6 +313,7 @@ function Reader({ topic }) {
   const isLive = from === "live";
   const mode = { search, isLive };
 
+  // The form that sends a message puts its `partition:offset` into the address as `sent`.
   // `sent` changes nothing for the broker, but makes the list read again.
   const params = { from: isLive ? null : from, offset, time: ms, partition, search: search && spellings(search), sent };
   const reading = useMessages(topic.name, params, isLive);
@@ -331,6 +343,9 @@ function Reader({ topic }) {
     ${message && openedMessage(topic.name, message)}`;
 }
 
-/** @param {{ topic: TopicRow }} props */
+/**
+ * `shut` is set if the visitor has not logged in and other machines can reach this port, unless console.enable=true.
+ * @param {{ topic: TopicRow }} props
+ */
 export const Messages = ({ topic }) =>
   current.session.shut ? empty("Messages are not shown here") : html`<${Reader} topic=${topic} />`;

@@ -1,4 +1,7 @@
 // The first page. It says first whether all is well, and on an empty broker how to begin.
+//
+// The broker's answer has `status` and `bytes` only for users with Describe on the cluster. Its `gaps` are sentences on
+// what the figures lack, as when a broker does not answer.
 
 import { current, useData } from "../api.js";
 import { Chart } from "../chart.js";
@@ -27,7 +30,8 @@ export function health({ is_healthy, problems, notes, brokers, partitions }) {
 }
 
 /**
- * The charts of the cluster or of a topic. Bytes need Describe on the cluster.
+ * The charts of the cluster or of a topic. Bytes need Describe on the cluster. Each point has a time and then three
+ * rates a second: messages produced, bytes produced and bytes consumed.
  * @param {Point[]} points
  */
 export function flow(points) {
@@ -44,7 +48,10 @@ export function flow(points) {
   </div>`;
 }
 
-/** @param {Overview} overview */
+/**
+ * While the only topic is that of the console's sample orders, a tour of them comes first.
+ * @param {Overview} overview
+ */
 function figures(overview) {
   const countLink = (/** @type {string} */ part, /** @type {number} */ n) =>
     html`<a href=${link([part])}>${count(n)}</a>`;

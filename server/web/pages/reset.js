@@ -1,4 +1,7 @@
 // Resets a group's offsets in one topic. The preview is what is sent.
+//
+// `useData` loads a path of the broker's API, and nothing if the path is null. With `isStrict`, it never returns the
+// answer to earlier parameters, so a stale preview cannot be sent.
 
 import { send, useData } from "../api.js";
 import { Form, choice, field } from "../dialog.js";
@@ -37,7 +40,8 @@ function effect({ committed, target }) {
  */
 
 /**
- * The offsets that the form asks for.
+ * The offsets that the form asks for. The broker's preview knows no snapshots, so for one it is asked for "oldest", and
+ * each target is replaced with the first offset after the snapshot's rows.
  * @param {ResetForm} form
  * @param {boolean} isComplete
  * @returns {Loaded<Target[]>}
@@ -98,6 +102,7 @@ export function Reset({ group, topics, hasMembers, onClose }) {
 
   /** @type {Loaded<LakeTable>} */
   const lake = useData(form.to === "snapshot" ? path("tables", form.topic) : null, {}, ONCE);
+  // The topic's Iceberg snapshots, the newest first. There are no `contents` without the right Read on the topic.
   const snapshots = lake.data?.contents?.snapshots ?? [];
   const snapshot = (snapshots.find(({ id }) => id === form.snapshot) ?? snapshots[0])?.id ?? "";
   const snapshotOptions = snapshots.map(({ id, timestamp_ms, rows }) => ({
@@ -115,6 +120,7 @@ export function Reset({ group, topics, hasMembers, onClose }) {
     onInput: (/** @type {Event} */ event) => setResetForm({ ...form, [key]: valueOf(event) }),
   });
 
+  // The broker refuses a reset unless `confirm` repeats the group's name, which the form has the user type.
   const run = () => {
     const offsets = Object.fromEntries((targets.data ?? []).map((row) => [row.partition, row.target]));
     return send("POST", path("topics", form.topic, "reset"), { group, confirm: group }, { offsets });

@@ -70,12 +70,14 @@ async function sendOrders(last) {
 /** @param {{ kafka?: string }} props The address of this broker's first listener. */
 export function Welcome({ kafka }) {
   const [{ isBusy, error }, setState] = useState({ isBusy: false, error: "" });
+  // The address is known only to users with Describe on the cluster.
   if (!kafka) return empty("No topics", "There are none yet, or you lack the right to describe them.");
 
   const begin = () => {
     setState({ isBusy: true, error: "" });
     const create = () =>
       send("POST", path("topics", SAMPLES), {}, { partitions: 3, configs: { "lake.commit.interval.ms": "5000" } });
+    // `change` repeats all polls afterwards, so the overview finds the topic and shows `Tour` instead of this.
     change(create).then(
       () => sendOrders(0),
       (failure) => setState({ isBusy: false, error: reason(failure) }),
@@ -105,8 +107,10 @@ const columnChip = (column) =>
 /** @param {{ topic: TopicRow }} props */
 export function Tour({ topic }) {
   const [, redraw] = useState({});
+  // `topic.table` is null until the table exists, and nothing is polled until then.
   /** @type {Loaded<LakeTable>} */
   const { data } = useData(topic.table && path("tables", SAMPLES));
+  // Columns named kafka_* hold the record itself, such as its offset. The others are the fields of the orders.
   const columns = (data?.contents?.columns ?? []).filter((column) => !column.name.startsWith("kafka_"));
 
   const sendMore = () => {

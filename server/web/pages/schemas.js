@@ -69,7 +69,10 @@ function differences(lines) {
   return html`<${Code} label="Differences" text=${plainText}>${lines.map(line)}<//>`;
 }
 
-/** @param {SchemaVersion} schema */
+/**
+ * `against` is the version that the broker has compared with: the one in the address, or else the previous, if any.
+ * @param {SchemaVersion} schema
+ */
 function differencesCard(schema) {
   if (!schema.differences || schema.against === null) return null;
 

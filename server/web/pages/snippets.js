@@ -12,7 +12,8 @@ const firstRowsQuery = (/** @type {string} */ from) => `SELECT * FROM ${from} LI
 /** @param {(string | false | undefined)[]} all */
 const lines = (...all) => all.filter(Boolean).join("\n");
 /**
- * The live table has every message, also those of a moment ago.
+ * Prefers the live table, which has the same name in another namespace and adds the messages that are not yet committed
+ * to Iceberg. A deleted topic has none.
  * @param {LakeTable} table
  * @param {string} quote
  */

@@ -18,7 +18,8 @@ const READ_ONLY = "25006";
 const quoted = (/** @type {string} */ text) => `"${text.replaceAll('"', '""')}"`;
 
 /**
- * A query of the catalog, whose failure is an error.
+ * Polls a query of the catalog, unless `sql` is null. The broker reports a failed statement as `failure` in a
+ * successful answer, which becomes `error` here.
  * @param {string | null} sql
  * @returns {Loaded<(string | null)[][]>}
  */
@@ -29,7 +30,7 @@ function useRows(sql) {
 }
 
 /**
- * A record's own columns come last, because people look for the typed ones.
+ * The kafka_* columns, such as the offset, come last, because people look for those made from the messages' fields.
  * @param {string} tableName
  */
 function columnsSql(tableName) {
@@ -104,7 +105,8 @@ function failureView({ message, hint, position }, sql) {
 }
 
 /**
- * Numbers stay numbers, although they may begin with a minus.
+ * `cell` quotes text, and puts an apostrophe before what a spreadsheet would take for a formula. Numbers bypass it,
+ * because they may begin with a minus.
  * @param {SqlRows} result
  */
 function csv({ columns, rows }) {
@@ -148,6 +150,7 @@ function Result({ result, sql }) {
   ];
 
   const download = async () => {
+    // A result that the broker has cut at its limit is queried again with a higher one, so the rows may differ.
     const all = result.is_cut ? await get("sql", { sql, limit: DOWNLOAD_ROWS }) : result;
     if (all.failure) throw new Error(all.failure.message);
 
@@ -180,7 +183,7 @@ function QueryDesk() {
   const lastRun = useRef({ sql: "", stop: new AbortController() });
 
   /**
-   * An address may come from anybody, so only a click can change a view.
+   * A link with a statement may come from anybody, so only the user's own click or key press may change an SQL view.
    * @param {string} sql
    * @param {boolean} isClicked
    */
@@ -214,6 +217,7 @@ function QueryDesk() {
 
   const submit = (/** @type {string} */ sql) => {
     run(sql, true);
+    // The same statement again gets no new entry in the browser's history.
     go(linkWith({ q: sql }), sql === sqlOfAddress);
   };
   const onKeyDown = (/** @type {KeyboardEvent} */ event) =>
@@ -251,6 +255,7 @@ function QueryDesk() {
 
 /** @param {Session} session */
 function deskOrRefusal({ shut, why_no_sql }) {
+  // `shut` is set if the visitor has not logged in and other machines can reach this port, unless console.enable=true.
   if (shut) return empty("SQL is not served here");
   if (why_no_sql) return html`${notice("info", [why_no_sql])}${empty("This broker runs no SQL")}`;
   return html`<${QueryDesk} />`;

@@ -158,6 +158,7 @@ function shapes(series, { isTime, places, band, x }, y, marked) {
 /** @param {{ result: SqlRows }} props */
 export function SqlChart({ result }) {
   const { labels, series: allSeries } = toSeries(result);
+  // `width` follows the element whose ref is `box`, and is 0 until measured. The argument says whether it is drawn.
   const { box, width } = useWidth(allSeries.length > 0);
   const [pointer, setPointer] = useState(/** @type {number | null} */ (null));
   const onPointerMove = (/** @type {PointerEvent} */ event) => setPointer(event.offsetX);

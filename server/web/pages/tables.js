@@ -1,4 +1,8 @@
 // The list of tables, and one table: its freshness, columns and snapshots, and the proof that it equals its topic.
+//
+// The lake is the folder or bucket with the topics' Iceberg tables; a variable `lake` is the broker's answer on one
+// table. Typed columns are made from the messages' fields, while those named kafka_* hold the record itself. A `Proof`
+// is one line from the broker's comparison of a table with its log: progress, the verdict, or an error.
 
 import { reason, request, useData } from "../api.js";
 import { UNKNOWN, bytes, count, duration, seconds, some, visible } from "../format.js";
@@ -26,7 +30,11 @@ import { Snippets } from "./snippets.js";
 const SLOWLY = { everyMs: 4000 };
 const SNAPSHOTS_SHOWN = 10;
 const PARTITIONS_SHOWN = 10;
-/** @type {Record<string, string | undefined>} */
+/**
+ * Warnings by the state of a topic with tiered storage. `proving`: the table's older files are being checked.
+ * `history`: the log start moves back to older rows. `held`: records stay on the disks. The usual state has none.
+ * @type {Record<string, string | undefined>}
+ */
 const NOT_RELEASING = {
   proving: "its older files are being proven",
   history: "its history is being opened",
@@ -44,7 +52,10 @@ export function typeName(type) {
   return `struct<${type.fields.map((field) => `${field.name}: ${typeName(field.type)}`).join(", ")}>`;
 }
 
-/** @param {TableStatus} status */
+/**
+ * `lag_offsets` counts what the log has and the table does not yet. `mode` is the topic's lake.mode.
+ * @param {TableStatus} status
+ */
 function freshness(status) {
   if (status.error) return badge("bad", status.lag_offsets ? `stuck for ${duration(status.lag_ms)}` : "failing");
   if (status.topic === null || status.mode === "off") {
@@ -54,26 +65,36 @@ function freshness(status) {
 }
 
 /**
+ * If the table's metadata could not be read, the broker gives its rows, files and bytes as 0, and sets `size_unknown`.
  * @param {TableStatus} status
  * @param {string} text
  */
 const ifKnown = (status, text) => (status.size_unknown ? UNKNOWN : text);
 
-/** @param {NonNullable<TableStatus["cold"]>} cold */
+/**
+ * A cold topic has tiered storage: consumers get its old records from its table. Unsaved offsets are those that no copy
+ * of the cluster's metadata in the lake covers yet.
+ * @param {NonNullable<TableStatus["cold"]>} cold
+ */
 const coldFacts = (cold) => [
   { title: "Offsets only in the table", value: count(cold.cold_offsets) },
   { title: "Offsets on disk", value: `${count(cold.disk_offsets)} · ${bytes(cold.disk_bytes)}` },
   { title: "A restore would lose", value: some(cold.unsaved_offsets, "offset") },
 ];
 
-/** @param {NonNullable<TableStatus["arranged"]>} arranged */
+/**
+ * To arrange is to rewrite files by the user's partitions and sort order. `log_bytes` is the size of `<table>_log`,
+ * which keeps copies of the records in offset order.
+ * @param {NonNullable<TableStatus["arranged"]>} arranged
+ */
 const arrangedFacts = ({ waiting_bytes, waiting_files, log_bytes }) => [
   { title: "Waits to be arranged", value: `${bytes(waiting_bytes)} · ${some(waiting_files, "file")}` },
   log_bytes > 0 && { title: "Ordered copies", value: bytes(log_bytes) },
 ];
 
 /**
- * A topic's summary shows the first six.
+ * A topic's summary shows the first six. The state table has the newest row of each key, and dead letters are records
+ * that did not parse and went to a table of their own.
  * @param {LakeTable} lake
  * @returns {(Fact | false)[]}
  */
@@ -90,7 +111,11 @@ export const tableFacts = ({ status, contents }) => [
   status.dead_letters > 0 && { title: "Dead letters", value: count(status.dead_letters) },
 ];
 
-/** @param {LakeTable} lake */
+/**
+ * `store_error` is of the lake's storage, `live_error` of loading the table together with its uncommitted records, and
+ * `published` has the table's entries in Glue or an external REST catalog.
+ * @param {LakeTable} lake
+ */
 export function tableNotices({ status, store_error }) {
   const errors = [
     status.error,
@@ -130,6 +155,7 @@ const tableList = (rows) =>
 
 export function Tables() {
   const { params } = here();
+  // `keys_error` says why the broker cannot make storage credentials for single tables.
   /** @type {Loaded<{ tables: Paged<TableStatus>, store_error: string | null, keys_error: string | null }>} */
   const state = useData("tables", params, SLOWLY);
 
@@ -163,6 +189,7 @@ async function verify(topic, signal, tell) {
     const lines = (unfinishedLine + piece.value).split("\n");
     unfinishedLine = lines.pop() ?? "";
 
+    // The broker sends `{}` when it has had nothing to report for a while.
     /** @type {Proof[]} */
     const proofs = lines.filter((line) => line !== "{}").map((line) => JSON.parse(line));
     for (const proof of proofs) {
@@ -174,7 +201,11 @@ async function verify(topic, signal, tell) {
   if (!hasEnded) throw new Error("the comparison ended without a result");
 }
 
-/** @param {Proof} proof */
+/**
+ * `rows` includes those whose records have left the log: the `proven` ones, whose files still match their checksums
+ * (only with tiered storage), and those `before_log`, which are checked only for duplicates.
+ * @param {Proof} proof
+ */
 function verdict({ ok, partitions = [], lag_offsets = 0 }) {
   const sum = (/** @type {Exclude<keyof Compared, "examples">} */ key) =>
     partitions.reduce((all, partition) => all + partition[key], 0);
@@ -204,6 +235,7 @@ function proofView(proof) {
   }
   if (!proof.progress) return proof.error ? notice("bad", [proof.error]) : verdict(proof);
 
+  // `partition` is the one being compared, counted from 1.
   const { partition, partitions, rows } = proof.progress;
   return html`<div class="row pad" role="status">
     ${bar("Compared", (partition - 1) / partitions)}
@@ -244,7 +276,10 @@ const moreOrFewer = (showsAll, setShowsAll) =>
 const partitionField = (field, index) =>
   html`${index > 0 && ", "}${name(field.name)}=${field.value === null ? html`<i>null</i>` : visible(field.value)}`;
 
-/** @param {{ partitions: Partitions }} props */
+/**
+ * These are Iceberg's partitions, by the user's partition spec, and not Kafka's.
+ * @param {{ partitions: Partitions }} props
+ */
 function PartitionList({ partitions: { total, largest } }) {
   const [showsAll, setShowsAll] = useState(false);
   const shown = showsAll ? largest : largest.slice(0, PARTITIONS_SHOWN);
@@ -295,6 +330,7 @@ function columnsCard(columns, status) {
     { title: "Comment", kind: "prose faint", cell: (column) => visible(column.doc ?? "") },
   ]);
 
+  // Columns that the broker had to guess at, or that look wrong to it.
   const doubts = status.columns_doubtful.map(({ column, why, repair }) => `column ${column}: ${why}. ${repair}`);
   return card("Columns", html`${notice("warn", doubts)}${list}`);
 }

@@ -1,4 +1,8 @@
 // One topic: the topic beside its table, its partitions, and the tabs for messages, table, groups and configs.
+//
+// `topic.table` is the name of the topic's Iceberg table, or null while it has none. `useData` polls a path of the
+// broker's API, unless the path is null. `action` makes a button, from its text and CSS class, that opens a form whose
+// submission calls `run`. A form's `confirm` is a name that the user must type first.
 
 import { canChange, send, useData } from "../api.js";
 import { action, field } from "../dialog.js";
@@ -61,7 +65,10 @@ const actions = ({ topic, may }) => html`
   ${may.delete && deleteTopicButton(topic)}
   ${may.write && sendButton(topic)}`;
 
-/** @param {TopicRow} topic */
+/**
+ * `table_lag` is null if the topic is not meant to have a table.
+ * @param {TopicRow} topic
+ */
 const noTable = (topic) =>
   topic.table_lag === null
     ? empty("No table", "Set lake.mode=copy in the configs to get one.")
@@ -71,6 +78,7 @@ const noTable = (topic) =>
 function TableBeside({ topic }) {
   /** @type {Loaded<LakeTable>} */
   const state = useData(topic.table && path("tables", topic.name));
+  // The first six facts are those that every table has, such as rows, size and freshness.
   const content = topic.table
     ? loaded(state, (lake) => html`${tableNotices(lake)}${facts(tableFacts(lake).slice(0, 6))}`)
     : noTable(topic);
@@ -109,7 +117,10 @@ function partitionsCard({ topic, partitions, may }) {
   return card("Partitions", html`${list}${pager(partitions)}`);
 }
 
-/** @param {Topic} data */
+/**
+ * `flow` draws the charts of messages and bytes a second.
+ * @param {Topic} data
+ */
 function summary(data) {
   const { topic, history } = data;
   const figures = facts([
@@ -149,7 +160,11 @@ function tabBody(data, tab) {
   return summary(data);
 }
 
-/** @param {{ topic: string, tab: string }} props */
+/**
+ * `page` is that of the partitions, which only the summary lists. `marks` gives badges such as "offline". `gaps` are
+ * sentences on what the figures lack, as when a broker does not answer.
+ * @param {{ topic: string, tab: string }} props
+ */
 export function Topic({ topic, tab }) {
   /** @type {Loaded<Topic>} */
   const state = useData(path("topics", topic), { page: tab ? null : here().params.page });

@@ -6,14 +6,21 @@ import { UNKNOWN, byteRate, bytes, count, rate, short } from "../format.js";
 import { Head, badge, empty, html, loaded, notice, pager, search, table } from "../parts.js";
 import { go, here, link, linkWith, path } from "../route.js";
 
-/** @param {TopicRow} topic */
+/**
+ * `offline` and `under_replicated` count partitions. The offline ones are taken to be among the under-replicated.
+ * @param {TopicRow} topic
+ */
 export const marks = ({ offline, under_replicated, is_compacted, is_internal }) => html`
   ${offline > 0 && badge("bad", `${count(offline)} offline`)}
   ${under_replicated > offline && badge("warn", `${count(under_replicated - offline)} under-replicated`)}
   ${is_compacted && badge("plain", "compacted")}
   ${is_internal && badge("plain", "internal")}`;
 
-/** @param {TopicRow} topic */
+/**
+ * `table_lag` counts the offsets that the topic's Iceberg table lacks, and is null if the topic is not meant to have
+ * one. `table` is null until it is created.
+ * @param {TopicRow} topic
+ */
 function freshness(topic) {
   if (topic.table_lag === null) return html`<span class="faint">off</span>`;
   if (topic.table_lag) return badge("plain", `${short(topic.table_lag)} behind`);
@@ -52,6 +59,7 @@ function topicFields() {
     ${field("Configs", configs, "One on each line, as name=value.", "textarea")}`;
 }
 
+/** A button that opens a form, whose submission calls `run`. */
 const createButton = () =>
   action("Create topic", "primary", {
     title: "Create a topic",
@@ -80,6 +88,8 @@ export function Topics() {
     ([key, column]) => (describe_cluster || !["size", "in", "out"].includes(key)) && column,
   );
   const none = empty(params.search ? "No topic has this in its name" : "No topics");
+  // `gaps` are sentences on what the figures lack, as when a broker does not answer. The broker sorts the rows; "name"
+  // tells `table` which order is the default.
   const body = loaded(
     state,
     ({ topics, gaps }) => html`
