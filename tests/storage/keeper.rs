@@ -50,6 +50,16 @@ fn decode(mut b: &[u8]) -> Vec<i64> {
     std::iter::from_fn(|| b.try_get_i64().ok()).collect()
 }
 
+fn replay_into(producers: &mut Vec<i64>, step: Replay<'_>) {
+    match step {
+        Replay::From(state) => *producers = decode(state),
+        Replay::BeforeCompacted(_) => {}
+        // The state is whole only after this gap. The model fails if that forgets a batch which is not deleted.
+        Replay::Skipped => producers.clear(),
+        Replay::Batch(header, _) => producers.push(header.base_offset),
+    }
+}
+
 /// Opens what the dir has of a log, as the broker does.
 pub fn open<D: Disk>(dir: &Arc<LogDir<D>>, log: usize, now_ms: i64) -> Result<Arc<Keeper<D>>, LogError> {
     let tp = id(log);
@@ -57,11 +67,7 @@ pub fn open<D: Disk>(dir: &Arc<LogDir<D>>, log: usize, now_ms: i64) -> Result<Ar
     let folder = dir.folder(&tp);
     let mut producers = Vec::new();
     let opened = if dir.folders()?.contains(&tp) {
-        let mut replay = |r: Replay<'_>| match r {
-            Replay::From(state) => producers = decode(state),
-            Replay::BeforeCompacted(_) | Replay::Skipped => {}
-            Replay::Batch(h, _) => producers.push(h.base_offset),
-        };
+        let mut replay = |step: Replay<'_>| replay_into(&mut producers, step);
         dir.open_log(&tp, CONFIG, from.as_ref(), now_ms, &mut replay)?.0
     } else if from.is_some_and(|c| c.recovery_point > 0) || dir.is_in_journal(&tp) {
         return Err(LogError::Offline("listed but missing".into()));
@@ -151,11 +157,7 @@ impl<D: Disk> Keeper<D> {
             }
         };
         let mut producers = Vec::new();
-        let done = plan.run(&mut |r| match r {
-            Replay::From(state) => producers = decode(state),
-            Replay::BeforeCompacted(_) | Replay::Skipped => {}
-            Replay::Batch(h, _) => producers.push(h.base_offset),
-        });
+        let done = plan.run(&mut |step| replay_into(&mut producers, step));
         let mut s = self.state.lock();
         let end = s.log.finish_truncation(done)?;
         s.producers = producers;
