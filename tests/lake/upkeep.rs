@@ -209,6 +209,7 @@ fn with_small_files(writer: &SoleWriter) -> PathBuf {
         wait_committed(&broker, "t", &[n * 5 + 5]);
     }
     let folder = writer.lake().join(location(&broker, "t"));
+    until("the newest version is copied", || live(&folder).len() == 24);
     writer.stop(broker);
     assert_eq!(glob(&folder).len(), 24);
     folder
@@ -233,6 +234,8 @@ async fn overtake(broker: Arc<Broker>, stop: Arc<AtomicBool>) -> usize {
             arranged: None,
         };
         versions += usize::from(matches!(broker.metadata.propose(next).await, Ok(Outcome::Done)));
+        // A broker that has stopped refuses at once, and this loop would keep a failed test from ending.
+        tokio::task::coop::consume_budget().await;
     }
     versions
 }
@@ -240,11 +243,23 @@ async fn overtake(broker: Arc<Broker>, stop: Arc<AtomicBool>) -> usize {
 fn a_merge_that_loses_every_race_leaves_the_table_alone_and_is_done_later(writer: SoleWriter) {
     let folder = with_small_files(&writer);
     let often = ("lake.upkeep.interval.ms", "50");
+
+    // Without its manifest list the table cannot be merged, so no merge wins before it has rivals.
+    let list_uri = table(&folder).0.current_snapshot().unwrap().manifest_list.clone();
+    let list = list_uri.strip_prefix("file://").unwrap();
+    let hidden = writer.dir.path().join("hidden-list");
+    std::fs::rename(list, &hidden).unwrap();
+
     let broker = writer.start(&[often]);
+    let version = || broker.broker.metadata.image().lake.values().next().unwrap().version;
+    let first_version = version();
     let stop = Arc::new(AtomicBool::new(false));
     // Several, so that one is under way whenever a merge is proposed: what that was built on is old then.
     let others: Vec<_> =
         (0..4).map(|_| writer.rt.spawn(overtake(broker.broker.clone(), stop.clone()))).collect();
+    until("the rivals commit", || version() > first_version);
+    std::fs::rename(&hidden, list).unwrap();
+
     // Each look merges three times eight files, and leaves what it made.
     until("three looks were in vain", || glob(&folder).len() >= 24 + 9);
     assert_eq!(live(&folder).len(), 24, "none was committed");
