@@ -179,7 +179,9 @@ pub fn run(args: &[String]) -> Result<(), String> {
     let kept = if is_resumed { Kept::open()? } else { Kept::nothing() };
     let gate = Gate::new(kept, options.only);
 
-    if options.extent != Extent::Quick {
+    if is_long {
+        tools::announce_for_release()?;
+    } else if options.extent != Extent::Quick {
         tools::announce()?;
     }
     match options.extent {

@@ -153,7 +153,7 @@ pub fn of_conda(folder: &Path, program: &str) -> Result<PathBuf, String> {
 }
 
 /// A `java` that Trino runs on: that of JAVA_HOME, of PATH, or one that a package installed.
-fn java_25() -> Option<PathBuf> {
+pub fn java_25() -> Option<PathBuf> {
     let packages = std::fs::read_dir("/usr/lib/jvm").into_iter().flatten().flatten().map(|e| e.path());
     let homes = std::env::var_os("JAVA_HOME").map(PathBuf::from).into_iter().chain(packages);
     let mut found = homes.map(|h| h.join("bin/java")).chain([PathBuf::from("java")]);

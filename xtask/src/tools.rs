@@ -1,7 +1,8 @@
 //! The programs that the gate needs and cannot install itself, because they come with the system.
 
-use crate::conform::has_python;
+use crate::conform::{has_python, java_25};
 use crate::process::{has, is_ci};
+use std::os::unix::fs::MetadataExt as _;
 
 struct SystemTool {
     programs: &'static [&'static str],
@@ -45,20 +46,44 @@ pub fn lacks(program: &str) -> bool {
     own.flat_map(|tool| tool.programs).any(|program| !is_installed(program))
 }
 
-/// Names all that is missing in one message. In CI that is an error, so that no hour is spent on a run that cannot pass.
-pub fn announce() -> Result<(), String> {
+fn missing_tools() -> Vec<String> {
     let mut lines = Vec::new();
     for tool in TOOLS {
         let absent = Vec::from_iter(tool.programs.iter().copied().filter(|program| !is_installed(program)));
         if !absent.is_empty() {
-            lines.push(format!("  {} ({}), for {}", absent.join(", "), tool.source, tool.purpose));
+            lines.push(format!("{} ({}), for {}", absent.join(", "), tool.source, tool.purpose));
         }
     }
-    if lines.is_empty() {
+
+    if std::fs::metadata("/proc/self").is_ok_and(|process| process.uid() != 0) {
+        lines.push("root's rights, for power cuts and network faults".into());
+    }
+    lines
+}
+
+/// Names all that is missing in one message. In CI that is an error, so that no hour is spent on a run that cannot pass.
+pub fn announce() -> Result<(), String> {
+    report(&missing_tools())
+}
+
+/// Like `announce`, and with what only `check --release` needs.
+pub fn announce_for_release() -> Result<(), String> {
+    let mut missing = missing_tools();
+    if java_25().is_none() {
+        missing.push("Java 25 (in JAVA_HOME, on the PATH or in /usr/lib/jvm), for Trino".into());
+    }
+    if !has("systemctl") {
+        missing.push("systemctl (apt install systemd python3-yaml), for the packages".into());
+    }
+    report(&missing)
+}
+
+fn report(missing: &[String]) -> Result<(), String> {
+    if missing.is_empty() {
         return Ok(());
     }
 
-    let message = format!("These programs are not on the PATH:\n{}", lines.join("\n"));
+    let message = format!("These are missing:\n  {}", missing.join("\n  "));
     if is_ci() {
         return Err(message);
     }
