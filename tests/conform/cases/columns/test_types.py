@@ -7,11 +7,9 @@ import pytest
 
 from cases.support import engines
 from cases.support.lake_truth import one_broker
-from cases.support.lake_types import INSIDE, TOPIC, UPKEEP, check_pyiceberg, check_sql, stages
+from cases.support.lake_types import TOPIC, UPKEEP, check_pyiceberg, check_sql, stages
 from cases.support.spark import Spark
 from cases.support.trino import Trino
-
-INSIDE["Trino"] = INSIDE["DuckDB"]
 
 
 @pytest.mark.case("lake types: DuckDB and PyIceberg read and filter every type")

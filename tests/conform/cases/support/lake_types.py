@@ -26,6 +26,7 @@ INSIDE = {
     "DuckDB": {"b = from_hex('01ff')": 1, "s.p > 1.5": 2, "s.l[1] = 1": 1, "m['k'] = 2": 2, "items__list[1].qty = 0": 0},
     "Spark": {"b = unhex('01ff')": 1, "s.p > 1.5": 2, "s.l[0] = 1": 1, "m['k'] = 2": 2, "items__list[0].qty = 0": 0},
 }
+INSIDE["Trino"] = INSIDE["DuckDB"]
 
 
 def record(n, **item):
