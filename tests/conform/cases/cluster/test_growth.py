@@ -154,7 +154,7 @@ def upgrade(context: Context, cluster: Cluster, goes_on) -> None:
         cluster.wait_whole()
     wait_for("the new level", lambda: all(s["level"] > 2 for s in cluster.statuses()))
     fill_and_delete(cluster, "brief3")
-    wait_for("the newest level", lambda: all(s["level"] > RELEASED_LEVEL for s in cluster.statuses()))
+    wait_for("the level of closed topics", lambda: all(s["level"] > 3 for s in cluster.statuses()))
 
     with_schemas.add(has_columns=True)
     add_typed(cluster, 3)
