@@ -72,6 +72,9 @@ pub fn announce_for_release() -> Result<(), String> {
     if java_25().is_none() {
         missing.push("Java 25 (in JAVA_HOME, on the PATH or in /usr/lib/jvm), for Trino".into());
     }
+    if !has("chromedriver") {
+        missing.push("chromedriver (apt install chromium-driver), for Superset".into());
+    }
     if !has("systemctl") {
         missing.push("systemctl (apt install systemd python3-yaml), for the packages".into());
     }

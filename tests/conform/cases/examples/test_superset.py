@@ -176,7 +176,7 @@ def without_broker(port):
 
 
 @pytest.mark.case("superset: a dashboard of two topics has the numbers of the files, and new records")
-@pytest.mark.needs("python3.11")
+@pytest.mark.needs("python3.11", "chromedriver")
 @pytest.mark.limit(900)
 @pytest.mark.full
 def test_dashboard(context):
@@ -193,14 +193,13 @@ def test_dashboard(context):
         files.only("month = 1 AND day BETWEEN 10 AND 19")
         compare(api, files, "2013-01-10 : 2013-01-20")
 
-        picture = ["--picture", str(context.work / "dashboard.png")] if shutil.which("chromedriver") else []
-        again = Example(context, port, "--months", "2", *picture)
+        again = Example(context, port, "--months", "2", "--picture", str(context.work / "dashboard.png"))
         assert again.process.wait(120) == 0, again.output.read_text()
         files.only("month <= 2")
         compare(api, files)
         for kind, count in {"dashboard": 1, "chart": 7, "dataset": 3, "database": 1}.items():
             assert api.ask(f"{kind}/")["count"] == count, f"a second start made another {kind}"
-        context.note(f"7 charts, January and February, {'a picture' if picture else 'Chromium skipped: no chromedriver'}")
+        context.note("7 charts, January and February, a picture")
     finally:
         example.stop()
 
