@@ -5,6 +5,7 @@ An upgrade begins with the last release's program, which OLDER_LIPNO names, or w
 
 import json
 import os
+from collections import Counter
 
 import pytest
 from confluent_kafka import Producer
@@ -88,6 +89,19 @@ def fill_and_delete(cluster: Cluster, topic: str) -> None:
     admin.delete_topics([topic], operation_timeout=60)[topic].result(90)
 
 
+def bring_back(cluster: Cluster, deleted: str) -> None:
+    """A level rises with its first use, and a repair uses one that the last release lacks."""
+    first = cluster.brokers[0]
+    # At the earliest levels a table forgets its deleted topic's name.
+    (table,) = (t["table"] for t in first.lake_command("status")["tables"] if t["table"].startswith(deleted))
+    report = first.lake_command("repair", table, "--as", "back", "--yes")
+    assert report["outcome"] == "done", report
+    wait_for("a level above the release's", lambda: all(s["level"] > RELEASED_LEVEL for s in cluster.statuses()))
+
+    values = [found.value for _, found in compat.read(first, "back", PARTITIONS)]
+    assert Counter(values) == Counter(b"%d" % n for n in range(DELETED_ROWS)), values
+
+
 def add_typed(cluster: Cluster, stage: int) -> None:
     """Values that early levels read by other rules, in each partition. The table takes them and equals its log."""
     producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True})
@@ -166,6 +180,7 @@ def upgrade(context: Context, cluster: Cluster, goes_on) -> None:
         return [t["rows"] for t in cluster.brokers[0].lake_command("status")["tables"] if t["table"].startswith("brief")]
 
     wait_for(lambda: f"the deleted topics' rows: {left()}", lambda: left() == [DELETED_ROWS] * 4)
+    bring_back(cluster, "brief0")
     cluster.binary, cluster.settings = context.binary, [s for s in cluster.settings if s != HELD_BACK]
 
 
