@@ -25,16 +25,8 @@ pub struct Job {
 
 /// What a step has at hand while it runs.
 pub struct Step {
-    kept: Kept,
     /// Its own parts with their seconds, which are shown in its place.
     pub parts: Vec<(String, f64)>,
-}
-
-impl Step {
-    /// `--resume FILE` for a part that keeps its own progress.
-    pub fn resume(&self, part: &str) -> Vec<String> {
-        self.kept.resume(part)
-    }
 }
 
 #[derive(Default)]
@@ -119,7 +111,7 @@ impl Gate {
         let skips_before = skips::count();
         println!("\n== {name}");
         let (began, processors) = (now(), Processors::read());
-        let mut step = Step { kept: lock(&self.state).kept.clone(), parts: Vec::new() };
+        let mut step = Step { parts: Vec::new() };
         let result = run(&mut step);
         let (took, busy) = (began.elapsed(), Processors::read().busy_since(&processors));
         let (seconds, mut state) = (took.as_secs(), lock(&self.state));

@@ -2,7 +2,6 @@
 //!
 //! ```text
 //!  target/check-full/passed        commit 1f0c..., then a line for each part: seconds, a tab, its name
-//!  target/check-full/<part>        the progress that a long part keeps itself (--resume)
 //! ```
 //!
 //! Invariants:
@@ -13,7 +12,7 @@
 use crate::process::{output, target};
 use std::path::PathBuf;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct Kept {
     folder: Option<PathBuf>,
     commit: String,
@@ -62,12 +61,6 @@ impl Kept {
         std::fs::remove_dir_all(folder).map_err(|e| format!("{}: {e}", folder.display()))
     }
 
-    /// `--resume FILE` for a part that keeps its own progress.
-    pub fn resume(&self, part: &str) -> Vec<String> {
-        let file = self.folder.as_ref().map(|f| f.join(part).to_string_lossy().into_owned());
-        file.map_or_else(Vec::new, |f| vec!["--resume".to_string(), f])
-    }
-
     fn save(&self) -> Result<(), String> {
         let Some(folder) = &self.folder else { return Ok(()) };
         let lines: String =
@@ -113,7 +106,6 @@ mod tests {
         assert_eq!(parse(&text, "abc"), Some(vec![("format".to_string(), 3)]));
         assert_eq!(kept.seconds("format"), Some(3));
         assert_eq!(kept.seconds("build"), None);
-        assert_eq!(Kept::nothing().resume("crashes"), Vec::<String>::new());
         kept.forget().unwrap();
         assert!(!folder.exists());
     }

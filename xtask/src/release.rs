@@ -2,7 +2,7 @@
 //!
 //! Each step builds what it needs, so that `--only` can run it alone. The random suites are in `soak`.
 
-use crate::gate::{Gate, Step};
+use crate::gate::Gate;
 use crate::process::{check, check_noting_skips};
 use crate::{conform, crash, dist, licences, soak, sql};
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ const CLIENT_PARTS: [&str; 8] =
 
 pub fn steps(gate: &Gate) {
     gate.step("release: advisories", &["micromamba"], |_| licences::advisories());
-    gate.step("release: upgrade", &["python3", "git"], upgrade);
+    gate.step("release: upgrade", &["python3", "git"], |_| upgrade());
     gate.step("release: schedules of a table's writers", &[], |_| {
         check(&mut ignored_tests(&["--lib", "more_schedules"]))
     });
@@ -28,9 +28,7 @@ pub fn steps(gate: &Gate) {
     gate.step("release: cold reads", &["python3"], |_| conform::run(&["--cold".into()]));
 
     for part in CLIENT_PARTS {
-        gate.step(&format!("release: {part}"), &["python3"], |step| {
-            conform::run(&part_arguments(step, part))
-        });
+        gate.step(&format!("release: {part}"), &["python3"], |_| conform::run(&part_arguments(part)));
     }
 
     // The packages need both builds, which together take more than an hour on two cores.
@@ -45,17 +43,17 @@ fn ignored_tests(selection: &[&str]) -> Command {
     cargo
 }
 
-fn part_arguments(step: &Step, part: &str) -> Vec<String> {
+fn part_arguments(part: &str) -> Vec<String> {
     let soaked = soak::client_cases().flat_map(|text| ["--soaked", text]);
     let words = ["--full", "--part", part].into_iter().chain(soaked);
-    words.map(String::from).chain(step.resume(part)).collect()
+    words.map(String::from).collect()
 }
 
-fn upgrade(step: &mut Step) -> Result<(), String> {
+fn upgrade() -> Result<(), String> {
     let older = older_program()?;
 
     conform::build_all()?;
-    conform::run_built(&part_arguments(step, "upgrade"), &[("OLDER_LIPNO", older.as_os_str())])?;
+    conform::run_built(&part_arguments("upgrade"), &[("OLDER_LIPNO", older.as_os_str())])?;
     check(ignored_tests(&["--test", "security", "older_and_newer"]).env("OLDER_LIPNO", &older))?;
 
     // This seed chooses a rolling upgrade from the older program.

@@ -116,6 +116,10 @@ def judge(session: pytest.Session, name: str, complaints: list[str]) -> None:
     report = pytest.TestReport(name, (name, None, name), {}, outcome, "\n".join(complaints[:20]) or None, "call")
     session.config.hook.pytest_runtest_logreport(report=report)
 
+    # Any case may have caused the complaint, so the next run must not leave one out.
+    if complaints and session.config.option.resume:
+        Path(session.config.option.resume).unlink(missing_ok=True)
+
 
 def pytest_sessionstart(session: pytest.Session) -> None:
     config, register = session.config, session.config.pluginmanager.register
