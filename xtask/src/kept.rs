@@ -27,12 +27,11 @@ impl Kept {
 
     /// What an earlier run kept for the commit that is checked out.
     pub fn open() -> Result<Kept, String> {
-        let changed = output("git", &["status", "--porcelain"])?;
-        if !changed.is_empty() {
+        let Some(commit) = clean_commit()? else {
             println!("there are changes that are not committed: this run cannot be resumed");
             return Ok(Kept::nothing());
-        }
-        let commit = output("git", &["rev-parse", "HEAD"])?.trim().to_string();
+        };
+
         let folder = target().join("check-full");
         let text = std::fs::read_to_string(folder.join("passed")).unwrap_or_default();
         let passed = parse(&text, &commit);
@@ -50,7 +49,19 @@ impl Kept {
         self.passed.iter().find(|(name, _)| name == part).map(|(_, seconds)| *seconds)
     }
 
+    /// Each part builds from the working tree, which may have changed in the hours since the run began.
     pub fn add(&mut self, part: &str, seconds: u64) -> Result<(), String> {
+        if self.folder.is_none() {
+            return Ok(());
+        }
+        self.add_if_unchanged(part, seconds, clean_commit()?.as_deref())
+    }
+
+    fn add_if_unchanged(&mut self, part: &str, seconds: u64, tested: Option<&str>) -> Result<(), String> {
+        if tested != Some(&self.commit) {
+            return Ok(());
+        }
+
         self.passed.push((part.to_string(), seconds));
         self.save()
     }
@@ -70,6 +81,14 @@ impl Kept {
             .and_then(|()| std::fs::rename(&temp, &file))
             .map_err(|e| format!("{}: {e}", file.display()))
     }
+}
+
+/// The commit that is checked out, unless there are changes beside it.
+fn clean_commit() -> Result<Option<String>, String> {
+    if !output("git", &["status", "--porcelain"])?.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(output("git", &["rev-parse", "HEAD"])?.trim().to_string()))
 }
 
 /// The parts that a file names, if it is of this commit.
@@ -101,7 +120,9 @@ mod tests {
     fn what_passed_is_there_after_a_stop() {
         let folder = tempfile();
         let mut kept = Kept { folder: Some(folder.clone()), commit: "abc".into(), passed: Vec::new() };
-        kept.add("format", 3).unwrap();
+        kept.add_if_unchanged("format", 3, Some("abc")).unwrap();
+        kept.add_if_unchanged("of another commit", 4, Some("abd")).unwrap();
+        kept.add_if_unchanged("of changed files", 5, None).unwrap();
         let text = std::fs::read_to_string(folder.join("passed")).unwrap();
         assert_eq!(parse(&text, "abc"), Some(vec![("format".to_string(), 3)]));
         assert_eq!(kept.seconds("format"), Some(3));
