@@ -81,6 +81,23 @@ pub fn check(command: &mut Command) -> Result<(), String> {
 
 /// Like `check`, for a test program, which may print that it has left something out.
 pub fn check_noting_skips(command: &mut Command) -> Result<(), String> {
+    check_by_lines(command, crate::skips::note_from)
+}
+
+/// Like `check_noting_skips`, for `cargo test` with a filter. Cargo succeeds also if a test was renamed and the filter finds none.
+pub fn check_chosen_tests(command: &mut Command) -> Result<(), String> {
+    let mut has_run = false;
+    check_by_lines(command, |line| {
+        crate::skips::note_from(line);
+        has_run |=
+            line.strip_prefix("test result: ok. ").is_some_and(|counts| !counts.starts_with("0 passed"));
+    })?;
+
+    if has_run { Ok(()) } else { Err(format!("{command:?}: no test has run")) }
+}
+
+/// Like `check`, and shows each line of the standard output to `read`.
+fn check_by_lines(command: &mut Command, mut read: impl FnMut(&str)) -> Result<(), String> {
     let shown = format!("{command:?}");
     let failed = |e: std::io::Error| format!("{shown}: {e}");
     let mut child = as_from_a_shell(command).stdout(Stdio::piped()).spawn().map_err(failed)?;
@@ -90,7 +107,7 @@ pub fn check_noting_skips(command: &mut Command) -> Result<(), String> {
         let line = line.map_err(failed)?;
         let line = String::from_utf8_lossy(&line);
         println!("{line}");
-        crate::skips::note_from(&line);
+        read(&line);
     }
 
     let status = child.wait().map_err(failed)?;
@@ -143,4 +160,19 @@ pub fn output_of(command: &mut Command) -> Result<String, String> {
         return Err(format!("{shown}: {}", out.status));
     }
     String::from_utf8(out.stdout).map_err(|e| e.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_that_finds_no_test_is_a_failure() {
+        let with_counts = |counts: &[&str]| {
+            check_chosen_tests(Command::new("printf").arg("test result: ok. %s passed\\n").args(counts))
+        };
+
+        assert_eq!(with_counts(&["0", "10", "0"]), Ok(()));
+        assert!(with_counts(&["0", "0"]).unwrap_err().ends_with("no test has run"));
+    }
 }

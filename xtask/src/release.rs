@@ -3,7 +3,7 @@
 //! Each step builds what it needs, so that `--only` can run it alone. The random suites are in `soak`.
 
 use crate::gate::Gate;
-use crate::process::{check, check_noting_skips};
+use crate::process::{check, check_chosen_tests, check_noting_skips};
 use crate::{conform, crash, dist, licences, soak, sql};
 use std::path::PathBuf;
 use std::process::Command;
@@ -18,11 +18,11 @@ pub fn steps(gate: &Gate) {
     gate.step("release: advisories", &["micromamba"], |_| licences::advisories());
     gate.step("release: upgrade", &["python3", "git"], |_| upgrade());
     gate.step("release: schedules of a table's writers", &[], |_| {
-        check(&mut ignored_tests(&["--lib", "more_schedules"]))
+        check_chosen_tests(&mut ignored_tests(&["--lib", "more_schedules"]))
     });
     gate.step("release: bounds", &[], |_| {
         conform::build()?;
-        check(&mut ignored_tests(&["--test", "bounds"]))
+        check_chosen_tests(&mut ignored_tests(&["--test", "bounds"]))
     });
     gate.step("release: histories find planted bugs", &[], |_| crash::run(&["--wrong".into()]));
     gate.step("release: cold reads", &["python3"], |_| conform::run(&["--cold".into()]));
@@ -54,7 +54,7 @@ fn upgrade() -> Result<(), String> {
 
     conform::build_all()?;
     conform::run_built(&part_arguments("upgrade"), &[("OLDER_LIPNO", older.as_os_str())])?;
-    check(ignored_tests(&["--test", "security", "older_and_newer"]).env("OLDER_LIPNO", &older))?;
+    check_chosen_tests(ignored_tests(&["--test", "security", "older_and_newer"]).env("OLDER_LIPNO", &older))?;
 
     // This seed chooses a rolling upgrade from the older program.
     check_noting_skips(crash::beside_others(&["--changes", "1", "--seed", "1"]).env("OLDER_LIPNO", &older))

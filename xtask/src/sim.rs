@@ -32,7 +32,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
             other => return Err(format!("unknown option '{other}'; {USAGE}")),
         }
     }
-    process::check(c.arg(format!("{world}::{test}")).args(["--exact", "--nocapture"]))
+    process::check_chosen_tests(c.arg(format!("{world}::{test}")).args(["--exact", "--nocapture"]))
 }
 
 fn number(text: &str) -> Result<String, String> {
