@@ -6,9 +6,10 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
 from cases.careless.judge import Acked, BrokenRule, Judge, Ledger, runs
+from cases.support.background import Background
 
 # Only a failing sequence waits this long.
 PATIENCE_S = 90
@@ -32,8 +33,7 @@ class Load:
         self.producer = Producer({"bootstrap.servers": bootstrap, "acks": "all", "message.timeout.ms": 10_000, **CLIENT})
         self.hurry()
         self.stopping = threading.Event()
-        self.thread = threading.Thread(target=self.run, daemon=True)
-        self.thread.start()
+        self.thread = Background(self.run)
 
     def hurry(self) -> None:
         self.brisk_until = time.monotonic() + BRISK_S
@@ -54,7 +54,9 @@ class Load:
             sent_at = time.monotonic()
             for topic, count in list(self.partitions.items()):
                 for partition in range(count):
-                    self.producer.produce(topic, self.judge.new_value(), b"key", partition, on_delivery=self.delivered)
+                    # The client refuses a partition that a step has taken away. Nothing is acknowledged, so nothing is owed.
+                    with contextlib.suppress(KafkaException):
+                        self.producer.produce(topic, self.judge.new_value(), b"key", partition, on_delivery=self.delivered)
 
     def stop(self) -> None:
         self.stopping.set()

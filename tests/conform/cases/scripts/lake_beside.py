@@ -26,6 +26,7 @@ from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from cases.support import engines, figures
+from cases.support.background import Background
 from cases.support.broker import Broker, wait_for
 from cases.support.paths import ROOT
 from cases.support.ports import free_port
@@ -282,8 +283,7 @@ def kills(side, times, seed=11):
             p.poll(0)
             time.sleep(0.01)
 
-    thread = threading.Thread(target=produce)
-    thread.start()
+    thread = Background(produce)
     r = random.Random(seed)
 
     def rows():

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from confluent_kafka import Producer
 
 from cases.support import engines, s3
+from cases.support.background import Background
 from cases.support.broker import Broker
 from cases.support.context import logger
 from cases.support.topics import create, wait_for_lake
@@ -59,8 +60,7 @@ class Load:
             }
         )
         self.failed = []
-        self.thread = threading.Thread(target=self.run)
-        self.thread.start()
+        self.thread = Background(self.run)
 
     def told(self, error, message):
         if error:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 
+from cases.support.background import Background
 from cases.support.broker import wait_for
 
 TICKS = os.sysconf("SC_CLK_TCK")
@@ -47,8 +48,7 @@ def freshness(bootstrap, newest, seconds):
             due += 0.01
             time.sleep(max(0, due - time.monotonic()))
 
-    thread = threading.Thread(target=produce)
-    thread.start()
+    thread = Background(produce)
     took = []
     try:
         wait_for("the first row", lambda: newest() is not None, 120)
