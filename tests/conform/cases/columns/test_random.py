@@ -21,6 +21,7 @@ def seeds(context, on, kill=False):
             try:
                 found = run.faults()
                 assert not found, told(run, found, on)
+                assert run.reads, "no reader could read anything while the tables were written"
                 for t in run.topics:
                     assert broker.lake_command("verify", t.name)["ok"]
             finally:
