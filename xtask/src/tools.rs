@@ -30,6 +30,7 @@ const TOOLS: &[SystemTool] = &[
     tool(&["micromamba"], "micromamba 2", "PostgreSQL, MinIO, Prometheus and cargo-deny"),
     tool(&["chromium"], "apt install chromium", "the console"),
     tool(&["kcat"], "apt install kcat", "real clients"),
+    tool(&["curl"], "apt install curl", "the tutorial"),
     tool(&["openssl"], "apt install openssl", "certificates"),
     tool(&["promtool"], "apt install prometheus", "the alerts"),
     tool(&["mkfs.ext4", "mkfs.xfs"], "apt install e2fsprogs xfsprogs", "power cuts, as root"),

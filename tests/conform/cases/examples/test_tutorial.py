@@ -66,7 +66,7 @@ def run(command: str, broker: Broker) -> str:
 
 
 @pytest.mark.case("tutorial: each command prints what the page shows")
-@pytest.mark.needs("kcat")
+@pytest.mark.needs("kcat", "curl")
 @pytest.mark.limit(180)
 def test_commands_print_what_the_page_shows(context: Context) -> None:
     page = PAGE.read_text()

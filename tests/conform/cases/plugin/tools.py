@@ -23,7 +23,7 @@ INSTALLED = {
     "released": "released_broker",
     **{name: name for name in ("go", "node", "prometheus", "minio", "postgres")},
 }
-ON_PATH = ("kcat", "cc", "openssl", "promtool", "chromium", "chromedriver")
+ON_PATH = ("kcat", "curl", "cc", "openssl", "promtool", "chromium", "chromedriver")
 PATHS = (
     *("old_python", "go", "node", "browser_tools", "prometheus", "minio", "postgres"),
     *("jdbc_jars", "debezium_jars", "registry_jars", "glue_jars"),
