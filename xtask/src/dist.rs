@@ -17,6 +17,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use tree::Tree;
+pub use trial::check_trial_needs;
 
 const USAGE: &str = "usage: cargo xtask dist [--binary FILE] [--version VERSION] [--try]
   without options: builds the binary with the profile `dist` and writes the packages to target/packages
@@ -77,7 +78,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
     }
     let options = options(args)?;
     if options.is_tried {
-        trial::check_needs()?;
+        check_trial_needs()?;
     }
 
     let folder = crate::process::target().join("packages");

@@ -4,7 +4,7 @@
 
 use crate::gate::Gate;
 use crate::process::{check, check_chosen_tests, check_noting_skips};
-use crate::{conform, crash, dist, licences, soak, sql};
+use crate::{conform, crash, dist, licences, skips, soak, sql};
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -34,7 +34,15 @@ pub fn steps(gate: &Gate) {
     // The packages need both builds, which together take more than an hour on two cores.
     gate.step("release: optimised broker", &[], |_| dist::build_broker());
     gate.step("release: optimised SQL", &[], |_| sql::release().map(drop));
-    gate.step("release: packages", &["systemctl"], |_| dist::run(&["--try".into()]));
+    gate.step("release: packages", &[], |_| packages());
+}
+
+fn packages() -> Result<(), String> {
+    if let Err(why) = dist::check_trial_needs() {
+        skips::note(&format!("release: packages: {why}"));
+        return Ok(());
+    }
+    dist::run(&["--try".into()])
 }
 
 fn ignored_tests(selection: &[&str]) -> Command {

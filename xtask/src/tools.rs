@@ -76,9 +76,7 @@ pub fn announce_for_release() -> Result<(), String> {
     if !has("chromedriver") {
         missing.push("chromedriver (apt install chromium-driver), for Superset".into());
     }
-    if !has("systemctl") {
-        missing.push("systemctl (apt install systemd python3-yaml), for the packages".into());
-    }
+    missing.extend(crate::dist::check_trial_needs().err());
     report(&missing)
 }
 

@@ -5,18 +5,21 @@
 
 use crate::process::{check, has, root};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 const NEEDED: [&str; 6] = ["unshare", "ip", "apt-get", "systemctl", "kcat", "python3"];
 
 /// Says what the trials lack on this machine, so that nobody learns it only after the builds.
-pub fn check_needs() -> Result<(), String> {
+pub fn check_trial_needs() -> Result<(), String> {
     let missing: Vec<&str> = NEEDED.into_iter().filter(|p| !has(p)).collect();
     if !missing.is_empty() {
-        return Err(format!("to try packages, install {}", missing.join(", ")));
+        return Err(format!("{} must be installed to try the packages", missing.join(", ")));
     }
-    check(apart("python3").args(["-c", "import yaml"]))
-        .map_err(|why| format!("trying packages takes root, and python3 with PyYAML: {why}"))
+
+    let may_try = check(apart("python3").args(["-c", "import yaml"]).stderr(Stdio::null())).is_ok();
+    may_try
+        .then_some(())
+        .ok_or_else(|| "root and PyYAML (apt install python3-yaml) are needed to try the packages".into())
 }
 
 /// `written` are the packages, `later` is the Debian package of a later version.
