@@ -13,6 +13,7 @@ mod trial;
 use crate::process;
 use binary::Binary;
 pub use binary::build_broker;
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -41,6 +42,10 @@ pub struct Release {
     binary: Binary,
     /// The licences of the libraries in the programs.
     notices: String,
+    /// Those of Rust's standard library, in HTML.
+    notices_of_rust: String,
+    /// Those of the system's files in the image, by their paths in it.
+    notices_of_system: BTreeMap<String, Vec<u8>>,
     /// The authorities that the image trusts, in PEM.
     certificates: Vec<u8>,
     /// The commit, and its time in both spellings.
@@ -124,11 +129,18 @@ fn release(version: String, binary: Binary) -> Result<Release, String> {
         architecture,
         binary,
         notices: crate::licences::notices()?,
+        notices_of_rust: crate::licences::notices_of_rust()?,
+        notices_of_system: image::notices_of_system()?,
         certificates: image::certificates()?,
         revision,
         seconds,
         created,
     })
+}
+
+fn add_notices(tree: &mut Tree, before: &str, release: &Release) {
+    tree.file(&format!("{before}THIRD-PARTY-NOTICES"), 0o644, release.notices.as_str());
+    tree.file(&format!("{before}THIRD-PARTY-NOTICES-RUST.html"), 0o644, release.notices_of_rust.as_str());
 }
 
 /// What people read, and the examples for containers and monitoring, laid out as in the project, so that links lead somewhere.
@@ -206,6 +218,8 @@ mod tests {
                 glibc: "2.34".into(),
             },
             notices: "zstd".into(),
+            notices_of_rust: "std".into(),
+            notices_of_system: BTreeMap::new(),
             certificates: Vec::new(),
             revision: "abc".into(),
             seconds: 1_000_000_000,

@@ -63,6 +63,14 @@ pub fn notices() -> Result<String, String> {
     Ok(all)
 }
 
+/// The terms of Rust's standard library, as a page. It is linked into both programs, and no lock file lists it.
+pub fn notices_of_rust() -> Result<String, String> {
+    let sysroot = process::output("rustc", &["--print", "sysroot"])?;
+    let page = Path::new(sysroot.trim()).join("share/doc/rust/COPYRIGHT-library.html");
+    std::fs::read_to_string(&page)
+        .map_err(|e| format!("{}: {e}; a toolchain from rustup has it", page.display()))
+}
+
 fn packed_notices(package: &Value) -> Result<Vec<String>, String> {
     let folder = Path::new(text_of(package, "manifest_path")).with_file_name("");
     let mut texts = Vec::new();

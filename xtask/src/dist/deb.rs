@@ -16,7 +16,7 @@ pub fn make(r: &Release) -> Result<(String, Vec<u8>), String> {
     data.file("usr/bin/lipno-sql", 0o755, r.binary.sql.as_slice());
     data.file("usr/lib/systemd/system/lipno.service", 0o644, super::UNIT);
     data.file(CONFFILE, 0o644, super::CONFIG);
-    data.file("usr/share/doc/lipno/THIRD-PARTY-NOTICES", 0o644, r.notices.as_str());
+    super::add_notices(&mut data, "usr/share/doc/lipno/", r);
     data.file("usr/share/doc/lipno/copyright", 0o644, include_str!("../../dist/debian/copyright"));
     data.file("usr/share/doc/lipno/changelog.gz", 0o644, super::gzip(changes(r)?.as_bytes())?);
     super::add_documents(&mut data, "usr/share/doc/lipno/")?;

@@ -9,6 +9,7 @@
 
 use super::Release;
 use super::tree::{ROOT, Tree};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Apache Kafka's image has the same number, so that a folder that was made for it can be written.
@@ -17,6 +18,8 @@ const USER: u32 = 1000;
 const CERTIFICATES: &str = "/usr/share/ca-certificates/mozilla";
 /// Debian's packages whose files are in the image.
 const COPIED_FROM: [&str; 3] = ["libc6", "libgcc-s1", "ca-certificates"];
+/// Debian's copyright files name these licences, and do not quote them.
+const COMMON_LICENCES: [&str; 4] = ["GPL-2", "GPL-3", "LGPL-2.1", "MPL-2.0"];
 
 /// Returns the file's name and content.
 pub fn make(r: &Release) -> Result<(String, Vec<u8>), String> {
@@ -68,13 +71,10 @@ fn root(r: &Release) -> Result<Tree, String> {
         root.file(library.to_string_lossy().trim_start_matches('/'), 0o755, super::read(library)?);
     }
     root.file("etc/ssl/certs/ca-certificates.crt", 0o644, r.certificates.clone());
-    for package in COPIED_FROM {
-        let path = format!("usr/share/doc/{package}/copyright");
-        if let Ok(text) = std::fs::read(Path::new("/").join(&path)) {
-            root.file(&path, 0o644, text);
-        }
+    for (path, text) in &r.notices_of_system {
+        root.file(path, 0o644, text.as_slice());
     }
-    root.file("usr/share/doc/lipno/THIRD-PARTY-NOTICES", 0o644, r.notices.as_str());
+    super::add_notices(&mut root, "usr/share/doc/lipno/", r);
     root.file("usr/share/doc/lipno/LICENSE", 0o644, super::LICENSE);
     root.file("etc/lipno/server.properties", 0o644, include_str!("../../dist/image/server.properties"));
     let user = format!("lipno:x:{USER}:{USER}:Lipno:/var/lib/lipno:/sbin/nologin\n");
@@ -93,6 +93,18 @@ fn resolvers(libraries: &[PathBuf]) -> Vec<PathBuf> {
     let folder = libraries.iter().find(|l| l.ends_with("libc.so.6")).and_then(|l| l.parent());
     let names = ["libnss_files.so.2", "libnss_dns.so.2", "libresolv.so.2"].into_iter();
     names.filter_map(|name| Some(folder?.join(name))).filter(|l| l.is_file()).collect()
+}
+
+pub fn notices_of_system() -> Result<BTreeMap<String, Vec<u8>>, String> {
+    let copyrights = COPIED_FROM.map(|package| format!("usr/share/doc/{package}/copyright"));
+    let licences = COMMON_LICENCES.map(|name| format!("usr/share/common-licenses/{name}"));
+
+    let mut notices = BTreeMap::new();
+    for path in copyrights.into_iter().chain(licences) {
+        let text = super::read(&Path::new("/").join(&path))?;
+        notices.insert(path, text);
+    }
+    Ok(notices)
 }
 
 pub fn certificates() -> Result<Vec<u8>, String> {

@@ -12,7 +12,7 @@ pub fn make(r: &Release) -> Result<(String, Vec<u8>), String> {
     tree.file("lipno.toml", 0o644, super::CONFIG);
     tree.file("lipno.service", 0o644, super::UNIT);
     super::add_documents(&mut tree, "")?;
-    tree.file("THIRD-PARTY-NOTICES", 0o644, r.notices.as_str());
+    super::add_notices(&mut tree, "", r);
     tree.file("LICENSE", 0o644, super::LICENSE);
     let tar = tree.tar(&format!("{name}/"), r.seconds)?;
     Ok((format!("{name}.tar.gz"), super::gzip(&tar)?))
