@@ -1,4 +1,7 @@
-"""Divides the cases among the parts of `cargo xtask check --release`. A new case is in `rest` unless a rule here takes it."""
+"""Divides the cases among the parts of `cargo xtask check --release`. A new case is in `rest` unless a rule here takes it.
+
+A new part also needs its name in `CLIENT_PARTS` of xtask/src/release.rs.
+"""
 
 from cases.plugin.case import Case
 
