@@ -55,6 +55,9 @@ pub fn notices() -> Result<String, String> {
 
     let of_console = include_str!("../../server/web/vendor/LICENSES.txt");
     crates_by_text.insert(of_console.into(), ["The console's libraries".into()].into());
+    // The page of `notices_of_rust` lacks these.
+    let of_backtraces = "addr2line, adler2, miniz_oxide and object in Rust's standard library (Apache-2.0)";
+    crates_by_text.entry(include_str!("../../LICENSE").into()).or_default().insert(of_backtraces.into());
 
     let mut all = "Lipno's programs contain these libraries, under these terms.\n".to_string();
     for (text, crates) in crates_by_text {

@@ -19,7 +19,8 @@ const CERTIFICATES: &str = "/usr/share/ca-certificates/mozilla";
 /// Debian's packages whose files are in the image.
 const COPIED_FROM: [&str; 3] = ["libc6", "libgcc-s1", "ca-certificates"];
 /// Debian's copyright files name these licences, and do not quote them.
-const COMMON_LICENCES: [&str; 4] = ["GPL-2", "GPL-3", "LGPL-2.1", "MPL-2.0"];
+const COMMON_LICENCES: [&str; 8] =
+    ["Artistic", "GFDL-1.2", "GPL", "GPL-2", "GPL-3", "LGPL", "LGPL-2.1", "MPL-2.0"];
 
 /// Returns the file's name and content.
 pub fn make(r: &Release) -> Result<(String, Vec<u8>), String> {
