@@ -97,11 +97,18 @@ impl Gate {
             return state.passed += 1;
         }
         drop(state);
-        self.needed_step(name, needs, run);
+        self.run_step(name, needs, run);
     }
 
     /// Runs a step that later ones depend on, whether it is chosen or not.
     pub fn needed_step(&self, name: &str, needs: &[&str], run: impl FnOnce(&mut Step) -> Result<(), String>) {
+        self.run_step(name, needs, |step| {
+            // Later steps would run the programs of an older build, which says nothing about this commit.
+            run(step).inspect_err(|_| lock(&self.state).kept.stop_recording())
+        });
+    }
+
+    fn run_step(&self, name: &str, needs: &[&str], run: impl FnOnce(&mut Step) -> Result<(), String>) {
         lock(&self.state).has_chosen |= self.wants(name);
         let absent: Vec<&str> = needs.iter().copied().filter(|program| !has(program)).collect();
         if !absent.is_empty() {
@@ -201,6 +208,17 @@ mod tests {
         assert_eq!(run("good"), Ok(()));
         assert_eq!(run("step"), Err("the gate is closed".into()));
         assert_eq!(run("other"), Err("no step has 'other' in its name:\na good step\na bad step".into()));
+    }
+
+    #[test]
+    fn nothing_is_kept_after_a_build_that_failed() {
+        let gate = Gate::new(Kept::in_folder(process::target().join("check/kept")), String::new());
+
+        gate.step("a bad step", &[], |_| Err("it is bad".into()));
+        assert!(lock(&gate.state).kept.is_recording());
+
+        gate.needed_step("build", &[], |_| Err("it does not compile".into()));
+        assert!(!lock(&gate.state).kept.is_recording());
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! - A part counts once all of it has passed.
 //! - Another commit starts from the beginning.
 //! - Nothing is kept while there are uncommitted changes, because nobody could say what was tested.
+//! - Nothing is kept after a build has failed.
 
 use crate::process::{output, target};
 use std::path::PathBuf;
@@ -44,6 +45,20 @@ impl Kept {
         Ok(kept)
     }
 
+    #[cfg(test)]
+    pub fn in_folder(folder: PathBuf) -> Kept {
+        Kept { folder: Some(folder), commit: "abc".into(), passed: Vec::new() }
+    }
+
+    pub fn is_recording(&self) -> bool {
+        self.folder.is_some()
+    }
+
+    /// What has passed so far stays for the next run.
+    pub fn stop_recording(&mut self) {
+        self.folder = None;
+    }
+
     /// How long a part took when it passed.
     pub fn seconds(&self, part: &str) -> Option<u64> {
         self.passed.iter().find(|(name, _)| name == part).map(|(_, seconds)| *seconds)
@@ -51,7 +66,7 @@ impl Kept {
 
     /// Each part builds from the working tree, which may have changed in the hours since the run began.
     pub fn add(&mut self, part: &str, seconds: u64) -> Result<(), String> {
-        if self.folder.is_none() {
+        if !self.is_recording() {
             return Ok(());
         }
         self.add_if_unchanged(part, seconds, clean_commit()?.as_deref())
@@ -119,7 +134,7 @@ mod tests {
     #[test]
     fn what_passed_is_there_after_a_stop() {
         let folder = tempfile();
-        let mut kept = Kept { folder: Some(folder.clone()), commit: "abc".into(), passed: Vec::new() };
+        let mut kept = Kept::in_folder(folder.clone());
         kept.add_if_unchanged("format", 3, Some("abc")).unwrap();
         kept.add_if_unchanged("of another commit", 4, Some("abd")).unwrap();
         kept.add_if_unchanged("of changed files", 5, None).unwrap();
