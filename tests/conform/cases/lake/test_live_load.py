@@ -14,6 +14,9 @@ from cases.support.spark import Spark
 from cases.support.trino import Trino, of_s3
 from cases.support.variants import BROKERS, JVM_ENGINES, variant
 
+# An unoptimised broker needs a core of its own to commit and widen within the default of `lake.live.wait.ms`.
+pytestmark = pytest.mark.alone_if_full
+
 PLACES = [
     variant("one broker", "folder"),
     variant("one broker", "S3", full=True),

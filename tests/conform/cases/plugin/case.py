@@ -38,7 +38,7 @@ class Case:
             limit=limit.args[0],
             full_limit=limit.kwargs.get("full", 3 * limit.args[0]),
             full="full" in markers,
-            alone="alone" in markers,
+            alone="alone" in markers or ("alone_if_full" in markers and test.config.option.full),
             cold_reads="cold_reads" in markers,
             reads_corpora="corpora" in test.fixturenames,
             writes_corpus="writes_corpus" in markers,

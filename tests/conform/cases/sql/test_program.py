@@ -158,6 +158,7 @@ def test_in_s3(context: Context, moto: s3.Moto) -> None:
 
 @pytest.mark.case("sql: live tables under load on {size}: {on}")
 @pytest.mark.limit(300)
+@pytest.mark.alone_if_full
 @pytest.mark.parametrize(
     ("size", "on"),
     [variant("one broker", "folder", full=True), ("three brokers", "private folder"), variant("three brokers", "S3", full=True)],
