@@ -20,7 +20,7 @@ use plan::DecodePlan;
 use print::TextForm;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
-use prost_reflect::{Cardinality, DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage};
+use prost_reflect::{Cardinality, DynamicMessage, FileDescriptor, Kind, MessageDescriptor, ReflectMessage};
 use protox::file::{File, FileResolver, GoogleFileResolver};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -355,6 +355,31 @@ fn is_key_value_pair(message: &MessageDescriptor) -> bool {
     message.fields().len() == 2 && has_field(1, "key") && has_field(2, "value")
 }
 
+/// In a text, a group declares its message where it stands. In a descriptor it can name any, also one around itself, and
+/// printing that would never end.
+fn check_groups(file: &FileDescriptor) -> Result<(), String> {
+    let mut declared = BTreeSet::new();
+    let mut check = |name: &str, scope: Option<MessageDescriptor>, kind: Kind| {
+        let is_own = kind.as_message().is_some_and(|message| {
+            message.parent_file() == *file
+                && message.parent_message() == scope
+                && declared.insert(message.full_name().to_string())
+        });
+        if is_own { Ok(()) } else { Err(format!("the group {name} has no message of its own")) }
+    };
+
+    let pool = file.parent_pool();
+    for message in pool.all_messages().filter(|message| message.parent_file() == *file) {
+        for group in message.fields().filter(|field| field.is_group()) {
+            check(group.full_name(), Some(message.clone()), group.kind())?;
+        }
+    }
+    for group in pool.all_extensions().filter(|field| field.is_group() && field.parent_file() == *file) {
+        check(group.full_name(), group.parent_message(), group.kind())?;
+    }
+    Ok(())
+}
+
 fn compile(source: &Source) -> Result<CompiledFile, String> {
     // Only an error's `Debug` form has the line.
     let describe = |error: protox::Error| format!("{error:?}").replacen(&format!("{OWN_FILE}:"), "line ", 1);
@@ -382,6 +407,7 @@ fn compile(source: &Source) -> Result<CompiledFile, String> {
     }
 
     let file = pool.get_file_by_name(OWN_FILE).ok_or("it has no file")?;
+    check_groups(&file)?;
     Ok(CompiledFile { file, explicit_entries })
 }
 

@@ -7,6 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::field_descriptor_proto::Type;
 
 fn parse(text: &str) -> Result<Schema, String> {
     Schema::parse(&Source::new(Format::Protobuf, text))
@@ -184,4 +185,21 @@ fn messages_are_counted_as_the_stored_text_has_them() {
     }
     assert_eq!(json(&long, &[0, 0x0a, 3, 0x0a, 1, b'k']).unwrap(), r#"{"m":{"k":""}}"#);
     assert!(parse("message M { message E { option map_entry = true; } optional E e = 1; }").is_err());
+}
+
+#[test]
+fn a_group_must_declare_its_own_message() {
+    let text = r#"syntax = "proto2"; message M { optional group G = 1 {} optional M m = 2; } message N {}"#;
+    let descriptor = BASE64.decode(parse(text).unwrap().descriptor().unwrap()).unwrap();
+
+    // Its own parent, the message of another group, and one from elsewhere.
+    for message in [".M", ".M.G", ".N"] {
+        let mut file = FileDescriptorProto::decode(descriptor.as_slice()).unwrap();
+        let field = &mut file.message_type[0].field[1];
+        field.set_type(Type::Group);
+        field.type_name = Some(message.into());
+
+        let why = parse(&BASE64.encode(file.encode_to_vec())).err().unwrap();
+        assert_eq!(why, "the group M.m has no message of its own");
+    }
 }
