@@ -49,6 +49,11 @@ pub fn check_name(name: &str) -> Result<(), Failed> {
     if !name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-')) {
         return bad("a topic's name has only letters, digits, '.', '_' and '-'");
     }
+    if name.contains('.')
+        && [registry::TOPIC, crate::security::VIEWS_TOPIC].contains(&name.replace('.', "_").as_str())
+    {
+        return bad("the name collides with that of an internal topic");
+    }
     Ok(())
 }
 

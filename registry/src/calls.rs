@@ -1,8 +1,10 @@
 //! What a registry is asked, and its answers. They travel between brokers as JSON.
 
+use crate::shares::Share;
 use schemas::{Format, Source};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Confluent's error codes. The first three digits are the HTTP status.
@@ -162,8 +164,8 @@ pub enum Call {
     Versions(String, VersionFilter),
     /// `Versions`: one.
     Version(String, VersionSelector, VersionFilter),
-    /// `Versions`: those of the subjects with this prefix.
-    All { prefix: String, shown: VersionFilter, latest_only: bool },
+    /// `Versions`: those of the subjects with this prefix, and if `among` is given only of these. Older brokers ignore it.
+    All { prefix: String, shown: VersionFilter, latest_only: bool, among: Option<BTreeSet<String>> },
     /// `Versions`: those that refer to this one, without their texts.
     Referrers(String, VersionSelector),
     /// `Found`.
@@ -181,15 +183,23 @@ pub enum Call {
     /// `Setting`. With `inherited`, what the subject does not set comes from its context, the registry or the default.
     Setting { which: Setting, subject: String, inherited: bool },
     /// `Versions`: the new one, or the one that is this schema already.
-    Register { subject: String, draft: Draft, normalize: bool },
+    Register { subject: String, draft: Draft, normalize: bool, share: Option<Share> },
     /// `Numbers`: the deleted versions. Without a version, the whole subject is deleted.
     Delete { subject: String, version: Option<VersionSelector>, permanent: bool },
     /// `Setting`: the given members, or without `to` the deleted setting. `force` allows the mode `IMPORT` although there are
     /// versions already.
-    Set { which: Setting, subject: String, to: Option<Map<String, Value>>, force: bool },
+    Set { which: Setting, subject: String, to: Option<Map<String, Value>>, force: bool, share: Option<Share> },
 }
 
 impl Call {
+    /// The share that the call takes room of. `None` if it adds nothing, or its sender has no limit.
+    pub(crate) fn share(&self) -> Option<&Share> {
+        match self {
+            Call::Register { share, .. } | Call::Set { share, to: Some(_), .. } => share.as_ref(),
+            _ => None,
+        }
+    }
+
     pub fn changes(&self) -> bool {
         matches!(self, Call::Register { .. } | Call::Delete { .. } | Call::Set { .. })
     }

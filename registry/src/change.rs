@@ -117,10 +117,25 @@ impl DeleteTarget {
 impl State {
     /// Decides what a call needs: just an answer, records, or an id. A change is made only when its records are applied.
     pub(crate) fn decide(&mut self, call: &Call, ids: ReservedIds) -> Result<Decision, Failure> {
+        let mut decision = self.decide_without_shares(call, ids)?;
+
+        // A schema that is registered already is answered also if the share is full.
+        if let Some(share) = call.share().filter(|_| !matches!(decision, Decision::Answer(_))) {
+            self.shares.check(share)?;
+        }
+        if let Decision::Write(records, _) = &mut decision {
+            records.iter_mut().for_each(|record| self.shares.stamp(record, call.share()));
+        }
+        Ok(decision)
+    }
+
+    fn decide_without_shares(&mut self, call: &Call, ids: ReservedIds) -> Result<Decision, Failure> {
         match call {
-            Call::Register { subject, draft, normalize } => self.register(subject, draft, *normalize, ids),
+            Call::Register { subject, draft, normalize, .. } => {
+                self.register(subject, draft, *normalize, ids)
+            }
             Call::Delete { subject, version, permanent } => self.delete(subject, *version, *permanent),
-            Call::Set { which, subject, to: Some(members), force } => {
+            Call::Set { which, subject, to: Some(members), force, .. } => {
                 self.update_setting(*which, subject, members, *force)
             }
             Call::Set { which, subject, to: None, .. } => self.delete_setting(*which, subject),

@@ -12,6 +12,7 @@ mod records;
 mod register;
 #[cfg(test)]
 mod registry_test;
+mod shares;
 #[cfg(test)]
 mod sim_test;
 mod state;
@@ -22,4 +23,5 @@ pub use calls::{
 };
 pub use machine::{Registry, Reply, Request};
 pub use metadata::registry::TOPIC;
+pub use shares::Share;
 pub use state::{State, context_of, qualified, topic_of};

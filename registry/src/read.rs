@@ -54,7 +54,12 @@ impl State {
             Call::Version(subject, selector, filter) => {
                 self.version(subject, *selector, *filter).cloned().map(one_version)
             }
-            Call::All { prefix, shown, latest_only } => self.list_versions(prefix, *shown, *latest_only),
+            Call::All { prefix, shown, latest_only, among } => {
+                let is_meant = |subject: &str| {
+                    subject.starts_with(prefix) && among.as_ref().is_none_or(|among| among.contains(subject))
+                };
+                self.list_versions(is_meant, *shown, *latest_only)
+            }
             Call::Referrers(subject, selector) => self.list_referrers(subject, *selector),
             Call::Schema(id) => self.find_schema(id).map(Answer::Found),
             Call::Source(id) => {
@@ -80,7 +85,7 @@ impl State {
                 self.setting(*which, subject, *inherited).map(Answer::Setting)
             }
             // Registering a schema that the subject has already changes nothing, so it can be answered.
-            Call::Register { subject, draft, normalize } => {
+            Call::Register { subject, draft, normalize, .. } => {
                 // A draft with only metadata or rules gets the latest schema, and version -1 the latest number.
                 let draft = self.complete_from_latest(subject, draft);
                 self.lookup(subject, &draft, *normalize, VersionFilter::Living)
@@ -155,12 +160,12 @@ impl State {
 
     fn list_versions(
         &self,
-        prefix: &str,
+        is_meant: impl Fn(&str) -> bool,
         filter: VersionFilter,
         latest_only: bool,
     ) -> Result<Answer, Failure> {
         let mut versions = Vec::new();
-        for subject in self.subjects.keys().filter(|subject| subject.starts_with(prefix)) {
+        for subject in self.subjects.keys().filter(|subject| is_meant(subject)) {
             if latest_only {
                 versions.extend(self.latest(subject, filter).cloned());
             } else {

@@ -51,7 +51,7 @@ impl Rig {
     /// The id and the version.
     fn register(&mut self, subject: &str, draft: Draft) -> Result<(i32, i32), u32> {
         let Answer::Versions(v) =
-            self.call(&Call::Register { subject: subject.into(), draft, normalize: false })?
+            self.call(&Call::Register { subject: subject.into(), draft, normalize: false, share: None })?
         else {
             panic!()
         };
@@ -68,7 +68,7 @@ impl Rig {
 
     fn set(&mut self, which: Setting, subject: &str, word: &str) -> Result<(), u32> {
         let to = json!({ "compatibility": word, "mode": word }).as_object().cloned();
-        self.call(&Call::Set { which, subject: subject.into(), to, force: false }).map(drop)
+        self.call(&Call::Set { which, subject: subject.into(), to, force: false, share: None }).map(drop)
     }
 
     /// Compacts the log and loads it again.
@@ -186,7 +186,7 @@ fn a_lenient_subject_lets_properties_come_and_go() {
     let object = |rest: &str| draft(Format::Json, &format!("{{'type':'object','properties':{rest}}}"));
     let policy = |word: &str| {
         let to = json!({ "compatibilityPolicy": word }).as_object().cloned();
-        Call::Set { which: Setting::Config, subject: "s".into(), to, force: false }
+        Call::Set { which: Setting::Config, subject: "s".into(), to, force: false, share: None }
     };
     r.register("s", object("{}")).unwrap();
     assert_eq!(r.register("s", object("{'a':{'type':'string'}}")), Err(code::INCOMPATIBLE));
@@ -270,4 +270,25 @@ fn the_place_of_a_oneof_does_not_count() {
     let between = message("int32 a = 1; oneof o { int32 b = 2; } int32 c = 3;");
     let last = message("int32 a = 1; int32 c = 3; oneof o { int32 b = 2; }");
     assert_eq!([r.register("s", between), r.register("s", last)], [Ok((1, 1)); 2]);
+}
+
+#[test]
+fn a_full_share_stops_only_its_owner_until_versions_are_gone_for_good() {
+    let register = |rig: &mut Rig, principal: &str, subject: &str| {
+        let share = Some(crate::Share { principal: principal.into(), bytes_max: 1 });
+        let call =
+            Call::Register { subject: subject.into(), draft: record(&[subject]), normalize: false, share };
+        rig.call(&call).map(drop)
+    };
+    let mut rig = Rig::default();
+
+    assert_eq!(register(&mut rig, "User:a", "first"), Ok(()));
+    assert_eq!(register(&mut rig, "User:a", "second"), Err(code::NOT_PERMITTED));
+    assert_eq!(register(&mut rig, "User:a", "first"), Ok(()));
+    assert_eq!(register(&mut rig, "User:b", "other"), Ok(()));
+
+    rig.delete("first", None, false).unwrap();
+    assert_eq!(register(&mut rig, "User:a", "second"), Err(code::NOT_PERMITTED));
+    rig.delete("first", None, true).unwrap();
+    assert_eq!(register(&mut rig, "User:a", "second"), Ok(()));
 }

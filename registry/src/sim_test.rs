@@ -165,6 +165,7 @@ impl World {
                     subject: n.to_string(),
                     draft: record(&[&format!("f{n}")]),
                     normalize: false,
+                    share: None,
                 };
                 self.tell(at, ask(call, Asked::Register(n)))?;
             }

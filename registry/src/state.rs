@@ -7,6 +7,7 @@
 
 use crate::calls::{Draft, Reference, Setting, Version};
 use crate::records::{Record, RecordKey};
+use crate::shares::{OWNER_MEMBER, UsedShares};
 use md5::{Digest, Md5};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,6 +53,7 @@ pub struct State {
     sizes: BTreeMap<RecordKey, usize>,
     /// About how much memory it takes.
     pub bytes: usize,
+    pub(crate) shares: UsedShares,
     /// The highest id of any record, also of a deleted one.
     pub(crate) highest_id: i32,
     /// Records that were skipped, because they are not a registry's or give an id to a second schema.
@@ -155,9 +157,9 @@ impl State {
             // A setting is the config or the mode of a subject, or of the whole registry if the subject is empty.
             (RecordKey::Setting(setting, subject), Some(value)) => {
                 let mut members = json_object(value)?;
-                // These three describe the record, not the setting.
+                // These describe the record, not the setting.
                 members.retain(|name, member| {
-                    !member.is_null() && !["subject", "offset", "ts"].contains(&name.as_str())
+                    !member.is_null() && !["subject", "offset", "ts", OWNER_MEMBER].contains(&name.as_str())
                 });
                 self.settings.insert((*setting, subject.clone()), members);
             }
@@ -177,7 +179,8 @@ impl State {
         }
 
         if matches!(key, RecordKey::Schema(..) | RecordKey::Setting(..)) {
-            self.track_key(key, key_bytes, value.map(<[u8]>::len));
+            self.track_key(key.clone(), key_bytes, value.map(<[u8]>::len));
+            self.shares.charge(&key, value, self.sizes.get(&key).copied().unwrap_or(0));
         }
         Some(())
     }

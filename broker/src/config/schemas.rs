@@ -3,7 +3,7 @@
 use super::broker::Reader;
 use super::{ConfigError, Secret, catalogs};
 use crate::config::topic::words;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use tiering::columns::{RecordSide, SchemaName};
 use tiering::store::checked_url;
@@ -14,6 +14,8 @@ pub struct SchemasConfig {
     pub more_ports: Vec<u16>,
     /// `schema.registry.enable`.
     pub is_served: bool,
+    /// `schema.registry.bytes.per.user`.
+    pub bytes_per_user: usize,
     /// The nodes of the registry that tables use in place of the brokers' own.
     pub urls: Vec<String>,
     /// `user:password`.
@@ -40,6 +42,7 @@ impl SchemasConfig {
         Ok(SchemasConfig {
             more_ports: super::listeners::more_http_ports(r)?,
             is_served: r.flag("schema.registry.enable")?,
+            bytes_per_user: r.number("schema.registry.bytes.per.user")?,
             urls: words(r.text(URL)).map(checked).collect::<Result<_, _>>()?,
             login: r.optional("lake.schema.registry.login").map(Secret::new),
             ca_file: r.optional("lake.schema.registry.ca.file").map(PathBuf::from),
@@ -49,6 +52,25 @@ impl SchemasConfig {
             wait_ms: r.number("lake.schema.wait.ms")?,
         })
     }
+}
+
+/// The subjects that the value of a topic's config names.
+pub fn named_subjects(config: &str, value: &str) -> BTreeSet<String> {
+    let names = match config {
+        "lake.key.schema" | "lake.value.schema" => vec![value.trim()],
+        "lake.key.schema.earlier" | "lake.value.schema.earlier" => {
+            words(value).filter_map(|entry| Some(entry.rsplit_once('@')?.0)).collect()
+        }
+        _ => Vec::new(),
+    };
+
+    let subject = |name| match SchemaName::subject(name) {
+        SchemaName::Subject(subject, _) if !subject.is_empty() => {
+            Some(subject.trim_start_matches(":.:").to_string())
+        }
+        _ => None,
+    };
+    names.into_iter().filter_map(subject).collect()
 }
 
 /// Adds to a topic's changes that a named version, which they replace, counts for the records until now. Only that version can

@@ -82,8 +82,10 @@ async fn named(
         Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
         found => return found,
     }
-    // The audit topic is not auto-created: its readers wait until the broker creates it.
-    let is_due = name == audit::TOPIC && broker.audit.is_on();
+    // These are not auto-created: their readers wait until Lipno creates them, with the configs that they need.
+    let is_due = (name == audit::TOPIC && broker.audit.is_on())
+        || (name == registry::TOPIC && broker.config.schemas.is_served)
+        || name == crate::security::VIEWS_TOPIC;
     if *may_make > 0 && !is_due {
         access.or_cluster(Op::Create).topic_name(Op::Create, name)?;
     }

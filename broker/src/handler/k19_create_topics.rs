@@ -130,6 +130,9 @@ async fn create(
         }
         topic_admin::take_partitions(broker, count, partitions_left)
     })?;
+    for config in &t.configs {
+        access.by_resource().subjects_in(&config.name, config.value.as_deref().unwrap_or_default(), "")?;
+    }
     if let Some(image) = rehearsal {
         let (name, id) = (t.name.to_string(), TopicId(broker.fresh_uuid()));
         let (assignment, configs) = (p.assignment.clone(), p.configs.clone());

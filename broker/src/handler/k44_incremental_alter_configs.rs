@@ -56,6 +56,7 @@ pub fn changed_list(now: &str, words: &str, is_added: bool) -> Option<String> {
 
 async fn alter(
     broker: &Broker,
+    access: Access<'_>,
     found: Result<TopicId, ErrorCode>,
     r: &AlterConfigsResource,
     validate_only: bool,
@@ -100,6 +101,7 @@ async fn alter(
                 // Appending an entry that is present, or subtracting one that is absent, changes nothing.
                 let Some(value) = value else { continue };
                 topic::check(&c.name, &value).map_err(|e| (ErrorCode::INVALID_CONFIG, e.to_string()))?;
+                access.subjects_in(&c.name, &value, own.map_or("", String::as_str))?;
                 crate::lake::too_early(&image, &c.name, &value)
                     .map_or(Ok(()), |why| Err((ErrorCode::INVALID_CONFIG, why)))?;
                 Some(value)
@@ -207,7 +209,7 @@ pub async fn alter_all(
             Err(e) => Err(e),
             Ok(()) if is_once => {
                 let r = &*complete(r);
-                let result = alter(broker, found, r, validate_only).await;
+                let result = alter(broker, access, found, r, validate_only).await;
                 if !validate_only {
                     record(access, r, topic_admin::code_of(&result));
                 }

@@ -11,6 +11,7 @@
 use super::audit::{self, Event, Outcome, Weight};
 use super::{Authorizer, Kind, Op, Who};
 use crate::broker::Broker;
+use crate::config::schemas::named_subjects;
 use crate::log_text::logged;
 use crate::topics::TopicEntry;
 use metadata::CLUSTER_NAME;
@@ -24,6 +25,8 @@ use wrong::Rule;
 
 /// Has the views of `lipno-sql`. Whoever writes it could run a query in any user's name, so only an ACL with this very name opens it.
 pub const VIEWS_TOPIC: &str = "_lipno_sql";
+/// Topics in which `lipno-sql` keeps a table until the topic of its name is free. They have the ACLs of `VIEWS_TOPIC`.
+const STAGED_PREFIX: &str = "_lipno_sql_staged_";
 
 /// What the sender of one request may do. An `Err` is the code to answer with.
 #[derive(Clone, Copy)]
@@ -63,6 +66,11 @@ impl<'a> Access<'a> {
         Access { is_granted: self.verdict(op, Kind::Cluster, CLUSTER_NAME) == Verdict::Allowed, ..self }
     }
 
+    /// Takes `or_cluster` back, for a right that the one on the cluster does not replace.
+    pub fn by_resource(self) -> Access<'a> {
+        Access { is_granted: false, ..self }
+    }
+
     /// For a request that has waited. It is authorized again, because a right may have been revoked meanwhile.
     #[inline]
     pub fn after_waiting(self) -> Access<'a> {
@@ -98,6 +106,13 @@ impl<'a> Access<'a> {
         }
     }
 
+    /// These topics tell of all others, so a right on `*` would lead past a DENY. A `_schemas` of another registry is an
+    /// ordinary topic.
+    fn opens_only_by_name(&self, topic: &str) -> bool {
+        topic == VIEWS_TOPIC
+            || (topic == registry::TOPIC && self.broker.metadata.image().own_schemas().is_some())
+    }
+
     fn verdict(&self, op: Op, kind: Kind, name: &str) -> Verdict {
         if self.is_free() {
             return Verdict::Allowed;
@@ -112,10 +127,12 @@ impl<'a> Access<'a> {
         {
             self.allows_on_audit_log(&rules, op)
         } else if kind == Kind::Topic
-            && name == VIEWS_TOPIC
+            && self.opens_only_by_name(name)
             && !matches!(op, Op::Describe | Op::DescribeConfigs)
         {
             Ok(rules.allows_by_name(&who.principal, who.address.ip(), op, kind, name))
+        } else if kind == Kind::Topic && name.starts_with(STAGED_PREFIX) {
+            Ok(rules.allows_by_name(&who.principal, who.address.ip(), op, kind, VIEWS_TOPIC))
         } else if op == Op::Create && self.broker.audit.is_on() && name.replace('.', "_") == audit::TOPIC {
             Err("the name collides with the audit log's")
         } else {
@@ -324,6 +341,34 @@ impl<'a> Access<'a> {
         !matches!(self.verdict(op, kind, name), Verdict::Denied(_))
     }
 
+    /// Whether a DENY is in force for this, as opposed to the mere lack of an ALLOW.
+    pub fn is_denied(&self, op: Op, topic: &str) -> bool {
+        !self.may(op, Kind::Topic, topic)
+            && self.authorizer().rules().denies(
+                &self.who.principal,
+                self.who.address.ip(),
+                op,
+                Kind::Topic,
+                topic,
+            )
+    }
+
+    pub fn is_super_user(&self) -> bool {
+        self.who.is_trusted || self.authorizer().rules().is_super_user(&self.who.principal)
+    }
+
+    /// A topic's config that names a subject needs Describe on it, because the table then shows that schema. Subjects that
+    /// the config has named `before` stay allowed.
+    pub fn subjects_in(&self, config: &str, value: &str, before: &str) -> Result<(), (ErrorCode, String)> {
+        let known = named_subjects(config, before);
+        for subject in named_subjects(config, value).difference(&known) {
+            self.judge(Op::Describe, Kind::Topic, registry::topic_of(subject)).map_err(|code| {
+                (code, format!("{config} needs Describe on the subject {}", logged(subject)))
+            })?;
+        }
+        Ok(())
+    }
+
     /// What a group needs to resolve this client's pattern; `None` while ACLs are off.
     pub fn visible_topics(&self) -> Option<VisibleTopics> {
         let who = || (self.who.principal.clone(), self.who.address.ip());
@@ -348,8 +393,7 @@ impl<'a> Access<'a> {
             | ErrorCode::COORDINATOR_NOT_AVAILABLE => Outcome::Unknown,
             _ => Outcome::Failed,
         };
-        let on_cluster =
-            Access { is_granted: false, ..*self }.verdict(Op::Alter, Kind::Cluster, CLUSTER_NAME);
+        let on_cluster = self.by_resource().verdict(Op::Alter, Kind::Cluster, CLUSTER_NAME);
         self.broker.audit.record(&Event {
             kind: audit::Kind::Change,
             outcome,

@@ -34,6 +34,12 @@ pub(super) static OF_BROKERS: &[Definition] = &[
         Range(0, MAX),
         "How long rows wait for a registry that is away. Then they are written with their bytes, and get their columns when it is back.",
     ),
+    long(
+        "schema.registry.bytes.per.user",
+        "67108864",
+        Range(0, MAX),
+        "How much of the schema registry's 256 MiB one user may fill. It binds neither super users nor a broker without logins.",
+    ),
     flag("schema.registry.enable", "true", "Serve the schema registry's API on the HTTP port."),
 ];
 

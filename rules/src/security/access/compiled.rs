@@ -213,6 +213,16 @@ impl Rules {
         is_allowed || (self.settings.allows_if_no_acl && self.all.about(kind, name).next().is_none())
     }
 
+    /// Whether a DENY applies, as opposed to the mere lack of an ALLOW.
+    pub fn denies(&self, principal: &str, from: IpAddr, op: Op, kind: Kind, name: &str) -> bool {
+        let mut lines = self.tables(principal).flat_map(|table| table.about(kind, name));
+        !self.allows_all(principal) && lines.any(|line| !line.allows && line.covers(from, op))
+    }
+
+    pub fn is_super_user(&self, principal: &str) -> bool {
+        self.settings.super_users.contains(principal)
+    }
+
     /// As `allows`, but only an ALLOW with this very name counts.
     pub fn allows_by_name(&self, principal: &str, from: IpAddr, op: Op, kind: Kind, name: &str) -> bool {
         let mut lines = self.tables(principal).flat_map(|t| t.exactly(kind, name, false));

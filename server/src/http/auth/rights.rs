@@ -150,6 +150,11 @@ impl Caller {
         allows_table(self.access("").quiet(), Op::Describe, image, topic).is_ok()
     }
 
+    /// Whether the shares of SQL and of the registry bind. Without logins, all would have to divide one.
+    pub fn has_shares(&self) -> bool {
+        super::authenticate::is_watched(&self.broker) && !self.access("").is_super_user()
+    }
+
     /// Whose share of the port the request takes.
     pub fn sender(&self) -> Sender {
         match self.has_logged_in {

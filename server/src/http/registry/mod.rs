@@ -138,6 +138,12 @@ pub fn sees(caller: &Caller, subject: &str) -> bool {
     caller.access("").may(Op::Describe, Kind::Topic, topic_of(subject))
 }
 
+/// `None` for a caller whom no share binds.
+fn share(caller: &Caller) -> Option<registry::Share> {
+    let bytes_max = caller.broker.config.schemas.bytes_per_user;
+    caller.has_shares().then(|| registry::Share { principal: caller.who.principal.to_string(), bytes_max })
+}
+
 fn needs_cluster(caller: &Caller, api: &'static str) -> Result<(), Refused> {
     caller
         .access(api)

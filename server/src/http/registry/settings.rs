@@ -33,7 +33,13 @@ async fn set(which: Setting, a: Asked, to: Option<Map<String, Value>>) -> Reply 
     if mode.is_some_and(|mode| mode.eq_ignore_ascii_case("IMPORT")) || context_of(&a.subject).1.is_empty() {
         needs_cluster(&a.caller, api)?;
     }
-    let call = Call::Set { which, subject: a.subject.clone(), to, force: flag(&a.q, "force") };
+    let call = Call::Set {
+        which,
+        subject: a.subject.clone(),
+        to,
+        force: flag(&a.q, "force"),
+        share: super::share(&a.caller),
+    };
     members(change(&a.caller, (api, op), &a.subject, &call).await?)
 }
 

@@ -122,17 +122,29 @@ pub async fn contexts(a: Asked) -> Reply {
 }
 
 pub async fn all(a: Asked) -> Reply {
-    let prefix =
+    let prefix: String =
         a.q.text("subjectPrefix")
             .map(plain)
             .filter(|prefix| !prefix.starts_with(":*:"))
             .unwrap_or_default()
             .into();
-    let all = versions_of(
-        ask(&a.caller, &Call::All { prefix, shown: shown(&a.q), latest_only: flag(&a.q, "latestOnly") })
-            .await?,
-    )?;
     let is_meant = a.prefix();
+    let call = |among| Call::All {
+        prefix: prefix.clone(),
+        shown: shown(&a.q),
+        latest_only: flag(&a.q, "latestOnly"),
+        among,
+    };
+
+    let answer = match ask(&a.caller, &call(None)).await {
+        // The schemas that the caller cannot see must not count toward the answer's bound.
+        Err(Refused(failure)) if failure.error_code == code::TOO_LARGE => {
+            let seen = a.subjects().await?.filter(|subject| is_meant(subject)).collect();
+            ask(&a.caller, &call(Some(seen))).await
+        }
+        answer => answer,
+    };
+    let all = versions_of(answer?)?;
     page(&a.q, all.iter().filter(|v| is_meant(&v.subject) && sees(&a.caller, &v.subject)).map(|v| version(v)))
 }
 
@@ -153,8 +165,16 @@ pub async fn text(a: Asked) -> Reply {
 
 pub async fn with_metadata(a: Asked) -> Reply {
     let all = versions_of(
-        ask(&a.caller, &Call::All { prefix: a.subject.clone(), shown: shown(&a.q), latest_only: false })
-            .await?,
+        ask(
+            &a.caller,
+            &Call::All {
+                prefix: a.subject.clone(),
+                shown: shown(&a.q),
+                latest_only: false,
+                among: Some([a.subject.clone()].into()),
+            },
+        )
+        .await?,
     )?;
     let has = |v: &Version, (key, value)| {
         v.content.metadata.get("properties").and_then(|all| all.get(key)).is_some_and(|own| own == value)
@@ -189,7 +209,12 @@ pub async fn register(a: Asked, sent: Body) -> Reply {
     if draft.id > 0 {
         needs_cluster(&a.caller, VERSIONS)?;
     }
-    let call = Call::Register { subject: a.subject.clone(), draft, normalize: flag(&a.q, "normalize") };
+    let call = Call::Register {
+        subject: a.subject.clone(),
+        draft,
+        normalize: flag(&a.q, "normalize"),
+        share: super::share(&a.caller),
+    };
     let mut json =
         version(&a.only(change(&a.caller, (VERSIONS, Op::Write), &a.subject, &call).await?).await?);
     json.as_object_mut().and_then(|members| members.remove("subject"));
