@@ -10,6 +10,7 @@
 pub mod socket;
 pub(crate) mod start;
 
+use lake::jobs::saves::records::scheduled_tables_of;
 use lipno_broker::broker::Broker;
 use lipno_broker::config::Secret;
 use lipno_broker::security::audit::{Event, Kind, Outcome};
@@ -19,6 +20,7 @@ use metadata::{Acl, AclSettings};
 use rules::security::access::warning_about;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 /// What a command asks of its broker.
 #[derive(Serialize, Deserialize)]
@@ -118,7 +120,19 @@ pub(crate) async fn change_user(
 }
 
 /// Executes a request for the operating system's user `uid`.
-async fn answer(broker: &Broker, uid: u32, request: Request) -> Result<Reply, String> {
+/// Scheduled tables run by their creator's ACLs, which a deleted user keeps.
+async fn note_of_scheduled_tables(broker: &Arc<Broker>, user: &str) -> Option<String> {
+    match scheduled_tables_of(broker, &format!("User:{user}")).await {
+        Ok(tables) if tables.is_empty() => None,
+        Ok(tables) => Some(format!(
+            "the scheduled tables of {user} go on running until they are dropped or its ACLs are removed: {}",
+            tables.join(", ")
+        )),
+        Err(why) => Some(format!("{user} may have scheduled tables, which go on running: {why}")),
+    }
+}
+
+async fn answer(broker: &Arc<Broker>, uid: u32, request: Request) -> Result<Reply, String> {
     let security = broker.metadata.image().security.clone();
     let who = Who::trusted(&format!("Uid:{uid}"), (Ipv4Addr::LOCALHOST, 0).into(), socket::NAME);
     let settings = security.settings();
@@ -148,6 +162,7 @@ async fn answer(broker: &Broker, uid: u32, request: Request) -> Result<Reply, St
         }
         Request::DeleteUser { name } => {
             change_user(broker, &who, &name, None, false).await?;
+            reply.notes.extend(note_of_scheduled_tables(broker, &name).await);
             if security.acls.keys().any(|acl| acl.principal.strip_prefix("User:") == Some(&name)) {
                 reply.notes.push(format!(
                     "the ACLs of User:{name} stay, and would apply to a new user of this name"

@@ -123,7 +123,7 @@ async fn receive(stream: &mut UnixStream, bytes_max: u64) -> io::Result<Vec<u8>>
     Ok(raw)
 }
 
-async fn serve(broker: &Broker, mut stream: UnixStream, has_file: bool) -> io::Result<()> {
+async fn serve(broker: &Arc<Broker>, mut stream: UnixStream, has_file: bool) -> io::Result<()> {
     let uid = stream.peer_cred()?.uid();
     if !has_file && ![0, rustix::process::geteuid().as_raw()].contains(&uid) {
         return Ok(());
