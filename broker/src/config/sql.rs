@@ -22,6 +22,9 @@ pub struct SqlConfig {
     pub is_said: bool,
     /// The program's flags for its bounds.
     pub flags: Vec<String>,
+    /// Each user's shares. The program asks for them, so that they also bind where it runs apart.
+    pub connections_per_user: usize,
+    pub objects_per_user: usize,
 }
 
 impl SqlConfig {
@@ -39,7 +42,13 @@ impl SqlConfig {
         for (key, flag) in FLAGS {
             flags.extend(r.optional_number::<i64>(key)?.map(|number| format!("{flag}={number}")));
         }
-        Ok(SqlConfig { listener, is_said: r.is_set(LISTENERS), flags })
+        Ok(SqlConfig {
+            listener,
+            is_said: r.is_set(LISTENERS),
+            flags,
+            connections_per_user: r.number("sql.connections.per.user")?,
+            objects_per_user: r.number("sql.objects.per.user")?,
+        })
     }
 }
 

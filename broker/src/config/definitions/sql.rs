@@ -4,6 +4,19 @@ use super::kinds::{int, long, text};
 use super::{Allowed, Definition};
 
 pub(super) static SQL: &[Definition] = &[
+    int(
+        "sql.connections.per.user",
+        "128",
+        Allowed::Range(1, 256),
+        "How many of the 256 connections of one lipno-sql a user may have. It binds neither super users nor a broker without logins.",
+    ),
+    int(
+        "sql.objects.per.user",
+        "500",
+        Allowed::Range(0, 1000),
+        "How many of the cluster's 1,000 SQL views, tables and schemas one user may create. It binds neither super users nor a \
+         broker without logins.",
+    ),
     text(
         "sql.listeners",
         "127.0.0.1:5433",

@@ -35,8 +35,12 @@ pub const LAKE: &str = "/sql/v1/lake";
 pub const KAFKA: &str = "/sql/v1/kafka";
 const RIGHTS: &str = "/sql/v1/rights";
 const DEFINITIONS: &str = "/sql/v1/definitions";
-/// Produce, CreateTopics, DeleteTopics, InitProducerId, AddPartitionsToTxn and EndTxn.
-const APIS: [i16; 6] = [0, 19, 20, 22, 24, 26];
+/// Produce, CreateTopics, DeleteTopics, InitProducerId, AddPartitionsToTxn, EndTxn and IncrementalAlterConfigs.
+const APIS: [i16; 7] = [0, 19, 20, 22, 24, 26, 44];
+/// The operations on topics that SQL's statements need.
+const OPERATIONS: [Op; 4] = [Op::Read, Op::Write, Op::Create, Op::Delete];
+/// The most bytes of a name or a statement's tag in the audit log.
+const AUDITED_BYTES_MAX: usize = 300;
 const FIND_COORDINATOR: kafka::Api = (10, 3);
 /// Of one page of definitions, whose values may have 256 KiB each.
 const RECORDS_MAX: usize = 64;
@@ -56,12 +60,13 @@ static ROUTES: [Route<Api>; 6] = [
     route("GET", LAKE, Need::Login, "", "for lipno-sql: the namespaces, and where the store is", || get(place)),
     route("GET", "/sql/v1/tables", Need::Listing, "`columns`",
         "for lipno-sql: the live tables; with Read also their columns", || get(list)),
-    route("GET", RIGHTS, Need::Login, "`topic`, `principal`, `address`",
-        "for lipno-sql: what the caller may do with a topic; with Describe on the cluster, what another principal may", || get(of_user)),
+    route("GET", RIGHTS, Need::Login, "`topic`, `principal`, `address`, `operation`, `statement`, `refused`",
+        "for lipno-sql: the caller's shares, and what it may do with a topic; with Describe on the cluster, what another principal \
+         may. With a `statement`, the audit log records that the caller changes this name, or was refused", || get(of_user)),
     route("GET", DEFINITIONS, Need::Login, "`offset`",
         "for lipno-sql: the records of `_lipno_sql`, which needs Read on that topic", || get(definitions)),
     route("POST", KAFKA, Need::Login, "`topic` or `transaction`; body: a Kafka request without its length",
-        "for lipno-sql: passes a producer's request, CreateTopics or DeleteTopics on to the leader or the coordinator. It needs \
+        "for lipno-sql: passes a producer's request, or one that creates, configures or deletes topics, on to the leader or the coordinator. It needs \
          that request's rights, and is refused where the console refuses changes", || post(pass_on)),
 ];
 
@@ -142,7 +147,36 @@ fn refused(caller: &Caller, need: Need, code: ErrorCode) -> Failure {
     Failure(refusal.status(), refusal.to_string())
 }
 
+/// Records a statement that changes a view, a table or a schema. `lipno-sql` writes the change with its own login, so this row
+/// is the one that names the user.
+async fn audit(caller: &Caller, q: &Params, statement: &str) -> Result<(), Failure> {
+    let name = q.needed("topic")?;
+    let operation = q.needed("operation")?;
+    let op = OPERATIONS
+        .into_iter()
+        .find(|op| format!("{op:?}") == operation)
+        .ok_or_else(|| bad("no such operation"))?;
+    if name.len().max(statement.len()) > AUDITED_BYTES_MAX {
+        return Err(bad("the name or the statement is too long"));
+    }
+
+    // Create is enough for a creator to change its own. Without either right no row can say that a change was allowed.
+    let access = caller.access("SQL");
+    let may_change =
+        access.may(op, Kind::Topic, name) || access.or_cluster(Op::Create).may(Op::Create, Kind::Topic, name);
+    if q.flag("refused") || !may_change {
+        return access.topic_name(op, name).map_err(|code| refused(caller, Need::Topic(op), code));
+    }
+
+    caller.broker.audit.room().await;
+    access.changed(op, Kind::Topic, name, statement, ErrorCode::NONE);
+    Ok(())
+}
+
 async fn of_user(Extension(caller): Extension<Caller>, q: Params) -> Answer {
+    if let Some(statement) = q.text("statement") {
+        audit(&caller, &q, statement).await?;
+    }
     let who = match q.text("principal") {
         None => caller.who.clone(),
         Some(principal) => {
@@ -161,12 +195,21 @@ async fn of_user(Extension(caller): Extension<Caller>, q: Params) -> Answer {
     let may = |op: &Op| {
         if *op == Op::Create { access.or_cluster(*op) } else { access }.may(*op, Kind::Topic, topic)
     };
-    let operations = Vec::from_iter(
-        [Op::Read, Op::Write, Op::Create, Op::Delete].into_iter().filter(may).map(|op| format!("{op:?}")),
-    );
-    Ok(Json(
-        json!({ "principal": &*who.principal, "address": who.address.ip(), "operations": operations, "topic_id": topic_id }),
-    ))
+    let names = |holds: &dyn Fn(&Op) -> bool| {
+        Vec::from_iter(OPERATIONS.into_iter().filter(holds).map(|op| format!("{op:?}")))
+    };
+    let config = &caller.broker.config.sql;
+    let shares = json!({ "connections": config.connections_per_user, "objects": config.objects_per_user });
+
+    Ok(Json(json!({
+        "principal": &*who.principal,
+        "address": who.address.ip(),
+        "operations": names(&may),
+        "denied": names(&|op| access.is_denied(*op, topic)),
+        "topic_id": topic_id,
+        "is_super_user": access.is_super_user(),
+        "shares": caller.has_shares().then_some(shares),
+    })))
 }
 
 async fn definitions(State(api): State<Api>, Extension(caller): Extension<Caller>, q: Params) -> Answer {
