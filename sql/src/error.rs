@@ -18,6 +18,8 @@ pub mod code {
     pub const TIME_OUT_OF_RANGE: &str = "22008";
     pub const DIVISION_BY_ZERO: &str = "22012";
     pub const BAD_REGEX: &str = "2201B";
+    pub const BAD_LOGARITHM: &str = "2201E";
+    pub const BAD_POWER: &str = "2201F";
     pub const BAD_ENCODING: &str = "22021";
     pub const BAD_ARGUMENT: &str = "22023";
     pub const BAD_TEXT: &str = "22P02";
@@ -51,6 +53,7 @@ pub mod code {
     pub const STATEMENT_EXISTS: &str = "42P05";
     pub const TABLE_EXISTS: &str = "42P07";
     pub const BAD_COLUMN_REFERENCE: &str = "42P10";
+    pub const BAD_RECURSION: &str = "42P19";
     pub const TOO_MANY_QUERIES: &str = "53000";
     pub const OUT_OF_MEMORY: &str = "53200";
     pub const TOO_MANY_CONNECTIONS: &str = "53300";
@@ -108,6 +111,11 @@ impl Error {
 
     pub fn internal(why: impl fmt::Display) -> Error {
         Error::new(code::INTERNAL, why)
+    }
+
+    /// Whether a row's values have caused it, so that other rows may not.
+    pub fn is_of_a_value(&self) -> bool {
+        self.code.starts_with("22") || [code::CARDINALITY, code::UNSUPPORTED].contains(&self.code)
     }
 
     pub fn with_hint(self, hint: impl Into<String>) -> Error {

@@ -12,6 +12,10 @@ pub const NESTING_MAX: usize = 64;
 /// The depth and the nodes of an expression, once views and subqueries are put into it.
 pub const EXPRESSION_DEPTH_MAX: usize = 200;
 pub const EXPRESSION_NODES_MAX: usize = 100_000;
+/// All constants of a plan together.
+pub const CONSTANT_BYTES_MAX: usize = 32 << 20;
+/// Rows inside each other, as values. Each level doubles the quotes in their text.
+pub const ROW_DEPTH_MAX: usize = 6;
 /// Tables, subqueries and windows of a query, with those of its views.
 pub const RELATIONS_MAX: usize = 256;
 pub const COLUMNS_MAX: usize = 1_664;

@@ -1,15 +1,14 @@
 //! DataFusion's side: its settings, and the way from a plan to a stream of batches.
 
+use super::rules::RuleSet;
 use super::{Bounds, Engine, Tables};
 use crate::error::{Error, Result, code};
 use crate::limits::BATCH_BYTES;
-use crate::plan::SubqueryRunner;
-use datafusion::common::ScalarValue;
+use crate::plan::{PlannedQuery, SubqueryRunner, nodes, risk};
 use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
-use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::runtime_env::{RuntimeEnv, RuntimeEnvBuilder};
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
-use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::{ExecutionPlan, collect};
 use datafusion::prelude::SessionConfig;
 use std::sync::Arc;
@@ -21,20 +20,38 @@ const BATCH_ROWS_MAX: usize = 8_192;
 const FOOTERS_PART: usize = 8;
 const POOL_BYTES_PER_STREAM: usize = 64 << 20;
 
-/// DataFusion's state for all queries, with a memory pool of `pool_bytes`. It has no catalog, functions or file formats,
-/// because plans come with all that they use.
-pub(super) fn state(bounds: &Bounds, pool_bytes: usize) -> Result<SessionState> {
+fn disk(bounds: &Bounds) -> DiskManagerBuilder {
     let mode = bounds
         .spill_dir
         .clone()
         .map_or(DiskManagerMode::OsTmpDirectory, |dir| DiskManagerMode::Directories(vec![dir]));
-    let runtime = RuntimeEnvBuilder::new()
-        .with_memory_pool(Arc::new(super::pool::Pool::new(pool_bytes)))
-        .with_disk_manager_builder(
-            DiskManagerBuilder::default().with_mode(mode).with_max_temp_directory_size(bounds.spill_bytes),
-        )
-        .with_metadata_cache_limit(pool_bytes / FOOTERS_PART);
+    DiskManagerBuilder::default().with_mode(mode).with_max_temp_directory_size(bounds.spill_bytes)
+}
 
+/// The memory, the temporary files and the caches that all queries share.
+pub(super) fn runtime(bounds: &Bounds, pool_bytes: usize) -> Result<Arc<RuntimeEnv>> {
+    let builder = RuntimeEnvBuilder::new()
+        .with_memory_pool(Arc::new(super::pool::Pool::new(pool_bytes)))
+        .with_disk_manager_builder(disk(bounds))
+        .with_metadata_cache_limit(pool_bytes / FOOTERS_PART);
+    Ok(builder.build_arc()?)
+}
+
+impl Engine {
+    pub fn runtime(&self) -> Result<Arc<RuntimeEnv>> {
+        let mut runtime = self.runtime.lock();
+
+        // DataFusion never gives back the bytes of a write that has gone over the limit. Its count cannot be set, so it is
+        // replaced once there is no file.
+        let spilled = runtime.disk_manager.spilling_progress();
+        if spilled.active_files_count == 0 && spilled.current_bytes > 0 {
+            Arc::make_mut(&mut runtime).disk_manager = Arc::new(disk(&self.bounds).build()?);
+        }
+        Ok(runtime.clone())
+    }
+}
+
+pub(super) fn config(pool_bytes: usize) -> SessionConfig {
     let mut config = SessionConfig::new().with_create_default_catalog_and_schema(false);
     let options = config.options_mut();
     // Each stream of a sort or a grouping needs room of its own.
@@ -43,41 +60,49 @@ pub(super) fn state(bounds: &Bounds, pool_bytes: usize) -> Result<SessionState> 
     options.execution.sort_spill_reservation_bytes =
         options.execution.sort_spill_reservation_bytes.min(pool_bytes / 32);
 
-    // That rule loses columns below windows and joins.
-    options.optimizer.enable_leaf_expression_pushdown = false;
+    // `RuleSet` repeats its rules by itself.
+    options.optimizer.max_passes = 1;
+    // That rule loses the groups whose `min` or `max` is null.
+    options.optimizer.enable_topk_aggregation = false;
     // That rule reads too few rows for a LIMIT if one window looks ahead into another that does.
     options.optimizer.enable_window_limits = false;
     // That check also compares whether columns can be null, on which DataFusion's two planners do not always agree.
     options.execution.skip_physical_aggregate_schema_check = true;
 
-    let mut rules = PhysicalOptimizer::new().rules;
-    // Without this rule, DataFusion can lose the ORDER BY of a query that has a scalar subquery.
-    rules.insert(0, Arc::new(super::order::KeepOrder));
+    config
+}
+
+/// DataFusion's state for one plan. It has no catalog, functions or file formats, because plans come with all that they use.
+/// With `is_small`, the plan runs in one stream, which is faster for few rows, such as those of `pg_catalog`.
+fn state_for(engine: &Engine, plan: &LogicalPlan, rules: RuleSet, is_small: bool) -> Result<SessionState> {
+    let mut config = engine.config.clone();
+    let options = config.options_mut();
+    if is_small {
+        options.execution.target_partitions = 1;
+    }
+
+    // Such filters compute the keys of sorts and joins in the scans, for rows that a join would exclude. And they would keep
+    // the bounds of a recursion's earlier round.
+    if risk::has_risk(plan) || nodes::has_node(plan, |node| matches!(node, LogicalPlan::RecursiveQuery(_))) {
+        options.set("datafusion.optimizer.enable_dynamic_filter_pushdown", "false")?;
+    }
+
     Ok(SessionStateBuilder::new()
-        .with_physical_optimizer_rules(rules)
+        .with_optimizer_rules(vec![Arc::new(rules)])
+        .with_physical_optimizer_rules(rules.physical())
         .with_config(config)
-        .with_runtime_env(runtime.build_arc()?)
+        .with_runtime_env(engine.runtime()?)
         .build())
 }
 
-/// With `is_small`, the query runs in one stream, which is faster for few rows, such as those of `pg_catalog`.
-fn state_for(engine: &Engine, is_small: bool) -> SessionState {
-    let mut state = engine.state.clone();
-    if is_small {
-        state.config_mut().options_mut().execution.target_partitions = 1;
-    }
-    state
-}
-
-/// The physical plan, and what it is run with. `row_bytes` is a guess at what the query's expressions add
-/// to each row of its tables.
+/// The physical plan, and what it is run with.
 pub(super) async fn physical(
     engine: &Engine,
-    plan: LogicalPlan,
+    PlannedQuery { plan, row_bytes, .. }: PlannedQuery,
     tables: &Tables,
-    row_bytes: usize,
+    rules: RuleSet,
 ) -> Result<(Arc<dyn ExecutionPlan>, Arc<TaskContext>)> {
-    let state = state_for(engine, tables.is_empty());
+    let state = state_for(engine, &plan, rules, tables.is_empty())?;
     let (logical, mut state) = engine.run_blocking(move || Ok((state.optimize(&plan)?, state))).await?;
     let mut plan = state.query_planner().create_physical_plan(&logical, &state).await?;
 
@@ -96,17 +121,13 @@ pub(super) async fn physical(
     Ok((super::yields::above_scans(plan)?, state.task_ctx()))
 }
 
-/// Runs the subqueries that cannot become joins: the plan calls it for each different set of the outer row's values.
-/// Each plan that it gets has one row and one column.
-pub(super) fn runner(engine: Arc<Engine>, cancel: CancellationToken) -> SubqueryRunner {
+/// Runs the subqueries that cannot become joins.
+pub(super) fn runner(engine: Arc<Engine>, rules: RuleSet, cancel: CancellationToken) -> SubqueryRunner {
     Arc::new(move |plan| {
-        let state = state_for(&engine, true);
+        let state = state_for(&engine, &plan, rules, true)?;
         let run = async {
-            let batches = collect(state.create_physical_plan(&plan).await?, state.task_ctx()).await?;
-            let column =
-                batches.iter().find(|batch| batch.num_rows() > 0).and_then(|batch| batch.columns().first());
-            let column = column.ok_or_else(|| Error::internal("a subquery has no value"))?;
-            Ok(ScalarValue::try_from_array(column, 0)?.compacted())
+            let physical = super::yields::above_scans(state.create_physical_plan(&plan).await?)?;
+            Ok(collect(physical, state.task_ctx()).await?)
         };
 
         // The caller is a scalar function, which cannot await.

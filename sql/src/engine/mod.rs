@@ -6,9 +6,13 @@
 //! broker on the same machine waits for a query.
 
 mod execute;
+mod guards;
+pub mod held;
 mod order;
 mod pool;
 mod rows;
+mod rules;
+mod simplify;
 mod sources;
 mod yields;
 
@@ -23,8 +27,10 @@ use crate::plan::{self, MissingInput, PlanContext, PlannedQuery, TypedExpr};
 use crate::session::registry::Sessions;
 use crate::views::Views;
 use crate::{clock, memory};
-use datafusion::execution::SessionState;
+use datafusion::execution::runtime_env::RuntimeEnv;
+use datafusion::prelude::SessionConfig;
 use parking_lot::Mutex;
+use rules::RuleSet;
 use sqlparser::ast::Query;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -89,7 +95,8 @@ pub struct Engine {
     pub sessions: Arc<Sessions>,
     pub bounds: Bounds,
     workers: Handle,
-    state: SessionState,
+    config: SessionConfig,
+    runtime: Mutex<Arc<RuntimeEnv>>,
     blocking_turns: Arc<Semaphore>,
     /// For queries of tables, and for long ones.
     heavy_turns: Arc<Semaphore>,
@@ -111,9 +118,14 @@ pub fn workers() -> std::io::Result<Runtime> {
         .build()
 }
 
+fn rule_set(env: &StatementEnv) -> RuleSet {
+    if env.settings.lock().is_on("enable_optimizer") { RuleSet::All } else { RuleSet::Needed }
+}
+
 impl Engine {
     pub fn new(lake: Lake, views: Views, bounds: Bounds, workers: Handle) -> Result<Arc<Engine>> {
-        let state = execute::state(&bounds, memory::pool_bytes(bounds.memory))?;
+        let pool_bytes = memory::pool_bytes(bounds.memory);
+        let runtime = execute::runtime(&bounds, pool_bytes)?.into();
         let sessions = Arc::new(Sessions::new(clock::now_micros()));
         let turns = usize::from(bounds.queries);
 
@@ -123,7 +135,8 @@ impl Engine {
             sessions,
             bounds,
             workers,
-            state,
+            config: execute::config(pool_bytes),
+            runtime,
             blocking_turns: Semaphore::new(BLOCKING_MAX).into(),
             heavy_turns: Semaphore::new(turns).into(),
             light_turns: Semaphore::new(turns).into(),
@@ -166,7 +179,7 @@ impl Engine {
 
     /// The planner's input, with no table loaded yet. Its `runner` runs the subqueries that cannot become joins.
     pub fn context(self: &Arc<Self>, env: StatementEnv, parameters: Vec<TypedExpr>) -> PlanContext {
-        let runner = execute::runner(self.clone(), env.cancel.clone());
+        let runner = execute::runner(self.clone(), rule_set(&env), env.cancel.clone());
         PlanContext {
             env: Arc::new(env),
             sources: BTreeMap::new(),

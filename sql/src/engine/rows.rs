@@ -91,9 +91,8 @@ fn batch_of(columns: &[ResultColumn], rows: &[Vec<Value<'_>>]) -> Result<RecordB
 impl QueryJob {
     /// Runs the plan once, and sends its rows, or for EXPLAIN its lines.
     async fn attempt(&mut self, PreparedQuery { planned, tables, .. }: PreparedQuery) -> Result<()> {
-        // `row_bytes` guesses what the expressions add to each row, so that wide rows come in smaller batches.
         let (plan, context) =
-            execute::physical(&self.engine, planned.plan, &tables, planned.row_bytes).await?;
+            execute::physical(&self.engine, planned, &tables, super::rule_set(&self.request.env)).await?;
         *self.progress.lock() = Progress { tables: tables.clone(), plan: Some(plan.clone()) };
 
         if self.explain != Some(Explain::Plan) {

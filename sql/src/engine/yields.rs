@@ -54,10 +54,12 @@ impl ExecutionPlan for YieldExec {
     }
 
     fn execute(&self, partition: usize, context: Arc<TaskContext>) -> Result<SendableRecordBatchStream> {
-        let batches = self.0.execute(partition, context)?.map(|batch| {
+        let batches = self.0.execute(partition, context)?.enumerate().map(|(index, batch)| {
             std::thread::yield_now();
-            // Fails the query if the process has too much resident memory. It looks only once in a few milliseconds.
-            crate::memory::check_throttled()?;
+            // A query of one batch is not why the process has too much memory, so it goes on.
+            if index > 0 {
+                crate::memory::check_throttled()?;
+            }
             batch
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.0.schema(), batches)))

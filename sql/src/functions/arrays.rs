@@ -7,7 +7,7 @@
 use super::udf::check_result_size;
 use super::{Call, FunctionTable, ok};
 use crate::error::{Result, fail};
-use crate::values::{Value, text};
+use crate::values::{Value, order, text};
 use std::cmp::Ordering;
 
 pub(super) const ALL: FunctionTable = &[
@@ -39,27 +39,30 @@ pub(super) const ALL: FunctionTable = &[
         if call.value(0).is_null() {
             Ok(Value::Null)
         } else {
-            copied(call.elements(0).iter().filter(|value| *value != call.value(1)))
+            copied(call.elements(0).iter().filter(|value| !call.is_same(value, call.value(1))))
         }
     }),
     ("@>(anyarray, anyarray) bool", |call| {
-        check_pair_count(call).map(|()| {
-            call.elements(1).iter().all(|value| !value.is_null() && call.elements(0).contains(value)).into()
-        })
+        check_pair_count(call).map(|()| call.elements(1).iter().all(|value| has_element(call, value)).into())
     }),
     ("&&(anyarray, anyarray) bool", |call| {
-        check_pair_count(call).map(|()| {
-            call.elements(1).iter().any(|value| !value.is_null() && call.elements(0).contains(value)).into()
-        })
+        check_pair_count(call).map(|()| call.elements(1).iter().any(|value| has_element(call, value)).into())
     }),
     ("array_position(anyarray, anyelement) int4 lax", |call| {
-        ok(call.elements(0).iter().position(|value| value == call.value(1)).map(|index| index + 1))
+        ok(call
+            .elements(0)
+            .iter()
+            .position(|value| call.is_same(value, call.value(1)))
+            .map(|index| index + 1))
     }),
     ("cardinality(anyarray) int4", |call| ok(call.elements(0).len())),
     ("array_length|array_upper(anyarray, int8) int4", |call| ok(length(call))),
     ("array_lower(anyarray, int8) int4", |call| ok(length(call).map(|_| 1))),
     ("array_ndims(anyarray) int4", |call| ok(call.elements(0).first().map(|_| 1))),
-    ("array_to_string(anyarray, text, text?) text", |call| {
+    ("array_to_string(anyarray, text, text?) text lax", |call| {
+        if call.value(0).is_null() || call.value(1).is_null() {
+            return Ok(Value::Null);
+        }
         check_result_size(call.elements(0).len().saturating_mul(call.text(1).len() + call.text(2).len()))?;
         let printed = |value: &Value<'_>| {
             text::of(value, call.ty(0).element().unwrap_or(call.ty(0)), call.env.clock.zone)
@@ -68,6 +71,20 @@ pub(super) const ALL: FunctionTable = &[
             if value.is_null() { call.value(2).text().map(String::from) } else { Some(printed(value)) }
         });
         ok(Vec::from_iter(values).join(call.text(1)))
+    }),
+    // The planner makes `array_agg(DISTINCT ..)` of this, which PostgreSQL sorts.
+    ("sorted set(anyarray, bool, bool) anyarray", |call| {
+        let is_descending = *call.value(1) == Value::Bool(true);
+        let nulls_first = *call.value(2) == Value::Bool(true);
+        let mut items = Vec::from_iter(call.elements(0));
+        items.sort_by_cached_key(|item| order::key(item, call.ty(0).element().unwrap_or(call.ty(0))));
+        items.dedup_by(|later, earlier| call.is_same(later, earlier));
+
+        if is_descending {
+            items.reverse();
+        }
+        items.sort_by_key(|item| item.is_null() != nulls_first);
+        Ok(items.into_iter().cloned().map(Value::into_owned).collect())
     }),
     ("unnest(anyarray) anyarray set", |call| Ok(call.value(0).clone().into_owned())),
     ("generate_subscripts(anyarray, int8) int4[] set", |call| Ok((1..=length(call).unwrap_or(0)).collect())),
@@ -85,6 +102,10 @@ pub(super) const ALL: FunctionTable = &[
 fn copied<'a>(values: impl Iterator<Item = &'a Value<'a>> + Clone) -> Result<Value<'static>> {
     check_result_size(values.clone().map(Value::size).sum())?;
     Ok(values.cloned().map(Value::into_owned).collect())
+}
+
+fn has_element(call: &Call<'_>, wanted: &Value<'_>) -> bool {
+    !wanted.is_null() && call.elements(0).iter().any(|element| call.is_same(element, wanted))
 }
 
 fn concatenated(call: &Call<'_>) -> Result<Value<'static>> {
@@ -121,10 +142,9 @@ fn series(call: &Call<'_>) -> Result<Value<'static>> {
 
 /// `greatest` or `least`, which skip nulls.
 fn extreme(call: &Call<'_>, wanted: Ordering) -> Result<Value<'static>> {
-    let best = call
-        .args
-        .iter()
-        .filter(|value| !value.is_null())
-        .reduce(|best, value| if value.compare(best) == wanted { value } else { best });
+    let best =
+        call.args.iter().filter(|value| !value.is_null()).reduce(|best, value| {
+            if order::compare(value, best, call.ty(0)) == wanted { value } else { best }
+        });
     ok(best.cloned().map(Value::into_owned))
 }

@@ -36,7 +36,7 @@ pub(super) const ALL: FunctionTable = &[
         check_result_size(call.text(0).len() * call.text(1).len() / 16)
             .map(|()| json::contains(call.text(0), call.text(1)).into())
     }),
-    ("to_jsonb|to_json|array_to_json(any) jsonb", |call| ok(to_json(call, 0))),
+    ("to_jsonb|to_json|array_to_json|row_to_json(any) jsonb", |call| ok(to_json(call, 0))),
     ("jsonb_build_array|json_build_array(any...) jsonb lax", |call| {
         check_size(call).map(|()| json::array((0..call.args.len()).map(|index| to_json(call, index))).into())
     }),
@@ -70,18 +70,29 @@ pub(super) const ALL: FunctionTable = &[
     ("jsonb_array_elements_text|json_array_elements_text(anyjson) text[] set", |call| {
         ok(elements(call, json::unquoted)?)
     }),
-    ("jsonb_object_keys|json_object_keys(anyjson) text[] set", |call| {
-        match json::open(&json_argument(call, 0)) {
-            Some(Level::Object(members)) => {
-                let mut keys = Vec::from_iter(members.into_keys());
-                // The order of `jsonb`: by length, and then by bytes.
-                keys.sort_by_key(String::len);
-                Ok(keys.into_iter().collect())
-            }
-            _ => Ok(Value::Null),
-        }
+    ("jsonb_object_keys|json_object_keys(anyjson) text[] set", |call| of_members(call, |key, _| Some(key))),
+    ("jsonb_exists(anyjson, text) bool", |call| ok(has_key(&json_argument(call, 0), call.text(1)))),
+    // The planner makes `jsonb_each`, `jsonb_object_agg` and `jsonb_to_record` of these.
+    ("values of(anyjson) jsonb[]", |call| of_members(call, |_, value| json::canonical(value))),
+    ("texts of(anyjson) text[]", |call| of_members(call, |_, value| json::unquoted(value))),
+    ("merged objects(jsonb[]) jsonb", |call| {
+        let members = call.elements(0).iter().filter_map(|object| match json::open(object.text()?)? {
+            Level::Object(members) => Some(members),
+            _ => None,
+        });
+        ok(json::object(members.flatten().map(|(key, raw)| (key, raw.get().into()))))
     }),
 ];
+
+/// An array of what `pick` makes of each key and value of the first argument. Null if that is no object.
+fn of_members(call: &Call<'_>, pick: fn(String, &str) -> Option<String>) -> Result<Value<'static>> {
+    match json::open(&json_argument(call, 0)) {
+        Some(Level::Object(members)) => {
+            Ok(json::in_stored_order(members).into_iter().map(|(key, raw)| pick(key, raw.get())).collect())
+        }
+        _ => Ok(Value::Null),
+    }
+}
 
 /// An argument as JSON text, which may not be valid.
 fn json_argument<'a>(call: &Call<'a>, index: usize) -> Cow<'a, str> {
@@ -111,7 +122,9 @@ fn member(call: &Call<'_>, render: Render) -> Option<String> {
 
 fn at_path(call: &Call<'_>, path: &[Value<'_>], render: Render) -> Option<String> {
     // `true`: in a path, a text such as '0' may also be an index into an array.
-    render(path.iter().try_fold(&*json_argument(call, 0), |json, key| json::member(json, key, true))?)
+    let whole = json_argument(call, 0);
+    let whole = Some(whole.trim_ascii()).filter(|whole| !path.is_empty() || json::is_valid(whole))?;
+    render(path.iter().try_fold(whole, |json, key| json::member(json, key, true))?)
 }
 
 /// The operator `?`: a key of an object, a string in an array, or the string itself.

@@ -8,12 +8,13 @@
 
 use super::udf::{Arg, Udf};
 use crate::error::{Error, Result, code, fail};
-use crate::values::time::{DAY, Unit, Zone};
+use crate::values::order::{self, flipped, unsigned_nan};
+use crate::values::time::{Unit, Zone, days_of};
 use crate::values::{Ty, Value, array_of, json, numeric};
 use bigdecimal::BigDecimal;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, PrimitiveArray, make_array};
 use datafusion::arrow::compute::kernels::numeric as arrow;
-use datafusion::arrow::compute::{CastOptions, SortOptions, cast_with_options, sort};
+use datafusion::arrow::compute::{CastOptions, cast_with_options};
 use datafusion::arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Decimal256Type, Float32Type, Float64Type, Int64Type, i256,
 };
@@ -23,7 +24,7 @@ use datafusion::logical_expr::Expr;
 use std::sync::{Arc, LazyLock};
 
 /// A function of one column. `detail` tells it from others with its name.
-fn unary(
+pub(super) fn unary(
     name: &str,
     detail: impl std::fmt::Debug,
     result: DataType,
@@ -34,7 +35,7 @@ fn unary(
     Udf::new(name, detail, result, run).call(vec![arg])
 }
 
-fn binary(
+pub(super) fn binary(
     name: &str,
     result: Ty,
     args: [Expr; 2],
@@ -75,7 +76,10 @@ pub fn arithmetic(operator: &'static str, ty: Ty, args: [Expr; 2]) -> Expr {
     let data_type = ty.arrow();
     binary(operator, ty, args, move |left, right, rows| {
         // Arrow divides a float by zero to infinity, where PostgreSQL fails.
-        let divides_by_zero = |row| right.value(row) == Value::Float(0.0) && !left.value(row).is_null();
+        let divides_by_zero = |row| {
+            right.value(row) == Value::Float(0.0)
+                && left.value(row).float().is_some_and(|dividend| !dividend.is_nan())
+        };
         let computed = match operator {
             "+" => arrow::add(left, right),
             "-" => arrow::sub(left, right),
@@ -219,12 +223,13 @@ pub fn cast(arg: &Expr, from: Ty, to: Ty, zone: Zone) -> Option<Expr> {
         (Ty::Decimal(..), Ty::Decimal(..) | Ty::Numeric)
         | (Ty::Decimal(..=15, _) | Ty::Float4, Ty::Float8) => convert(arg.clone(), to.arrow()),
         (_, Ty::Float8 | Ty::Numeric) if from.is_integer() => convert(arg.clone(), to.arrow()),
+        _ if from.is_text() => return super::columns::parsed(arg, to),
         _ if is_time(from) && is_time(to) => kernel(Box::new(move |array| {
             let local = |micros| if from == Ty::Timestamptz { zone.local(micros) } else { micros };
             match to {
                 Ty::Date => Ok(Arc::new(
                     of_times(array, |micros| Ok(local(micros)))?
-                        .unary::<_, Date32Type>(|micros| micros.div_euclid(DAY) as i32),
+                        .unary::<_, Date32Type>(|micros| days_of(micros) as i32),
                 )),
                 Ty::Timestamptz => {
                     relabeled(&of_times(array, |micros| Ok(zone.instant(micros)))?, &to.arrow())
@@ -259,11 +264,6 @@ pub fn of_time(name: &str, unit: Unit, arg: Expr, ty: Ty, zone: Zone) -> (Expr, 
     (unary(name, (unit, ty), result.arrow(), arg, run), result)
 }
 
-/// Arrow orders floats by their bits, so a NaN with a sign would come before all numbers.
-fn unsigned_nan(value: f64) -> f64 {
-    if value.is_nan() { f64::NAN.abs() } else { value }
-}
-
 /// Floats that Arrow compares as PostgreSQL does: both zeros are equal, and so are all NaNs, which come after all numbers.
 pub fn float_key(arg: Expr, ty: Ty) -> Expr {
     unary("float_key", (), ty.arrow(), arg, move |array| {
@@ -281,16 +281,10 @@ pub fn float_key(arg: Expr, ty: Ty) -> Expr {
     })
 }
 
-/// Turns the bits of a float into an integer that is ordered like it, and back.
-fn flipped(bits: i64) -> i64 {
-    bits ^ ((bits >> 63) & i64::MAX)
-}
-
 /// For a `double precision`, a `bigint` that is ordered as PostgreSQL orders it.
 pub fn float_rank(arg: Expr) -> Expr {
     unary("float_rank", (), DataType::Int64, arg, |array| {
-        let rank = |value| flipped(unsigned_nan(value).to_bits().cast_signed());
-        Ok(Arc::new(array.as_primitive::<Float64Type>().unary::<_, Int64Type>(rank)))
+        Ok(Arc::new(array.as_primitive::<Float64Type>().unary::<_, Int64Type>(order::float_rank)))
     })
 }
 
@@ -319,45 +313,6 @@ pub fn to_json(arg: Expr, ty: Ty, zone: Zone) -> Expr {
             None => json_at(array, row),
         };
         array_of(ty, &Vec::from_iter((0..array.len()).map(row)))
-    })
-}
-
-/// `percentile_cont`, or else `percentile_disc`, of lists without nulls.
-pub fn percentile(is_continuous: bool, descending: bool, ty: Ty, list_and_fraction: [Expr; 2]) -> Expr {
-    let name = format!(
-        "percentile_{}{}",
-        if is_continuous { "cont" } else { "disc" },
-        if descending { "_desc" } else { "" }
-    );
-
-    binary(&name, ty, list_and_fraction, move |lists, fractions, rows| {
-        let percentile_at = |row| {
-            let index = lists.index(row);
-            let lists = lists.array.as_list::<i32>();
-            let Some(fraction) = fractions.value(row).float().filter(|_| lists.is_valid(index)) else {
-                return Ok(Value::Null);
-            };
-            if !(0.0..=1.0).contains(&fraction) {
-                fail!(OUT_OF_RANGE, "percentile value {fraction} is not between 0 and 1");
-            }
-
-            let sorted = sort(&lists.value(index), Some(SortOptions { descending, nulls_first: false }))?;
-            let at = |place: f64| {
-                if sorted.is_empty() { Value::Null } else { Value::at(&sorted, place as usize).into_owned() }
-            };
-            if !is_continuous {
-                return Ok(at((fraction * sorted.len() as f64).ceil() - 1.0));
-            }
-
-            let place = fraction * (sorted.len() as f64 - 1.0);
-            let neighbours = at(place.floor()).float().zip(at(place.ceil()).float());
-            // An exact hit is not interpolated, because that would make NaN of an infinity.
-            let interpolate = |(low, high): (f64, f64)| {
-                if place.fract() == 0.0 { low } else { low + (high - low) * place.fract() }
-            };
-            Ok(neighbours.map(interpolate).into())
-        };
-        array_of(ty, &(0..rows).map(percentile_at).collect::<Result<Vec<_>>>()?)
     })
 }
 

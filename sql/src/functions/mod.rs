@@ -2,13 +2,20 @@
 //!
 //! Invariant: a query can call only what these tables list, and nothing in them reaches a file or the network.
 //!
-//! `udf` makes DataFusion call them, and `kernels` has faster forms of those that large tables meet most.
+//! `udf` makes DataFusion call them, and `kernels` and `columns` have faster forms of those that large tables meet most.
 
 mod arrays;
+pub mod columns;
 pub mod growing;
 mod json;
+mod json_edits;
 pub mod kernels;
 mod math;
+pub mod moments;
+pub mod ordered;
+mod posix;
+pub mod ranges;
+mod regexps;
 pub mod sliding;
 mod strings;
 mod system;
@@ -78,6 +85,11 @@ impl<'a> Call<'a> {
 
     fn elements(&self, index: usize) -> &'a [Value<'a>] {
         self.value(index).elements()
+    }
+
+    /// Whether an element of the first argument, which is an array, equals a value. Two nulls are equal here.
+    fn is_same(&self, element: &Value<'_>, other: &Value<'_>) -> bool {
+        crate::values::order::compare(element, other, self.ty(0).element().unwrap_or(Ty::Text)).is_eq()
     }
 
     fn numeric(&self, index: usize) -> Cow<'a, BigDecimal> {
@@ -202,7 +214,8 @@ fn parse(signature: &'static str, rule: Rule) -> Option<Vec<(&'static str, Funct
     Some(functions)
 }
 
-const TABLES: [FunctionTable; 6] = [strings::ALL, math::ALL, time::ALL, json::ALL, arrays::ALL, system::ALL];
+const TABLES: [FunctionTable; 8] =
+    [strings::ALL, regexps::ALL, math::ALL, time::ALL, json::ALL, arrays::ALL, json_edits::ALL, system::ALL];
 
 /// By name, in the order of preference.
 pub static FUNCTIONS: LazyLock<BTreeMap<&'static str, Vec<Function>>> = LazyLock::new(|| {

@@ -4,6 +4,7 @@
 //! marks an optional argument, which reads as null, 0 or empty if it is left out. A null argument gives null unless the entry
 //! says `lax`. With `set`, each element of the result is a row.
 
+use super::posix::Pattern;
 use super::udf::check_result_size;
 use super::{Call, FunctionTable, ok};
 use crate::error::{Error, Result, code, fail};
@@ -11,23 +12,15 @@ use crate::values::{Value, json, text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::{Digest, Md5};
-use regex::{Regex, RegexBuilder};
-use std::cell::RefCell;
 
-const PATTERN_BYTES_MAX: usize = 2 << 20;
 /// PostgreSQL breaks base64 into lines of 76 characters.
 const BASE64_LINE_BYTES: usize = 57;
 
 pub(super) const ALL: FunctionTable = &[
     ("||(text, text) text", |call| ok([call.text(0), call.text(1)].concat())),
     ("||(bytea, bytea) bytea", |call| ok([call.bytes(0), call.bytes(1)].concat())),
-    ("~(text, text) bool", |call| with_regex(call.text(1), "", |regex| ok(regex.is_match(call.text(0))))),
-    ("~*(text, text) bool", |call| with_regex(call.text(1), "i", |regex| ok(regex.is_match(call.text(0))))),
     ("^@(text, text) bool", |call| ok(call.text(0).starts_with(call.text(1)))),
     ("starts_with(text, text) bool", |call| ok(call.text(0).starts_with(call.text(1)))),
-    ("regexp_like(text, text, text?) bool", |call| {
-        with_regex(call.text(1), call.text(2), |regex| ok(regex.is_match(call.text(0))))
-    }),
     ("length|char_length|character_length(text) int4", |call| ok(call.text(0).chars().count())),
     ("length(bytea) int4", |call| ok(call.bytes(0).len())),
     ("octet_length(text|bytea) int4", |call| ok(call.bytes(0).len())),
@@ -61,11 +54,6 @@ pub(super) const ALL: FunctionTable = &[
     ("substring|substr(bytea, int8, int8?) bytea", |call| {
         substring_range(call)
             .map(|(skip, take)| Vec::from_iter(call.bytes(0).iter().skip(skip).take(take).copied()).into())
-    }),
-    ("substring(text, text) text", |call| {
-        with_regex(call.text(1), "", |regex| {
-            ok(groups(regex, call.text(0)).and_then(|parts| parts.into_iter().next()))
-        })
     }),
     ("left(text, int8) text", |call| ok(String::from_iter(call.text(0).chars().take(kept(call))))),
     ("right(text, int8) text", |call| {
@@ -129,20 +117,8 @@ pub(super) const ALL: FunctionTable = &[
     ("quote_nullable(any) text lax", |call| {
         ok(if call.value(0).is_null() { "NULL".into() } else { literal(&call.printed(0)) })
     }),
-    ("regexp_replace(text, text, text, text?) text", |call| {
-        with_regex(call.text(1), call.text(3), |regex| regexp_replace(call, regex))
-    }),
-    ("regexp_match(text, text, text?) text[]", |call| {
-        with_regex(call.text(1), call.text(2), |regex| ok(groups(regex, call.text(0))))
-    }),
-    ("regexp_split_to_array(text, text, text?) text[]", regexp_split),
-    ("regexp_split_to_table(text, text, text?) text[] set", regexp_split),
-    ("string_to_array(text, text) text[]", |call| match (call.text(0), call.text(1)) {
-        ("", _) => ok(Vec::<Value>::new()),
-        (text, "") => Ok([text].into_iter().collect()),
-        (text, separator) => check_result_size(text.matches(separator).count() * size_of::<Value>())
-            .map(|()| text.split(separator).collect()),
-    }),
+    ("string_to_array(text, text, text?) text[] lax", string_to_array),
+    ("string_to_table(text, text, text?) text[] lax set", string_to_array),
     ("md5(text|bytea) text", |call| ok(hex::encode(Md5::digest(call.bytes(0))))),
     ("sha256(bytea) bytea", |call| {
         ok(ring::digest::digest(&ring::digest::SHA256, call.bytes(0)).as_ref().to_vec())
@@ -173,7 +149,7 @@ fn invalid(what: &str) -> Error {
 }
 
 /// A letter keeps its case if the other one has several letters, as in PostgreSQL.
-fn recased(character: char, mut others: impl ExactSizeIterator<Item = char>) -> char {
+pub(super) fn recased(character: char, mut others: impl ExactSizeIterator<Item = char>) -> char {
     if others.len() == 1 { others.next().unwrap_or(character) } else { character }
 }
 
@@ -307,111 +283,24 @@ fn format(call: &Call<'_>) -> Result<Value<'static>> {
     ok(call.value(0).text().map(|_| out))
 }
 
-struct CachedRegex {
-    pattern: String,
-    flags: String,
-    regex: Regex,
-}
-
-fn compile_regex(pattern: &str, flags: &str) -> Result<Regex> {
-    // PostgreSQL's escapes, and the crate's for them. A literal backslash goes first, so that it begins no other.
-    let escapes = [
-        ("\\\\", "\\x5c"),
-        ("\\b", "\\x08"),
-        ("\\y", "\\b"),
-        ("\\Y", "\\B"),
-        ("\\m", "\\b{start}"),
-        ("\\M", "\\b{end}"),
-        ("\\Z", "\\z"),
-    ];
-    let translated = escapes.iter().fold(pattern.to_string(), |text, (from, to)| text.replace(from, to));
-
-    let by_line = flags.contains(['n', 'm']);
-    RegexBuilder::new(&translated)
-        .case_insensitive(flags.contains('i'))
-        .multi_line(by_line)
-        .dot_matches_new_line(!by_line)
-        .size_limit(PATTERN_BYTES_MAX)
-        .build()
-        .map_err(|error| Error::new(code::BAD_REGEX, format!("invalid regular expression: {error}")))
-}
-
-/// The last pattern is kept, because it is mostly the same for all rows.
-fn with_regex(
-    pattern: &str,
-    flags: &str,
-    run: impl FnOnce(&Regex) -> Result<Value<'static>>,
-) -> Result<Value<'static>> {
-    thread_local!(static LAST: RefCell<Option<CachedRegex>> = const { RefCell::new(None) });
-    LAST.with_borrow_mut(|last| {
-        let cached = match last {
-            Some(cached) if cached.pattern == pattern && cached.flags == flags => cached,
-            _ => {
-                let regex = compile_regex(pattern, flags)?;
-                last.insert(CachedRegex { pattern: pattern.into(), flags: flags.into(), regex })
-            }
-        };
-        run(&cached.regex)
-    })
-}
-
-/// The groups of the first match, or the whole match if the pattern has none. `None` if nothing matches, and also if
-/// the groups could exceed the size limit of a value.
-fn groups(regex: &Regex, text: &str) -> Option<Vec<Value<'static>>> {
-    let found = regex
-        .captures(text)
-        .filter(|found| check_result_size(found.len() * found.get_match().len()).is_ok())?;
-    Some(
-        found
-            .iter()
-            .skip(usize::from(found.len() > 1))
-            .map(|group| group.map(|group| group.as_str()).into())
-            .collect(),
-    )
-}
-
-/// `regexp_replace(text, pattern, replacement, flags)`.
-fn regexp_replace(call: &Call<'_>, regex: &Regex) -> Result<Value<'static>> {
+/// `string_to_array(text, separator, null)`. A null separator splits between all characters.
+fn string_to_array(call: &Call<'_>) -> Result<Value<'static>> {
     let text = call.text(0);
-    let mut out = String::new();
-    let mut end = 0;
+    let element = |part: &str| Value::from(Some(part).filter(|part| call.value(2).text() != Some(part)));
 
-    for found in regex.captures_iter(text).take(if call.text(3).contains('g') { usize::MAX } else { 1 }) {
-        out += text.get(end..found.get_match().start()).unwrap_or_default();
-        end = found.get_match().end();
-
-        // In the replacement, `\1` to `\9` are groups, and `\&` is the whole match.
-        let mut chars = call.text(2).chars();
-        while let Some(character) = chars.next() {
-            match (character == '\\').then(|| chars.next()).flatten() {
-                Some(digit @ ('1'..='9' | '&')) => {
-                    out +=
-                        found.get(digit.to_digit(10).unwrap_or(0) as usize).map_or("", |group| group.as_str())
-                }
-                Some('\\') | None => out.push(character),
-                Some(other) => out.extend([character, other]),
-            }
-            check_result_size(out.len())?;
+    match call.value(1).text() {
+        _ if call.value(0).is_null() => Ok(Value::Null),
+        _ if text.is_empty() => ok(Vec::<Value>::new()),
+        Some("") => ok(vec![element(text)]),
+        Some(separator) => {
+            check_result_size(text.matches(separator).count() * size_of::<Value>())?;
+            Ok(text.split(separator).map(element).collect())
+        }
+        None => {
+            check_result_size(text.len() * size_of::<Value>())?;
+            Ok(text.split_inclusive(|_| true).map(element).collect())
         }
     }
-    ok(out + text.get(end..).unwrap_or_default())
-}
-
-fn regexp_split(call: &Call<'_>) -> Result<Value<'static>> {
-    with_regex(call.text(1), call.text(2), |regex| {
-        let text = call.text(0);
-        let mut parts = Vec::<Value>::new();
-        let mut end = 0;
-
-        // An empty match at either end splits nothing.
-        for found in regex.find_iter(text).filter(|found| found.end() > 0 && found.start() < text.len()) {
-            parts.push(text.get(end..found.start()).into());
-            end = found.end();
-            check_result_size(parts.len() * size_of::<Value>())?;
-        }
-        parts.push(text.get(end..).into());
-        ok(parts)
-    })
 }
 
 /// The name of an encoding in the second argument, without its variants of spelling.
@@ -422,7 +311,7 @@ fn encoding(call: &Call<'_>) -> String {
 /// `lipno_record_matches(key, value, headers, pattern)`: whether one of the three matches the regular expression, ignoring
 /// case. The web console's search asks this.
 fn record_matches(call: &Call<'_>) -> Result<Value<'static>> {
-    with_regex(call.text(3), "i", |regex| {
+    Pattern::with(call.text(3), "i", |regex| {
         let has = |bytes: &[u8]| {
             regex.is_match(&str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Into::into))
         };

@@ -19,10 +19,15 @@ use bigdecimal::BigDecimal;
 use chrono::{Datelike, NaiveDate};
 
 pub(super) const ALL: FunctionTable = &[
-    ("+(date, int8) date", |call| ok(time::midnight(call.int(0).saturating_add(call.int(1)))? / DAY)),
-    ("+(int8, date) date", |call| ok(time::midnight(call.int(0).saturating_add(call.int(1)))? / DAY)),
-    ("-(date, date) int4", |call| ok(call.int(0) - call.int(1))),
-    ("-(date, int8) date", |call| ok(time::midnight(call.int(0).saturating_sub(call.int(1)))? / DAY)),
+    ("+(date, int8) date", |call| days_later(call.int(0), call.int(1).into())),
+    ("+(int8, date) date", |call| days_later(call.int(1), call.int(0).into())),
+    ("-(date, date) int4", |call| {
+        if [0, 1].into_iter().any(|index| time::is_infinite_date(call.int(index))) {
+            fail!(TIME_OUT_OF_RANGE, "cannot subtract infinite dates");
+        }
+        ok(call.int(0) - call.int(1))
+    }),
+    ("-(date, int8) date", |call| days_later(call.int(0), -i128::from(call.int(1)))),
     ("+(timestamptz|timestamp, interval) same", |call| {
         ok(call.zone(0).add(call.int(0), call.interval(1))?)
     }),
@@ -42,17 +47,15 @@ pub(super) const ALL: FunctionTable = &[
         "+(interval, date) timestamp",
         |call| ok(Zone::UTC.add(time::midnight(call.int(1))?, call.interval(0))?),
     ),
-    ("+(date, time) timestamp", |call| ok(time::midnight(call.int(0))? + call.int(1))),
+    ("+(date, time) timestamp", |call| {
+        ok(Zone::UTC.add(time::midnight(call.int(0))?, Interval::of_micros(call.int(1).into())?)?)
+    }),
     ("+(time, interval) time", |call| ok((call.int(0) + call.interval(1).micros % DAY).rem_euclid(DAY))),
     ("-(time, interval) time", |call| ok((call.int(0) - call.interval(1).micros % DAY).rem_euclid(DAY))),
     ("-(timestamptz, timestamptz) interval", difference),
     ("-(timestamp, timestamp) interval", difference),
-    ("-(timestamp, date) interval", |call| {
-        ok(Interval::of_micros(i128::from(call.int(0)) - i128::from(time::midnight(call.int(1))?))?)
-    }),
-    ("-(date, timestamp) interval", |call| {
-        ok(Interval::of_micros(i128::from(time::midnight(call.int(0))?) - i128::from(call.int(1)))?)
-    }),
+    ("-(timestamp, date) interval", difference),
+    ("-(date, timestamp) interval", difference),
     ("-(time, time) interval", difference),
     ("+(interval, interval) interval", |call| ok(call.interval(0).plus(call.interval(1), 1)?)),
     ("-(interval, interval) interval", |call| ok(call.interval(0).plus(call.interval(1), -1)?)),
@@ -67,12 +70,16 @@ pub(super) const ALL: FunctionTable = &[
         }
     }),
     ("now|current_timestamp|transaction_timestamp|statement_timestamp(int4?) timestamptz", |call| {
-        ok(call.env.clock.now)
+        now_as(call, call.env.clock.now, Ty::Timestamptz)
     }),
     ("clock_timestamp() timestamptz volatile", |_| ok(crate::clock::now_micros())),
-    ("localtimestamp(int4?) timestamp", |call| ok(local_now(call))),
+    ("localtimestamp(int4?) timestamp", |call| now_as(call, local_now(call), Ty::Timestamp)),
     ("current_date() date", |call| ok(local_now(call).div_euclid(DAY))),
-    ("localtime|current_time(int4?) time", |call| ok(local_now(call).rem_euclid(DAY))),
+    ("localtime|current_time(int4?) time", |call| now_as(call, local_now(call).rem_euclid(DAY), Ty::Time)),
+    // The planner makes casts such as `::timestamp(0)` of this.
+    ("with precision(timestamptz|timestamp|time, int8) same", |call| {
+        ok(with_precision(call.int(0), call.ty(0), call.int(1))?)
+    }),
     ("date_trunc(text, timestamptz, text?) timestamptz", |call| {
         ok(unit(call)?.cut(call.int(1), call.value(2).text().map_or(Ok(call.zone(1)), Zone::parse)?)?)
     }),
@@ -112,12 +119,16 @@ pub(super) const ALL: FunctionTable = &[
         ok(template::parse_time(call.text(0), call.text(1))?.0.div_euclid(DAY))
     }),
     ("to_char(timestamptz|timestamp|time, text) text", |call| {
+        if time::is_infinite(call.int(0)) || call.text(1).is_empty() {
+            return Ok(Value::Null);
+        }
         ok(template::of_time(
             call.int(0),
             (call.ty(0) == Ty::Timestamptz).then(|| call.zone(0)),
             call.text(1),
         )?)
     }),
+    ("to_char(interval, text) text", |call| ok(template::of_interval(call.interval(0), call.text(1))?)),
     ("make_date(int4, int4, int4) date", |call| ok(make_date(call)? / DAY)),
     ("make_time(int4, int4, float8) time", |call| ok(make_time(call, 0)?)),
     ("make_timestamp(int4, int4, int4, int4, int4, float8) timestamp", |call| {
@@ -127,7 +138,7 @@ pub(super) const ALL: FunctionTable = &[
         ok(call
             .value(6)
             .text()
-            .map_or(Ok(call.env.clock.zone), Zone::parse)?
+            .map_or(Ok(call.env.clock.zone), Zone::of_timestamp)?
             .instant(make_date(call)? + make_time(call, 3)?))
     }),
     ("make_interval(int8?, int8?, int8?, int8?, int8?, int8?, float8?) interval", |call| {
@@ -156,7 +167,9 @@ pub(super) const ALL: FunctionTable = &[
             Interval { months: interval.days / 30, days: interval.days % 30, ..interval }.into()
         })
     }),
-    ("isfinite(timestamptz|timestamp|date|interval) bool", |_| ok(true)),
+    ("isfinite(timestamptz|timestamp|date|interval) bool", |call| {
+        ok(!time::is_infinite(micros_of(call, 0)?))
+    }),
     ("generate_series(timestamptz, timestamptz, interval) timestamptz[] set", series),
     ("generate_series(timestamp, timestamp, interval) timestamp[] set", series),
 ];
@@ -166,7 +179,37 @@ fn negative(interval: Interval) -> Result<Interval> {
 }
 
 fn difference(call: &Call<'_>) -> Result<Value<'static>> {
-    ok(Interval::of_micros(i128::from(call.int(0)) - i128::from(call.int(1)))?)
+    let [end, start] = [0, 1].map(|index| micros_of(call, index).and_then(time::finite).map(i128::from));
+    ok(Interval::of_micros(end? - start?)?)
+}
+
+/// An argument that is a time, or the midnight of one that is a date.
+fn micros_of(call: &Call<'_>, index: usize) -> Result<i64> {
+    if call.ty(index) == Ty::Date { time::midnight(call.int(index)) } else { Ok(call.int(index)) }
+}
+
+fn days_later(date: i64, days: i128) -> Result<Value<'static>> {
+    if time::is_infinite_date(date) {
+        return ok(date);
+    }
+    ok(time::checked((i128::from(date) + days) * i128::from(DAY))? / DAY)
+}
+
+/// A time with so many decimals of a second. A half goes away from the year 2000, from which PostgreSQL counts.
+fn with_precision(micros: i64, ty: Ty, decimals: i64) -> Result<i64> {
+    const YEAR_2000: i64 = 10_957 * DAY;
+    let unit = 10_i64.pow(6 - decimals.clamp(0, 6) as u32);
+    if time::is_infinite(micros) {
+        return Ok(micros);
+    }
+
+    let half = if ty != Ty::Time && micros < YEAR_2000 { (unit - 1) / 2 } else { unit / 2 };
+    Ok((time::checked(micros.into())? + half).div_euclid(unit) * unit)
+}
+
+/// The present, with as many decimals as the first argument says.
+fn now_as(call: &Call<'_>, micros: i64, ty: Ty) -> Result<Value<'static>> {
+    ok(with_precision(micros, ty, call.value(0).int().unwrap_or(6))?)
 }
 
 /// When the statement began, on the clock of the session's zone.
@@ -211,6 +254,10 @@ fn date_part(call: &Call<'_>) -> Result<Value<'static>> {
 
 /// `date_bin(stride, instant, origin)`: the start of the stride that the instant is in.
 fn date_bin(call: &Call<'_>) -> Result<Value<'static>> {
+    if time::is_infinite(call.int(1)) {
+        return ok(call.int(1));
+    }
+
     let stride = call.interval(0);
     let instant = i128::from(call.int(1));
     if stride.months != 0 || stride.length() <= 0 {
@@ -221,7 +268,11 @@ fn date_bin(call: &Call<'_>) -> Result<Value<'static>> {
 
 /// The midnight of the year, month and day in the first three arguments.
 fn make_date(call: &Call<'_>) -> Result<i64> {
-    time::start_of(NaiveDate::from_ymd_opt(call.int(0) as i32, call.int(1) as u32, call.int(2) as u32))
+    // There is no year 0: the one before 1 is -1.
+    let year = call.int(0) as i32 + i32::from(call.int(0) < 0);
+    time::start_of(
+        NaiveDate::from_ymd_opt(year, call.int(1) as u32, call.int(2) as u32).filter(|_| call.int(0) != 0),
+    )
 }
 
 /// The time of day of three arguments from `first` on.
@@ -238,8 +289,8 @@ fn make_time(call: &Call<'_>, first: usize) -> Result<i64> {
 /// From the local time `start` to `end`, in months, days and the rest. A borrowed month has the days of the earlier
 /// time's month.
 fn age(end: i64, start: i64) -> Result<Value<'static>> {
-    let late = end.max(start);
-    let early = end.min(start);
+    let late = time::finite(end.max(start))?;
+    let early = time::finite(end.min(start))?;
     let to = time::date_of(late)?;
     let from = time::date_of(early)?;
     let micros = late.rem_euclid(DAY) - early.rem_euclid(DAY);

@@ -1,24 +1,44 @@
 //! Makes an expression of DataFusion's out of a closure.
 //!
 //! Invariants:
-//! - A call whose arguments are constants is a constant at once, so that files can be chosen by it.
+//! - A call whose arguments are constants is a constant at once, so that files can be chosen by it. A large result is
+//!   left for the run, because plans are copied many times.
 //! - A function of rows makes at most `VALUE_BYTES_MAX` for a batch beyond what it was given.
 
 use crate::error::{Result, fail};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::memory;
 use crate::values::{Ty, Value, array_of};
-use datafusion::arrow::array::{Array, ArrayRef, Datum};
+use datafusion::arrow::array::{Array, ArrayRef, Datum, new_empty_array};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{Result as EngineResult, ScalarValue};
 use datafusion::logical_expr::{
     ColumnarValue, Expr, ScalarFunctionArgs, ScalarUDF, ScalarUDFImpl, Signature, Volatility,
 };
+use std::cell::Cell;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
 /// From this size on, a result is worth a look at the process's memory.
 const LARGE_BYTES: usize = 2 << 20;
+
+/// A constant that is made while planning may have so many bytes, plus eight times those of its arguments, up to the most.
+const FOLDED_BYTES_FREE: usize = 64 << 10;
+const FOLDED_BYTES_MAX: usize = 4 << 20;
+
+thread_local! {
+    /// Lower while this thread computes a constant for a plan.
+    static RESULT_BYTES_MAX: Cell<usize> = const { Cell::new(VALUE_BYTES_MAX) };
+}
+
+/// Puts `RESULT_BYTES_MAX` back, also after a panic.
+struct LoweredLimit;
+
+impl Drop for LoweredLimit {
+    fn drop(&mut self) {
+        RESULT_BYTES_MAX.set(VALUE_BYTES_MAX);
+    }
+}
 
 /// A column of a batch, or one value for all its rows.
 pub struct Arg {
@@ -29,6 +49,14 @@ pub struct Arg {
 impl Arg {
     pub fn index(&self, row: usize) -> usize {
         if self.is_scalar { 0 } else { row }
+    }
+
+    /// With a value for each row.
+    pub fn column(&self, rows: usize) -> Result<ArrayRef> {
+        if !self.is_scalar {
+            return Ok(self.array.clone());
+        }
+        Ok(ScalarValue::try_from_array(&self.array, 0)?.to_array_of_size(rows)?)
     }
 
     pub fn value(&self, row: usize) -> Value<'_> {
@@ -50,12 +78,19 @@ pub struct CallTraits {
     pub is_volatile: bool,
 }
 
+impl CallTraits {
+    pub const TAKES_NULLS: CallTraits = CallTraits { takes_nulls: true, is_volatile: false };
+    pub const VOLATILE: CallTraits = CallTraits { takes_nulls: true, is_volatile: true };
+}
+
 pub struct Udf {
     name: String,
     /// With the name, all that the closure depends on within one statement.
     detail: String,
     result: DataType,
     signature: Signature,
+    /// If its result is a part of a JSON document: the way there, which a later `->` can go on.
+    pub json_steps: Option<Vec<super::columns::JsonStep>>,
     run: Box<dyn Fn(&[Arg], usize) -> Result<ArrayRef> + Send + Sync>,
 }
 
@@ -69,11 +104,40 @@ impl Udf {
         run: impl Fn(&[Arg], usize) -> Result<ArrayRef> + Send + Sync + 'static,
     ) -> Udf {
         let signature = Signature::variadic_any(Volatility::Immutable);
-        Udf { name: name.into(), detail: format!("{detail:?}"), result, signature, run: Box::new(run) }
+        Udf {
+            name: name.into(),
+            detail: format!("{detail:?}"),
+            result,
+            signature,
+            json_steps: None,
+            run: Box::new(run),
+        }
+    }
+
+    /// The function that an expression calls, if it is one of these.
+    pub fn of(expr: &Expr) -> Option<&Udf> {
+        let Expr::ScalarFunction(call) = expr else { return None };
+        (&**call.func.inner() as &dyn std::any::Any).downcast_ref()
+    }
+
+    /// The value of a call of constants. `None` also if it fails, because a CASE may never reach it.
+    pub fn fold(&self, args: &[Expr]) -> Option<Expr> {
+        let literals = args.iter().map(Expr::as_literal).collect::<Option<Vec<_>>>()?;
+        let constant =
+            |literal: &&ScalarValue| Some(Arg { array: literal.to_array().ok()?, is_scalar: true });
+        let constants = literals.iter().map(constant).collect::<Option<Vec<_>>>()?;
+
+        let given: usize = literals.iter().map(|literal| literal.size()).sum();
+        let bytes_max = (FOLDED_BYTES_FREE + 8 * given).min(FOLDED_BYTES_MAX);
+        RESULT_BYTES_MAX.set(bytes_max);
+        let _limit = LoweredLimit;
+
+        let folded = ScalarValue::try_from_array(&(self.run)(&constants, 1).ok()?, 0).ok()?;
+        (folded.size() <= bytes_max).then_some(Expr::Literal(folded, None))
     }
 
     pub fn call(self, args: Vec<Expr>) -> Expr {
-        self.call_with(args, CallTraits { takes_nulls: true, is_volatile: false })
+        self.call_with(args, CallTraits::TAKES_NULLS)
     }
 
     /// The call as an expression, or its value if that is known already.
@@ -86,15 +150,10 @@ impl Udf {
             return Expr::Literal(null, None);
         }
 
-        let constant = |arg: &Expr| Some(Arg { array: arg.as_literal()?.to_array().ok()?, is_scalar: true });
-        let is_constant = !traits.is_volatile && args.iter().all(|arg| arg.as_literal().is_some());
-        let constants = is_constant.then(|| args.iter().map(constant).collect::<Option<Vec<_>>>()).flatten();
-        // A call that fails is kept, because a CASE may never reach it.
-        if let Some(constants) = constants
-            && let Ok(computed) = (self.run)(&constants, 1)
-            && let Ok(folded) = ScalarValue::try_from_array(&computed, 0)
+        if !traits.is_volatile
+            && let Some(folded) = self.fold(&args)
         {
-            return Expr::Literal(folded, None);
+            return folded;
         }
 
         let volatility = if traits.is_volatile { Volatility::Volatile } else { Volatility::Immutable };
@@ -109,7 +168,7 @@ impl Udf {
 
 /// Refuses a value of this size before it is made.
 pub fn check_result_size(bytes: usize) -> Result<()> {
-    if bytes > VALUE_BYTES_MAX {
+    if bytes > RESULT_BYTES_MAX.get() {
         fail!(TOO_LARGE, "a function's result is larger than {} MiB", VALUE_BYTES_MAX >> 20);
     }
     Ok(())
@@ -142,6 +201,11 @@ pub fn row_wise(
             } else {
                 Value::Null
             };
+
+            // A recursive query could add level after level.
+            if result == Ty::Jsonb && value.text().is_some_and(crate::values::json::is_too_deep) {
+                fail!(TOO_COMPLEX, "the JSON value is too deeply nested");
+            }
 
             bytes += value.size();
             check_result_size(bytes.saturating_sub(input_bytes))?;
@@ -197,9 +261,18 @@ impl ScalarUDFImpl for Udf {
             ColumnarValue::Scalar(single) => single.to_array().map(|array| Arg { array, is_scalar: true }),
         };
 
-        // Fails if the whole process has too much memory. DataFusion's pool does not count what functions make.
-        memory::check_throttled()?;
+        // A call of constants must not fail if no row reaches it.
+        if call.number_rows == 0 {
+            return Ok(ColumnarValue::Array(new_empty_array(&self.result)));
+        }
+
+        // DataFusion's pool does not count what functions make. A query of few small rows is not the cause, and goes on.
         let args = call.args.into_iter().map(arg).collect::<EngineResult<Vec<_>>>()?;
+        if call.number_rows > 1
+            || args.iter().any(|arg| arg.array.get_buffer_memory_size() > FOLDED_BYTES_FREE)
+        {
+            memory::check_throttled()?;
+        }
 
         // A call of constants is computed once for the batch.
         if self.signature.volatility == Volatility::Volatile || args.iter().any(|arg| !arg.is_scalar) {

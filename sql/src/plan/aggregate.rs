@@ -5,12 +5,13 @@
 
 use super::call::no_function;
 use super::window::OverClause;
-use super::{GroupingCall, Planner, TypedExpr, nodes};
+use super::{GroupingCall, Planner, TypedExpr, nodes, risk, rows};
 use crate::error::{Error, Result, fail};
+use crate::functions::ordered::GroupOrder;
 use crate::functions::udf::{self, CallTraits};
-use crate::functions::{growing, kernels, sliding};
+use crate::functions::{growing, kernels, moments, sliding};
 use crate::values::interval::Interval;
-use crate::values::{Ty, Value};
+use crate::values::{Ty, Value, order, record};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::common::tree_node::TreeNode;
 use datafusion::functions_aggregate::{self as builtin, array_agg, average, count, min_max, sum};
@@ -19,7 +20,7 @@ use datafusion::logical_expr::{AggregateUDF, Expr, SortExpr, lit};
 use sqlparser::ast::{self, DuplicateTreatment, FunctionArgumentClause, FunctionArgumentList};
 use std::sync::Arc;
 
-pub const NAMES: [&str; 27] = [
+pub const NAMES: [&str; 30] = [
     "count",
     "sum",
     "avg",
@@ -32,6 +33,9 @@ pub const NAMES: [&str; 27] = [
     "string_agg",
     "json_agg",
     "jsonb_agg",
+    "json_object_agg",
+    "jsonb_object_agg",
+    "mode",
     "stddev",
     "stddev_samp",
     "stddev_pop",
@@ -108,8 +112,8 @@ impl<'a> Planner<'a> {
 
         match &clauses.over {
             Some(over) if !NAMES.contains(&name) => self.window_function(name, args, over),
-            _ if call.within_group.len() != usize::from(name.starts_with("percentile")) => {
-                fail!(WRONG_KIND, "WITHIN GROUP belongs to percentiles, and only to them")
+            _ if call.within_group.len() != usize::from(name.starts_with("percentile") || name == "mode") => {
+                fail!(WRONG_KIND, "WITHIN GROUP belongs to percentiles and mode, and only to them")
             }
             _ => self.aggregate(name, args, clauses),
         }
@@ -142,6 +146,25 @@ impl<'a> Planner<'a> {
             return Err(Error::unsupported("DISTINCT or ORDER BY in a window function's arguments"));
         }
 
+        let is_argument = |key: &SortExpr| args.iter().any(|arg| Self::order_key(arg) == key.expr);
+        if is_distinct && !order.iter().all(is_argument) {
+            fail!(
+                BAD_COLUMN_REFERENCE,
+                "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list"
+            );
+        }
+
+        // DataFusion computes the arguments also for the rows that FILTER excludes.
+        if let Some(filter) = &filter {
+            let own_args =
+                args.iter_mut().skip(usize::from(name.starts_with("percentile"))).map(|arg| &mut arg.expr);
+            for expr in
+                own_args.chain(order.iter_mut().map(|key| &mut key.expr)).filter(|expr| risk::may_fail(expr))
+            {
+                *expr = datafusion::logical_expr::when(filter.clone(), expr.clone()).end()?;
+            }
+        }
+
         // People expect `array_agg` to keep the order of a sorted subquery, as it does in PostgreSQL.
         if order.is_empty() && !is_distinct && over.is_none() {
             order = self.frame()?.order.clone();
@@ -158,7 +181,11 @@ impl<'a> Planner<'a> {
         clauses: &AggregateClauses,
     ) -> Result<TypedExpr> {
         let filter = clauses.filter.clone().map(Box::new);
-        let order = if function.name() == "array_agg" { clauses.order.clone() } else { Vec::new() };
+        let order = if function.name() == "array_agg" && !clauses.is_distinct {
+            clauses.order.clone()
+        } else {
+            Vec::new()
+        };
 
         // In a window, DataFusion would subtract rows, which cannot take a NaN out of a sum again. Both wrappers only add:
         // `sliding` where rows leave the window's frame, and `growing` where none do.
@@ -237,7 +264,7 @@ impl<'a> Planner<'a> {
         }))
     }
 
-    /// `min` or `max`. Intervals are compared by their length.
+    /// `min` or `max`.
     fn extreme(
         &mut self,
         function: Arc<AggregateUDF>,
@@ -252,13 +279,29 @@ impl<'a> Planner<'a> {
             return Ok(TypedExpr { expr: kernels::float_of_rank(rank, value.ty), ty: value.ty });
         }
 
-        if value.ty != Ty::Interval {
+        if !order::needs_key(value.ty) {
             return self.add_aggregate(function, vec![value.expr], value.ty, clauses);
         }
 
-        let length = self.add_aggregate(function, vec![Self::order_key(&value)], Ty::Int8, clauses)?.expr;
-        Ok(row_function("of_length", Ty::Interval, vec![length], |args| {
-            Interval::of_micros(args.first().and_then(Value::int).unwrap_or(0).into()).map(Into::into)
+        // The value travels behind its key, and the key's length last.
+        let ty = value.ty;
+        let pack = move |args: &[Value<'_>]| {
+            let value = args.first().unwrap_or(&Value::Null);
+            let mut bytes = order::key(value, ty);
+            let key_length = bytes.len();
+            record::push_field(&mut bytes, "", ty, value);
+            bytes.extend(key_length.to_be_bytes());
+            Ok(bytes.into())
+        };
+        let packed = udf::row_wise("with_key", ty, Ty::Bytea, CallTraits::default(), vec![value.expr], pack);
+
+        let best = self.add_aggregate(function, vec![packed], Ty::Bytea, clauses)?.expr;
+        Ok(row_function("without_key", ty, vec![best], |args| {
+            let unpack = || {
+                let (bytes, key_length) = args.first()?.bytes()?.split_last_chunk()?;
+                Some(record::fields(bytes.get(usize::from_be_bytes(*key_length)..)?).next()?.value)
+            };
+            unpack().ok_or_else(|| Error::internal("an extreme has lost its value"))
         }))
     }
 
@@ -266,34 +309,67 @@ impl<'a> Planner<'a> {
         if value.ty.element().is_some() {
             return Err(Error::unsupported("an array of arrays"));
         }
-        self.add_aggregate(array_agg::array_agg_udaf(), vec![value.expr], value.ty.array(), clauses)
-    }
-
-    /// Gathers the values that are not null into an array, from which a kernel picks the percentile.
-    fn percentile(
-        &mut self,
-        is_continuous: bool,
-        fraction: TypedExpr,
-        value: TypedExpr,
-        clauses: AggregateClauses,
-    ) -> Result<TypedExpr> {
-        let value = if is_continuous { self.coerce(value, Ty::Float8, "percentile_cont")? } else { value };
-        let is_descending = clauses.order.iter().any(|key| !key.asc);
-        let ty = value.ty;
-        if matches!(ty, Ty::Interval) {
-            return Err(Error::unsupported("a percentile of intervals"));
+        let array =
+            self.add_aggregate(array_agg::array_agg_udaf(), vec![value.expr], value.ty.array(), clauses)?;
+        if !clauses.is_distinct {
+            return Ok(array);
         }
 
+        let direction = clauses.order.first().map_or([false; 2], |key| [!key.asc, key.nulls_first]);
+        self.function(
+            "sorted set",
+            [array].into_iter().chain(direction.map(|flag| TypedExpr::boolean(lit(flag)))).collect(),
+        )
+    }
+
+    fn gather_without_nulls(&mut self, value: TypedExpr, clauses: AggregateClauses) -> Result<TypedExpr> {
         let filter = Some(nodes::all_of(
             clauses.filter.into_iter().chain([value.expr.clone().is_not_null()]).collect(),
         ));
-        // `group_key` gives floats one zero and one NaN, so that Arrow sorts them as PostgreSQL does.
-        let value = TypedExpr { expr: Self::group_key(&value), ty };
-        let array =
-            self.gather_into_array(value, &AggregateClauses { filter, order: Vec::new(), ..clauses })?.expr;
+        self.gather_into_array(value, &AggregateClauses { filter, ..clauses })
+    }
 
-        let fraction = self.coerce(fraction, Ty::Float8, "a percentile")?.expr;
-        Ok(TypedExpr { expr: kernels::percentile(is_continuous, is_descending, ty, [array, fraction]), ty })
+    /// A percentile, or without a `fraction` the mode. A kernel picks it from the array of the group's values.
+    fn within_group(
+        &mut self,
+        name: &str,
+        fraction: Option<TypedExpr>,
+        value: TypedExpr,
+        clauses: AggregateClauses,
+    ) -> Result<TypedExpr> {
+        let is_continuous = name == "percentile_cont";
+        let value = if is_continuous && value.ty != Ty::Interval {
+            self.coerce(value, Ty::Float8, name)?
+        } else {
+            value
+        };
+        let order = GroupOrder { ty: value.ty, is_descending: clauses.order.iter().any(|key| !key.asc) };
+
+        // `group_key` gives floats one zero and one NaN, so that Arrow sorts them as PostgreSQL does.
+        let value = TypedExpr { expr: Self::group_key(&value), ty: order.ty };
+        let array = self.gather_without_nulls(value, AggregateClauses { order: Vec::new(), ..clauses })?.expr;
+        let Some(fraction) = fraction else { return Ok(TypedExpr { expr: order.mode(array), ty: order.ty }) };
+
+        let [fraction_ty, ty] =
+            [Ty::Float8, order.ty].map(|ty| if fraction.ty.element().is_some() { ty.array() } else { ty });
+        let fraction = self.coerce(fraction, fraction_ty, "a percentile")?.expr;
+        Ok(TypedExpr { expr: order.percentile(is_continuous, ty, [array, fraction]), ty })
+    }
+
+    /// `jsonb_object_agg`, as the merge of an object for each row.
+    fn gather_into_object(
+        &mut self,
+        key_and_value: Vec<TypedExpr>,
+        clauses: &AggregateClauses,
+    ) -> Result<TypedExpr> {
+        let mut object = self.function("jsonb_build_object", key_and_value)?;
+        // A null key is an error only in a row that counts.
+        if let Some(filter) = &clauses.filter {
+            object.expr = nodes::case(vec![(filter.clone(), object.expr)], TypedExpr::null(Ty::Jsonb).expr);
+        }
+
+        let objects = self.gather_into_array(object, clauses)?;
+        self.function("merged objects", vec![objects])
     }
 
     fn aggregate(
@@ -320,7 +396,11 @@ impl<'a> Planner<'a> {
 
         match (name, args.as_slice()) {
             ("count", []) => self.add_aggregate(count::count_udaf(), vec![lit(1_i64)], Ty::Int8, &clauses),
-            ("count", [_]) => self.add_aggregate(count::count_udaf(), vec![first.expr], Ty::Int8, &clauses),
+            ("count", [_]) => {
+                let counted =
+                    if clauses.is_distinct { Self::equality_key(&first) } else { rows::presence(first.expr) };
+                self.add_aggregate(count::count_udaf(), vec![counted], Ty::Int8, &clauses)
+            }
             ("sum", [_]) if can_add => self.sum(first, &clauses),
             ("avg", [_]) if first.ty.is_float() && clauses.over.is_none() => {
                 let wide = self.cast(first, Ty::Float8)?.expr;
@@ -344,19 +424,22 @@ impl<'a> Planner<'a> {
             }
             ("bool_or", [_]) if first.ty == Ty::Bool => self.extreme(min_max::max_udaf(), first, &clauses),
             ("array_agg", [_]) => self.gather_into_array(first, &clauses),
-            ("json_agg" | "jsonb_agg", [_]) => self
-                .gather_into_array(first, &clauses)
-                .and_then(|array| self.function("to_jsonb", vec![array])),
+            ("json_agg" | "jsonb_agg", [_]) => {
+                let is_nested = first.ty.element().is_some() && !clauses.is_distinct;
+                let item = if is_nested { self.function("to_jsonb", vec![first])? } else { first };
+                let array = self.gather_into_array(item, &clauses)?;
+                self.function("to_jsonb", vec![array])
+            }
+            ("json_object_agg" | "jsonb_object_agg", [_, _]) => self.gather_into_object(args, &clauses),
             ("string_agg", [_, separator]) if first.ty.is_text() => {
-                let filter = Some(nodes::all_of(
-                    clauses.filter.into_iter().chain([first.expr.clone().is_not_null()]).collect(),
-                ));
-                let array = self.gather_into_array(first, &AggregateClauses { filter, ..clauses })?;
-                self.function("array_to_string", vec![array, separator.clone()])
+                let array = self.gather_without_nulls(first, clauses)?;
+                let separator = self.function("concat", vec![separator.clone()])?;
+                self.function("array_to_string", vec![array, separator])
             }
             ("percentile_cont" | "percentile_disc", [_, value]) => {
-                self.percentile(name == "percentile_cont", first, value.clone(), clauses)
+                self.within_group(name, Some(first), value.clone(), clauses)
             }
+            ("mode", [_]) => self.within_group(name, None, first, clauses),
             // Only its name is reserved here, because its value differs in each grouping set.
             ("grouping", [_, ..]) if clauses.over.is_none() && self.frame()?.scalar_clause.is_none() => {
                 let column = self.name_opaque(name, TypedExpr::null(Ty::Int4)).column;
@@ -368,7 +451,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Computes with doubles. As in PostgreSQL, the variance of exact numbers is a `numeric`.
+    /// As in PostgreSQL, the variance of exact numbers is exact, and all else is computed with doubles.
     fn statistic(
         &mut self,
         name: &str,
@@ -383,6 +466,11 @@ impl<'a> Planner<'a> {
         let function = statistic(name).filter(|_| fits).ok_or_else(|| no_function(name, &args))?;
 
         let is_exact = arity == Some(1) && !args.iter().any(|arg| arg.ty.is_float());
+        if is_exact && !clauses.is_distinct {
+            let args = args.into_iter().map(|arg| Ok(self.as_numeric(arg)?.expr)).collect::<Result<_>>()?;
+            return self.add_aggregate(moments::exact(name), args, Ty::Numeric, clauses);
+        }
+
         let args = args.into_iter().map(|arg| Ok(self.cast(arg, Ty::Float8)?.expr)).collect::<Result<_>>()?;
         let result = self.add_aggregate(function, args, Ty::Float8, clauses)?;
         if is_exact { self.cast(result, Ty::Numeric) } else { Ok(result) }

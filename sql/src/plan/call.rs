@@ -7,7 +7,7 @@
 use super::names::schema_and_name;
 use super::{MissingInput, NamedExpr, Planner, TypedExpr, aggregate, nodes, window};
 use crate::error::{Error, Result, code, fail};
-use crate::functions::{Call, FUNCTIONS, Function, SignatureType, kernels, udf};
+use crate::functions::{Call, FUNCTIONS, Function, SignatureType, columns, kernels, udf};
 use crate::values::time::Unit;
 use crate::values::{Ty, Value, cast};
 use datafusion::logical_expr::Expr;
@@ -99,6 +99,9 @@ impl<'a> Planner<'a> {
             match arg {
                 FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => args.push(self.expr(expr)?),
                 FunctionArg::Unnamed(FunctionArgExpr::Wildcard) if name == "count" && written.len() == 1 => {}
+                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(table)) if name != "row" => {
+                    args.push(self.row_named(&schema_and_name(table).1)?)
+                }
                 FunctionArg::Named { name: part, arg: FunctionArgExpr::Expr(expr), .. }
                     if name == "make_interval"
                         && let Some(index) =
@@ -156,7 +159,14 @@ impl<'a> Planner<'a> {
 
         // The frame unnests the array, so the call stands for one element.
         let element = value.ty.element().unwrap_or(value.ty);
-        self.add_to_frame("set-returning", TypedExpr { ty: element, ..value }, |frame| &mut frame.sets)
+        let column =
+            self.add_to_frame("set-returning", TypedExpr { ty: element, ..value }, |frame| &mut frame.sets)?;
+        self.element_of_set(&name, column)
+    }
+
+    /// One unnested element as the function's result. `regexp_matches` has given its arrays as text.
+    pub(super) fn element_of_set(&mut self, function: &str, element: TypedExpr) -> Result<TypedExpr> {
+        if function == "regexp_matches" { self.cast(element, Ty::Text.array()) } else { Ok(element) }
     }
 
     /// Has the frame compute something first, and returns its column. The same thing is computed once.
@@ -208,6 +218,9 @@ impl<'a> Planner<'a> {
                     expr: nodes::case(vec![(is_equal, TypedExpr::null(left.ty).expr)], left.expr),
                     ty: left.ty,
                 }
+            }
+            ("json_each" | "jsonb_each" | "json_each_text" | "jsonb_each_text", ..) => {
+                return Err(Error::unsupported(format!("{name}() outside of FROM")));
             }
             ("mod", [left, right], _) => self.operator("%", left.clone(), right.clone())?,
             // A type's name as a function is a cast, as in `date(x)`.
@@ -276,21 +289,12 @@ impl<'a> Planner<'a> {
                 .filter(|scale| *scale <= 12)
                 .map_or(Ty::Numeric, |scale| Ty::Decimal(38, scale.max(0) as u8)),
             (SignatureType::AnyArray, _) => element.array(),
-            // `sqrt` and its kin keep the kind of number, but not its scale.
-            (_, first)
-                if !function
-                    .args
-                    .iter()
-                    .any(|slot| matches!(slot, SignatureType::AnyArray | SignatureType::AnyElement)) =>
-            {
-                if first.is_numeric() {
-                    Ty::Numeric
-                } else {
-                    first
-                }
-            }
             _ => element,
         };
+        if let Some(expr) = columns::call(name, &args, ty) {
+            return Ok(TypedExpr { expr, ty });
+        }
+        self.volatile_calls += usize::from(function.traits().is_volatile);
 
         // These can make long text, for which batches must have fewer rows.
         if ["repeat", "lpad", "rpad"].contains(&name) {

@@ -5,8 +5,9 @@
 //! `TypedExpr::exactly` makes a constant of just the given type; `TypedExpr::of` narrows a `numeric` to its digits.
 
 use super::names::place;
-use super::{Planner, QueryFrame, TypedExpr, nodes, typed};
+use super::{Planner, QueryFrame, TypedExpr, nodes, rows, typed};
 use crate::error::{Error, Result, fail};
+use crate::limits::CONSTANT_BYTES_MAX;
 use crate::values::interval::Interval;
 use crate::values::{Ty, Value, numeric};
 use datafusion::logical_expr::{Expr, Operator, lit};
@@ -14,6 +15,21 @@ use sqlparser::ast::{
     self, AccessExpr, BinaryOperator, CastKind, CeilFloorKind, CharacterLength, DataType, DateTimeField,
     Subscript, TrimWhereField,
 };
+
+/// From this size on, an expression is worth a look at the process's memory.
+const LARGE_NODES: usize = 1_000;
+
+/// The `x` of `LIKE ALL (x)`, which the parser takes for a call.
+fn argument_of_all(pattern: &ast::Expr) -> Option<&ast::Expr> {
+    let ast::Expr::Function(ast::Function { name, args: ast::FunctionArguments::List(list), .. }) = pattern
+    else {
+        return None;
+    };
+    let [ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(only))] = list.args.as_slice() else {
+        return None;
+    };
+    name.to_string().eq_ignore_ascii_case("all").then_some(only)
+}
 
 pub fn trim_function(side: Option<&TrimWhereField>) -> &'static str {
     match side {
@@ -76,7 +92,17 @@ impl<'a> Planner<'a> {
     pub(super) fn expr(&mut self, node: &'a ast::Expr) -> Result<TypedExpr> {
         let value =
             self.with_depth_limit(|planner| planner.any_expr(node)).map_err(|error| error.at(place(node)))?;
-        self.steps += self.size(&value.expr)?.nodes / 16;
+        let nodes = self.size(&value.expr)?.nodes;
+        self.steps += nodes / 16;
+
+        // A large parameter is copied for each use, and so is the argument of `nullif` and its kin.
+        self.constant_bytes += value.expr.as_literal().map_or(0, |constant| constant.size());
+        if self.constant_bytes > CONSTANT_BYTES_MAX {
+            fail!(TOO_LARGE, "the constants of a statement have at most {} MiB", CONSTANT_BYTES_MAX >> 20);
+        }
+        if nodes > LARGE_NODES {
+            crate::memory::check_throttled()?;
+        }
         Ok(value)
     }
 
@@ -135,8 +161,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// A cast as it is written. One to `varchar(n)` or `char(n)` also cuts the text.
-    fn cast_to(&mut self, value: TypedExpr, written: &DataType) -> Result<TypedExpr> {
+    /// A cast as it is written. One to `varchar(n)` or `char(n)` also cuts the text, and one to `timestamp(n)` rounds.
+    pub(super) fn cast_to(&mut self, value: TypedExpr, written: &DataType) -> Result<TypedExpr> {
         let ty = typed::type_of(written)?;
         // A `numeric` without a precision gets the narrowest decimal type that loses nothing.
         let converted = if ty == Ty::Numeric { self.as_numeric(value)? } else { self.cast(value, ty)? };
@@ -148,6 +174,9 @@ impl<'a> Planner<'a> {
             | DataType::Char(Some(length))
             | DataType::Character(Some(length)) => {
                 if let CharacterLength::IntegerLength { length, .. } = length { *length } else { u64::MAX }
+            }
+            DataType::Timestamp(Some(decimals @ ..6), _) | DataType::Time(Some(decimals @ ..6), _) => {
+                return self.function("with precision", vec![converted, number(&decimals.to_string())?]);
             }
             _ => return Ok(converted),
         };
@@ -195,9 +224,7 @@ impl<'a> Planner<'a> {
         let results = self.exprs(arms.iter().map(|arm| &arm.result).chain(otherwise))?;
         let (mut results, ty) = self.unify(results, "CASE")?;
         let otherwise = otherwise.and_then(|_| results.pop()).unwrap_or(TypedExpr::null(ty).expr);
-        // DataFusion would turn a plain boolean CASE into AND and OR, which compute all arms for all rows.
-        let case = if ty == Ty::Bool { nodes::boolean_case } else { nodes::case };
-        Ok(TypedExpr { expr: case(whens.into_iter().zip(results).collect(), otherwise), ty })
+        Ok(TypedExpr { expr: nodes::case(whens.into_iter().zip(results).collect(), otherwise), ty })
     }
 
     /// Fields, subscripts and slices, as in `t.a.b[1]`.
@@ -209,8 +236,9 @@ impl<'a> Planner<'a> {
         let dotted = chain
             .iter()
             .map_while(|access| if let AccessExpr::Dot(node) = access { word(node) } else { None });
-        let parts =
-            Vec::from_iter(word(root).map(|first| [first].into_iter().chain(dotted)).into_iter().flatten());
+        let parts = Vec::from_iter(
+            word(without_brackets(root)).map(|first| [first].into_iter().chain(dotted)).into_iter().flatten(),
+        );
         let mut value = if parts.is_empty() { self.expr(root)? } else { self.column(&parts)? };
 
         for access in chain.iter().skip(parts.len().saturating_sub(1)) {
@@ -277,7 +305,7 @@ impl<'a> Planner<'a> {
             ),
             Array(array) if array.elem.is_empty() => Ok(TypedExpr::text("{}", Ty::Unknown)),
             Array(array) => self.call_with("array", &array.elem),
-            Tuple(_) => Err(Error::unsupported("a row as a value")),
+            QualifiedWildcard(table, _) => self.row_named(&super::names::schema_and_name(table).1),
             Cast { .. } => Err(Error::unsupported("this kind of cast")),
             UnaryOp { op, .. } => Err(Error::unsupported(format!("the operator {op}"))),
             Rollup(_) | Cube(_) | GroupingSets(_) => Err(Error::unsupported("a grouping set inside another")),
@@ -303,11 +331,11 @@ impl<'a> Planner<'a> {
         use ast::Expr::*;
         match node {
             IsNull(inner) | IsNotNull(inner) => {
-                let value = self.expr(inner).and_then(|value| self.unknown_as_text(value))?.expr;
-                Ok(TypedExpr::boolean(if matches!(node, IsNull(_)) {
-                    value.is_null()
-                } else {
-                    value.is_not_null()
+                let value = self.expr(inner).and_then(|value| self.unknown_as_text(value))?;
+                Ok(TypedExpr::boolean(match node {
+                    _ if value.ty == Ty::Record => rows::all_fields(value.expr, matches!(node, IsNull(_))),
+                    IsNull(_) => value.expr.is_null(),
+                    _ => value.expr.is_not_null(),
                 }))
             }
             IsTrue(inner) | IsNotTrue(inner) => {
@@ -321,6 +349,11 @@ impl<'a> Planner<'a> {
             }
             IsDistinctFrom(left, right) => self.binary("IS DISTINCT FROM", left, right),
             IsNotDistinctFrom(left, right) => self.binary("IS NOT DISTINCT FROM", left, right),
+            Between { expr, negated: is_negated, low, high } if rows::written_fields(expr).is_some() => {
+                let is_above = self.binary(">=", expr, low)?.expr;
+                let is_below = self.binary("<=", expr, high)?.expr;
+                Ok(negated(*is_negated, TypedExpr::boolean(is_above.and(is_below))))
+            }
             Between { expr, negated: is_negated, low, high } => {
                 let value = self.expr(expr)?;
                 let low = self.expr(low)?;
@@ -329,7 +362,7 @@ impl<'a> Planner<'a> {
                 let is_below = self.operator("<=", value, high)?.expr;
                 Ok(negated(*is_negated, TypedExpr::boolean(is_above.and(is_below))))
             }
-            InList { expr, list, negated: is_negated } if matches!(without_brackets(expr), Tuple(_)) => {
+            InList { expr, list, negated: is_negated } if rows::written_fields(expr).is_some() => {
                 let conditions =
                     list.iter().map(|row| Ok(self.binary("=", expr, row)?.expr)).collect::<Result<_>>()?;
                 Ok(negated(*is_negated, TypedExpr::boolean(nodes::any_of(conditions))))
@@ -340,8 +373,7 @@ impl<'a> Planner<'a> {
                 Ok(negated(*is_negated, self.in_list(value, list)?))
             }
             InSubquery { expr, subquery, negated: is_negated } => {
-                let value = self.expr(expr)?;
-                Ok(negated(*is_negated, self.in_subquery(value, subquery)?))
+                Ok(negated(*is_negated, self.in_subquery(expr, subquery)?))
             }
             Exists { subquery, negated: is_negated } => {
                 Ok(negated(*is_negated, self.query(subquery).and_then(|rows| self.exists(rows))?))
@@ -361,6 +393,9 @@ impl<'a> Planner<'a> {
                 );
                 if *any {
                     return self.quantified(expr, &operator, pattern, true);
+                }
+                if let Some(patterns) = argument_of_all(pattern) {
+                    return self.quantified(expr, &operator, patterns, false);
                 }
 
                 let value = self.expr(expr)?;
@@ -442,6 +477,7 @@ impl<'a> Planner<'a> {
             Case { operand, conditions, else_result, .. } => {
                 self.case(operand.as_deref(), conditions, else_result.as_deref())
             }
+            Tuple(_) | Function(_) if let Some(fields) = rows::written_fields(node) => self.row(fields),
             Function(call) => self.call(call),
             Subquery(query) => self.scalar_subquery(query),
             _ => self.predicate(node),

@@ -5,58 +5,48 @@
 //! marks rows of a catalog table that never has any, such as `pg_index`: conditions on them are not even read.
 
 use super::expr::{terms, without_brackets};
-use super::subquery::{Decorrelated, decorrelate};
-use super::{Planner, QueryFrame, Relation, SubqueryJoin, TypedExpr, nodes};
+use super::subquery::{Decorrelated, decorrelate, uses_outer_column};
+use super::{Column, Planner, QueryFrame, Relation, SubqueryJoin, TypedExpr, nodes, risk};
 use crate::error::Result;
-use datafusion::common::tree_node::TreeNode;
-use datafusion::logical_expr::{Expr, JoinType, lit};
+use datafusion::logical_expr::{BinaryExpr, Expr, JoinType, Operator};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
-
-/// How many of the conditions before one may guard it.
-const GUARDS_MAX: usize = 8;
+use std::collections::{BTreeSet, HashMap};
 
 /// The terms of a WHERE, by where in the plan each is applied.
 #[derive(Default)]
 struct Conditions {
     plain: Vec<Expr>,
     semi_joins: Vec<(JoinType, SubqueryJoin)>,
-    /// Those that need the frame's joins.
+    /// Those that need the frame's joins, or that wait for all others.
     late: Vec<Expr>,
 }
 
-/// DataFusion evaluates all conditions for all rows, but people rely on `b <> 0 AND a / b > 1`.
-/// So a condition that can fail goes into a CASE, behind the earlier conditions on its columns.
-pub fn guarded(condition: Expr, earlier: &[Expr]) -> Expr {
-    let can_fail = |node: &Expr| match node {
-        Expr::ScalarFunction(call) if ["/", "%"].contains(&call.name()) => {
-            Ok(call.args.get(1).is_some_and(|divisor| divisor.as_literal().is_none()))
-        }
-        Expr::ScalarFunction(call) => {
-            Ok(["cast", "ln", "log", "sqrt", "to_date", "to_timestamp", "convert_from"]
-                .contains(&call.name()))
-        }
-        _ => Ok(false),
-    };
-    let risky_columns = if condition.exists(can_fail).unwrap_or(false) {
-        condition.column_refs()
-    } else {
-        Default::default()
-    };
-
-    let guards = Vec::from_iter(
-        earlier
-            .iter()
-            .rev()
-            .take(GUARDS_MAX)
-            .filter(|other| other.any_column_refs() && other.column_refs().is_subset(&risky_columns))
-            .cloned(),
-    );
-
-    if guards.is_empty() {
-        condition
-    } else {
-        nodes::boolean_case(vec![(nodes::all_of(guards), condition)], lit(false))
+/// Takes out the risky terms that follow a subquery, or a term on another table. Moved down to their own table, they would lose
+/// that protection. `first_after_subquery` is a place in `terms`.
+fn take_protected(terms: &mut Vec<Expr>, first_after_subquery: usize, columns: &[Column]) -> Vec<Expr> {
+    if !terms.iter().any(risk::is_risky) {
+        return Vec::new();
     }
+    let table_of: HashMap<_, _> = columns
+        .iter()
+        .flat_map(|column| column.value.expr.column_refs().into_iter().map(|used| (used, &column.table)))
+        .collect();
+
+    let mut earlier_tables = BTreeSet::new();
+    let mut place = 0;
+    let is_protected = |term: &mut Expr| {
+        let tables = BTreeSet::from_iter(
+            term.column_refs().into_iter().filter_map(|used| table_of.get(used).copied()),
+        );
+        let is_join_key =
+            tables.len() > 1 && matches!(term, Expr::BinaryExpr(BinaryExpr { op: Operator::Eq, .. }));
+        let has_guard = place >= first_after_subquery || !earlier_tables.is_subset(&tables);
+
+        place += 1;
+        earlier_tables.extend(tables);
+        has_guard && !is_join_key && risk::is_risky(term)
+    };
+    terms.extract_if(.., is_protected).collect()
 }
 
 impl<'a> Planner<'a> {
@@ -120,20 +110,10 @@ impl<'a> Planner<'a> {
             }
             // NOT IN is no anti join, because a null in the subquery makes it null.
             ast::Expr::InSubquery { expr, subquery, negated: false } if !is_negated => {
-                let values = if let ast::Expr::Tuple(row) = without_brackets(expr) {
-                    self.exprs(row)?
-                } else {
-                    vec![self.expr(expr)?]
-                };
+                let values = self.row_or_value(expr)?;
                 let rows = self.query(subquery)?;
-                match (
-                    self.semi_join(rows, JoinType::LeftSemi, Some(values.clone()), conditions)?,
-                    values.as_slice(),
-                ) {
-                    (None, _) => Ok(None),
-                    (Some(rows), [value]) => Ok(Some(self.in_rows(value.clone(), rows)?.expr)),
-                    _ => Err(crate::error::Error::unsupported("this comparison of a row with a subquery")),
-                }
+                let unjoined = self.semi_join(rows, JoinType::LeftSemi, Some(values.clone()), conditions)?;
+                unjoined.map(|rows| Ok(self.values_in_rows(values, rows)?.expr)).transpose()
             }
             _ => self.condition(term, clause).map(Some),
         }
@@ -156,26 +136,37 @@ impl<'a> Planner<'a> {
             may_join: true,
             ..QueryFrame::default()
         };
-        let (conditions, frame) = self.within_frame(frame, |planner| {
+        let mut first_after_subquery = usize::MAX;
+        let (mut conditions, frame) = self.within_frame(frame, |planner| {
             let mut conditions = Conditions::default();
-            let mut earlier = Vec::new();
             for term in terms(condition, &BinaryOperator::And) {
                 let joins_before = planner.frame()?.joins.len();
                 match planner.term(term, clause, &mut conditions)? {
                     Some(predicate) if planner.frame()?.joins.len() > joins_before => {
                         conditions.late.push(predicate)
                     }
-                    Some(predicate) => {
-                        conditions.plain.push(guarded(predicate.clone(), &earlier));
-                        earlier.push(predicate);
-                    }
+                    Some(predicate) => conditions.plain.push(predicate),
                     None => {}
+                }
+                if !conditions.late.is_empty() || !conditions.semi_joins.is_empty() {
+                    first_after_subquery = first_after_subquery.min(conditions.plain.len());
                 }
             }
             Ok(conditions)
         })?;
-        // Fails if the conditions with their guards are too large or too deep.
+        // Fails if the conditions are too large or too deep.
         self.size(&nodes::all_of(conditions.plain.clone()))?;
+
+        // A term on an outer query's column protects too, but stays in this filter only until the subquery is joined.
+        let mut protected = take_protected(&mut conditions.plain, first_after_subquery, &frame.columns);
+        if conditions.plain.iter().any(uses_outer_column) {
+            protected.extend(
+                conditions.plain.extract_if(.., |term| risk::is_risky(term) && !uses_outer_column(term)),
+            );
+        }
+        if !protected.is_empty() {
+            conditions.late.extend(protected.into_iter().chain([risk::fence(Vec::new())]));
+        }
 
         let mut plan = nodes::filter(rows.plan, conditions.plain)?;
         let joins = frame.joins.into_iter().map(|join| (JoinType::Left, join));

@@ -7,15 +7,27 @@
 use super::expr::without_brackets;
 use super::names::find;
 use super::select::SelectClauses;
-use super::{Column, GroupingCall, NamedExpr, Planner, QueryFrame, SubqueryJoin, TypedExpr, nodes};
+use super::{Column, GroupingCall, Planner, QueryFrame, SubqueryJoin, TypedExpr, nodes, risk};
 use crate::error::{Result, fail};
 use crate::limits::GROUPING_SETS_MAX;
+use crate::values::order;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::functions_aggregate::first_last::first_value_udaf;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, lit};
 use sqlparser::ast;
 use std::collections::BTreeSet;
 
-fn names_in(expr: &Expr) -> impl Iterator<Item = String> {
+/// How rows are grouped by a value.
+pub struct GroupingKey {
+    /// Computes the column to group by.
+    pub alias: Expr,
+    /// If that column is not the value itself: the aggregate that picks one of the group's equal values.
+    pub sample: Option<Expr>,
+    /// The value above the grouping.
+    pub value: TypedExpr,
+}
+
+pub fn names_in(expr: &Expr) -> impl Iterator<Item = String> {
     expr.column_refs().into_iter().map(|column| column.name.clone())
 }
 
@@ -68,11 +80,40 @@ fn compute_before_grouping(
     {
         plan = nodes::join(plan, right, JoinType::Left, on)?;
     }
-    // `false`: a null array gives no row.
-    nodes::unnest(plan, sets, false)
+    nodes::unnest_in_turn(plan, sets)
 }
 
 impl<'a> Planner<'a> {
+    pub(super) fn grouping_key(&mut self, hint: &str, value: &TypedExpr) -> Result<GroupingKey> {
+        let key = self.name(hint, TypedExpr { expr: Self::equality_key(value), ty: value.ty })?;
+        if !order::has_synonyms(value.ty) {
+            return Ok(GroupingKey { alias: key.alias, sample: None, value: key.column });
+        }
+
+        let sample = self.name_opaque(
+            hint,
+            TypedExpr { expr: nodes::aggregated(first_value_udaf(), value.expr.clone()), ty: value.ty },
+        );
+        Ok(GroupingKey { alias: key.alias, sample: Some(sample.alias), value: sample.column })
+    }
+
+    /// Keys are told apart by their expressions. So an item that a grouping set names gets one of its own, if it is a constant
+    /// or repeats another.
+    fn tell_apart(&mut self, node: &'a ast::Expr, items: &mut [Column]) -> Result<()> {
+        let key = self.key(node, items)?;
+        let named = super::select::item_named(items, node, "GROUP BY")?;
+        let is_meant = |item: &Column| {
+            named.is_some_and(|named| std::ptr::eq(named, item)) && item.value.expr == key.expr
+        };
+        let Some(index) = items.iter().position(is_meant) else { return Ok(()) };
+
+        let is_repeated = items.iter().take(index).any(|earlier| earlier.value.expr == key.expr);
+        if let Some(item) = items.get_mut(index).filter(|_| is_repeated || key.expr.as_literal().is_some()) {
+            item.value = TypedExpr { expr: risk::marked("key", index, key.ty.arrow(), key.expr), ty: key.ty };
+        }
+        Ok(())
+    }
+
     /// Plans one key of GROUP BY. A number is a position in the select list. A name means an input column if there is
     /// one, and else an item.
     fn key(&mut self, node: &'a ast::Expr, items: &[Column]) -> Result<TypedExpr> {
@@ -96,7 +137,7 @@ impl<'a> Planner<'a> {
     pub(super) fn grouping_sets(
         &mut self,
         written: &'a [ast::Expr],
-        items: &[Column],
+        items: &mut [Column],
     ) -> Result<Vec<Vec<TypedExpr>>> {
         let mut product = if written.is_empty() { Vec::new() } else { vec![Vec::new()] };
         for item in written {
@@ -105,6 +146,9 @@ impl<'a> Planner<'a> {
                 fail!(TOO_LARGE, "a query has at most {GROUPING_SETS_MAX} grouping sets");
             }
 
+            for node in sets.iter().flatten().filter(|_| sets.len() > 1) {
+                self.tell_apart(node, items)?;
+            }
             let sets = sets
                 .into_iter()
                 .map(|set| set.into_iter().map(|node| self.key(node, items)).collect())
@@ -115,9 +159,6 @@ impl<'a> Planner<'a> {
                 .collect();
         }
 
-        // Each set reads all tables so far once more, which counts toward the limit on a query's relations.
-        self.relations *= product.len().max(1);
-        self.count_relation()?;
         Ok(product)
     }
 
@@ -128,20 +169,15 @@ impl<'a> Planner<'a> {
         clauses: &mut SelectClauses,
         frame: &mut QueryFrame<'a>,
     ) -> Result<LogicalPlan> {
-        // Each different key of all sets, with its column. `group_key` puts both zeros of a float in one group,
-        // and all NaNs in another.
-        let mut keys = Vec::<(Expr, TypedExpr)>::new();
-        let mut aliases = Vec::new();
+        // Each different key of all sets, by its expression.
+        let mut keys = Vec::<(Expr, GroupingKey)>::new();
         for key in clauses.keys.iter().flatten() {
             if !keys.iter().any(|(other, _)| *other == key.expr) {
-                // `alias` computes the key under a unique name, and `column` refers to it in the nodes above.
-                let NamedExpr { alias, column } =
-                    self.name("key", TypedExpr { expr: Self::group_key(key), ty: key.ty })?;
-                aliases.push(alias);
-                keys.push((key.expr.clone(), column));
+                keys.push((key.expr.clone(), self.grouping_key("key", key)?));
             }
         }
 
+        let aliases = Vec::from_iter(keys.iter().map(|(_, key)| key.alias.clone()));
         let plan = compute_before_grouping(
             plan,
             frame,
@@ -155,14 +191,13 @@ impl<'a> Planner<'a> {
         let mut branches = Vec::new();
         for set in clauses.keys.iter().map(Vec::as_slice).chain(clauses.keys.is_empty().then_some(&[][..])) {
             let is_in_set = |key: &Expr| set.iter().any(|other| other.expr == *key);
-            let set_keys = keys
-                .iter()
-                .filter(|(key, _)| is_in_set(key))
-                .map(|(_, column)| column.expr.clone())
-                .collect();
-            let groups = nodes::aggregate(plan.clone(), set_keys, frame.aggregates.clone())?;
+            let own_keys = || keys.iter().filter(|(expr, _)| is_in_set(expr)).map(|(_, key)| key);
+            let set_keys = own_keys().map(|key| nodes::column(&nodes::name_of(&key.alias))).collect();
+            let aggregates =
+                frame.aggregates.iter().chain(own_keys().flat_map(|key| &key.sample)).cloned().collect();
+            let groups = nodes::aggregate(plan.clone(), set_keys, aggregates)?;
 
-            let key = |(key, column): &(Expr, TypedExpr)| {
+            let key = |(key, GroupingKey { value: column, .. }): &(Expr, GroupingKey)| {
                 if is_in_set(key) {
                     column.expr.clone()
                 } else {
@@ -182,7 +217,7 @@ impl<'a> Planner<'a> {
         // user's mistake.
         let use_key_column =
             |node: Expr| match keys.iter().find(|(key, _)| *key == node && node.as_literal().is_none()) {
-                Some((_, column)) => Ok(Transformed::new(column.expr.clone(), true, TreeNodeRecursion::Jump)),
+                Some((_, key)) => Ok(Transformed::new(key.value.expr.clone(), true, TreeNodeRecursion::Jump)),
                 None => Ok(Transformed::no(node)),
             };
         let of_select = clauses

@@ -10,14 +10,19 @@
 
 mod aggregate;
 mod call;
+mod cte;
+mod dependent;
 mod expr;
 mod filter;
 mod from;
 mod group;
+mod lateral;
 mod names;
-mod nodes;
+pub mod nodes;
 mod operators;
 mod query;
+pub mod risk;
+mod rows;
 mod select;
 mod subquery;
 mod table;
@@ -33,12 +38,12 @@ use crate::syntax::too_complex;
 use crate::values::Ty;
 use crate::views::StoredColumn;
 use datafusion::arrow::datatypes::DataType;
+use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::catalog::TableProvider;
-use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{TreeNode, TreeNodeRecursion};
 use datafusion::logical_expr::{Expr, LogicalPlan, SortExpr};
 use sqlparser::ast;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -60,8 +65,8 @@ pub enum MissingInput {
     Catalog { with_columns: bool },
 }
 
-/// Runs a plan with one row and one column, and waits for its value.
-pub type SubqueryRunner = Arc<dyn Fn(LogicalPlan) -> Result<ScalarValue> + Send + Sync>;
+/// Runs a plan, and waits for its rows.
+pub type SubqueryRunner = Arc<dyn Fn(LogicalPlan) -> Result<Vec<RecordBatch>> + Send + Sync>;
 
 /// All that planning depends on.
 #[derive(Clone)]
@@ -100,8 +105,18 @@ struct Column {
     name: String,
     /// Made of the plan's columns.
     value: TypedExpr,
+    role: ColumnRole,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ColumnRole {
+    Plain,
     /// USING has merged it with another, so only its qualified name finds it.
-    is_merged: bool,
+    Merged,
+    /// The only column of a function, for which the table's name stands too.
+    WholeRow,
+    /// It has no name, and is null where an outer join has found no row of its table.
+    Presence,
 }
 
 /// The rows of a table, a join or a subquery.
@@ -169,27 +184,26 @@ struct GroupingCall {
     keys: Vec<Expr>,
 }
 
-#[derive(Clone, Copy)]
-struct CteInScope<'a> {
-    cte: &'a ast::Cte,
-    /// How many of the outermost frames it can see.
-    frames: usize,
-}
-
 struct Planner<'a> {
     context: &'a PlanContext,
     frames: Vec<QueryFrame<'a>>,
-    ctes: Vec<CteInScope<'a>>,
+    ctes: Vec<cte::CteInScope<'a>>,
+    cte_states: Vec<cte::CteState>,
+    /// The CTEs that must run only once. It is kept from one planning of the statement to the next.
+    shared_ctes: BTreeSet<usize>,
+    /// Calls of functions such as `random()` so far.
+    volatile_calls: usize,
     /// By name, all columns of all plans so far.
     plan_columns: HashMap<String, PlanColumn>,
     parameters: BTreeMap<usize, Ty>,
     need: Option<MissingInput>,
     /// Whether a topic's table has been read. Only the first one is cut by `PlanContext::since`.
     has_driving_table: bool,
-    /// This and the next two count work, so that a statement that is too complex is refused.
+    /// This and the next three count work, so that a statement that is too complex is refused.
     depth: usize,
     relations: usize,
     steps: usize,
+    constant_bytes: usize,
     row_bytes: usize,
 }
 
@@ -199,6 +213,10 @@ impl<'a> Planner<'a> {
             context,
             frames: Vec::new(),
             ctes: Vec::new(),
+            cte_states: Vec::new(),
+            shared_ctes: BTreeSet::new(),
+            volatile_calls: 0,
+            constant_bytes: 0,
             plan_columns: HashMap::new(),
             parameters: BTreeMap::new(),
             need: None,
@@ -248,7 +266,11 @@ impl<'a> Planner<'a> {
 
     fn count_relation(&mut self) -> Result<()> {
         self.relations += 1;
-        if self.relations > RELATIONS_MAX { Err(too_complex()) } else { Ok(()) }
+        if self.relations > RELATIONS_MAX {
+            return Err(too_complex()
+                .with_hint(format!("It has more than {RELATIONS_MAX} tables, subqueries and windows.")));
+        }
+        Ok(())
     }
 
     /// Measures an expression, and fails if it is too large or too deep.
@@ -257,6 +279,8 @@ impl<'a> Planner<'a> {
             .try_as_col()
             .and_then(|column| self.plan_columns.get(&column.name))
             .map_or(ExprSize::default(), |column| column.size);
+        // A large constant counts as the nodes that would take its memory.
+        total.nodes += expr.as_literal().map_or(0, |constant| constant.size() / size_of::<Expr>());
         expr.apply_children(|child| {
             let child = self.size(child)?;
             total = ExprSize { nodes: total.nodes + child.nodes, depth: total.depth.max(child.depth) };
@@ -313,11 +337,19 @@ impl<'a> Planner<'a> {
 
 /// The plan, or what must be put into the context first.
 pub fn plan(query: &ast::Query, context: &PlanContext) -> Result<Result<PlannedQuery, MissingInput>> {
-    let mut planner = Planner::new(context);
-    let planned = planner.outermost_query(query);
-    match planner.need {
-        Some(need) => Ok(Err(need)),
-        None => planned.map(Ok),
+    let mut shared_ctes = BTreeSet::new();
+    // All plannings together have the bound on work.
+    let mut steps = 0;
+
+    loop {
+        let mut planner = Planner { shared_ctes: shared_ctes.clone(), steps, ..Planner::new(context) };
+        let planned = planner.outermost_query(query);
+        match planner.need {
+            Some(need) => return Ok(Err(need)),
+            None if planner.shared_ctes == shared_ctes => return planned.map(Ok),
+            None => shared_ctes = planner.shared_ctes,
+        }
+        steps = planner.steps;
     }
 }
 

@@ -89,6 +89,7 @@ fn intrinsic_name(node: &ast::Expr) -> Option<String> {
         }
         Exists { .. } => "exists",
         Array(_) => "array",
+        Tuple(_) => "row",
         Extract { .. } => "extract",
         Ceil { .. } => "ceil",
         Floor { .. } => "floor",
@@ -127,7 +128,7 @@ pub fn find<'c>(columns: &'c [Column], table: Option<&str>, wanted: &str) -> Res
     // A column that USING has merged with another is found only with its table's name.
     let mut found = columns.iter().filter(|candidate| {
         candidate.name == wanted
-            && if table.is_some() { candidate.table.as_deref() == table } else { !candidate.is_merged }
+            && if table.is_some() { candidate.table.as_deref() == table } else { candidate.is_shown() }
     });
     match (found.next(), found.next()) {
         (Some(_), Some(_)) => fail!(AMBIGUOUS, "column reference \"{wanted}\" is ambiguous"),
@@ -137,7 +138,7 @@ pub fn find<'c>(columns: &'c [Column], table: Option<&str>, wanted: &str) -> Res
 
 impl Planner<'_> {
     /// An expression of frame `level`, as a query inside it sees it.
-    fn seen_from_inside(&self, expr: Expr, level: usize) -> Result<Expr> {
+    pub(super) fn seen_from_inside(&self, expr: Expr, level: usize) -> Result<Expr> {
         let replace = |node: Expr| match node
             .try_as_col()
             .and_then(|column| self.plan_columns.get_key_value(&column.name))
@@ -169,18 +170,26 @@ impl Planner<'_> {
     }
 
     /// Searches the innermost query first. A column of an outer one comes as a placeholder.
-    fn look_up(&self, table: Option<&str>, wanted: &str) -> Result<Option<TypedExpr>> {
+    fn look_up(&self, among: impl Fn(&[Column]) -> Result<Option<TypedExpr>>) -> Result<Option<TypedExpr>> {
         for (level, frame) in self.frames.iter().enumerate().rev() {
-            if let Some(Column { value, .. }) = find(&frame.columns, table, wanted)? {
+            if let Some(value) = among(&frame.columns)? {
                 let expr = if level + 1 == self.frames.len() {
-                    value.expr.clone()
+                    value.expr
                 } else {
-                    self.seen_from_inside(value.expr.clone(), level)?
+                    self.seen_from_inside(value.expr, level)?
                 };
                 return Ok(Some(TypedExpr { expr, ty: value.ty }));
             }
         }
         Ok(None)
+    }
+
+    /// A table's whole row.
+    pub(super) fn row_named(&self, table: &str) -> Result<TypedExpr> {
+        let found = self.look_up(|columns| Ok(super::rows::whole_row(columns, table)))?;
+        found.ok_or_else(|| {
+            Error::new(code::NO_TABLE, format!("missing FROM-clause entry for table \"{table}\""))
+        })
     }
 
     /// `column`, `table.column` or `schema.table.column`, each perhaps with the fields of a struct after it.
@@ -190,7 +199,9 @@ impl Planner<'_> {
         // The longest reading wins: `a.b` is a table's column before it is a column's field.
         for (index, wanted) in names.iter().enumerate().take(4).rev() {
             let table = index.checked_sub(1).and_then(|before| names.get(before)).map(String::as_str);
-            if let Some(found) = self.look_up(table, wanted)? {
+            if let Some(found) =
+                self.look_up(|columns| Ok(find(columns, table, wanted)?.map(|found| found.value.clone())))?
+            {
                 return names.iter().skip(index + 1).try_fold(found, |value, field| self.field(value, field));
             }
         }
@@ -200,6 +211,9 @@ impl Planner<'_> {
             // SQL calls these functions without brackets, so the parser takes them for columns.
             [word] if ["current_schema", "current_role"].contains(&word.as_str()) => {
                 return self.function(word, Vec::new());
+            }
+            [table] if columns().any(|candidate| candidate.table.as_ref() == Some(table)) => {
+                return self.row_named(table);
             }
             [.., table, _] if !columns().any(|candidate| candidate.table.as_ref() == Some(table)) => {
                 let error =

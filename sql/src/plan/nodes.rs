@@ -2,12 +2,15 @@
 
 use crate::error::Result;
 use datafusion::common::UnnestOptions;
+use datafusion::common::tree_node::TreeNode;
 use datafusion::common::{Column, DFSchema, NullEquality};
-use datafusion::logical_expr::expr::{AggregateFunction, Case};
+use datafusion::functions_window::row_number::row_number_udwf;
+use datafusion::logical_expr::expr::{AggregateFunction, Case, WindowFunction};
 use datafusion::logical_expr::{
     Aggregate, AggregateUDF, EmptyRelation, Expr, Filter, Join, JoinConstraint, JoinType, LogicalPlan,
-    LogicalPlanBuilder, Projection, Union, lit,
+    LogicalPlanBuilder, Projection, SortExpr, Union, lit,
 };
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub fn column(name: &str) -> Expr {
@@ -41,12 +44,45 @@ pub fn case(arms: Vec<(Expr, Expr)>, otherwise: Expr) -> Expr {
     if arms.is_empty() { otherwise } else { Expr::Case(Case::new(None, arms, Some(Box::new(otherwise)))) }
 }
 
-/// A CASE with a boolean result. DataFusion would turn that into AND and OR, which compute all arms for all rows.
-pub fn boolean_case(arms: Vec<(Expr, Expr)>, otherwise: Expr) -> Expr {
-    let number =
-        |expr: Expr| crate::functions::kernels::convert(expr, datafusion::arrow::datatypes::DataType::Int32);
-    case(arms.into_iter().map(|(when, then)| (when, number(then))).collect(), number(otherwise))
-        .eq(datafusion::logical_expr::lit(1_i32))
+pub fn has(expr: &Expr, is_meant: impl Fn(&Expr) -> bool) -> bool {
+    // The search fails only if its closure does.
+    expr.exists(|node| Ok(is_meant(node))).unwrap_or(true)
+}
+
+pub fn has_node(plan: &LogicalPlan, is_meant: impl Fn(&LogicalPlan) -> bool) -> bool {
+    plan.exists(|node| Ok(is_meant(node))).unwrap_or(true)
+}
+
+pub fn columns_of(plan: &LogicalPlan) -> Vec<Expr> {
+    plan.schema().columns().into_iter().map(Expr::Column).collect()
+}
+
+/// Computes `exprs`, and lets those of the input's columns pass that `later` needs.
+pub fn project_for<'e>(
+    input: LogicalPlan,
+    mut exprs: Vec<Expr>,
+    later: impl IntoIterator<Item = &'e Expr>,
+) -> Result<LogicalPlan> {
+    let mut needed =
+        BTreeSet::from_iter(later.into_iter().flat_map(Expr::column_refs).map(|column| column.name.clone()));
+    for expr in &exprs {
+        needed.remove(&name_of(expr));
+    }
+
+    exprs.extend(needed.iter().map(|name| column(name)));
+    project(input, exprs)
+}
+
+/// `row_number() OVER (..)`, which is unsigned.
+pub fn row_number(partition_by: Vec<Expr>, order_by: Vec<SortExpr>) -> Expr {
+    let mut call = WindowFunction::new(row_number_udwf(), Vec::new());
+    call.params.partition_by = partition_by;
+    call.params.order_by = order_by;
+    call.into()
+}
+
+pub fn is_count(aggregate: &Expr) -> bool {
+    has(aggregate, |node| matches!(node, Expr::AggregateFunction(call) if call.func.name() == "count"))
 }
 
 pub fn coalesce(first: Expr, second: Expr) -> Expr {
@@ -73,7 +109,7 @@ pub fn project(input: LogicalPlan, exprs: Vec<Expr>) -> Result<LogicalPlan> {
 
 /// All columns, and these aliases after them.
 pub fn extend(input: LogicalPlan, more: Vec<Expr>) -> Result<LogicalPlan> {
-    let exprs = input.schema().columns().into_iter().map(Expr::Column).chain(more).collect();
+    let exprs = columns_of(&input).into_iter().chain(more).collect();
     project(input, exprs)
 }
 
@@ -132,4 +168,14 @@ pub fn unnest(input: LogicalPlan, arrays: Vec<Expr>, keeps_nulls: bool) -> Resul
     Ok(LogicalPlanBuilder::new(extend(input, arrays)?)
         .unnest_columns_with_options(columns, options)?
         .build()?)
+}
+
+/// Unnests the sets of a select list, of which one may be another's argument. A null gives no row.
+pub fn unnest_in_turn(input: LogicalPlan, sets: Vec<Expr>) -> Result<LogicalPlan> {
+    let names = Vec::from_iter(sets.iter().map(name_of));
+    let (later, now): (Vec<_>, _) =
+        sets.into_iter().partition(|set| set.column_refs().iter().any(|used| names.contains(&used.name)));
+
+    let plan = unnest(input, now, false)?;
+    if later.is_empty() { Ok(plan) } else { unnest_in_turn(plan, later) }
 }

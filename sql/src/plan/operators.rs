@@ -2,20 +2,32 @@
 //!
 //! `Ty::Unknown`, which sorts before all other types, is that of a string, a NULL or a parameter whose type depends on where it
 //! stands. `is_numeric` means only SQL's `numeric`, and `is_number` any number. Values are compared by their `order_key`, which
-//! Arrow orders as PostgreSQL does: a float with one zero and one NaN, an interval as its length. `self.steps` counts work, so
+//! Arrow orders as PostgreSQL does: a float with one zero and one NaN, and some types as bytes. `self.steps` counts work, so
 //! that a statement that is too complex is refused.
 
-use super::expr::without_brackets;
+use super::rows::written_fields;
 use super::{Planner, TypedExpr, nodes};
 use crate::error::{Error, Result, code, fail};
 use crate::functions::kernels;
 use crate::functions::udf::{self, CallTraits};
-use crate::values::{Ty, Value, cast, numeric};
+use crate::values::{Ty, Value, cast, numeric, order};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::functions::core::expr_fn::get_field;
 use datafusion::logical_expr::{Expr, Like, Operator, binary_expr};
 use sqlparser::ast;
 use std::cmp::Ordering;
+
+const MEMBER: &str = "member";
+
+/// The table's struct of which a `jsonb` is made. `table_value` and `as_member` have wrapped it in their calls.
+fn struct_inside(json: &Expr) -> Option<&Expr> {
+    let Expr::ScalarFunction(call) = json else { return None };
+    match call.name() {
+        kernels::TO_JSON => call.args.first(),
+        MEMBER => struct_inside(call.args.first()?),
+        _ => None,
+    }
+}
 
 fn comparison(name: &str) -> Option<Operator> {
     Some(match name {
@@ -83,20 +95,14 @@ impl<'a> Planner<'a> {
         left: &'a ast::Expr,
         right: &'a ast::Expr,
     ) -> Result<TypedExpr> {
-        match (without_brackets(left), without_brackets(right)) {
-            (ast::Expr::Tuple(left), ast::Expr::Tuple(right))
-                if left.len() == right.len() && ["=", "<>"].contains(&name) =>
-            {
-                let comparisons = left
-                    .iter()
-                    .zip(right)
-                    .map(|(left, right)| Ok(self.binary(name, left, right)?.expr))
-                    .collect::<Result<_>>()?;
-                Ok(TypedExpr::boolean(if name == "=" {
-                    nodes::all_of(comparisons)
-                } else {
-                    nodes::any_of(comparisons)
-                }))
+        match (written_fields(left), written_fields(right)) {
+            (Some(left), Some(right)) if comparison(name).is_some() => {
+                let left = self.exprs(left)?;
+                let right = self.exprs(right)?;
+                self.compare_fields(name, left, right).map(TypedExpr::boolean)
+            }
+            (Some(_), None) if matches!(right, ast::Expr::Subquery(_)) => {
+                Err(Error::unsupported("comparing a row with a subquery, other than by IN,"))
             }
             _ => {
                 let left = self.expr(left)?;
@@ -148,6 +154,9 @@ impl<'a> Planner<'a> {
             }
             "^" => self.function("power", vec![left, right]),
             "<@" => self.function("@>", vec![right, left]),
+            "||" if matches!((left.ty, right.ty), (Ty::Jsonb, Ty::Unknown) | (Ty::Unknown, Ty::Jsonb)) => {
+                self.function(name, vec![left, right])
+            }
             "||" if (is_text(left.ty) || is_text(right.ty))
                 && ![left.ty, right.ty].iter().any(|ty| matches!(ty, Ty::Array(_) | Ty::Bytea)) =>
             {
@@ -161,7 +170,8 @@ impl<'a> Planner<'a> {
                     .and_then(Value::text)
                     .and_then(|key| self.struct_field(&left, key))
                 {
-                    Some(field) if name == "->" || field.ty.is_text() => self.as_member(name, field),
+                    Some(field) if name == "->>" && field.ty.is_text() => Ok(field),
+                    Some(field) if name == "->" => self.as_member(&left, field),
                     _ => self.function(name, vec![left, right]),
                 }
             }
@@ -169,13 +179,29 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// A struct's field as `->` or `->>` gives it, without making JSON of the whole struct.
-    fn as_member(&mut self, name: &str, field: TypedExpr) -> Result<TypedExpr> {
-        if name == "->>" || field.ty == Ty::Jsonb {
-            Ok(field)
-        } else {
-            self.function("to_jsonb", vec![field])
-        }
+    /// A struct's field as `->` gives it, without making JSON of the whole struct. A null field is JSON's null.
+    fn as_member(&mut self, whole: &TypedExpr, field: TypedExpr) -> Result<TypedExpr> {
+        let has_struct = struct_inside(&whole.expr)
+            .ok_or_else(|| Error::internal("a field has no struct"))?
+            .clone()
+            .is_not_null();
+        let member = if field.ty == Ty::Jsonb { field } else { self.function("to_jsonb", vec![field])? };
+
+        let rule = |args: &[Value<'_>]| match args {
+            [Value::Null, Value::Bool(true)] => Ok("null".into()),
+            _ => Ok(args.first().cloned().unwrap_or_default().into_owned()),
+        };
+        Ok(TypedExpr {
+            expr: udf::row_wise(
+                MEMBER,
+                (),
+                Ty::Jsonb,
+                CallTraits::TAKES_NULLS,
+                vec![member.expr, has_struct],
+                rule,
+            ),
+            ty: Ty::Jsonb,
+        })
     }
 
     /// The Arrow type of a column, or of a struct's field in one.
@@ -195,9 +221,7 @@ impl<'a> Planner<'a> {
 
     /// `None` unless the value is a table's struct with this field.
     fn struct_field(&self, value: &TypedExpr, key: &str) -> Option<TypedExpr> {
-        // `table_value` has wrapped each struct in a call that makes JSON of it, so the struct is that call's argument.
-        let Expr::ScalarFunction(call) = &value.expr else { return None };
-        let field = get_field(call.args.first().filter(|_| call.name() == kernels::TO_JSON)?.clone(), key);
+        let field = get_field(struct_inside(&value.expr)?.clone(), key);
         Some(self.table_value(self.arrow_type(&field).as_ref()?, field))
     }
 
@@ -218,6 +242,8 @@ impl<'a> Planner<'a> {
     pub(super) fn field(&mut self, value: TypedExpr, key: &str) -> Result<TypedExpr> {
         match self.struct_field(&value, key) {
             Some(field) => Ok(field),
+            None if value.ty == Ty::Record => Err(Error::unsupported("a field of a row that is a value")
+                .with_hint("to_jsonb(..) gives its fields by name.")),
             None => Err(Error::new(code::NO_COLUMN, format!("this {} has no field \"{key}\"", value.ty))
                 .with_hint("->> gives a member of JSON as text.")),
         }
@@ -334,16 +360,16 @@ impl<'a> Planner<'a> {
         is_any: bool,
     ) -> Result<TypedExpr> {
         // `= ANY` is IN, and `<> ALL` is NOT IN.
-        let value = self.expr(left)?;
         let is_in = name == if is_any { "=" } else { "<>" };
         let negated = |found: TypedExpr| if is_any { found } else { TypedExpr::boolean(!found.expr) };
         let array = match right {
-            ast::Expr::Subquery(query) if is_in => return self.in_subquery(value, query).map(negated),
+            ast::Expr::Subquery(query) if is_in => return self.in_subquery(left, query).map(negated),
             ast::Expr::Subquery(query) => self.query(query).and_then(|rows| self.array_of_rows(rows))?,
             other => self.expr(other)?,
         };
 
         // A string such as '{1,2}' is an array of the value's type.
+        let value = self.expr(left)?;
         let value = if array.ty == Ty::Unknown { self.unknown_as_text(value)? } else { value };
         let array = if array.ty == Ty::Unknown {
             self.cast(array, if value.ty.is_numeric() { Ty::Numeric } else { value.ty }.array())?
@@ -394,7 +420,8 @@ impl<'a> Planner<'a> {
             let [value, Value::Array(items)] = args else { return Ok(Value::Null) };
             let outcomes = || {
                 items.iter().map(|item| {
-                    (!item.is_null() && !value.is_null()).then(|| holds(operator, value.compare(item)))
+                    (!item.is_null() && !value.is_null())
+                        .then(|| holds(operator, order::compare(value, item, ty)))
                 })
             };
 

@@ -5,7 +5,7 @@
 //! `name_opaque` give a value a unique column: an `alias` for the node that computes it, and a `column` for those above.
 
 use super::select::{item_named, sorted};
-use super::{Column, CteInScope, NamedExpr, Planner, Relation, TypedExpr, nodes};
+use super::{Column, Planner, Relation, TypedExpr, nodes, risk};
 use crate::error::{Error, Result, fail};
 use crate::values::{Ty, Value};
 use datafusion::arrow::datatypes::{Field, Schema};
@@ -18,27 +18,29 @@ use sqlparser::ast::{self, LimitClause, OrderByExpr, OrderByKind, SetExpr, SetOp
 use std::sync::Arc;
 
 impl<'a> Planner<'a> {
-    /// Plans a query with its CTEs in scope. Each CTE is planned where it is used, and counts each time against the
-    /// statement's limit of relations.
     pub(super) fn query(&mut self, query: &'a ast::Query) -> Result<Relation> {
+        self.with_ctes_of(query, |planner| planner.ordered_and_limited(query))
+    }
+
+    /// Runs `read` with the query's CTEs in scope.
+    pub(super) fn with_ctes_of<T>(
+        &mut self,
+        query: &'a ast::Query,
+        read: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
         self.count_relation()?;
-        if query.with.as_ref().is_some_and(|with| with.recursive) {
-            return Err(Error::unsupported("WITH RECURSIVE"));
-        }
-        let ctes = query.with.iter().flat_map(|with| &with.cte_tables);
+        let mut ctes = query.with.iter().flat_map(|with| &with.cte_tables);
         let outer_ctes = self.ctes.len();
-        if !query.locks.is_empty() || ctes.clone().any(|cte| is_change(&cte.query.body)) {
+        if !query.locks.is_empty() || ctes.any(|cte| is_change(&cte.query.body)) {
             fail!(READ_ONLY, "rows can be neither changed nor locked, because tables are read-only");
         }
 
-        // `frames` counts the queries around this one. A CTE sees only their columns, wherever it is used.
-        self.ctes.extend(ctes.map(|cte| CteInScope { cte, frames: self.frames.len() }));
+        if let Some(with) = &query.with {
+            self.declare_ctes(with);
+        }
         // A query counts thrice, because its plan is deeper than an expression's.
-        let rows = self.with_depth_limit(|planner| {
-            planner.with_depth_limit(|planner| {
-                planner.with_depth_limit(|planner| planner.ordered_and_limited(query))
-            })
-        });
+        let rows = self
+            .with_depth_limit(|planner| planner.with_depth_limit(|planner| planner.with_depth_limit(read)));
         self.ctes.truncate(outer_ctes);
         rows
     }
@@ -83,7 +85,11 @@ impl<'a> Planner<'a> {
         }
 
         let skip = self.row_count(offset, "OFFSET")?.unwrap_or(0);
-        let rows = self.body(&query.body, order)?;
+        let mut rows = self.body(&query.body, order)?;
+        // People write `OFFSET 0` to keep outer conditions out of a subquery.
+        if offset.is_some() && (skip, fetch) == (0, None) && order.is_empty() {
+            rows.plan = risk::fenced(rows.plan)?;
+        }
         if rows.is_empty || (skip, fetch) == (0, None) {
             return Ok(rows);
         }
@@ -96,7 +102,7 @@ impl<'a> Planner<'a> {
         })
     }
 
-    fn body(&mut self, body: &'a SetExpr, order: &'a [OrderByExpr]) -> Result<Relation> {
+    pub(super) fn body(&mut self, body: &'a SetExpr, order: &'a [OrderByExpr]) -> Result<Relation> {
         let rows = match body {
             SetExpr::Select(select) => return self.select(select, order),
             SetExpr::Query(query) => self.query(query)?,
@@ -215,20 +221,25 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// One row for each different one, with these aggregates. By `group_key`, both zeros of a float are
-    /// equal, and so are all NaNs.
-    fn distinct(&mut self, rows: Relation, aggregates: Vec<Expr>) -> Result<Relation> {
+    /// One row for each different one, with these aggregates.
+    pub(super) fn distinct(&mut self, mut rows: Relation, mut aggregates: Vec<Expr>) -> Result<Relation> {
         let mut aliases = Vec::new();
-        let mut columns = Vec::new();
-        for Column { name, value, .. } in rows.columns {
-            let NamedExpr { alias, column: key } =
-                self.name(&name, TypedExpr { expr: Self::group_key(&value), ty: value.ty })?;
-            aliases.push(alias);
-            columns.push(Column::new(name, key));
+        let mut keys = Vec::new();
+        // A string or a null without a type stays a constant.
+        for column in rows.columns.iter_mut().filter(|column| column.value.ty != Ty::Unknown) {
+            let key = self.grouping_key(&column.name, &column.value)?;
+            keys.push(nodes::column(&nodes::name_of(&key.alias)));
+            aliases.push(key.alias);
+            aggregates.extend(key.sample);
+            column.value = key.value;
         }
 
-        let keys = columns.iter().map(|column| column.value.expr.clone()).collect();
-        Ok(Relation::new(nodes::aggregate(nodes::extend(rows.plan, aliases)?, keys, aggregates)?, columns))
+        let plan = if keys.is_empty() && aggregates.is_empty() {
+            nodes::limit(rows.plan, 0, Some(1))?
+        } else {
+            nodes::aggregate(nodes::extend(rows.plan, aliases)?, keys, aggregates)?
+        };
+        Ok(Relation::new(plan, rows.columns))
     }
 
     fn set_operation(

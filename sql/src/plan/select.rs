@@ -2,21 +2,21 @@
 //!
 //! The *frame* holds the columns that expressions see, and collects what they need computed first: `aggregates`,
 //! `windows`, `sets` (set-returning calls), `joins` (of subqueries) and `groupings` (calls of `grouping()`).
-//! `order_key` and `group_key` give a form of a value that Arrow orders or groups as PostgreSQL does; it differs only
-//! for floats and, in an order, for intervals.
+//! `order_key` gives a form of a value that Arrow orders as PostgreSQL does.
 
 use super::expr::{terms, without_brackets};
-use super::filter::guarded;
+use super::group::names_in;
 use super::names::{place, schema_and_name, title};
-use super::subquery::ScalarAggregate;
-use super::{Column, NamedExpr, Planner, QueryFrame, Relation, SubqueryJoin, TypedExpr, nodes};
+use super::subquery::{ScalarAggregate, uses_outer_column};
+use super::{
+    Column, ColumnRole, NamedExpr, Planner, QueryFrame, Relation, SubqueryJoin, TypedExpr, nodes, risk,
+};
 use crate::error::{Error, Result, code, fail};
-use crate::limits::COLUMNS_MAX;
+use crate::limits::{COLUMNS_MAX, ROW_BYTES_MAX};
 use crate::syntax::name;
 use crate::values::Ty;
+use datafusion::common::ScalarValue;
 use datafusion::common::tree_node::{Transformed, TreeNode};
-use datafusion::functions_window::row_number::row_number_udwf;
-use datafusion::logical_expr::expr::WindowFunction;
 use datafusion::logical_expr::{Expr, JoinType, LogicalPlan, Sort, SortExpr, Window, lit};
 use sqlparser::ast::{
     self, BinaryOperator, Distinct, GroupByExpr, OrderByExpr, SelectItem, SelectItemQualifiedWildcardKind,
@@ -93,8 +93,23 @@ pub fn sorted(plan: LogicalPlan, order: &[SortExpr]) -> LogicalPlan {
     }
 }
 
+/// The size of a `repeat`, `lpad` or `rpad` of constants that was too large to compute while planning. Else 0.
+fn known_bytes(expr: &Expr) -> usize {
+    let Expr::ScalarFunction(call) = expr else { return 0 };
+    match (call.name(), call.args.as_slice()) {
+        (
+            name @ ("repeat" | "lpad" | "rpad"),
+            [Expr::Literal(text, _), Expr::Literal(ScalarValue::Int64(Some(count @ 0..)), _)],
+        ) => {
+            let each = if name == "repeat" { text.try_as_str().flatten().map_or(0, str::len) } else { 1 };
+            each.saturating_mul(*count as usize)
+        }
+        _ => 0,
+    }
+}
+
 /// Adds the column of one window function.
-fn with_window(plan: LogicalPlan, alias: Expr) -> Result<LogicalPlan> {
+pub fn with_window(plan: LogicalPlan, alias: Expr) -> Result<LogicalPlan> {
     let name = nodes::name_of(&alias);
     let mut keys = Vec::new();
     // Its keys become columns first, because DataFusion does not always see that rows are sorted by an expression.
@@ -125,8 +140,13 @@ impl<'a> Planner<'a> {
         }
 
         // Of the columns that USING has merged, `*` shows the result, and `table.*` the table's own.
-        let is_meant =
-            |column: &&Column| if table.is_some() { column.table == table } else { !column.is_merged };
+        let is_meant = |column: &&Column| {
+            if table.is_some() {
+                column.table == table && column.role != ColumnRole::Presence
+            } else {
+                column.is_shown()
+            }
+        };
         let columns = Vec::from_iter(
             self.frame()?
                 .columns
@@ -164,6 +184,12 @@ impl<'a> Planner<'a> {
                 fail!(TOO_LARGE, "a select list has at most {COLUMNS_MAX} items");
             }
         }
+
+        if items.iter().map(|item| known_bytes(&item.value.expr)).fold(0, usize::saturating_add)
+            > ROW_BYTES_MAX
+        {
+            fail!(TOO_LARGE, "a row is larger than {} MiB", ROW_BYTES_MAX >> 20);
+        }
         Ok(items)
     }
 
@@ -189,9 +215,9 @@ impl<'a> Planner<'a> {
         let mut clauses =
             SelectClauses { items: self.items(&query.projection, is_empty)?, ..SelectClauses::default() };
 
-        // An empty input is taken to give a row only with an aggregate in the select list and no GROUP BY. Otherwise
+        // An empty input is taken to give a row only with an aggregate or HAVING, and no GROUP BY. Otherwise
         // the other clauses are not read.
-        if is_empty && (!keys.is_empty() || self.frame()?.aggregates.is_empty()) {
+        if is_empty && (!keys.is_empty() || (self.frame()?.aggregates.is_empty() && query.having.is_none())) {
             self.frame()?.aggregates.clear();
             return Ok(clauses);
         }
@@ -199,20 +225,14 @@ impl<'a> Planner<'a> {
         if !modifiers.is_empty() || keys.len() + order.len() > COLUMNS_MAX {
             return Err(Error::unsupported("this GROUP BY or ORDER BY"));
         }
-        clauses.keys = self.grouping_sets(keys, &clauses.items)?;
+        clauses.keys = self.grouping_sets(keys, &mut clauses.items)?;
 
-        let having = query
+        clauses.having = query
             .having
             .iter()
             .flat_map(|node| terms(node, &BinaryOperator::And))
             .map(|node| self.condition(node, "HAVING"))
             .collect::<Result<Vec<_>>>()?;
-        // A term that can fail is put behind the earlier ones, so that `b <> 0 AND a / b > 1` works.
-        clauses.having = having
-            .iter()
-            .enumerate()
-            .map(|(index, term)| guarded(term.clone(), having.split_at(index).0))
-            .collect();
 
         for by in order {
             let value = self.item_or_expr(&clauses.items, &by.expr, "ORDER BY")?;
@@ -229,67 +249,99 @@ impl<'a> Planner<'a> {
         Ok(clauses)
     }
 
-    /// Computes the items and the keys of the order. A string or a null stays a constant, so that a UNION can give it a type.
-    fn output(
-        &mut self,
-        plan: LogicalPlan,
-        mut clauses: SelectClauses,
-        is_distinct: bool,
-    ) -> Result<Relation> {
+    /// Computes the items and the keys of the order.
+    fn output(&mut self, plan: LogicalPlan, mut clauses: SelectClauses) -> Result<Relation> {
         let mut aliases = Vec::new();
-        let shown = Vec::from_iter(clauses.items.iter().map(|item| Self::order_key(&item.value)));
-        // `name` gives `value AS unique_name` for the projection, and the column by which later nodes refer to it.
-        // `Unknown` is the type of a string literal or a null that nothing has given a type yet.
-        for item in clauses.items.iter_mut().filter(|item| item.value.ty != Ty::Unknown) {
-            let expr = if is_distinct { Self::group_key(&item.value) } else { item.value.expr.clone() };
-            let NamedExpr { alias, column: value } =
-                self.name(&item.name, TypedExpr { expr, ty: item.value.ty })?;
+        let written = Vec::from_iter(clauses.items.iter().map(|item| Self::order_key(&item.value)));
+
+        // A string or a null stays a constant, so that a UNION can give it a type. What is risky stays an expression, so that
+        // it is computed only where a query around this one uses it.
+        let is_put_off = |value: &TypedExpr| {
+            value.ty == Ty::Unknown
+                || (clauses.order.is_empty()
+                    && risk::is_risky(&value.expr)
+                    && !value.expr.is_volatile()
+                    && !uses_outer_column(&value.expr))
+        };
+        for item in clauses.items.iter_mut().filter(|item| !is_put_off(&item.value)) {
+            let NamedExpr { alias, column } = self.name(&item.name, item.value.clone())?;
             aliases.push(alias);
-            item.value = value;
+            item.value = column;
         }
 
         // A key of the order uses the column of an equal item, or else gets a hidden one.
         for key in &mut clauses.order {
-            let item = shown
-                .iter()
-                .zip(&clauses.items)
-                .find(|(shown, _)| **shown == key.expr)
-                .map(|(_, item)| &item.value);
-            match item.filter(|item| is_distinct || Self::order_key(item) == item.expr) {
-                Some(item) => key.expr = Self::order_key(item),
-                None if is_distinct => {
-                    return Err(Error::new(
-                        code::BAD_COLUMN_REFERENCE,
-                        "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
-                    ));
+            key.expr = match written.iter().zip(&clauses.items).find(|(written, _)| **written == key.expr) {
+                Some((_, item))
+                    if key.expr.is_volatile() || Self::order_key(&item.value) == item.value.expr =>
+                {
+                    Self::order_key(&item.value)
                 }
-                None => {
+                _ => {
                     let NamedExpr { alias, column } =
                         self.name("order", TypedExpr::internal(key.expr.clone()))?;
                     aliases.push(alias);
-                    key.expr = column.expr;
+                    column.expr
                 }
-            }
-        }
-
-        let mut plan = nodes::project(plan, aliases)?;
-        if is_distinct {
-            let exprs = Vec::from_iter(plan.schema().columns().into_iter().map(Expr::Column));
-            plan = if exprs.is_empty() {
-                nodes::limit(plan, 0, Some(1))?
-            } else {
-                nodes::aggregate(plan, exprs, Vec::new())?
             };
         }
 
+        let plan = nodes::project_for(plan, aliases, clauses.items.iter().map(|item| &item.value.expr))?;
         Ok(Relation {
             order: clauses.order.clone(),
             ..Relation::new(sorted(plan, &clauses.order), clauses.items)
         })
     }
 
+    fn distinct_output(
+        &mut self,
+        plan: LogicalPlan,
+        SelectClauses { items, mut order, .. }: SelectClauses,
+    ) -> Result<Relation> {
+        let written = Vec::from_iter(items.iter().map(|item| Self::order_key(&item.value)));
+        let rows = self.distinct(Relation::new(plan, items), Vec::new())?;
+
+        for key in &mut order {
+            let Some((_, item)) =
+                written.iter().zip(&rows.columns).find(|(written, _)| **written == key.expr)
+            else {
+                fail!(
+                    BAD_COLUMN_REFERENCE,
+                    "for SELECT DISTINCT, ORDER BY expressions must appear in select list"
+                );
+            };
+            key.expr = Self::order_key(&item.value);
+        }
+        Ok(Relation { plan: sorted(rows.plan, &order), order, ..rows })
+    }
+
+    /// Unnests the sets, and for DISTINCT ON keeps the first row of each partition. As in PostgreSQL, a sorted query makes the
+    /// sets' rows last, unless it sorts by one of them.
+    fn sets_and_first_rows(
+        &mut self,
+        plan: LogicalPlan,
+        sets: Vec<Expr>,
+        clauses: &SelectClauses,
+    ) -> Result<LogicalPlan> {
+        if clauses.distinct_on.is_empty() {
+            return nodes::unnest_in_turn(plan, sets);
+        }
+
+        let mut keys =
+            clauses.distinct_on.iter().chain(clauses.order.iter().map(|key| &key.expr)).flat_map(names_in);
+        let are_early =
+            clauses.order.is_empty() || keys.any(|name| sets.iter().any(|set| nodes::name_of(set) == name));
+        let (early, late) = sets.into_iter().partition(|_| are_early);
+
+        let number = nodes::row_number(clauses.distinct_on.clone(), clauses.order.clone());
+        let NamedExpr { alias, column } = self.name_opaque("number", TypedExpr::internal(number));
+        let numbered = with_window(nodes::unnest_in_turn(plan, early)?, alias)?;
+        nodes::unnest_in_turn(nodes::filter(numbered, vec![column.expr.eq(lit(1_u64))])?, late)
+    }
+
     pub(super) fn select(&mut self, query: &'a ast::Select, order: &'a [OrderByExpr]) -> Result<Relation> {
         refuse_other_dialects(query)?;
+        let earlier_relations = self.relations;
         let rows = self.from(&query.from)?;
         let rows = self.filter(rows, query.selection.as_ref(), "WHERE")?;
 
@@ -303,6 +355,10 @@ impl<'a> Planner<'a> {
         };
         let (mut clauses, mut frame) =
             self.within_frame(frame, |planner| planner.select_clauses(query, order, rows.is_empty))?;
+
+        // Each grouping set reads this query's tables once more.
+        self.relations += (self.relations - earlier_relations) * clauses.keys.len().saturating_sub(1);
+        self.count_relation()?;
 
         let is_grouped = !clauses.keys.is_empty()
             || !frame.aggregates.is_empty()
@@ -336,24 +392,15 @@ impl<'a> Planner<'a> {
         }
         plan = nodes::filter(plan, std::mem::take(&mut clauses.having))?;
         plan = frame.windows.into_iter().try_fold(plan, with_window)?;
-        // With `false`, a set that is null gives no row.
-        plan = nodes::unnest(plan, frame.sets, false)?;
+        plan = self.sets_and_first_rows(plan, frame.sets, &clauses)?;
 
-        // DISTINCT ON keeps the first row of each partition.
-        if !clauses.distinct_on.is_empty() {
-            let mut numbered = WindowFunction::new(row_number_udwf(), Vec::new());
-            numbered.params.partition_by = std::mem::take(&mut clauses.distinct_on);
-            numbered.params.order_by = clauses.order.clone();
-            let NamedExpr { alias, column: number } =
-                self.name_opaque("number", TypedExpr::internal(numbered.into()));
-            plan = nodes::filter(with_window(plan, alias)?, vec![number.expr.eq(lit(1_u64))])?;
-        }
-
+        let output =
+            if is_distinct { self.distinct_output(plan, clauses)? } else { self.output(plan, clauses)? };
         Ok(Relation {
             // A materialized view can read only the new rows of its first table as long as no row depends on another.
             driving_table: rows.driving_table.filter(|_| is_plain && !is_grouped),
             summary,
-            ..self.output(plan, clauses, is_distinct)?
+            ..output
         })
     }
 }

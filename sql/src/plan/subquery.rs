@@ -1,8 +1,9 @@
 //! Subqueries in expressions. Each is turned into aggregates over its rows, and then runs in one of three ways:
 //!
 //! - once, if it uses no column of an outer query;
-//! - decorrelated into a join, if it depends on the outer query only by equalities in its WHERE;
-//! - else once for each different set of outer values, as in PostgreSQL.
+//! - decorrelated into a join, if it depends on the outer query only by equalities in its WHERE, and cannot fail on the rows
+//!   that no outer row asks for;
+//! - else for each batch of outer rows, by `dependent`.
 //!
 //! In a subquery's plan, a column of an outer query is a placeholder, which `resolve_outer_columns` makes a column
 //! again. `self.frame()` is the query around the subquery: it left-joins what is put into its `joins`, but only in
@@ -10,25 +11,22 @@
 //! constants. `name_opaque` gives a value a unique column: an `alias` for the node that computes it, and a `column` for
 //! those above. `TypedExpr::internal` wraps a value that only the plan uses, whose SQL type is never read.
 
+use super::dependent::SubqueryPlans;
 use super::names::outer_column;
+use super::risk;
 use super::{NamedExpr, Planner, Relation, SubqueryJoin, TypedExpr, nodes};
 use crate::error::{Error, Result, fail};
-use crate::functions::udf::{self, Arg, CallTraits, Udf};
+use crate::functions::udf::{self, CallTraits};
 use crate::values::{Ty, Value};
+use datafusion::common::Spans;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
-use datafusion::common::{ScalarValue, Spans};
 use datafusion::functions_aggregate::{array_agg, first_last, min_max};
 use datafusion::logical_expr::expr::{AggregateFunction, Placeholder};
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{BinaryExpr, Expr, JoinType, LogicalPlan, Operator, Subquery, lit};
 use sqlparser::ast;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-
-const TAKES_NULLS: CallTraits = CallTraits { takes_nulls: true, is_volatile: false };
-/// The results of a repeated subquery that are remembered, and the size of a value among them.
-const CACHED_RESULTS_MAX: usize = 10_000;
-const CACHED_VALUE_BYTES_MAX: usize = 1_000;
 
 /// One value that is made of aggregates over all rows of a plan.
 pub struct ScalarAggregate {
@@ -45,12 +43,12 @@ pub struct Decorrelated {
     pub correlations: Vec<Expr>,
 }
 
-fn uses_outer_column(expr: &Expr) -> bool {
-    expr.exists(|node| Ok(matches!(node, Expr::Placeholder(_)))).unwrap_or(true)
+pub fn uses_outer_column(expr: &Expr) -> bool {
+    nodes::has(expr, |node| matches!(node, Expr::Placeholder(_)))
 }
 
 /// The columns of outer queries that a plan uses, each once.
-fn placeholders(plan: &LogicalPlan) -> Result<Vec<Placeholder>> {
+pub fn placeholders(plan: &LogicalPlan) -> Result<Vec<Placeholder>> {
     let mut by_id = BTreeMap::new();
     plan.apply(|node| {
         node.apply_expressions(|expr| {
@@ -80,23 +78,17 @@ pub fn decorrelate(plan: &LogicalPlan) -> Result<Option<Decorrelated>> {
 
     let decorrelated = match plan {
         LogicalPlan::Filter(filter) => {
+            // What is risky goes up with the conditions that may protect it.
+            let goes_up =
+                |term: &Expr| uses_outer_column(term) || (!correlations.is_empty() && risk::is_risky(term));
             let (outer, inner): (Vec<_>, _) =
-                split_conjunction_owned(filter.predicate.clone()).into_iter().partition(uses_outer_column);
+                split_conjunction_owned(filter.predicate.clone()).into_iter().partition(goes_up);
             correlations.extend(outer);
             nodes::filter(input, inner)?
         }
         LogicalPlan::Projection(projection) if !projection.expr.iter().any(uses_outer_column) => {
             // The conditions are applied above this node now, so their columns must pass through it.
-            let used: std::collections::BTreeSet<_> = correlations
-                .iter()
-                .flat_map(Expr::column_refs)
-                .filter(|column| !projection.schema.has_column(column))
-                .cloned()
-                .collect();
-            nodes::project(
-                input,
-                projection.expr.iter().cloned().chain(used.into_iter().map(Expr::Column)).collect(),
-            )?
+            nodes::project_for(input, projection.expr.clone(), &correlations)?
         }
 
         // A condition on the left side can move above a join, unless the join fills that side with nulls.
@@ -113,15 +105,11 @@ pub fn decorrelate(plan: &LogicalPlan) -> Result<Option<Decorrelated>> {
 }
 
 /// The inner and the outer side of an equality.
-fn sides(correlation: Expr) -> Option<(Expr, Expr)> {
+pub fn sides(correlation: Expr) -> Option<(Expr, Expr)> {
     let Expr::BinaryExpr(BinaryExpr { left, op: Operator::Eq, right }) = correlation else { return None };
     let (inner, outer) = if uses_outer_column(&left) { (*right, *left) } else { (*left, *right) };
-    (!uses_outer_column(&inner) && !outer.any_column_refs()).then_some((inner, outer))
-}
-
-fn is_count(alias: &Expr) -> bool {
-    let Expr::Alias(alias) = alias else { return false };
-    matches!(&*alias.expr, Expr::AggregateFunction(call) if call.func.name() == "count")
+    (!uses_outer_column(&inner) && uses_outer_column(&outer) && !outer.any_column_refs())
+        .then_some((inner, outer))
 }
 
 impl<'a> Planner<'a> {
@@ -133,11 +121,13 @@ impl<'a> Planner<'a> {
     /// Groups the subquery by the inner sides of its equalities, and joins the groups on the outer sides.
     /// `None` if it is not correlated by equalities alone.
     fn try_as_join(&mut self, summary: &ScalarAggregate) -> Result<Option<TypedExpr>> {
-        let decorrelated = if self.frame()?.may_join && !summary.aggregates.iter().any(uses_outer_column) {
-            decorrelate(&summary.rows)?
-        } else {
-            None
-        };
+        let is_risky = summary.aggregates.iter().any(risk::is_risky) || risk::has_risk(&summary.rows);
+        let decorrelated =
+            if self.frame()?.may_join && !is_risky && !summary.aggregates.iter().any(uses_outer_column) {
+                decorrelate(&summary.rows)?
+            } else {
+                None
+            };
         let correlated = decorrelated.filter(|subquery| !subquery.correlations.is_empty());
         let Some(Decorrelated { plan: rows, correlations }) = correlated else { return Ok(None) };
         let Some(correlations) = correlations.into_iter().map(sides).collect::<Option<Vec<_>>>() else {
@@ -161,7 +151,7 @@ impl<'a> Planner<'a> {
             summary
                 .aggregates
                 .iter()
-                .filter(|alias| is_count(alias))
+                .filter(|alias| nodes::is_count(alias))
                 .map(|alias| nodes::column(&nodes::name_of(alias))),
         );
         let with_zeros = |node: Expr| {
@@ -177,92 +167,45 @@ impl<'a> Planner<'a> {
         }))
     }
 
-    /// A function of the outer columns that puts their values into the plan, and runs it.
-    fn for_each_row(&mut self, plan: LogicalPlan, outer: Vec<Placeholder>, ty: Ty) -> Result<TypedExpr> {
-        let args = outer
-            .iter()
-            .map(|placeholder| self.resolve_outer_columns(Expr::Placeholder(placeholder.clone())))
-            .collect::<Result<_>>()?;
-
-        let runner = self.context.runner.clone();
-        let cache = parking_lot::Mutex::new(HashMap::<Vec<ScalarValue>, ScalarValue>::new());
-        let run_once = move |values: Vec<ScalarValue>| -> Result<ScalarValue> {
-            if let Some(found) = cache.lock().get(&values) {
-                return Ok(found.clone());
-            }
-
-            let fill = |expr: Expr| {
-                let Expr::Placeholder(used) = &expr else { return Ok(Transformed::no(expr)) };
-                Ok(match outer.iter().zip(&values).find(|(placeholder, _)| placeholder.id == used.id) {
-                    Some((_, value)) => Transformed::yes(lit(value.clone())),
-                    None => Transformed::no(expr),
-                })
-            };
-            let filled =
-                plan.clone().transform_up(|node| node.map_expressions(|expr| expr.transform_up(fill)))?;
-            let found = runner(filled.data)?;
-
-            let mut cache = cache.lock();
-            if cache.len() < CACHED_RESULTS_MAX
-                && values.iter().chain([&found]).all(|value| value.size() < CACHED_VALUE_BYTES_MAX)
-            {
-                cache.insert(values, found.clone());
-            }
-            Ok(found)
-        };
-
-        // `memory::check` fails the query once the process is over its memory limit.
-        let run = move |args: &[Arg], rows: usize| {
-            let values = |row| {
-                args.iter()
-                    .map(|arg| ScalarValue::try_from_array(&arg.array, arg.index(row)))
-                    .collect::<Result<Vec<_>, _>>()
-            };
-            let results = (0..rows)
-                .map(|row| {
-                    crate::memory::check()?;
-                    run_once(values(row)?)
-                })
-                .collect::<Result<Vec<_>>>()?;
-            Ok(if results.is_empty() {
-                datafusion::arrow::array::new_empty_array(&ty.arrow())
-            } else {
-                ScalarValue::iter_to_array(results)?
-            })
-        };
-
-        // A new name keeps DataFusion from taking two subqueries for one. As volatile, it is not run while
-        // planning.
-        let detail = self.name_opaque("subquery", TypedExpr::null(ty)).column.expr;
-        Ok(TypedExpr {
-            expr: Udf::new("subquery", detail, ty.arrow(), run)
-                .call_with(args, CallTraits { takes_nulls: true, is_volatile: true }),
-            ty,
-        })
-    }
-
     /// Chooses among the three ways to run a subquery. Its value is known after `enough` rows.
-    fn plan_subquery(&mut self, summary: ScalarAggregate, enough: Option<usize>) -> Result<TypedExpr> {
+    pub(super) fn plan_subquery(
+        &mut self,
+        summary: ScalarAggregate,
+        enough: Option<usize>,
+    ) -> Result<TypedExpr> {
         if let Some(joined) = self.try_as_join(&summary)? {
             return Ok(joined);
         }
 
-        let rows = if enough.is_some() { nodes::limit(summary.rows, 0, enough)? } else { summary.rows };
+        self.unjoined_subquery(summary, enough)
+    }
+
+    pub(super) fn unjoined_subquery(
+        &mut self,
+        summary: ScalarAggregate,
+        enough: Option<usize>,
+    ) -> Result<TypedExpr> {
         let ty = summary.value.ty;
         let alias = self.name_opaque("subquery", summary.value).alias;
-        let plan = nodes::project(nodes::aggregate(rows, Vec::new(), summary.aggregates)?, vec![alias])?;
+        let value_of = |rows| {
+            nodes::project(
+                nodes::aggregate(rows, Vec::new(), summary.aggregates.clone())?,
+                vec![alias.clone()],
+            )
+        };
+        let whole = value_of(summary.rows.clone())?;
+        let shortened =
+            if enough.is_some() { value_of(nodes::limit(summary.rows, 0, enough)?)? } else { whole.clone() };
 
-        match placeholders(&plan)? {
-            outer if outer.is_empty() => Ok(TypedExpr {
-                expr: Expr::ScalarSubquery(Subquery {
-                    subquery: Arc::new(plan),
-                    outer_ref_columns: Vec::new(),
-                    spans: Spans::new(),
-                }),
-                ty,
+        let expr = match placeholders(&whole)? {
+            outer if outer.is_empty() => Expr::ScalarSubquery(Subquery {
+                subquery: Arc::new(shortened),
+                outer_ref_columns: Vec::new(),
+                spans: Spans::new(),
             }),
-            outer => self.for_each_row(plan, outer, ty),
-        }
+            outer => self.dependent(SubqueryPlans { whole, shortened }, outer)?,
+        };
+        Ok(TypedExpr { expr, ty })
     }
 
     pub(super) fn scalar_subquery(&mut self, query: &'a ast::Query) -> Result<TypedExpr> {
@@ -285,11 +228,13 @@ impl<'a> Planner<'a> {
             TypedExpr { expr: nodes::aggregated(first_last::first_value_udaf(), value.expr), ty },
         );
         let expr =
-            udf::row_wise("only", (), ty, TAKES_NULLS, vec![first.expr, count.expr], |args| match args {
-                [_, Value::Int(2..)] => {
-                    fail!(CARDINALITY, "more than one row returned by a subquery used as an expression")
+            udf::row_wise("only", (), ty, CallTraits::TAKES_NULLS, vec![first.expr, count.expr], |args| {
+                match args {
+                    [_, Value::Int(2..)] => {
+                        fail!(CARDINALITY, "more than one row returned by a subquery used as an expression")
+                    }
+                    _ => Ok(args.first().cloned().unwrap_or_default().into_owned()),
                 }
-                _ => Ok(args.first().cloned().unwrap_or_default().into_owned()),
             });
 
         let aggregates = vec![first_alias, count_alias];
@@ -336,13 +281,21 @@ impl<'a> Planner<'a> {
         self.plan_subquery(ScalarAggregate { rows: rows.plan, aggregates: vec![alias], value }, None)
     }
 
-    pub(super) fn in_subquery(&mut self, value: TypedExpr, query: &'a ast::Query) -> Result<TypedExpr> {
+    pub(super) fn in_subquery(&mut self, left: &'a ast::Expr, query: &'a ast::Query) -> Result<TypedExpr> {
+        let values = self.row_or_value(left)?;
         let rows = self.query(query)?;
-        self.in_rows(value, rows)
+        self.values_in_rows(values, rows)
+    }
+
+    pub(super) fn values_in_rows(&mut self, values: Vec<TypedExpr>, rows: Relation) -> Result<TypedExpr> {
+        match <[_; 1]>::try_from(values) {
+            Ok([only]) => self.in_rows(only, rows),
+            Err(fields) => self.row_in_rows(fields, rows),
+        }
     }
 
     /// `value IN (subquery)` as a value: true for a match, else null if either side has a null, else false.
-    pub(super) fn in_rows(&mut self, value: TypedExpr, rows: Relation) -> Result<TypedExpr> {
+    fn in_rows(&mut self, value: TypedExpr, rows: Relation) -> Result<TypedExpr> {
         let item = self.only_column(&rows)?;
         if rows.is_empty {
             return Ok(TypedExpr::boolean(lit(false)));
@@ -367,7 +320,14 @@ impl<'a> Planner<'a> {
         let NamedExpr { alias, column: key } = self.name_opaque("item", TypedExpr::internal(item));
         let items =
             nodes::aggregate(nodes::project(rows.plan, vec![alias])?, vec![key.expr.clone()], Vec::new())?;
-        let on = vec![value.clone().eq(key.expr.clone())];
+        // The join sees all rows. If the value fails for one that reaches the IN, it does so below.
+        let key_type = items.schema().field(0).data_type().clone();
+        let sought = if risk::is_risky(&value) {
+            risk::marked(risk::OR_NULL, 0, key_type, value.clone())
+        } else {
+            value.clone()
+        };
+        let on = vec![sought.eq(key.expr.clone())];
         self.frame()?.joins.push(SubqueryJoin { right: items, on });
 
         // `has_null` is null if the subquery has no rows.
@@ -375,7 +335,7 @@ impl<'a> Planner<'a> {
             "in",
             (),
             Ty::Bool,
-            TAKES_NULLS,
+            CallTraits::TAKES_NULLS,
             vec![key.expr.is_not_null(), value.is_null(), has_null],
             |args| match args {
                 [Value::Bool(true), ..] => Ok(true.into()),

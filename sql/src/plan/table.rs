@@ -4,7 +4,7 @@
 //! planner loads nothing: `self.needs` ends it with an error, and the engine loads what is missing and plans again.
 
 use super::names::{schema_and_name, start};
-use super::{Column, CteInScope, MissingInput, NamedExpr, Planner, Relation, Source, TypedExpr, nodes};
+use super::{Column, ColumnRole, MissingInput, NamedExpr, Planner, Relation, Source, TypedExpr, nodes};
 use crate::error::{Error, Result, code, fail};
 use crate::system;
 use crate::values::{Ty, Value};
@@ -52,7 +52,12 @@ impl Relation {
 
 impl Column {
     pub fn new(name: impl Into<String>, value: TypedExpr) -> Column {
-        Column { table: None, name: name.into(), value, is_merged: false }
+        Column { table: None, name: name.into(), value, role: ColumnRole::Plain }
+    }
+
+    /// Whether `*` and a name without its table find it.
+    pub fn is_shown(&self) -> bool {
+        matches!(self.role, ColumnRole::Plain | ColumnRole::WholeRow)
     }
 }
 
@@ -92,10 +97,15 @@ impl<'a> Planner<'a> {
     }
 
     /// Reads a view's or a CTE's query, which sees only the first so many of the queries around it (`frames`) and of the CTEs.
-    fn query_in_scope(&mut self, query: &'a ast::Query, frames: usize, ctes: usize) -> Result<Relation> {
+    pub(super) fn in_scope(
+        &mut self,
+        frames: usize,
+        ctes: usize,
+        read: impl FnOnce(&mut Self) -> Result<Relation>,
+    ) -> Result<Relation> {
         let hidden_frames = self.frames.split_off(frames.min(self.frames.len()));
         let hidden_ctes = self.ctes.split_off(ctes);
-        let rows = self.query(query);
+        let rows = read(self);
         self.frames.extend(hidden_frames);
         self.ctes.extend(hidden_ctes);
         rows
@@ -149,8 +159,9 @@ impl<'a> Planner<'a> {
             Source::Table(table) => self.topic_table(name, table),
             Source::View(query, names) => {
                 // A place in the view's text would be wrong in the user's statement.
-                let mut rows =
-                    self.query_in_scope(query, 0, 0).map_err(|error| Error { place: None, ..error })?;
+                let mut rows = self
+                    .in_scope(0, 0, |planner| planner.query(query))
+                    .map_err(|error| Error { place: None, ..error })?;
                 rows.rename(names.iter().cloned())?;
                 Ok(rows)
             }
@@ -182,15 +193,10 @@ impl<'a> Planner<'a> {
     pub(super) fn table(&mut self, qualified: &ObjectName) -> Result<Relation> {
         let (schema, name) = schema_and_name(qualified);
         let is_meant = |cte: &ast::Cte| schema.is_none() && crate::syntax::name(&cte.alias.name) == name;
-        let cte = self.ctes.iter().copied().enumerate().rfind(|(_, scoped)| is_meant(scoped.cte));
+        let cte = self.ctes.iter().copied().rfind(|scoped| is_meant(scoped.cte));
 
         let rows = match (cte, system::table(schema.as_deref(), &name), schema.as_deref()) {
-            (Some((index, CteInScope { cte, frames })), ..) => {
-                self.query_in_scope(&cte.query, frames, index).and_then(|mut rows| {
-                    rows.rename(cte.alias.columns.iter().map(|column| crate::syntax::name(&column.name)))?;
-                    Ok(rows)
-                })
-            }
+            (Some(cte), ..) => self.cte(cte),
             (_, Some(table), _) => self.system_table(table),
             (.., None | Some("public")) => self.source(&name),
             (.., Some(schema)) => {
@@ -215,6 +221,11 @@ impl<'a> Planner<'a> {
             Some(&[start, end, step]) if step != 0 => (start, end, step),
             _ => return Ok(None),
         };
+
+        // DataFusion's series would wrap around, and never end.
+        if end.checked_add(step).is_none() {
+            return Ok(None);
+        }
 
         let schema = Arc::new(Schema::new(vec![Field::new("generate_series", DataType::Int64, false)]));
         let table = GenerateSeriesTable::new(

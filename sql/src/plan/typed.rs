@@ -8,7 +8,7 @@ use super::{ExprSize, MissingInput, NamedExpr, PlanColumn, Planner, nodes};
 use crate::error::{Error, Result, fail};
 use crate::functions::kernels;
 use crate::functions::udf::{self, CallTraits};
-use crate::values::{Ty, Value, array_of, cast, numeric, text};
+use crate::values::{Ty, Value, array_of, cast, numeric, order, text};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::Expr;
 use datafusion::logical_expr::expr::Placeholder;
@@ -70,13 +70,13 @@ impl TypedExpr {
 }
 
 /// A type as a statement writes it.
-/// A `numeric(p)` above 38 digits, or one whose scale is above 30 or its precision, becomes a plain `numeric`.
+/// A `numeric` whose scale is above 30 or its precision becomes a plain `numeric`.
 pub fn type_of(written: &DataType) -> Result<Ty> {
     let name = written.to_string().to_lowercase().replace('"', "");
     let found = match written {
         DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => Some(type_of(element)?.array()),
         DataType::Numeric(digits) | DataType::Decimal(digits) | DataType::Dec(digits) => match *digits {
-            ExactNumberInfo::Precision(precision @ 1..=38) => Some(Ty::Decimal(precision as u8, 0)),
+            ExactNumberInfo::Precision(precision @ 1..) => Some(Ty::Decimal(precision.min(38) as u8, 0)),
             ExactNumberInfo::PrecisionAndScale(precision, scale @ 0..=30)
                 if precision >= scale.max(1) as u64 =>
             {
@@ -87,10 +87,9 @@ pub fn type_of(written: &DataType) -> Result<Ty> {
         },
         DataType::Float(ExactNumberInfo::Precision(..=24)) => Some(Ty::Float4),
         DataType::Float(_) => Some(Ty::Float8),
-        DataType::Timestamp(None | Some(6..), TimezoneInfo::Tz | TimezoneInfo::WithTimeZone) => {
-            Some(Ty::Timestamptz)
-        }
-        DataType::Timestamp(None | Some(6..), _) => Some(Ty::Timestamp),
+        DataType::Timestamp(_, TimezoneInfo::Tz | TimezoneInfo::WithTimeZone) => Some(Ty::Timestamptz),
+        DataType::Timestamp(_, _) => Some(Ty::Timestamp),
+        DataType::Time(_, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => Some(Ty::Time),
         DataType::Varchar(_) | DataType::CharacterVarying(_) | DataType::Char(_) | DataType::Character(_) => {
             Some(Ty::Varchar)
         }
@@ -218,7 +217,7 @@ impl Planner<'_> {
         if from == to
             || (is_text(from) && is_text(to))
             || (is_whole(from) && is_whole(to))
-            || (from == Ty::Jsonb && to.is_text())
+            || (matches!(from, Ty::Jsonb | Ty::Uuid) && to.is_text())
         {
             return Ok(TypedExpr { ty: to, ..value });
         }
@@ -242,13 +241,24 @@ impl Planner<'_> {
                 }
             }
         }
+        // By the name, `risk` knows the casts that ordinary values can fail.
+        let name = if to.is_text() || cast::distance(from, to).is_some() && !matches!(to, Ty::Decimal(..)) {
+            "widen"
+        } else {
+            "cast"
+        };
         Ok(TypedExpr {
-            expr: udf::row_wise("cast", from, to, CallTraits::default(), vec![value.expr], rule),
+            expr: udf::row_wise(name, from, to, CallTraits::default(), vec![value.expr], rule),
             ty: to,
         })
     }
 
-    /// A value that Arrow finds equal to another where PostgreSQL does: floats get a single zero and a single NaN.
+    /// What Arrow finds equal for two values where PostgreSQL does.
+    pub(super) fn equality_key(value: &TypedExpr) -> Expr {
+        if order::has_synonyms(value.ty) { Self::order_key(value) } else { Self::group_key(value) }
+    }
+
+    /// The value itself, but floats get a single zero and a single NaN.
     pub(super) fn group_key(value: &TypedExpr) -> Expr {
         if value.ty.is_float() {
             kernels::float_key(value.expr.clone(), value.ty)
@@ -259,17 +269,12 @@ impl Planner<'_> {
 
     /// A value that Arrow orders as PostgreSQL orders this one.
     pub(super) fn order_key(value: &TypedExpr) -> Expr {
-        if value.ty != Ty::Interval {
+        let ty = value.ty;
+        if !order::needs_key(ty) {
             return Self::group_key(value);
         }
 
-        // Intervals are ordered by their length in microseconds, with months of 30 days.
-        let length = |args: &[Value<'_>]| match args {
-            [Value::Interval(interval)] => {
-                Ok(Value::Int(interval.length().clamp(i64::MIN.into(), i64::MAX.into()) as i64))
-            }
-            _ => fail!(INTERNAL, "an order by intervals has got another type"),
-        };
-        udf::row_wise("length", (), Ty::Int8, CallTraits::default(), vec![value.expr.clone()], length)
+        let key = move |args: &[Value<'_>]| Ok(args.first().map(|value| order::key(value, ty)).into());
+        udf::row_wise("order_key", ty, Ty::Bytea, CallTraits::default(), vec![value.expr.clone()], key)
     }
 }

@@ -4,11 +4,14 @@
 //! that Arrow orders as PostgreSQL does.
 
 use super::call::no_function;
-use super::{Planner, TypedExpr};
+use super::{Planner, TypedExpr, nodes};
 use crate::error::{Error, Result, fail};
 use crate::functions::kernels;
+use crate::functions::ranges::{self, RangeShape};
 use crate::syntax::name;
+use crate::values::time::Zone;
 use crate::values::{Ty, Value};
+use datafusion::arrow::compute::SortOptions;
 use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNano};
 use datafusion::common::ScalarValue;
 use datafusion::functions_window::all_default_window_functions;
@@ -36,12 +39,20 @@ pub struct OverClause {
     partition: Vec<Expr>,
     order: Vec<SortExpr>,
     frame: WindowFrame,
+    /// Stands in for `frame` where DataFusion would get its bounds wrong.
+    range: Option<ComputedRange>,
+}
+
+struct ComputedRange {
+    shape: RangeShape,
+    /// The order's key, and the first and the last key of the row's frame.
+    keys: Vec<Expr>,
 }
 
 impl OverClause {
     /// Whether rows leave the frame again.
     pub(super) fn slides(&self) -> bool {
-        !self.frame.is_ever_expanding()
+        self.range.is_some() || !self.frame.is_ever_expanding()
     }
 }
 
@@ -72,6 +83,63 @@ impl<'a> Planner<'a> {
             };
         }
         Ok(chain)
+    }
+
+    /// `None` unless the frame has an offset in RANGE that DataFusion would add in another way than PostgreSQL. DataFusion's
+    /// frames are preferred, because they need not hold a whole partition.
+    fn computed_range(
+        &mut self,
+        written: &'a ast::WindowFrame,
+        key: &TypedExpr,
+        order: &SortExpr,
+    ) -> Result<Option<ComputedRange>> {
+        use ast::WindowFrameBound::{CurrentRow, Following, Preceding};
+        let bounds = [&written.start_bound, written.end_bound.as_ref().unwrap_or(&CurrentRow)];
+        let has_summer_time = key.ty == Ty::Timestamptz && self.context.env.clock.zone != Zone::UTC;
+        let mut keys = vec![key.clone()];
+        let mut differs = false;
+
+        for bound in bounds {
+            let (Preceding(Some(offset)) | Following(Some(offset))) = bound else {
+                keys.push(key.clone());
+                continue;
+            };
+            let mut offset = self.constant(offset, "a window's frame")?;
+            if offset.ty == Ty::Unknown && !key.ty.is_number() {
+                offset = self.cast(offset, Ty::Interval)?;
+            }
+
+            differs |= match offset.constant() {
+                Some(Value::Interval(length)) if length.length() >= 0 => match key.ty {
+                    Ty::Date => length.micros != 0,
+                    ty => ty == Ty::Interval || (has_summer_time && (length.months, length.days) != (0, 0)),
+                },
+                Some(Value::Numeric(length)) if length < 0 => {
+                    fail!(BAD_ARGUMENT, "a frame's offset must not be negative")
+                }
+                Some(Value::Numeric(_)) => {
+                    key.ty.is_numeric() && Self::common_type([key, &offset], "RANGE")? != key.ty
+                }
+                Some(Value::Int(0..)) if key.ty.is_number() => {
+                    Self::common_type([key, &offset], "RANGE")? != key.ty
+                }
+                _ => return Ok(None),
+            };
+            let is_lower = matches!(bound, Preceding(_)) == order.asc;
+            keys.push(self.operator(if is_lower { "-" } else { "+" }, key.clone(), offset)?);
+        }
+
+        let [has_start, has_end] = bounds.map(|bound| !matches!(bound, Preceding(None) | Following(None)));
+        let shape = RangeShape {
+            order: SortOptions { descending: !order.asc, nulls_first: order.nulls_first },
+            has_start,
+            has_end,
+        };
+        let (keys, ty) = self.unify(keys, "RANGE")?;
+        Ok(differs.then(|| ComputedRange {
+            shape,
+            keys: keys.into_iter().map(|expr| Self::order_key(&TypedExpr { expr, ty })).collect(),
+        }))
     }
 
     /// The `n` of `n PRECEDING` or `n FOLLOWING`, and a null for UNBOUNDED. `order_type` is the type of the order's
@@ -150,7 +218,7 @@ impl<'a> Planner<'a> {
         let specs = self.specs(over)?;
         let mut partition = Vec::new();
         let mut order = Vec::new();
-        let mut types = Vec::new();
+        let mut values = Vec::new();
         for value in self.exprs(specs.iter().flat_map(|spec| &spec.partition_by))? {
             let key = Self::order_key(&self.unknown_as_text(value)?);
             if key.as_literal().is_none() {
@@ -160,32 +228,49 @@ impl<'a> Planner<'a> {
 
         for by in specs.iter().flat_map(|spec| &spec.order_by) {
             let value = self.expr(&by.expr)?;
-            types.push(value.ty);
+            values.push(value.clone());
             order.push(self.sort_key(value, by)?);
         }
 
-        let frame = match specs.iter().find_map(|spec| spec.window_frame.as_ref()) {
-            Some(written) => self.frame_of(written, types.first().copied().filter(|_| types.len() == 1))?,
+        let written = specs.iter().find_map(|spec| spec.window_frame.as_ref());
+        let only_key = values.first().filter(|_| values.len() == 1);
+        let range = match (written, only_key.zip(order.first())) {
+            (Some(written), Some((key, order))) if written.units == ast::WindowFrameUnits::Range => {
+                self.computed_range(written, key, order)?
+            }
+            _ => None,
+        };
+
+        let frame = match written.filter(|_| range.is_none()) {
+            Some(written) => self.frame_of(written, only_key.map(|key| key.ty))?,
             // By default, an ordered frame ends with the current row's peers, and another is the whole
             // partition.
             None => WindowFrame::new((!order.is_empty()).then_some(false)),
         };
         frame.regularize_order_bys(&mut order)?;
-        Ok(OverClause { partition, order, frame })
+        Ok(OverClause { partition, order, frame, range })
     }
 
     /// Has the query compute a window function, and returns its column. Equal calls share one. Fails in a clause that
     /// allows no window functions, such as WHERE.
     pub(super) fn windowed(
         &mut self,
-        fun: WindowFunctionDefinition,
-        args: Vec<Expr>,
+        mut fun: WindowFunctionDefinition,
+        mut args: Vec<Expr>,
         filter: Option<Box<Expr>>,
         over: &OverClause,
         ty: Ty,
     ) -> Result<TypedExpr> {
         // Each window is a node of the plan, so it counts toward the limit on a query's relations.
         self.count_relation()?;
+        let has_frame = !NAMES.contains(&fun.name()) || fun.name().ends_with("_value");
+        if let (Some(range), WindowFunctionDefinition::WindowUDF(function)) =
+            (over.range.as_ref().filter(|_| has_frame), &mut fun)
+        {
+            *function = ranges::over(function.clone(), range.shape);
+            args.splice(..0, range.keys.clone());
+        }
+
         let partition_by = over.partition.clone();
         let order_by = over.order.clone();
         let window_frame = over.frame.clone();
@@ -215,6 +300,21 @@ impl<'a> Planner<'a> {
             .find(|function| function.name() == name)
             .ok_or_else(|| no_function(name, &args))?;
 
+        // DataFusion takes only a constant default, so the same function of a constant tells whether there is such a row.
+        if let ("lag" | "lead", [value, offset, default]) = (name, args.as_slice())
+            && default.expr.as_literal().is_none()
+        {
+            let truth = TypedExpr::exactly(&true.into(), Ty::Bool)?;
+            let is_there = self.window_function(name, vec![truth, offset.clone()], over)?.expr;
+            let ty = Self::common_type([value, default], name)?;
+            let value = self.cast(value.clone(), ty)?;
+            let found = self.window_function(name, vec![value, offset.clone()], over)?.expr;
+            return Ok(TypedExpr {
+                expr: nodes::case(vec![(is_there, found)], self.cast(default.clone(), ty)?.expr),
+                ty,
+            });
+        }
+
         // `unify` casts the value, and the default of `lag` or `lead`, to their common type, which the result has too.
         let (exprs, ty) = match (name, args.as_slice()) {
             ("row_number" | "rank" | "dense_rank", []) => (Vec::new(), Ty::Int8),
@@ -233,9 +333,7 @@ impl<'a> Planner<'a> {
         };
 
         if exprs.iter().skip(usize::from(name != "ntile")).any(|arg| arg.as_literal().is_none()) {
-            return Err(Error::unsupported(format!(
-                "{name}() with an offset or a default that is no constant"
-            )));
+            return Err(Error::unsupported(format!("{name}() with an offset that is no constant")));
         }
 
         let column = self.windowed(function.into(), exprs, None, over, ty)?;
@@ -246,7 +344,7 @@ impl<'a> Planner<'a> {
         // DataFusion counts in unsigned integers, which PostgreSQL lacks. So the planner's note of the column's Arrow
         // type is corrected, and the result is cast.
         self.plan_columns
-            .entry(super::nodes::name_of(&column.expr))
+            .entry(nodes::name_of(&column.expr))
             .and_modify(|column| column.data_type = DataType::UInt64);
         Ok(TypedExpr { expr: kernels::convert(column.expr, ty.arrow()), ty })
     }

@@ -25,7 +25,7 @@ use Mutability::{Fixed, Free, Only};
 
 /// The first ones are sent to the client at the start and when they change.
 const REPORTED: usize = 12;
-const KNOWN: [(&str, &str, Mutability); 47] = [
+const KNOWN: [(&str, &str, Mutability); 48] = [
     ("application_name", "", Free),
     ("client_encoding", "UTF8", Only(&["utf8", "utf-8", "unicode", "sql_ascii"])),
     ("DateStyle", "ISO, MDY", Only(&["iso"])),
@@ -41,6 +41,7 @@ const KNOWN: [(&str, &str, Mutability); 47] = [
     ("bytea_output", "hex", Only(&["hex"])),
     ("client_min_messages", "notice", Free),
     ("default_transaction_isolation", "read committed", Free),
+    ("enable_optimizer", "on", Free),
     ("escape_string_warning", "on", Free),
     ("extra_float_digits", "1", Free),
     ("geqo", "on", Free),
@@ -215,6 +216,10 @@ impl Settings {
 
     pub fn reported(&self) -> Vec<Setting> {
         self.all().take(REPORTED).collect()
+    }
+
+    pub fn is_on(&self, name: &str) -> bool {
+        self.get(name).is_ok_and(|setting| truth(&setting.value) == Some(true))
     }
 
     pub fn zone(&self) -> Zone {

@@ -49,7 +49,7 @@ impl Dialect for Postgres {
         + allow_extract_single_quotes + supports_bitwise_shift_operators + supports_named_fn_args_with_rarrow_operator
         + supports_empty_projections + supports_nested_comments + supports_string_escape_constant
         + supports_array_typedef_with_brackets + supports_notnull_operator + supports_interval_options
-        + supports_geometric_types
+        + supports_geometric_types + supports_comma_separated_trim
     }
 
     /// Asked at the start of each query. `FROM ((SELECT * FROM ((..` is tried again and again without reaching an expression, and

@@ -4,6 +4,7 @@
 
 mod command;
 mod dialect;
+mod tokens;
 
 pub use command::{Command, CopyOptions, NewView};
 
@@ -123,7 +124,7 @@ fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>> {
     let mut tokens =
         Tokenizer::new(&Postgres::with_steps(0), sql).tokenize_with_location().map_err(ParserError::from)?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    if tokens.len() > TOKENS_MAX { Err(too_complex()) } else { Ok(tokens) }
+    if tokens.len() > TOKENS_MAX { Err(too_complex()) } else { Ok(tokens::mended(tokens)) }
 }
 
 /// The statements of a text, which may be none.

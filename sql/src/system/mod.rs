@@ -16,7 +16,7 @@ use datafusion::datasource::MemTable;
 use md5::{Digest, Md5};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// The version of PostgreSQL that we claim. It is old, because drivers ask a newer server for more catalog tables, such as
 /// those of partitions and identity columns.
@@ -31,9 +31,36 @@ const USER: u32 = 10;
 /// PostgreSQL's ids of users' objects begin here.
 const FIRST_OID: u32 = 16_384;
 const PG_CLASS_OID: u32 = 1_259;
-/// Drivers tell arrays from other types by these.
-const PROCEDURES: [(u32, &str); 4] =
-    [(750, "array_in"), (2_400, "array_recv"), (46, "textin"), (2_414, "textrecv")];
+/// PostgreSQL's types without values, which tools name when they list functions.
+const PSEUDO_TYPES: [(u32, &str); 4] =
+    [(2_278, "void"), (2_279, "trigger"), (2_281, "internal"), (3_838, "event_trigger")];
+
+/// The functions that read and write each type, with their ids. Drivers choose their decoders by these names.
+static PROCEDURES: LazyLock<Vec<(u32, String)>> = LazyLock::new(|| {
+    let mut procedures = vec![
+        (750, "array_in".into()),
+        (2_400, "array_recv".into()),
+        (46, "textin".into()),
+        (2_414, "textrecv".into()),
+    ];
+    let names = TYPES.iter().map(|row| row.name).chain(["array"]).flat_map(procedures_of);
+
+    for (oid, name) in (5_000..).zip(names) {
+        if procedures.iter().all(|(_, known)| *known != name) {
+            procedures.push((oid, name));
+        }
+    }
+    procedures
+});
+
+/// The names of a type's `typinput`, `typreceive`, `typoutput` and `typsend`.
+fn procedures_of(type_name: &str) -> [String; 4] {
+    let has_underscore = ["array", "date", "interval", "json", "numeric", "record", "time", "uuid"]
+        .iter()
+        .any(|start| type_name.starts_with(start));
+    ["in", "recv", "out", "send"]
+        .map(|job| format!("{type_name}{}{job}", if has_underscore { "_" } else { "" }))
+}
 
 #[derive(Clone, Debug)]
 pub struct Attribute {
@@ -197,8 +224,8 @@ impl Catalog {
                 .zip(pg_catalog::ALL.iter().map(|table| table.name))
                 .chain(self.relations.iter().map(|(oid, relation)| (*oid, relation.name.as_str())))
                 .collect(),
-            Reg::Type => TYPES.iter().map(|row| (row.oid, row.sql_name)).collect(),
-            Reg::Proc => PROCEDURES.into(),
+            Reg::Type => TYPES.iter().map(|row| (row.oid, row.sql_name)).chain(PSEUDO_TYPES).collect(),
+            Reg::Proc => PROCEDURES.iter().map(|(oid, name)| (*oid, name.as_str())).collect(),
             Reg::Namespace => SCHEMAS.into(),
             Reg::Role => Vec::new(),
         }

@@ -45,10 +45,10 @@ pub(super) const ALL: &[SystemTable] = &[
     ),
     table_of(
         "pg_type",
-        "oid:oid typname:name typlen:int2 typcategory:char typelem:oid typarray:oid typinput:regproc
-         typreceive:regproc typtype:char typnamespace:oid=11 typowner:oid=10 typbyval:bool=f
-         typispreferred:bool=f typisdefined:bool=t typdelim:char=, typrelid:oid=0 typoutput:regproc=0
-         typsend:regproc=0 typalign:char=i typstorage:char=p typnotnull:bool=f typbasetype:oid=0
+        "oid:oid typname:name typlen:int2 typcategory:char typelem:oid typarray:oid typtype:char
+         typinput:regproc typreceive:regproc typoutput:regproc typsend:regproc typnamespace:oid=11 typowner:oid=10
+         typbyval:bool=f typispreferred:bool=f typisdefined:bool=t typdelim:char=, typrelid:oid=0
+         typalign:char=i typstorage:char=p typnotnull:bool=f typbasetype:oid=0
          typtypmod:int4=-1 typndims:int4=0 typcollation:oid=0 typdefaultbin typdefault typacl:text[]",
         types,
     ),
@@ -58,7 +58,7 @@ pub(super) const ALL: &[SystemTable] = &[
          prokind:char=f proisagg:bool=f proiswindow:bool=f prosecdef:bool=f proisstrict:bool=t
          proretset:bool=f provolatile:char=i pronargs:int2=0 prorettype:oid=25 proargtypes:oid[]={}
          proallargtypes:oid[] proargmodes:char[] proargnames:text[] prosrc= proacl:text[]",
-        |_, _| PROCEDURES.map(|(oid, name)| row![oid, name, PG_CATALOG]).into(),
+        |_, _| PROCEDURES.iter().map(|(oid, name)| row![*oid, name.as_str(), PG_CATALOG]).collect(),
     ),
     table_of("pg_description", "objoid:oid objsubid:int4 description classoid:oid=1259", descriptions),
     table_of(
@@ -188,6 +188,7 @@ pub(super) const ALL: &[SystemTable] = &[
     empty("pg_publication", "oid:oid pubname:name puballtables:bool"),
     empty("pg_publication_rel", "oid:oid prpubid:oid prrelid:oid"),
     empty("pg_range", "rngtypid:oid rngsubtype:oid rngmultitypid:oid"),
+    empty("pg_replication_slots", "slot_name:name plugin:name slot_type database:name active:bool"),
     empty("pg_rewrite", "oid:oid rulename:name ev_class:oid ev_type:char ev_enabled:char"),
     empty("pg_rules", "schemaname:name tablename:name rulename:name definition"),
     empty("pg_seclabel", "objoid:oid classoid:oid objsubid:int4 provider label"),
@@ -234,23 +235,22 @@ fn attributes(catalog: &Catalog, _: &StatementEnv) -> Vec<Row> {
 
 /// Each type, and then the types of their arrays. "p" marks a pseudo-type, and "b" a base type.
 fn types(_: &Catalog, _: &StatementEnv) -> Vec<Row> {
-    // Drivers tell arrays from other types by the ids of these input functions.
-    let [array_in, array_recv, text_in, text_recv] = PROCEDURES.map(|(oid, _)| oid);
+    let procedures = |type_name| -> Row {
+        let oid_of = |name| PROCEDURES.iter().find(|(_, known)| *known == name).map(|(oid, _)| *oid).into();
+        super::procedures_of(type_name).map(oid_of).into()
+    };
+
     let scalars = TYPES.iter().map(|entry| {
-        row![
-            entry.oid,
-            entry.name,
-            entry.length,
-            entry.category,
-            0,
-            entry.array_oid,
-            text_in,
-            text_recv,
-            if entry.ty == Ty::Unknown { "p" } else { "b" }
+        let kind = if matches!(entry.ty, Ty::Unknown | Ty::Record) { "p" } else { "b" };
+        [
+            row![entry.oid, entry.name, entry.length, entry.category, 0, entry.array_oid, kind],
+            procedures(entry.name),
         ]
+        .concat()
     });
     let arrays = TYPES.iter().filter(|entry| entry.array_oid != 0).map(|entry| {
-        row![entry.array_oid, format!("_{}", entry.name), -1, "A", entry.oid, 0, array_in, array_recv, "b"]
+        [row![entry.array_oid, format!("_{}", entry.name), -1, "A", entry.oid, 0, "b"], procedures("array")]
+            .concat()
     });
     scalars.chain(arrays).collect()
 }

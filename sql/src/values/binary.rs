@@ -1,8 +1,8 @@
 //! Values in the binary format of PostgreSQL's protocol.
 
 use super::interval::Interval;
-use super::time::DAY;
-use super::{Ty, Value, json, numeric};
+use super::time::{self, DAY};
+use super::{Ty, Value, json, numeric, record, text};
 use bigdecimal::num_bigint::{BigInt, Sign};
 use bigdecimal::{BigDecimal, Zero};
 use bytes::{Buf, BufMut};
@@ -14,6 +14,16 @@ const NEGATIVE: u16 = 0x4000;
 const GROUPS_MAX: u16 = 250;
 /// The first byte of a `jsonb`.
 const JSONB_VERSION: u8 = 1;
+
+/// Moves a date or a timestamp to an epoch that is so many days earlier. The infinities are the same in both.
+fn shifted(value: i64, ty: Ty, days: i64) -> i64 {
+    match ty {
+        Ty::Date if time::is_infinite_date(value) => value,
+        Ty::Date => value + days,
+        _ if time::is_infinite(value) => value,
+        _ => value.saturating_add(days * DAY),
+    }
+}
 
 /// Four bytes of length, and what `write` adds. `own_bytes` is 4 if the length includes itself, and else 0.
 pub fn with_length(out: &mut Vec<u8>, own_bytes: usize, write: impl FnOnce(&mut Vec<u8>)) {
@@ -53,16 +63,25 @@ pub fn write(out: &mut Vec<u8>, value: &Value<'_>, ty: Ty) {
         (Value::Bool(value), _) => out.put_u8((*value).into()),
         (Value::Int(value), Ty::Int2) => out.put_i16(*value as i16),
         (Value::Int(value), Ty::Int4 | Ty::Oid | Ty::Reg(_)) => out.put_i32(*value as i32),
-        (Value::Int(value), Ty::Date) => out.put_i32((value - EPOCH_DAYS) as i32),
-        (Value::Int(value), Ty::Timestamp | Ty::Timestamptz) => {
-            out.put_i64(value.saturating_sub(EPOCH_DAYS * DAY))
-        }
+        (Value::Int(value), Ty::Date) => out.put_i32(shifted(*value, ty, -EPOCH_DAYS) as i32),
+        (Value::Int(value), Ty::Timestamp | Ty::Timestamptz) => out.put_i64(shifted(*value, ty, -EPOCH_DAYS)),
         (Value::Int(value), _) => out.put_i64(*value),
         (Value::Float(value), Ty::Float4) => out.put_f32(*value as f32),
         (Value::Float(value), _) => out.put_f64(*value),
         (Value::Numeric(value), _) => write_numeric(out, value),
         (Value::Text(value), Ty::Jsonb) => out.extend([JSONB_VERSION].into_iter().chain(value.bytes())),
         (Value::Text(value), Ty::Char) => out.put_u8(value.bytes().next().unwrap_or(0)),
+        (Value::Text(value), Ty::Uuid) => {
+            out.extend(hex::decode(value.replace('-', "")).into_iter().flatten())
+        }
+        (Value::Bytes(value), Ty::Record) => {
+            let fields = Vec::from_iter(record::fields(value));
+            out.put_u32(fields.len() as u32);
+            for field in fields {
+                out.put_u32(field.ty.oid());
+                write(out, &field.value, field.ty);
+            }
+        }
         (Value::Text(value), _) => out.put_slice(value.as_bytes()),
         (Value::Bytes(value), _) => out.put_slice(value),
         (Value::Interval(value), _) => {
@@ -120,12 +139,16 @@ fn read_array(bytes: &mut &[u8], element: Ty) -> Option<Vec<Value<'static>>> {
         _ => return None,
     };
 
+    (0..count).map(|_| read_with_length(bytes, element)).collect()
+}
+
+/// Reads what `write` has written.
+pub fn read_with_length(bytes: &mut &[u8], ty: Ty) -> Option<Value<'static>> {
     // A negative length stands for null.
-    let read_element = |_| match usize::try_from(bytes.try_get_i32().ok()?) {
-        Ok(length) => read(bytes.split_off(..length)?, element),
+    match usize::try_from(bytes.try_get_i32().ok()?) {
+        Ok(length) => read(bytes.split_off(..length)?, ty),
         Err(_) => Some(Value::Null),
-    };
-    (0..count).map(read_element).collect()
+    }
 }
 
 /// `None` if the bytes are no value of this type.
@@ -138,8 +161,8 @@ pub fn read(mut bytes: &[u8], ty: Ty) -> Option<Value<'static>> {
         Ty::Oid | Ty::Reg(_) => input.try_get_u32().ok()?.into(),
         Ty::Int8 => input.try_get_i64().ok()?.into(),
         Ty::Time => input.try_get_i64().ok().filter(|value| (0..=DAY).contains(value))?.into(),
-        Ty::Date => (i64::from(input.try_get_i32().ok()?) + EPOCH_DAYS).into(),
-        Ty::Timestamp | Ty::Timestamptz => input.try_get_i64().ok()?.saturating_add(EPOCH_DAYS * DAY).into(),
+        Ty::Date => shifted(input.try_get_i32().ok()?.into(), ty, EPOCH_DAYS).into(),
+        Ty::Timestamp | Ty::Timestamptz => shifted(input.try_get_i64().ok()?, ty, EPOCH_DAYS).into(),
         Ty::Float4 => f64::from(input.try_get_f32().ok()?).into(),
         Ty::Float8 => input.try_get_f64().ok()?.into(),
         Ty::Decimal(..) | Ty::Numeric => read_numeric(input)?.into(),
@@ -150,6 +173,8 @@ pub fn read(mut bytes: &[u8], ty: Ty) -> Option<Value<'static>> {
         }
         .into(),
         Ty::Array(element) => read_array(input, *element)?.into(),
+        Ty::Uuid => return text::uuid(&hex::encode(input)).map(Into::into),
+        Ty::Record => return None,
         Ty::Bytea => return Some(input.to_vec().into()),
         Ty::Jsonb => {
             return json::canonical(str::from_utf8(input).ok()?.trim_start_matches('\u{1}')).map(Into::into);

@@ -23,6 +23,8 @@ pub fn distance(from: Ty, to: Ty) -> Option<u32> {
         _ if from.is_number() && to.is_number() && from < to => 3,
         (Ty::Date | Ty::Timestamp, Ty::Timestamptz) => 1,
         (Ty::Date, Ty::Timestamp) | (Ty::Time, Ty::Interval) => 2,
+        // Topics have their UUIDs as text, and drivers send them as `uuid`.
+        (Ty::Uuid, Ty::Text | Ty::Varchar) => 2,
         _ => return None,
     })
 }
@@ -104,7 +106,8 @@ pub fn cast(value: &Value<'_>, from: Ty, to: Ty, clock: Clock) -> Result<Value<'
                 _ => *value,
             };
             Value::Int(match to {
-                Ty::Date => local.div_euclid(DAY),
+                Ty::Date => time::days_of(local),
+                Ty::Time if time::is_infinite(local) => return Ok(Value::Null),
                 Ty::Time => local.rem_euclid(DAY),
                 Ty::Timestamptz => clock.zone.instant(local),
                 _ => local,

@@ -37,6 +37,28 @@ fn unit(name: &str) -> Option<Interval> {
     Some(Interval { months, days, micros })
 }
 
+/// ISO 8601 also has forms without units, `P0001-02-03T04:05:06` and `P00010203T040506`. This gives them theirs.
+fn with_iso_units(lower: &str) -> Option<String> {
+    let rest = lower.strip_prefix('p')?;
+    let (date, clock) = rest.split_once('t').unwrap_or((rest, ""));
+
+    let with_units = |text: &str, separator: char, packed_length: usize, units: &str| -> Option<String> {
+        if text.is_empty()
+            || !text.chars().all(|character| character.is_ascii_digit() || character == separator)
+        {
+            return Some(text.into());
+        }
+        let parts = if text.len() == packed_length && !text.contains(separator) {
+            let (first, others) = text.split_at(packed_length - 4);
+            vec![first, others.get(..2)?, others.get(2..)?]
+        } else {
+            text.splitn(3, separator).collect()
+        };
+        Some(parts.iter().zip(units.chars()).map(|(count, unit)| format!("{count}{unit} ")).collect())
+    };
+    Some(format!("p{} t{}", with_units(date, '-', 8, "ymd")?, with_units(clock, ':', 6, "hms")?))
+}
+
 impl Interval {
     pub fn new(months: i128, days: i128, micros: i128) -> Result<Interval> {
         let narrowed = || {
@@ -104,6 +126,7 @@ impl Interval {
         let invalid =
             || Error::new(code::BAD_TIME, format!("invalid input syntax for type interval: \"{text}\""));
         let lower = Some(text).filter(|text| text.len() < 300).ok_or_else(invalid)?.trim().to_lowercase();
+        let lower = with_iso_units(&lower).unwrap_or(lower);
         let is_iso = lower.starts_with('p');
         let is_ago = lower.ends_with("ago");
         let mut rest = Some(lower.trim_start_matches('p').trim_end_matches("ago").trim_end())
@@ -138,7 +161,13 @@ impl Interval {
                         name => name,
                     };
                     let count = number(COUNT)?;
-                    unit(name).ok_or_else(invalid)?.scaled(|amount| amount * count)?
+                    match unit(name).ok_or_else(invalid)? {
+                        // A fraction of a year becomes whole months.
+                        years if years.months > 1 => {
+                            years.scaled(|amount| (amount * count).round_ties_even())?
+                        }
+                        other => other.scaled(|amount| amount * count)?,
+                    }
                 }
                 _ => Interval::new((number(YEARS)? * 12.0 + number(MONTHS)?) as i128, 0, 0)?,
             };

@@ -1,11 +1,14 @@
 //! `jsonb` as text: keys sorted by length and then by bytes, a blank after `:` and `,`, and numbers with all their digits.
 
 use super::time::{self, Zone};
-use super::{Ty, Value, text};
+use super::{Ty, Value, numeric, record, text};
 use datafusion::arrow::array::{Array, AsArray};
 use datafusion::arrow::datatypes::DataType;
+use serde::de::{DeserializeSeed, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fmt;
 
 const DEPTH_MAX: usize = 100;
 
@@ -26,6 +29,23 @@ pub fn open(json: &str) -> Option<Level<'_>> {
         b'"' => Level::String(serde_json::from_str(json).ok()?),
         _ => Level::Word(serde_json::from_str::<&RawValue>(json).ok()?.get()),
     })
+}
+
+/// By the length of their keys, and then by their bytes.
+pub fn in_stored_order<T>(members: BTreeMap<String, T>) -> Vec<(String, T)> {
+    let mut sorted = Vec::from_iter(members);
+    sorted.sort_by_key(|(key, _)| key.len());
+    sorted
+}
+
+/// `jsonb` has numbers without an exponent, and no -0.
+fn canonical_word(word: &str) -> Cow<'_, str> {
+    let is_unusual = word.ends_with(|last: char| last.is_ascii_digit())
+        && (word.starts_with("-0") || word.contains(['e', 'E']));
+    match is_unusual.then(|| numeric::parse(word)) {
+        Some(Ok(number)) => number.to_plain_string().into(),
+        _ => word.into(),
+    }
 }
 
 pub fn quoted(text: &str) -> String {
@@ -53,7 +73,7 @@ fn canonical_at(json: &str, depth: usize) -> Option<String> {
         ),
         Level::Array(elements) => array(elements.into_iter().map(inner).collect::<Option<Vec<_>>>()?),
         Level::String(text) => quoted(&text),
-        Level::Word(word) => word.into(),
+        Level::Word(word) => canonical_word(word).into(),
     })
 }
 
@@ -64,18 +84,97 @@ pub fn canonical(json: &str) -> Option<String> {
 
 /// What `->>` gives: a string without its quotes, and `None` for `null`.
 pub fn unquoted(json: &str) -> Option<String> {
+    unquoted_in_place(json).map(Cow::into_owned)
+}
+
+/// As `unquoted`, but it mostly needs no copy.
+pub fn unquoted_in_place(json: &str) -> Option<Cow<'_, str>> {
     match json.bytes().next()? {
-        b'"' => serde_json::from_str(json).ok(),
-        b'{' | b'[' => canonical(json),
-        _ => (json != "null").then(|| json.into()),
+        b'"' if !json.contains('\\') => json.get(1..json.len() - 1).map(Cow::Borrowed),
+        b'"' => serde_json::from_str(json).ok().map(Cow::Owned),
+        b'{' | b'[' => canonical(json).map(Cow::Owned),
+        _ => (json != "null").then(|| canonical_word(json)),
     }
+}
+
+/// Reads a key, and says whether it is this one.
+struct IsKey<'k>(&'k str);
+
+impl<'de> DeserializeSeed<'de> for IsKey<'_> {
+    type Value = bool;
+
+    fn deserialize<D: Deserializer<'de>>(self, reader: D) -> Result<bool, D::Error> {
+        reader.deserialize_str(self)
+    }
+}
+
+impl Visitor<'_> for IsKey<'_> {
+    type Value = bool;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a key")
+    }
+
+    fn visit_str<E>(self, key: &str) -> Result<bool, E> {
+        Ok(key == self.0)
+    }
+}
+
+/// Reads an object, and keeps only the last member with this key.
+struct MemberSearch<'k>(&'k str);
+
+impl<'de> Visitor<'de> for MemberSearch<'_> {
+    type Value = Option<&'de RawValue>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self::Value, A::Error> {
+        let mut found = None;
+        while let Some(is_wanted) = members.next_key_seed(IsKey(self.0))? {
+            if is_wanted {
+                found = Some(members.next_value()?);
+            } else {
+                members.next_value::<IgnoredAny>()?;
+            }
+        }
+        Ok(found)
+    }
+}
+
+/// Whether valid JSON has more levels than any `jsonb` may have, whose functions recurse.
+pub fn is_too_deep(json: &str) -> bool {
+    let mut bytes = json.bytes();
+    let mut depth = 0;
+    let mut is_in_string = false;
+
+    while let Some(byte) = bytes.next().filter(|_| depth <= 2 * DEPTH_MAX) {
+        match byte {
+            b'\\' => drop(bytes.next()),
+            b'"' => is_in_string = !is_in_string,
+            b'[' | b'{' if !is_in_string => depth += 1,
+            b']' | b'}' if !is_in_string => depth -= 1,
+            _ => {}
+        }
+    }
+    depth > 0
+}
+
+pub fn is_valid(json: &str) -> bool {
+    serde_json::from_str::<IgnoredAny>(json).is_ok()
 }
 
 /// An object's member, or an array's element, which a negative number counts from the end.
 /// With `takes_digits`, as in a path, that number may be text.
 pub fn member<'a>(json: &'a str, key: &Value<'_>, takes_digits: bool) -> Option<&'a str> {
+    if json.trim_ascii_start().starts_with('{') {
+        let mut reader = serde_json::Deserializer::from_str(json);
+        let found = reader.deserialize_map(MemberSearch(key.text()?)).ok()??;
+        return reader.end().is_ok().then(|| found.get());
+    }
+
     match open(json)? {
-        Level::Object(members) => members.get(key.text()?).map(|raw| raw.get()),
         Level::Array(elements) => {
             let index = key.int().or_else(|| key.text().filter(|_| takes_digits)?.parse().ok())?;
             elements
@@ -88,28 +187,24 @@ pub fn member<'a>(json: &'a str, key: &Value<'_>, takes_digits: bool) -> Option<
 
 /// PostgreSQL's `@>`, on texts that `canonical` has made.
 pub fn contains(whole: &str, part: &str) -> bool {
+    // Only at the top does an array contain a bare value.
+    if whole.starts_with('[') && !part.starts_with(['[', '{']) {
+        contains_alike(whole, &format!("[{part}]"))
+    } else {
+        contains_alike(whole, part)
+    }
+}
+
+fn contains_alike(whole: &str, part: &str) -> bool {
     match (open(whole), open(part)) {
-        (Some(Level::Object(outer)), Some(Level::Object(inner_part))) => {
-            inner_part.iter().all(|(key, inner_part)| {
-                outer.get(key).is_some_and(|outer| contains(outer.get(), inner_part.get()))
-            })
+        (Some(Level::Object(members)), Some(Level::Object(wanted))) => wanted.iter().all(|(key, part)| {
+            members.get(key).is_some_and(|member| contains_alike(member.get(), part.get()))
+        }),
+        (Some(Level::Array(items)), Some(Level::Array(wanted))) => {
+            wanted.iter().all(|part| items.iter().any(|item| contains_alike(item.get(), part.get())))
         }
-        (Some(Level::Array(outer)), Some(Level::Array(inner_part))) => {
-            // Only at the top does an array contain a bare value, so here arrays are matched only with
-            // arrays.
-            let has = |inner_part: &str| {
-                outer.iter().any(|outer| {
-                    outer.get().starts_with('[') == inner_part.starts_with('[')
-                        && contains(outer.get(), inner_part)
-                })
-            };
-            inner_part.iter().all(|inner_part| has(inner_part.get()))
-        }
-        (Some(Level::Array(outer)), _) => outer.iter().any(|outer| outer.get() == part),
-        (Some(Level::Word(outer)), Some(Level::Word(inner_part))) => {
-            outer == inner_part
-                || super::numeric::parse(outer)
-                    .is_ok_and(|outer| super::numeric::parse(inner_part) == Ok(outer))
+        (Some(Level::Word(word)), Some(Level::Word(wanted))) => {
+            word == wanted || numeric::parse(word).is_ok_and(|number| numeric::parse(wanted) == Ok(number))
         }
         _ => whole == part,
     }
@@ -124,7 +219,10 @@ pub fn of_value(value: &Value<'_>, ty: Ty, zone: Zone) -> String {
         (Value::Array(elements), Ty::Array(element)) => {
             array(elements.iter().map(|value| of_value(value, *element, zone)))
         }
-        (Value::Int(value), Ty::Timestamp | Ty::Timestamptz) => {
+        (Value::Bytes(bytes), Ty::Record) => object(
+            record::fields(bytes).map(|field| (field.name.into(), of_value(&field.value, field.ty, zone))),
+        ),
+        (Value::Int(value), Ty::Timestamp | Ty::Timestamptz) if !time::is_infinite(*value) => {
             let mut out = String::new();
             // The value and the zone's offset east of UTC are both in microseconds.
             let offset = (ty == Ty::Timestamptz).then(|| zone.offset(*value));
@@ -133,7 +231,9 @@ pub fn of_value(value: &Value<'_>, ty: Ty, zone: Zone) -> String {
             // JSON's offsets always have minutes.
             format!("\"{out}{}\"", if offset.is_some_and(|east| east % time::HOUR == 0) { ":00" } else { "" })
         }
-        _ if ty.is_number() && value.float().is_none_or(f64::is_finite) => text::of(value, ty, zone),
+        _ if ty.is_number() && value.float().is_none_or(f64::is_finite) => {
+            canonical_word(&text::of(value, ty, zone)).into()
+        }
         _ => quoted(&text::of(value, ty, zone)),
     }
 }

@@ -22,7 +22,7 @@ pub fn rounded(number: &BigDecimal, scale: i64) -> BigDecimal {
 }
 
 /// The digits before the point. For a small fraction, the zeros after it as a negative number.
-fn whole_digits(number: &BigDecimal) -> i64 {
+pub fn whole_digits(number: &BigDecimal) -> i64 {
     if number.is_zero() { 0 } else { number.digits() as i64 - number.fractional_digit_count() }
 }
 

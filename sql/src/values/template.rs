@@ -2,10 +2,9 @@
 //!
 //! Times are in microseconds: an *instant* since 1970 in UTC, a *local* time on a zone's clock, and `clock` since midnight.
 
-use super::numeric;
+use super::interval::Interval;
 use super::time::{self, DAY, HOUR, MINUTE, SECOND, Zone};
 use crate::error::{Error, Result, code, fail};
-use bigdecimal::{BigDecimal, Signed};
 use chrono::{Datelike, NaiveDate, Weekday};
 use std::collections::BTreeMap;
 
@@ -274,58 +273,46 @@ pub fn parse_time(text: &str, template: &str) -> Result<(i64, Option<Zone>)> {
     Ok((time::start_of(date)? + hour * HOUR + minute * MINUTE + second * SECOND + micros, zone))
 }
 
-/// `to_char` of a number, for templates of `9`, `0`, a point, commas and `FM`.
-pub fn of_number(number: &BigDecimal, template: &str) -> Result<String> {
-    let upper = template.to_uppercase().replace('D', ".").replace('G', ",");
-    let form = upper.trim_start_matches("FM");
-    let (whole, fraction) = form.split_once('.').unwrap_or((form, ""));
-    let is_fill_mode = form.len() < upper.len();
-    if whole.contains(|character| !"90,".contains(character))
-        || fraction.contains(|character| !"90".contains(character))
-        || form.len() > 100
-    {
-        return Err(Error::unsupported(format!("the template \"{template}\" for numbers")));
+/// `to_char` of an interval. Its hours may be more than a day's.
+pub fn of_interval(interval: Interval, template: &str) -> Result<String> {
+    let Interval { months, days, micros } = interval;
+    let mut out = String::new();
+    let mut is_fill_mode = false;
+
+    for piece in pieces(template)? {
+        let key = match piece {
+            Piece::Text(character) => {
+                out.push(character);
+                continue;
+            }
+            Piece::Key("FM", _) => {
+                is_fill_mode = true;
+                continue;
+            }
+            Piece::Key(key, _) => key,
+        };
+
+        let value = match (key, decimals(key)) {
+            (_, Some(digits)) => micros % SECOND / 10_i64.pow(6 - digits),
+            ("YYYY", _) => (months / 12).into(),
+            ("YY", _) => (months / 12 % 100).into(),
+            ("MM", _) => (months % 12).into(),
+            ("DD", _) => days.into(),
+            ("DDD", _) => i64::from(months) * 30 + i64::from(days),
+            ("HH24", _) => micros / HOUR,
+            ("HH12" | "HH", _) => Some(micros / HOUR % 12).filter(|hour| *hour != 0).unwrap_or(12),
+            ("MI", _) => micros / MINUTE % 60,
+            ("SS", _) => micros / SECOND % 60,
+            ("SSSS", _) => micros / SECOND,
+            _ => return Err(Error::unsupported(format!("{key} in a template for intervals"))),
+        };
+
+        // A minus takes the place of a digit only in days and fractions.
+        let sign = usize::from(value < 0 && !key.starts_with('D'));
+        let padded =
+            number(key, NaiveDate::MIN, 0).filter(|_| !is_fill_mode).map_or(1, |(_, width)| width + sign);
+        out += &format!("{value:00$}", decimals(key).map_or(padded, |digits| digits as usize));
+        is_fill_mode = false;
     }
-
-    let rounded = numeric::rounded(number, fraction.len() as i64);
-    let plain = rounded.abs().to_plain_string();
-    let (digits, mut decimals) = plain.split_once('.').unwrap_or((&plain, ""));
-
-    // The places before the point are filled from the right. From the template's first `0` on, they show
-    // zeros.
-    let mut digits = digits.trim_start_matches('0').chars().rev().peekable();
-    let mut out = Vec::new();
-    for (index, character) in whole.char_indices().rev() {
-        let has_zeros =
-            whole.find('0').is_some_and(|first| first <= index) || (out.is_empty() && fraction.is_empty());
-        if digits.peek().is_some() || has_zeros {
-            out.push(if character == ',' { character } else { digits.next().unwrap_or('0') });
-        }
-    }
-
-    let sign = if rounded.is_negative() {
-        "-"
-    } else if is_fill_mode {
-        ""
-    } else {
-        " "
-    };
-
-    // Digits are left over, so the number does not fit.
-    if digits.next().is_some() {
-        return Ok(format!("{sign}{}", form.replace(['9', '0'], "#")));
-    }
-
-    if is_fill_mode {
-        let kept = decimals.trim_end_matches('0').len().max(fraction.rfind('0').map_or(0, |last| last + 1));
-        decimals = decimals.get(..kept).unwrap_or(decimals);
-        out.extend((out.is_empty() && decimals.is_empty()).then_some('0'));
-    }
-
-    let front = format!("{sign}{}", String::from_iter(out.iter().rev()));
-    Ok(format!(
-        "{front:>0$}{1}{decimals}",
-        if is_fill_mode { 0 } else { whole.len() + 1 },
-        if form.contains('.') { "." } else { "" }
-    ))
+    Ok(out)
 }

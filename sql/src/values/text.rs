@@ -5,7 +5,7 @@
 
 use super::interval::Interval;
 use super::time::{self, DAY, Zone};
-use super::{Ty, Value, json, numeric};
+use super::{Ty, Value, json, numeric, record};
 use crate::error::{Error, Result, code};
 use std::fmt::{LowerExp, Write};
 
@@ -58,6 +58,38 @@ fn write_array(out: &mut String, items: &[Value<'_>], element: Ty, zone: Zone) {
     out.push('}');
 }
 
+fn write_record(out: &mut String, bytes: &[u8], zone: Zone) {
+    out.push('(');
+    for (index, field) in record::fields(bytes).enumerate() {
+        out.push_str(if index > 0 { "," } else { "" });
+        let text = of(&field.value, field.ty, zone);
+        let is_special = |character: char| character.is_ascii_whitespace() || "(),\"\\".contains(character);
+        if (text.is_empty() && !field.value.is_null()) || text.contains(is_special) {
+            out.extend(["\"", &text.replace('\\', "\\\\").replace('"', "\"\""), "\""]);
+        } else {
+            out.push_str(&text);
+        }
+    }
+    out.push(')');
+}
+
+/// The usual form of 32 hexadecimal digits, which may have braces, and a dash after any four.
+pub fn uuid(text: &str) -> Option<String> {
+    let inner = text.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')).unwrap_or(text);
+    let is_group = |group: &str| {
+        !group.is_empty()
+            && group.len().is_multiple_of(4)
+            && group.bytes().all(|byte| byte.is_ascii_hexdigit())
+    };
+    let mut digits = inner.replace('-', "").to_ascii_lowercase();
+    if digits.len() != 32 || !inner.split('-').all(is_group) {
+        return None;
+    }
+
+    [20, 16, 12, 8].into_iter().for_each(|place| digits.insert(place, '-'));
+    Some(digits)
+}
+
 /// Writes nothing for null. `time::write` prints the date, then the time of day if it is given a separator for that,
 /// then the offset from UTC if it is given one.
 pub fn write(out: &mut String, value: &Value<'_>, ty: Ty, zone: Zone) {
@@ -76,6 +108,7 @@ pub fn write(out: &mut String, value: &Value<'_>, ty: Ty, zone: Zone) {
         (Value::Float(value), _) => drop(write_float(out, *value, 15)),
         (Value::Numeric(value), _) => drop(value.write_plain_string(out)),
         (Value::Interval(value), _) => drop(write!(out, "{value}")),
+        (Value::Bytes(value), Ty::Record) => write_record(out, value, zone),
         (Value::Bytes(value), _) => {
             out.push_str("\\x");
             out.push_str(&hex::encode(value));
@@ -166,6 +199,10 @@ fn time_of(text: &str, ty: Ty, clock: Clock) -> Option<i64> {
             zone: Some(Zone::Fixed(local - clock.now)),
             ..day(0)
         },
+        word @ ("infinity" | "+infinity" | "-infinity") if ty != Ty::Time => {
+            let instant = if word.starts_with('-') { i64::MIN } else { i64::MAX };
+            return Some(if ty == Ty::Date { time::days_of(instant) } else { instant });
+        }
         "today" => day(0),
         "yesterday" => day(-1),
         "tomorrow" => day(1),
@@ -193,6 +230,8 @@ pub fn parse(text: &str, ty: Ty, clock: Clock) -> Result<Value<'static>> {
         Ty::Float4 => text.trim().parse::<f32>().ok().map(|value| f64::from(value).into()),
         Ty::Float8 => text.trim().parse::<f64>().ok().map(Into::into),
         Ty::Decimal(..) | Ty::Numeric => Some(numeric::parse(text)?.into()),
+        Ty::Uuid => uuid(text).map(Into::into),
+        Ty::Record => return Err(Error::unsupported("reading a row from text")),
         Ty::Bytea => bytea(text).map(Into::into),
         // A number without a unit is in seconds.
         Ty::Interval => Some(Interval::parse(text, "second")?.into()),

@@ -1,4 +1,6 @@
 //! Dates, times and zones. An instant is in microseconds since 1970 in UTC; a *local* time is the same count on a zone's clock.
+//!
+//! `infinity` and `-infinity` are the highest and the lowest integer: of 64 bits in a timestamp, and of 32 in a date.
 
 use super::interval::Interval;
 use crate::error::{Error, Result, code, fail};
@@ -24,7 +26,32 @@ pub fn checked(micros: i128) -> Result<i64> {
     i64::try_from(micros).ok().filter(|micros| (micros / DAY).abs() <= DAYS_MAX).ok_or_else(out_of_range)
 }
 
+pub fn is_infinite(micros: i64) -> bool {
+    micros == i64::MAX || micros == i64::MIN
+}
+
+pub fn is_infinite_date(days: i64) -> bool {
+    days == i64::from(i32::MAX) || days == i64::from(i32::MIN)
+}
+
+/// Refuses an infinite time where the result would be an infinite number or interval, of which there are none here.
+pub fn finite(micros: i64) -> Result<i64> {
+    if is_infinite(micros) {
+        Err(Error::unsupported("a part or a difference of an infinite time"))
+    } else {
+        Ok(micros)
+    }
+}
+
+/// The date of a local time.
+pub fn days_of(local: i64) -> i64 {
+    if is_infinite(local) { local >> 32 } else { local.div_euclid(DAY) }
+}
+
 pub fn midnight(days: i64) -> Result<i64> {
+    if is_infinite_date(days) {
+        return Ok(days.saturating_mul(DAY));
+    }
     checked(i128::from(days) * i128::from(DAY))
 }
 
@@ -94,6 +121,14 @@ impl Zone {
         found.ok_or_else(|| Error::new(code::BAD_ARGUMENT, format!("time zone \"{text}\" not recognized")))
     }
 
+    /// As `parse`, but a bare offset is east of Greenwich, as in a timestamp.
+    pub fn of_timestamp(text: &str) -> Result<Zone> {
+        match signed_offset(text).filter(|_| text.starts_with(['+', '-'])) {
+            Some(east) => Ok(Zone::Fixed(east)),
+            None => Zone::parse(text),
+        }
+    }
+
     pub fn offset(self, instant: i64) -> i64 {
         match self {
             Zone::Fixed(east) => east,
@@ -112,11 +147,15 @@ impl Zone {
     }
 
     pub fn local(self, instant: i64) -> i64 {
-        instant.saturating_add(self.offset(instant))
+        if is_infinite(instant) { instant } else { instant.saturating_add(self.offset(instant)) }
     }
 
     /// A time that the clock shows twice is the later one. One that it skips has the offset from before the jump.
     pub fn instant(self, local: i64) -> i64 {
+        if is_infinite(local) {
+            return local;
+        }
+
         let Zone::Named(tz) = self else { return local.saturating_sub(self.offset(0)) };
         let found = tz
             .offset_from_local_datetime(&naive(local))
@@ -127,6 +166,10 @@ impl Zone {
 
     /// Months and days are added on the zone's clock, and the rest to the instant.
     pub fn add(self, mut instant: i64, interval: Interval) -> Result<i64> {
+        if is_infinite(instant) {
+            return Ok(instant);
+        }
+
         if interval.months != 0 {
             let local = self.local(instant);
             let months = Months::new(interval.months.unsigned_abs());
@@ -205,11 +248,7 @@ pub fn parse(text: &str) -> Option<ParsedTime> {
         clock = clock % (12 * HOUR) + if half.eq_ignore_ascii_case("pm") { 12 * HOUR } else { 0 };
     }
 
-    let zone = match group(ZONE) {
-        Some(zone) if zone.starts_with(['+', '-']) => Some(Zone::Fixed(signed_offset(zone)?)),
-        Some(zone) => Some(Zone::parse(zone).ok()?),
-        None => None,
-    };
+    let zone = group(ZONE).map(Zone::of_timestamp).transpose().ok()?;
     Some(ParsedTime { date, clock, zone })
 }
 
@@ -330,8 +369,9 @@ impl Unit {
 
     /// `extract`: the part's digits, of which the last `scale` are decimals.
     pub fn of_instant(self, instant: i64, zone: Zone) -> Result<i64> {
-        let local = zone.local(instant);
+        let local = zone.local(finite(instant)?);
         let year = || date_of(local).map(|date| i64::from(date.year()));
+        let without_zero = |count: i64| count - i64::from(count <= 0);
         Ok(match self {
             Unit::Microsecond | Unit::Millisecond | Unit::Second => local.rem_euclid(MINUTE),
             Unit::Minute => local.rem_euclid(HOUR) / MINUTE,
@@ -340,10 +380,11 @@ impl Unit {
             Unit::Week => date_of(local)?.iso_week().week().into(),
             Unit::Month => date_of(local)?.month().into(),
             Unit::Quarter => date_of(local)?.quarter().into(),
-            Unit::Year => year()?,
-            Unit::Decade => year()? / 10,
-            Unit::Century => (year()? + 99) / 100,
-            Unit::Millennium => (year()? + 999) / 1000,
+            // There is no year 0: the one before 1 is -1.
+            Unit::Year => without_zero(year()?),
+            Unit::Decade => year()?.div_euclid(10),
+            Unit::Century => without_zero((year()? + 99).div_euclid(100)),
+            Unit::Millennium => without_zero((year()? + 999).div_euclid(1000)),
             // 1970 began on a Thursday.
             Unit::Dow => (local.div_euclid(DAY) + 4).rem_euclid(7),
             Unit::Isodow => (local.div_euclid(DAY) + 3).rem_euclid(7) + 1,
@@ -382,6 +423,10 @@ impl Unit {
 
     /// `date_trunc`: the start of the unit that the instant is in, on the zone's clock.
     pub fn cut(self, instant: i64, zone: Zone) -> Result<i64> {
+        if is_infinite(instant) {
+            return Ok(instant);
+        }
+
         let local = checked(zone.local(instant).into())?;
         if let Some(length) = self.length() {
             let past = local.rem_euclid(length);

@@ -30,6 +30,8 @@ pub enum Ty {
     Numeric,
     Float4,
     Float8,
+    /// As text in lower case with dashes, which has the order of its bytes.
+    Uuid,
     /// The catalog's `"char"`.
     Char,
     Name,
@@ -46,6 +48,8 @@ pub enum Ty {
     Interval,
     /// As text in the form in which PostgreSQL prints it.
     Jsonb,
+    /// A row, as the bytes of `record`.
+    Record,
     /// Of one dimension.
     Array(&'static Ty),
 }
@@ -74,7 +78,7 @@ const fn row(
 }
 
 /// The first row of a type is its own. Later ones are PostgreSQL's types that are taken for it.
-pub static TYPES: [TypeRow; 27] = [
+pub static TYPES: [TypeRow; 29] = [
     row(Ty::Text, (25, 1009), "text", "text", -1, "S"),
     row(Ty::Bool, (16, 1000), "bool", "boolean", 1, "B"),
     row(Ty::Int2, (21, 1005), "int2", "smallint", 2, "N"),
@@ -101,6 +105,8 @@ pub static TYPES: [TypeRow; 27] = [
     row(Ty::Jsonb, (3802, 3807), "jsonb", "jsonb", -1, "U"),
     row(Ty::Jsonb, (114, 199), "json", "json", -1, "U"),
     row(Ty::Varchar, (1042, 1014), "bpchar", "character", -1, "S"),
+    row(Ty::Uuid, (2950, 2951), "uuid", "uuid", 16, "U"),
+    row(Ty::Record, (2249, 2287), "record", "record", -1, "P"),
     row(Ty::Unknown, (705, 0), "unknown", "unknown", -2, "X"),
 ];
 
@@ -230,8 +236,10 @@ impl Ty {
             Ty::Numeric => DataType::Decimal256(76, numeric::SCALE as i8),
             Ty::Float4 => DataType::Float32,
             Ty::Float8 => DataType::Float64,
-            Ty::Unknown | Ty::Char | Ty::Name | Ty::Varchar | Ty::Text | Ty::Jsonb => DataType::Utf8View,
-            Ty::Bytea => DataType::BinaryView,
+            Ty::Unknown | Ty::Char | Ty::Name | Ty::Varchar | Ty::Text | Ty::Jsonb | Ty::Uuid => {
+                DataType::Utf8View
+            }
+            Ty::Bytea | Ty::Record => DataType::BinaryView,
             Ty::Date => DataType::Date32,
             Ty::Time => DataType::Time64(TimeUnit::Microsecond),
             Ty::Timestamp => DataType::Timestamp(TimeUnit::Microsecond, None),

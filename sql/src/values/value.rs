@@ -257,7 +257,7 @@ pub fn array_of(ty: Ty, values: &[Value<'_>]) -> Result<ArrayRef> {
             Value::Interval(value) => Some(IntervalMonthDayNano::new(value.months, value.days, value.micros)),
             _ => None,
         }),
-        Ty::Bytea => Ok(Arc::new(BinaryViewArray::from_iter(values.iter().map(Value::bytes)))),
+        Ty::Bytea | Ty::Record => Ok(Arc::new(BinaryViewArray::from_iter(values.iter().map(Value::bytes)))),
         Ty::Array(element) => {
             let elements = Vec::from_iter(values.iter().flat_map(|value| value.elements().iter().cloned()));
             let offsets = OffsetBuffer::from_lengths(values.iter().map(|value| value.elements().len()));
@@ -265,7 +265,7 @@ pub fn array_of(ty: Ty, values: &[Value<'_>]) -> Result<ArrayRef> {
             let field = Arc::new(Field::new_list_field(element.arrow(), true));
             Ok(Arc::new(ListArray::try_new(field, offsets, array_of(*element, &elements)?, Some(nulls))?))
         }
-        Ty::Unknown | Ty::Char | Ty::Name | Ty::Varchar | Ty::Text | Ty::Jsonb => {
+        Ty::Unknown | Ty::Char | Ty::Name | Ty::Varchar | Ty::Text | Ty::Jsonb | Ty::Uuid => {
             Ok(Arc::new(StringViewArray::from_iter(values.iter().map(Value::text))))
         }
     }

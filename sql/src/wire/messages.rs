@@ -118,7 +118,9 @@ impl Conversation {
         let name = fields.text()?;
         self.sql = fields.text()?.into();
         // A type that is not known here is taken from where the parameter stands.
-        let types = fields.list(|fields| Ok(Ty::of_oid(fields.int()? as u32).unwrap_or(Ty::Unknown)))?;
+        let types = fields.list(|fields| {
+            Ok(Ty::of_oid(fields.int()? as u32).filter(|ty| *ty != Ty::Record).unwrap_or(Ty::Unknown))
+        })?;
 
         let mut commands = self.session.parse(&self.sql).await?;
         let sql = self.sql.clone();

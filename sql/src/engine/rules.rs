@@ -1,0 +1,86 @@
+//! Which of DataFusion's rules rewrite a plan. They are listed here, so that a new version's rules do not come in unseen.
+
+use super::guards::{self, PushDownGuarded};
+use super::simplify::Simplify;
+use datafusion::common::Result;
+use datafusion::common::tree_node::Transformed;
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::optimizer::optimize_projections::OptimizeProjections;
+use datafusion::optimizer::{self as builtin, Optimizer, OptimizerConfig, OptimizerContext, OptimizerRule};
+use datafusion::physical_optimizer::PhysicalOptimizerRule;
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
+use std::sync::Arc;
+
+/// Without these, a physical plan would be wrong or could not run.
+const NEEDED_PHYSICAL: [&str; 6] = [
+    "OutputRequirements",
+    "join_selection",
+    "EnforceDistribution",
+    "EnforceSorting",
+    "EnsureCooperative",
+    "SanityCheckPlan",
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RuleSet {
+    All,
+    /// For `SET enable_optimizer = off`, which shows whether a rule has changed an answer.
+    Needed,
+}
+
+impl RuleSet {
+    pub fn physical(self) -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
+        let mut rules = PhysicalOptimizer::new().rules;
+        rules.retain(|rule| self == RuleSet::All || NEEDED_PHYSICAL.contains(&rule.name()));
+        // Without this rule, DataFusion can lose the ORDER BY of a query that has a scalar subquery.
+        rules.insert(0, Arc::new(super::order::KeepOrder));
+        rules
+    }
+
+    fn before_guards(self) -> Optimizer {
+        let equijoins = Arc::new(builtin::extract_equijoin_predicate::ExtractEquijoinPredicate::new());
+        // These two also keep expressions from rows and columns that nobody has asked for.
+        let filters = Arc::new(PushDownGuarded);
+        let projections = Arc::new(OptimizeProjections::new());
+        if self == RuleSet::Needed {
+            return Optimizer::with_rules(vec![equijoins, filters, projections]);
+        }
+
+        Optimizer::with_rules(vec![
+            Arc::new(builtin::optimize_unions::OptimizeUnions::new()),
+            Arc::new(Simplify),
+            Arc::new(builtin::eliminate_join::EliminateJoin::new()),
+            equijoins,
+            Arc::new(builtin::eliminate_duplicated_expr::EliminateDuplicatedExpr::new()),
+            Arc::new(builtin::eliminate_filter::EliminateFilter::new()),
+            Arc::new(builtin::eliminate_cross_join::EliminateCrossJoin::new()),
+            Arc::new(builtin::eliminate_limit::EliminateLimit::new()),
+            Arc::new(builtin::propagate_empty_relation::PropagateEmptyRelation::new()),
+            Arc::new(builtin::eliminate_outer_join::EliminateOuterJoin::new()),
+            Arc::new(builtin::push_down_limit::PushDownLimit::new()),
+            filters,
+            Arc::new(builtin::single_distinct_to_groupby::SingleDistinctToGroupBy::new()),
+            projections,
+        ])
+    }
+}
+
+/// All logical rules as one, which must run once.
+impl OptimizerRule for RuleSet {
+    fn name(&self) -> &str {
+        "rules"
+    }
+
+    fn rewrite(&self, plan: LogicalPlan, config: &dyn OptimizerConfig) -> Result<Transformed<LogicalPlan>> {
+        let repeated = OptimizerContext::new_with_config_options(config.options()).with_max_passes(3);
+        let guarded = guards::apply(self.before_guards().optimize(plan, &repeated, |_, _| {})?)?;
+        if *self == RuleSet::Needed {
+            return Ok(Transformed::yes(guarded));
+        }
+
+        // Only now, because it computes what it finds twice for all rows.
+        let shared = Arc::new(builtin::common_subexpr_eliminate::CommonSubexprEliminate::new());
+        let last = Optimizer::with_rules(vec![shared, Arc::new(OptimizeProjections::new())]);
+        last.optimize(guarded, config, |_, _| {}).map(Transformed::yes)
+    }
+}
