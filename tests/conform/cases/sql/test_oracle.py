@@ -4,25 +4,37 @@ Doubles and quotients are equal to 12 digits. Sums of `real` are equal to 5, bec
 """
 
 import datetime
+import itertools
 import math
 import os
 import re
+from collections.abc import Iterable
 from decimal import Decimal
+from pathlib import Path
 from typing import Any
 
 import psycopg
 import pytest
 
-from cases.sql.grammar import Grammar
+from cases.sql.dirty import Servers
+from cases.sql.grammar import ALL_FORMS, Grammar
 from cases.sql.tpch import tpch
 from cases.support.context import Context
-from cases.support.paths import CONFORM
+from cases.support.paths import CONFORM, ROOT
 from cases.support.sql import Connection, Row, Table, connect, port_of, postgres, sql_broker
 
 STATEMENTS = CONFORM / "sql/statements.sql"
+DIRTY_STATEMENTS = CONFORM / "sql/dirty.sql"
+REFERENCE = ROOT / "docs/reference/sql.md"
+# PostgreSQL lacks the first, and the others act on sessions.
+WITHOUT_ORACLE = {"lipno_record_matches", "pg_cancel_backend", "pg_terminate_backend"}
+# Each of these statements adds a second to the case's time limit.
+CHOSEN_COUNT = int(os.environ.get("LIPNO_STATEMENTS", "0"))
+REFUSED_SHARE = 0.02
 ZONES = ["UTC", "Europe/Prague", "America/New_York"]
 REFUSED = "0A000"
 FLOAT4 = 700
+FLOAT8_ARRAY = 1022
 # Names and types, and rows; or an error's code and text.
 Answer = tuple[list[tuple[str, int]], list[Row]] | tuple[str, str]
 
@@ -41,13 +53,21 @@ def plain(value: Any) -> Any:
     return value.astimezone(datetime.UTC) if isinstance(value, datetime.datetime) and value.tzinfo else value
 
 
+def rounded(value: Any, digits: int) -> Any:
+    if isinstance(value, list | tuple):
+        return [rounded(element, digits) for element in value]
+
+    return f"{float(value) + 0.0:.{digits}g}" if isinstance(value, float | Decimal) else plain(value)
+
+
 def order(row: Row) -> str:
-    return repr([f"{float(v) + 0.0:.5g}" if isinstance(v, float | Decimal) else plain(v) for v in row]) + repr(
-        [f"{float(v) + 0.0:.10g}" for v in row if isinstance(v, float | Decimal)]
-    )
+    return repr([rounded(row, 5), rounded(row, 14)])
 
 
 def is_same(ours: Any, theirs: Any, oid: int) -> bool:
+    if isinstance(ours, list) and isinstance(theirs, list) and oid == FLOAT8_ARRAY:
+        return len(ours) == len(theirs) and all(is_same(a, b, oid) for a, b in zip(ours, theirs, strict=True))
+
     # What has few digits is no quotient, and must be exact.
     is_quotient = (
         isinstance(ours, Decimal)
@@ -59,12 +79,23 @@ def is_same(ours: Any, theirs: Any, oid: int) -> bool:
     return bool(plain(ours) == plain(theirs))
 
 
+def is_identical(ours: Iterable[object], theirs: Iterable[object], is_ordered: bool) -> bool:
+    """Most answers are, and this is much faster than a comparison of each value."""
+    a = list(map(repr, ours))
+    b = list(map(repr, theirs))
+
+    return a == b if is_ordered else sorted(a) == sorted(b)
+
+
 def difference(sql: str, ours: Answer, theirs: Answer) -> str | None:
     if isinstance(ours[0], str) or isinstance(theirs[0], str):
         return None if ours[0] == theirs[0] else f"{str(ours)[:300]}, and PostgreSQL has {str(theirs)[:200]}"
     if ours[0] != theirs[0]:
         return f"the columns {[pair for pair in zip(ours[0], theirs[0], strict=False) if pair[0] != pair[1]] or ours[0]}"
     is_ordered = re.search(r"order by [^()]*$", sql, re.IGNORECASE)
+    if is_identical(ours[1], theirs[1], bool(is_ordered)):
+        return None
+
     both = [list(own[1]) if is_ordered else sorted(own[1], key=order) for own in (ours, theirs)]
     if len(both[0]) != len(both[1]):
         return f"{len(both[0])} rows, and PostgreSQL has {len(both[1])}"
@@ -85,46 +116,113 @@ def set_zone(zone: str, *connections: Connection) -> None:
         connection.execute(f"SET TIME ZONE '{zone}'")
 
 
+def statements_in(file: Path) -> list[str]:
+    return [line for line in file.read_text().splitlines() if not line.startswith("--")]
+
+
+def our_answers(servers: Servers, sql: str, is_binary: bool = False) -> dict[str, Answer]:
+    """By the state of the optional rules."""
+    on = answer(servers.ours, sql, is_binary)
+    off = answer(servers.unoptimised, sql, is_binary)
+
+    return {"on and off": on} if on == off else {"on": on, "off": off}
+
+
+def differences(sql: str, found: dict[str, Answer], wanted: Answer) -> str:
+    return "; ".join(f"rules {rules}: {why}" for rules, ours in found.items() if (why := difference(sql, ours, wanted)))
+
+
+def wrong_ones(servers: Servers, statements: list[str]) -> list[tuple[str, str]]:
+    """Runs each statement in two zones, once with answers as text and once in binary."""
+    wrong: dict[str, str] = {}
+    for zone, is_binary in zip(ZONES[:2], (False, True), strict=True):
+        set_zone(zone, *servers)
+        for sql in statements:
+            if why := differences(sql, our_answers(servers, sql, is_binary), answer(servers.theirs, sql, is_binary)):
+                wrong.setdefault(sql, f"in {zone}: {why}")
+
+    return list(wrong.items())
+
+
 @pytest.mark.case("sql: the statements of BI tools have PostgreSQL's answers")
 @pytest.mark.needs("postgres")
 @pytest.mark.limit(300)
 def test_statements(context: Context, both: tuple[Connection, Connection]) -> None:
-    all_, wrong = [line for line in STATEMENTS.read_text().splitlines() if not line.startswith("--")], []
     ours, theirs = both
-    for zone, is_binary in zip(ZONES[:2], (False, True), strict=True):
-        set_zone(zone, ours, theirs)
-        found = ((sql, difference(sql, answer(ours, sql, is_binary), answer(theirs, sql, is_binary))) for sql in all_)
-        wrong += [(sql, f"in {zone}: {why}") for sql, why in found if why and sql not in dict(wrong)]
+    statements = statements_in(STATEMENTS)
+    with connect(ours.info.port) as unoptimised:
+        unoptimised.execute("SET enable_optimizer = off")
+        wrong = wrong_ones(Servers(ours, unoptimised, theirs), statements)
+
     # PostgreSQL's own rounding gives a constant a correlation.
     sql = "SELECT DISTINCT corr(i, 0.1::float8) OVER (ORDER BY i ROWS 5 PRECEDING) FROM generate_series(1, 10) i"
     wrong += [(sql, f"{row}") for row in ours.execute(sql) if row != (None,)]
+
     report(context, wrong)
-    context.note(f"{len(all_)} statements")
+    context.note(f"{len(statements)} statements")
+
+
+@pytest.mark.case("sql: statements over dirty rows have PostgreSQL's answers")
+@pytest.mark.needs("postgres")
+@pytest.mark.limit(300)
+def test_dirty_statements(context: Context, dirty: Servers) -> None:
+    statements = statements_in(DIRTY_STATEMENTS)
+    # A statement with a slip in it would fail alike in both servers, and show nothing.
+    for sql in statements:
+        dirty.theirs.execute(sql)
+
+    report(context, wrong_ones(dirty, statements))
+    context.note(f"{len(statements)} statements")
 
 
 @pytest.mark.case("sql: random statements have PostgreSQL's answers")
 @pytest.mark.needs("postgres")
-@pytest.mark.limit(300, full=3600)
-def test_random_ones(context: Context, both: tuple[Connection, Connection]) -> None:
-    first = int(os.environ.get("LIPNO_SEED", "0"))
-    count, wrong, refusals, failing = 5_000 if context.full else 120, [], [], 0
+@pytest.mark.limit(300 + CHOSEN_COUNT, full=3600 + CHOSEN_COUNT)
+def test_random_ones(context: Context, dirty: Servers) -> None:
+    count = CHOSEN_COUNT or (5_000 if context.full else 200)
     context.allow_warning("was not answered", "the report below has the statement")
-    ours, theirs = both
-    for seed in range(first, first + count):
-        sql, zone = Grammar(seed).statement(), ZONES[seed % len(ZONES)]
-        set_zone(zone, ours, theirs)
-        found, wanted = answer(ours, sql), answer(theirs, sql)
+
+    seeds = itertools.count(context.seed(0))
+    wrong = []
+    refusals = []
+    answered = 0
+    failing = 0
+    while answered < count:
+        seed = next(seeds)
+        sql = Grammar(seed).statement()
+        zone = ZONES[seed % len(ZONES)]
+        set_zone(zone, *dirty)
+
+        wanted = answer(dirty.theirs, sql)
         if isinstance(wanted[0], str):
-            # Whether a row overflows before or after a filter is up to the plan.
+            # PostgreSQL lacks some full joins, and may itself move a cast before its condition.
             failing += 1
-        elif found[0] == REFUSED:
-            refusals.append(f"{found[1]}\n    {sql}")
-        elif why := difference(sql, found, wanted):
+            assert failing <= 10 + count // 20, f"too many statements fail in PostgreSQL, such as {sql}: {wanted}"
+            continue
+
+        answered += 1
+        found = our_answers(dirty, sql)
+        if reasons := [ours[1] for ours in found.values() if ours[0] == REFUSED]:
+            refusals.append(f"{reasons[0]}\n    seed {seed}: {sql}")
+        if why := differences(sql, {rules: ours for rules, ours in found.items() if ours[0] != REFUSED}, wanted):
             wrong.append((sql, f"seed {seed} in {zone}: {why}"))
+
     (context.work / "refusals.txt").write_text("\n".join(refusals))
     report(context, wrong)
-    assert len(refusals) <= count // 20 and failing <= count // 20, (failing, refusals[:5])
-    context.note(f"{count} statements, {len(refusals)} refused by name, {failing} fail in PostgreSQL")
+    assert len(refusals) < count * REFUSED_SHARE, (len(refusals), refusals[:5])
+    context.note(f"{count} statements, {len(refusals)} refused by name; {failing} more fail in PostgreSQL")
+
+
+@pytest.mark.case("sql: the oracle's statements have every function of the reference")
+def test_coverage() -> None:
+    table = REFERENCE.read_text().partition("\n## Functions\n")[2].partition("\n## ")[0]
+    # What begins or ends with `_` is a part of other names.
+    names = {name.lower() for name in re.findall(r"`([A-Za-z][\w ]*[A-Za-z0-9])(?:\([^`]*)?`", table)}
+    assert len(names) > 100, names
+
+    used = "\n".join([ALL_FORMS, *statements_in(STATEMENTS), *statements_in(DIRTY_STATEMENTS)]).lower()
+    missing = [name for name in sorted(names - WITHOUT_ORACLE) if not re.search(rf"\b(jsonb?_)?{name}\b", used)]
+    assert not missing, missing
 
 
 @pytest.mark.case("sql: the 22 queries of TPC-H have PostgreSQL's answers")
