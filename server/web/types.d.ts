@@ -289,4 +289,4 @@ type Acl = {
 type SqlColumn = { name: string; type: string };
 type SqlRows = { columns: SqlColumn[]; rows: (string | null)[][]; is_cut: boolean };
 type SqlFailure = { code: string; message: string; hint: string | null; position: number | null };
-type SqlResult = Partial<SqlRows> & { tag?: string; failure?: SqlFailure; ms: number };
+type SqlResult = Partial<SqlRows> & { tag?: string; failure?: SqlFailure; warnings?: string[]; ms: number };

@@ -144,6 +144,14 @@ async fn answer(engine: &Arc<Engine>, query: &Query) -> Result<Json> {
         for command in session.parse(&query.sql).await? {
             last = run_command(&mut session, &command, query).await?;
         }
+        if session.draft.is_pending() {
+            fail!(ACTIVE_TRANSACTION, "the transaction has no COMMIT, so it was rolled back");
+        }
+
+        let warnings = Vec::from_iter(session.take_warnings().into_iter().map(|warning| warning.message));
+        if let Some(members) = last.as_object_mut().filter(|_| !warnings.is_empty()) {
+            members.insert("warnings".into(), warnings.into());
+        }
         Ok(last)
     };
     entry.run_interruptible(&query.sql, timeout, statements).await

@@ -9,6 +9,7 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The codes that this program gives.
 pub mod code {
+    pub const WARNING: &str = "01000";
     pub const UNAVAILABLE: &str = "58000";
     pub const PROTOCOL: &str = "08P01";
     pub const UNSUPPORTED: &str = "0A000";
@@ -24,14 +25,19 @@ pub mod code {
     pub const BAD_ARGUMENT: &str = "22023";
     pub const BAD_TEXT: &str = "22P02";
     pub const BAD_BINARY: &str = "22P03";
+    pub const NOT_NULL: &str = "23502";
     pub const BAD_CURSOR_STATE: &str = "24000";
+    pub const ACTIVE_TRANSACTION: &str = "25001";
     pub const READ_ONLY: &str = "25006";
     pub const NO_TRANSACTION: &str = "25P01";
     pub const FAILED_TRANSACTION: &str = "25P02";
     pub const NO_STATEMENT: &str = "26000";
     pub const NO_LOGIN: &str = "28000";
     pub const WRONG_PASSWORD: &str = "28P01";
+    pub const HAS_DEPENDENTS: &str = "2BP01";
     pub const NO_CURSOR: &str = "34000";
+    pub const NO_SAVEPOINT: &str = "3B001";
+    pub const NO_SCHEMA: &str = "3F000";
     /// The same statement may work at once, because the table has only changed meanwhile.
     pub const TRY_AGAIN: &str = "40001";
     pub const UNKNOWN_OUTCOME: &str = "40003";
@@ -51,7 +57,9 @@ pub mod code {
     pub const NO_PARAMETER: &str = "42P02";
     pub const CURSOR_EXISTS: &str = "42P03";
     pub const STATEMENT_EXISTS: &str = "42P05";
+    pub const SCHEMA_EXISTS: &str = "42P06";
     pub const TABLE_EXISTS: &str = "42P07";
+    pub const AMBIGUOUS_TABLE: &str = "42P09";
     pub const BAD_COLUMN_REFERENCE: &str = "42P10";
     pub const BAD_RECURSION: &str = "42P19";
     pub const TOO_MANY_QUERIES: &str = "53000";
@@ -78,6 +86,8 @@ pub struct Error {
     pub is_stale_statement: bool,
     /// `None` unless the catalog of a broker has given a reason.
     pub catalog_reason: Option<CatalogReason>,
+    /// The key of a relation that does not exist, for which a similar one can be suggested.
+    pub missing_key: Option<Box<str>>,
 }
 
 /// Why a broker's catalog has refused a request, as its header `lipno-reason` says. A *live* table also has the records that
@@ -102,11 +112,24 @@ pub(crate) use fail;
 impl Error {
     pub fn new(code: &'static str, message: impl fmt::Display) -> Error {
         let message = message.to_string().chars().take(MESSAGE_CHARS_MAX).collect();
-        Error { code, message, hint: None, place: None, is_stale_statement: false, catalog_reason: None }
+        Error {
+            code,
+            message,
+            hint: None,
+            place: None,
+            is_stale_statement: false,
+            catalog_reason: None,
+            missing_key: None,
+        }
     }
 
     pub fn unsupported(what: impl fmt::Display) -> Error {
         Error::new(code::UNSUPPORTED, format!("{what} is not supported"))
+    }
+
+    /// A notice for the client, which has the form of an error.
+    pub fn warning(message: impl fmt::Display) -> Error {
+        Error::new(code::WARNING, message)
     }
 
     pub fn internal(why: impl fmt::Display) -> Error {

@@ -27,6 +27,14 @@ pub const ROW_BYTES_MAX: usize = 64 << 20;
 pub const BATCH_BYTES: usize = 8 << 20;
 
 pub const CONNECTIONS_MAX: usize = 256;
+/// Beyond those, for super users.
+pub const RESERVED_CONNECTIONS: usize = 16;
+/// The savepoints of a transaction, and its statements that wait for its end.
+pub const SAVEPOINTS_MAX: usize = 1_000;
+pub const PENDING_EDITS_MAX: usize = 1_000;
+/// Views, tables and schemas: of the cluster, and the temporary ones of a session.
+pub const OBJECTS_MAX: usize = 1_000;
+pub const TEMPORARY_MAX: usize = 100;
 /// Queries that wait for their turn.
 pub const WAITING_MAX: usize = 64;
 /// The prepared statements, their text and the cursors of one connection.

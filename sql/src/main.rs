@@ -13,6 +13,7 @@ mod lake;
 mod limits;
 mod log;
 mod memory;
+mod names;
 mod plan;
 mod serve;
 mod session;

@@ -225,9 +225,10 @@ function QueryDesk() {
 
   const showAnswer = (/** @type {SqlResult} */ data) => {
     if (data.failure) return failureView(data.failure, state.sql ?? "");
-    return data.columns
+    const answer = data.columns
       ? html`<${Result} result=${data} sql=${state.sql} />`
       : notice("info", [`done: ${data.tag || "no statement"}`]);
+    return html`${data.warnings && notice("warn", data.warnings)}${answer}`;
   };
 
   const hasRun = state.stop || state.data || state.error;

@@ -27,10 +27,12 @@ use futures::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 use std::fmt;
 use std::fs::File;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::OnceCell;
 
 /// Rows go to a file while the pool holds more than this, so that idle sessions never leave queries without memory.
 const RESERVED_BYTES_MAX: usize = 16 << 20;
+const FEW_BYTES: usize = 64 << 10;
 
 struct Spill {
     file: RefCountedTempFile,
@@ -42,6 +44,9 @@ pub struct HeldRows {
     batches: Vec<RecordBatch>,
     spill: Option<Spill>,
     pub count: usize,
+    bytes: usize,
+    /// The bytes of all rows that its session holds.
+    total_bytes: Arc<AtomicUsize>,
     memory: MemoryReservation,
     runtime: Arc<RuntimeEnv>,
 }
@@ -63,10 +68,16 @@ fn with_schema(schema: SchemaRef, columns: Vec<ArrayRef>, rows: usize) -> Result
     )?)
 }
 
+impl Drop for HeldRows {
+    fn drop(&mut self) {
+        self.total_bytes.fetch_sub(self.bytes, Relaxed);
+    }
+}
+
 impl HeldRows {
-    pub fn new(runtime: Arc<RuntimeEnv>) -> HeldRows {
+    pub fn new(runtime: Arc<RuntimeEnv>, total_bytes: Arc<AtomicUsize>) -> HeldRows {
         let memory = MemoryConsumer::new("HeldRows").register(&runtime.memory_pool);
-        HeldRows { batches: Vec::new(), spill: None, count: 0, memory, runtime }
+        HeldRows { batches: Vec::new(), spill: None, count: 0, bytes: 0, total_bytes, memory, runtime }
     }
 
     pub fn push(&mut self, batch: &RecordBatch) -> Result<()> {
@@ -74,10 +85,15 @@ impl HeldRows {
             with_schema(batch.schema(), batch.columns().iter().map(compacted).collect(), batch.num_rows())?;
         let bytes = batch.get_array_memory_size();
         self.count += batch.num_rows();
+        self.bytes += bytes;
+        self.total_bytes.fetch_add(bytes, Relaxed);
 
-        let has_room = self.runtime.memory_pool.reserved() + bytes <= RESERVED_BYTES_MAX
+        // A few rows get no file, or many small INSERTs would have one each.
+        let has_room = self.bytes <= FEW_BYTES
+            || self.runtime.memory_pool.reserved() + bytes <= RESERVED_BYTES_MAX
             || self.runtime.disk_manager.max_temp_directory_size() == 0;
-        if self.spill.is_none() && has_room && self.memory.try_grow(bytes).is_ok() {
+        if self.spill.is_none() && has_room {
+            self.memory.try_grow(bytes)?;
             self.batches.push(batch);
             return Ok(());
         }
@@ -157,7 +173,7 @@ impl HeldTable {
         let context = session.task_ctx();
 
         let run = async move {
-            let mut rows = HeldRows::new(context.runtime_env());
+            let mut rows = HeldRows::new(context.runtime_env(), Arc::default());
             let mut batches = execute_stream(super::yields::above_scans(plan)?, context)?;
             while let Some(batch) = batches.try_next().await? {
                 rows.push(&batch)?;

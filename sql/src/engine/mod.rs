@@ -8,6 +8,7 @@
 mod execute;
 mod guards;
 pub mod held;
+mod listing;
 mod order;
 mod pool;
 mod rows;
@@ -23,9 +24,10 @@ use crate::functions::StatementEnv;
 use crate::lake::broker::Login;
 use crate::lake::{Lake, Table};
 use crate::limits::{STACK_BYTES, WAITING_MAX};
-use crate::plan::{self, MissingInput, PlanContext, PlannedQuery, TypedExpr};
+use crate::names::NameScope;
+use crate::plan::{self, InsertTarget, MissingInput, NewRows, PlanContext, PlannedQuery, TypedExpr};
 use crate::session::registry::Sessions;
-use crate::views::Views;
+use crate::views::{Draft, Views};
 use crate::{clock, memory};
 use datafusion::execution::runtime_env::RuntimeEnv;
 use datafusion::prelude::SessionConfig;
@@ -42,6 +44,8 @@ use tokio_util::task::AbortOnDropHandle;
 const NICE: i32 = 10;
 /// Statements that are parsed or planned at once.
 const BLOCKING_MAX: usize = 8;
+/// How often a statement is planned if the catalog changes under it.
+const PLANNINGS_MAX: usize = 10;
 
 /// The bounds that flags set.
 #[derive(Clone, Debug, clap::Args)]
@@ -73,9 +77,13 @@ pub struct QueryRequest {
     pub login: Arc<Login>,
     pub env: StatementEnv,
     pub parameters: Vec<TypedExpr>,
-    /// By partition, the offset from which the query's first table is read. Empty, unless a materialized view in the mode
-    /// `append` goes on from its last run.
-    pub since: BTreeMap<i32, i64>,
+    pub scope: NameScope,
+    /// What only its session sees.
+    pub draft: Arc<Draft>,
+    pub new_rows: NewRows,
+    pub target: Option<InsertTarget>,
+    /// SQL's own tables are read as other engines see them: all runs, with the columns of a topic.
+    pub is_as_stored: bool,
     /// Under REPEATABLE READ or SERIALIZABLE: each table as the transaction first saw it.
     pub pinned: Option<Arc<Mutex<Tables>>>,
 }
@@ -83,8 +91,9 @@ pub struct QueryRequest {
 pub struct PreparedQuery {
     pub planned: PlannedQuery,
     pub tables: Tables,
-    /// All tables and views that it reads.
-    pub names: Vec<String>,
+    /// The views without a table that it reads, each with its creator.
+    pub constant_views: BTreeMap<String, String>,
+    pub warnings: Vec<Error>,
     /// Whether it uses `pg_catalog` or `information_schema`.
     pub reads_catalog: bool,
 }
@@ -102,6 +111,8 @@ pub struct Engine {
     heavy_turns: Arc<Semaphore>,
     /// For the others, so that tools can connect and browse while those are busy.
     light_turns: Arc<Semaphore>,
+    /// For those of super users, so that they can always see and end the others.
+    reserved_turns: Arc<Semaphore>,
     waiting: Semaphore,
 }
 
@@ -140,6 +151,7 @@ impl Engine {
             blocking_turns: Semaphore::new(BLOCKING_MAX).into(),
             heavy_turns: Semaphore::new(turns).into(),
             light_turns: Semaphore::new(turns).into(),
+            reserved_turns: Semaphore::new(turns).into(),
             waiting: Semaphore::new(WAITING_MAX),
         }))
     }
@@ -168,7 +180,11 @@ impl Engine {
     }
 
     /// Waits until a query may run, unless too many are waiting.
-    async fn turn(&self, is_heavy: bool) -> Result<OwnedSemaphorePermit> {
+    async fn turn(&self, is_heavy: bool, is_super_user: bool) -> Result<OwnedSemaphorePermit> {
+        if is_super_user && !is_heavy {
+            return self.reserved_turns.clone().acquire_owned().await.map_err(Error::internal);
+        }
+
         let Ok(_place) = self.waiting.try_acquire() else {
             fail!(TOO_MANY_QUERIES, "{WAITING_MAX} queries are waiting already: try again later")
         };
@@ -184,18 +200,34 @@ impl Engine {
             env: Arc::new(env),
             sources: BTreeMap::new(),
             parameters,
-            since: BTreeMap::new(),
+            scope: NameScope::default(),
+            new_rows: NewRows::default(),
+            target: None,
             runner,
         }
     }
 
     /// Loads the query's tables as they are now, and plans it.
     pub async fn prepare(self: &Arc<Self>, request: &QueryRequest) -> Result<PreparedQuery> {
-        let mut context = PlanContext {
-            since: request.since.clone(),
-            ..self.context(request.env.clone(), request.parameters.clone())
-        };
-        let mut loader = sources::SourceLoader::new(self, request);
+        let mut plannings = 1;
+        loop {
+            let mut loader = sources::SourceLoader::new(self, request);
+            match self.prepare_with(request, &mut loader).await {
+                // A table may have moved to another topic between the reading of the catalog and its own.
+                Err(_) if plannings < PLANNINGS_MAX && loader.is_outdated().await => plannings += 1,
+                Err(error) => return Err(loader.with_near_name(error).await),
+                prepared => return prepared,
+            }
+        }
+    }
+
+    async fn prepare_with(
+        self: &Arc<Self>,
+        request: &QueryRequest,
+        loader: &mut sources::SourceLoader<'_>,
+    ) -> Result<PreparedQuery> {
+        let QueryRequest { env, parameters, scope, new_rows, target, .. } = request.clone();
+        let mut context = PlanContext { scope, new_rows, target, ..self.context(env, parameters) };
 
         // The planner loads nothing. It names what it lacks, and starts again once that is there.
         loop {
@@ -205,8 +237,9 @@ impl Engine {
                 Ok(planned) => {
                     return Ok(PreparedQuery {
                         planned,
-                        tables: loader.tables,
-                        names: context.sources.into_keys().collect(),
+                        tables: std::mem::take(&mut loader.tables),
+                        constant_views: std::mem::take(&mut loader.constant_views),
+                        warnings: std::mem::take(&mut loader.warnings),
                         reads_catalog: context.env.catalog.is_some(),
                     });
                 }

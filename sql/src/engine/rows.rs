@@ -19,6 +19,7 @@ use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use futures::StreamExt;
 use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -51,6 +52,7 @@ pub struct ScannedBytes {
 pub struct Progress {
     /// Those of the attempt that runs, or ran last.
     pub tables: Tables,
+    constant_views: BTreeMap<String, String>,
     plan: Option<Arc<dyn ExecutionPlan>>,
 }
 
@@ -90,10 +92,13 @@ fn batch_of(columns: &[ResultColumn], rows: &[Vec<Value<'_>>]) -> Result<RecordB
 
 impl QueryJob {
     /// Runs the plan once, and sends its rows, or for EXPLAIN its lines.
-    async fn attempt(&mut self, PreparedQuery { planned, tables, .. }: PreparedQuery) -> Result<()> {
+    async fn attempt(
+        &mut self,
+        PreparedQuery { planned, tables, constant_views, .. }: PreparedQuery,
+    ) -> Result<()> {
         let (plan, context) =
             execute::physical(&self.engine, planned, &tables, super::rule_set(&self.request.env)).await?;
-        *self.progress.lock() = Progress { tables: tables.clone(), plan: Some(plan.clone()) };
+        *self.progress.lock() = Progress { tables: tables.clone(), constant_views, plan: Some(plan.clone()) };
 
         if self.explain != Some(Explain::Plan) {
             let mut batches = execute_stream(plan.clone(), context)?;
@@ -167,6 +172,7 @@ struct Turn {
 struct BatchFeed {
     engine: Arc<Engine>,
     is_heavy: bool,
+    is_super_user: bool,
     may_run: watch::Sender<bool>,
     /// Until the first rows are asked for.
     job: Option<(QueryJob, PreparedQuery)>,
@@ -183,7 +189,7 @@ impl BatchFeed {
             let since = match &self.turn {
                 Some(turn) => turn.since,
                 None => {
-                    let turn = self.engine.turn(self.is_heavy).await?;
+                    let turn = self.engine.turn(self.is_heavy, self.is_super_user).await?;
                     self.may_run.send_replace(true);
                     self.turn.insert(Turn { _permit: turn, since: Instant::now() }).since
                 }
@@ -241,7 +247,13 @@ impl Rows {
         };
 
         let (sender, batches) = mpsc::channel(1);
-        let progress = Arc::<Mutex<Progress>>::default();
+        let progress = Progress {
+            tables: prepared.tables.clone(),
+            constant_views: prepared.constant_views.clone(),
+            plan: None,
+        };
+        let progress = Arc::new(Mutex::new(progress));
+        let is_super_user = request.env.is_super_user;
         // Dropping the rows fires this token, which stops what an aborted task would not: subqueries and `pg_sleep`.
         let _cancel = request.env.cancel.clone().drop_guard();
         let job = QueryJob {
@@ -257,6 +269,7 @@ impl Rows {
         let feed = BatchFeed {
             engine: engine.clone(),
             is_heavy,
+            is_super_user,
             may_run: watch::Sender::new(true),
             job: Some((job, prepared)),
             task: None,
@@ -292,6 +305,14 @@ impl Rows {
         let taken = rows_max.min(batch.num_rows());
         self.ahead = (taken < batch.num_rows()).then(|| batch.slice(taken, batch.num_rows() - taken));
         Ok(Some(batch.slice(0, taken)))
+    }
+
+    /// The names on which a principal needs Read for these rows.
+    pub fn topics_for(&self, principal: &str) -> BTreeSet<String> {
+        let progress = self.progress.lock();
+        let of_others =
+            progress.constant_views.iter().filter(|(_, creator)| *creator != principal).map(|(key, _)| key);
+        progress.tables.values().map(|table| &table.topic).chain(of_others).cloned().collect()
     }
 
     /// Lets other queries run until rows are asked for again.

@@ -1,156 +1,151 @@
-//! Finds what the names of one statement stand for, and what its user may know of.
+//! Finds what the names of one statement stand for. `listing` says what its user may know of.
 //!
-//! A *scheduled table* is a materialized view, whose definition has a `schedule`. Each *run* of its query writes rows to a
-//! topic of its name, which has one partition. `NAME` is the newest run, or all runs in the mode `append`, and `NAME_history`
-//! is all runs. `TABLE@..` asks for a committed snapshot. A user *may know of* a table if it has Describe on its topic.
+//! A *scheduled table* is a materialized view. Each *run* of its query writes rows to a topic of its name, which has one
+//! partition. `NAME` is the newest run, or all runs in the mode `append`, and `NAME_history` is all runs. `TABLE@..` asks for a
+//! committed snapshot.
 //!
-//! Invariant: a view exists for a user only if the user has made it, or may know of all that it reads.
+//! Invariant: one name is one relation. If a producer's table gets the name of a view, a query of that name fails.
 
+use super::held::HeldTable;
 use super::{Engine, QueryRequest, Tables};
 use crate::error::{Error, Result, code, fail};
-use crate::lake::{self, Listing, Table};
-use crate::plan::Source;
-use crate::system::{Attribute, Catalog, CatalogRelation, row};
-use crate::values::interval::Interval;
-use crate::values::{Ty, Value};
-use crate::views::{Definition, HISTORY, RUN_AT, StoredColumn, ViewsState};
-use crate::{limits, syntax};
+use crate::lake::broker::Login;
+use crate::lake::{Listing, Table};
+use crate::plan::{Source, ViewSource};
+use crate::syntax::change::Kind;
+use crate::values::Ty;
+use crate::views::{Definition, RUN_AT, StoredColumn, ViewsState};
+use crate::{limits, names, syntax};
+use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::catalog::TableProvider;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most tables without a commit that are loaded before columns are listed, so that a first record is
-/// enough to see their columns.
-const NEW_MAX: usize = 16;
-const NEW_WAIT: Duration = Duration::from_secs(2);
-/// How often a scheduled table is loaded until it has its newest run. The run's commit reaches the topic of the definitions and
+/// How often a stored table is loaded until it has its newest run. The run's commit reaches the topic of the definitions and
 /// that of the rows one after the other.
 const LOADS_MAX: usize = 100;
 const LOAD_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) struct SourceLoader<'a> {
-    engine: &'a Engine,
-    request: &'a QueryRequest,
-    /// Read once for the statement, at first need.
+    pub engine: &'a Arc<Engine>,
+    pub request: &'a QueryRequest,
+    /// This and the next are read once for the statement, at first need.
     views: Option<Result<Arc<ViewsState>>>,
+    all_tables: Option<Listing>,
     /// The tables that the user may know of, each with whether it may read it.
-    visible_tables: Option<BTreeMap<String, bool>>,
+    pub visible_tables: Option<BTreeMap<String, bool>>,
     pub tables: Tables,
+    /// The views without a table that it reads, each with its creator.
+    pub constant_views: BTreeMap<String, String>,
+    pub warnings: Vec<Error>,
 }
 
-/// A name without what follows its `@`. For the history of a scheduled table, that table's name.
-fn base_name<'n>(name: &'n str, views: &ViewsState) -> &'n str {
-    let name = name.split('@').next().unwrap_or(name);
-    name.strip_suffix(HISTORY)
-        .filter(|table| !views.definitions.contains_key(name) && views.schedule(table).is_some())
-        .unwrap_or(name)
+fn missing(key: &str) -> Error {
+    Error::new(code::NO_TABLE, format!("relation \"{key}\" does not exist"))
 }
 
-/// Whether the user may read all that the definition reads; `None` if it may not even know of it all.
-fn source_access(
-    definition: &Definition,
-    views: &ViewsState,
-    visible_tables: &BTreeMap<String, bool>,
-) -> Option<bool> {
-    let mut pending = Vec::from_iter(&definition.sources);
-    let mut visited = std::collections::BTreeSet::new();
-    let mut may_read = true;
+/// The columns of a stored table, or of its history.
+pub fn shown_columns(views: &ViewsState, key: &str, is_history: bool) -> Vec<StoredColumn> {
+    let Some(table) = views.definitions.get(key) else { return Vec::new() };
+    let run_at = || StoredColumn { name: RUN_AT.into(), stored_name: RUN_AT.into(), ty: Ty::Timestamptz };
+    let all = table.all_stored_columns();
 
-    while let Some(name) = pending.pop().map(|name| base_name(name, views)) {
-        // Only plain views are followed, because a scheduled table has the rights of its own topic.
-        match views.definitions.get(name).filter(|view| view.schedule.is_none()) {
-            Some(view) if visited.insert(name) => pending.extend(&view.sources),
-            Some(_) => {}
-            None => may_read &= *visible_tables.get(name)?,
+    match (&table.schedule, views.run(key)) {
+        _ if is_history => [all, vec![run_at()]].concat(),
+        (Some(schedule), _) if schedule.is_append && !schedule.is_table => {
+            [table.stored_columns(), vec![run_at()]].concat()
         }
+        // Until a replaced query has run, the table is as the old one has left it.
+        (_, Some(run)) if !run.columns.is_empty() => run
+            .columns
+            .iter()
+            .filter_map(|name| all.iter().find(|column| column.name == *name).cloned())
+            .collect(),
+        _ => table.stored_columns(),
     }
-    Some(may_read)
 }
 
-/// The comment of a table whose name is not its topic's.
-fn topic_comment(topic: &str) -> String {
-    format!("The topic {topic}")
+/// What whoever reads a scheduled table must know.
+fn warning_about(views: &ViewsState, key: &str) -> Option<Error> {
+    let why = match views.error(key) {
+        Some(_) => "its last run has failed",
+        None => views
+            .upstream(key, |_| true)
+            .iter()
+            .find_map(|source| views.error(source))
+            .map(|_| "it is built on one whose last run has failed")?,
+    };
+    Some(
+        Error::warning(format!("the scheduled table {key} may be out of date, because {why}"))
+            .with_hint("SELECT * FROM lipno_schedules shows why."),
+    )
 }
 
-fn read_rights(listing: &Listing) -> BTreeMap<String, bool> {
-    listing.tables.iter().map(|table| (table.name.clone(), table.may_read)).collect()
-}
-
-struct ScheduleStatus {
-    /// Its row of the system table `lipno_schedules`, after the name: mode, period, time and rows of the last run, and error.
-    row: Vec<Value<'static>>,
-    comment: String,
-}
-
-fn schedule_status(
-    name: &str,
-    views: &ViewsState,
-    may_read: bool,
-    sees_errors: bool,
-) -> Result<ScheduleStatus> {
-    let schedule = views.schedule(name).cloned().unwrap_or_default();
-    let run = views.run(name).filter(|_| may_read);
-    let every = schedule.every_ms.map(|ms| Interval::of_micros(i128::from(ms) * 1_000)).transpose()?;
-    let when = every.map_or("at REFRESH".into(), |every| format!("every {every}"));
-
-    let error = views.error(name).map(|error| {
-        if sees_errors {
-            error
-        } else {
-            "its last run has failed, and the reason needs Read on all that it reads"
-        }
-    });
-
-    let mode = if schedule.is_append { "append" } else { "replace" };
-    let row = row![
-        mode,
-        every,
-        run.map(|run| run.at_ms * 1_000),
-        run.map(|run| run.offsets.end - run.offsets.start),
-        error
-    ];
-    Ok(ScheduleStatus { row, comment: format!("A scheduled table, which runs {when}") })
+impl ViewSource {
+    pub fn of(view: &Definition) -> Result<Source> {
+        Ok(Source::View(Arc::new(ViewSource {
+            query: syntax::parse_query(&view.sql)?,
+            names: view.names.clone(),
+            scope: view.scope.clone(),
+        })))
+    }
 }
 
 impl<'a> SourceLoader<'a> {
-    pub fn new(engine: &'a Engine, request: &'a QueryRequest) -> SourceLoader<'a> {
-        SourceLoader { engine, request, views: None, visible_tables: None, tables: Tables::new() }
+    pub fn new(engine: &'a Arc<Engine>, request: &'a QueryRequest) -> SourceLoader<'a> {
+        SourceLoader {
+            engine,
+            request,
+            views: None,
+            all_tables: None,
+            visible_tables: None,
+            tables: Tables::new(),
+            constant_views: BTreeMap::new(),
+            warnings: Vec::new(),
+        }
     }
 
-    async fn views(&mut self) -> Result<Arc<ViewsState>> {
+    pub async fn views(&mut self) -> Result<Arc<ViewsState>> {
         let views = match self.views.take() {
             Some(known) => known,
-            None => self.engine.views.read(&self.engine.lake.broker).await,
+            None => self
+                .engine
+                .views
+                .read(&self.engine.lake.broker)
+                .await
+                .and_then(|state| self.request.draft.over(state)),
         };
         self.views.insert(views).clone()
     }
 
-    async fn visible_tables(&mut self) -> Result<&BTreeMap<String, bool>> {
-        let visible_tables = match self.visible_tables.take() {
+    /// Whether the catalog has changed since this statement has read it.
+    pub async fn is_outdated(&self) -> bool {
+        let Some(Ok(known)) = &self.views else { return false };
+        self.engine
+            .views
+            .read(&self.engine.lake.broker)
+            .await
+            .is_ok_and(|newest| newest.changed_at != known.changed_at)
+    }
+
+    /// Also those that the user may not know of.
+    async fn all_tables(&mut self) -> Result<&Listing> {
+        let all = match self.all_tables.take() {
             Some(known) => known,
-            // `false`: without the tables' columns.
-            None => read_rights(&self.engine.lake.list(&self.request.login, false).await?),
+            None => self.engine.lake.list(&self.engine.views.login, false).await?,
         };
-        Ok(self.visible_tables.insert(visible_tables))
+        Ok(self.all_tables.insert(all))
     }
 
-    /// Whether the view exists for this user. On a broker without logins and ACLs, everybody sees everything.
-    async fn is_visible(&mut self, view: &Definition, views: &ViewsState) -> Result<bool> {
-        if !self.engine.lake.broker.has_logins().await? || view.is_created_by(&self.request.login) {
-            return Ok(true);
-        }
-        Ok(source_access(view, views, self.visible_tables().await?).is_some())
-    }
-
-    async fn load(&self, name: &str) -> Result<Arc<Table>> {
-        Ok(Arc::new(self.engine.lake.load(&self.request.login, name, self.request.env.clock).await?))
+    pub async fn load(&self, login: &Login, name: &str) -> Result<Table> {
+        self.engine.lake.load(login, name, self.request.env.clock).await
     }
 
     /// Loads a table. A transaction with repeatable reads gets it as it first saw it (`pinned`), but it is loaded all the same,
     /// because that checks the right to read it.
     async fn table(&mut self, name: &str) -> Result<Arc<Table>> {
-        let mut table = self.load(name).await?;
+        let mut table = Arc::new(self.load(&self.request.login, name).await?);
         if let Some(pinned) = &self.request.pinned {
             table = pinned.lock().entry(name.into()).or_insert(table).clone();
         }
@@ -158,242 +153,195 @@ impl<'a> SourceLoader<'a> {
         Ok(table)
     }
 
-    /// The table of a scheduled table's topic has another name while that of a dropped one is still being removed.
-    async fn table_name(&self, topic: &str) -> Result<String> {
-        let listing = self.engine.lake.list(&self.request.login, false).await?;
-        Ok(listing
-            .tables
-            .into_iter()
-            .find(|table| table.topic.as_deref() == Some(topic))
-            .map_or(topic.into(), |table| table.name))
-    }
-
-    /// Loads the table of a scheduled table's topic, and waits until it has the newest run. `full_name` is the
-    /// name in the query, which may ask for the history or for an earlier state.
-    async fn runs(
-        &mut self,
-        full_name: &str,
-        topic: &str,
-        view: &Definition,
-        views: &ViewsState,
-    ) -> Result<Source> {
-        let mut columns = view.stored_columns();
-        let run = views.run(topic);
-        let is_append = view.schedule.as_ref().is_some_and(|own| own.is_append);
-        let mut name = topic.to_string();
-        let is_history = full_name != topic;
-        if is_history || is_append {
-            columns.push(StoredColumn {
-                name: RUN_AT.into(),
-                stored_name: RUN_AT.into(),
-                ty: Ty::Timestamptz,
-            });
+    /// Loads the table of a stored table's topic, and waits until it has the newest run. `when` is empty or begins with `@`.
+    async fn table_of_runs(&mut self, key: &str, when: &str, views: &ViewsState) -> Result<Table> {
+        let topic = views.topic_of(key);
+        let is_away = topic != key;
+        // The rights are those of its name, wherever its rows are.
+        if is_away && self.access_by_name(key).await? != Some(true) {
+            fail!(FORBIDDEN, "permission denied for table {key}");
         }
+        let login = if is_away { &self.engine.views.login } else { &self.request.login };
 
-        let when = full_name.find('@').and_then(|at| full_name.get(at..)).unwrap_or_default();
-        let offsets = run.map_or(0..0, |run| run.offsets.clone());
-
+        let id = views.schedule(key).map(|schedule| &schedule.id);
+        let end = views.run(key).map_or(0, |run| run.offsets.end);
+        let mut name = tiering::layout::table_name(topic);
         for attempt in 0..LOADS_MAX {
-            let table = match self.load(&format!("{name}{when}")).await {
-                Err(error) if error.code == code::NO_TABLE && attempt == 0 => {
-                    name = self.table_name(topic).await?;
-                    continue;
+            match self.load(login, &format!("{name}{when}")).await {
+                Ok(mut table) if Some(&table.topic_id) == id => {
+                    if !when.is_empty() || table.ends.get(&0).copied().unwrap_or(0) >= end {
+                        table.topic = key.into();
+                        table.is_away = is_away;
+                        return Ok(table);
+                    }
+                    tokio::time::sleep(LOAD_PAUSE).await;
                 }
-                table => table?,
-            };
-            // A schedule's id is that of the topic that was made for it.
-            if view.schedule.as_ref().is_some_and(|schedule| schedule.id != table.topic_id) {
-                fail!(
-                    NO_TABLE,
-                    "the topic of the scheduled table {topic} was deleted: DROP MATERIALIZED VIEW removes the rest"
-                );
-            }
-
-            // `ends` and `starts` bound the offsets that the table has, by partition. Retention moves the start.
-            if !when.is_empty() || table.ends.get(&0).copied().unwrap_or(0) >= offsets.end {
-                let is_newest = !is_history && !is_append;
-                let has_expired =
-                    !offsets.is_empty() && table.starts.get(&0).is_some_and(|start| *start > offsets.start);
-                if is_newest && (run.is_none() || has_expired) {
-                    return Err(Error::new(
-                        code::WRONG_STATE,
-                        format!("the scheduled table {topic} has no run"),
-                    )
-                    .with_hint("SELECT * FROM lipno_schedules shows why."));
+                // The table has another name if its own was taken.
+                _ if attempt == 0 => {
+                    let listed = self
+                        .all_tables()
+                        .await?
+                        .tables
+                        .iter()
+                        .find(|table| table.topic.as_deref() == Some(topic));
+                    name = listed.map_or(name, |table| table.name.clone());
                 }
-
-                self.tables.insert(full_name.into(), table.clone());
-                // With offsets, only the rows of that one run are read.
-                return Ok(Source::Runs(table, columns, is_newest.then_some(offsets)));
+                Ok(_) => fail!(NO_TABLE, "the topic of the table {key} was deleted: DROP removes the rest"),
+                Err(error) => return Err(error),
             }
-            tokio::time::sleep(LOAD_PAUSE).await;
         }
-        fail!(UNAVAILABLE, "the table of {topic} lacks its newest run")
+        fail!(UNAVAILABLE, "the table of {key} lacks its newest run")
     }
 
-    /// What a name stands for. A view that the user may not know of is treated as if there were none.
-    pub async fn source(&mut self, name: &str) -> Result<Source> {
+    /// The rows of a stored table that are in its topic. `written` may ask for the history or for an earlier state.
+    async fn runs(&mut self, written: &str, views: &ViewsState) -> Result<Source> {
+        let key = views.base_key(written);
+        let (name, when) = written.split_at(written.find('@').unwrap_or(written.len()));
+        let is_history = name != key;
+        let schedule = views.schedule(key).cloned().unwrap_or_default();
+        let is_newest = !is_history && !schedule.is_append;
+
+        // The user must have the right before it learns that the name is a scheduled table's.
+        let mut table = Arc::new(self.table_of_runs(key, if is_newest { "" } else { when }, views).await?);
+        if let Some(pinned) = self.request.pinned.as_ref().filter(|_| schedule.is_table) {
+            let first_seen = pinned.lock().entry(written.into()).or_insert(table.clone()).clone();
+            if first_seen.topic_id != table.topic_id {
+                fail!(TRY_AGAIN, "the table {key} was replaced during the transaction");
+            }
+            table = first_seen;
+        }
+        self.tables.insert(written.into(), table.clone());
+        if self.request.is_as_stored {
+            return Ok(Source::Table(table));
+        }
+        if is_newest && !when.is_empty() {
+            return Err(Error::unsupported("time travel in a scheduled table")
+                .with_hint(format!("Its history has the column {RUN_AT}.")));
+        }
+
+        // `starts` has the first offset that retention has left.
+        let offsets = views.run(key).map(|run| run.offsets.clone());
+        let is_expired = |offsets: &std::ops::Range<i64>| {
+            !offsets.is_empty() && table.starts.get(&0).is_some_and(|start| *start > offsets.start)
+        };
+        if schedule.is_table && offsets.is_none() {
+            fail!(WRONG_STATE, "the rows of the table {key} were lost in a restore: create it anew");
+        }
+        if is_newest && offsets.as_ref().is_none_or(is_expired) || schedule.starts_empty && offsets.is_none()
+        {
+            let hint = if schedule.starts_empty {
+                "REFRESH MATERIALIZED VIEW runs it."
+            } else {
+                "SELECT * FROM lipno_schedules shows why."
+            };
+            return Err(Error::new(code::WRONG_STATE, format!("the scheduled table {key} has no run"))
+                .with_hint(hint));
+        }
+
+        self.warnings.extend(warning_about(views, key));
+        Ok(Source::Runs(table, shown_columns(views, key, is_history), offsets.filter(|_| is_newest)))
+    }
+
+    /// A stored table, with the rows that only this session has.
+    async fn stored(&mut self, written: &str, table: &Definition, views: &ViewsState) -> Result<Source> {
+        let has_topic = table.schedule.as_ref().is_some_and(|schedule| !schedule.id.is_empty());
+        let parts = self
+            .request
+            .draft
+            .rows
+            .get(&table.serial)
+            .filter(|_| !written.contains('@'))
+            .cloned()
+            .unwrap_or_default();
+        if has_topic && parts.is_empty() {
+            return self.runs(written, views).await;
+        }
+
+        let committed = if has_topic { Some(Box::new(self.runs(written, views).await?)) } else { None };
+        let schema =
+            Schema::new(Vec::from_iter(table.columns().map(|(name, ty)| Field::new(name, ty.arrow(), true))));
+        Ok(Source::Held {
+            rows: HeldTable::of_rows(schema.into(), parts),
+            types: table.columns().map(|(_, ty)| ty).collect(),
+            committed,
+        })
+    }
+
+    /// What SQL has made under this name. `None` also if the user may not know of it.
+    async fn defined(&mut self, written: &str, views: &ViewsState) -> Result<Option<Source>> {
+        let key = views.base_key(written);
+        let Some(definition) = views.definitions.get(key) else { return Ok(None) };
+
+        let source = if definition.kind() != Kind::View {
+            match self.stored(written, definition, views).await {
+                Err(error) if error.code == code::FORBIDDEN && self.access(key, views).await?.is_none() => {
+                    return Ok(None);
+                }
+                source => source?,
+            }
+        } else {
+            match self.access(key, views).await?.filter(|_| !written.contains('@')) {
+                None => return Ok(None),
+                Some(false) if definition.sources.is_empty() => {
+                    fail!(FORBIDDEN, "permission denied for view {key}")
+                }
+                Some(_) => {}
+            }
+            if definition.sources.is_empty() {
+                self.constant_views.insert(key.into(), definition.creator.principal.clone());
+            }
+            let view = definition.clone();
+            self.engine.run_blocking(move || ViewSource::of(&view)).await?
+        };
+
+        // A table that is home has its name in the lake, too, so no other can get it.
+        let may_clash = names::schema_of(key) == names::PUBLIC && views.holder(written) != Some(written);
+        if may_clash && self.all_tables().await?.has_foreign(written, &views.own_topics()) {
+            let message = format!("\"{written}\" is both a topic's table and a {}", definition.kind().word());
+            let hint = format!(
+                "ALTER TABLE {key} RENAME TO .. gives the latter another name. \"{written}@lake\" is the topic's table."
+            );
+            return Err(Error::new(code::AMBIGUOUS_TABLE, message).with_hint(hint));
+        }
+        Ok(Some(source))
+    }
+
+    /// What a key stands for.
+    pub async fn source(&mut self, key: &str) -> Result<Source> {
         if self.tables.len() >= limits::RELATIONS_MAX {
             return Err(syntax::too_complex());
         }
 
         let views = self.views().await;
-        if let Ok(views) = &views
-            && let Some(view) = views.definitions.get(base_name(name, views))
-        {
-            match &view.schedule {
-                Some(schedule) if name.contains('@') && !schedule.is_append && !name.contains(HISTORY) => {
-                    // The user must have the right before it learns that the name is a scheduled table's.
-                    self.load(base_name(name, views)).await?;
-                    return Err(Error::unsupported("time travel in a scheduled table")
-                        .with_hint(format!("Its history has the column {RUN_AT}.")));
-                }
-                Some(_) => match self.runs(name, base_name(name, views), view, views).await {
-                    // Go on as for a plain table, so that the refusal does not reveal that this is a scheduled one.
-                    Err(error) if error.code == code::FORBIDDEN => {}
-                    found => return found,
-                },
-                None if !name.contains('@') && self.is_visible(view, views).await? => {
-                    let sql = view.sql.clone();
-                    let query = self.engine.run_blocking(move || syntax::parse_query(&sql)).await?;
-                    // `names` are the column names that CREATE VIEW gave in brackets.
-                    return Ok(Source::View(query, view.names.clone()));
-                }
-                None => {}
+        match &views {
+            Ok(views) if let Some(source) = self.defined(key, views).await? => return Ok(source),
+            Err(error)
+                if self.request.draft.is_pending()
+                    || error.code == code::UNAVAILABLE && names::schema_of(key) != names::PUBLIC =>
+            {
+                return Err(error.clone());
             }
+            _ => {}
         }
 
         // Tables can be read even if the views cannot.
-        match (self.table(name).await, views) {
+        match (self.table(key).await, views) {
             // It may be a scheduled table, whose rows are those of all its runs.
             (Ok(table), Err(error)) if table.schema().column_with_name(RUN_AT).is_some() => {
-                Err(Error::new(error.code, format!("{name} may be a scheduled table, and {error}")))
+                Err(Error::new(error.code, format!("{key} may be a scheduled table, and {error}")))
+            }
+            // The topic is still being filled, or has the rows of a table that has another name by now.
+            (Ok(table), Ok(views)) if views.is_between_names(&table.topic, &table.topic_id) => {
+                Err(missing(key))
+            }
+            (Ok(table), _) if table.ends.values().all(|end| *end == 0) && self.is_outdated().await => {
+                fail!(TRY_AGAIN, "the catalog has changed during the query")
             }
             (Ok(table), _) => Ok(Source::Table(table)),
             (Err(error), Err(why)) if error.code == code::NO_TABLE => {
-                Err(self.with_near_name(error.with_hint(format!("If it is a view: {why}.")), name).await)
-            }
-            (Err(error), _) if error.code == code::NO_TABLE && error.hint.is_none() => {
-                Err(self.with_near_name(error, name).await)
+                Err(error.with_hint(format!("If it is a view: {why}.")))
             }
             (Err(error), _) => Err(error),
         }
-    }
-
-    /// Adds a hint at the table that was probably meant.
-    async fn with_near_name(&mut self, error: Error, name: &str) -> Error {
-        let relations = self.listed(false).await.unwrap_or_default();
-        let name = name.split('@').next().unwrap_or(name);
-        match relations.values().find(|table| table.comment == Some(topic_comment(name))) {
-            Some(table) => error.with_hint(format!("The table of that topic is \"{}\".", table.name)),
-            None => error.suggest(name, relations.keys().map(String::as_str).filter(|other| *other != name)),
-        }
-    }
-
-    /// The broker's list of tables. New ones are loaded first, because that gives them their columns.
-    async fn listing(&self, with_columns: bool) -> Result<Listing> {
-        let listing = self.engine.lake.list(&self.request.login, with_columns).await?;
-        let new_tables = Vec::from_iter(
-            listing.tables.iter().filter(|table| with_columns && table.is_new && table.may_read),
-        );
-        if new_tables.is_empty() || new_tables.len() > NEW_MAX {
-            return Ok(listing);
-        }
-
-        // A table that cannot be loaded is listed as it is.
-        let loads = futures::future::join_all(new_tables.iter().map(|table| self.load(&table.name)));
-        drop(tokio::time::timeout(NEW_WAIT, loads).await);
-        self.engine.lake.list(&self.request.login, true).await
-    }
-
-    /// All tables and views that the user may know of, by name.
-    async fn listed(&mut self, with_columns: bool) -> Result<BTreeMap<String, CatalogRelation>> {
-        let listing = self.listing(with_columns).await?;
-        let views = self.views().await.unwrap_or_default();
-        let visible_tables = read_rights(&listing);
-        let has_no_logins = !self.engine.lake.broker.has_logins().await?;
-        let mut relations = BTreeMap::new();
-
-        for table in &listing.tables {
-            let name = table
-                .topic
-                .clone()
-                .filter(|topic| views.schedule(topic).is_some())
-                .unwrap_or(table.name.clone());
-            // A table has the `fixed` columns and then its own. Only `TABLE_latest`, with the newest row of each key,
-            // has `all_fields` instead.
-            let fields = table.all_fields.as_ref().unwrap_or(&listing.fixed).iter().chain(&table.fields);
-            let columns = lake::attributes(fields.filter(|_| with_columns && table.may_read));
-            let comment = table.topic.as_deref().filter(|topic| *topic != name).map(topic_comment);
-            relations.insert(
-                name.clone(),
-                CatalogRelation {
-                    name,
-                    may_read: table.may_read,
-                    columns,
-                    comment,
-                    ..CatalogRelation::default()
-                },
-            );
-        }
-
-        for (name, view) in &views.definitions {
-            let is_creator = view.is_created_by(&self.request.login);
-            let source_access =
-                if has_no_logins { Some(true) } else { source_access(view, &views, &visible_tables) };
-            // An error may quote rows, so not even the creator sees it without the right to read them.
-            let sees_errors = source_access == Some(true);
-            let source_access = if is_creator { Some(true) } else { source_access };
-
-            // A scheduled table is listed even if its topic was deleted, because somebody must see why it
-            // fails.
-            let table = relations
-                .get(name)
-                .map(|table| table.may_read)
-                .or((has_no_logins || is_creator).then_some(false));
-            let access = if view.schedule.is_some() { table } else { source_access };
-            let Some(may_read) = access else { continue };
-
-            let attribute = |(name, ty): (&str, Ty)| Attribute {
-                name: name.into(),
-                ty,
-                is_required: false,
-                comment: None,
-            };
-            let mut columns = Vec::from_iter(view.columns().filter(|_| may_read).map(attribute));
-            let definition = source_access.filter(|may_read| *may_read).map(|_| view.sql.clone());
-            let mut listed = CatalogRelation {
-                name: name.clone(),
-                is_view: view.schedule.is_none(),
-                may_read,
-                columns: columns.clone(),
-                definition,
-                ..CatalogRelation::default()
-            };
-
-            if let Some(schedule) = &view.schedule {
-                let status = schedule_status(name, &views, may_read, sees_errors)?;
-                listed.schedule = status.row;
-                listed.comment = Some(status.comment);
-
-                columns.extend(may_read.then(|| attribute((RUN_AT, Ty::Timestamptz))));
-                if schedule.is_append {
-                    listed.columns = columns;
-                } else {
-                    let name = format!("{name}{HISTORY}");
-                    relations.insert(
-                        name.clone(),
-                        CatalogRelation { name, may_read, columns, ..CatalogRelation::default() },
-                    );
-                }
-            }
-            relations.insert(name.clone(), listed);
-        }
-        Ok(relations)
-    }
-
-    /// What `pg_catalog` and `information_schema` show to this user.
-    pub async fn catalog(&mut self, with_columns: bool) -> Result<Catalog> {
-        Ok(Catalog::new(self.listed(with_columns).await?.into_values(), with_columns))
     }
 }

@@ -42,6 +42,7 @@ use tokio_util::sync::CancellationToken;
 pub struct StatementEnv {
     pub clock: Clock,
     pub user: Arc<str>,
+    pub is_super_user: bool,
     pub pid: i32,
     pub settings: Arc<Mutex<Settings>>,
     pub sessions: Arc<Sessions>,
@@ -125,7 +126,7 @@ type Rule = fn(&Call<'_>) -> Result<Value<'static>>;
 ///
 /// - `a|b(..)` gives several names, `int8|float8` in the first argument gives several signatures, and `text?` may be left out.
 /// - `any...` is any number of arguments.
-/// - After the result: `lax` if null arguments reach the rule, `volatile`, `catalog`, and `set` if each element is a row.
+/// - After the result: `lax` if null arguments reach the rule, `volatile`, `catalog`, `clock`, and `set` if each element is a row.
 type FunctionTable = &'static [(&'static str, Rule)];
 
 fn ok(value: impl Into<Value<'static>>) -> Result<Value<'static>> {
@@ -169,6 +170,10 @@ impl Function {
 
     pub fn needs_catalog(&self) -> bool {
         self.has("catalog")
+    }
+
+    pub fn reads_clock(&self) -> bool {
+        self.has("clock")
     }
 
     pub fn returns_set(&self) -> bool {

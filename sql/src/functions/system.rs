@@ -6,6 +6,7 @@
 
 use super::{Call, FunctionTable, ok};
 use crate::error::{Error, Result, code};
+use crate::names::PUBLIC;
 use crate::system::{self, CatalogRelation};
 use crate::values::{Reg, Ty, Value};
 use std::time::Duration;
@@ -16,23 +17,22 @@ pub(super) const ALL: FunctionTable = &[
         ok(format!("PostgreSQL {} (Lipno {}), 64-bit", system::VERSION, env!("CARGO_PKG_VERSION")))
     }),
     ("current_database|current_catalog() name", |_| ok(system::DATABASE)),
-    ("current_schema() name", |_| ok("public")),
+    ("current_schema() name", |call| ok(schemas(call).first().map(String::as_str))),
     ("current_schemas(bool) name[]", |call| {
-        Ok(["pg_catalog", "public"]
-            .into_iter()
-            .skip(usize::from(*call.value(0) != Value::Bool(true)))
-            .collect())
+        let implicit = (*call.value(0) == Value::Bool(true)).then(|| "pg_catalog".to_string());
+        Ok(implicit.into_iter().chain(schemas(call)).collect())
     }),
     ("current_user|session_user|user|current_role() name", |call| ok(&*call.env.user)),
     // A user sees only one role, its own, which owns everything.
     ("pg_get_userbyid(oid) name", |call| ok(&*call.env.user)),
     ("pg_backend_pid() int4", |call| ok(call.env.pid)),
-    // These two reach only the user's own sessions. The flag says whether the session ends, or only its statement.
+    // These two reach only the user's own sessions, unless it is a super user.
+    // The flag says whether the session ends, or only its statement.
     ("pg_cancel_backend(int8) bool volatile", |call| {
-        ok(call.env.sessions.interrupt(call.int(0), &call.env.user, false))
+        ok(call.env.sessions.interrupt(call.int(0), call.env, false))
     }),
     ("pg_terminate_backend(int8) bool volatile", |call| {
-        ok(call.env.sessions.interrupt(call.int(0), &call.env.user, true))
+        ok(call.env.sessions.interrupt(call.int(0), call.env, true))
     }),
     ("pg_advisory_unlock_all() text volatile", |_| ok("")),
     ("pg_sleep(float8) text volatile", sleep),
@@ -53,10 +53,11 @@ pub(super) const ALL: FunctionTable = &[
     ("pg_client_encoding|getdatabaseencoding() name", |_| ok("UTF8")),
     ("pg_my_temp_schema() oid", |_| ok(0)),
     ("pg_is_other_temp_schema(oid) bool", |_| ok(false)),
-    (
-        "pg_table_is_visible|pg_type_is_visible|pg_function_is_visible|pg_collation_is_visible(oid) bool",
-        |_| ok(true),
-    ),
+    ("pg_table_is_visible(oid) bool catalog", |call| {
+        let catalog = call.catalog()?;
+        ok(relation(call)?.is_none_or(|listed| catalog.is_on_path(listed)))
+    }),
+    ("pg_type_is_visible|pg_function_is_visible|pg_collation_is_visible(oid) bool", |_| ok(true)),
     ("pg_typeof(any) text lax", |call| ok(call.ty(0).to_string())),
     ("format_type(oid, int4) text lax", |call| {
         ok(call.value(0).int().map(|oid| system::type_name(oid, call.value(1).int())))
@@ -65,9 +66,7 @@ pub(super) const ALL: FunctionTable = &[
     ("pg_get_viewdef(regclass, any?) text catalog", |call| {
         ok(relation(call)?.and_then(|listed| listed.definition.as_deref()))
     }),
-    ("obj_description(oid, text?) text catalog", |call| {
-        ok(relation(call)?.and_then(|listed| listed.comment.as_deref()))
-    }),
+    ("obj_description(oid, text?) text catalog", |call| ok(call.catalog()?.comment(call.int(0)))),
     ("col_description(oid, int4) text catalog", |call| {
         ok(relation(call)?.and_then(|listed| {
             listed.columns.get(usize::try_from(call.int(1) - 1).ok()?)?.comment.as_deref()
@@ -100,6 +99,16 @@ pub(super) const ALL: FunctionTable = &[
         |call| ok(!call.text(call.args.len() - 1).to_uppercase().contains("CREATE")),
     ),
 ];
+
+/// The schemas of the search path that exist. The planner has the catalog loaded if the path has any but `public`.
+fn schemas(call: &Call<'_>) -> Vec<String> {
+    let mut path = call.env.settings.lock().search_path();
+    path.retain(|name| call.env.catalog.as_ref().is_some_and(|catalog| catalog.has_schema(name)));
+    if !path.iter().any(|name| name == PUBLIC) {
+        path.push(PUBLIC.into());
+    }
+    path
+}
 
 /// The table or view whose object id is the first argument.
 fn relation<'a>(call: &Call<'a>) -> Result<Option<&'a CatalogRelation>> {

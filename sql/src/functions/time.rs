@@ -69,13 +69,15 @@ pub(super) const ALL: FunctionTable = &[
             ok(call.interval(0).scaled(|amount| amount / call.float(1))?)
         }
     }),
-    ("now|current_timestamp|transaction_timestamp|statement_timestamp(int4?) timestamptz", |call| {
+    ("now|current_timestamp|transaction_timestamp|statement_timestamp(int4?) timestamptz clock", |call| {
         now_as(call, call.env.clock.now, Ty::Timestamptz)
     }),
-    ("clock_timestamp() timestamptz volatile", |_| ok(crate::clock::now_micros())),
-    ("localtimestamp(int4?) timestamp", |call| now_as(call, local_now(call), Ty::Timestamp)),
-    ("current_date() date", |call| ok(local_now(call).div_euclid(DAY))),
-    ("localtime|current_time(int4?) time", |call| now_as(call, local_now(call).rem_euclid(DAY), Ty::Time)),
+    ("clock_timestamp() timestamptz volatile clock", |_| ok(crate::clock::now_micros())),
+    ("localtimestamp(int4?) timestamp clock", |call| now_as(call, local_now(call), Ty::Timestamp)),
+    ("current_date() date clock", |call| ok(local_now(call).div_euclid(DAY))),
+    ("localtime|current_time(int4?) time clock", |call| {
+        now_as(call, local_now(call).rem_euclid(DAY), Ty::Time)
+    }),
     // The planner makes casts such as `::timestamp(0)` of this.
     ("with precision(timestamptz|timestamp|time, int8) same", |call| {
         ok(with_precision(call.int(0), call.ty(0), call.int(1))?)
@@ -152,7 +154,7 @@ pub(super) const ALL: FunctionTable = &[
         age(call.zone(0).local(call.int(0)), call.zone(1).local(call.int(1)))
     }),
     ("age(timestamp, timestamp) interval", |call| age(call.int(0), call.int(1))),
-    ("age(timestamptz|timestamp) interval", |call| {
+    ("age(timestamptz|timestamp) interval clock", |call| {
         age(local_now(call) - local_now(call).rem_euclid(DAY), call.zone(0).local(call.int(0)))
     }),
     ("justify_hours(interval) interval", |call| {

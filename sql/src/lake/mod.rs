@@ -21,9 +21,11 @@ use crate::error::{CatalogReason, Error, Result, code, fail};
 use crate::values::Ty;
 use crate::values::text::{self, Clock};
 use broker::{Broker, Login};
+use datafusion::arrow::datatypes::Schema;
+use datafusion::datasource::empty::EmptyTable;
 use serde::Deserialize;
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::iceberg::metadata::{Snapshot, TableMetadata};
 use tokio::sync::OnceCell;
@@ -53,6 +55,9 @@ pub struct Entry {
     pub name: String,
     /// `None` for a topic's further tables, such as `TABLE_dlq` and `TABLE_latest`, and if the topic was deleted.
     pub topic: Option<String>,
+    /// Its topic was deleted, and the table is being removed.
+    #[serde(default)]
+    pub is_dropped: bool,
     pub may_read: bool,
     /// No record is committed, so it may be about to get its first columns.
     pub is_new: bool,
@@ -69,6 +74,32 @@ pub struct Listing {
     /// The columns that every table has.
     pub fixed: Vec<Value>,
     pub tables: Vec<Entry>,
+}
+
+impl Entry {
+    /// Whether its topic is none of `own_topics`. A table that is being removed does not count.
+    pub fn is_foreign(&self, own_topics: &BTreeSet<&str>) -> bool {
+        self.topic.as_deref().map_or(!self.is_dropped, |topic| !own_topics.contains(topic))
+    }
+}
+
+impl Listing {
+    pub fn has_foreign(&self, name: &str, own_topics: &BTreeSet<&str>) -> bool {
+        self.tables.iter().any(|table| table.name == name && table.is_foreign(own_topics))
+    }
+
+    /// A table has the `fixed` columns and then its own. Only a state table has `all_fields` instead.
+    pub fn fields_of<'a>(&'a self, table: &'a Entry) -> impl Iterator<Item = &'a Value> {
+        table.all_fields.as_ref().unwrap_or(&self.fixed).iter().chain(&table.fields)
+    }
+
+    /// A table with these columns and no rows, to plan with.
+    pub fn stand_in(&self, table: &Entry) -> Option<Arc<EmptyTable>> {
+        let fields = schema::fields(&Vec::from_iter(self.fields_of(table).cloned()))?;
+        Some(Arc::new(EmptyTable::new(Arc::new(Schema::new(Vec::from_iter(
+            fields.iter().map(|field| schema::without_ids(field)),
+        ))))))
+    }
 }
 
 pub struct Lake {

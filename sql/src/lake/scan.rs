@@ -35,7 +35,10 @@ const REMOTE_STREAMS: usize = 8;
 const FOOTER_BYTES: usize = 64 << 10;
 
 pub struct Table {
+    /// The name whose ACLs it has.
     pub topic: String,
+    /// It is a renamed table of SQL, whose rows are not yet in that topic.
+    pub is_away: bool,
     pub topic_id: String,
     /// Of each Kafka partition, the offset after the last that the table has.
     pub ends: BTreeMap<i32, i64>,
@@ -95,6 +98,7 @@ impl Table {
         let property = |name| metadata.properties.get(name).cloned().unwrap_or_default();
         Table {
             topic: property(TOPIC),
+            is_away: false,
             topic_id: property(TOPIC_ID),
             ends: metadata.offsets().unwrap_or_default(),
             starts: metadata.starts(),

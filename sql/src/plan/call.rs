@@ -250,7 +250,9 @@ impl<'a> Planner<'a> {
         args: Vec<TypedExpr>,
     ) -> Result<TypedExpr> {
         let env = self.context.env.clone();
-        if function.needs_catalog()
+        let needs_schemas =
+            name.starts_with("current_schema") && env.settings.lock().search_path() != [crate::names::PUBLIC];
+        if (function.needs_catalog() || needs_schemas)
             && env.catalog.as_ref().is_none_or(|catalog| !catalog.has_columns && name == "col_description")
         {
             // This ends the planning. The engine loads the list of the user's tables, and plans again.
@@ -294,6 +296,7 @@ impl<'a> Planner<'a> {
         if let Some(expr) = columns::call(name, &args, ty) {
             return Ok(TypedExpr { expr, ty });
         }
+        self.clock_calls += usize::from(function.reads_clock());
         self.volatile_calls += usize::from(function.traits().is_volatile);
 
         // These can make long text, for which batches must have fewer rows.

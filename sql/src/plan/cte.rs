@@ -196,6 +196,7 @@ impl<'a> Planner<'a> {
         };
 
         let mut first = self.body(left, &[])?;
+        first.columns.retain(|column| !column.is_new);
         first.rename(scoped.cte.alias.columns.iter().map(|column| name(&column.name)))?;
         let mut columns = self.typed_columns(first.columns.clone())?;
         let table_name = format!("{LAST_ROUND}{}", self.plan_columns.len());
@@ -205,7 +206,8 @@ impl<'a> Planner<'a> {
             let table = Arc::new(CteWorkTable::new(&table_name, schema_of(&columns)));
             self.cte_state(scoped)?.phase =
                 Phase::Recursing(CteTable { name: table_name.clone(), table, columns: columns.clone() });
-            let next = self.body(right, &[])?;
+            let mut next = self.body(right, &[])?;
+            next.columns.retain(|column| !column.is_new);
             if let Phase::Recursing(_) =
                 std::mem::replace(&mut self.cte_state(scoped)?.phase, Phase::Planning)
             {

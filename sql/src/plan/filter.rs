@@ -154,6 +154,7 @@ impl<'a> Planner<'a> {
             }
             Ok(conditions)
         })?;
+        self.filters_by_clock |= self.clock_calls > 0;
         // Fails if the conditions are too large or too deep.
         self.size(&nodes::all_of(conditions.plain.clone()))?;
 

@@ -231,7 +231,9 @@ impl<'a> Planner<'a> {
             }
             JoinConstraint::Natural => {
                 let is_shared = |column: &&Column| {
-                    column.is_shown() && right.columns.iter().any(|other| other.name == column.name)
+                    column.is_shown()
+                        && !column.is_new
+                        && right.columns.iter().any(|other| other.name == column.name && !other.is_new)
                 };
                 (left.columns.iter().filter(is_shared).map(|column| column.name.clone()).collect(), None)
             }

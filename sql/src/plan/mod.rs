@@ -16,6 +16,7 @@ mod expr;
 mod filter;
 mod from;
 mod group;
+mod insert;
 mod lateral;
 mod names;
 pub mod nodes;
@@ -29,11 +30,14 @@ mod table;
 mod typed;
 mod window;
 
+pub use insert::InsertTarget;
+pub use table::NewRows;
 pub use typed::{TypedExpr, type_of};
 
 use crate::error::{Error, Result, code};
 use crate::functions::StatementEnv;
 use crate::limits::{EXPRESSION_DEPTH_MAX, EXPRESSION_NODES_MAX, RELATIONS_MAX};
+use crate::names::NameScope;
 use crate::syntax::too_complex;
 use crate::values::Ty;
 use crate::views::StoredColumn;
@@ -51,11 +55,23 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub enum Source {
     Table(Arc<dyn TableProvider>),
-    /// With the names of its first columns.
-    View(Arc<ast::Query>, Vec<String>),
+    View(Arc<ViewSource>),
     /// A materialized view, each run of which writes its rows to a topic: that topic's table, the view's columns, and the
     /// offsets of one run if only that is read.
     Runs(Arc<dyn TableProvider>, Vec<StoredColumn>, Option<Range<i64>>),
+    /// A table with rows that only the session has, after those that are `committed` to its topic.
+    Held {
+        rows: Arc<dyn TableProvider>,
+        types: Vec<Ty>,
+        committed: Option<Box<Source>>,
+    },
+}
+
+pub struct ViewSource {
+    pub query: Arc<ast::Query>,
+    /// The names of its first columns.
+    pub names: Vec<String>,
+    pub scope: NameScope,
 }
 
 /// What the caller must load before it plans again.
@@ -75,8 +91,10 @@ pub struct PlanContext {
     pub sources: BTreeMap<String, Result<Source>>,
     /// Constants. One without a value, as when a statement is only described, is a null of its type.
     pub parameters: Vec<TypedExpr>,
-    /// By partition, the offset from which `PlannedQuery::driving_table` is read.
-    pub since: BTreeMap<i32, i64>,
+    pub scope: NameScope,
+    /// Which rows of `PlannedQuery::driving_table` are read.
+    pub new_rows: NewRows,
+    pub target: Option<InsertTarget>,
     pub runner: SubqueryRunner,
 }
 
@@ -96,6 +114,15 @@ pub struct PlannedQuery {
     pub driving_table: Option<String>,
     /// A guess at the bytes that constants and repeated text add to each row.
     pub row_bytes: usize,
+    /// What its own names have meant, for a view to keep.
+    pub scope: NameScope,
+    /// All tables and views that it reads, also through views.
+    pub keys: BTreeSet<String>,
+    /// How often it reads a topic.
+    pub scans: usize,
+    /// It has a condition, and uses the current time.
+    pub filters_by_clock: bool,
+    pub has_unused_cte: bool,
 }
 
 /// A column as the names in a query find it.
@@ -106,6 +133,8 @@ struct Column {
     /// Made of the plan's columns.
     value: TypedExpr,
     role: ColumnRole,
+    /// Its table has got it after the view was made, so only a `*` of that view finds it.
+    is_new: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -197,8 +226,15 @@ struct Planner<'a> {
     plan_columns: HashMap<String, PlanColumn>,
     parameters: BTreeMap<usize, Ty>,
     need: Option<MissingInput>,
-    /// Whether a topic's table has been read. Only the first one is cut by `PlanContext::since`.
-    has_driving_table: bool,
+    /// That of the view whose query is being read, or else the statement's.
+    scope: &'a NameScope,
+    /// The next three are for `PlannedQuery`. Only the first scan is cut by `PlanContext::new_rows`.
+    named: BTreeMap<String, BTreeSet<String>>,
+    keys: BTreeSet<String>,
+    scans: usize,
+    /// Calls of `now()` and its kin so far, and whether a condition has had one or has come after one.
+    clock_calls: usize,
+    filters_by_clock: bool,
     /// This and the next three count work, so that a statement that is too complex is refused.
     depth: usize,
     relations: usize,
@@ -220,7 +256,12 @@ impl<'a> Planner<'a> {
             plan_columns: HashMap::new(),
             parameters: BTreeMap::new(),
             need: None,
-            has_driving_table: false,
+            scope: &context.scope,
+            named: BTreeMap::new(),
+            keys: BTreeSet::new(),
+            scans: 0,
+            clock_calls: 0,
+            filters_by_clock: false,
             depth: 0,
             relations: 0,
             steps: 0,
@@ -309,7 +350,12 @@ impl<'a> Planner<'a> {
 
     /// Plans the outermost query. Clients get object ids by their names, and untyped constants as text.
     fn outermost_query(&mut self, query: &'a ast::Query) -> Result<PlannedQuery> {
-        let relation = self.query(query)?;
+        let mut relation = match &self.context.target {
+            Some(target) => self.rows_to_insert(query, target)?,
+            None => self.query(query)?,
+        };
+        // A scheduled table keeps its columns.
+        relation.columns.retain(|column| !column.is_new);
 
         let mut exprs = Vec::new();
         let mut columns = Vec::new();
@@ -331,6 +377,14 @@ impl<'a> Planner<'a> {
             parameters,
             driving_table: relation.driving_table,
             row_bytes: self.row_bytes,
+            scope: NameScope {
+                search_path: self.scope.search_path.clone(),
+                relations: std::mem::take(&mut self.named),
+            },
+            keys: std::mem::take(&mut self.keys),
+            scans: self.scans,
+            filters_by_clock: self.filters_by_clock,
+            has_unused_cte: self.cte_states.iter().any(|cte| cte.uses == 0),
         })
     }
 }

@@ -128,6 +128,7 @@ pub fn find<'c>(columns: &'c [Column], table: Option<&str>, wanted: &str) -> Res
     // A column that USING has merged with another is found only with its table's name.
     let mut found = columns.iter().filter(|candidate| {
         candidate.name == wanted
+            && !candidate.is_new
             && if table.is_some() { candidate.table.as_deref() == table } else { candidate.is_shown() }
     });
     match (found.next(), found.next()) {

@@ -130,13 +130,17 @@ impl<'a> Planner<'a> {
         Ok(Relation { plan: sorted(rows.plan, &order), order, summary: None, ..rows })
     }
 
-    /// Rows of constants become one table in memory, and any others a UNION ALL of single rows.
     fn values(&mut self, values: &'a ast::Values) -> Result<Relation> {
         let rows = values
             .rows
             .iter()
             .map(|row| row.content.iter().map(|expr| self.constant(expr, "VALUES")).collect())
             .collect::<Result<Vec<Vec<_>>>>()?;
+        self.table_of_rows(rows)
+    }
+
+    /// Rows of constants become one table in memory, and any others a UNION ALL of single rows.
+    pub(super) fn table_of_rows(&mut self, rows: Vec<Vec<TypedExpr>>) -> Result<Relation> {
         // Each row becomes a relation: its expressions over `nothing(true)`, which is one row without columns.
         let named = |row: Vec<TypedExpr>| {
             (1..).zip(row).map(|(index, value)| Column::new(format!("column{index}"), value)).collect()
@@ -184,14 +188,27 @@ impl<'a> Planner<'a> {
     }
 
     /// UNION ALL.
-    fn union_all(&mut self, branches: Vec<Relation>, what: &str) -> Result<Relation> {
+    pub(super) fn union_all(&mut self, mut branches: Vec<Relation>, what: &str) -> Result<Relation> {
+        // Columns are matched by their places, so those that tables have got since stay only if all branches have the same.
+        let new_columns = |rows: &Relation| {
+            Vec::from_iter(
+                rows.columns
+                    .iter()
+                    .map(|column| column.is_new.then(|| (column.name.clone(), column.value.ty))),
+            )
+        };
+        if branches.iter().any(|rows| Some(new_columns(rows)) != branches.first().map(new_columns)) {
+            branches.iter_mut().for_each(|rows| rows.columns.retain(|column| !column.is_new));
+        }
+
         let titles = branches
             .first()
             .into_iter()
             .flat_map(|first| &first.columns)
             .zip(Self::column_types(&branches, what)?);
-        let columns = Vec::from_iter(titles.map(|(first, ty)| {
-            Column::new(&first.name, self.name_opaque(&first.name, TypedExpr::null(ty)).column)
+        let columns = Vec::from_iter(titles.map(|(first, ty)| Column {
+            is_new: first.is_new,
+            ..Column::new(&first.name, self.name_opaque(&first.name, TypedExpr::null(ty)).column)
         }));
 
         let mut plans = Vec::new();

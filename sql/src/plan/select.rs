@@ -63,7 +63,10 @@ fn refuse_other_dialects(query: &ast::Select) -> Result<()> {
 pub fn item_named<'c>(items: &'c [Column], node: &ast::Expr, clause: &str) -> Result<Option<&'c Column>> {
     match without_brackets(node) {
         ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. }) => {
-            let item = digits.parse::<usize>().ok().and_then(|index| items.get(index.checked_sub(1)?));
+            let item = digits
+                .parse::<usize>()
+                .ok()
+                .and_then(|index| items.iter().filter(|item| !item.is_new).nth(index.checked_sub(1)?));
             item.map(Some).ok_or_else(|| {
                 Error::new(
                     code::BAD_COLUMN_REFERENCE,
@@ -73,7 +76,7 @@ pub fn item_named<'c>(items: &'c [Column], node: &ast::Expr, clause: &str) -> Re
             })
         }
         ast::Expr::Identifier(word) => {
-            let mut found = items.iter().filter(|item| item.name == name(word));
+            let mut found = items.iter().filter(|item| item.name == name(word) && !item.is_new);
             match found.next() {
                 Some(first) if found.any(|other| other.value.expr != first.value.expr) => {
                     fail!(AMBIGUOUS, "{clause} \"{}\" is ambiguous", first.name)
@@ -147,13 +150,10 @@ impl<'a> Planner<'a> {
                 column.is_shown()
             }
         };
-        let columns = Vec::from_iter(
-            self.frame()?
-                .columns
-                .iter()
-                .filter(is_meant)
-                .map(|column| Column::new(&column.name, column.value.clone())),
-        );
+        let columns = Vec::from_iter(self.frame()?.columns.iter().filter(is_meant).map(|column| Column {
+            is_new: column.is_new,
+            ..Column::new(&column.name, column.value.clone())
+        }));
         match table {
             Some(table) if columns.is_empty() => {
                 fail!(NO_TABLE, "missing FROM-clause entry for table \"{table}\"")
@@ -364,6 +364,8 @@ impl<'a> Planner<'a> {
             || !frame.aggregates.is_empty()
             || query.having.is_some()
             || !frame.groupings.is_empty();
+        // No GROUP BY names a column that has come since.
+        clauses.items.retain(|item| !(is_grouped && item.is_new));
         // The input is a catalog table that never has rows, so the result has none either.
         if rows.is_empty && frame.aggregates.is_empty() {
             return Ok(Relation::empty(clauses.items));

@@ -4,11 +4,13 @@
 //! planner loads nothing: `self.needs` ends it with an error, and the engine loads what is missing and plans again.
 
 use super::names::{schema_and_name, start};
-use super::{Column, ColumnRole, MissingInput, NamedExpr, Planner, Relation, Source, TypedExpr, nodes};
+use super::{
+    Column, ColumnRole, MissingInput, NamedExpr, Planner, Relation, Source, TypedExpr, ViewSource, nodes,
+};
 use crate::error::{Error, Result, code, fail};
-use crate::system;
 use crate::values::{Ty, Value};
 use crate::views::StoredColumn;
+use crate::{names, system};
 use datafusion::arrow::datatypes::{DataType, Field, Schema};
 use datafusion::catalog::TableProvider;
 use datafusion::common::TableReference;
@@ -16,8 +18,46 @@ use datafusion::datasource::provider_as_source;
 use datafusion::functions_table::generate_series::{GenSeriesArgs, GenerateSeriesTable};
 use datafusion::logical_expr::{Expr, LogicalPlan, LogicalPlanBuilder, lit};
 use sqlparser::ast::{self, ObjectName};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::schema::{OFFSET, PARTITION};
+
+/// The rows that a scheduled table in the mode `append` has not read yet, as offsets by partition. The default is all rows.
+#[derive(Clone, Default)]
+pub struct NewRows {
+    /// A partition that it lacks is read from its start.
+    pub since: BTreeMap<i32, i64>,
+    /// A partition that it lacks is not read.
+    pub until: Option<BTreeMap<i32, i64>>,
+}
+
+impl NewRows {
+    fn conditions(&self, partition: &Expr, offset: &Expr) -> Vec<Expr> {
+        let in_each = |offsets: &BTreeMap<i32, i64>, compare: fn(Expr, Expr) -> Expr| {
+            let in_one = |(number, bound): (&i32, &i64)| {
+                partition.clone().eq(lit(*number)).and(compare(offset.clone(), lit(*bound)))
+            };
+            nodes::any_of(offsets.iter().map(in_one).collect())
+        };
+
+        let is_new_partition =
+            partition.clone().in_list(self.since.keys().map(|number| lit(*number)).collect(), true);
+        let is_unread =
+            (!self.since.is_empty()).then(|| in_each(&self.since, Expr::gt_eq).or(is_new_partition));
+        is_unread.into_iter().chain(self.until.as_ref().map(|until| in_each(until, Expr::lt))).collect()
+    }
+
+    /// Where the next run begins, after a table with these ends was read. Offsets never go back, or rows would come twice.
+    pub fn reached(self, ends: BTreeMap<i32, i64>) -> BTreeMap<i32, i64> {
+        let mut offsets = self.since;
+        for (partition, end) in ends {
+            let bound = self.until.as_ref().map_or(end, |until| until.get(&partition).copied().unwrap_or(0));
+            let offset = offsets.entry(partition).or_insert(0);
+            *offset = end.min(bound).max(*offset);
+        }
+        offsets
+    }
+}
 
 impl Relation {
     pub fn new(plan: LogicalPlan, columns: Vec<Column>) -> Relation {
@@ -34,7 +74,11 @@ impl Relation {
         if names.len() > self.columns.len() {
             fail!(SYNTAX, "there are {} columns, but {} names for them", self.columns.len(), names.len());
         }
-        self.columns.iter_mut().zip(names).for_each(|(column, name)| column.name = name);
+        self.columns
+            .iter_mut()
+            .filter(|column| !column.is_new)
+            .zip(names)
+            .for_each(|(column, name)| column.name = name);
         Ok(())
     }
 
@@ -52,7 +96,7 @@ impl Relation {
 
 impl Column {
     pub fn new(name: impl Into<String>, value: TypedExpr) -> Column {
-        Column { table: None, name: name.into(), value, role: ColumnRole::Plain }
+        Column { table: None, name: name.into(), value, role: ColumnRole::Plain, is_new: false }
     }
 
     /// Whether `*` and a name without its table find it.
@@ -134,38 +178,84 @@ impl<'a> Planner<'a> {
     }
 
     /// Scans a topic's table. The query's first one is its *driving table*, of which a scheduled table in the mode `append`
-    /// reads only the new rows: from the offsets in `since`, and whole partitions that are not in there.
+    /// reads only the new rows.
     fn topic_table(&mut self, name: &str, table: &Arc<dyn TableProvider>) -> Result<Relation> {
         let mut rows = self.scan(name, table.clone(), &[])?;
-        let since = &self.context.since;
-        if !std::mem::replace(&mut self.has_driving_table, true) && !since.is_empty() {
+        let new_rows = &self.context.new_rows;
+        self.scans += 1;
+        if self.scans == 1 && (!new_rows.since.is_empty() || new_rows.until.is_some()) {
             let (partition, offset) = rows.position()?;
-            let known = since.iter().map(|(number, first)| {
-                partition.clone().eq(lit(*number)).and(offset.clone().gt_eq(lit(*first)))
-            });
-            let new = partition.clone().in_list(since.keys().map(|number| lit(*number)).collect(), true);
-            rows.plan = nodes::filter(rows.plan, vec![nodes::any_of(known.chain([new]).collect())])?;
+            rows.plan = nodes::filter(rows.plan, new_rows.conditions(&partition, &offset))?;
         }
         Ok(Relation { driving_table: Some(name.into()), ..rows })
     }
 
-    /// A table, a view or a scheduled table of the schema `public`.
-    fn source(&mut self, name: &str) -> Result<Relation> {
-        let context = self.context;
-        let loaded =
-            context.sources.get(name).ok_or_else(|| self.needs(MissingInput::Source(name.into())))?;
+    fn view(&mut self, view: &'a ViewSource) -> Result<Relation> {
+        let outer_scope = std::mem::replace(&mut self.scope, &view.scope);
+        let rows = self.in_scope(0, 0, |planner| planner.query(&view.query));
+        self.scope = outer_scope;
 
-        match loaded.as_ref().map_err(Error::clone)? {
-            Source::Table(table) => self.topic_table(name, table),
-            Source::View(query, names) => {
-                // A place in the view's text would be wrong in the user's statement.
-                let mut rows = self
-                    .in_scope(0, 0, |planner| planner.query(query))
-                    .map_err(|error| Error { place: None, ..error })?;
-                rows.rename(names.iter().cloned())?;
-                Ok(rows)
+        // A place in the view's text would be wrong in the user's statement.
+        let mut rows = rows.map_err(|error| Error { place: None, ..error })?;
+        rows.rename(view.names.iter().cloned())?;
+
+        // A column that a `*` has brought since gives way to another of its name.
+        let mut taken = BTreeSet::from_iter(
+            rows.columns.iter().filter(|column| !column.is_new).map(|column| column.name.clone()),
+        );
+        rows.columns.retain(|column| !column.is_new || taken.insert(column.name.clone()));
+        Ok(rows)
+    }
+
+    /// A user's table or view: the first that the name stands for.
+    fn relation(&mut self, schema: Option<&str>, name: &str) -> Result<Relation> {
+        let context = self.context;
+        let written = names::key(schema.unwrap_or(names::PUBLIC), name);
+        let mut refusal = Error::new(code::NO_TABLE, format!("relation \"{written}\" does not exist"));
+
+        // A dot inside quotes must not make a key of another schema.
+        for key in self.scope.keys(schema, name).into_iter().filter(|_| names::name_of(name) == name) {
+            match context.sources.get(&key).ok_or_else(|| self.needs(MissingInput::Source(key.clone())))? {
+                Ok(source) => return self.source(&key, source).map(|rows| self.as_known(key, rows)),
+                // In `public`, a name that does not exist can be forbidden too.
+                Err(error) if key == written && [code::NO_TABLE, code::FORBIDDEN].contains(&error.code) => {
+                    refusal = error.clone()
+                }
+                Err(error) if error.code == code::NO_TABLE => {}
+                Err(error) => return Err(error.clone()),
             }
-            // A scheduled table. Its columns are in its topic's table under their `stored_name`, or else are null.
+        }
+
+        let is_unknown = refusal.code == code::NO_TABLE && (!name.contains('@') || refusal.hint.is_none());
+        Err(Error { missing_key: is_unknown.then(|| written.into()), ..refusal })
+    }
+
+    /// Marks the columns that the view which is being read has not known, and notes those that the statement sees.
+    fn as_known(&mut self, key: String, mut rows: Relation) -> Relation {
+        let known = self.scope.relations.get(&key);
+        rows.columns
+            .iter_mut()
+            .for_each(|column| column.is_new = known.is_some_and(|known| !known.contains(&column.name)));
+
+        if std::ptr::eq(self.scope, &self.context.scope) {
+            self.named.insert(key.clone(), rows.columns.iter().map(|column| column.name.clone()).collect());
+        }
+        self.keys.insert(key);
+        rows
+    }
+
+    fn source(&mut self, name: &str, source: &'a Source) -> Result<Relation> {
+        match source {
+            Source::Table(table) => self.topic_table(name, table),
+            Source::View(view) => self.view(view),
+            Source::Held { rows, types, committed } => {
+                let mut parts = Vec::from_iter(
+                    committed.as_ref().map(|committed| self.source(name, committed)).transpose()?,
+                );
+                parts.push(self.scan(name, rows.clone(), types)?);
+                Ok(Relation { driving_table: Some(name.into()), ..self.union_all(parts, "a table")? })
+            }
+            // A stored table. Its columns are in its topic's table under their `stored_name`, or else are null.
             Source::Runs(table, stored_columns, run) => {
                 let mut rows = self.topic_table(name, table)?;
                 let mut columns = Vec::new();
@@ -198,16 +288,7 @@ impl<'a> Planner<'a> {
         let rows = match (cte, system::table(schema.as_deref(), &name), schema.as_deref()) {
             (Some(cte), ..) => self.cte(cte),
             (_, Some(table), _) => self.system_table(table),
-            (.., None | Some("public")) => self.source(&name),
-            (.., Some(schema)) => {
-                let error =
-                    Error::new(code::NO_TABLE, format!("relation \"{schema}.{name}\" does not exist"));
-                Err(if system::SCHEMAS.iter().any(|(_, known)| *known == schema) {
-                    error
-                } else {
-                    error.with_hint("Tables are in the schema public.")
-                })
-            }
+            (.., schema) => self.relation(schema, &name),
         };
         rows.map_err(|error| error.at(start(qualified)))
     }

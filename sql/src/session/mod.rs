@@ -8,17 +8,20 @@
 pub mod portal;
 pub mod registry;
 pub mod settings;
+mod transaction;
 
-use crate::engine::{Columns, Engine, Explain, QueryRequest, Rows, Tables};
+use crate::engine::{Columns, Engine, Explain, PreparedQuery, QueryRequest, Rows};
 use crate::error::{Error, Result, code, fail};
 use crate::functions::StatementEnv;
 use crate::lake::broker::Login;
 use crate::limits::{CURSORS_MAX, PREPARED_BYTES_MAX, PREPARED_MAX};
+use crate::names::{self, NameScope};
 use crate::plan::{self, ResultColumn, TypedExpr};
 use crate::syntax::{self, Command};
 use crate::system::row;
 use crate::values::Ty;
 use crate::values::text::Clock;
+use crate::views::{Draft, Rights};
 use crate::{clock, views};
 use parking_lot::Mutex;
 use portal::{CommandOutcome, Cursor, Portal, Statement};
@@ -28,28 +31,12 @@ use sqlparser::ast::Query;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use transaction::Transaction;
 
 /// Short texts are parsed in place, because handing them to another thread takes longer.
 const SHORT_BYTES: usize = 100;
 /// Above this many bytes of prepared statements, the process's memory is checked.
 const PREPARED_BYTES_UNCHECKED: usize = 1 << 16;
-
-/// With the bytes that ReadyForQuery has for them.
-#[derive(Clone, Copy, PartialEq, Eq)]
-#[repr(u8)]
-pub enum TransactionStatus {
-    Idle = b'I',
-    Open = b'T',
-    Failed = b'E',
-}
-
-struct Transaction {
-    /// What a rollback goes back to.
-    settings: Settings,
-    has_failed: bool,
-    /// The tables as it first saw them, if its reads must be repeatable.
-    tables: Arc<Mutex<Tables>>,
-}
 
 pub struct Session {
     pub engine: Arc<Engine>,
@@ -62,6 +49,15 @@ pub struct Session {
     pub statements: BTreeMap<String, Arc<Statement>>,
     pub portals: BTreeMap<String, Portal>,
     transaction: Option<Transaction>,
+    /// What only this session sees, and what a rollback leaves of that.
+    pub draft: Arc<Draft>,
+    committed: Arc<Draft>,
+    /// More statements of a simple query follow this one.
+    pub has_more_statements: bool,
+    /// Those that the client has not got yet.
+    warnings: Mutex<Vec<Error>>,
+    /// Whether the broker has logins. It is asked once, so that a session without one needs no broker for `SELECT 1`.
+    has_logins: Option<bool>,
 }
 
 fn done(tag: &str) -> Result<CommandOutcome> {
@@ -82,14 +78,65 @@ impl Session {
             statements: BTreeMap::new(),
             portals: BTreeMap::new(),
             transaction: None,
+            draft: Arc::default(),
+            committed: Arc::default(),
+            has_more_statements: false,
+            warnings: Mutex::default(),
+            has_logins: None,
         })
     }
 
-    pub fn status(&self) -> TransactionStatus {
-        match &self.transaction {
-            None => TransactionStatus::Idle,
-            Some(transaction) if transaction.has_failed => TransactionStatus::Failed,
-            Some(_) => TransactionStatus::Open,
+    /// For what this process does by itself.
+    pub fn of_process(engine: &Arc<Engine>) -> Result<Session> {
+        Session::new(engine, engine.views.login.clone(), &[])
+    }
+
+    /// Asks the broker about the user, if it has logins. The session ends once its user is deleted or has another password.
+    pub async fn check_login(&mut self) -> Result<Option<Rights>> {
+        let broker = &self.engine.lake.broker;
+        let has_logins = match self.has_logins {
+            Some(known) => known,
+            None => *self.has_logins.insert(broker.has_logins().await?),
+        };
+        if !has_logins {
+            return Ok(None);
+        }
+
+        let rights = Rights::of_login(broker, &self.login).await.map_err(|error| match error.code {
+            code::WRONG_PASSWORD | code::NO_LOGIN => {
+                Error::new(code::TERMINATED, format!("terminating connection: {error}"))
+            }
+            _ => error,
+        })?;
+        self.settings.lock().note_super_user(rights.is_super_user);
+        Ok(Some(rights))
+    }
+
+    /// Before more rows of an open cursor are sent: fails if the user may no longer read them.
+    pub async fn check_cursor(&self, cursor: &Cursor) -> Result<()> {
+        let topics = cursor.rows.lock().as_ref().map(|rows| rows.topics_for(&self.login.principal()));
+        for topic in topics.filter(|_| self.has_logins == Some(true)).unwrap_or_default() {
+            Rights::of(&self.engine.lake.broker, &self.login, None, &topic).await?.require("Read", &topic)?;
+        }
+        Ok(())
+    }
+
+    pub fn warn(&self, warning: Error) {
+        let mut warnings = self.warnings.lock();
+        if !warnings.contains(&warning) {
+            warnings.push(warning);
+        }
+    }
+
+    pub fn take_warnings(&self) -> Vec<Error> {
+        std::mem::take(&mut self.warnings.lock())
+    }
+
+    pub fn scope(&self) -> NameScope {
+        let temporary = self.draft.has_temporary().then(|| names::TEMPORARY.to_string());
+        NameScope {
+            search_path: temporary.into_iter().chain(self.settings.lock().search_path()).collect(),
+            ..NameScope::default()
         }
     }
 
@@ -98,21 +145,6 @@ impl Session {
         Duration::from_millis(
             self.settings.lock().timeout_ms().unwrap_or(u64::MAX).min(self.engine.bounds.timeout_ms),
         )
-    }
-
-    /// After an error, a transaction takes nothing but its end.
-    pub fn note_error(&mut self) {
-        if let Some(transaction) = &mut self.transaction {
-            transaction.has_failed = true;
-        }
-    }
-
-    /// Ends what lasts only for a transaction, if none is open.
-    pub fn end_implicit_transaction(&mut self) {
-        if self.transaction.is_none() {
-            self.portals.retain(|_, portal| portal.is_held);
-            self.settings.lock().end_transaction();
-        }
     }
 
     pub async fn parse(&self, sql: &Arc<str>) -> Result<Vec<Command>> {
@@ -130,9 +162,11 @@ impl Session {
         let settings = self.settings.clone();
         let sessions = self.engine.sessions.clone();
         let clock = Clock { zone: settings.lock().zone(), now: clock::now_micros() };
+        let is_super_user = settings.lock().is_on("is_superuser");
         StatementEnv {
             clock,
             user,
+            is_super_user,
             pid: self.entry.pid,
             settings,
             sessions,
@@ -166,22 +200,35 @@ impl Session {
             login: self.login.clone(),
             env: self.env(),
             parameters,
-            // No offsets to start from: tables are read whole.
-            since: BTreeMap::new(),
+            scope: self.scope(),
+            draft: self.draft.clone(),
+            new_rows: Default::default(),
+            target: None,
+            is_as_stored: false,
             pinned,
         }
     }
 
-    /// Loads the query's tables and plans it. It runs only as the rows are read.
-    async fn rows(
-        &self,
-        query: &Arc<Query>,
-        parameters: Vec<TypedExpr>,
-        explain: Option<Explain>,
-    ) -> Result<Rows> {
-        let request = self.request(query, parameters);
-        let prepared = self.engine.prepare(&request).await?;
+    /// Loads the query's tables and plans it.
+    pub async fn prepare(&self, request: &QueryRequest) -> Result<PreparedQuery> {
+        let mut prepared = self.engine.prepare(request).await?;
+        prepared.warnings.drain(..).for_each(|warning| self.warn(warning));
+        Ok(prepared)
+    }
+
+    /// The query runs only as the rows are read.
+    pub async fn rows(&self, request: QueryRequest, explain: Option<Explain>) -> Result<Rows> {
+        let prepared = self.prepare(&request).await?;
         Ok(Rows::new(&self.engine, request, prepared, explain))
+    }
+
+    /// For a query of this process's own, which sees SQL's tables as their topics have them.
+    pub async fn rows_as_stored(&self, sql: &str) -> Result<Rows> {
+        self.rows(
+            QueryRequest { is_as_stored: true, ..self.request(&syntax::parse_query(sql)?, Vec::new()) },
+            None,
+        )
+        .await
     }
 
     pub fn statement(&self, name: &str) -> Result<Arc<Statement>> {
@@ -269,6 +316,11 @@ impl Session {
                 columns = (explain.is_some() || matches!(command, Command::Query(_)))
                     .then(|| Rows::new(&self.engine, request, prepared, explain).columns);
             }
+            Some(Command::Change(change)) => {
+                if let Some(request) = views::request_of(self, change, nulls).await? {
+                    inferred = self.engine.prepare(&request).await?.planned.parameters;
+                }
+            }
             // These only make their rows when they are read.
             Some(
                 command
@@ -287,45 +339,6 @@ impl Session {
         };
         *statement.parameters.lock() = types.iter().enumerate().map(known).collect();
         Ok(columns)
-    }
-
-    /// A transaction that has failed takes only what ends it, or goes back to a savepoint.
-    pub fn check_transaction(&self, command: &Command) -> Result<()> {
-        if self.status() == TransactionStatus::Failed
-            && !matches!(command, Command::Commit | Command::Rollback | Command::Savepoint("ROLLBACK"))
-        {
-            fail!(
-                FAILED_TRANSACTION,
-                "current transaction is aborted, commands ignored until end of transaction block"
-            );
-        }
-        Ok(())
-    }
-
-    fn begin(&mut self, level: Option<&str>) -> Result<CommandOutcome> {
-        let mut settings = self.settings.lock();
-        if self.transaction.is_none() {
-            self.transaction =
-                Some(Transaction { settings: settings.clone(), has_failed: false, tables: Arc::default() });
-            let default_level = settings.get("default_transaction_isolation")?.value;
-            settings.set("transaction_isolation", Some(level.unwrap_or(&default_level)), true)?;
-        }
-        done("BEGIN")
-    }
-
-    /// Settings are all that a rollback has to undo. The COMMIT of a transaction that has failed is a
-    /// rollback.
-    fn end(&mut self, is_commit: bool) -> Result<CommandOutcome> {
-        let undone = self.transaction.take().filter(|transaction| transaction.has_failed || !is_commit);
-        let tag = if is_commit && undone.is_none() { "COMMIT" } else { "ROLLBACK" };
-        if let Some(transaction) = undone {
-            *self.settings.lock() = transaction.settings;
-        }
-
-        self.settings.lock().end_transaction();
-        // The one without a name is this very command's.
-        self.portals.retain(|name, portal| portal.is_held || name.is_empty());
-        done(tag)
     }
 
     fn show(&self, name: &str) -> Result<CommandOutcome> {
@@ -351,6 +364,7 @@ impl Session {
         if left == 0 {
             return Err(Error::unsupported("FETCH 0"));
         }
+        self.check_cursor(&cursor).await?;
         if !is_move {
             return Ok(CommandOutcome::Rows(Cursor { left, tag: "FETCH ", ..cursor }));
         }
@@ -385,7 +399,10 @@ impl Session {
         let values = self.engine.run_blocking(move || plan::constants(&args, &types, &context)).await?;
 
         // The places of its errors are in the text of PREPARE, and not in this one.
-        let rows = self.rows(query, values, None).await.map_err(|error| Error { place: None, ..error })?;
+        let rows = self
+            .rows(self.request(query, values), None)
+            .await
+            .map_err(|error| Error { place: None, ..error })?;
         Ok(CommandOutcome::Rows(Cursor::new(rows, "SELECT ")))
     }
 
@@ -396,25 +413,12 @@ impl Session {
                 self.settings.lock().set(name, value.as_deref(), *is_local)?;
                 done(if value.is_some() { "SET" } else { "RESET" })
             }
-            Command::SetIsolation { level, is_default } => {
-                let name =
-                    if *is_default { "default_transaction_isolation" } else { "transaction_isolation" };
-                if let Some(level) = level {
-                    self.settings.lock().set(name, Some(level), !is_default)?;
-                }
-                done("SET")
+            Command::SetModes { modes, is_default } => {
+                self.set_modes(modes, *is_default).and_then(|()| done("SET"))
             }
             Command::Show(name) => self.show(name),
-            Command::Begin(level) => self.begin(level.as_deref()),
-            Command::Commit | Command::Rollback => self.end(matches!(command, Command::Commit)),
-            Command::Savepoint(tag) => match &mut self.transaction {
-                Some(transaction) => {
-                    // In a failed transaction only ROLLBACK TO gets here, and there are no writes to undo.
-                    transaction.has_failed = false;
-                    done(tag)
-                }
-                None => fail!(NO_TRANSACTION, "savepoints can only be used in transaction blocks"),
-            },
+            Command::Begin(modes) => self.begin(modes),
+            Command::Savepoint(step, name) => self.savepoint(*step, name),
             Command::Close(Some(name)) => {
                 self.portal(name)?;
                 self.portals.remove(name);
@@ -440,7 +444,12 @@ impl Session {
                 self.statements.clear();
                 done("DEALLOCATE ALL")
             }
+            Command::DiscardAll if self.draft.is_pending() => {
+                fail!(ACTIVE_TRANSACTION, "DISCARD ALL cannot run inside a transaction block")
+            }
             Command::DiscardAll => {
+                self.draft = Arc::default();
+                self.committed = Arc::default();
                 self.statements.clear();
                 self.portals.retain(|name, _| name.is_empty());
                 // This is RESET ALL.
@@ -461,27 +470,33 @@ impl Session {
         parameters: Vec<TypedExpr>,
     ) -> Result<CommandOutcome> {
         self.check_transaction(command)?;
+        self.check_read_only(command)?;
+        // A transaction can be ended while the broker is away. Its changes are checked when they are committed.
+        if !matches!(command, Command::Commit | Command::Rollback) {
+            self.check_login().await?;
+        }
 
         match command {
-            Command::Query(query) => {
-                Ok(CommandOutcome::Rows(Cursor::new(self.rows(query, parameters, None).await?, "SELECT ")))
-            }
+            Command::Query(query) => Ok(CommandOutcome::Rows(Cursor::new(
+                self.rows(self.request(query, parameters), None).await?,
+                "SELECT ",
+            ))),
             Command::Explain { query, analyze } => {
                 let explain = if *analyze { Explain::Analyze } else { Explain::Plan };
                 Ok(CommandOutcome::Rows(Cursor::new(
-                    self.rows(query, parameters, Some(explain)).await?,
+                    self.rows(self.request(query, parameters), Some(explain)).await?,
                     "EXPLAIN",
                 )))
             }
             Command::Copy(query, copy) => Ok(CommandOutcome::Copy(
-                Cursor::new(self.rows(query, parameters, None).await?, "COPY "),
+                Cursor::new(self.rows(self.request(query, parameters), None).await?, "COPY "),
                 copy.clone(),
             )),
             Command::Declare { is_held: false, .. } if self.transaction.is_none() => {
                 fail!(NO_TRANSACTION, "DECLARE CURSOR can only be used in transaction blocks")
             }
             Command::Declare { name, query, is_binary, is_held } => {
-                let rows = self.rows(query, parameters, None).await?;
+                let rows = self.rows(self.request(query, parameters), None).await?;
                 // The query has its values already, so the portal and its statement get no parameters.
                 let cursor = Cursor { is_binary: *is_binary, ..Cursor::new(rows, "SELECT ") };
                 let statement =
@@ -499,11 +514,10 @@ impl Session {
             }
             Command::Fetch { name, rows, is_move } => self.fetch(name, *rows, *is_move).await,
             Command::Execute { name, args } => self.run_prepared(name, args.clone(), parameters).await,
-            Command::CreateView(_) | Command::DropView { .. } | Command::Refresh(_) => {
-                match &self.read_only {
-                    Some(why) => fail!(READ_ONLY, "{why}"),
-                    None => views::change(self, command).await.and_then(done),
-                }
+            Command::Commit | Command::Rollback => self.end(matches!(command, Command::Commit)).await,
+            Command::Change(change) => {
+                let tag = Box::pin(views::change(self, change, parameters)).await?;
+                self.commit_if_last().await.and_then(|()| done(&tag))
             }
             _ => self.execute_at_once(command, sql),
         }

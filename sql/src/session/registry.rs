@@ -1,11 +1,15 @@
 //! All sessions of the process, so that one can be shown and stopped from another.
 
 use crate::clock;
-use crate::error::{Error, Result, code};
+use crate::error::{Error, Result, code, fail};
+use crate::functions::StatementEnv;
+use crate::limits::{CONNECTIONS_MAX, RESERVED_CONNECTIONS};
 use crate::system::row;
 use crate::values::Value;
+use crate::views::Rights;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -30,6 +34,10 @@ pub struct SessionEntry {
     application: String,
     pub terminate: CancellationToken,
     activity: Mutex<Activity>,
+    /// The bytes of its temporary tables and uncommitted rows.
+    pub held_bytes: Arc<AtomicUsize>,
+    /// It has one of the port's places, unlike a scheduled run or a query of the console.
+    is_connection: AtomicBool,
 }
 
 pub fn terminated() -> Error {
@@ -37,6 +45,10 @@ pub fn terminated() -> Error {
 }
 
 impl SessionEntry {
+    fn is_open_to(&self, env: &StatementEnv) -> bool {
+        env.is_super_user || self.user == env.user
+    }
+
     pub fn cancel(&self) {
         self.activity.lock().cancel.iter().for_each(CancellationToken::cancel);
     }
@@ -102,18 +114,58 @@ impl Sessions {
             application,
             terminate: CancellationToken::new(),
             activity: Mutex::default(),
+            held_bytes: Arc::default(),
+            is_connection: false.into(),
         });
         by_pid.insert(*last_pid, Arc::downgrade(&entry));
         Ok(entry)
+    }
+
+    /// Gives a session one of the port's places. `rights` are `None` on a broker without logins.
+    pub fn admit(&self, entry: &SessionEntry, rights: Option<&Rights>) -> Result<()> {
+        let table = self.table.lock();
+        let connections = Vec::from_iter(
+            table.by_pid.values().filter_map(Weak::upgrade).filter(|other| other.is_connection.load(Relaxed)),
+        );
+        let own = connections.iter().filter(|other| other.user == entry.user).count();
+        let reserved =
+            if rights.is_some_and(|rights| rights.is_super_user) { RESERVED_CONNECTIONS } else { 0 };
+
+        if let Some(shares) =
+            rights.and_then(|rights| rights.shares).filter(|shares| own >= shares.connections)
+        {
+            fail!(
+                TOO_MANY_CONNECTIONS,
+                "too many connections for user \"{}\": sql.connections.per.user is {}",
+                entry.user,
+                shares.connections
+            );
+        }
+        if connections.len() >= CONNECTIONS_MAX + reserved {
+            fail!(TOO_MANY_CONNECTIONS, "sorry, too many clients already: the most is {CONNECTIONS_MAX}");
+        }
+        entry.is_connection.store(true, Relaxed);
+        Ok(())
+    }
+
+    pub fn held_bytes(&self, user: &str) -> usize {
+        let table = self.table.lock();
+        table
+            .by_pid
+            .values()
+            .filter_map(Weak::upgrade)
+            .filter(|entry| *entry.user == *user)
+            .map(|entry| entry.held_bytes.load(Relaxed))
+            .sum()
     }
 
     pub fn find(&self, pid: i64) -> Option<Arc<SessionEntry>> {
         self.table.lock().by_pid.get(&i32::try_from(pid).ok()?)?.upgrade()
     }
 
-    /// False unless the user has such a session.
-    pub fn interrupt(&self, pid: i64, user: &str, ends_session: bool) -> bool {
-        let Some(entry) = self.find(pid).filter(|entry| *entry.user == *user) else { return false };
+    /// False unless there is such a session, and the statement's user may see it.
+    pub fn interrupt(&self, pid: i64, env: &StatementEnv, ends_session: bool) -> bool {
+        let Some(entry) = self.find(pid).filter(|entry| entry.is_open_to(env)) else { return false };
         if ends_session {
             entry.terminate.cancel();
         } else {
@@ -122,13 +174,13 @@ impl Sessions {
         true
     }
 
-    /// The user's rows of `pg_stat_activity`.
-    pub fn activity(&self, user: &str) -> Vec<Vec<Value<'static>>> {
+    /// The rows of `pg_stat_activity` that the statement's user may see.
+    pub fn activity(&self, env: &StatementEnv) -> Vec<Vec<Value<'static>>> {
         let row = |entry: Arc<SessionEntry>| {
             let activity = entry.activity.lock();
             row![
                 entry.pid,
-                user,
+                &*entry.user,
                 if activity.cancel.is_some() { "active" } else { "idle" },
                 &*activity.sql,
                 activity.began,
@@ -141,7 +193,7 @@ impl Sessions {
             .by_pid
             .values()
             .filter_map(Weak::upgrade)
-            .filter(|entry| *entry.user == *user)
+            .filter(|entry| entry.is_open_to(env))
             .map(row)
             .collect()
     }

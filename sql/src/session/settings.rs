@@ -12,10 +12,11 @@ use std::collections::BTreeMap;
 const VALUE_BYTES_MAX: usize = 1_000;
 /// The most settings in a session that adds some that are not `KNOWN`.
 const CUSTOM_MAX: usize = 100;
+const SEARCH_PATH_MAX: usize = 32;
 
 #[derive(Clone, Copy)]
 enum Mutability {
-    /// Any value is kept, and only those of `TimeZone`, `statement_timeout` and the isolation have an effect.
+    /// Any value is kept, and most have no effect.
     Free,
     /// Only a value that has this word in it can be set.
     Only(&'static [&'static str]),
@@ -147,6 +148,10 @@ impl Settings {
             .local
             .get(&name)
             .or(self.values.get(&name))
+            // A transaction's modes are the session's defaults until it sets them.
+            .or_else(|| {
+                name.starts_with("transaction_").then(|| self.values.get(&format!("default_{name}")))?
+            })
             .map(String::as_str)
             .or(default)
             .ok_or_else(|| unknown(&name))?;
@@ -194,11 +199,18 @@ impl Settings {
                 }
             }
             _ if name == "statement_timeout" => milliseconds(given).map(|_| given.to_string())?,
-            _ if name.ends_with("read_only") => {
-                (if truth(given) == Some(true) { "on" } else { "off" }).into()
-            }
+            _ if name.ends_with("read_only") => match truth(given) {
+                Some(is_on) => (if is_on { "on" } else { "off" }).into(),
+                None => fail!(BAD_ARGUMENT, "parameter \"{name}\" requires a Boolean value"),
+            },
             _ => given.to_string(),
         };
+
+        // Only the default can lift a session's read-only mode for good.
+        let is_local = is_local || (name == "transaction_read_only" && value == "off");
+        if name == "transaction_read_only" {
+            self.values.remove(&name);
+        }
 
         self.local.remove(&name);
         let scope = if is_local { &mut self.local } else { &mut self.values };
@@ -216,6 +228,19 @@ impl Settings {
 
     pub fn reported(&self) -> Vec<Setting> {
         self.all().take(REPORTED).collect()
+    }
+
+    /// The schemas in which a name is looked for. They need not exist.
+    pub fn search_path(&self) -> Vec<String> {
+        let [path, user] = ["search_path", "session_authorization"]
+            .map(|name| self.get(name).map(|setting| setting.value).unwrap_or_default());
+        let schemas =
+            path.split(',').map(|name| name.trim().trim_matches('"').to_lowercase().replace("$user", &user));
+        schemas.filter(|name| !name.is_empty() && !name.starts_with("pg_")).take(SEARCH_PATH_MAX).collect()
+    }
+
+    pub fn note_super_user(&mut self, is_super_user: bool) {
+        self.values.insert("is_superuser".into(), if is_super_user { "on" } else { "off" }.into());
     }
 
     pub fn is_on(&self, name: &str) -> bool {

@@ -72,7 +72,15 @@ impl Shell {
         let is_watched = std::io::stderr().is_terminal();
         for command in self.session.parse(sql).await? {
             let began = Instant::now();
-            let cursor = match self.session.execute(&command, sql, Vec::new()).await? {
+            let outcome = self.session.execute(&command, sql, Vec::new()).await?;
+            for warning in self.session.take_warnings() {
+                eprintln!(
+                    "WARNING: {warning}{}",
+                    warning.hint.as_ref().map(|hint| format!("\nHINT: {hint}")).unwrap_or_default()
+                );
+            }
+
+            let cursor = match outcome {
                 CommandOutcome::Done(tag) => {
                     eprintln!("{tag}");
                     continue;

@@ -1,10 +1,11 @@
 //! The statements that are served. Whatever is not listed here is refused before anything is planned.
 
+use super::change::{self, Change};
 use super::name;
-use crate::error::{Error, Result, code, fail, position_in};
+use crate::error::{Error, Result, code, fail};
 use sqlparser::ast::{DataType, Expr, ObjectName, Query};
 use sqlparser::parser::Parser;
-use sqlparser::tokenizer::{Location, Token};
+use sqlparser::tokenizer::Token;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -28,16 +29,18 @@ pub struct CopyOptions {
     pub null: Option<String>,
 }
 
-#[derive(Clone, Debug)]
-pub struct NewView {
-    pub name: String,
-    pub columns: Vec<String>,
-    pub sql: String,
-    pub query: Arc<Query>,
-    /// `Some` for a materialized view, with what stands in WITH.
-    pub options: Option<BTreeMap<String, String>>,
-    pub replaces: bool,
-    pub if_not_exists: bool,
+/// `None` for what a statement does not say.
+#[derive(Clone, Debug, Default)]
+pub struct TransactionModes {
+    pub isolation: Option<&'static str>,
+    pub is_read_only: Option<bool>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum SavepointStep {
+    Make,
+    Release,
+    Rollback,
 }
 
 #[derive(Clone, Debug)]
@@ -54,16 +57,15 @@ pub enum Command {
         value: Option<String>,
         is_local: bool,
     },
-    SetIsolation {
-        level: Option<String>,
+    SetModes {
+        modes: TransactionModes,
         is_default: bool,
     },
     Show(String),
-    Begin(Option<String>),
+    Begin(TransactionModes),
     Commit,
     Rollback,
-    /// SAVEPOINT, RELEASE or ROLLBACK. There is nothing to undo, so their names do not matter.
-    Savepoint(&'static str),
+    Savepoint(SavepointStep, String),
     Declare {
         name: String,
         query: Arc<Query>,
@@ -90,17 +92,11 @@ pub enum Command {
     DiscardAll,
     /// Has no effect here. With its command tag.
     Nothing(&'static str),
-    CreateView(Arc<NewView>),
-    DropView {
-        names: Vec<String>,
-        is_materialized: bool,
-        if_exists: bool,
-    },
-    Refresh(String),
+    Change(Arc<Change>),
 }
 
 /// Takes these words if all of them come next.
-fn take_words(parser: &mut Parser<'_>, words: &str) -> bool {
+pub(super) fn take_words(parser: &mut Parser<'_>, words: &str) -> bool {
     let is_word = |(index, word): (usize, &str)| match &parser.peek_nth_token_ref(index).token {
         Token::Word(next) => next.quote_style.is_none() && next.value.eq_ignore_ascii_case(word),
         _ => false,
@@ -113,11 +109,11 @@ fn take_words(parser: &mut Parser<'_>, words: &str) -> bool {
     is_next
 }
 
-fn take_one_of<'a>(parser: &mut Parser<'_>, choices: &[&'a str]) -> Option<&'a str> {
+pub(super) fn take_one_of<'a>(parser: &mut Parser<'_>, choices: &[&'a str]) -> Option<&'a str> {
     choices.iter().copied().find(|words| take_words(parser, words))
 }
 
-fn expect(parser: &mut Parser<'_>, words: &str) -> Result<()> {
+pub(super) fn expect(parser: &mut Parser<'_>, words: &str) -> Result<()> {
     if take_words(parser, words) {
         Ok(())
     } else {
@@ -126,7 +122,7 @@ fn expect(parser: &mut Parser<'_>, words: &str) -> Result<()> {
 }
 
 /// The next identifier, in lower case unless it has quotes.
-fn identifier(parser: &mut Parser<'_>) -> Result<String> {
+pub(super) fn identifier(parser: &mut Parser<'_>) -> Result<String> {
     Ok(name(&parser.parse_identifier()?))
 }
 
@@ -134,7 +130,10 @@ fn name_or_all(parser: &mut Parser<'_>) -> Result<Option<String>> {
     if take_words(parser, "all") { Ok(None) } else { identifier(parser).map(Some) }
 }
 
-fn list<T>(parser: &mut Parser<'_>, read_item: impl Fn(&mut Parser<'_>) -> Result<T>) -> Result<Vec<T>> {
+pub(super) fn list<T>(
+    parser: &mut Parser<'_>,
+    read_item: impl Fn(&mut Parser<'_>) -> Result<T>,
+) -> Result<Vec<T>> {
     let mut items = vec![read_item(parser)?];
     while parser.consume_token(&Token::Comma) {
         items.push(read_item(parser)?);
@@ -143,7 +142,7 @@ fn list<T>(parser: &mut Parser<'_>, read_item: impl Fn(&mut Parser<'_>) -> Resul
 }
 
 /// Empty if no bracket comes next.
-fn in_brackets<T>(
+pub(super) fn in_brackets<T>(
     parser: &mut Parser<'_>,
     read_item: impl Fn(&mut Parser<'_>) -> Result<T>,
 ) -> Result<Vec<T>> {
@@ -172,7 +171,7 @@ fn word(parser: &mut Parser<'_>) -> Result<String> {
 }
 
 /// `(name [=] value, ..)`. A name alone is true.
-fn options(parser: &mut Parser<'_>) -> Result<BTreeMap<String, String>> {
+pub(super) fn options(parser: &mut Parser<'_>) -> Result<BTreeMap<String, String>> {
     let read_item = |parser: &mut Parser<'_>| {
         let name = identifier(parser)?;
         let _ = parser.consume_token(&Token::Eq);
@@ -184,19 +183,11 @@ fn options(parser: &mut Parser<'_>) -> Result<BTreeMap<String, String>> {
 }
 
 /// The parts of a dotted name, each in lower case unless it has quotes.
-fn parts(name: &ObjectName) -> Vec<String> {
+pub(super) fn parts(name: &ObjectName) -> Vec<String> {
     name.0.iter().filter_map(|part| part.as_ident()).map(super::name).collect()
 }
 
-fn view_name(parser: &mut Parser<'_>) -> Result<String> {
-    match parts(&parser.parse_object_name(false)?).as_slice() {
-        [name] => Ok(name.clone()),
-        [.., schema, name] if schema == "public" => Ok(name.clone()),
-        _ => fail!(UNSUPPORTED, "views are in the schema public"),
-    }
-}
-
-fn query(parser: &mut Parser<'_>) -> Result<Arc<Query>> {
+pub(super) fn query(parser: &mut Parser<'_>) -> Result<Arc<Query>> {
     if take_words(parser, "table") {
         return super::parse_query(&format!("SELECT * FROM {}", parser.parse_object_name(false)?));
     }
@@ -210,11 +201,14 @@ fn query(parser: &mut Parser<'_>) -> Result<Arc<Query>> {
 fn refusal(parser: &Parser<'_>) -> Error {
     let next = parser.peek_token();
     let error = match next.to_string().to_ascii_lowercase() {
-        word if WRITING.contains(&word.as_str()) => Error::new(
-            code::READ_ONLY,
-            format!("cannot execute {}, because tables are read-only", word.to_uppercase()),
-        )
-        .with_hint("Kafka clients write to topics. CREATE and DROP work for VIEW and MATERIALIZED VIEW."),
+        word if ["update", "delete", "merge"].contains(&word.as_str()) => {
+            Error::new(code::READ_ONLY, format!("cannot execute {}, because rows that are written are read-only", word.to_uppercase()))
+                .with_hint("Create the table anew, or only INSERT. In dbt, use materialized='table' or incremental_strategy='append'.")
+        }
+        word if WRITING.contains(&word.as_str()) => {
+            Error::new(code::READ_ONLY, format!("cannot execute {} {}", word.to_uppercase(), parser.peek_nth_token(1)))
+                .with_hint("There are views, materialized views, tables and schemas, but no indexes or functions. Rights are Kafka's ACLs.")
+        }
         word if UNSUPPORTED.contains(&word.as_str()) => Error::unsupported(word.to_uppercase()),
         _ if next.token == Token::EOF => Error::new(code::SYNTAX, "syntax error at end of input"),
         word => {
@@ -224,20 +218,22 @@ fn refusal(parser: &Parser<'_>) -> Error {
     error.at(next.span.start)
 }
 
-/// The isolation level among a transaction's modes.
-fn modes(parser: &mut Parser<'_>) -> Option<String> {
-    let mut level = None;
+fn modes(parser: &mut Parser<'_>) -> TransactionModes {
+    let mut modes = TransactionModes::default();
     loop {
-        if take_words(parser, "isolation level") {
-            level = take_one_of(
-                parser,
-                &["serializable", "repeatable read", "read committed", "read uncommitted"],
-            )
-            .map(String::from);
-        } else if take_one_of(parser, &["read only", "read write", "not deferrable", "deferrable"]).is_none()
-            && !parser.consume_token(&Token::Comma)
-        {
-            return level;
+        match take_one_of(
+            parser,
+            &["isolation level", "read only", "read write", "not deferrable", "deferrable"],
+        ) {
+            Some("isolation level") => {
+                modes.isolation = take_one_of(
+                    parser,
+                    &["serializable", "repeatable read", "read committed", "read uncommitted"],
+                )
+            }
+            Some(access @ ("read only" | "read write")) => modes.is_read_only = Some(access == "read only"),
+            None if !parser.consume_token(&Token::Comma) => return modes,
+            _ => {}
         }
     }
 }
@@ -255,7 +251,7 @@ fn setting(parser: &mut Parser<'_>) -> Result<String> {
 fn set(parser: &mut Parser<'_>) -> Result<Command> {
     let is_default = take_words(parser, "session characteristics as transaction");
     if is_default || take_words(parser, "transaction") {
-        return Ok(Command::SetIsolation { level: modes(parser), is_default });
+        return Ok(Command::SetModes { modes: modes(parser), is_default });
     }
 
     let is_local = take_words(parser, "local");
@@ -354,38 +350,8 @@ fn copy(parser: &mut Parser<'_>) -> Result<Command> {
     }
 }
 
-/// `start` are the words that were taken already, such as `create or replace view`.
-fn create_view(parser: &mut Parser<'_>, start: &str, sql: &str) -> Result<Command> {
-    let if_not_exists = take_words(parser, "if not exists");
-    let name = view_name(parser)?;
-    let columns = in_brackets(parser, identifier)?;
-    let options = start
-        .contains("materialized")
-        .then(|| if take_words(parser, "with") { options(parser) } else { Ok(BTreeMap::new()) })
-        .transpose()?;
-    expect(parser, "as")?;
-
-    // The query is stored as the user wrote it, so its text is cut out by the places of its tokens.
-    // `position_in` counts characters from 1, and line 0 means that a token has no place.
-    let offset = |place: Location| if place.line > 0 { position_in(sql, place) - 1 } else { 0 };
-    let first = offset(parser.peek_token().span.start);
-    let query = query(parser)?;
-    let sql = sql.chars().take(offset(parser.get_current_token().span.end)).skip(first).collect();
-    take_words(parser, "with data");
-
-    Ok(Command::CreateView(Arc::new(NewView {
-        name,
-        columns,
-        sql,
-        query,
-        options,
-        replaces: start.contains("replace"),
-        if_not_exists,
-    })))
-}
-
-/// How the statements other than queries begin. One that begins another stands after it.
-const STARTS: [&str; 32] = [
+/// How the statements other than queries and changes begin. One that begins another stands after it.
+const STARTS: [&str; 25] = [
     "explain",
     "copy",
     "set",
@@ -411,17 +377,13 @@ const STARTS: [&str; 32] = [
     "discard all",
     "discard",
     "unlisten",
-    "create view",
-    "create or replace view",
-    "create materialized view",
-    "drop view",
-    "drop materialized view",
-    "refresh materialized view concurrently",
-    "refresh materialized view",
 ];
 
 /// `sql` is the text that the parser's tokens are from.
 pub(super) fn parse(parser: &mut Parser<'_>, sql: &str) -> Result<Command> {
+    if let Some(start) = take_one_of(parser, &change::STARTS) {
+        return Ok(Command::Change(change::parse(parser, start, sql)?.into()));
+    }
     let Some(start) = take_one_of(parser, &STARTS) else { return query(parser).map(Command::Query) };
     if ["begin", "commit", "end", "rollback", "abort"].contains(&start) {
         take_one_of(parser, &["work", "transaction"]);
@@ -443,11 +405,11 @@ pub(super) fn parse(parser: &mut Parser<'_>, sql: &str) -> Result<Command> {
         "begin" | "start" => Command::Begin(modes(parser)),
         "commit" | "end" => Command::Commit,
         "rollback" if take_one_of(parser, &["to savepoint", "to"]).is_some() => {
-            identifier(parser).map(|_| Command::Savepoint("ROLLBACK"))?
+            Command::Savepoint(SavepointStep::Rollback, identifier(parser)?)
         }
         "rollback" | "abort" => Command::Rollback,
-        "savepoint" => identifier(parser).map(|_| Command::Savepoint("SAVEPOINT"))?,
-        "release" => identifier(parser).map(|_| Command::Savepoint("RELEASE"))?,
+        "savepoint" => Command::Savepoint(SavepointStep::Make, identifier(parser)?),
+        "release" => Command::Savepoint(SavepointStep::Release, identifier(parser)?),
         "declare" => declare(parser)?,
         "fetch" | "move" => fetch(parser, start == "move")?,
         "close" => Command::Close(name_or_all(parser)?),
@@ -468,13 +430,6 @@ pub(super) fn parse(parser: &mut Parser<'_>, sql: &str) -> Result<Command> {
             parser.next_token();
             Command::Nothing("UNLISTEN")
         }
-        "create" => create_view(parser, start, sql)?,
-        "drop" => {
-            let if_exists = take_words(parser, "if exists");
-            let names = list(parser, view_name)?;
-            take_one_of(parser, &["cascade", "restrict"]);
-            Command::DropView { names, is_materialized: start.contains("materialized"), if_exists }
-        }
-        _ => Command::Refresh(view_name(parser)?),
+        other => return Err(Error::internal(format!("{other} has no parser"))),
     })
 }

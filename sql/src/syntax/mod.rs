@@ -2,11 +2,12 @@
 //!
 //! Invariant: the size and depth of a statement are checked on its tokens, before anything recurses.
 
+pub mod change;
 mod command;
 mod dialect;
 mod tokens;
 
-pub use command::{Command, CopyOptions, NewView};
+pub use command::{Command, CopyOptions, SavepointStep, TransactionModes};
 
 use crate::error::{Error, Result, code, fail};
 use crate::limits::{CHAIN_MAX, NESTING_MAX, RELATIONS_MAX, STATEMENT_BYTES_MAX, TOKENS_MAX};

@@ -3,7 +3,7 @@
 //! A column is `name:type=value`, and text if it has no type. The closure's rows give the first columns; the others have their
 //! `value`, or null, in all rows. An `empty` table never has rows. The catalog has only what the user may know of.
 
-use super::{Attribute, Catalog, CatalogRelation, Row, SCHEMAS, SystemTable, empty, row, table_of};
+use super::{Attribute, Catalog, CatalogRelation, Row, SystemTable, empty, row, table_of};
 use crate::functions::StatementEnv;
 use crate::values::Ty;
 
@@ -12,7 +12,9 @@ pub(super) const ALL: &[SystemTable] = &[
         "schemata",
         "catalog_name schema_name schema_owner default_character_set_catalog default_character_set_schema
          default_character_set_name sql_path",
-        |_, env| SCHEMAS.map(|(_, name)| row![super::DATABASE, name, &*env.user]).into(),
+        |catalog, env| {
+            catalog.schemas.values().map(|schema| row![super::DATABASE, &*schema.name, &*env.user]).collect()
+        },
     ),
     table_of(
         "tables",
@@ -115,7 +117,7 @@ const PRIVILEGES: &str =
 
 /// A row that begins with the relation's database, schema and name.
 fn named(listed: &CatalogRelation, rest: Row) -> Row {
-    [row![super::DATABASE, "public", &*listed.name], rest].concat()
+    [row![super::DATABASE, listed.schema(), listed.name()], rest].concat()
 }
 
 fn privileges(catalog: &Catalog, env: &StatementEnv) -> Vec<Row> {

@@ -7,6 +7,7 @@ mod pg_catalog;
 
 use crate::error::{Error, Result, code};
 use crate::functions::StatementEnv;
+use crate::names::{self, NameScope};
 use crate::values::{Reg, TYPES, Ty, Value, array_of, text};
 use datafusion::arrow::datatypes::{Field, Schema};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -73,8 +74,10 @@ pub struct Attribute {
 /// A table or a view.
 #[derive(Clone, Debug, Default)]
 pub struct CatalogRelation {
-    pub name: String,
+    pub key: String,
     pub is_view: bool,
+    /// A scheduled table that has not run yet.
+    pub is_empty: bool,
     pub may_read: bool,
     /// Empty without the right to read, as in the broker's catalog.
     pub columns: Vec<Attribute>,
@@ -82,6 +85,42 @@ pub struct CatalogRelation {
     pub definition: Option<String>,
     /// For a materialized view, its row of the system table `lipno_schedules` after the name. Else empty.
     pub schedule: Vec<Value<'static>>,
+}
+
+impl CatalogRelation {
+    fn name(&self) -> &str {
+        names::name_of(&self.key)
+    }
+
+    fn schema(&self) -> &str {
+        names::schema_of(&self.key)
+    }
+
+    fn is_scheduled(&self) -> bool {
+        !self.schedule.is_empty()
+    }
+
+    /// Its `relkind`. Dashboards have found the scheduled tables of `public` among the plain ones, and must go on to.
+    fn kind(&self) -> &'static str {
+        match self.is_view {
+            true => "v",
+            false if self.is_scheduled() && self.schema() != names::PUBLIC => "m",
+            false => "r",
+        }
+    }
+}
+
+pub struct CatalogSchema {
+    pub name: String,
+    pub comment: Option<String>,
+}
+
+/// An object id that follows from a name, because tools ask for one and use it in the next statement. It is below 2^31, so that
+/// it also fits a signed integer. After a collision, the next free one is taken.
+fn free_oid<T>(name: &str, taken: &BTreeMap<u32, T>) -> u32 {
+    let hash = Md5::digest(name).iter().take(4).fold(0, |hash: u32, byte| hash << 8 | u32::from(*byte));
+    let first = FIRST_OID + hash % 2_000_000_000;
+    (first..).find(|oid| !taken.contains_key(oid)).unwrap_or(first)
 }
 
 /// A column with the relation that has it.
@@ -171,28 +210,60 @@ pub fn type_name(oid: i64, modifier: Option<i64>) -> String {
 }
 
 pub struct Catalog {
-    /// By their object ids, which follow from their names, because tools ask for one and use it in the next statement.
+    /// These two are by object id.
     relations: BTreeMap<u32, CatalogRelation>,
+    schemas: BTreeMap<u32, CatalogSchema>,
+    oid_by_key: BTreeMap<String, u32>,
+    scope: NameScope,
     pub has_columns: bool,
     providers: Mutex<BTreeMap<&'static str, Arc<MemTable>>>,
 }
 
 impl Catalog {
     /// Gives each relation an object id. `has_columns` says whether the relations were listed with their columns.
-    pub fn new(visible: impl IntoIterator<Item = CatalogRelation>, has_columns: bool) -> Catalog {
+    pub fn new(
+        visible: impl IntoIterator<Item = CatalogRelation>,
+        own_schemas: Vec<CatalogSchema>,
+        scope: NameScope,
+        has_columns: bool,
+    ) -> Catalog {
         let mut relations = BTreeMap::new();
         for listed in visible {
-            let hash = Md5::digest(&listed.name)
-                .iter()
-                .take(4)
-                .fold(0, |hash: u32, byte| hash << 8 | u32::from(*byte));
-
-            // Below 2^31, so that it also fits a signed integer. After a collision, the next free id is
-            // taken.
-            let first = FIRST_OID + hash % 2_000_000_000;
-            relations.insert((first..).find(|oid| !relations.contains_key(oid)).unwrap_or(first), listed);
+            relations.insert(free_oid(&listed.key, &relations), listed);
         }
-        Catalog { relations, has_columns, providers: Mutex::default() }
+
+        let mut schemas = BTreeMap::from(
+            SCHEMAS.map(|(oid, name)| (oid, CatalogSchema { name: name.into(), comment: None })),
+        );
+        for schema in own_schemas {
+            schemas.insert(free_oid(&names::key(&schema.name, ""), &schemas), schema);
+        }
+
+        let oid_by_key = relations.iter().map(|(oid, listed)| (listed.key.clone(), *oid)).collect();
+        Catalog { relations, schemas, oid_by_key, scope, has_columns, providers: Mutex::default() }
+    }
+
+    fn schema_oid(&self, name: &str) -> Option<u32> {
+        self.schemas.iter().find(|(_, schema)| schema.name == name).map(|(oid, _)| *oid)
+    }
+
+    pub fn has_schema(&self, name: &str) -> bool {
+        self.schema_oid(name).is_some()
+    }
+
+    /// The relation that a name stands for in a query.
+    fn resolve(&self, schema: Option<&str>, name: &str) -> Option<u32> {
+        self.scope.keys(schema, name).iter().find_map(|key| self.oid_by_key.get(key).copied())
+    }
+
+    /// Whether its name alone finds it.
+    pub fn is_on_path(&self, listed: &CatalogRelation) -> bool {
+        self.resolve(None, listed.name()).as_ref() == self.oid_by_key.get(&listed.key)
+    }
+
+    pub fn comment(&self, oid: i64) -> Option<&str> {
+        let of_schema = || self.schemas.get(&u32::try_from(oid).ok()?)?.comment.as_deref();
+        self.relation(oid).map_or_else(of_schema, |listed| listed.comment.as_deref())
     }
 
     pub fn relation(&self, oid: i64) -> Option<&CatalogRelation> {
@@ -201,9 +272,7 @@ impl Catalog {
 
     /// The relations with their ids, in the order of their names.
     fn all(&self) -> impl Iterator<Item = (u32, &CatalogRelation)> {
-        let mut sorted = Vec::from_iter(self.relations.iter().map(|(oid, listed)| (*oid, listed)));
-        sorted.sort_by_key(|(_, listed)| &listed.name);
-        sorted.into_iter()
+        self.oid_by_key.values().filter_map(|oid| Some((*oid, self.relations.get(oid)?)))
     }
 
     fn attributes(&self) -> impl Iterator<Item = RelationColumn<'_>> {
@@ -217,16 +286,13 @@ impl Catalog {
         })
     }
 
-    /// The ids and names of all objects of a kind.
+    /// The ids and names of all objects of a kind, apart from the users' relations.
     fn named(&self, kind: Reg) -> Vec<(u32, &str)> {
         match kind {
-            Reg::Class => (PG_CLASS_OID..)
-                .zip(pg_catalog::ALL.iter().map(|table| table.name))
-                .chain(self.relations.iter().map(|(oid, relation)| (*oid, relation.name.as_str())))
-                .collect(),
+            Reg::Class => (PG_CLASS_OID..).zip(pg_catalog::ALL.iter().map(|table| table.name)).collect(),
             Reg::Type => TYPES.iter().map(|row| (row.oid, row.sql_name)).chain(PSEUDO_TYPES).collect(),
             Reg::Proc => PROCEDURES.iter().map(|(oid, name)| (*oid, name.as_str())).collect(),
-            Reg::Namespace => SCHEMAS.into(),
+            Reg::Namespace => self.schemas.iter().map(|(oid, schema)| (*oid, schema.name.as_str())).collect(),
             Reg::Role => Vec::new(),
         }
     }
@@ -234,7 +300,10 @@ impl Catalog {
     /// An id as `regclass` or another `kind` prints it. As in PostgreSQL, 0 is `-`, and an unknown id mostly stays a number.
     pub fn name_of(&self, kind: Reg, oid: i64) -> String {
         match (kind, self.relation(oid)) {
-            (Reg::Class, Some(listed)) => crate::syntax::quoted(&listed.name),
+            (Reg::Class, Some(listed)) if self.is_on_path(listed) => crate::syntax::quoted(listed.name()),
+            (Reg::Class, Some(listed)) => {
+                [listed.schema(), listed.name()].map(crate::syntax::quoted).join(".")
+            }
             (Reg::Type, _) if oid != 0 => type_name(oid, None),
             _ if oid == 0 => "-".into(),
             _ => self
@@ -256,12 +325,18 @@ impl Catalog {
             last.to_lowercase()
         };
 
+        let of_relation = || {
+            let mut parts = crate::syntax::name_parts(written).unwrap_or_else(|_| vec![name.clone()]);
+            let last = parts.pop().filter(|_| kind == Reg::Class)?;
+            self.resolve(parts.pop().as_deref(), &last)
+        };
         let of_type = Ty::named(&name).filter(|_| kind == Reg::Type).map(Ty::oid);
         let found = name
             .parse()
             .ok()
             .or(of_type)
-            .or_else(|| self.named(kind).iter().find(|(_, other)| *other == name).map(|(oid, _)| *oid));
+            .or_else(|| self.named(kind).iter().find(|(_, other)| *other == name).map(|(oid, _)| *oid))
+            .or_else(of_relation);
 
         let (code, what) =
             if kind == Reg::Class { (code::NO_TABLE, "relation") } else { (code::NO_OBJECT, "object") };

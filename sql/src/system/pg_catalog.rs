@@ -4,8 +4,7 @@
 //! `value`, or null, in all rows. An `empty` table never has rows. The catalog has only what the user may know of.
 
 use super::{
-    Catalog, DATABASE, PG_CATALOG, PROCEDURES, RelationColumn, Row, SCHEMAS, SystemTable, USER, empty, row,
-    table_of,
+    Catalog, DATABASE, PG_CATALOG, PROCEDURES, RelationColumn, Row, SystemTable, USER, empty, row, table_of,
 };
 use crate::functions::StatementEnv;
 use crate::values::{TYPES, Ty};
@@ -15,7 +14,7 @@ use sqlparser::keywords::RESERVED_FOR_COLUMN_ALIAS;
 pub(super) const ALL: &[SystemTable] = &[
     table_of(
         "pg_class",
-        "oid:oid relname:name relkind:char relnamespace:oid=2200 relowner:oid=10 reltype:oid=0
+        "oid:oid relname:name relkind:char relnamespace:oid relowner:oid=10 reltype:oid=0
          reloftype:oid=0 relam:oid=0 relfilenode:oid=0 reltablespace:oid=0 relpages:int4=0
          reltuples:float4=-1 relallvisible:int4=0 reltoastrelid:oid=0 relhasindex:bool=f
          relisshared:bool=f relpersistence:char=p relnatts:int2 relchecks:int2=0 relhasoids:bool=f
@@ -25,14 +24,14 @@ pub(super) const ALL: &[SystemTable] = &[
         |catalog, _| {
             catalog
                 .all()
-                .map(|(oid, relation)| row![oid, &*relation.name, if relation.is_view { "v" } else { "r" }])
+                .map(|(oid, relation)| row![oid, relation.name(), relation.kind(), catalog.schema_oid(relation.schema())])
                 .collect()
         },
     ),
     table_of(
         "pg_namespace",
         "oid:oid nspname:name nspowner:oid=10 nspacl:text[] tableoid:oid=1260 xmin:oid=1",
-        |_, _| SCHEMAS.map(|(oid, name)| row![oid, name]).into(),
+        |catalog, _| catalog.schemas.iter().map(|(oid, schema)| row![*oid, &*schema.name]).collect(),
     ),
     table_of(
         "pg_attribute",
@@ -88,21 +87,20 @@ pub(super) const ALL: &[SystemTable] = &[
     ),
     table_of(
         "pg_tables",
-        "tablename:name tableowner:name schemaname:name=public tablespace:name hasindexes:bool=f
+        "tablename:name tableowner:name schemaname:name tablespace:name hasindexes:bool=f
          hasrules:bool=f hastriggers:bool=f rowsecurity:bool=f",
         |catalog, env| {
             catalog
                 .all()
-                .filter(|(_, relation)| !relation.is_view)
-                .map(|(_, relation)| row![&*relation.name, &*env.user])
+                .filter(|(_, relation)| !relation.is_view && !relation.is_scheduled()).map(|(_, relation)| row![relation.name(), &*env.user, relation.schema()])
                 .collect()
         },
     ),
-    table_of("pg_views", "viewname:name viewowner:name definition schemaname:name=public", |catalog, env| {
+    table_of("pg_views", "viewname:name viewowner:name definition schemaname:name", |catalog, env| {
         catalog
             .all()
             .filter(|(_, relation)| relation.is_view)
-            .map(|(_, relation)| row![&*relation.name, &*env.user, relation.definition.as_deref()])
+            .map(|(_, relation)| row![relation.name(), &*env.user, relation.definition.as_deref(), relation.schema()])
             .collect()
     }),
     table_of(
@@ -115,7 +113,7 @@ pub(super) const ALL: &[SystemTable] = &[
         "pid:int4 usename:name state query query_start:timestamptz application_name datname:name=lipno
          datid:oid=1 client_addr wait_event wait_event_type backend_start:timestamptz
          xact_start:timestamptz",
-        |_, env| env.sessions.activity(&env.user),
+        |_, env| env.sessions.activity(env),
     ),
     table_of("pg_get_keywords", "word catcode:char=R catdesc=reserved", |_, _| {
         RESERVED_FOR_COLUMN_ALIAS.iter().map(|word| row![word.to_string().to_lowercase()]).collect()
@@ -129,8 +127,7 @@ pub(super) const ALL: &[SystemTable] = &[
         |catalog, _| {
             catalog
                 .all()
-                .filter(|(_, relation)| !relation.schedule.is_empty())
-                .map(|(_, relation)| [row![&*relation.name], relation.schedule.clone()].concat())
+                .filter(|(_, relation)| relation.is_scheduled()).map(|(_, relation)| [row![&*relation.key], relation.schedule.clone()].concat())
                 .collect()
         },
     ),
@@ -172,10 +169,9 @@ pub(super) const ALL: &[SystemTable] = &[
     empty("pg_inherits", "inhrelid:oid inhparent:oid inhseqno:int4"),
     empty("pg_language", "oid:oid lanname:name"),
     empty("pg_locks", "locktype relation:oid pid:int4 mode granted:bool"),
-    empty(
-        "pg_matviews",
+    table_of("pg_matviews",
         "schemaname:name matviewname:name matviewowner:name tablespace:name hasindexes:bool
-         ispopulated:bool definition",
+         ispopulated:bool definition", materialized_views,
     ),
     empty("pg_opclass", "oid:oid opcname:name opcdefault:bool"),
     empty("pg_operator", "oid:oid oprname:name oprnamespace:oid"),
@@ -208,6 +204,23 @@ pub(super) const ALL: &[SystemTable] = &[
          tgconstrrelid:oid tgargs:bytea tgnargs:int2",
     ),
 ];
+
+fn materialized_views(catalog: &Catalog, env: &StatementEnv) -> Vec<Row> {
+    let scheduled = catalog.all().map(|(_, relation)| relation).filter(|relation| relation.is_scheduled());
+    scheduled
+        .map(|table| {
+            row![
+                table.schema(),
+                table.name(),
+                &*env.user,
+                None::<&str>,
+                false,
+                !table.is_empty,
+                table.definition.as_deref()
+            ]
+        })
+        .collect()
+}
 
 /// The one role that a user sees, which is its own.
 fn user(_: &Catalog, env: &StatementEnv) -> Vec<Row> {

@@ -19,30 +19,6 @@ use datafusion::arrow::record_batch::RecordBatch;
 const NUMERIC_PRECISION: u8 = 38;
 const NUMERIC_SCALE: u8 = 16;
 
-/// The columns' names in the topic: unique, and so plain that the broker does not rename them for the table.
-pub fn stored_names<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let mut taken: Vec<String> = Vec::new();
-    for name in names {
-        let lower = name.to_lowercase();
-        let plain = Vec::from_iter(
-            lower.split(|character: char| !character.is_ascii_alphanumeric()).filter(|word| !word.is_empty()),
-        )
-        .join("_");
-        let first = match plain.chars().next() {
-            None => "column".into(),
-            Some('0'..='9') => format!("column_{plain}"),
-            // That prefix is reserved for the columns that every table has, such as `kafka_offset`.
-            _ if plain.starts_with("kafka_") => format!("source_{plain}"),
-            _ => plain,
-        };
-
-        let choices = std::iter::once(first.clone()).chain((2..).map(|number| format!("{first}_{number}")));
-        let free = choices.into_iter().find(|choice| choice != RUN_AT && !taken.contains(choice));
-        taken.extend(free);
-    }
-    taken
-}
-
 fn lake_type(ty: Ty) -> String {
     match ty {
         Ty::Array(element) => format!("list<{}>", lake_type(*element)),
@@ -108,6 +84,8 @@ struct MappedColumn {
 pub struct JsonRowEncoder {
     columns: Vec<MappedColumn>,
     clock: Clock,
+    /// False for rows that have their `run_at` already.
+    adds_time: bool,
 }
 
 impl JsonRowEncoder {
@@ -130,7 +108,26 @@ impl JsonRowEncoder {
         };
 
         let columns = view.stored_columns().into_iter().enumerate().map(map_column).collect::<Result<_>>()?;
-        Ok(JsonRowEncoder { columns, clock: Clock { zone: Zone::UTC, now: run_ms * 1_000 } })
+        Ok(JsonRowEncoder { columns, clock: Clock { zone: Zone::UTC, now: run_ms * 1_000 }, adds_time: true })
+    }
+
+    /// For rows that are read from a topic's table, and written to another as they are.
+    pub fn for_copy(columns: &[ResultColumn]) -> JsonRowEncoder {
+        let as_it_is = |(place, ResultColumn { name, ty }): (usize, &ResultColumn)| MappedColumn {
+            stored: StoredColumn { name: name.clone(), stored_name: name.clone(), ty: *ty },
+            place,
+            result_ty: *ty,
+        };
+        JsonRowEncoder {
+            columns: columns.iter().enumerate().map(as_it_is).collect(),
+            clock: Clock { zone: Zone::UTC, now: 0 },
+            adds_time: false,
+        }
+    }
+
+    /// The table's columns with the types that its query gives them now.
+    pub fn given_types(&self) -> impl Iterator<Item = (&str, Ty)> {
+        self.columns.iter().map(|column| (column.stored.name.as_str(), column.result_ty))
     }
 
     /// `None` unless it is the same value in the other type.
@@ -139,7 +136,8 @@ impl JsonRowEncoder {
             cast::is_possible(from, to).then(|| cast::cast(value, from, to, self.clock).ok())??;
         // A decimal is rounded to its type's scale only when it is put into an Arrow array.
         let converted = Value::at(&array_of(to, &[converted]).ok()?, 0).into_owned();
-        (cast::cast(&converted, to, from, self.clock).ok()? == *value).then_some(converted)
+        // A float is as near as the source's own column would be.
+        (to.is_float() || cast::cast(&converted, to, from, self.clock).ok()? == *value).then_some(converted)
     }
 
     pub fn row(&self, batch: &RecordBatch, row: usize) -> Result<String> {
@@ -156,7 +154,9 @@ impl JsonRowEncoder {
                 let cure = if result_ty == ty {
                     String::new()
                 } else {
-                    format!(", because it is {result_ty} now: drop the table and create it again")
+                    format!(
+                        ", because it is {result_ty} now: give it another name with CREATE OR REPLACE MATERIALIZED VIEW"
+                    )
                 };
                 fail!(
                     OUT_OF_RANGE,
@@ -167,32 +167,13 @@ impl JsonRowEncoder {
             out.extend(["\"", stored_name, "\":", &json, ","]);
         }
 
+        if !self.adds_time {
+            return Ok(format!("{}}}", out.trim_end_matches(',')));
+        }
         let Some(run_at) = to_json(&self.clock.now.into(), Ty::Timestamptz) else {
             fail!(INTERNAL, "the time of the run is out of range")
         };
         out.extend(["\"", RUN_AT, "\":", &run_at, "}"]);
         Ok(out)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn each_column_gets_a_name_of_its_own() {
-        let names = ["Total Price", "total__price", "?column?", "城", "7 days", "kafka_offset", "Run At"];
-        assert_eq!(
-            stored_names(names.into_iter()),
-            [
-                "total_price",
-                "total_price_2",
-                "column",
-                "column_2",
-                "column_7_days",
-                "source_kafka_offset",
-                "run_at_2"
-            ]
-        );
     }
 }

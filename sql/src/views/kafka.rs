@@ -6,6 +6,7 @@
 //!
 //! Invariant: a request is sent again only if that changes nothing, or if the broker knows it by its sequence number.
 
+use super::machine::edit::KeyValue;
 use super::{PAUSE, PAUSES_MAX, TOPIC};
 use crate::clock;
 use crate::error::{Error, Result, code};
@@ -16,11 +17,16 @@ use protocol::message::k00_produce::request::{PartitionProduceData, TopicProduce
 use protocol::message::k00_produce::{ProduceRequest, ProduceResponse};
 use protocol::message::k19_create_topics::request::{CreatableTopic, CreatableTopicConfig};
 use protocol::message::k19_create_topics::{CreateTopicsRequest, CreateTopicsResponse};
+use protocol::message::k20_delete_topics::request::DeleteTopicState;
 use protocol::message::k20_delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::message::k22_init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use protocol::message::k24_add_partitions_to_txn::request::AddPartitionsToTxnTopic;
 use protocol::message::k24_add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::message::k26_end_txn::{EndTxnRequest, EndTxnResponse};
+use protocol::message::k44_incremental_alter_configs::request::{AlterConfigsResource, AlterableConfig};
+use protocol::message::k44_incremental_alter_configs::{
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+};
 use protocol::primitive::{Reader, Writer};
 use protocol::records::{BatchBuilder, Codec, NewRecord};
 use protocol::{ErrorCode, Message, Records, Str};
@@ -40,18 +46,14 @@ struct Api {
 
 const PRODUCE: Api = Api { key: 0, version: 9 };
 const CREATE_TOPICS: Api = Api { key: 19, version: 7 };
-const DELETE_TOPICS: Api = Api { key: 20, version: 5 };
+const DELETE_TOPICS: Api = Api { key: 20, version: 6 };
+const INCREMENTAL_ALTER_CONFIGS: Api = Api { key: 44, version: 1 };
 const INIT_PRODUCER_ID: Api = Api { key: 22, version: 4 };
 const ADD_PARTITIONS_TO_TXN: Api = Api { key: 24, version: 3 };
 const END_TXN: Api = Api { key: 26, version: 3 };
 /// The headers of flexible versions.
 const REQUEST_HEADER_VERSION: i16 = 2;
 const RESPONSE_HEADER_VERSION: i16 = 1;
-
-pub struct KeyValue {
-    pub key: Option<String>,
-    pub value: Option<String>,
-}
 
 #[derive(Clone, Copy)]
 pub struct KafkaClient<'a> {
@@ -101,6 +103,11 @@ fn batch(mut batch: BatchBuilder, records: &[KeyValue]) -> Result<Bytes> {
 }
 
 impl KafkaClient<'_> {
+    /// With this process's own login.
+    pub fn of(engine: &crate::engine::Engine) -> KafkaClient<'_> {
+        KafkaClient { broker: &engine.lake.broker, login: &engine.views.login }
+    }
+
     /// `route` says which broker must answer: the leader of a `topic`, the coordinator of a
     /// `transaction`, or any if it is empty.
     async fn request_once<A: Message>(
@@ -138,10 +145,12 @@ impl KafkaClient<'_> {
         read: impl Fn(A) -> Result<T>,
     ) -> Result<T> {
         let deadline = tokio::time::Instant::now() + PAUSE * PAUSES_MAX as u32;
+        let mut tries = 0;
         loop {
             match self.request_once(api, &[route], &request).await.and_then(&read) {
                 Err(error) if error.code == code::UNAVAILABLE && tokio::time::Instant::now() < deadline => {
-                    tokio::time::sleep(PAUSE).await
+                    super::pause(tries).await;
+                    tries += 1;
                 }
                 result => return result,
             }
@@ -173,19 +182,46 @@ impl KafkaClient<'_> {
             .map(|()| created.topic_id.to_string())
     }
 
-    /// A topic that is gone already is no error.
-    pub async fn delete_topic(self, name: &str) -> Result<()> {
+    pub async fn set_configs(self, topic: &str, configs: &[(&str, String)]) -> Result<()> {
+        const OF_TOPIC: i8 = 2;
+        const SET: i8 = 0;
+        let config = |(name, value): &(&str, String)| AlterableConfig {
+            name: (*name).into(),
+            config_operation: SET,
+            value: Some(value.into()),
+        };
+        let resource = AlterConfigsResource {
+            resource_type: OF_TOPIC,
+            resource_name: topic.into(),
+            configs: configs.iter().map(config).collect(),
+        };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+
+        let read = |answer: IncrementalAlterConfigsResponse| {
+            answer
+                .responses
+                .iter()
+                .try_for_each(|topic| check_error_code(topic.error_code, topic.error_message.as_ref()))
+        };
+        // The leader must know them before the next rows come.
+        self.request_with_retries(INCREMENTAL_ALTER_CONFIGS, ("topic", topic), request, read).await
+    }
+
+    /// By its id, so that it never hits another topic of the same name. One that is gone already is no error.
+    pub async fn delete_topic(self, id: &str) -> Result<()> {
+        let topic_id =
+            protocol::Uuid::parse(id).ok_or_else(|| Error::internal(format!("{id} is no topic's id")))?;
         let request = DeleteTopicsRequest {
-            topics: Vec::new(),
-            topic_names: vec![name.into()],
+            topics: vec![DeleteTopicState { name: None, topic_id }],
+            topic_names: Vec::new(),
             timeout_ms: TIMEOUT_MS,
         };
         let answer: DeleteTopicsResponse = self.request_once(DELETE_TOPICS, &[], &request).await?;
 
-        let mut failed = answer
-            .responses
-            .iter()
-            .filter(|topic| ErrorCode(topic.error_code) != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        let mut failed = answer.responses.iter().filter(|topic| {
+            ![ErrorCode::UNKNOWN_TOPIC_ID, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]
+                .contains(&ErrorCode(topic.error_code))
+        });
         failed.try_for_each(|topic| check_error_code(topic.error_code, topic.error_message.as_ref()))
     }
 
@@ -211,13 +247,8 @@ impl KafkaClient<'_> {
     }
 
     /// Writes a record of `_lipno_sql` outside of a transaction, and returns its offset.
-    pub async fn put(self, key: String, value: Option<String>) -> Result<i64> {
-        self.produce(
-            None,
-            TOPIC,
-            batch(BatchBuilder::new(Codec::None), &[KeyValue { key: Some(key), value }])?,
-        )
-        .await
+    pub async fn put(self, record: KeyValue) -> Result<i64> {
+        self.produce(None, TOPIC, batch(BatchBuilder::new(Codec::None), &[record])?).await
     }
 }
 
@@ -233,7 +264,7 @@ struct AddedTopic {
     next_sequence: i32,
 }
 
-/// One transaction of a scheduled table.
+/// One transaction of a stored table, or of the catalog.
 pub struct Transaction<'a> {
     client: KafkaClient<'a>,
     id: String,
@@ -312,16 +343,17 @@ impl<'a> Transaction<'a> {
             producer_epoch: self.producer.epoch,
             committed,
         };
-        let ended = self
-            .client
-            .request_with_retries(END_TXN, ("transaction", &self.id), request, |answer: EndTxnResponse| {
-                check_error_code(answer.error_code, None)
-            })
-            .await;
+        let read = |answer: EndTxnResponse| check_error_code(answer.error_code, None);
+        let route = ("transaction", self.id.as_str());
+        match self.client.request_once(END_TXN, &[route], &request).await.and_then(read) {
+            Err(error) if error.code == code::UNAVAILABLE => {}
+            decided => return decided,
+        }
 
-        ended.map_err(|error| {
-            if error.code == code::UNAVAILABLE {
-                Error::new(code::UNKNOWN_OUTCOME, format!("the run may be committed or not: {error}"))
+        // The first request may have worked, also if the producer is fenced by now.
+        self.client.request_with_retries(END_TXN, route, request, read).await.map_err(|error| {
+            if [code::UNAVAILABLE, FENCED].contains(&error.code) {
+                Error::new(code::UNKNOWN_OUTCOME, format!("the change may be committed or not: {error}"))
             } else {
                 error
             }

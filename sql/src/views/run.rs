@@ -9,24 +9,22 @@
 //! - The last run is read only after the earlier transaction has ended and its producer is fenced, so no row is written twice.
 //! - No row is written unless the creator may read all tables of the query, and write the topic.
 
-use super::kafka::{FENCED, KafkaClient, KeyValue, Transaction};
-use super::machine::log::{Attempt, Definition, Position, Run, ViewsState};
-use super::machine::schedule::HEARTBEAT_MS;
-use super::{Rights, TOPIC, encode};
+use super::encode::JsonRowEncoder;
+use super::kafka::{FENCED, KafkaClient};
+use super::machine::edit::KeyValue;
+use super::machine::log::{Attempt, Position, Run};
+use super::write::{RunWriter, heartbeat, record_attempt, until_seen};
+use super::{Definition, Rights, ViewsState, topics};
 use crate::engine::{Engine, PreparedQuery, QueryRequest, Rows, Tables};
 use crate::error::{Error, Result, code, fail};
 use crate::session::Session;
-use crate::{clock, syntax};
+use crate::values::time::Zone;
+use crate::values::{Ty, Value, text};
+use crate::{clock, names, syntax};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
+use tiering::schema::{APPEND_TIME, OFFSET, PARTITION};
 use tokio_util::sync::CancellationToken;
-
-/// The bytes of the rows in one request, and of one row. Together they stay below the megabyte that a request
-/// may have.
-const BATCH_BYTES: usize = 256 << 10;
-const ROW_BYTES_MAX: usize = 512 << 10;
-/// What a transaction has beyond its query's timeout.
-const SPARE_MS: u64 = 60_000;
 
 /// Fails for a query that cannot be a scheduled table's.
 pub fn check(prepared: &PreparedQuery, is_append: bool) -> Result<()> {
@@ -48,170 +46,159 @@ pub fn check(prepared: &PreparedQuery, is_append: bool) -> Result<()> {
     Ok(())
 }
 
+fn replaced() -> Error {
+    Error::new(code::TRY_AGAIN, "the first table is being replaced")
+}
+
 /// The table whose new rows a run in the mode `append` reads.
 struct DrivingTable {
-    name: String,
+    key: String,
     topic_id: String,
 }
 
+impl DrivingTable {
+    /// By partition, the offsets after its last rows.
+    fn ends_in(&self, tables: &Tables) -> Result<BTreeMap<i32, i64>> {
+        Ok(tables
+            .get(&self.key)
+            .filter(|table| table.topic_id == self.topic_id)
+            .ok_or_else(replaced)?
+            .ends
+            .clone())
+    }
+}
+
 struct RunJob<'a> {
-    engine: &'a Arc<Engine>,
-    client: KafkaClient<'a>,
+    session: &'a Session,
+    state: &'a ViewsState,
     name: &'a str,
     view: &'a Definition,
-    last: Option<&'a Run>,
     run: Run,
 }
 
 impl RunJob<'_> {
     /// The query runs with this process's login, so the creator's rights are checked here, for each run.
-    async fn authorize(&self, tables: &Tables) -> Result<()> {
-        let rights =
-            |topic| Rights::of(self.client.broker, self.client.login, Some(&self.view.creator), topic);
-        for table in tables.values() {
+    async fn authorize(&self, rows: &Rows) -> Result<()> {
+        let Session { engine, login, .. } = self.session;
+        let creator = &self.view.creator;
+        let rights = |topic| Rights::of(&engine.lake.broker, login, Some(creator), topic);
+
+        let topics = rows.topics_for(&creator.principal);
+        for topic in &topics {
             // Without the name, which the creator may have no right to know.
-            rights(&table.topic).await?.require("Read", "of one of its tables")?;
+            rights(topic).await?.require("Read", "of one of its tables")?;
         }
 
         let on_topic = rights(self.name).await?;
         if on_topic.topic_id.as_ref() != Some(&self.run.id) {
-            fail!(
-                UNAVAILABLE,
-                "the topic {} is gone, or is not the one that was made for this table: drop the table",
-                self.name
-            );
+            return Err(topics::topic_is_gone(self.name));
         }
         on_topic.require("Write", self.name)
     }
 
-    /// Plans the query from where the last run has stopped.
-    async fn prepare(
-        &self,
-        mut request: QueryRequest,
-        is_append: bool,
-    ) -> Result<(QueryRequest, PreparedQuery)> {
-        let last = self.last.and_then(|run| run.position.clone()).unwrap_or_default();
-        request.since = last.offsets;
-        let mut prepared = self.engine.prepare(&request).await?;
-        check(&prepared, is_append)?;
+    /// By partition, the offset of the first row that came less than `wait_ms` before the run.
+    async fn first_young_rows(&self, driving: &DrivingTable, wait_ms: i64) -> Result<BTreeMap<i32, i64>> {
+        let limit = text::of(
+            &(self.run.at_ms.saturating_sub(wait_ms).max(0) * 1_000).into(),
+            Ty::Timestamptz,
+            Zone::UTC,
+        );
+        let table = names::in_sql(&driving.key);
+        let sql = format!(
+            "SELECT {PARTITION}, min({OFFSET}) FROM {table} WHERE {APPEND_TIME} > '{limit}' GROUP BY 1"
+        );
+        let mut rows = self.session.rows_as_stored(&sql).await?;
 
-        let first = prepared.planned.driving_table.as_ref().and_then(|name| prepared.tables.get(name));
-        // Its topic was deleted and made again, so all its rows are new.
-        if !request.since.is_empty() && first.is_some_and(|table| table.topic_id != last.topic_id) {
-            request.since.clear();
-            prepared = self.engine.prepare(&request).await?;
+        let mut young = Vec::new();
+        while let Some(row) = rows.next(1).await? {
+            let [partition, offset] = [0, 1].map(|index| Value::at(row.column(index), 0).int());
+            young.extend(partition.map(|partition| partition as i32).zip(offset));
         }
-        Ok((request, prepared))
+
+        let mut firsts = driving.ends_in(&rows.progress.lock().tables)?;
+        firsts.extend(young);
+        Ok(firsts)
     }
 
-    /// Sends and empties `rows`. A run is found by one range of offsets, so nothing may come between its
-    /// rows.
-    async fn send(&mut self, transaction: &mut Transaction<'_>, rows: &mut Vec<KeyValue>) -> Result<()> {
-        if !rows.is_empty() {
-            let first = transaction.send(self.name, rows).await?;
-            let offsets = &mut self.run.offsets;
-            if offsets.is_empty() {
-                *offsets = first..first;
-            } else if offsets.end != first {
-                fail!(TRY_AGAIN, "another producer writes to the topic {}", self.name);
-            }
-            offsets.end += rows.drain(..).len() as i64;
+    /// Makes the request read its first table from where the last run has stopped, and only as far as `wait` allows.
+    async fn narrow(&self, request: &mut QueryRequest, prepared: &PreparedQuery) -> Result<DrivingTable> {
+        let key = prepared.planned.driving_table.clone().unwrap_or_default();
+        // A table that is away is about to get another topic, whose rows would all be new once more.
+        let table = prepared.tables.get(&key).filter(|table| !table.is_away).ok_or_else(replaced)?;
+        let driving = DrivingTable { key, topic_id: table.topic_id.clone() };
+
+        // If its topic was deleted and made again, all its rows are new.
+        let last = self.state.run(self.name).and_then(|run| run.position.clone());
+        request.new_rows.since =
+            last.filter(|last| last.topic_id == driving.topic_id).unwrap_or_default().offsets;
+        if let Some(wait_ms) = self.view.schedule.as_ref().and_then(|schedule| schedule.wait_ms) {
+            request.new_rows.until = Some(self.first_young_rows(&driving, wait_ms).await?);
         }
-        Ok(())
+        Ok(driving)
     }
 
-    /// Runs the query into the transaction, and notes in `run` what was written and how far was read.
-    async fn write_rows(&mut self, session: &Session, transaction: &mut Transaction<'_>) -> Result<()> {
+    /// Widens the table's columns where those of its query have become wider.
+    async fn encoder_for(&self, rows: &Rows) -> Result<JsonRowEncoder> {
+        let mut wide = self.view.clone();
+        wide.reshape(JsonRowEncoder::new(self.view, &rows.columns, self.run.at_ms)?.given_types());
+        if wide != *self.view {
+            topics::redefine(&self.session.engine, self.name, self.view, &wide, Vec::new()).await?;
+        }
+        JsonRowEncoder::new(&wide, &rows.columns, self.run.at_ms)
+    }
+
+    /// Runs the query into the writer, and returns what was written and how far was read.
+    async fn write_rows(mut self, writer: &mut RunWriter<'_>) -> Result<Run> {
+        let engine = &self.session.engine;
         let sql = self.view.sql.clone();
-        let is_append = self.view.schedule.as_ref().is_some_and(|schedule| schedule.is_append);
-        let query = self.engine.run_blocking(move || syntax::parse_query(&sql)).await?;
-        let mut request = session.request(&query, Vec::new());
+        let query = engine.run_blocking(move || syntax::parse_query(&sql)).await?;
+        let mut request =
+            QueryRequest { scope: self.view.scope.clone(), ..self.session.request(&query, Vec::new()) };
         let creator = &self.view.creator.principal;
         // Functions such as `pg_terminate_backend` act as the creator.
         request.env.user = creator.strip_prefix("User:").unwrap_or(creator).into();
-        let (request, prepared) = self.prepare(request, is_append).await?;
-        self.authorize(&prepared.tables).await?;
 
-        let encoder =
-            Arc::new(encode::JsonRowEncoder::new(self.view, &prepared.planned.columns, self.run.at_ms)?);
-        let driving_table = prepared.planned.driving_table.as_ref().and_then(|name| {
-            Some(DrivingTable { name: name.clone(), topic_id: prepared.tables.get(name)?.topic_id.clone() })
-        });
-        let driving_table = driving_table.filter(|_| is_append);
-        let since = request.since.clone();
+        let is_append = self.view.schedule.as_ref().is_some_and(|schedule| schedule.is_append);
+        let mut prepared = engine.prepare(&request).await?;
+        check(&prepared, is_append)?;
+        let mut driving = None;
+        if is_append {
+            let table = driving.insert(self.narrow(&mut request, &prepared).await?);
+            prepared = engine.prepare(&request).await?;
+            prepared.planned.driving_table.as_ref().filter(|key| **key == table.key).ok_or_else(replaced)?;
+        }
 
-        // `None` asks for the query's rows, and not for an EXPLAIN.
-        let mut rows = Rows::new(self.engine, request, prepared, None);
-        let mut pending = Vec::new();
-        let mut bytes = 0;
+        let new_rows = request.new_rows.clone();
+        let mut rows = Rows::new(engine, request, prepared, None);
+        self.authorize(&rows).await?;
         let mut next = rows.next(usize::MAX).await?;
-
         // The tables were loaded again if a file was gone before the first row.
-        let tables = rows.progress.lock().tables.clone();
-        self.authorize(&tables).await?;
+        self.authorize(&rows).await?;
 
+        let encoder = Arc::new(self.encoder_for(&rows).await?);
         while let Some(batch) = next {
-            let encoder = encoder.clone();
-            let encoded = self.engine.run_blocking(move || {
-                (0..batch.num_rows()).map(|index| encoder.row(&batch, index)).collect::<Result<Vec<_>>>()
-            });
-            for row in encoded.await? {
-                if row.len() > ROW_BYTES_MAX {
-                    fail!(
-                        TOO_LARGE,
-                        "a row of a scheduled table has at most {} KiB as JSON",
-                        ROW_BYTES_MAX >> 10
-                    );
-                }
-
-                bytes = row.len() + if pending.is_empty() { 0 } else { bytes };
-                pending.push(KeyValue { key: None, value: Some(row) });
-                if bytes >= BATCH_BYTES {
-                    self.send(transaction, &mut pending).await?;
-                }
-            }
+            writer.write(&encoder, batch).await?;
             next = rows.next(usize::MAX).await?;
         }
 
-        // The next run goes on from the ends of that table. They never go back, or rows would come twice.
-        if let Some(DrivingTable { name, topic_id }) = driving_table {
-            let table = tables.get(&name).filter(|table| table.topic_id == topic_id);
-            let table = table
-                .ok_or_else(|| Error::new(code::TRY_AGAIN, "the first table was replaced during the run"))?;
-            let mut offsets = since;
-            for (partition, end) in &table.ends {
-                offsets.entry(*partition).and_modify(|offset| *offset = (*offset).max(*end)).or_insert(*end);
-            }
-            self.run.position = Some(Position { topic_id: table.topic_id.clone(), offsets });
+        if let Some(driving) = driving {
+            let offsets = new_rows.reached(driving.ends_in(&rows.progress.lock().tables)?);
+            self.run.position = Some(Position { topic_id: driving.topic_id, offsets });
         }
-
-        self.send(transaction, &mut pending).await
-    }
-
-    async fn write_run(&self, transaction: &mut Transaction<'_>) -> Result<()> {
-        let json = serde_json::to_string(&self.run).map_err(Error::internal)?;
-        let record = KeyValue { key: Some(format!("run/{}", self.name)), value: Some(json) };
-        transaction.send(TOPIC, &[record]).await.map(drop)
+        Ok(Run { offsets: writer.flush().await?, ..self.run })
     }
 }
 
-/// Writes the attempt down with the time of now, and returns the record's offset.
-async fn record_attempt(client: KafkaClient<'_>, name: &str, attempt: &Attempt) -> Result<i64> {
-    let attempt = Attempt { seen_ms: clock::now_ms(), ..attempt.clone() };
-    let json = serde_json::to_string(&attempt).map_err(Error::internal)?;
-    client.put(format!("attempt/{name}"), Some(json)).await
-}
-
-/// Shows other processes that the run is alive. Returns only if that fails.
-async fn heartbeat(client: KafkaClient<'_>, name: &str, attempt: &Attempt) -> Result<()> {
-    loop {
-        tokio::time::sleep(Duration::from_millis(HEARTBEAT_MS as u64)).await;
-        record_attempt(client, name, attempt).await?;
-    }
+/// Takes back the failure of a query that the table no longer has.
+pub async fn forget_attempt(engine: &Engine, name: &str) -> Result<()> {
+    KafkaClient::of(engine)
+        .put(KeyValue { key: Some(format!("attempt/{name}")), value: None })
+        .await
+        .map(drop)
 }
 
 /// Writes down why an attempt has failed, unless another process has taken over. Returns the error for a user.
-async fn record_failure(client: KafkaClient<'_>, name: &str, attempt: Attempt, error: Error) -> Error {
+async fn record_failure(engine: &Engine, name: &str, attempt: Attempt, error: Error) -> Error {
     if error.code == FENCED {
         return Error::new(FENCED, format!("another process is running {name}"));
     }
@@ -219,7 +206,7 @@ async fn record_failure(client: KafkaClient<'_>, name: &str, attempt: Attempt, e
     // The run's own error says more than that of this record.
     drop(
         record_attempt(
-            client,
+            engine,
             name,
             &Attempt { has_ended: true, error: Some(error.message.clone()), ..attempt },
         )
@@ -240,8 +227,7 @@ async fn attempt(
 ) -> Result<()> {
     let views = &engine.views;
     let broker = &engine.lake.broker;
-    let client = KafkaClient { broker, login: &views.login };
-    let gone = || Error::new(code::NO_TABLE, format!("the scheduled table {name} was dropped"));
+    let gone = || Error::new(code::NO_TABLE, format!("the scheduled table {name} was dropped or renamed"));
     let id = known.schedule(name).ok_or_else(gone)?.id.clone();
     // The last failure stays visible while this attempt runs.
     let error = known.error(name).map(String::from);
@@ -258,14 +244,14 @@ async fn attempt(
     };
 
     // Beginning fences any earlier run. Only after that is the last run in the topic final.
-    let mut transaction = Transaction::begin(client, name, engine.bounds.timeout_ms + SPARE_MS).await?;
-    let offset = record_attempt(client, name, &attempt).await?;
+    let mut writer = RunWriter::begin(engine, name).await?;
+    let offset = record_attempt(engine, name, &attempt).await?;
     // Waits until that record is read, and no run's record of this table is undecided or unreadable.
     let state = views.read_past(broker, offset, |state| !state.is_run_unknown(name)).await?;
     let view = state
         .definitions
         .get(name)
-        .filter(|_| state.schedule(name).is_some_and(|schedule| schedule.id == id))
+        .filter(|_| state.schedule(name).is_some_and(|schedule| schedule.id == id && schedule.away.is_none()))
         .ok_or_else(gone)?;
 
     let last = state.run(name);
@@ -273,37 +259,25 @@ async fn attempt(
         id,
         owner: views.owner.clone(),
         at_ms: began_ms.max(last.map_or(0, |last| last.at_ms + 1)),
+        columns: view.columns().map(|(name, _)| name.into()).collect(),
         ..Run::default()
     };
-    let mut job = RunJob { engine, client, name, view, last, run };
-    let session = Session::new(engine, views.login.clone(), &[])?;
+    let session = Session::of_process(engine)?;
+    let job = RunJob { session: &session, state: &state, name, view, run };
 
     let work = async {
         tokio::select! {
-            result = job.write_rows(&session, &mut transaction) => result,
-            lost = heartbeat(client, name, &attempt) => lost,
+            run = job.write_rows(&mut writer) => run,
+            lost = heartbeat(engine, name, &attempt) => Err(lost),
             () = cancel.cancelled() => Err(Error::new(code::CANCELLED, "the run was cancelled")),
         }
     };
-    let mut result = session.entry.run_interruptible(&view.sql, session.timeout(), work).await;
+    let run = session.entry.run_interruptible(&view.sql, session.timeout(), work).await;
 
-    // The run's record commits with its rows, so queries see both or neither.
-    if result.is_ok() {
-        result = job.write_run(&mut transaction).await;
-    }
-    let ended = transaction.end(result.is_ok()).await;
-
-    match result.and(ended) {
-        // Reads `TOPIC` until it shows this run, a later one or none; 0 waits for no particular record. If that fails,
-        // the error is returned although the run is committed.
-        Ok(()) if is_asked => views
-            .read_past(broker, 0, |state| {
-                state.run(name).is_none_or(|run| run.at_ms >= job.run.at_ms) && !state.is_run_unknown(name)
-            })
-            .await
-            .map(drop),
-        Ok(()) => Ok(()),
-        Err(error) => Err(record_failure(client, name, attempt, error).await),
+    match writer.end(run).await {
+        Ok(offset) if is_asked => until_seen(engine, offset).await,
+        Ok(_) => Ok(()),
+        Err(error) => Err(record_failure(engine, name, attempt, error).await),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Starts the runs of scheduled tables when they are due.
+//! Starts the runs of scheduled tables when they are due, and does the chores that sessions have left.
 //!
 //! A *scheduled table* is a materialized view, and a *run* is one refresh of it. All processes share a topic with the
 //! definitions, runs and failures, in which `views.owner` is this one's name. `FENCED` means that another has taken a run over.
@@ -8,6 +8,7 @@ use super::machine::schedule::due_ms;
 use crate::clock;
 use crate::engine::Engine;
 use crate::error::Result;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,7 @@ use tokio::task::JoinSet;
 const POLL_MS: i64 = 2_000;
 /// After a failure that may not have been written down.
 const PAUSE: Duration = Duration::from_secs(1);
+const STUCK_PAUSE: Duration = Duration::from_secs(20);
 
 struct EndedRun {
     name: String,
@@ -26,8 +28,35 @@ struct EndedRun {
     _lock: OwnedMutexGuard<()>,
 }
 
-/// Runs until it is dropped. `report` gets the names of the tables whose last run has failed, whenever these change.
+/// Runs until it is dropped. `report` gets the names of the tables whose last run or move has failed, whenever these change.
 pub async fn serve(engine: Arc<Engine>, report: impl Fn(Vec<String>)) {
+    let stuck = Mutex::default();
+    tokio::join!(do_chores(&engine, &stuck), start_runs(engine.clone(), &stuck, report));
+}
+
+/// `stuck` gets the names whose chores fail.
+async fn do_chores(engine: &Arc<Engine>, stuck: &Mutex<BTreeSet<String>>) {
+    loop {
+        // `start_runs` keeps this state fresh.
+        let names = engine.views.state.lock().neglected(clock::now_ms());
+        let mut failed = BTreeSet::new();
+        for name in names {
+            let Err(error) = super::topics::settle(engine, &name, &engine.views.login).await else {
+                continue;
+            };
+            if !stuck.lock().contains(&name) {
+                tracing::warn!("the topic of the table {name} cannot be made, filled or deleted: {error}");
+            }
+            failed.insert(name);
+        }
+
+        let pause = if failed.is_empty() { PAUSE } else { STUCK_PAUSE };
+        *stuck.lock() = failed;
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn start_runs(engine: Arc<Engine>, stuck: &Mutex<BTreeSet<String>>, report: impl Fn(Vec<String>)) {
     let views = &engine.views;
     let mut runs = JoinSet::new();
     let mut reported = Vec::new();
@@ -72,7 +101,9 @@ pub async fn serve(engine: Arc<Engine>, report: impl Fn(Vec<String>)) {
             state
                 .definitions
                 .keys()
-                .filter(|name| state.error(name).is_some() || failures.contains(*name))
+                .filter(|name| {
+                    state.error(name).is_some() || failures.contains(*name) || stuck.lock().contains(*name)
+                })
                 .cloned(),
         );
         if failing != reported {

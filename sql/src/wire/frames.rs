@@ -189,7 +189,8 @@ impl Output {
             (error_field::ROUTINE, routine),
         ];
 
-        self.send(backend::ERROR_RESPONSE, |out| {
+        let kind = if severity == "WARNING" { backend::NOTICE_RESPONSE } else { backend::ERROR_RESPONSE };
+        self.send(kind, |out| {
             for (kind, text) in fields {
                 let Some(text) = text else { continue };
                 out.push(kind);

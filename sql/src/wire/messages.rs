@@ -51,6 +51,7 @@ impl Conversation {
     fn ready(&mut self) {
         // Unless a transaction is open, this closes all portals but cursors WITH HOLD, and ends local settings.
         self.session.end_implicit_transaction();
+        self.send_warnings();
         let settings = self.session.settings.lock().reported();
         for Setting { name, value } in settings.iter().filter(|setting| !self.reported.contains(setting)) {
             self.out.send(backend::PARAMETER_STATUS, |out| {
@@ -64,12 +65,17 @@ impl Conversation {
         self.out.send(backend::READY_FOR_QUERY, |out| out.push(status as u8));
     }
 
+    fn send_warnings(&mut self) {
+        self.session.take_warnings().iter().for_each(|warning| self.out.error("WARNING", warning, ""));
+    }
+
     async fn send_outcome(
         &mut self,
         outcome: &mut CommandOutcome,
         binary: Vec<bool>,
         rows_max: usize,
     ) -> Result<()> {
+        self.send_warnings();
         match outcome {
             CommandOutcome::Done(tag) => self.out.send_complete(tag),
             CommandOutcome::Rows(cursor) => {
@@ -105,13 +111,14 @@ impl Conversation {
             self.out.send_empty(backend::EMPTY_QUERY_RESPONSE);
         }
 
-        for command in &commands {
+        for (index, command) in commands.iter().enumerate() {
+            self.session.has_more_statements = index + 1 < commands.len();
             entry.run_interruptible(&sql, self.session.timeout(), self.run_simple(command)).await?;
             if self.out.buffer.len() > MESSAGE_BYTES_MAX {
                 entry.run_interruptible(&sql, self.session.timeout(), self.out.flush()).await?;
             }
         }
-        Ok(())
+        entry.run_interruptible(&sql, self.session.timeout(), self.session.commit_if_last()).await
     }
 
     async fn parse(&mut self, mut fields: MessageFields) -> Result<()> {
@@ -212,6 +219,11 @@ impl Conversation {
         let Some(command) = &statement.command else { return Ok(None) };
         self.session.check_transaction(command)?;
         let outcome = match outcome {
+            Some(CommandOutcome::Rows(cursor)) => {
+                self.session.check_login().await?;
+                self.session.check_cursor(&cursor).await?;
+                CommandOutcome::Rows(cursor)
+            }
             Some(outcome) => outcome,
             None => self.session.execute(command, &statement.sql, parameters).await?,
         };
@@ -373,6 +385,8 @@ impl Conversation {
                 self.out.error("ERROR", &error, &self.sql);
                 // Marks an open transaction as failed.
                 self.session.note_error();
+                // They were about what has not happened.
+                self.session.take_warnings();
                 self.session.portals.remove("");
                 self.is_skipping = true;
             }

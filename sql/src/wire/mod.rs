@@ -27,7 +27,6 @@ use tags::{backend, frontend};
 use tls::Tls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 const CANCEL_REQUEST: i32 = 80_877_102;
@@ -48,8 +47,6 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 struct Port {
     engine: Arc<Engine>,
     tls: Arc<Tls>,
-    /// A permit for each client that has logged in.
-    places: Arc<Semaphore>,
 }
 
 struct Startup {
@@ -125,7 +122,7 @@ impl Port {
         fail!(PROTOCOL, "no startup message has come")
     }
 
-    /// Has the Kafka broker check the client's password, and opens a session that holds one of the `places`. If that
+    /// Has the Kafka broker check the client's password, and opens a session that holds one of the port's places. If that
     /// broker has neither logins nor ACLs, any user gets in without a password.
     async fn log_in(
         &self,
@@ -133,7 +130,7 @@ impl Port {
         peer: SocketAddr,
         input: &mut Input,
         out: &mut Output,
-    ) -> Result<(Session, OwnedSemaphorePermit)> {
+    ) -> Result<Session> {
         let major = version >> 16;
         let minor = version & 0xffff;
         if major != PROTOCOL_MAJOR {
@@ -177,16 +174,16 @@ impl Port {
             broker.call(&login, "/sql/v1/lake", &[], None).await?;
         }
 
-        let Ok(place) = self.places.clone().try_acquire_owned() else {
-            fail!(TOO_MANY_CONNECTIONS, "sorry, too many clients already: the most is {CONNECTIONS_MAX}")
-        };
-        let session = Session::new(&self.engine, Arc::new(login), &given)?;
+        let mut session = Session::new(&self.engine, Arc::new(login), &given)?;
+        let rights = session.check_login().await?;
+        self.engine.sessions.admit(&session.entry, rights.as_ref())?;
+
         out.send(backend::AUTHENTICATION, |out| out.put_i32(AUTHENTICATION_OK));
         // What the client must send in a CancelRequest.
         out.send(backend::BACKEND_KEY_DATA, |out| {
             [session.entry.pid, session.entry.key].iter().for_each(|number| out.put_i32(*number))
         });
-        Ok((session, place))
+        Ok(session)
     }
 
     /// `pending_login` fires if the client must make room before it has logged in, and is fired once it has.
@@ -227,7 +224,7 @@ impl Port {
 
         let (mut out, ended) = match logged_in {
             // Answers the client's messages until the session ends.
-            Ok((session, _place)) => messages::converse(session, input, out).await,
+            Ok(session) => messages::converse(session, input, out).await,
             Err(error) => (out, Err(error)),
         };
 
@@ -241,7 +238,7 @@ impl Port {
 
 /// Serves until it is dropped.
 pub async fn listen(engine: Arc<Engine>, listener: TcpListener, tls: Arc<Tls>) {
-    let port = Arc::new(Port { engine, tls, places: Arc::new(Semaphore::new(CONNECTIONS_MAX)) });
+    let port = Arc::new(Port { engine, tls });
     let mut pending_logins = VecDeque::<CancellationToken>::new();
 
     loop {

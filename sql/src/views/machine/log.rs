@@ -1,50 +1,31 @@
 //! The records of the topic `_lipno_sql`, and the state that they add up to.
 //!
-//! A view with a `Schedule` is a materialized view, here a *table*. Each *run* of its query writes rows to a topic of its name.
+//! Each *run* of a stored table writes rows to its topic. The first three kinds of records are the *catalog*.
 //!
 //! | key | value |
 //! |---|---|
-//! | `view/NAME` | a `Definition` |
-//! | `run/NAME` | the last `Run`, written in the transaction of its rows |
-//! | `attempt/NAME` | an `Attempt`: who is running, or why the last run has failed |
+//! | `view/KEY` | a `Definition` |
+//! | `schema/NAME` | a `SchemaDefinition` |
+//! | `topic/TOPIC` | a `LooseTopic` |
+//! | `run/TOPIC` | the last `Run`, written in the transaction of its rows |
+//! | `attempt/TOPIC` | an `Attempt`: who is running, or why the last run has failed |
 //!
 //! Invariant: a record of a transaction counts only once it is known to be committed. Reading goes back to the first such record
 //! until it is decided, and a key's older record never replaces a newer one.
 
+use super::definition::{Definition, Schedule, SchemaDefinition};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+/// A topic that SQL has made, and that belongs to no table: not yet, or no more. By this record, none is left behind by a crash.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Creator {
-    pub principal: String,
-    pub address: String,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Schedule {
-    /// The id of its topic. Runs and attempts have it too, which tells them from those of a dropped table of the same name.
-    pub id: String,
-    pub created_ms: i64,
-    /// `None` if it runs only at REFRESH.
-    pub every_ms: Option<i64>,
-    /// Each run adds to the earlier ones, instead of replacing them.
-    pub is_append: bool,
-    /// The names of its columns in the topic.
-    pub stored: Vec<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Definition {
-    pub sql: String,
-    /// The names of columns that were given in brackets.
-    pub names: Vec<String>,
-    /// Names and types at its creation.
-    pub shape: Vec<(String, String)>,
-    /// The tables and views that it reads.
-    pub sources: Vec<String>,
-    pub creator: Creator,
-    pub schedule: Option<Schedule>,
+pub struct LooseTopic {
+    /// `None` until the topic is known to be made.
+    pub id: Option<String>,
+    /// A random mark of whoever is filling it. `None` once it is to be deleted.
+    pub claim: Option<String>,
+    pub since_ms: i64,
 }
 
 /// How far a table in the mode `append` has read its first table.
@@ -62,6 +43,9 @@ pub struct Run {
     /// The offsets of its rows in the table's topic.
     pub offsets: Range<i64>,
     pub position: Option<Position>,
+    /// The names of its columns, which a replaced query may not have any more. Older records have none.
+    #[serde(default)]
+    pub columns: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -107,8 +91,13 @@ pub struct Page {
 #[derive(Clone, Debug, Default)]
 pub struct ViewsState {
     pub definitions: BTreeMap<String, Definition>,
+    pub schemas: BTreeMap<String, SchemaDefinition>,
+    pub loose: BTreeMap<String, LooseTopic>,
+    /// The offset of the catalog's last change, and of its last one in a transaction.
+    pub changed_at: i64,
+    committed_at: i64,
     runs: BTreeMap<String, Run>,
-    attempts: BTreeMap<String, Attempt>,
+    pub(super) attempts: BTreeMap<String, Attempt>,
     /// The offset of each key's newest record that counts.
     newest: BTreeMap<String, i64>,
     /// By offset, the keys of records whose transactions may still be open.
@@ -131,7 +120,44 @@ fn put<T: serde::de::DeserializeOwned>(
     serde_json::from_str(value).map(|read| entries.insert(name.into(), read)).is_ok()
 }
 
+fn is_of_catalog(key: &str) -> bool {
+    matches!(key.split_once('/'), Some(("view" | "schema" | "topic", _)))
+}
+
 impl ViewsState {
+    pub fn is_decided(&self, offset: i64) -> bool {
+        !self.undecided.contains_key(&offset)
+    }
+
+    /// Whether a change of the catalog may be committed or not.
+    pub fn is_changing(&self) -> bool {
+        self.undecided.values().any(|key| is_of_catalog(key))
+    }
+
+    /// Whether it has only a part of a change, which was committed between two pages.
+    pub fn is_torn(&self) -> bool {
+        self.undecided.range(..self.committed_at).any(|(_, key)| is_of_catalog(key))
+    }
+
+    /// The topic that has a stored table's rows.
+    pub fn topic_of<'a>(&'a self, key: &'a str) -> &'a str {
+        self.schedule(key).and_then(|schedule| schedule.away.as_ref()).map_or(key, |away| &away.topic)
+    }
+
+    /// The table whose rows are in this topic.
+    pub fn holder(&self, topic: &str) -> Option<&str> {
+        let has_topic = |key: &&String| {
+            self.schedule(key).is_some_and(|schedule| !schedule.id.is_empty()) && self.topic_of(key) == topic
+        };
+        self.definitions.keys().find(has_topic).map(String::as_str)
+    }
+
+    /// The topics that SQL has made.
+    pub fn own_topics(&self) -> BTreeSet<&str> {
+        let stored = self.definitions.keys().filter(|key| self.schedule(key).is_some());
+        stored.map(|key| self.topic_of(key)).chain(self.loose.keys().map(String::as_str)).collect()
+    }
+
     /// Where the next reading begins.
     pub fn cursor(&self) -> i64 {
         self.undecided.keys().next().copied().unwrap_or(self.next)
@@ -153,7 +179,13 @@ impl ViewsState {
                 Some(Fate::Undecided) => drop(self.undecided.insert(offset, key)),
                 Some(Fate::Aborted) => {}
                 _ if self.newest.get(&key).is_some_and(|newest| *newest >= offset) => {}
-                _ => self.apply_record(offset, key, value.as_deref()),
+                _ => {
+                    if is_of_catalog(&key) {
+                        self.changed_at = self.changed_at.max(offset);
+                        self.committed_at = self.committed_at.max(transaction.map_or(0, |_| offset));
+                    }
+                    self.apply_record(offset, key, value.as_deref())
+                }
             }
         }
 
@@ -164,6 +196,8 @@ impl ViewsState {
     fn apply_record(&mut self, offset: i64, key: String, value: Option<&str>) {
         let is_read = match key.split_once('/') {
             Some(("view", name)) => put(&mut self.definitions, name, value),
+            Some(("schema", name)) => put(&mut self.schemas, name, value),
+            Some(("topic", name)) => put(&mut self.loose, name, value),
             Some(("run", name)) => put(&mut self.runs, name, value),
             Some(("attempt", name)) => put(&mut self.attempts, name, value),
             _ => return,
@@ -183,12 +217,14 @@ impl ViewsState {
 
     /// The last run, unless it is that of a dropped table with the same name.
     pub fn run(&self, name: &str) -> Option<&Run> {
-        self.runs.get(name).filter(|run| self.schedule(name).is_some_and(|schedule| schedule.id == run.id))
+        self.runs
+            .get(self.topic_of(name))
+            .filter(|run| self.schedule(name).is_some_and(|schedule| schedule.id == run.id))
     }
 
     /// Whether `run` may lack the last one, so that a new run could repeat its rows.
     pub fn is_run_unknown(&self, name: &str) -> bool {
-        let key = format!("run/{name}");
+        let key = format!("run/{}", self.topic_of(name));
         self.unreadable.contains(&key) || self.undecided.values().any(|undecided| *undecided == key)
     }
 
@@ -196,7 +232,7 @@ impl ViewsState {
     pub fn attempt(&self, name: &str) -> Option<&Attempt> {
         let last = self
             .attempts
-            .get(name)
+            .get(self.topic_of(name))
             .filter(|attempt| self.schedule(name).is_some_and(|schedule| schedule.id == attempt.id));
         last.filter(|attempt| self.run(name).is_none_or(|run| run.at_ms < attempt.began_ms))
     }
@@ -220,9 +256,8 @@ pub(super) mod tests {
     }
 
     pub fn scheduled(id: &str, every_ms: Option<i64>) -> Definition {
-        let creator = Creator { principal: "User:a".into(), address: "127.0.0.1".into() };
         let schedule = Some(Schedule { id: id.into(), every_ms, ..Schedule::default() });
-        Definition { sql: String::new(), names: vec![], shape: vec![], sources: vec![], creator, schedule }
+        Definition { schedule, serial: id.into(), ..Definition::default() }
     }
 
     pub fn run(at_ms: i64) -> Run {
@@ -272,6 +307,19 @@ pub(super) mod tests {
         assert_eq!(state.run("v"), None);
         assert_eq!(state.apply(2, Page { topic_id: "other".into(), ..page(vec![]) }), Some(0));
         assert!(state.definitions.is_empty());
+    }
+
+    #[test]
+    fn a_change_that_commits_between_two_pages_is_torn_until_it_is_read_again() {
+        let renamed = |offset, key, fate| page(vec![record(offset, key, &scheduled("1", None), Some(fate))]);
+        let mut state = ViewsState::default();
+
+        state.apply(0, renamed(0, "view/a", Fate::Undecided));
+        assert!(!state.is_torn());
+        state.apply(1, renamed(1, "view/b", Fate::Committed));
+        assert!(state.is_torn());
+        state.apply(state.cursor(), renamed(0, "view/a", Fate::Committed));
+        assert!(!state.is_torn() && state.definitions.len() == 2);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use super::log::ViewsState;
 /// Between two signs of life of a run.
 pub const HEARTBEAT_MS: i64 = 5_000;
 /// After this long without one, its process counts as gone.
-const SILENCE_MS: i64 = 3 * HEARTBEAT_MS;
+pub const SILENCE_MS: i64 = 3 * HEARTBEAT_MS;
 /// The head start of the process that ran last.
 const GRACE_MS: i64 = 3_000;
 const RETRY_MS_MIN: i64 = 5_000;
@@ -20,6 +20,10 @@ const RETRY_MS_MIN: i64 = 5_000;
 pub fn due_ms(state: &ViewsState, name: &str, process: &str) -> Option<i64> {
     let schedule = state.schedule(name)?;
     let run = state.run(name);
+    // A table that is away takes no rows, because they are being copied.
+    if schedule.is_table || schedule.away.is_some() || (schedule.starts_empty && run.is_none()) {
+        return None;
+    }
 
     let (owner, due_ms) = match (state.attempt(name), run, schedule.every_ms) {
         // Runs of one process exclude each other, so this attempt is from before a restart.
