@@ -7,9 +7,9 @@ import subprocess
 import threading
 
 import pytest
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, TopicPartition
 from confluent_kafka.admin import AdminClient
 
+from cases.sql.marts import consumed
 from cases.sql.standalone import Process, alone
 from cases.support import engines
 from cases.support.broker import Broker, wait_for
@@ -21,17 +21,6 @@ from cases.support.topics import create, delete, send
 from cases.support.variants import variant
 
 TYPED = "id, item, qty, price, weight, share, is_paid, sold, packed, due, tags, address, raw, big"
-
-
-def consumed(bootstrap: str, topic: str) -> list[dict[str, object]]:
-    config = {"bootstrap.servers": bootstrap, "group.id": "none", "enable.partition.eof": True, "enable.auto.commit": False}
-    consumer, values = Consumer(config), []
-    consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
-    while not (message := consumer.poll(60)).error():
-        values.append(json.loads(message.value()))
-    assert message.error().code() == KafkaError._PARTITION_EOF, message.error()
-    consumer.close()
-    return values
 
 
 def views(c: Connection) -> None:
@@ -90,7 +79,8 @@ def wider(c: Connection, broker: Broker) -> None:
     c.execute("REFRESH MATERIALIZED VIEW paid")
     assert rows(c, "SELECT price, last FROM paid ORDER BY 1") == [(2, 7), (10, 7)]
     send(broker.bootstrap, "Pay.Day", ['{"price": 0.5}'])
-    refused(c, "REFRESH MATERIALIZED VIEW summed", "22003", "cannot hold 12.5")
+    c.execute("REFRESH MATERIALIZED VIEW summed")
+    assert one(c, "SELECT * FROM summed") == 12.5
     send(broker.bootstrap, "Pay.Day", ['{"price": 0.5}'])
     c.execute("REFRESH MATERIALIZED VIEW summed")
     assert one(c, "SELECT * FROM summed") == 13
