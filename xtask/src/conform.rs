@@ -239,8 +239,13 @@ fn install(conform: &Path, full: bool) -> Result<Tools, String> {
         }
     }
     if !lacks("python3.11") {
-        let old = conform.join("requirements-librdkafka-2.0.2.txt");
-        tools.insert("old_python", environment("old-python", "python3.11", old)?);
+        for (name, file) in [
+            ("old_python", "requirements-librdkafka-2.0.2.txt"),
+            ("dataframes_python", "requirements-dataframes.txt"),
+            ("dbt_python", "../../examples/dbt/requirements.txt"),
+        ] {
+            tools.insert(name, environment(&name.replace('_', "-"), "python3.11", conform.join(file))?);
+        }
     }
     if !lacks("go") {
         tools.insert("go", go(conform)?);

@@ -4,5 +4,5 @@ import sys
 
 from cases.support.paths import ROOT
 
-# Cases and scripts use the packages of these examples, `flights` and `changes`.
-sys.path[:0] = [str(ROOT / "examples" / example) for example in ("flights", "debezium")]
+# Cases and scripts use the packages of these examples, `flights`, `changes` and `dashboard`.
+sys.path[:0] = [str(ROOT / "examples" / example) for example in ("flights", "debezium", "superset")]

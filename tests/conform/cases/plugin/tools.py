@@ -25,7 +25,8 @@ INSTALLED = {
 }
 ON_PATH = ("kcat", "curl", "cc", "openssl", "promtool", "chromium", "chromedriver")
 PATHS = (
-    *("old_python", "go", "node", "browser_tools", "prometheus", "minio", "postgres"),
+    *("old_python", "dataframes_python", "dbt_python"),
+    *("go", "node", "browser_tools", "prometheus", "minio", "postgres"),
     *("jdbc_jars", "debezium_jars", "registry_jars", "glue_jars"),
 )
 
