@@ -294,6 +294,11 @@ impl OptimizerRule for PushDownGuarded {
             return Ok(Transformed::yes(nodes::filter(nodes::filter(below.clone(), passed)?, kept)?));
         }
 
+        // It would move a condition without columns below a total, which has a row even if there is nothing to add up.
+        if matches!(below, LogicalPlan::Aggregate(total) if total.group_expr.is_empty()) {
+            return Ok(Transformed::no(plan));
+        }
+
         // It copies conditions only along keys that are plain columns, which an alias is not.
         let mut plan = plan;
         change_join(&mut plan, |join| {

@@ -9,7 +9,7 @@ mod execute;
 mod guards;
 pub mod held;
 mod listing;
-mod order;
+mod physical;
 mod pool;
 mod rows;
 mod rules;

@@ -1,6 +1,7 @@
 //! Which of DataFusion's rules rewrite a plan. They are listed here, so that a new version's rules do not come in unseen.
 
 use super::guards::{self, PushDownGuarded};
+use super::physical::{self, OwnRule};
 use super::simplify::Simplify;
 use datafusion::common::Result;
 use datafusion::common::tree_node::Transformed;
@@ -30,10 +31,16 @@ pub enum RuleSet {
 
 impl RuleSet {
     pub fn physical(self) -> Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> {
-        let mut rules = PhysicalOptimizer::new().rules;
-        rules.retain(|rule| self == RuleSet::All || NEEDED_PHYSICAL.contains(&rule.name()));
-        // Without this rule, DataFusion can lose the ORDER BY of a query that has a scalar subquery.
-        rules.insert(0, Arc::new(super::order::KeepOrder));
+        let mut rules: Vec<Arc<dyn PhysicalOptimizerRule + Send + Sync>> =
+            vec![Arc::new(OwnRule(physical::keep_order))];
+        for rule in PhysicalOptimizer::new().rules {
+            match rule.name() {
+                name if self == RuleSet::Needed && !NEEDED_PHYSICAL.contains(&name) => {}
+                "FilterPushdown" => rules.push(Arc::new(OwnRule(physical::filter_in_scans))),
+                "ProjectionPushdown" => rules.extend([Arc::new(OwnRule(physical::shield_semi_joins)), rule]),
+                _ => rules.push(rule),
+            }
+        }
         rules
     }
 
@@ -42,8 +49,10 @@ impl RuleSet {
         // These two also keep expressions from rows and columns that nobody has asked for.
         let filters = Arc::new(PushDownGuarded);
         let projections = Arc::new(OptimizeProjections::new());
+        // A sort that does not know of its LIMIT is taken for needless.
+        let limits = Arc::new(builtin::push_down_limit::PushDownLimit::new());
         if self == RuleSet::Needed {
-            return Optimizer::with_rules(vec![equijoins, filters, projections]);
+            return Optimizer::with_rules(vec![equijoins, limits, filters, projections]);
         }
 
         Optimizer::with_rules(vec![
@@ -57,7 +66,7 @@ impl RuleSet {
             Arc::new(builtin::eliminate_limit::EliminateLimit::new()),
             Arc::new(builtin::propagate_empty_relation::PropagateEmptyRelation::new()),
             Arc::new(builtin::eliminate_outer_join::EliminateOuterJoin::new()),
-            Arc::new(builtin::push_down_limit::PushDownLimit::new()),
+            limits,
             filters,
             Arc::new(builtin::single_distinct_to_groupby::SingleDistinctToGroupBy::new()),
             projections,

@@ -1,11 +1,60 @@
-//! The aggregates with WITHIN GROUP: percentiles and the mode. Each gets its group's values as a list without nulls.
+//! Sorts the values of a group: for an aggregate's ORDER BY, and for percentiles and the mode, which get lists without nulls.
+//!
+//! DataFusion's own ORDER BY in aggregates is not used, because it turns one round that stands beside an opposite order.
 
 use super::kernels::{binary, unary};
+use super::udf::{Arg, CallTraits, Udf};
 use crate::error::{Result, fail};
 use crate::values::{Ty, Value, array_of, order};
-use datafusion::arrow::array::{Array, ArrayRef, AsArray, BinaryArray};
+use datafusion::arrow::array::{
+    Array, ArrayRef, AsArray, BinaryArray, BinaryViewArray, ListArray, UInt32Array,
+};
+use datafusion::arrow::buffer::OffsetBuffer;
 use datafusion::arrow::compute::{SortOptions, sort, sort_to_indices, take};
-use datafusion::logical_expr::Expr;
+use datafusion::arrow::row::{RowConverter, SortField};
+use datafusion::logical_expr::{Expr, SortExpr};
+use std::sync::Arc;
+
+/// Bytes that sort as the rows do by these keys.
+pub fn sort_key(keys: &[SortExpr]) -> Expr {
+    let options = Vec::from_iter(keys.iter().map(|key| SortOptions::new(!key.asc, key.nulls_first)));
+    let detail = options.clone();
+
+    let encode = move |args: &[Arg], rows| {
+        let columns = args.iter().map(|arg| arg.column(rows)).collect::<Result<Vec<_>>>()?;
+        let fields = columns
+            .iter()
+            .zip(&options)
+            .map(|(column, options)| SortField::new_with_options(column.data_type().clone(), *options));
+        let encoded = RowConverter::new(fields.collect())?.convert_columns(&columns)?;
+        Ok(Arc::new(BinaryViewArray::from(&encoded.try_into_binary()?)) as ArrayRef)
+    };
+    let traits = CallTraits { takes_nulls: true, is_volatile: false };
+    Udf::new("sort_key", detail, Ty::Bytea.arrow(), encode)
+        .call_with(keys.iter().map(|key| key.expr.clone()).collect(), traits)
+}
+
+/// Sorts each list of values by the list of their `sort_key`s. One aggregation must have gathered both, so that they are in step.
+pub fn sorted_by_keys(ty: Ty, values_and_keys: [Expr; 2]) -> Expr {
+    binary("sorted_by_keys", ty, values_and_keys, |values, keys, rows| {
+        let (field, offsets, values, nulls) = values.column(rows)?.as_list::<i32>().clone().into_parts();
+        let keys = keys.column(rows)?;
+
+        let mut places = Vec::<u32>::new();
+        let mut lengths = Vec::new();
+        for (keys, start) in keys.as_list::<i32>().iter().zip(offsets.iter()) {
+            lengths.push(keys.as_ref().map_or(0, Array::len));
+            if let Some(keys) = keys {
+                places.extend(
+                    sort_to_indices(&keys, None, None)?.values().iter().map(|index| *start as u32 + index),
+                );
+            }
+        }
+
+        let sorted = take(&values, &UInt32Array::from(places), None)?;
+        Ok(Arc::new(ListArray::try_new(field, OffsetBuffer::from_lengths(lengths), sorted, nulls)?))
+    })
+}
 
 /// What stands in WITHIN GROUP.
 #[derive(Clone, Copy, Debug)]

@@ -248,10 +248,13 @@ impl TableProvider for Table {
         // Filtering before the other columns are decoded pays only if those are most of the bytes.
         let filtered =
             BTreeSet::from_iter(filters.iter().flat_map(Expr::column_refs).map(|column| &column.name));
-        let filtered_bytes = bytes_of(
-            &files,
-            &read_fields.iter().filter(|field| filtered.contains(field.name())).cloned().collect(),
-        );
+        let filtered_fields =
+            Fields::from_iter(read_fields.iter().filter(|field| filtered.contains(field.name())).cloned());
+        // The reader drops a filter on a nested column in silence, once that is adapted to the file.
+        let filters_first = !filtered_fields.is_empty()
+            && bytes > 8 * bytes_of(&files, &filtered_fields)
+            && !filtered_fields.iter().any(|field| field.data_type().is_nested());
+
         let reader = CachedParquetFileReaderFactory::new(
             self.root.objects.clone(),
             session.runtime_env().cache_manager.get_file_metadata_cache(),
@@ -259,9 +262,7 @@ impl TableProvider for Table {
         let source = ParquetSource::new(self.schema.clone())
             .with_parquet_file_reader_factory(Arc::new(reader))
             .with_metadata_size_hint(FOOTER_BYTES);
-        let source = source
-            .with_bloom_filter_on_read(false)
-            .with_pushdown_filters(!filters.is_empty() && bytes > 8 * filtered_bytes);
+        let source = source.with_bloom_filter_on_read(false).with_pushdown_filters(filters_first);
 
         let whole_group = FileGroup::new(
             files

@@ -7,7 +7,7 @@ use super::call::no_function;
 use super::window::OverClause;
 use super::{GroupingCall, Planner, TypedExpr, nodes, risk, rows};
 use crate::error::{Error, Result, fail};
-use crate::functions::ordered::GroupOrder;
+use crate::functions::ordered::{self, GroupOrder};
 use crate::functions::udf::{self, CallTraits};
 use crate::functions::{growing, kernels, moments, sliding};
 use crate::values::interval::Interval;
@@ -63,6 +63,13 @@ pub struct AggregateClauses {
     pub filter: Option<Expr>,
     pub order: Vec<SortExpr>,
     pub over: Option<OverClause>,
+}
+
+impl AggregateClauses {
+    fn without_nulls_of(self, value: &TypedExpr) -> AggregateClauses {
+        let terms = self.filter.into_iter().chain([value.expr.clone().is_not_null()]);
+        AggregateClauses { filter: Some(nodes::all_of(terms.collect())), ..self }
+    }
 }
 
 /// DataFusion's aggregate for a statistic such as `stddev` or `corr`.
@@ -128,16 +135,18 @@ impl<'a> Planner<'a> {
     ) -> Result<(Vec<TypedExpr>, AggregateClauses)> {
         let mut args = self.arguments(name, &list.args)?;
         let is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
-        args.extend(self.exprs(call.within_group.iter().map(|key| &key.expr))?);
 
         let written = match list.clauses.as_slice() {
             [] => &call.within_group,
-            [FunctionArgumentClause::OrderBy(order)] => order,
+            [FunctionArgumentClause::OrderBy(order)] if call.within_group.is_empty() => order,
             _ => return Err(Error::unsupported(format!("this clause in {name}()"))),
         };
-        let mut order = written
-            .iter()
-            .map(|key| self.expr(&key.expr).and_then(|value| self.sort_key(value, key)))
+        let keys = self.exprs(written.iter().map(|key| &key.expr))?;
+        args.extend(keys.iter().take(call.within_group.len()).cloned());
+        let mut order = keys
+            .into_iter()
+            .zip(written)
+            .map(|(value, key)| self.sort_key(value, key))
             .collect::<Result<Vec<_>>>()?;
 
         let filter = call.filter.as_ref().map(|expr| self.condition(expr, "FILTER")).transpose()?;
@@ -181,11 +190,6 @@ impl<'a> Planner<'a> {
         clauses: &AggregateClauses,
     ) -> Result<TypedExpr> {
         let filter = clauses.filter.clone().map(Box::new);
-        let order = if function.name() == "array_agg" && !clauses.is_distinct {
-            clauses.order.clone()
-        } else {
-            Vec::new()
-        };
 
         // In a window, DataFusion would subtract rows, which cannot take a NaN out of a sum again. Both wrappers only add:
         // `sliding` where rows leave the window's frame, and `growing` where none do.
@@ -198,7 +202,7 @@ impl<'a> Planner<'a> {
             return self.windowed(growing::over(function).into(), args, filter, over, ty);
         }
 
-        let call = AggregateFunction::new_udf(function, args, clauses.is_distinct, filter, order, None);
+        let call = AggregateFunction::new_udf(function, args, clauses.is_distinct, filter, Vec::new(), None);
         let expr = Expr::AggregateFunction(call);
         self.add_to_frame("aggregate", TypedExpr { expr, ty }, |frame| &mut frame.aggregates)
     }
@@ -311,8 +315,17 @@ impl<'a> Planner<'a> {
         }
         let array =
             self.add_aggregate(array_agg::array_agg_udaf(), vec![value.expr], value.ty.array(), clauses)?;
-        if !clauses.is_distinct {
+        if !clauses.is_distinct && clauses.order.is_empty() {
             return Ok(array);
+        }
+        if !clauses.is_distinct {
+            let key = ordered::sort_key(&clauses.order);
+            let keys =
+                self.add_aggregate(array_agg::array_agg_udaf(), vec![key], Ty::Bytea.array(), clauses)?;
+            return Ok(TypedExpr {
+                expr: ordered::sorted_by_keys(array.ty, [array.expr, keys.expr]),
+                ty: array.ty,
+            });
         }
 
         let direction = clauses.order.first().map_or([false; 2], |key| [!key.asc, key.nulls_first]);
@@ -322,11 +335,26 @@ impl<'a> Planner<'a> {
         )
     }
 
-    fn gather_without_nulls(&mut self, value: TypedExpr, clauses: AggregateClauses) -> Result<TypedExpr> {
-        let filter = Some(nodes::all_of(
-            clauses.filter.into_iter().chain([value.expr.clone().is_not_null()]).collect(),
-        ));
-        self.gather_into_array(value, &AggregateClauses { filter, ..clauses })
+    /// `string_agg`. Each text but the first follows the separator of its own row.
+    fn gather_into_text(
+        &mut self,
+        value: TypedExpr,
+        separator: TypedExpr,
+        clauses: AggregateClauses,
+    ) -> Result<TypedExpr> {
+        let clauses = clauses.without_nulls_of(&value);
+        let texts = self.gather_into_array(value, &clauses)?;
+        let separator = self.function("concat", vec![separator])?;
+        if clauses.is_distinct || !separator.expr.any_column_refs() {
+            return self.function("array_to_string", vec![texts, separator]);
+        }
+
+        let separators = self.gather_into_array(separator, &clauses)?;
+        Ok(row_function("joined", Ty::Text, vec![separators.expr, texts.expr], |args| {
+            let [Value::Array(separators), Value::Array(texts)] = args else { return Ok(Value::Null) };
+            let parts = separators.iter().zip(texts).flat_map(|(separator, text)| [separator, text]);
+            Ok(String::from_iter(parts.skip(1).filter_map(Value::text)).into())
+        }))
     }
 
     /// A percentile, or without a `fraction` the mode. A kernel picks it from the array of the group's values.
@@ -347,7 +375,8 @@ impl<'a> Planner<'a> {
 
         // `group_key` gives floats one zero and one NaN, so that Arrow sorts them as PostgreSQL does.
         let value = TypedExpr { expr: Self::group_key(&value), ty: order.ty };
-        let array = self.gather_without_nulls(value, AggregateClauses { order: Vec::new(), ..clauses })?.expr;
+        let clauses = AggregateClauses { order: Vec::new(), ..clauses.without_nulls_of(&value) };
+        let array = self.gather_into_array(value, &clauses)?.expr;
         let Some(fraction) = fraction else { return Ok(TypedExpr { expr: order.mode(array), ty: order.ty }) };
 
         let [fraction_ty, ty] =
@@ -432,9 +461,7 @@ impl<'a> Planner<'a> {
             }
             ("json_object_agg" | "jsonb_object_agg", [_, _]) => self.gather_into_object(args, &clauses),
             ("string_agg", [_, separator]) if first.ty.is_text() => {
-                let array = self.gather_without_nulls(first, clauses)?;
-                let separator = self.function("concat", vec![separator.clone()])?;
-                self.function("array_to_string", vec![array, separator])
+                self.gather_into_text(first, separator.clone(), clauses)
             }
             ("percentile_cont" | "percentile_disc", [_, value]) => {
                 self.within_group(name, Some(first), value.clone(), clauses)
@@ -446,6 +473,15 @@ impl<'a> Planner<'a> {
                 let keys = args.into_iter().map(|arg| arg.expr).collect();
                 self.frame()?.groupings.push(GroupingCall { name: nodes::name_of(&column.expr), keys });
                 Ok(column)
+            }
+            // A level line fits perfectly, but DataFusion gives it a null.
+            ("regr_r2", _) => {
+                let fit = self.statistic(name, args.clone(), &clauses)?.expr;
+                let has_line = self.statistic("regr_slope", args, &clauses)?.expr.is_not_null();
+                Ok(TypedExpr {
+                    expr: nodes::case(vec![(has_line.and(fit.clone().is_null()), lit(1.0))], fit),
+                    ty: Ty::Float8,
+                })
             }
             _ => self.statistic(name, args, &clauses),
         }

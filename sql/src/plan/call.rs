@@ -26,10 +26,12 @@ fn element(function: &Function, args: &[TypedExpr]) -> Option<Ty> {
     let mut generic_args = slots(function).zip(args).filter(|(slot, arg)| {
         matches!(slot, SignatureType::AnyElement | SignatureType::AnyArray) && arg.ty != Ty::Unknown
     });
+    let has_array =
+        function.args.iter().chain([&function.result]).any(|slot| matches!(slot, SignatureType::AnyArray));
     let common =
         generic_args.try_fold(Ty::Unknown, |common, (slot, arg)| match (slot, arg.ty.element()) {
             (SignatureType::AnyArray, element) => cast::common(common, element?),
-            (_, element) => cast::common(common, arg.ty).filter(|_| element.is_none()),
+            (_, element) => cast::common(common, arg.ty).filter(|_| element.is_none() || !has_array),
         })?;
     Some(if common == Ty::Unknown { Ty::Text } else { common })
 }

@@ -87,7 +87,7 @@ fn intrinsic_name(node: &ast::Expr) -> Option<String> {
                 .find_map(|access| if let AccessExpr::Dot(field) = access { Some(field) } else { None });
             return intrinsic_name(last.unwrap_or(root));
         }
-        Exists { .. } => "exists",
+        Exists { negated: false, .. } => "exists",
         Array(_) => "array",
         Tuple(_) => "row",
         Extract { .. } => "extract",
@@ -108,7 +108,7 @@ fn intrinsic_name(node: &ast::Expr) -> Option<String> {
 pub fn title(node: &ast::Expr) -> String {
     use ast::Expr::*;
     intrinsic_name(node).unwrap_or_else(|| match node {
-        Nested(inner) => title(inner),
+        Nested(inner) | CompoundFieldAccess { root: inner, .. } => title(inner),
         Cast { data_type, .. } | TypedString(ast::TypedString { data_type, .. }) => {
             typed::type_of(data_type).map_or("", |ty| ty.row().name).into()
         }

@@ -13,7 +13,7 @@ use datafusion::arrow::record_batch::RecordBatch;
 use datafusion::common::ScalarValue;
 use datafusion::datasource::MemTable;
 use datafusion::functions_aggregate::sum::sum_udaf;
-use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use datafusion::logical_expr::{Expr, LogicalPlan, Sort, SortExpr, lit};
 use sqlparser::ast::{self, LimitClause, OrderByExpr, OrderByKind, SetExpr, SetOperator, SetQuantifier};
 use std::sync::Arc;
 
@@ -93,8 +93,12 @@ impl<'a> Planner<'a> {
         if rows.is_empty || (skip, fetch) == (0, None) {
             return Ok(rows);
         }
+        let plan = match fetch {
+            None if !rows.order.is_empty() => self.without_first_rows(rows.plan, &rows.order, skip)?,
+            _ => nodes::limit(rows.plan, skip, fetch)?,
+        };
         Ok(Relation {
-            plan: nodes::limit(rows.plan, skip, fetch)?,
+            plan,
             // Under a limit a row depends on the others, so a materialized view cannot read only the new rows of a table.
             driving_table: None,
             summary: None,
@@ -236,6 +240,21 @@ impl<'a> Planner<'a> {
         } else {
             Relation::new(nodes::union(plans)?, columns)
         })
+    }
+
+    /// An OFFSET without a LIMIT. DataFusion would move other sorts below its own node for that.
+    fn without_first_rows(
+        &mut self,
+        plan: LogicalPlan,
+        order: &[SortExpr],
+        skip: usize,
+    ) -> Result<LogicalPlan> {
+        let place =
+            self.name_opaque("place", TypedExpr::internal(nodes::row_number(Vec::new(), order.into())));
+        let numbered = super::select::with_window(plan, place.alias)?;
+
+        let rest = nodes::filter(numbered, vec![place.column.expr.gt(lit(skip as u64))])?;
+        Ok(LogicalPlan::Sort(Sort { expr: order.into(), input: rest.into(), fetch: None }))
     }
 
     /// One row for each different one, with these aggregates.

@@ -16,12 +16,13 @@ use super::names::outer_column;
 use super::risk;
 use super::{NamedExpr, Planner, Relation, SubqueryJoin, TypedExpr, nodes};
 use crate::error::{Error, Result, fail};
+use crate::functions::ordered;
 use crate::functions::udf::{self, CallTraits};
 use crate::values::{Ty, Value};
 use datafusion::common::Spans;
 use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
 use datafusion::functions_aggregate::{array_agg, first_last, min_max};
-use datafusion::logical_expr::expr::{AggregateFunction, Placeholder};
+use datafusion::logical_expr::expr::Placeholder;
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{BinaryExpr, Expr, JoinType, LogicalPlan, Operator, Subquery, lit};
 use sqlparser::ast;
@@ -265,20 +266,24 @@ impl<'a> Planner<'a> {
             return TypedExpr::exactly(&empty, ty);
         }
 
-        let gathered = AggregateFunction::new_udf(
-            array_agg::array_agg_udaf(),
-            vec![value.expr],
-            false,
-            None,
-            rows.order,
-            None,
-        );
-        let NamedExpr { alias, column: array } =
-            self.name_opaque("array", TypedExpr { expr: Expr::AggregateFunction(gathered), ty });
+        let mut aggregates = Vec::new();
+        let mut gather = |item: Expr, ty: Ty| {
+            let list = self.name_opaque(
+                "array",
+                TypedExpr { expr: nodes::aggregated(array_agg::array_agg_udaf(), item), ty },
+            );
+            aggregates.push(list.alias);
+            list.column
+        };
+        let mut array = gather(value.expr, ty);
+        if !rows.order.is_empty() {
+            let keys = gather(ordered::sort_key(&rows.order), Ty::Bytea.array());
+            array.expr = ordered::sorted_by_keys(ty, [array.expr, keys.expr]);
+        }
 
         // `array_agg` of no rows is null, but `ARRAY(..)` is empty.
         let value = self.function("array_cat", vec![array, TypedExpr::exactly(&empty, ty)?])?;
-        self.plan_subquery(ScalarAggregate { rows: rows.plan, aggregates: vec![alias], value }, None)
+        self.plan_subquery(ScalarAggregate { rows: rows.plan, aggregates, value }, None)
     }
 
     pub(super) fn in_subquery(&mut self, left: &'a ast::Expr, query: &'a ast::Query) -> Result<TypedExpr> {

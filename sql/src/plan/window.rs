@@ -8,6 +8,7 @@ use super::{Planner, TypedExpr, nodes};
 use crate::error::{Error, Result, fail};
 use crate::functions::kernels;
 use crate::functions::ranges::{self, RangeShape};
+use crate::functions::udf::{self, CallTraits};
 use crate::syntax::name;
 use crate::values::time::Zone;
 use crate::values::{Ty, Value};
@@ -229,7 +230,20 @@ impl<'a> Planner<'a> {
         for by in specs.iter().flat_map(|spec| &spec.order_by) {
             let value = self.expr(&by.expr)?;
             values.push(value.clone());
-            order.push(self.sort_key(value, by)?);
+            let is_bytes = value.ty == Ty::Bytea || crate::values::order::needs_key(value.ty);
+            let mut key = self.sort_key(value, by)?;
+            // DataFusion refuses to find peers by bytes. Read as Latin-1 they keep their order.
+            if is_bytes {
+                key.expr =
+                    udf::row_wise("latin1", (), Ty::Text, CallTraits::default(), vec![key.expr], |args| {
+                        Ok(args
+                            .first()
+                            .and_then(Value::bytes)
+                            .map(|bytes| String::from_iter(bytes.iter().map(|byte| char::from(*byte))))
+                            .into())
+                    });
+            }
+            order.push(key);
         }
 
         let written = specs.iter().find_map(|spec| spec.window_frame.as_ref());
@@ -247,6 +261,15 @@ impl<'a> Planner<'a> {
             // partition.
             None => WindowFrame::new((!order.is_empty()).then_some(false)),
         };
+
+        // DataFusion loses other windows' sorts beside an order by constants, in which all rows are peers anyway.
+        let has_no_offset = [&frame.start_bound, &frame.end_bound]
+            .iter()
+            .all(|bound| bound.is_unbounded() || **bound == WindowFrameBound::CurrentRow);
+        if has_no_offset && range.is_none() && order.iter().all(|key| key.expr.as_literal().is_some()) {
+            let frame = if frame.units == WindowFrameUnits::Rows { frame } else { WindowFrame::new(None) };
+            return Ok(OverClause { partition, order: Vec::new(), frame, range });
+        }
         frame.regularize_order_bys(&mut order)?;
         Ok(OverClause { partition, order, frame, range })
     }

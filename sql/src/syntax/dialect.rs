@@ -30,6 +30,39 @@ impl Postgres {
     }
 }
 
+pub(super) fn begins_double_subquery<'t>(mut tokens: impl Iterator<Item = &'t Token>) -> bool {
+    match [(); 4].map(|()| tokens.next()) {
+        [Some(Token::Word(first)), Some(Token::LParen), Some(Token::LParen), Some(Token::Word(last))] => {
+            first.keyword == Keyword::IN && last.keyword == Keyword::SELECT
+        }
+        _ => false,
+    }
+}
+
+/// Whether `IN ((SELECT ..)` begins at this token, and no query goes on after it. sqlparser takes `IN ((SELECT 1), 2)` for a subquery.
+fn is_list_with_brackets(parser: &Parser<'_>, skipped: usize) -> bool {
+    use Keyword::{EXCEPT, FETCH, INTERSECT, LIMIT, OFFSET, ORDER, UNION};
+    let mut tokens = (parser.index() + skipped..)
+        .map(|index| &parser.token_at(index).token)
+        .take_while(|token| **token != Token::EOF);
+    if !begins_double_subquery(&mut tokens) {
+        return false;
+    }
+
+    let mut depth = 1;
+    while depth > 0
+        && let Some(token) = tokens.next()
+    {
+        depth += i32::from(*token == Token::LParen) - i32::from(*token == Token::RParen);
+    }
+    match tokens.next() {
+        Some(Token::Word(word)) => {
+            ![UNION, INTERSECT, EXCEPT, ORDER, LIMIT, OFFSET, FETCH].contains(&word.keyword)
+        }
+        other => other != Some(&Token::RParen),
+    }
+}
+
 macro_rules! delegate {
     ($($name:ident($($arg:ident: $ty:ty),*) -> $result:ty;)* $(+ $flag:ident)*) => {
         $(fn $name(&self, $($arg: $ty),*) -> $result { BASE_DIALECT.$name($($arg),*) })*
@@ -121,6 +154,15 @@ impl Dialect for Postgres {
             return Some(
                 parser.parse_object_name(false).map(|collation| Expr::Collate { expr: left(), collation }),
             );
+        }
+
+        let is_negated = parser.peek_keyword(NOT);
+        if is_list_with_brackets(parser, usize::from(is_negated)) {
+            (0..2 + usize::from(is_negated)).for_each(|_| parser.advance_token());
+            return Some(parser.parse_comma_separated(Parser::parse_expr).and_then(|list| {
+                parser.expect_token(&Token::RParen)?;
+                Ok(Expr::InList { expr: left(), list, negated: is_negated })
+            }));
         }
 
         let make = match parser.parse_keywords(&[IS, DISTINCT, FROM]) {

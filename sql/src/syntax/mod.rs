@@ -45,6 +45,17 @@ pub fn name_parts(text: &str) -> Result<Vec<String>> {
     Ok(parts.map_err(invalid)?.iter().map(name).collect())
 }
 
+const FEWER_ROWS: &str =
+    "Send fewer rows at once. For dbt's seeds, define a macro get_batch_size() that returns 1000.";
+
+pub fn too_long() -> Error {
+    Error::new(
+        code::TOO_LARGE,
+        format!("a statement, or the parameters of one, have at most {STATEMENT_BYTES_MAX} bytes"),
+    )
+    .with_hint(FEWER_ROWS)
+}
+
 pub fn too_complex() -> Error {
     Error::new(code::TOO_COMPLEX, "the statement is too long or too deeply nested")
 }
@@ -87,7 +98,10 @@ fn check_depth(tokens: &[TokenWithSpan]) -> Result<()> {
     let mut outer_chains = Vec::new();
     let mut chain = 0;
     let mut set_operations = 0;
-    let mut copies = 0;
+    let mut copies = tokens
+        .windows(4)
+        .filter(|four| dialect::begins_double_subquery(four.iter().map(|next| &next.token)))
+        .count();
 
     for token in tokens {
         match &token.token {
@@ -118,14 +132,14 @@ fn check_depth(tokens: &[TokenWithSpan]) -> Result<()> {
 
 fn tokens(sql: &str) -> Result<Vec<TokenWithSpan>> {
     if sql.len() > STATEMENT_BYTES_MAX {
-        fail!(TOO_LARGE, "a statement has at most {STATEMENT_BYTES_MAX} bytes");
+        return Err(too_long());
     }
 
     // Steps bound the parser's work, and the tokenizer takes none.
     let mut tokens =
         Tokenizer::new(&Postgres::with_steps(0), sql).tokenize_with_location().map_err(ParserError::from)?;
     tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    if tokens.len() > TOKENS_MAX { Err(too_complex()) } else { Ok(tokens::mended(tokens)) }
+    if tokens.len() > TOKENS_MAX { Err(too_complex().with_hint(FEWER_ROWS)) } else { tokens::mended(tokens) }
 }
 
 /// The statements of a text, which may be none.

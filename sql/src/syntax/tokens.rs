@@ -1,5 +1,6 @@
 //! Mends tokens where sqlparser reads less than PostgreSQL does.
 
+use crate::error::{Error, Result};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -28,11 +29,25 @@ fn signs(text: &str) -> Option<Vec<Token>> {
         .then(|| text.chars().map(|sign| if sign == '+' { Token::Plus } else { Token::Minus }).collect())
 }
 
+fn is_one_of(token: &TokenWithSpan, keywords: &[Keyword]) -> bool {
+    matches!(&token.token, Token::Word(word) if keywords.contains(&word.keyword))
+}
+
+/// Whether TABLE after these tokens begins a query.
+fn is_before_query(tokens: &[TokenWithSpan]) -> bool {
+    use Keyword::{ALL, EXCEPT, INTERSECT, UNION};
+    tokens.last().is_none_or(|last| {
+        matches!(last.token, Token::LParen | Token::RParen | Token::SemiColon)
+            || is_one_of(last, &[UNION, INTERSECT, EXCEPT, ALL])
+    })
+}
+
 /// `tokens` have no white space.
-pub(super) fn mended(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
-    use Keyword::{BOTH, FOLLOWING, FROM, LEADING, PRECEDING, TRAILING, TRIM};
+pub(super) fn mended(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
+    use Keyword::{
+        BETWEEN, BOTH, EXCLUDE, FOLLOWING, FROM, LEADING, PRECEDING, ROW, SYMMETRIC, TABLE, TRAILING, TRIM,
+    };
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
-    let is_one_of = |token: &TokenWithSpan, keywords: &[Keyword]| matches!(&token.token, Token::Word(word) if keywords.contains(&word.keyword));
 
     for next in tokens {
         let here = |token| TokenWithSpan::new(token, next.span);
@@ -66,9 +81,21 @@ pub(super) fn mended(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 out.insert(out.len() - 3, here(Token::LParen));
                 out.push(here(Token::RParen));
             }
+            before if is_one_of(&next, &[TABLE]) && is_before_query(before) => {
+                out.extend(
+                    [Token::make_keyword("SELECT"), Token::Mul, Token::make_keyword("FROM")].map(here),
+                );
+                continue;
+            }
+            [.., last] if is_one_of(last, &[BETWEEN]) && is_one_of(&next, &[SYMMETRIC]) => {
+                return Err(Error::unsupported("BETWEEN SYMMETRIC"));
+            }
+            [.., last] if is_one_of(last, &[PRECEDING, FOLLOWING, ROW]) && is_one_of(&next, &[EXCLUDE]) => {
+                return Err(Error::unsupported("EXCLUDE in a window's frame"));
+            }
             _ => {}
         }
         out.push(next);
     }
-    out
+    Ok(out)
 }

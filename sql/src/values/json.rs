@@ -181,7 +181,8 @@ pub fn member<'a>(json: &'a str, key: &Value<'_>, takes_digits: bool) -> Option<
                 .get(usize::try_from(if index < 0 { index + elements.len() as i64 } else { index }).ok()?)
                 .map(|raw| raw.get())
         }
-        _ => None,
+        // PostgreSQL keeps a scalar as an array of one.
+        _ => matches!(key.int(), Some(0 | -1)).then(|| json.trim_ascii()),
     }
 }
 

@@ -100,7 +100,7 @@ impl Zone {
         let hours = match lower.as_str() {
             "utc" | "z" | "gmt" | "etc/utc" | "zulu" => Some(0),
             "cet" | "bst" => Some(1),
-            "cest" | "eet" => Some(2),
+            "cest" | "eet" | "ist" => Some(2),
             "eest" => Some(3),
             "edt" => Some(-4),
             "cdt" => Some(-5),

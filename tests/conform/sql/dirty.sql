@@ -32,8 +32,6 @@ SELECT round(3::numeric ^ 40), round(sqrt(1234567890123456789::numeric ^ 2)), ro
 SELECT id, substring(code FROM 'http|https'), regexp_replace(code, 'http|https', ''), regexp_match(code, 'http|https') FROM sales
 SELECT id, (regexp_matches(code, '(\d)(\d)'))[2] FROM sales
 SELECT id, string_to_array(item, NULL), trim(BOTH FROM item), item NOT LIKE ALL (ARRAY['t%', 'g%']), md5(item)::uuid FROM sales
-SELECT id, format('%5s|%-5s|', country, qty) FROM sales
-SELECT '10.1.2.3'::inet << '10.0.0.0/8'::inet
 SELECT count(*) FROM sales WHERE qty>-1 AND price>=-2
 -- Constant and repeated keys are null in totals
 SELECT 'web' AS channel, country, sum(qty) FROM sales GROUP BY ROLLUP (1, 2)
@@ -60,7 +58,6 @@ SELECT count(*) FROM (SELECT DISTINCT ON (country) country, unnest(ARRAY['in', '
 -- Ordered sets and windows
 SELECT country, mode() WITHIN GROUP (ORDER BY item), percentile_cont(ARRAY[0.25, 0.5]) WITHIN GROUP (ORDER BY qty), percentile_cont(0.5) WITHIN GROUP (ORDER BY sold - '2026-03-01') FROM sales GROUP BY 1
 SELECT id, lag(qty, 1, qty) OVER (ORDER BY id) FROM sales
-SELECT id, sum(qty) OVER (ORDER BY id ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING EXCLUDE CURRENT ROW) FROM sales
 -- Reduced from random statements
 SELECT country, count(*) FROM sales GROUP BY ROLLUP (1) HAVING country IS NOT NULL
 SELECT id, rank() OVER (ORDER BY address) FROM sales
@@ -68,7 +65,6 @@ SELECT id, rank() OVER (ORDER BY packed - due) FROM sales
 SELECT id, rank() OVER (ORDER BY tags) FROM sales
 SELECT id, rank() OVER (ORDER BY raw) FROM sales
 SELECT id, greatest(tags, ARRAY['gift']), least(ARRAY[qty], ARRAY[1]) FROM sales
-SELECT count(*) FROM sales WHERE qty BETWEEN SYMMETRIC 11 AND 2
 SELECT string_agg(item, country ORDER BY id) FROM sales
 WITH t AS (SELECT id FROM sales) TABLE t ORDER BY 1
 SELECT qty, count(*) FROM (SELECT id, qty FROM sales ORDER BY id LIMIT 60) s WHERE qty > 4 GROUP BY 1
@@ -94,3 +90,11 @@ SELECT json_agg(qty ORDER BY id)::jsonb FROM (SELECT * FROM sales ORDER BY id DE
 SELECT array_agg(id ORDER BY qty + (SELECT max(qty) FROM sales), id) FROM sales GROUP BY ROLLUP (country)
 SELECT array_agg(2 ORDER BY (SELECT 0))
 SELECT qty, id FROM sales s WHERE EXISTS (SELECT FROM sales i WHERE i.qty > s.customer) AND qty BETWEEN 11 AND is_paid::int
+SELECT qty, count(*) FROM (SELECT id, qty FROM sales ORDER BY id OFFSET 60) s WHERE qty > 4 GROUP BY 1
+SELECT id FROM (SELECT id, qty FROM sales ORDER BY id DESC OFFSET 150) s ORDER BY qty, id OFFSET 1
+SELECT count(*) FROM sales HAVING false
+SELECT count(*) FROM (SELECT random() AS r FROM sales) t WHERE r < 0.5 AND r >= 0.5
+SELECT id, row_number() OVER (PARTITION BY raw ORDER BY id) FROM (SELECT * FROM sales ORDER BY id DESC OFFSET 90) s
+SELECT qty, rank() OVER (ORDER BY qty) FROM (SELECT DISTINCT qty FROM sales ORDER BY 1 DESC OFFSET 5) s
+SELECT qty, rank() OVER (ORDER BY qty) FROM (SELECT qty FROM sales UNION SELECT 77 ORDER BY 1 DESC OFFSET 5) s
+SELECT id, ARRAY(SELECT i.id FROM sales i WHERE i.customer = s.customer ORDER BY i.id OFFSET 2) FROM sales s

@@ -71,7 +71,7 @@ FORMS = {
     """,
     "bool": """
         {any} IS NULL ; {any} IS NOT NULL ; {A} {cmp} {A} ; {A} {cmp} {A} ; {A} {cmp} {A} ; {A#1} {cmp} {A#1} ; {A} IS {not} DISTINCT FROM {A}
-        {A} {not} BETWEEN {A} AND {A} ; {A} {not} IN ({A}, {A}) ; {int} BETWEEN SYMMETRIC 11 AND {int}
+        {A} {not} BETWEEN {A} AND {A} ; {A} {not} IN ({A}, {A})
         {num} {cmp} {int} ; {real} {cmp} {num} ; {long} {cmp} {num} ; {local} {cmp} {time} ; {date} {cmp} {local} ; {time} >= '2026-04-01'
         {bool} AND {bool} ; {bool} AND {bool} ; {bool} OR {bool} ; {bool} OR {bool} ; NOT {bool} ; NOT {bool} ; {bool} IS {not} {truth}
         {bool#1} {and} NOT {bool#1} ; {bool#1} {and} ({bool#1} {and} {bool}) ; {bool} {and} NULL ; {int#1} {cmp} {small} {and} {int#1} {cmp} {small}

@@ -81,7 +81,7 @@ SOURCES = {
     # No two rows of these have the same `s.id`.
     "sales": """
         sales s ; sales s ; sales s ; "public"."sales" "s" ; (SELECT * FROM sales s WHERE {bool}) s
-        (SELECT * FROM sales s {total_order} LIMIT 60 OFFSET 2) s
+        (SELECT * FROM sales s {total_order} LIMIT 60 OFFSET 2) s ; (SELECT * FROM sales s {total_order} OFFSET 90) s
     """,
     # A null `s.id` is either one sale or a row without a sale, so outer joins leave that sale out.
     "source": """
