@@ -25,6 +25,7 @@ pub mod code {
     pub const BAD_ARGUMENT: &str = "22023";
     pub const BAD_TEXT: &str = "22P02";
     pub const BAD_BINARY: &str = "22P03";
+    pub const TOO_LONG: &str = "22001";
     pub const NOT_NULL: &str = "23502";
     pub const BAD_CURSOR_STATE: &str = "24000";
     pub const ACTIVE_TRANSACTION: &str = "25001";

@@ -134,7 +134,7 @@ impl SourceLoader<'_> {
             _ if names::is_temporary(key) => return Ok(Some(true)),
             Some(view)
                 if view.kind() == Kind::View
-                    && (!view.sources.is_empty() || view.is_created_by(&self.request.login)) =>
+                    && (!view.sources.is_empty() || view.is_created_by(&self.request.login.principal())) =>
             {
                 return Ok(Some(true));
             }
@@ -168,7 +168,7 @@ impl SourceLoader<'_> {
     /// The access to what SQL has made.
     pub async fn access(&mut self, key: &str, views: &ViewsState) -> Result<Option<bool>> {
         let Some(definition) = views.definitions.get(key) else { return Ok(None) };
-        let is_creator = definition.is_created_by(&self.request.login);
+        let is_creator = definition.is_created_by(&self.request.login.principal());
 
         Ok(match definition.kind() {
             _ if !self.engine.lake.broker.has_logins().await? => Some(true),
@@ -251,7 +251,7 @@ impl SourceLoader<'_> {
 
         // An error may quote rows, so not even the creator sees it without the right to read them.
         let reads_sources = self.source_access(key, views).await? == Some(true);
-        let sees_text = definition.is_created_by(&self.request.login)
+        let sees_text = definition.is_created_by(&self.request.login.principal())
             || (reads_sources && (may_read || !definition.sources.is_empty()));
         let mut listed = CatalogRelation {
             key: key.into(),
@@ -295,7 +295,9 @@ impl SourceLoader<'_> {
         let is_guarded = self.engine.lake.broker.has_logins().await? && !self.request.env.is_super_user;
         let login = &self.request.login;
         let may_tell_more = |view: &Definition| {
-            is_guarded && !view.is_created_by(login) && view.sql.to_ascii_lowercase().contains("with")
+            is_guarded
+                && !view.is_created_by(&login.principal())
+                && view.sql.to_ascii_lowercase().contains("with")
         };
 
         let listing =

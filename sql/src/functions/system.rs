@@ -51,7 +51,9 @@ pub(super) const ALL: FunctionTable = &[
     ("pg_postmaster_start_time() timestamptz", |call| ok(call.env.sessions.started)),
     ("pg_encoding_to_char(int4) name", |_| ok("UTF8")),
     ("pg_client_encoding|getdatabaseencoding() name", |_| ok("UTF8")),
-    ("pg_my_temp_schema() oid", |_| ok(0)),
+    ("pg_my_temp_schema() oid catalog", |call| {
+        ok(i64::from(call.catalog()?.schema_oid(crate::names::TEMPORARY).unwrap_or(0)))
+    }),
     ("pg_is_other_temp_schema(oid) bool", |_| ok(false)),
     ("pg_table_is_visible(oid) bool catalog", |call| {
         let catalog = call.catalog()?;

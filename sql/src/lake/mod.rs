@@ -55,9 +55,6 @@ pub struct Entry {
     pub name: String,
     /// `None` for a topic's further tables, such as `TABLE_dlq` and `TABLE_latest`, and if the topic was deleted.
     pub topic: Option<String>,
-    /// Its topic was deleted, and the table is being removed.
-    #[serde(default)]
-    pub is_dropped: bool,
     pub may_read: bool,
     /// No record is committed, so it may be about to get its first columns.
     pub is_new: bool,
@@ -77,9 +74,9 @@ pub struct Listing {
 }
 
 impl Entry {
-    /// Whether its topic is none of `own_topics`. A table that is being removed does not count.
+    /// Whether its topic is none of `own_topics`.
     pub fn is_foreign(&self, own_topics: &BTreeSet<&str>) -> bool {
-        self.topic.as_deref().map_or(!self.is_dropped, |topic| !own_topics.contains(topic))
+        self.topic.as_deref().is_none_or(|topic| !own_topics.contains(topic))
     }
 }
 

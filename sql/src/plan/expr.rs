@@ -12,8 +12,8 @@ use crate::values::interval::Interval;
 use crate::values::{Ty, Value, numeric};
 use datafusion::logical_expr::{Expr, Operator, lit};
 use sqlparser::ast::{
-    self, AccessExpr, BinaryOperator, CastKind, CeilFloorKind, CharacterLength, DataType, DateTimeField,
-    Subscript, TrimWhereField,
+    self, AccessExpr, BinaryOperator, CastKind, CeilFloorKind, DataType, DateTimeField, Subscript,
+    TrimWhereField,
 };
 
 /// From this size on, an expression is worth a look at the process's memory.
@@ -167,19 +167,12 @@ impl<'a> Planner<'a> {
         // A `numeric` without a precision gets the narrowest decimal type that loses nothing.
         let converted = if ty == Ty::Numeric { self.as_numeric(value)? } else { self.cast(value, ty)? };
 
-        let length = match written {
-            DataType::Char(None) | DataType::Character(None) => 1,
-            DataType::Varchar(Some(length))
-            | DataType::CharacterVarying(Some(length))
-            | DataType::Char(Some(length))
-            | DataType::Character(Some(length)) => {
-                if let CharacterLength::IntegerLength { length, .. } = length { *length } else { u64::MAX }
-            }
-            DataType::Timestamp(Some(decimals @ ..6), _) | DataType::Time(Some(decimals @ ..6), _) => {
-                return self.function("with precision", vec![converted, number(&decimals.to_string())?]);
-            }
-            _ => return Ok(converted),
-        };
+        if let DataType::Timestamp(Some(decimals @ ..6), _) | DataType::Time(Some(decimals @ ..6), _) =
+            written
+        {
+            return self.function("with precision", vec![converted, number(&decimals.to_string())?]);
+        }
+        let Some(length) = typed::length_of(written) else { return Ok(converted) };
 
         let length = TypedExpr::exactly(&Value::Int(length.min(1 << 40) as i64), Ty::Int8)?;
         let cut = self.function("left", vec![converted, length])?;

@@ -2,7 +2,7 @@
 
 use super::{Column, Planner, Relation, ResultColumn, TypedExpr};
 use crate::error::{Result, fail};
-use crate::values::Ty;
+use crate::values::{Ty, cast};
 use sqlparser::ast::{self, SetExpr};
 
 #[derive(Clone)]
@@ -27,7 +27,24 @@ impl InsertTarget {
     }
 }
 
+/// Fewer casts happen unasked than CAST has, so that swapped columns are noticed.
+fn is_assignable(from: Ty, to: Ty) -> bool {
+    match (from, to) {
+        (Ty::Array(from), Ty::Array(to)) => is_assignable(*from, *to),
+        _ if from == to || from == Ty::Unknown || to.is_text() => true,
+        (Ty::Bool | Ty::Jsonb, _) | (_, Ty::Bool | Ty::Jsonb) => false,
+        _ => !from.is_text() && cast::is_possible(from, to),
+    }
+}
+
 impl<'a> Planner<'a> {
+    fn assign(&mut self, value: TypedExpr, ResultColumn { name, ty }: &ResultColumn) -> Result<TypedExpr> {
+        if !is_assignable(value.ty, *ty) {
+            fail!(WRONG_TYPE, "column \"{name}\" is of type {ty} but expression is of type {}", value.ty);
+        }
+        self.cast(value, *ty)
+    }
+
     /// Each value of a plain VALUES becomes its column's type by itself, and not first that of the values above it.
     fn values_to_insert(&mut self, values: &'a ast::Values, target: &InsertTarget) -> Result<Relation> {
         let mut rows = Vec::new();
@@ -41,7 +58,7 @@ impl<'a> Planner<'a> {
                 ast::Expr::Identifier(word) if word.to_string().eq_ignore_ascii_case("default") => {
                     Ok(TypedExpr::null(column.ty))
                 }
-                _ => self.constant(expr, "VALUES").and_then(|value| self.cast(value, column.ty)),
+                _ => self.constant(expr, "VALUES").and_then(|value| self.assign(value, column)),
             };
             rows.push(written.content.iter().zip(columns).map(typed).collect::<Result<_>>()?);
         }
@@ -64,10 +81,10 @@ impl<'a> Planner<'a> {
 
         let places = target.places(rows.columns.len())?;
         let mut columns = Vec::new();
-        for (place, ResultColumn { name, ty }) in target.columns.iter().enumerate() {
+        for (place, column) in target.columns.iter().enumerate() {
             let given = places.iter().zip(&rows.columns).find(|(filled, _)| **filled == place);
             let value = given.map_or(TypedExpr::null(Ty::Unknown), |(_, column)| column.value.clone());
-            columns.push(Column::new(name, self.cast(value, *ty)?));
+            columns.push(Column::new(&column.name, self.assign(value, column)?));
         }
         Ok(Relation { columns, ..rows })
     }

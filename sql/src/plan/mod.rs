@@ -32,7 +32,7 @@ mod window;
 
 pub use insert::InsertTarget;
 pub use table::NewRows;
-pub use typed::{TypedExpr, type_of};
+pub use typed::{TypedExpr, length_of, type_of};
 
 use crate::error::{Error, Result, code};
 use crate::functions::StatementEnv;

@@ -278,3 +278,16 @@ impl Planner<'_> {
         udf::row_wise("order_key", ty, Ty::Bytea, CallTraits::default(), vec![value.expr.clone()], key)
     }
 }
+
+/// The `n` of `varchar(n)` or `char(n)`.
+pub fn length_of(written: &DataType) -> Option<u64> {
+    use DataType::{Char, Character, CharacterVarying, Varchar};
+    match written {
+        Char(None) | Character(None) => Some(1),
+        Varchar(length) | CharacterVarying(length) | Char(length) | Character(length) => match length {
+            Some(sqlparser::ast::CharacterLength::IntegerLength { length, .. }) => Some(*length),
+            _ => None,
+        },
+        _ => None,
+    }
+}

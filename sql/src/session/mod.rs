@@ -52,7 +52,7 @@ pub struct Session {
     /// What only this session sees, and what a rollback leaves of that.
     pub draft: Arc<Draft>,
     committed: Arc<Draft>,
-    /// More statements of a simple query follow this one.
+    /// More statements may follow this one before a simple query ends, or a Sync comes.
     pub has_more_statements: bool,
     /// Those that the client has not got yet.
     warnings: Mutex<Vec<Error>>,
@@ -444,8 +444,13 @@ impl Session {
                 self.statements.clear();
                 done("DEALLOCATE ALL")
             }
-            Command::DiscardAll if self.draft.is_pending() => {
-                fail!(ACTIVE_TRANSACTION, "DISCARD ALL cannot run inside a transaction block")
+            Command::DiscardAll | Command::DiscardTemporary if self.draft.is_pending() => {
+                fail!(ACTIVE_TRANSACTION, "DISCARD cannot run inside a transaction that has changes")
+            }
+            Command::DiscardTemporary => {
+                self.draft = Arc::default();
+                self.committed = Arc::default();
+                done("DISCARD TEMP")
             }
             Command::DiscardAll => {
                 self.draft = Arc::default();

@@ -34,6 +34,8 @@ pub struct SessionEntry {
     application: String,
     pub terminate: CancellationToken,
     activity: Mutex<Activity>,
+    /// While this is held, a cancel or a timeout waits, because the client would take either for a rollback.
+    pub committing: tokio::sync::Mutex<()>,
     /// The bytes of its temporary tables and uncommitted rows.
     pub held_bytes: Arc<AtomicUsize>,
     /// It has one of the port's places, unlike a scheduled run or a query of the console.
@@ -45,6 +47,11 @@ pub fn terminated() -> Error {
 }
 
 impl SessionEntry {
+    /// Fires once the running statement is cancelled or out of time.
+    pub fn interruption(&self) -> CancellationToken {
+        self.activity.lock().cancel.clone().unwrap_or_default()
+    }
+
     fn is_open_to(&self, env: &StatementEnv) -> bool {
         env.is_super_user || self.user == env.user
     }
@@ -67,11 +74,16 @@ impl SessionEntry {
             cancel: Some(cancel.clone()),
         };
 
+        let interrupted = async {
+            let is_late = tokio::time::timeout(timeout, cancel.cancelled()).await.is_err();
+            cancel.cancel();
+            drop(self.committing.lock().await);
+            if is_late { "statement timeout" } else { "user request" }
+        };
         let result = tokio::select! {
             biased;
             () = self.terminate.cancelled() => Err(terminated()),
-            () = cancel.cancelled() => Err(Error::new(code::CANCELLED, "canceling statement due to user request")),
-            () = tokio::time::sleep(timeout) => Err(Error::new(code::CANCELLED, "canceling statement due to statement timeout")),
+            why = interrupted => Err(Error::new(code::CANCELLED, format!("canceling statement due to {why}"))),
             result = work => result,
         };
 
@@ -114,6 +126,7 @@ impl Sessions {
             application,
             terminate: CancellationToken::new(),
             activity: Mutex::default(),
+            committing: Default::default(),
             held_bytes: Arc::default(),
             is_connection: false.into(),
         });

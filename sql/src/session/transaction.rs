@@ -1,6 +1,6 @@
 //! A session's transactions: what they can undo, and whether they may change anything.
 //!
-//! Outside of BEGIN, a statement is a transaction of its own, and so are the statements of one simple query together.
+//! Outside of BEGIN, the statements of one simple query are a transaction, and so are those between two Syncs.
 
 use super::portal::CommandOutcome;
 use super::settings::Settings;

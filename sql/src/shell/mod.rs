@@ -22,8 +22,10 @@ use tokio::time::Instant;
 const TICK: Duration = Duration::from_millis(500);
 const ERASE_LINE: &str = "\r\x1b[K";
 const HELP: &str = "End a statement with ;. \\d lists the tables, \\d NAME the columns of one, and \\q ends. Ctrl-C stops a query.";
-const TABLES: &str = "SELECT relname AS name, CASE relkind WHEN 'v' THEN 'view' ELSE 'table' END AS kind, \
-                      obj_description(c.oid, 'pg_class') AS comment FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE nspname = 'public' ORDER BY 1";
+const TABLES: &str = "SELECT CASE nspname WHEN 'public' THEN '' ELSE nspname || '.' END || relname AS name, \
+                      CASE relkind WHEN 'v' THEN 'view' ELSE 'table' END AS kind, \
+                      obj_description(c.oid, 'pg_class') AS comment FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
+                      WHERE nspname NOT IN ('pg_catalog', 'information_schema') ORDER BY 1";
 
 /// Run statements; without any, read them from standard input or from a prompt
 #[derive(clap::Args)]

@@ -96,7 +96,7 @@ pub struct Change {
 
 /// How they begin. One that begins another stands after it. The client suite tries each in a read-only session, without rights,
 /// and in the audit log.
-pub(super) const STARTS: [&str; 27] = [
+pub(super) const STARTS: [&str; 28] = [
     "create view",
     "create or replace view",
     "create materialized view",
@@ -124,6 +124,7 @@ pub(super) const STARTS: [&str; 27] = [
     "drop materialized view",
     "drop schema",
     "create or replace temporary view",
+    "create or replace temp view",
 ];
 
 fn name_from(mut parts: Vec<String>) -> WrittenName {

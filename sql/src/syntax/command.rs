@@ -90,6 +90,7 @@ pub enum Command {
     },
     Deallocate(Option<String>),
     DiscardAll,
+    DiscardTemporary,
     /// Has no effect here. With its command tag.
     Nothing(&'static str),
     Change(Arc<Change>),
@@ -425,6 +426,7 @@ pub(super) fn parse(parser: &mut Parser<'_>, sql: &str) -> Result<Command> {
         },
         "deallocate" => Command::Deallocate(name_or_all(parser)?),
         "discard" if start == "discard all" => Command::DiscardAll,
+        "discard" if take_one_of(parser, &["temporary", "temp"]).is_some() => Command::DiscardTemporary,
         "discard" => identifier(parser).map(|_| Command::Nothing("DISCARD"))?,
         "unlisten" => {
             parser.next_token();

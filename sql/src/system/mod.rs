@@ -243,7 +243,7 @@ impl Catalog {
         Catalog { relations, schemas, oid_by_key, scope, has_columns, providers: Mutex::default() }
     }
 
-    fn schema_oid(&self, name: &str) -> Option<u32> {
+    pub fn schema_oid(&self, name: &str) -> Option<u32> {
         self.schemas.iter().find(|(_, schema)| schema.name == name).map(|(oid, _)| *oid)
     }
 

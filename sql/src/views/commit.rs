@@ -1,7 +1,7 @@
 //! Makes a session's draft true.
 //!
-//! The rows of new tables are written first, to topics that nobody reads yet. Then one change of the catalog brings in all edits
-//! together. Rows for tables that exist are committed last, table by table.
+//! The rows of new tables are written first, to topics that nobody reads yet. Rows for tables that exist follow, table by table.
+//! Then one change of the catalog brings in all edits together. So a failure never drops a table whose rows should have moved.
 
 use super::encode::JsonRowEncoder;
 use super::kafka::FENCED;
@@ -9,7 +9,7 @@ use super::machine::edit::{Edit, conflict};
 use super::machine::log::Run;
 use super::rights::Need;
 use super::topics::{self, Claim};
-use super::write::{RunWriter, until_seen};
+use super::write::{RunWriter, encoded, until_seen};
 use super::{Definition, Draft, Rights, ViewsState, catalog};
 use crate::engine::Engine;
 use crate::engine::held::HeldRows;
@@ -31,11 +31,26 @@ struct NewRows<'a> {
 }
 
 impl NewRows<'_> {
-    async fn write(&self, engine: &Engine, writer: &mut RunWriter<'_>, id: &str) -> Result<Run> {
-        let at_ms = clock::now_ms();
+    fn encoder(&self, at_ms: i64) -> Result<Arc<JsonRowEncoder>> {
         let columns =
             Vec::from_iter(self.table.columns().map(|(name, ty)| ResultColumn { name: name.into(), ty }));
-        let encoder = Arc::new(JsonRowEncoder::new(self.table, &columns, at_ms)?);
+        JsonRowEncoder::new(self.table, &columns, at_ms).map(Arc::new)
+    }
+
+    /// Fails if the table cannot hold one of them.
+    async fn check(&self, engine: &Engine) -> Result<()> {
+        let encoder = self.encoder(clock::now_ms())?;
+        for part in self.parts {
+            for batch in part.read()? {
+                encoded(engine, &encoder, batch?).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn write(&self, engine: &Engine, writer: &mut RunWriter<'_>, id: &str) -> Result<Run> {
+        let at_ms = clock::now_ms();
+        let encoder = self.encoder(at_ms)?;
 
         for part in self.parts {
             for batch in part.read()? {
@@ -96,11 +111,10 @@ pub(super) async fn authorize(session: &Session, needs: &BTreeSet<Need>) -> Resu
     Ok(())
 }
 
-/// Writes the new tables, and changes the catalog. `claims` gets their topics, in their order.
-async fn publish(
+/// Writes the new tables. `claims` gets their topics, in their order.
+async fn stage(
     session: &Session,
     before: &ViewsState,
-    edits: &[&Edit],
     tables: &[NewRows<'_>],
     claims: &mut Vec<Claim>,
 ) -> Result<()> {
@@ -119,31 +133,65 @@ async fn publish(
         until_seen(engine, writer.end(run).await?).await?;
     }
 
-    let change = |state: &mut ViewsState| {
-        edits.iter().try_for_each(|edit| state.edit(edit, clock::now_ms()))?;
-        tables.iter().zip(&*claims).try_for_each(|(rows, claim)| claim.hand_over(state, rows.key))
-    };
-    catalog::update(engine, change).await.map(drop)
+    Ok(())
 }
 
-/// Deletes and moves the topics that these edits have left. They are committed, so a failure is only a warning.
+/// Adds the rows of tables that exist, and then changes the catalog.
+async fn publish(
+    session: &Session,
+    grown: &[NewRows<'_>],
+    change: impl Fn(&mut ViewsState) -> Result<()>,
+) -> Result<()> {
+    let after = |done: usize, error: Error| match Vec::from_iter(grown.iter().take(done).map(|rows| rows.key))
+        .join(", ")
+    {
+        none if none.is_empty() => error,
+        keys => Error::new(
+            code::UNKNOWN_OUTCOME,
+            format!("the rows for {keys} are committed, but the rest of the transaction has failed: {error}"),
+        ),
+    };
+
+    // A trial on a copy finds most conflicts while nothing is committed.
+    let engine = &session.engine;
+    if !grown.is_empty() {
+        change(&mut (*engine.views.read(&engine.lake.broker).await?).clone())?;
+    }
+
+    for (done, rows) in grown.iter().enumerate() {
+        rows.append(session).await.map_err(|error| after(done, error))?;
+    }
+    catalog::update(engine, change).await.map(drop).map_err(|error| after(grown.len(), error))
+}
+
+/// Deletes and moves the topics that these edits have left. They are committed, so a failure is only a warning, and a cancel
+/// only ends the wait.
 async fn tidy(session: &Session, before: &ViewsState, edits: &[&Edit]) {
-    let Session { engine, login, .. } = session;
     let keys = BTreeSet::from_iter(
         edits.iter().filter(|edit| !matches!(edit, Edit::Comment { .. })).flat_map(|edit| edit.keys()),
     );
+    let topics =
+        BTreeSet::from_iter(keys.iter().flat_map(|key| [key, before.topic_of(key)]).map(String::from));
 
-    for name in BTreeSet::from_iter(keys.iter().flat_map(|key| [key, before.topic_of(key)])) {
-        let settled = match engine.views.read(&engine.lake.broker).await {
-            Ok(state) if state.is_urgent(name) => topics::settle(engine, name, login).await,
-            other => other,
-        };
-        if let Err(error) = settled {
-            session.warn(Error::warning(format!(
-                "the change is made, but consumers and other engines will see it later: {error}"
-            )));
+    let engine = session.engine.clone();
+    let login = session.login.clone();
+    let chores = tokio::spawn(async move {
+        for name in topics {
+            if engine.views.read(&engine.lake.broker).await?.is_urgent(&name) {
+                topics::settle(&engine, &name, &login).await?;
+            }
         }
-    }
+        Ok::<_, Error>(())
+    });
+
+    let why = match session.entry.interruption().run_until_cancelled(chores).await {
+        Some(Ok(Ok(()))) => return,
+        Some(Ok(Err(error))) => error.to_string(),
+        _ => "its topics are still being moved".into(),
+    };
+    session.warn(Error::warning(format!(
+        "the change is made, but consumers and other engines will see it later: {why}"
+    )));
 }
 
 /// Returns what is left of the draft: its temporary tables.
@@ -163,7 +211,11 @@ pub async fn commit(session: &Session, draft: &Draft) -> Result<Draft> {
                 left.rows.insert(table.serial.clone(), parts.into());
             }
             Some(schedule) if schedule.id.is_empty() => new_tables.push(NewRows { key, table, parts }),
-            _ if !parts.is_empty() => grown_tables.push(NewRows { key, table, parts }),
+            _ if !parts.is_empty() => {
+                // They are written before any rename.
+                let old = before.definitions.iter().find(|(_, old)| old.serial == table.serial);
+                grown_tables.push(NewRows { key: old.ok_or_else(|| conflict(key))?.0, table, parts })
+            }
             _ => {}
         }
     }
@@ -183,8 +235,20 @@ pub async fn commit(session: &Session, draft: &Draft) -> Result<Draft> {
     let edits = Vec::from_iter(
         draft.edits.iter().filter(|edit| !edit.keys().iter().any(|key| names::is_temporary(key))),
     );
+    let user = Rights::of_login(&engine.lake.broker, &session.login).await?;
+    for later in grown_tables.iter().skip(1) {
+        later.check(engine).await?;
+    }
     let mut claims = Vec::new();
-    if let Err(error) = publish(session, &before, &edits, &new_tables, &mut claims).await {
+    let staged = stage(session, &before, &new_tables, &mut claims).await;
+
+    let _shield = session.entry.committing.lock().await;
+    let change = |state: &mut ViewsState| {
+        user.edit(state, &edits)?;
+        new_tables.iter().zip(&claims).try_for_each(|(rows, claim)| claim.hand_over(state, rows.key))
+    };
+    let published = if staged.is_ok() { publish(session, &grown_tables, change).await } else { staged };
+    if let Err(error) = published {
         for claim in claims {
             claim.abandon(engine).await;
         }
@@ -192,18 +256,6 @@ pub async fn commit(session: &Session, draft: &Draft) -> Result<Draft> {
     }
     drop(claims);
 
-    for (index, rows) in grown_tables.iter().enumerate() {
-        rows.append(session).await.map_err(|error| match index + edits.len() {
-            0 => error,
-            _ => Error::new(
-                code::UNKNOWN_OUTCOME,
-                format!(
-                    "a part of the transaction is committed, but its INSERT into {} has failed: {error}",
-                    rows.key
-                ),
-            ),
-        })?;
-    }
     tidy(session, &before, &edits).await;
     Ok(left)
 }

@@ -59,6 +59,8 @@ fn to_json(value: &Value<'_>, ty: Ty) -> Option<String> {
         }
         (Value::Bool(value), _) => value.to_string(),
         (Value::Float(value), _) if !value.is_finite() => return None,
+        // Without a point it would be read as an integer, and lose its sign.
+        (Value::Float(zero @ 0.0), _) => format!("{zero:.1}"),
         (Value::Numeric(value), Ty::Numeric) => {
             // Only a check that the rounded number fits the column's precision.
             numeric::unscaled(value, NUMERIC_PRECISION, NUMERIC_SCALE)?;

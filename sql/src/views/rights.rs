@@ -1,7 +1,8 @@
 //! Who may change what. A relation has the ACLs of the topic that its key names, and a schema those of `NAME.`.
 
-use super::Definition;
 use super::machine::definition::Creator;
+use super::machine::edit::Edit;
+use super::{Definition, ViewsState};
 use crate::error::{Result, fail};
 use crate::lake::broker::{Broker, Login};
 use serde::Deserialize;
@@ -45,6 +46,16 @@ impl Rights {
         Rights::of(broker, login, None, super::TOPIC).await
     }
 
+    /// Applies edits of this user, as far as there is room.
+    pub(super) fn edit(&self, state: &mut ViewsState, edits: &[&Edit]) -> Result<()> {
+        state.edit_within(
+            edits,
+            &self.who.principal,
+            self.shares.map(|shares| shares.objects),
+            crate::clock::now_ms(),
+        )
+    }
+
     pub fn has(&self, operation: &str) -> bool {
         self.operations.iter().any(|granted| granted == operation)
     }
@@ -62,8 +73,8 @@ impl Rights {
 }
 
 impl Definition {
-    pub fn is_created_by(&self, login: &Login) -> bool {
-        self.creator.principal == login.principal()
+    pub fn is_created_by(&self, principal: &str) -> bool {
+        self.creator.principal == principal
     }
 }
 

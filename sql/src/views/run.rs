@@ -70,7 +70,6 @@ impl DrivingTable {
 
 struct RunJob<'a> {
     session: &'a Session,
-    state: &'a ViewsState,
     name: &'a str,
     view: &'a Definition,
     run: Run,
@@ -123,14 +122,17 @@ impl RunJob<'_> {
     /// Makes the request read its first table from where the last run has stopped, and only as far as `wait` allows.
     async fn narrow(&self, request: &mut QueryRequest, prepared: &PreparedQuery) -> Result<DrivingTable> {
         let key = prepared.planned.driving_table.clone().unwrap_or_default();
-        // A table that is away is about to get another topic, whose rows would all be new once more.
+        // A table that is away is about to get another topic, with other offsets.
         let table = prepared.tables.get(&key).filter(|table| !table.is_away).ok_or_else(replaced)?;
         let driving = DrivingTable { key, topic_id: table.topic_id.clone() };
 
-        // If its topic was deleted and made again, all its rows are new.
-        let last = self.state.run(self.name).and_then(|run| run.position.clone());
-        request.new_rows.since =
-            last.filter(|last| last.topic_id == driving.topic_id).unwrap_or_default().offsets;
+        // Read after the table, so that it knows of the copy that has made the table's topic.
+        let engine = &self.session.engine;
+        let state = engine.views.read(&engine.lake.broker).await?;
+        if state.schedule(state.base_key(&driving.key)).is_some_and(|source| source.id != driving.topic_id) {
+            return Err(replaced());
+        }
+        request.new_rows.since = state.unread_from(self.name, &driving.key, &driving.topic_id)?;
         if let Some(wait_ms) = self.view.schedule.as_ref().and_then(|schedule| schedule.wait_ms) {
             request.new_rows.until = Some(self.first_young_rows(&driving, wait_ms).await?);
         }
@@ -263,7 +265,7 @@ async fn attempt(
         ..Run::default()
     };
     let session = Session::of_process(engine)?;
-    let job = RunJob { session: &session, state: &state, name, view, run };
+    let job = RunJob { session: &session, name, view, run };
 
     let work = async {
         tokio::select! {

@@ -8,6 +8,7 @@
 use super::encode::{self, JsonRowEncoder};
 use super::kafka::KafkaClient;
 use super::machine::chores::Chore;
+use super::machine::definition::Bookmarks;
 use super::machine::edit::conflict;
 use super::machine::log::{Attempt, LooseTopic, Run};
 use super::write::{RunWriter, heartbeat};
@@ -105,16 +106,6 @@ impl Claim {
     }
 
     async fn create(&mut self, engine: &Engine, login: &Login, table: &Definition) -> Result<()> {
-        // Beside the table of a dropped topic that is still being removed, the new one would get another name.
-        let table_name = tiering::layout::table_name(&self.topic);
-        for tries in 0..PAUSES_MAX {
-            let tables = engine.lake.list(&engine.views.login, false).await?.tables;
-            if !tables.iter().any(|other| other.name == table_name && other.topic.is_none()) {
-                break;
-            }
-            pause(tries).await;
-        }
-
         let fixed = [
             ("lake.mode", "copy"),
             ("lake.value.format", "json"),
@@ -196,12 +187,13 @@ async fn sweep(engine: &Arc<Engine>, topic: &str, user: &Login) -> Result<()> {
     catalog::update(engine, forget).await.map(drop)
 }
 
-/// Writes all rows of a table in their order, and returns its last run as the copy has it.
+/// Writes all rows of a table in their order, and returns its last run as the copy has it. Moves the bookmarks to the copy too.
 async fn copy_rows(
     engine: &Arc<Engine>,
     key: &str,
     table: &Definition,
     last: &Run,
+    bookmarks: &mut Bookmarks,
     writer: &mut RunWriter<'_>,
 ) -> Result<Run> {
     let session = Session::of_process(engine)?;
@@ -217,14 +209,19 @@ async fn copy_rows(
 
     // Aborted rows and markers are not copied, so the run's offsets change. It stays behind as many rows.
     let mut places = 0..0;
+    let mut marks = Vec::from_iter(bookmarks.values_mut().flat_map(|places| places.values_mut()));
+    let old_marks = Vec::from_iter(marks.iter_mut().map(|mark| std::mem::take(&mut **mark)));
     while let Some(batch) = rows.next(usize::MAX).await? {
         let offsets = batch.column(columns.len()).as_primitive::<Int64Type>().values();
-        places.start += offsets.partition_point(|offset| *offset < last.offsets.start) as i64;
-        places.end += offsets.partition_point(|offset| *offset < last.offsets.end) as i64;
+        let rows_before = |place: i64| offsets.partition_point(|offset| *offset < place) as i64;
+        places.start += rows_before(last.offsets.start);
+        places.end += rows_before(last.offsets.end);
+        marks.iter_mut().zip(&old_marks).for_each(|(mark, old)| **mark += rows_before(*old));
         writer.write(&encoder, batch).await?;
     }
 
     let all = writer.flush().await?;
+    marks.into_iter().for_each(|mark| *mark += all.start);
     let is_append = table.schedule.as_ref().is_some_and(|schedule| schedule.is_append);
     if !is_append && places.end - places.start != last.offsets.end - last.offsets.start {
         fail!(WRONG_STATE, "the newest run of {key} has expired: rename it back, and refresh it first");
@@ -249,17 +246,25 @@ async fn move_table(engine: &Arc<Engine>, known: &ViewsState, key: &str, to: &st
         let state = catalog::read_newest(engine, |state| !state.is_run_unknown(key)).await?;
         check_unchanged(&state)?;
 
+        let mut bookmarks = state.bookmarks(key);
         if let Some(last) = state.run(key) {
             let mut writer = RunWriter::begin(engine, to).await?;
-            let run = copy_rows(engine, key, table, last, &mut writer).await;
+            let run = copy_rows(engine, key, table, last, &mut bookmarks, &mut writer).await;
             super::write::until_seen(
                 engine,
                 writer.end(run.map(|run| Run { id: claim.id.clone(), ..run })).await?,
             )
             .await?;
         }
-        catalog::update(engine, |state| check_unchanged(state).and_then(|()| claim.hand_over(state, key)))
-            .await
+
+        catalog::update(engine, |state| {
+            check_unchanged(state)?;
+            if let Some(schedule) = state.definitions.get_mut(key).and_then(|table| table.schedule.as_mut()) {
+                schedule.bookmarks.clone_from(&bookmarks);
+            }
+            claim.hand_over(state, key)
+        })
+        .await
     };
 
     if let Err(error) = copy.await {

@@ -20,6 +20,23 @@ const ROW_BYTES_MAX: usize = 512 << 10;
 /// What a transaction has beyond its query's timeout.
 const SPARE_MS: u64 = 60_000;
 
+/// The rows as JSON. Fails if the table cannot hold one.
+pub async fn encoded(
+    engine: &Engine,
+    encoder: &Arc<JsonRowEncoder>,
+    batch: RecordBatch,
+) -> Result<Vec<String>> {
+    let encoder = encoder.clone();
+    let encode =
+        move || (0..batch.num_rows()).map(|index| encoder.row(&batch, index)).collect::<Result<Vec<_>>>();
+
+    let rows = engine.run_blocking(encode).await?;
+    if rows.iter().any(|row| row.len() > ROW_BYTES_MAX) {
+        fail!(TOO_LARGE, "a row of a table has at most {} KiB as JSON", ROW_BYTES_MAX >> 10);
+    }
+    Ok(rows)
+}
+
 pub struct RunWriter<'a> {
     engine: &'a Engine,
     topic: &'a str,
@@ -38,15 +55,7 @@ impl<'a> RunWriter<'a> {
     }
 
     pub async fn write(&mut self, encoder: &Arc<JsonRowEncoder>, batch: RecordBatch) -> Result<()> {
-        let encoder = encoder.clone();
-        let encode =
-            move || (0..batch.num_rows()).map(|index| encoder.row(&batch, index)).collect::<Result<Vec<_>>>();
-
-        for row in self.engine.run_blocking(encode).await? {
-            if row.len() > ROW_BYTES_MAX {
-                fail!(TOO_LARGE, "a row of a table has at most {} KiB as JSON", ROW_BYTES_MAX >> 10);
-            }
-
+        for row in encoded(self.engine, encoder, batch).await? {
             self.unsent_bytes += row.len();
             self.unsent.push(KeyValue { key: None, value: Some(row) });
             if self.unsent_bytes >= BATCH_BYTES {

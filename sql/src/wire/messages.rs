@@ -8,7 +8,6 @@ use super::frames::{GONE, Input, MESSAGE_BYTES_MAX, MessageFields, Output, put_t
 use super::rows::{self, RowFormat, is_binary};
 use super::tags::{STATEMENT_TARGET, backend, frontend};
 use crate::error::{Error, Result, code, fail};
-use crate::limits::STATEMENT_BYTES_MAX;
 use crate::plan::TypedExpr;
 use crate::session::portal::{CommandOutcome, Portal, Statement};
 use crate::session::settings::Setting;
@@ -118,7 +117,17 @@ impl Conversation {
                 entry.run_interruptible(&sql, self.session.timeout(), self.out.flush()).await?;
             }
         }
-        entry.run_interruptible(&sql, self.session.timeout(), self.session.commit_if_last()).await
+        self.commit_implicit().await
+    }
+
+    async fn commit_implicit(&mut self) -> Result<()> {
+        self.session.has_more_statements = false;
+        if !self.session.draft.is_pending() {
+            return self.session.commit_if_last().await;
+        }
+
+        let entry = self.session.entry.clone();
+        entry.run_interruptible(&self.sql, self.session.timeout(), self.session.commit_if_last()).await
     }
 
     async fn parse(&mut self, mut fields: MessageFields) -> Result<()> {
@@ -359,20 +368,18 @@ impl Conversation {
                 | frontend::FUNCTION_CALL
         );
         let result = match (kind, fields) {
-            (frontend::SYNC, _) => Ok(()),
+            (frontend::SYNC, _) => self.commit_implicit().await,
             // Outside of COPY FROM, PostgreSQL ignores its messages too.
             (frontend::FLUSH | frontend::COPY_DATA | frontend::COPY_DONE | frontend::COPY_FAIL, _) => {
                 return Ok(());
             }
             _ if is_request && self.is_skipping => return Ok(()),
             (_, fields) if is_request => match fields {
-                Some(fields) => self.dispatch(kind, fields).await,
-                None => Err(Error::new(
-                    code::TOO_LARGE,
-                    format!(
-                        "a statement, or the parameters of one, have at most {STATEMENT_BYTES_MAX} bytes"
-                    ),
-                )),
+                Some(fields) => {
+                    self.session.has_more_statements = true;
+                    self.dispatch(kind, fields).await
+                }
+                None => Err(syntax::too_long()),
             },
             _ => fail!(PROTOCOL, "invalid frontend message type {kind}"),
         };

@@ -3,12 +3,12 @@
 use super::{Changer, Existing, to_create};
 use crate::engine::PreparedQuery;
 use crate::error::{Error, Result, code, fail};
-use crate::limits::{COLUMNS_MAX, OBJECTS_MAX, TEMPORARY_MAX};
+use crate::limits::{COLUMNS_MAX, TEMPORARY_MAX};
 use crate::names;
 use crate::plan::ResultColumn;
 use crate::syntax::change::{Kind, NewRelation};
 use crate::values::Ty;
-use crate::views::machine::definition::{Creator, SchemaDefinition};
+use crate::views::machine::definition::SchemaDefinition;
 use crate::views::machine::edit::Edit;
 use crate::views::{Definition, HISTORY, RUN_AT, random_mark};
 use std::collections::BTreeSet;
@@ -82,35 +82,15 @@ pub(super) enum Place {
 }
 
 impl Changer<'_> {
-    /// Fails if the cluster, the user's share or the session has no room for one more.
+    /// Fails if there is no room for one more, before its query has run in vain.
     fn check_room(&self, key: &str) -> Result<()> {
-        let (temporary, lasting): (Vec<_>, Vec<_>) =
-            self.state.definitions.iter().partition(|(key, _)| names::is_temporary(key));
-        let creators: Vec<&Creator> = lasting
-            .iter()
-            .map(|(_, view)| &view.creator)
-            .chain(self.state.schemas.values().map(|schema| &schema.creator))
-            .collect();
-        let principal = &self.user.who.principal;
-        let own = creators.iter().filter(|creator| creator.principal == *principal).count();
-
-        match self.user.shares {
-            _ if names::is_temporary(key) && temporary.len() < TEMPORARY_MAX => Ok(()),
-            _ if names::is_temporary(key) => {
-                fail!(TOO_LARGE, "a session has at most {TEMPORARY_MAX} temporary tables and views")
-            }
-            _ if creators.len() >= OBJECTS_MAX => {
-                fail!(TOO_LARGE, "a cluster has at most {OBJECTS_MAX} views, tables and schemas")
-            }
-            Some(shares) if own >= shares.objects => {
-                fail!(
-                    TOO_LARGE,
-                    "{principal} has {own} views, tables and schemas, and sql.objects.per.user allows {}",
-                    shares.objects
-                )
-            }
-            _ => Ok(()),
+        let temporary = self.state.definitions.keys().filter(|key| names::is_temporary(key));
+        if names::is_temporary(key) && temporary.count() >= TEMPORARY_MAX {
+            fail!(TOO_LARGE, "a session has at most {TEMPORARY_MAX} temporary tables and views");
         }
+
+        let trial = Edit::Create { key: key.into(), definition: self.blank_definition()?.into() };
+        self.user.edit(&mut (*self.state).clone(), &[&trial])
     }
 
     /// Fails unless a relation of this kind can get this key, also beside the producers' topics.
@@ -215,7 +195,7 @@ impl Changer<'_> {
             Place::Replaced(old) => {
                 self.edit(Edit::Drop(old.found()))?;
                 // Two sessions of one user may replace it at once, and then the last one wins.
-                if old.definition.is_created_by(&self.session.login) {
+                if old.definition.is_created_by(&self.user.who.principal) {
                     view.serial = old.definition.serial;
                 }
                 view.comments = old.definition.comments;
@@ -238,13 +218,11 @@ impl Changer<'_> {
         match is_built_in || self.state.has_schema(name) {
             true if if_not_exists => Ok(()),
             true => fail!(SCHEMA_EXISTS, "schema \"{name}\" already exists"),
-            false => {
-                self.check_room(&key)?;
-                self.edit(Edit::Schema {
-                    name: name.into(),
-                    definition: Some(SchemaDefinition { creator: self.user.who.clone(), comment: None }),
-                })
-            }
+            false => self.edit(Edit::Schema {
+                found: None,
+                name: name.into(),
+                definition: Some(SchemaDefinition { creator: self.user.who.clone(), comment: None }),
+            }),
         }
     }
 }

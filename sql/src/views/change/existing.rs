@@ -57,8 +57,31 @@ impl Changer<'_> {
         // The rows come under the ACLs of the new name, so the user must have had them under the old one.
         self.need(&old.key, "Read", &[]).await?;
         self.need(&to, "Create", &[]).await?;
+        if kind != Kind::View {
+            self.need(&to, "Write", &["Create"]).await?;
+        }
         self.check_free(&to, kind).await?;
+
+        if kind == Kind::Materialized && !old.definition.is_created_by(&self.user.who.principal) {
+            self.session.warn(Error::warning(format!("its runs fail unless its creator has Write on {to}")));
+        }
+        self.warn_of_appending_readers(&old.key);
         self.edit(Edit::Rename { from: old.found(), to })
+    }
+
+    /// A table that is built anew, as by dbt, mostly has the old rows again.
+    fn warn_of_appending_readers(&self, key: &str) {
+        let Some(table) = self.state.schedule(key) else { return };
+        let has_read = |reader: &&str| {
+            let position = self.state.run(reader).and_then(|run| run.position.as_ref());
+            position.is_some_and(|position| {
+                position.topic_id == table.id || table.bookmarks.contains_key(&position.topic_id)
+            })
+        };
+
+        if self.state.dependents(&[key.into()].into()).iter().any(has_read) {
+            self.session.warn(Error::warning(format!("a materialized view in the mode append reads {key}, and will add all rows of the next table of that name")));
+        }
     }
 
     pub(super) async fn comment(
@@ -96,6 +119,7 @@ impl Changer<'_> {
         let schema = self.own_schema(name).await?.ok_or_else(|| no_schema(name))?;
         self.edit(Edit::Schema {
             name: name.into(),
+            found: Some(schema.clone()),
             definition: Some(SchemaDefinition { comment, ..schema }),
         })
     }
@@ -107,7 +131,8 @@ impl Changer<'_> {
         cascades: bool,
     ) -> Result<()> {
         for WrittenName { name, .. } in written {
-            match self.own_schema(name).await? {
+            let found = self.own_schema(name).await?;
+            match found {
                 None if if_exists => continue,
                 None => return Err(no_schema(name)),
                 Some(_) => {}
@@ -121,7 +146,7 @@ impl Changer<'_> {
                 .cloned()
                 .collect();
             self.drop_all(members, true).await?;
-            self.edit(Edit::Schema { name: name.clone(), definition: None })?;
+            self.edit(Edit::Schema { name: name.clone(), found, definition: None })?;
         }
         Ok(())
     }
@@ -166,12 +191,13 @@ impl Changer<'_> {
                 ),
                 _ => error,
             })?;
+            self.warn_of_appending_readers(key);
             self.edit(Edit::Drop(Existing { key: key.clone(), definition: definition.clone() }.found()))?;
         }
 
         for (key, definition) in state.definitions.iter().filter(|(key, _)| left.contains(&key.as_str())) {
             let kind = definition.kind().word();
-            let which = if definition.is_created_by(&self.session.login) {
+            let which = if definition.is_created_by(&self.user.who.principal) {
                 format!("the {kind} {key}")
             } else {
                 format!("another user's {kind}")

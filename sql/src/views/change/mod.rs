@@ -84,8 +84,11 @@ impl<'a> Changer<'a> {
 
     /// The right to drop, which replacing, renaming and altering take too.
     async fn need_to_own(&mut self, key: &str, definition: &Definition) -> Result<()> {
-        let instead =
-            if definition.is_created_by(&self.session.login) { to_create(definition.kind()) } else { &[] };
+        let instead = if definition.is_created_by(&self.user.who.principal) {
+            to_create(definition.kind())
+        } else {
+            &[]
+        };
         self.need(key, "Delete", instead).await
     }
 
@@ -106,6 +109,15 @@ impl<'a> Changer<'a> {
         let keys = self.session.scope().keys(written.schema.as_deref(), &written.name);
         for key in keys.iter().filter(|_| !written.name.contains('.')) {
             if let Some(definition) = self.state.definitions.get(key).cloned() {
+                // Further along the search path, a refusal would tell that it exists.
+                let broker = &self.session.engine.lake.broker;
+                let is_further = *key != self.new_key(written) && !names::is_temporary(key);
+                if is_further
+                    && Rights::of(broker, &self.session.login, None, key).await?.operations.is_empty()
+                {
+                    continue;
+                }
+
                 match operation {
                     "Delete" => self.need_to_own(key, &definition).await?,
                     _ => self.need(key, operation, &[]).await?,

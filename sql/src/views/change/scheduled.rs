@@ -149,7 +149,7 @@ impl Changer<'_> {
         let create = Edit::Create { key: key.clone(), definition: definition.into() };
 
         let defined = catalog::update(engine, |state| {
-            state.edit(&create, clock::now_ms()).and_then(|()| claim.hand_over(state, key))
+            self.user.edit(state, &[&create]).and_then(|()| claim.hand_over(state, key))
         })
         .await;
         if defined.is_err() {
@@ -231,7 +231,7 @@ impl Changer<'_> {
         self.commit_first(Vec::from_iter(state.upstream(&found.key, |source| source.kind() == Kind::View)))
             .await?;
         let locked = self.lock(&found.key).await?;
-        let is_creator = locked.table(&found)?.is_created_by(&self.session.login);
+        let is_creator = locked.table(&found)?.is_created_by(&self.user.who.principal);
         commit::authorize(self.session, &self.own.needs).await?;
 
         // The error may quote rows that only the creator may read.

@@ -5,11 +5,12 @@ use super::create::{Place, columns_of, shape_of};
 use crate::engine::held::HeldRows;
 use crate::engine::{QueryRequest, Rows};
 use crate::error::{Error, Result, code, fail};
-use crate::plan::{InsertTarget, ResultColumn, type_of};
+use crate::plan::{InsertTarget, ResultColumn, length_of, type_of};
 use crate::syntax::change::{Insert, Kind, NewColumn, NewRelation, WrittenName};
 use crate::views::machine::definition::Schedule;
 use crate::views::machine::edit::Edit;
 use crate::views::{Definition, random_mark};
+use datafusion::arrow::array::{AsArray, RecordBatch};
 use sqlparser::ast::DataType;
 use std::sync::Arc;
 
@@ -27,23 +28,33 @@ fn declared(NewColumn { name, ty, .. }: &NewColumn) -> Result<ResultColumn> {
     }
 }
 
+fn check_constraints(table: &Definition, batch: &RecordBatch) -> Result<()> {
+    let Some(Schedule { required, lengths, .. }) = &table.schedule else { return Ok(()) };
+
+    for ((name, _), column) in table.shape.iter().zip(batch.columns()) {
+        if column.null_count() > 0 && required.contains(name) {
+            fail!(NOT_NULL, "null value in column \"{name}\" violates not-null constraint");
+        }
+        if let Some((length, texts)) = lengths.get(name).zip(column.as_string_view_opt())
+            && texts.iter().flatten().any(|text| text.chars().count() as u64 > *length)
+        {
+            fail!(TOO_LONG, "value too long for type character varying({length}) in column \"{name}\"");
+        }
+    }
+    Ok(())
+}
+
 impl Changer<'_> {
     /// Keeps all rows for the table, and returns their number.
     async fn hold(&mut self, table: &Definition, mut rows: Rows) -> Result<usize> {
         let engine = &self.session.engine;
-        let required = table.schedule.as_ref().map_or(&[][..], |schedule| &schedule.required);
         let bytes_max = self.user.shares.map_or(u64::MAX, |_| {
             (engine.bounds.spill_bytes / HELD_PART).max(crate::limits::BATCH_BYTES as u64)
         });
         let mut held = HeldRows::new(engine.runtime()?, self.session.entry.held_bytes.clone());
 
         while let Some(batch) = rows.next(usize::MAX).await? {
-            for ((name, _), column) in table.shape.iter().zip(batch.columns()) {
-                if column.null_count() > 0 && required.contains(name) {
-                    fail!(NOT_NULL, "null value in column \"{name}\" violates not-null constraint");
-                }
-            }
-
+            check_constraints(table, &batch)?;
             held = engine.run_blocking(move || held.push(&batch).map(|()| held)).await?;
             if engine.sessions.held_bytes(&self.session.login.user) as u64 > bytes_max {
                 fail!(
@@ -60,7 +71,7 @@ impl Changer<'_> {
         Ok(count)
     }
 
-    /// Returns the tag, if that has a number of rows.
+    /// Returns the tag, if it is not the usual one.
     pub(super) async fn create_table(&mut self, new: &NewRelation) -> Result<Option<String>> {
         let Place::Free(key) = self.place_for(new).await? else { return Ok(None) };
         let rows = match &new.query {
@@ -85,6 +96,11 @@ impl Changer<'_> {
             is_table: true,
             is_append: true,
             required,
+            lengths: new
+                .columns
+                .iter()
+                .filter_map(|column| Some((column.name.clone(), length_of(column.ty.as_ref()?)?)))
+                .collect(),
             ..Schedule::default()
         };
         let mut table = Definition { schedule: Some(schedule), ..self.blank_definition()? };
@@ -92,7 +108,7 @@ impl Changer<'_> {
 
         let tag = match rows.filter(|_| new.has_data) {
             Some(rows) => Some(format!("SELECT {}", self.hold(&table, rows).await?)),
-            None => None,
+            None => new.query.is_some().then(|| "CREATE TABLE AS".into()),
         };
         self.edit(Edit::Create { key, definition: table.into() }).map(|()| tag)
     }
@@ -138,6 +154,7 @@ impl Changer<'_> {
             let schedule = old.definition.schedule.map(|schedule| Schedule {
                 id: String::new(),
                 away: None,
+                bookmarks: Default::default(),
                 ..schedule
             });
             let empty = Definition { schedule, serial: random_mark()?, ..old.definition };

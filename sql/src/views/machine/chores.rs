@@ -3,8 +3,11 @@
 //! Topics cannot be renamed. So a rename only changes the catalog, which leaves the table *away*, and its rows are copied
 //! afterwards. Each chore ends with one change of the catalog, so any process can go on after a crash.
 
-use super::log::ViewsState;
+use super::definition::Bookmarks;
+use super::log::{Position, ViewsState};
 use super::schedule::SILENCE_MS;
+use crate::error::{Result, fail};
+use std::collections::BTreeMap;
 
 /// For this long, chores are left to the session that has caused them. And a table that another has replaced is not copied
 /// yet, because mostly it is dropped at once.
@@ -33,6 +36,46 @@ impl ViewsState {
             self.holder(topic).filter(|holder| self.is_away(holder)).and_then(|holder| self.schedule(holder));
         holder.is_some_and(|schedule| schedule.id == id)
             || self.loose.get(topic).is_some_and(|loose| loose.id.as_ref().is_none_or(|own| own == id))
+    }
+
+    /// The places in a table's topic at which others go on reading. A copy must tell where they are in it.
+    pub fn bookmarks(&self, key: &str) -> Bookmarks {
+        let Some(table) = self.schedule(key) else { return Bookmarks::new() };
+        let mut bookmarks = Bookmarks::from([(table.id.clone(), BTreeMap::new())]);
+
+        for Position { topic_id, offsets } in
+            self.definitions.keys().filter_map(|reader| self.run(reader)?.position.as_ref())
+        {
+            if let Some(earlier) = table.bookmarks.get(topic_id) {
+                bookmarks.insert(topic_id.clone(), earlier.clone());
+            } else if let Some(own) = bookmarks.get_mut(topic_id) {
+                own.extend(offsets.values().map(|offset| (*offset, *offset)));
+            }
+        }
+        bookmarks
+    }
+
+    /// By partition, where `reader` goes on in `source`, whose topic has this id now.
+    pub fn unread_from(&self, reader: &str, source: &str, topic_id: &str) -> Result<BTreeMap<i32, i64>> {
+        let mut last = self.run(reader).and_then(|run| run.position.clone()).unwrap_or_default();
+        if last.topic_id == topic_id {
+            return Ok(last.offsets);
+        }
+
+        // Unless the source was only renamed, it was made anew, and all its rows are new.
+        let copied =
+            self.schedule(self.base_key(source)).and_then(|table| table.bookmarks.get(&last.topic_id));
+        let Some(places) = copied else { return Ok(BTreeMap::new()) };
+        for offset in last.offsets.values_mut() {
+            let Some(place) = places.get(offset) else {
+                fail!(
+                    WRONG_STATE,
+                    "{source} was renamed during a run, so it is unknown which of its rows are new"
+                )
+            };
+            *offset = *place;
+        }
+        Ok(last.offsets)
     }
 
     pub fn is_being_filled(&self, topic: &str, now_ms: i64) -> bool {

@@ -25,6 +25,8 @@ pub struct Away {
     pub since_ms: i64,
 }
 
+pub type Bookmarks = BTreeMap<String, BTreeMap<i64, i64>>;
+
 /// A column that only earlier runs have.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RetiredColumn {
@@ -56,8 +58,12 @@ pub struct Schedule {
     pub is_table: bool,
     /// The columns with NOT NULL.
     pub required: Vec<String>,
+    /// By column, the `n` of `varchar(n)`.
+    pub lengths: BTreeMap<String, u64>,
     pub retired: Vec<RetiredColumn>,
     pub away: Option<Away>,
+    /// Where tables in the mode `append` had stopped reading its earlier topics: by topic id and offset, the offset in this one.
+    pub bookmarks: Bookmarks,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

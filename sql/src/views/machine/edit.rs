@@ -6,6 +6,7 @@
 use super::definition::{Away, Definition, SchemaDefinition};
 use super::log::{LooseTopic, ViewsState};
 use crate::error::{Error, Result, code, fail};
+use crate::limits::OBJECTS_MAX;
 use crate::names::{self, PUBLIC, TEMPORARY};
 use crate::syntax::change::Kind;
 use serde::Serialize;
@@ -41,9 +42,10 @@ pub enum Edit {
         column: String,
         text: Option<String>,
     },
-    /// `None` drops it.
+    /// Without a `definition` it is dropped. `found` is `None` for a new one.
     Schema {
         name: String,
+        found: Option<SchemaDefinition>,
         definition: Option<SchemaDefinition>,
     },
 }
@@ -159,13 +161,47 @@ impl ViewsState {
 
         // Kafka and the lake do not tell dots from underscores.
         let table = key.replace('.', "_");
-        if kind != Kind::View
+        if (kind != Kind::View || schema == PUBLIC)
             && self
                 .definitions
                 .keys()
                 .any(|other| self.schedule(other).is_some() && other.replace('.', "_") == table)
         {
             fail!(TABLE_EXISTS, "the table \"{table}\" already exists in the lake");
+        }
+        Ok(())
+    }
+
+    /// The views, tables and schemas of one user, or of all.
+    fn count_objects(&self, principal: Option<&str>) -> usize {
+        let lasting = self.definitions.iter().filter(|(key, _)| !names::is_temporary(key));
+        let creators =
+            lasting.map(|(_, view)| &view.creator).chain(self.schemas.values().map(|schema| &schema.creator));
+        creators.filter(|creator| principal.is_none_or(|principal| creator.principal == principal)).count()
+    }
+
+    /// Applies a user's edits. Fails if they add to what is over the cluster's limit or the user's `share` then.
+    pub fn edit_within(
+        &mut self,
+        edits: &[&Edit],
+        principal: &str,
+        share: Option<usize>,
+        now_ms: i64,
+    ) -> Result<()> {
+        let all_before = self.count_objects(None);
+        let own_before = self.count_objects(Some(principal));
+        edits.iter().try_for_each(|edit| self.edit(edit, now_ms))?;
+
+        if self.count_objects(None) > OBJECTS_MAX.max(all_before) {
+            fail!(TOO_LARGE, "a cluster has at most {OBJECTS_MAX} views, tables and schemas");
+        }
+        if let Some(share) =
+            share.filter(|share| self.count_objects(Some(principal)) > own_before.max(*share))
+        {
+            fail!(
+                TOO_LARGE,
+                "{principal} has {own_before} views, tables and schemas, and sql.objects.per.user allows {share}"
+            );
         }
         Ok(())
     }
@@ -206,10 +242,14 @@ impl ViewsState {
                 definition.comments.extend(text.clone().map(|text| (column.clone(), text)));
                 self.definitions.insert(on.key.clone(), definition);
             }
-            Edit::Schema { name, definition: Some(definition) } => {
+            Edit::Schema { name, found: None, .. } if self.has_schema(name) => {}
+            Edit::Schema { name, found, .. } if self.schemas.get(name) != found.as_ref() => {
+                return Err(conflict(name));
+            }
+            Edit::Schema { name, definition: Some(definition), .. } => {
                 drop(self.schemas.insert(name.clone(), definition.clone()))
             }
-            Edit::Schema { name, definition: None } => {
+            Edit::Schema { name, definition: None, .. } => {
                 if self.definitions.keys().any(|key| names::schema_of(key) == name) {
                     let message = format!("cannot drop schema {name} because other objects depend on it");
                     return Err(
