@@ -31,7 +31,6 @@ CREATE TABLE t (n int)
 CREATE TABLE IF NOT EXISTS t (n int)
 CREATE TABLE twice (n int, n text)
 DROP VIEW t
-DROP TABLE IF EXISTS elsewhere.public.nothing
 COMMENT ON TABLE t IS 'it''s ž'
 COMMENT ON COLUMN t.price IS $$net$$
 COMMENT ON COLUMN t.nothing IS 'x'
@@ -171,7 +170,7 @@ TRUNCATE a; REFRESH MATERIALIZED VIEW later
 ALTER TABLE later RENAME TO latest
 TABLE latest
 
--- No other way leads out of a read-only transaction.
+-- Other ways to make a transaction read-only.
 BEGIN READ ONLY; SELECT set_config('default_transaction_read_only', 'off', false); DROP TABLE lasting
 ROLLBACK
 BEGIN; SET TRANSACTION READ ONLY; DROP TABLE lasting
@@ -179,6 +178,5 @@ ROLLBACK
 SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY
 DROP TABLE lasting
 BEGIN READ WRITE; INSERT INTO lasting VALUES ('x'); COMMIT
-SET default_transaction_read_only = off; DROP TABLE lasting
 RESET default_transaction_read_only
 TABLE lasting

@@ -189,14 +189,23 @@ def new_fields(mart: Mart) -> None:
 
 
 def renamed_source(mart: Mart) -> None:
-    """A renamed table's rows are in a new topic. Its readers must not append them again in silence."""
+    """A renamed table's rows are in a new topic. Its readers must not append them again."""
     c = mart.c
     c.execute(f"CREATE TABLE origin AS SELECT 1 AS n; CREATE MATERIALIZED VIEW follower {APPEND} AS TABLE origin")
 
-    said = notices(c, "ALTER TABLE origin RENAME TO aside")
+    # One row is still unread when the table moves.
+    c.execute("INSERT INTO origin VALUES (2)")
+    mart.refresh("follower")
+    c.execute("INSERT INTO origin VALUES (3)")
+
+    assert "follower" in notices(c, "ALTER TABLE origin RENAME TO aside")
     c.execute("ALTER TABLE aside RENAME TO origin")
     mart.refresh("follower")
-    assert column(c, "TABLE follower") == [1] or "follower" in said
+    assert column(c, "TABLE follower") == [1, 2, 3]
+
+    c.execute("ALTER TABLE origin RENAME TO final; INSERT INTO final VALUES (4)")
+    c.execute("CREATE OR REPLACE MATERIALIZED VIEW follower AS TABLE final")
+    assert column(c, "TABLE follower") == [1, 2, 3, 4]
 
 
 @pytest.mark.case("sql: marts outlast new queries and failures and late rows and new fields")
