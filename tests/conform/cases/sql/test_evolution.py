@@ -198,7 +198,7 @@ def renamed_source(mart: Mart) -> None:
     mart.refresh("follower")
     c.execute("INSERT INTO origin VALUES (3)")
 
-    assert "follower" in notices(c, "ALTER TABLE origin RENAME TO aside")
+    assert "mode append reads origin" in notices(c, "ALTER TABLE origin RENAME TO aside")
     c.execute("ALTER TABLE aside RENAME TO origin")
     mart.refresh("follower")
     assert column(c, "TABLE follower") == [1, 2, 3]
