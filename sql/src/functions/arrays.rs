@@ -42,6 +42,13 @@ pub(super) const ALL: FunctionTable = &[
             copied(call.elements(0).iter().filter(|value| !call.is_same(value, call.value(1))))
         }
     }),
+    ("array_replace(anyarray, anyelement, anyelement) anyarray lax", |call| {
+        let replaced = call
+            .elements(0)
+            .iter()
+            .map(|value| if call.is_same(value, call.value(1)) { call.value(2) } else { value });
+        if call.value(0).is_null() { Ok(Value::Null) } else { copied(replaced) }
+    }),
     ("@>(anyarray, anyarray) bool", |call| {
         check_pair_count(call).map(|()| call.elements(1).iter().all(|value| has_element(call, value)).into())
     }),
@@ -90,6 +97,7 @@ pub(super) const ALL: FunctionTable = &[
     ("generate_subscripts(anyarray, int8) int4[] set", |call| Ok((1..=length(call).unwrap_or(0)).collect())),
     ("generate_series(int4, int4, int4?) int4[] set", series),
     ("generate_series(int8, int8, int8?) int8[] set", series),
+    ("generate_series(numeric, numeric, numeric?) numeric[] set", series_of_numerics),
     ("greatest(anyelement, anyelement...) anyelement lax", |call| extreme(call, Ordering::Greater)),
     ("least(anyelement, anyelement...) anyelement lax", |call| extreme(call, Ordering::Less)),
     ("num_nulls(any, any...) int4 lax", |call| ok(call.args.iter().filter(|value| value.is_null()).count())),
@@ -138,6 +146,23 @@ fn series(call: &Call<'_>) -> Result<Value<'static>> {
     let count = ((last - first + step) / step).clamp(0, i64::MAX.into());
     check_result_size((count as usize).saturating_mul(size_of::<Value>()))?;
     Ok((0..count).map(|index| (first + index * step) as i64).collect())
+}
+
+fn series_of_numerics(call: &Call<'_>) -> Result<Value<'static>> {
+    let [mut next, last, step] = [0, 1, 2]
+        .map(|index| if let Value::Numeric(given) = call.value(index) { given.clone() } else { 1.into() });
+    if step == 0 {
+        fail!(BAD_ARGUMENT, "step size cannot equal zero");
+    }
+
+    let beyond = if step > 0 { Ordering::Greater } else { Ordering::Less };
+    let mut values = Vec::new();
+    while next.cmp(&last) != beyond {
+        check_result_size(2 * size_of_val(&*values))?;
+        values.push(Value::Numeric(next.clone()));
+        next += &step;
+    }
+    Ok(Value::Array(values))
 }
 
 /// `greatest` or `least`, which skip nulls.

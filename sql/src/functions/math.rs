@@ -143,5 +143,8 @@ fn width_bucket(call: &Call<'_>) -> Result<Value<'static>> {
     }
 
     // Values outside of the bounds are in the buckets 0 and `count + 1`.
-    ok(((value - low) * count / (high - low)).floor().clamp(-1.0, count) as i64 + 1)
+    let is_past = if low < high { value >= high } else { value <= high };
+    ok(((value - low) / (high - low) * count).floor().clamp(-1.0, if is_past { count } else { count - 1.0 })
+        as i64
+        + 1)
 }

@@ -20,7 +20,8 @@ use datafusion::logical_expr::{AggregateUDF, Expr, SortExpr, lit};
 use sqlparser::ast::{self, DuplicateTreatment, FunctionArgumentClause, FunctionArgumentList};
 use std::sync::Arc;
 
-pub const NAMES: [&str; 30] = [
+pub const NAMES: [&str; 31] = [
+    "any_value",
     "count",
     "sum",
     "avg",
@@ -110,10 +111,10 @@ impl<'a> Planner<'a> {
         // field.
         let is_outer_column =
             |expr: &Expr| Ok(matches!(expr, Expr::Placeholder(placeholder) if placeholder.field.is_some()));
-        let is_outer = |arg: &TypedExpr| {
-            !arg.expr.any_column_refs() && arg.expr.exists(is_outer_column).unwrap_or(false)
-        };
-        if clauses.over.is_none() && args.first().is_some_and(is_outer) {
+        let inputs = || args.iter().map(|arg| &arg.expr).chain(&clauses.filter);
+        let is_outer = !inputs().any(Expr::any_column_refs)
+            && inputs().any(|input| input.exists(is_outer_column).unwrap_or(false));
+        if clauses.over.is_none() && is_outer {
             return Err(Error::unsupported("an aggregate of an outer query's column"));
         }
 
@@ -446,7 +447,7 @@ impl<'a> Planner<'a> {
                     self.function("nullif", vec![count, TypedExpr::exactly(&Value::Int(0), Ty::Int8)?])?;
                 self.operator("/", sum, count)
             }
-            ("min", [_]) => self.extreme(min_max::min_udaf(), first, &clauses),
+            ("min" | "any_value", [_]) => self.extreme(min_max::min_udaf(), first, &clauses),
             ("max", [_]) => self.extreme(min_max::max_udaf(), first, &clauses),
             ("bool_and" | "every", [_]) if first.ty == Ty::Bool => {
                 self.extreme(min_max::min_udaf(), first, &clauses)

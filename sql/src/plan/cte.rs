@@ -5,9 +5,10 @@
 //! planned once more, and the CTE is *shared*: it runs once, and its rows are held.
 
 use super::subquery::placeholders;
-use super::{Column, Planner, Relation, nodes, risk};
+use super::{Column, Planner, Relation, TypedExpr, nodes, risk};
 use crate::engine::held::HeldTable;
 use crate::error::{Error, Result, fail};
+use crate::functions::kernels;
 use crate::syntax::name;
 use crate::values::{Ty, cast};
 use datafusion::arrow::datatypes::{Field, Schema, SchemaRef};
@@ -38,6 +39,8 @@ struct CteTable {
     table: Arc<dyn TableProvider>,
     /// Their names and types.
     columns: Vec<Column>,
+    /// The last column is hidden, and numbers the rows.
+    is_sorted: bool,
 }
 
 #[derive(Clone, Default)]
@@ -130,9 +133,20 @@ impl<'a> Planner<'a> {
         let can_share = !rows.is_empty && !is_in_recursion && placeholders(&rows.plan)?.is_empty();
 
         if can_share && self.shared_ctes.contains(&address(scoped.cte)) {
+            let is_sorted = !rows.order.is_empty();
+            if is_sorted {
+                let place = self.name_opaque(
+                    "place",
+                    TypedExpr::internal(nodes::row_number(Vec::new(), rows.order.clone())),
+                );
+                rows.plan = super::select::with_window(rows.plan, place.alias)?;
+                let expr = kernels::convert(place.column.expr, Ty::Int8.arrow());
+                rows.columns.push(Column::new("place", TypedExpr { expr, ty: Ty::Int8 }));
+            }
+
             let columns = self.typed_columns(rows.columns.clone())?;
             let table = HeldTable::of_plan(schema_of(&columns), self.as_columns_of(rows, &columns)?);
-            let shared = CteTable { name: name(&scoped.cte.alias.name), table, columns };
+            let shared = CteTable { name: name(&scoped.cte.alias.name), table, columns, is_sorted };
             self.cte_state(scoped)?.phase = Phase::Shared(shared.clone());
             return self.scan_cte(&shared);
         }
@@ -150,12 +164,14 @@ impl<'a> Planner<'a> {
         Ok(rows)
     }
 
-    fn scan_cte(&mut self, CteTable { name, table, columns }: &CteTable) -> Result<Relation> {
+    fn scan_cte(&mut self, CteTable { name, table, columns, is_sorted }: &CteTable) -> Result<Relation> {
         let mut rows =
             self.scan(name, table.clone(), &Vec::from_iter(columns.iter().map(|column| column.value.ty)))?;
         for (scanned, column) in rows.columns.iter_mut().zip(columns) {
             *scanned = Column { value: scanned.value.clone(), ..column.clone() };
         }
+        rows.order
+            .extend(rows.columns.pop_if(|_| *is_sorted).map(|place| place.value.expr.sort(true, false)));
         Ok(rows)
     }
 
@@ -204,8 +220,12 @@ impl<'a> Planner<'a> {
         // A `numeric` can get more digits in each round, so the term is planned again until its types stay.
         let next = loop {
             let table = Arc::new(CteWorkTable::new(&table_name, schema_of(&columns)));
-            self.cte_state(scoped)?.phase =
-                Phase::Recursing(CteTable { name: table_name.clone(), table, columns: columns.clone() });
+            self.cte_state(scoped)?.phase = Phase::Recursing(CteTable {
+                name: table_name.clone(),
+                table,
+                columns: columns.clone(),
+                is_sorted: false,
+            });
             let mut next = self.body(right, &[])?;
             next.columns.retain(|column| !column.is_new);
             if let Phase::Recursing(_) =
@@ -223,13 +243,29 @@ impl<'a> Planner<'a> {
 
         let is_distinct = *set_quantifier != SetQuantifier::All;
         let next = self.as_columns_of(next, &columns)?;
+        // DataFusion gives a round's rows out once, but this term would read them in each of its own rounds.
+        let is_outer_round = |read: &str| {
+            read.starts_with(LAST_ROUND)
+                && read != table_name
+                && !nodes::has_node(
+                    &next,
+                    |node| matches!(node, LogicalPlan::RecursiveQuery(inner) if inner.name == read),
+                )
+        };
+        if nodes::has_node(
+            &next,
+            |node| matches!(node, LogicalPlan::TableScan(scan) if is_outer_round(scan.table_name.table())),
+        ) {
+            return Err(Error::unsupported("a recursive term that reads an outer recursion"));
+        }
+
         let plan = LogicalPlanBuilder::new(self.as_columns_of(first, &columns)?)
             .to_recursive_query(table_name, next, is_distinct)?
             .build()?;
 
         let mut aliases = Vec::new();
         for (column, expr) in columns.iter_mut().zip(nodes::columns_of(&plan)) {
-            let named = self.name_opaque(&column.name, super::TypedExpr { expr, ty: column.value.ty });
+            let named = self.name_opaque(&column.name, TypedExpr { expr, ty: column.value.ty });
             aliases.push(named.alias);
             column.value = named.column;
         }

@@ -241,7 +241,13 @@ impl<'a> Planner<'a> {
                 }
                 AccessExpr::Subscript(Subscript::Index { index }) => {
                     let index = self.expr(index)?;
-                    self.operator(if value.ty == Ty::Jsonb { "->" } else { "[]" }, value, index)?
+                    if value.ty == Ty::Jsonb {
+                        let step = self.cast(index, Ty::Text)?;
+                        let path = self.function("array", vec![step])?;
+                        self.operator("#>", value, path)?
+                    } else {
+                        self.operator("[]", value, index)?
+                    }
                 }
                 AccessExpr::Subscript(Subscript::Slice { lower_bound, upper_bound, stride: None }) => {
                     let mut bound = |node: &'a Option<_>, default| {

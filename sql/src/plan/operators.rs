@@ -101,6 +101,9 @@ impl<'a> Planner<'a> {
                 let right = self.exprs(right)?;
                 self.compare_fields(name, left, right).map(TypedExpr::boolean)
             }
+            _ if name.eq_ignore_ascii_case("overlaps") => {
+                Err(Error::unsupported("OVERLAPS").with_hint("Write start1 < end2 AND start2 < end1."))
+            }
             (Some(_), None) if matches!(right, ast::Expr::Subquery(_)) => {
                 Err(Error::unsupported("comparing a row with a subquery, other than by IN,"))
             }

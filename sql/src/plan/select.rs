@@ -27,6 +27,9 @@ use std::sync::Arc;
 /// What a SELECT asks for, in terms of its input's columns and of those that its frame will add.
 #[derive(Default)]
 pub struct SelectClauses {
+    /// That of a sorted subquery in FROM, and whether the result has it too, unless it has its own.
+    input_order: Vec<SortExpr>,
+    keeps_order: bool,
     pub items: Vec<Column>,
     /// The grouping sets. One for a plain GROUP BY, and none without.
     pub keys: Vec<Vec<TypedExpr>>,
@@ -131,6 +134,25 @@ pub fn with_window(plan: LogicalPlan, alias: Expr) -> Result<LogicalPlan> {
     Ok(LogicalPlan::Window(Window::try_new(vec![alias], Arc::new(nodes::extend(plan, keys)?))?))
 }
 
+/// SQL promises nothing of a subquery's order, but PostgreSQL keeps it, and people rely on that.
+fn inherit_order(clauses: &mut SelectClauses, frame: &mut QueryFrame<'_>) {
+    let mut is_partitioned = false;
+    for alias in &mut frame.windows {
+        if let Expr::Alias(alias) = alias
+            && let Expr::WindowFunction(call) = &mut *alias.expr
+        {
+            is_partitioned |= !call.params.partition_by.is_empty() || !call.params.order_by.is_empty();
+            let counts_peers = call.fun.name().ends_with("rank") || call.fun.name() == "cume_dist";
+            if call.params.order_by.is_empty() && !counts_peers {
+                call.params.order_by.clone_from(&frame.order);
+            }
+        }
+    }
+
+    clauses.input_order.clone_from(&frame.order);
+    clauses.keeps_order = !is_partitioned && clauses.distinct_on.is_empty() && frame.sets.is_empty();
+}
+
 impl<'a> Planner<'a> {
     /// What `*` or `table.*` stands for.
     fn all_columns(
@@ -156,6 +178,9 @@ impl<'a> Planner<'a> {
         }));
         match table {
             Some(table) if columns.is_empty() => {
+                if self.row_named(&table).is_ok() {
+                    return Err(Error::unsupported(format!("{table}.* of an outer query")));
+                }
                 fail!(NO_TABLE, "missing FROM-clause entry for table \"{table}\"")
             }
             _ => Ok(columns),
@@ -269,6 +294,9 @@ impl<'a> Planner<'a> {
             item.value = column;
         }
 
+        if clauses.order.is_empty() && clauses.keeps_order {
+            clauses.order = clauses.input_order;
+        }
         // A key of the order uses the column of an equal item, or else gets a hidden one.
         for key in &mut clauses.order {
             key.expr = match written.iter().zip(&clauses.items).find(|(written, _)| **written == key.expr) {
@@ -333,7 +361,8 @@ impl<'a> Planner<'a> {
             clauses.order.is_empty() || keys.any(|name| sets.iter().any(|set| nodes::name_of(set) == name));
         let (early, late) = sets.into_iter().partition(|_| are_early);
 
-        let number = nodes::row_number(clauses.distinct_on.clone(), clauses.order.clone());
+        let number =
+            nodes::row_number(clauses.distinct_on.clone(), [&*clauses.order, &clauses.input_order].concat());
         let NamedExpr { alias, column } = self.name_opaque("number", TypedExpr::internal(number));
         let numbered = with_window(nodes::unnest_in_turn(plan, early)?, alias)?;
         nodes::unnest_in_turn(nodes::filter(numbered, vec![column.expr.eq(lit(1_u64))])?, late)
@@ -385,6 +414,10 @@ impl<'a> Planner<'a> {
             aggregates: frame.aggregates.clone(),
             value: only.value.clone(),
         });
+
+        if !is_grouped {
+            inherit_order(&mut clauses, &mut frame);
+        }
 
         // SQL's order: grouping, HAVING with its subqueries, windows, sets, and then DISTINCT.
         // `group` also rewrites `clauses` and `frame` to use the columns of the grouping keys.

@@ -92,6 +92,9 @@ pub fn decorrelate(plan: &LogicalPlan) -> Result<Option<Decorrelated>> {
             nodes::project_for(input, projection.expr.clone(), &correlations)?
         }
 
+        // Whoever needs the order has its keys.
+        LogicalPlan::Sort(sort) if sort.fetch.is_none() => input,
+
         // A condition on the left side can move above a join, unless the join fills that side with nulls.
         LogicalPlan::Join(join)
             if !matches!(join.join_type, JoinType::Right | JoinType::Full)

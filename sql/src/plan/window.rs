@@ -359,6 +359,14 @@ impl<'a> Planner<'a> {
             return Err(Error::unsupported(format!("{name}() with an offset that is no constant")));
         }
 
+        if exprs
+            .get(usize::from(name != "ntile"))
+            .and_then(Expr::as_literal)
+            .is_some_and(ScalarValue::is_null)
+        {
+            return Ok(TypedExpr::null(ty));
+        }
+
         let column = self.windowed(function.into(), exprs, None, over, ty)?;
         if !["row_number", "rank", "dense_rank", "ntile"].contains(&name) {
             return Ok(column);

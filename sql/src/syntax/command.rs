@@ -208,7 +208,7 @@ fn refusal(parser: &Parser<'_>) -> Error {
         }
         word if WRITING.contains(&word.as_str()) => {
             Error::new(code::READ_ONLY, format!("cannot execute {} {}", word.to_uppercase(), parser.peek_nth_token(1)))
-                .with_hint("There are views, materialized views, tables and schemas, but no indexes or functions. Rights are Kafka's ACLs.")
+                .with_hint("There are views, materialized views, tables and schemas, but no indexes or functions; give pandas index=False. Rights are Kafka's ACLs.")
         }
         word if UNSUPPORTED.contains(&word.as_str()) => Error::unsupported(word.to_uppercase()),
         _ if next.token == Token::EOF => Error::new(code::SYNTAX, "syntax error at end of input"),

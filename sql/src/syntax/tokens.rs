@@ -42,11 +42,34 @@ fn is_before_query(tokens: &[TokenWithSpan]) -> bool {
     })
 }
 
+/// Names what PostgreSQL has, and sqlparser would misread or call a syntax error.
+fn unsupported(before: &[TokenWithSpan], next: &TokenWithSpan) -> Option<&'static str> {
+    use Keyword::*;
+    let (last, earlier) = before.split_last()?;
+    let is_pair = |first: &[Keyword], second| is_one_of(last, first) && is_one_of(next, &[second]);
+
+    Some(match (earlier, &last.token, &next.token) {
+        _ if is_pair(&[BETWEEN], SYMMETRIC) => "BETWEEN SYMMETRIC",
+        _ if is_pair(&[PRECEDING, FOLLOWING, ROW], EXCLUDE) => "EXCLUDE in a window's frame",
+        _ if is_pair(&[IS], JSON) => "IS JSON",
+        _ if is_pair(&[BY], DISTINCT) => "GROUP BY DISTINCT",
+        _ if is_pair(&[FIRST], BY) => "SEARCH in a recursive query",
+        ([.., close, word], ..)
+            if close.token == Token::RParen && is_one_of(word, &[CYCLE]) && is_one_of(next, &[SET]) =>
+        {
+            "CYCLE in a recursive query"
+        }
+        ([.., close], Token::Period, Token::Mul) if close.token == Token::RParen => "(..).*",
+        ([.., word, _, _], Token::RParen, Token::SingleQuotedString(_)) if is_one_of(word, &[INTERVAL]) => {
+            "an interval with a precision"
+        }
+        _ => return None,
+    })
+}
+
 /// `tokens` have no white space.
 pub(super) fn mended(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
-    use Keyword::{
-        BETWEEN, BOTH, EXCLUDE, FOLLOWING, FROM, LEADING, PRECEDING, ROW, SYMMETRIC, TABLE, TRAILING, TRIM,
-    };
+    use Keyword::{BOTH, FOLLOWING, FROM, LEADING, PRECEDING, TABLE, TRAILING, TRIM};
     let mut out: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
 
     for next in tokens {
@@ -87,11 +110,8 @@ pub(super) fn mended(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>> {
                 );
                 continue;
             }
-            [.., last] if is_one_of(last, &[BETWEEN]) && is_one_of(&next, &[SYMMETRIC]) => {
-                return Err(Error::unsupported("BETWEEN SYMMETRIC"));
-            }
-            [.., last] if is_one_of(last, &[PRECEDING, FOLLOWING, ROW]) && is_one_of(&next, &[EXCLUDE]) => {
-                return Err(Error::unsupported("EXCLUDE in a window's frame"));
+            before if let Some(feature) = unsupported(before, &next) => {
+                return Err(Error::unsupported(feature));
             }
             _ => {}
         }

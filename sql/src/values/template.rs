@@ -15,8 +15,8 @@ const KEYS: [&str; 43] = [
     "FF5", "FF6", "AM", "PM", "WW", "W", "Q", "CC", "TZH", "TZM", "TZ", "OF",
 ];
 /// PostgreSQL's other keys, which would otherwise be taken for text.
-const REFUSED: [&str; 12] =
-    ["J", "RM", "BC", "AD", "A.M.", "P.M.", "B.C.", "A.D.", "IDDD", "IYY", "IY", "Y,YYY"];
+const REFUSED: [&str; 13] =
+    ["J", "SSSSS", "RM", "BC", "AD", "A.M.", "P.M.", "B.C.", "A.D.", "IDDD", "IYY", "IY", "Y,YYY"];
 const MONTHS: [&str; 12] = [
     "January",
     "February",
@@ -191,7 +191,10 @@ fn read_key(rest: &mut &str, key: &str, is_packed: bool) -> Option<i64> {
     );
     *rest = after;
     let value: i64 = digits.parse().ok()?;
-    Some(if decimals(key).is_some() { value * SECOND / 10_i64.pow(digits.len() as u32) } else { value })
+    let Some(places) = decimals(key) else { return Some(value) };
+
+    let unit = if key.starts_with("FF") { 10_i64.pow(6 - places) } else { 1 };
+    Some((value * SECOND / 10_i64.pow(digits.len() as u32) + unit / 2) / unit * unit)
 }
 
 /// What a text has for the keys of its template.
@@ -219,6 +222,9 @@ fn read_fields(text: &str, template: &str) -> Result<TimeFields> {
             }
             Piece::Key(key, _) => {
                 rest = rest.trim_start();
+                if index == 0 && *key == "YYYY" && rest.starts_with('-') {
+                    return Err(Error::unsupported("reading a negative year"));
+                }
                 is_west |= *key == "TZH" && rest.starts_with('-');
                 rest = rest.trim_start_matches(is_gap);
                 let value = read_key(&mut rest, key, matches!(parts.get(index + 1), Some(Piece::Key(..))));
@@ -269,6 +275,7 @@ pub fn parse_time(text: &str, template: &str) -> Result<(i64, Option<Zone>)> {
     }
 
     let zone = get(&["TZH"])
+        .or(get(&["TZM"]).map(|_| 0))
         .map(|hours| Zone::Fixed((hours * HOUR + zone_minute * MINUTE) * if is_west { -1 } else { 1 }));
     Ok((time::start_of(date)? + hour * HOUR + minute * MINUTE + second * SECOND + micros, zone))
 }

@@ -101,7 +101,10 @@ impl Zone {
             "utc" | "z" | "gmt" | "etc/utc" | "zulu" => Some(0),
             "cet" | "bst" => Some(1),
             "cest" | "eet" | "ist" => Some(2),
-            "eest" => Some(3),
+            "eest" | "msk" => Some(3),
+            "jst" | "kst" => Some(9),
+            "aest" => Some(10),
+            "aedt" => Some(11),
             "edt" => Some(-4),
             "cdt" => Some(-5),
             "cst" | "mdt" => Some(-6),
@@ -213,7 +216,15 @@ pub struct ParsedTime {
 
 fn date_in_words(text: &str) -> Option<NaiveDate> {
     let text = text.replace(',', "");
-    let forms = ["%Y-%m-%d", "%m/%d/%Y", "%Y/%m/%d", "%B %d %Y", "%d %B %Y", "%d-%B-%Y"];
+    let is_year_first = text.bytes().take_while(u8::is_ascii_digit).count() > 2;
+    let forms = [
+        if is_year_first { "%Y-%m-%d" } else { "%m-%d-%Y" },
+        "%m/%d/%Y",
+        "%Y/%m/%d",
+        "%B %d %Y",
+        "%d %B %Y",
+        "%d-%B-%Y",
+    ];
     let compact = (text.len() == 8).then(|| NaiveDate::parse_from_str(&text, "%Y%m%d").ok()).flatten();
     // A short year would be taken for one of the first century.
     let has_year = text.split(|character: char| !character.is_ascii_digit()).any(|digits| digits.len() >= 4);
@@ -230,8 +241,8 @@ pub fn parse(text: &str) -> Option<ParsedTime> {
     const AM_OR_PM: usize = 3;
     const ZONE: usize = 4;
     static PARTS: LazyLock<Option<Regex>> = LazyLock::new(|| {
-        let clock = r"(?:(?:^|[ t]\s*)([0-9]{1,2}:[0-9]{1,2}(?::[0-9.]+)?)\s*(am|pm)?)?";
-        Regex::new(&format!(r"(?i)^([0-9]{{4}}-[0-9]+-[0-9]+|[^:]*?[0-9]{{4}}(?:/[0-9]+/[0-9]+)?)?{clock}\s*([+-][0-9:]+|[a-z][a-z0-9/_+:-]*)?$")).ok()
+        let clock = r"(?:(?:^|[ t]\s*)([0-9]{1,2}:[0-9]{1,2}(?::[0-9.]+)?)\s*(am\b|pm\b)?)?";
+        Regex::new(&format!(r"(?i)^(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*,? )?([0-9]{{4}}-[0-9]+-[0-9]+|[^:]*?[0-9]{{4}}(?:/[0-9]+/[0-9]+)?)?{clock}\s*([+-][0-9:]+|[a-z][a-z0-9/_+:-]*)?$")).ok()
     });
 
     let found = PARTS.as_ref()?.captures(Some(text.trim()).filter(|text| (1..200).contains(&text.len()))?)?;

@@ -98,3 +98,30 @@ SELECT id, row_number() OVER (PARTITION BY raw ORDER BY id) FROM (SELECT * FROM 
 SELECT qty, rank() OVER (ORDER BY qty) FROM (SELECT DISTINCT qty FROM sales ORDER BY 1 DESC OFFSET 5) s
 SELECT qty, rank() OVER (ORDER BY qty) FROM (SELECT qty FROM sales UNION SELECT 77 ORDER BY 1 DESC OFFSET 5) s
 SELECT id, ARRAY(SELECT i.id FROM sales i WHERE i.customer = s.customer ORDER BY i.id OFFSET 2) FROM sales s
+-- The order of a subquery, which people rely on, and forms from other people's queries.
+with t as (select customer,id from sales order by customer,id desc) select distinct on (customer) customer,id from t order by customer
+select distinct on (k) k,v from (select * from (values (1,1),(1,3),(1,2)) t(k,v) order by k,v desc) s
+with a as (select id from sales where id<8 order by id desc), b as (select * from a) select array_agg(id) from b
+with a as (select id,customer from sales order by id desc), b as (select * from a where id<40) select customer,string_agg(id::text,'>') from b group by 1
+select id,lag(id) over (partition by customer) from (select customer,id from sales order by customer,id) s
+select v,row_number() over (partition by k) from (select * from (values (1,1),(1,3),(1,2)) t(k,v) order by k,v desc) s
+select to_timestamp('2026-01-01 10:00:00.123456','YYYY-MM-DD HH24:MI:SS.FF3')
+select ('[7,8]'::jsonb)['1'],('5'::jsonb)[0]
+select to_timestamp('2026-01-02 30','YYYY-MM-DD TZM')
+select width_bucket(0,-1e90::float8,1,5)
+select ntile(null) over (order by id) from customers
+select generate_series(0,1,0.25)
+select make_interval(days := 2)
+select '2026-03-02 10:00 America/New_York'::timestamptz
+select '03-15-2026'::date
+select 'Mon, 02 Mar 2026 10:00:00 GMT'::timestamptz
+select sold at time zone 'AEST' from sales
+select any_value(country) from sales where country='CZ'
+select array_replace(tags,'new','x') from sales
+with a as (select id, customer from sales order by id desc limit 50) select (select array_agg(id) from a), (select array_agg(customer) from a where id > 120)
+select array_agg(id) from (select * from (select id from sales order by id desc) a where id % 2 = 0 limit 5) b
+select c.id, (select s.id from (select * from sales order by id desc) s where s.customer = c.id limit 1) from customers c
+select c.id, array(select s.id from (select * from sales order by id desc) s where s.customer = c.id) from customers c
+select count(*) from customers c where exists (select from (select * from sales order by id desc) s where s.customer = c.id)
+select sum(n) from (select code, code::int n from (select * from sales order by id) a) b where code ~ '^[0-9]{1,4}$'
+select width_bucket(x / 10.0::float8, 0, 1, 10), width_bucket(x / 10.0::float8, 3, 0, 30) from generate_series(-1, 31) x

@@ -57,7 +57,8 @@ def rounded(value: Any, digits: int) -> Any:
     if isinstance(value, list | tuple):
         return [rounded(element, digits) for element in value]
 
-    return f"{float(value) + 0.0:.{digits}g}" if isinstance(value, float | Decimal) else plain(value)
+    # What is zero but for rounding errors must sort as zero, or other rows would be compared.
+    return f"{round(float(value), 13) + 0.0:.{digits}g}" if isinstance(value, float | Decimal) else plain(value)
 
 
 def order(row: Row) -> str:
