@@ -47,6 +47,8 @@ pub struct Hello {
     /// The certificates to trust at `http`, as PEM.
     pub trusted: Option<String>,
     pub store: Option<OwnStore>,
+    /// The id of the broker that runs this process.
+    pub broker: Option<i32>,
     pub tls: Option<Certificate>,
 }
 

@@ -124,7 +124,9 @@ impl Args {
         let owner = if self.command.is_some() {
             format!("a shell on {machine}")
         } else {
-            format!("{} on {machine}", self.serve.listen)
+            // Brokers of one machine may all ask for the port 0.
+            let broker = hello.broker.map(|id| format!(" for broker {id}")).unwrap_or_default();
+            format!("{} on {machine}{broker}", self.serve.listen)
         };
         let engine = Engine::new(lake, Views::new(process_login.clone(), owner), self.bounds, workers)?;
 

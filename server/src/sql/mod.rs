@@ -147,7 +147,7 @@ impl Sql {
             program,
             address: address.authority(),
             config: config.clone(),
-            hello: json!({ "http": access.get("http"), "secret": secret, "store": store(&broker.config) }),
+            hello: json!({ "http": access.get("http"), "secret": secret, "store": store(&broker.config), "broker": broker.config.node_id }),
             tls,
         };
         Ok(Some((Private { listener, secret: Secret::new(secret) }, tokio::spawn(process.watch()))))

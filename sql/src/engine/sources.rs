@@ -157,9 +157,11 @@ impl<'a> SourceLoader<'a> {
     async fn table_of_runs(&mut self, key: &str, when: &str, views: &ViewsState) -> Result<Table> {
         let topic = views.topic_of(key);
         let is_away = topic != key;
-        // The rights are those of its name, wherever its rows are.
-        if is_away && self.access_by_name(key).await? != Some(true) {
-            fail!(FORBIDDEN, "permission denied for table {key}");
+        // The rights are those of its name, wherever its rows are. Until a rename is committed, the old name counts too.
+        for name in Vec::from_iter(self.request.draft.old_names().chain([key]).filter(|_| is_away)) {
+            if self.access_by_name(name).await? != Some(true) {
+                fail!(FORBIDDEN, "permission denied for table {name}");
+            }
         }
         let login = if is_away { &self.engine.views.login } else { &self.request.login };
 
@@ -332,6 +334,10 @@ impl<'a> SourceLoader<'a> {
             }
             // The topic is still being filled, or has the rows of a table that has another name by now.
             (Ok(table), Ok(views)) if views.is_between_names(&table.topic, &table.topic_id) => {
+                Err(missing(key))
+            }
+            // By its name in the lake, a table of another schema would show all its runs.
+            (Ok(table), Ok(views)) if table.topic.contains('.') && views.holder(&table.topic).is_some() => {
                 Err(missing(key))
             }
             (Ok(table), _) if table.ends.values().all(|end| *end == 0) && self.is_outdated().await => {

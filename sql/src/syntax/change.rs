@@ -184,6 +184,9 @@ fn create(parser: &mut Parser<'_>, start: &str, kind: Kind, sql: &str) -> Result
     } else {
         Options::new()
     };
+    if take_words(parser, "on commit") && !take_words(parser, "preserve rows") {
+        return Err(Error::unsupported("ON COMMIT, other than PRESERVE ROWS,"));
+    }
     let has_types = columns.iter().any(|column| column.ty.is_some());
     let mut new = NewRelation {
         name,

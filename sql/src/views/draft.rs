@@ -32,6 +32,11 @@ impl Draft {
         Ok(state)
     }
 
+    /// The names that its renamed relations still have for all other sessions.
+    pub fn old_names(&self) -> impl Iterator<Item = &str> {
+        self.needs.iter().filter(|need| need.operation == "Read").map(|need| need.key.as_str())
+    }
+
     pub fn is_pending(&self) -> bool {
         !self.edits.is_empty() || !self.needs.is_empty()
     }

@@ -16,8 +16,8 @@ use chrono::{DateTime, Datelike};
 use datafusion::arrow::record_batch::RecordBatch;
 
 /// The precision and scale of the column for a `numeric` whose values have scales of their own.
-const NUMERIC_PRECISION: u8 = 38;
-const NUMERIC_SCALE: u8 = 16;
+pub const NUMERIC_PRECISION: u8 = 38;
+pub const NUMERIC_SCALE: u8 = 16;
 
 fn lake_type(ty: Ty) -> String {
     match ty {
@@ -139,7 +139,8 @@ impl JsonRowEncoder {
         // A decimal is rounded to its type's scale only when it is put into an Arrow array.
         let converted = Value::at(&array_of(to, &[converted]).ok()?, 0).into_owned();
         // A float is as near as the source's own column would be.
-        (to.is_float() || cast::cast(&converted, to, from, self.clock).ok()? == *value).then_some(converted)
+        (to == Ty::Float8 || cast::cast(&converted, to, from, self.clock).ok()? == *value)
+            .then_some(converted)
     }
 
     pub fn row(&self, batch: &RecordBatch, row: usize) -> Result<String> {

@@ -140,13 +140,15 @@ impl RunJob<'_> {
     }
 
     /// Widens the table's columns where those of its query have become wider.
-    async fn encoder_for(&self, rows: &Rows) -> Result<JsonRowEncoder> {
+    async fn widened(&self, rows: &mut Rows) -> Result<Definition> {
         let mut wide = self.view.clone();
         wide.reshape(JsonRowEncoder::new(self.view, &rows.columns, self.run.at_ms)?.given_types());
         if wide != *self.view {
+            // That may need a query of its own.
+            rows.release_turn();
             topics::redefine(&self.session.engine, self.name, self.view, &wide, Vec::new()).await?;
         }
-        JsonRowEncoder::new(&wide, &rows.columns, self.run.at_ms)
+        Ok(wide)
     }
 
     /// Runs the query into the writer, and returns what was written and how far was read.
@@ -177,9 +179,18 @@ impl RunJob<'_> {
         // The tables were loaded again if a file was gone before the first row.
         self.authorize(&rows).await?;
 
-        let encoder = Arc::new(self.encoder_for(&rows).await?);
+        // A table that cannot be widened goes on for as long as the values fit.
+        let wide = self.widened(&mut rows).await;
+        let encoder =
+            Arc::new(JsonRowEncoder::new(wide.as_ref().unwrap_or(self.view), &rows.columns, self.run.at_ms)?);
+        let with_cause = |error: Error| match &wide {
+            Err(why) if error.code == code::OUT_OF_RANGE => {
+                Error::new(error.code, format!("{error}. It was not widened: {why}"))
+            }
+            _ => error,
+        };
         while let Some(batch) = next {
-            writer.write(&encoder, batch).await?;
+            writer.write(&encoder, batch).await.map_err(with_cause)?;
             next = rows.next(usize::MAX).await?;
         }
 

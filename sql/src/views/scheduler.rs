@@ -5,6 +5,7 @@
 
 use super::kafka::FENCED;
 use super::machine::schedule::due_ms;
+use super::write::RunWriter;
 use crate::clock;
 use crate::engine::Engine;
 use crate::error::Result;
@@ -21,6 +22,9 @@ const POLL_MS: i64 = 2_000;
 const PAUSE: Duration = Duration::from_secs(1);
 const STUCK_PAUSE: Duration = Duration::from_secs(20);
 
+/// A writer ends its transaction right after its records in the shared topic, so one that takes this long has died.
+const OPEN_MS_MAX: i64 = 10_000;
+
 struct EndedRun {
     name: String,
     result: Result<()>,
@@ -31,7 +35,32 @@ struct EndedRun {
 /// Runs until it is dropped. `report` gets the names of the tables whose last run or move has failed, whenever these change.
 pub async fn serve(engine: Arc<Engine>, report: impl Fn(Vec<String>)) {
     let stuck = Mutex::default();
-    tokio::join!(do_chores(&engine, &stuck), start_runs(engine.clone(), &stuck, report));
+    tokio::join!(
+        fence_dead_writers(&engine),
+        do_chores(&engine, &stuck),
+        start_runs(engine.clone(), &stuck, report)
+    );
+}
+
+/// Else a crash in a commit would stop all changes until its transaction has timed out.
+async fn fence_dead_writers(engine: &Engine) {
+    let mut watched_offset = None;
+    let mut since_ms = 0;
+
+    loop {
+        tokio::time::sleep(PAUSE).await;
+        let state = engine.views.state.lock().clone();
+        let Some(topic) = state.first_open_writer() else { continue };
+
+        if watched_offset.replace(state.cursor()) != Some(state.cursor()) {
+            since_ms = clock::now_ms();
+        } else if clock::now_ms() >= since_ms + OPEN_MS_MAX {
+            watched_offset = None;
+            if let Err(error) = RunWriter::begin(engine, topic).await {
+                tracing::debug!("the writer of {topic} is fenced later: {error}");
+            }
+        }
+    }
 }
 
 /// `stuck` gets the names whose chores fail.

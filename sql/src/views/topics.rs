@@ -5,10 +5,10 @@
 //! - A topic is deleted by its id, and only after the catalog has given it up.
 //! - A table that is away takes no rows, so a copy has all.
 
-use super::encode::{self, JsonRowEncoder};
+use super::encode::{self, JsonRowEncoder, NUMERIC_PRECISION, NUMERIC_SCALE};
 use super::kafka::KafkaClient;
 use super::machine::chores::Chore;
-use super::machine::definition::Bookmarks;
+use super::machine::definition::{Bookmarks, StoredColumn};
 use super::machine::edit::conflict;
 use super::machine::log::{Attempt, LooseTopic, Run};
 use super::write::{RunWriter, heartbeat};
@@ -17,6 +17,7 @@ use crate::engine::{Engine, Rows};
 use crate::error::{Error, Result, code, fail};
 use crate::lake::broker::Login;
 use crate::session::Session;
+use crate::values::Ty;
 use crate::{clock, names};
 use datafusion::arrow::array::AsArray;
 use datafusion::arrow::datatypes::Int64Type;
@@ -305,20 +306,54 @@ pub async fn settle(engine: &Arc<Engine>, name: &str, user: &Login) -> Result<Ar
     }
 }
 
+/// A `numeric` without a scale is stored with fewer digits than some with one, and the broker would make nulls of the rest.
+async fn check_history_fits(
+    engine: &Arc<Engine>,
+    key: &str,
+    old: &Definition,
+    new: &Definition,
+) -> Result<()> {
+    for StoredColumn { name, stored_name, ty } in old.all_stored_columns() {
+        let becomes_numeric = |(other, wide): (&str, Ty)| {
+            other == name && wide != ty && wide.element().unwrap_or(wide) == Ty::Numeric
+        };
+        if !new.columns().any(becomes_numeric) {
+            continue;
+        }
+
+        let unpack = if ty.element().is_some() { "unnest" } else { "" };
+        let values = format!("SELECT {unpack}(\"{stored_name}\") AS n FROM {}", names::in_sql(key));
+        let whole_digits = NUMERIC_PRECISION - NUMERIC_SCALE;
+        let sql = format!(
+            "SELECT 1 FROM ({values}) t WHERE abs(n) >= 1e{whole_digits} OR n <> round(n, {NUMERIC_SCALE})"
+        );
+        if Session::of_process(engine)?.rows_as_stored(&sql).await?.next(1).await?.is_some() {
+            fail!(OUT_OF_RANGE, "earlier values of the column {name} do not fit a numeric without a scale");
+        }
+    }
+    Ok(())
+}
+
 /// Gives a table that is home another definition. Its topic gets the `configs` first, so that it can take the next run's rows.
 pub async fn redefine(
-    engine: &Engine,
+    engine: &Arc<Engine>,
     key: &str,
     old: &Definition,
     new: &Definition,
     mut configs: Vec<(&str, String)>,
 ) -> Result<Arc<ViewsState>> {
+    check_history_fits(engine, key, old, new).await?;
     configs.extend(Some(columns_config(new)).filter(|columns| *columns != columns_config(old)));
     if !configs.is_empty() {
         if id_of(engine, key).await?.as_ref() != old.schedule.as_ref().map(|schedule| &schedule.id) {
             return Err(topic_is_gone(key));
         }
-        KafkaClient::of(engine).set_configs(key, &configs).await?;
+        KafkaClient::of(engine).set_configs(key, &configs).await.map_err(|error| match error.code {
+            code::FORBIDDEN => {
+                Error::new(error.code, format!("the user of lipno-sql lacks AlterConfigs on the topic {key}"))
+            }
+            _ => error,
+        })?;
     }
 
     catalog::update(engine, |state| match state.definitions.insert(key.into(), new.clone()) {

@@ -66,11 +66,12 @@ impl Changer<'_> {
             self.session.warn(Error::warning(format!("its runs fail unless its creator has Write on {to}")));
         }
         self.warn_of_appending_readers(&old.key);
+        self.warn_of_unknown_keep(&old.definition);
         self.edit(Edit::Rename { from: old.found(), to })
     }
 
     /// A table that is built anew, as by dbt, mostly has the old rows again.
-    fn warn_of_appending_readers(&self, key: &str) {
+    pub(super) fn warn_of_appending_readers(&self, key: &str) {
         let Some(table) = self.state.schedule(key) else { return };
         let has_read = |reader: &&str| {
             let position = self.state.run(reader).and_then(|run| run.position.as_ref());

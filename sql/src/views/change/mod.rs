@@ -106,7 +106,13 @@ impl<'a> Changer<'a> {
 
     /// What a name stands for, once the user has the `operation` on it. Delete stands for the right to drop.
     async fn find(&mut self, written: &WrittenName, operation: &'static str) -> Result<Option<Existing>> {
-        let keys = self.session.scope().keys(written.schema.as_deref(), &written.name);
+        let scope = self.session.scope();
+        let mut keys = scope.keys(written.schema.as_deref(), &written.name);
+        // A query falls back on `public`. A script that rebuilds its own schema must not drop what is there.
+        if written.schema.is_none() && scope.search_path.iter().any(|schema| self.state.has_schema(schema)) {
+            keys.pop();
+        }
+
         for key in keys.iter().filter(|_| !written.name.contains('.')) {
             if let Some(definition) = self.state.definitions.get(key).cloned() {
                 // Further along the search path, a refusal would tell that it exists.

@@ -7,7 +7,7 @@ use crate::engine::PreparedQuery;
 use crate::error::{Error, Result, code, fail};
 use crate::syntax::change::{Kind, NewRelation, Options, WrittenName};
 use crate::views::kafka::FENCED;
-use crate::views::machine::definition::{Schedule, wider};
+use crate::views::machine::definition::{Schedule, StoredColumn, wider};
 use crate::views::machine::edit::{Edit, conflict};
 use crate::views::topics::{self, Claim};
 use crate::views::{Definition, ViewsState, catalog, commit, run};
@@ -62,7 +62,22 @@ impl Changer<'_> {
                 self.change.tag
             );
         }
-        self.session.commit_draft().await
+
+        self.session.commit_draft().await?;
+        self.session
+            .warn(Error::warning(format!("{} has committed the statements before it", self.change.tag)));
+        Ok(())
+    }
+
+    /// For a table whose topic gets its retention anew. Older releases, whose tables have no serial, did not record `keep`.
+    pub(super) fn warn_of_unknown_keep(&self, table: &Definition) {
+        if table.serial.is_empty()
+            && table.schedule.as_ref().is_some_and(|schedule| schedule.keep_ms.is_none())
+        {
+            let warning = Error::warning("the runs of this table stay for ever from now on");
+            self.session
+                .warn(warning.with_hint("ALTER MATERIALIZED VIEW .. SET (keep = '7 days') limits them."));
+        }
     }
 
     async fn lock(&mut self, key: &str) -> Result<Locked> {
@@ -171,7 +186,24 @@ impl Changer<'_> {
         let old = locked.table(found)?;
         let mut table = old.clone();
         let configs = apply_options(&mut table, &new.options)?;
+        if !configs.is_empty() {
+            self.warn_of_unknown_keep(&table);
+        }
         let prepared = self.give_scheduled_query(&mut table, key, new).await?;
+
+        let first =
+            prepared.planned.driving_table.as_ref().and_then(|name| prepared.tables.get_key_value(name));
+        let has_read = locked
+            .state
+            .run(key)
+            .and_then(|run| run.position.as_ref())
+            .is_some_and(|last| !last.offsets.is_empty());
+        if let Some((name, source)) = first.filter(|_| has_read)
+            && locked.state.unread_from(key, name, &source.topic_id)?.is_empty()
+        {
+            self.session
+                .warn(Error::warning(format!("{name} is another first table, so all its rows are added")));
+        }
 
         let given = columns_of(new, Kind::Materialized, prepared.planned.columns)?;
         for (given, (name, ty)) in
@@ -184,6 +216,16 @@ impl Changer<'_> {
                 return Err(Error::new(code::WRONG_TYPE, message).with_hint(hint));
             }
             self.session.warn(Error::warning(message).with_hint(hint));
+        }
+
+        // A wider type cannot be taken back, so the query must show first that it runs.
+        let widens =
+            |column: &StoredColumn| table.columns().any(|(name, ty)| name == column.name && ty != column.ty);
+        if let Some(query) =
+            new.query.as_ref().filter(|_| new.has_data && old.all_stored_columns().iter().any(widens))
+        {
+            let mut trial = self.session.rows(self.session.request(query, Vec::new()), None).await?;
+            while trial.next(usize::MAX).await?.is_some() {}
         }
 
         commit::authorize(self.session, &self.own.needs).await?;
@@ -220,6 +262,9 @@ impl Changer<'_> {
         let old = locked.table(&found)?;
         let mut table = old.clone();
         let configs = apply_options(&mut table, options)?;
+        if !configs.is_empty() {
+            self.warn_of_unknown_keep(&table);
+        }
 
         commit::authorize(self.session, &self.own.needs).await?;
         topics::redefine(&self.session.engine, &found.key, old, &table, configs).await.map(drop)

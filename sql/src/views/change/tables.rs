@@ -149,6 +149,7 @@ impl Changer<'_> {
         for name in written {
             let old = self.existing(name, "Delete").await?;
             self.need_to_create(&old.key, Kind::Table).await?;
+            self.warn_of_appending_readers(&old.key);
             self.edit(Edit::Drop(old.found()))?;
 
             let schedule = old.definition.schedule.map(|schedule| Schedule {

@@ -129,6 +129,11 @@ impl ViewsState {
         !self.undecided.contains_key(&offset)
     }
 
+    /// The topic whose writer has the first open transaction. That one keeps all later ones undecided.
+    pub fn first_open_writer(&self) -> Option<&str> {
+        self.undecided.values().next().map(|key| key.strip_prefix("run/").unwrap_or(crate::views::TOPIC))
+    }
+
     /// Whether a change of the catalog may be committed or not.
     pub fn is_changing(&self) -> bool {
         self.undecided.values().any(|key| is_of_catalog(key))

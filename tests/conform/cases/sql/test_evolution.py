@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 import pytest
+from confluent_kafka import Producer
 
 from cases.sql.marts import column, notices
 from cases.support.broker import Broker, wait_for
@@ -86,9 +87,19 @@ def each_type(mart: Mart) -> None:
     assert rows(c, "TABLE moved") == rows(c, "TABLE source")
 
 
+def never_at_a_loss(mart: Mart) -> None:
+    c = mart.c
+    c.execute("CREATE MATERIALIZED VIEW huge AS SELECT 1e27::numeric(38,0) AS n")
+
+    refused(c, "CREATE OR REPLACE MATERIALIZED VIEW huge AS SELECT 1.5::numeric(38,20) AS n", "22003")
+    refused(c, "CREATE OR REPLACE MATERIALIZED VIEW huge AS SELECT (1 / g)::text AS n FROM generate_series(0, 1) g", "22012")
+    assert column(c, "TABLE huge_history") == [10**27]
+
+
 @pytest.mark.case("sql: scheduled tables widen and keep their history")
 def test_widening(mart: Mart) -> None:
     with_the_producer(mart)
+    never_at_a_loss(mart)
     each_type(mart)
 
 
@@ -207,6 +218,18 @@ def renamed_source(mart: Mart) -> None:
     c.execute("CREATE OR REPLACE MATERIALIZED VIEW follower AS TABLE final")
     assert column(c, "TABLE follower") == [1, 2, 3, 4]
 
+    assert "mode append reads final" in notices(c, "TRUNCATE final")
+    assert "another first table" in notices(c, "CREATE OR REPLACE MATERIALIZED VIEW follower AS SELECT n FROM events")
+
+
+def in_a_schema(mart: Mart) -> None:
+    c = mart.c
+    c.execute("CREATE SCHEMA own; CREATE MATERIALIZED VIEW own.runs AS SELECT 1 AS n; CREATE TABLE outside AS SELECT 1 AS n")
+    refused(c, "TABLE own_runs", "42P01")
+
+    c.execute("SET search_path = own; DROP TABLE IF EXISTS outside; RESET search_path")
+    assert column(c, "TABLE outside") == [1]
+
 
 @pytest.mark.case("sql: marts outlast new queries and failures and late rows and new fields")
 @pytest.mark.limit(300)
@@ -217,3 +240,21 @@ def test_lasting(mart: Mart) -> None:
     late_rows(mart)
     new_fields(mart)
     renamed_source(mart)
+    in_a_schema(mart)
+
+
+@pytest.mark.case("sql: a writer that dies in its commit does not stop later changes")
+def test_dead_writer(mart: Mart) -> None:
+    mart.c.execute("CREATE TABLE early (n int)")
+
+    # What a process leaves that is killed just before it ends the transaction of an INSERT.
+    own = {"transactional.id": "lipno-sql-early", "transaction.timeout.ms": 600_000}
+    dead = Producer({"bootstrap.servers": mart.broker.bootstrap, **own})
+    dead.init_transactions()
+    dead.begin_transaction()
+    dead.produce("early", '{"n": 1}')
+    dead.produce("_lipno_sql", "{}", "run/early")
+    assert dead.flush() == 0
+
+    mart.c.execute("CREATE TABLE late AS SELECT count(*) AS n FROM early")
+    assert column(mart.c, "TABLE late") == [0]

@@ -156,6 +156,12 @@ def cascading(users: Users, admin: Connection, alice: Connection) -> None:
 
 
 def at_commit(users: Users, admin: Connection, alice: Connection) -> None:
+    alice.execute("CREATE TABLE own.pay AS SELECT 1")
+    alice.execute("BEGIN; ALTER TABLE own.pay RENAME TO aside")
+    users.acl("alice", "Read", "own.pay", "deny")
+    refused(alice, "TABLE own.aside", "42501")
+    alice.execute("ROLLBACK")
+
     for sql, operation in (("DROP TABLE own.base", "Delete"), ("INSERT INTO own.base VALUES (2)", "Write")):
         alice.execute(f"BEGIN; {sql}")
         users.acl("alice", operation, "own.base", "deny")
