@@ -11,18 +11,18 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import pytest
 from confluent_kafka import Producer
 
 from cases.sql.tpch import tpch
-from cases.sql.usage import peak, until_quiet
+from cases.sql.usage import cpu_seconds, peak, until_quiet
 from cases.support import engines
 from cases.support.broker import Broker
 from cases.support.context import Context
 from cases.support.latency import p99_ms, warm_up
-from cases.support.sql import child_of, connect, port_of, rows, sql_broker
+from cases.support.sql import child_of, connect, port_of, postgres, rows, sql_broker
 from cases.support.topics import create, wait_for_lake
 
 NEEDS = ["released", "kcat", "postgres"]
@@ -30,6 +30,43 @@ GROUPED = "SELECT country, count(*), sum(amount) FROM events WHERE amount > 500 
 LAST_HOUR = (
     "SELECT country, count(*), sum(amount) FROM events WHERE happened >= TIMESTAMPTZ '2026-06-01 23:00:00+00' GROUP BY country"
 )
+
+
+BY_FUNCTIONS = {
+    "text": "SELECT upper(split_part(path, '/', 2)), count(*) FROM visits WHERE lower(agent) LIKE '%fox%' GROUP BY 1",
+    "parts of text": "SELECT substr(path, 2, 3) || left(agent, 2), count(*) FROM visits "
+    "WHERE length(replace(path, '/', '')) > 12 GROUP BY 1",
+    "regular expressions": "SELECT regexp_replace(agent, '/.*', ''), count(*) FROM visits WHERE path ~ '^/shop.*7$' GROUP BY 1",
+    "time": "SELECT date_trunc('hour', seen), count(*) FROM visits WHERE extract(dow FROM seen) < 5 GROUP BY 1",
+    "time zones": "SELECT (happened AT TIME ZONE 'Europe/Prague')::date, count(*) FROM visits "
+    "WHERE extract(hour FROM happened) < 8 GROUP BY 1",
+    "JSON": "SELECT doc->>'plan', count(*) FROM visits WHERE (doc->'cart'->>'items')::int > 4 GROUP BY 1",
+}
+IN_ARRAY = "SELECT count(*) FROM carts WHERE EXISTS (SELECT 1 FROM unnest(skus) sku WHERE sku < 7)"
+
+
+class Cost(NamedTuple):
+    seconds: float
+    cpu: float
+
+
+class Side(NamedTuple):
+    """An engine, with the process in which it computes."""
+
+    pid: int
+    ask: Callable[[str], list[Any]]
+
+    def cost(self, sql: str) -> Cost:
+        before = cpu_seconds(self.pid)
+        return Cost(seconds(lambda: self.ask(sql)), cpu_seconds(self.pid) - before)
+
+
+def median_costs(sides: list[Side], sql: str, passes: int) -> list[Cost]:
+    counts = {len(side.ask(sql)) for side in sides}
+    assert len(counts) == 1, (sql, counts)
+
+    by_side = zip(*[[side.cost(sql) for side in sides] for _ in range(passes)], strict=True)
+    return [Cost(*map(statistics.median, zip(*costs, strict=True))) for costs in by_side]
 
 
 def seconds(work: Callable[[], object]) -> float:
@@ -74,16 +111,12 @@ def settle(broker: Broker, *topics: str) -> None:
     os.sync()
 
 
-def beside_duckdb(broker: Broker, queries: list[str], passes: int) -> list[tuple[float, float]]:
+def beside_duckdb(broker: Broker, queries: list[str], passes: int) -> list[list[Cost]]:
     d = engines.attached(broker.http)
     d.execute("USE lake.lipno_live")
     with connect(port_of(broker)) as c:
-
-        def both(sql: str) -> tuple[float, float]:
-            times = [(seconds(lambda: rows(c, sql)), seconds(lambda: d.execute(sql).fetchall())) for _ in range(passes + 1)][1:]
-            return statistics.median(ours for ours, _ in times), statistics.median(theirs for _, theirs in times)
-
-        return [both(sql) for sql in queries]
+        sides = [Side(child_of(broker), lambda sql: rows(c, sql)), Side(os.getpid(), lambda sql: d.execute(sql).fetchall())]
+        return [median_costs(sides, sql, passes) for sql in queries]
 
 
 def loop(port: int) -> None:
@@ -152,7 +185,9 @@ def test_large(context: Context) -> None:
             load(broker, d, "events", f"SELECT {columns} FROM range({first}, {min(first + 5_000_000, count)}) t(i)")
         settle(broker, "events")
         for name, (ours, theirs) in zip(("grouped", "last hour"), beside_duckdb(broker, [GROUPED, LAST_HOUR], 5), strict=True):
-            context.note(f"{name}: {ours:.3f} s, DuckDB {theirs:.3f} s: {ours / theirs:.2f} times")
+            context.note(
+                f"{name}: {ours.seconds:.3f} s, DuckDB {theirs.seconds:.3f} s: {ours.seconds / theirs.seconds:.2f} times"
+            )
         context.note(f"{peak(child_of(broker)) / 1e6:.0f} MB so far")
         while_querying(context, broker)
         psql: list[Any] = [
@@ -187,5 +222,58 @@ def test_of_tpch(context: Context) -> None:
         d.close()
         settle(broker, *columns)
         times = beside_duckdb(broker, queries, 3)
-    context.note(" ".join(f"{ours:.2f}/{theirs:.2f}" for ours, theirs in times))
-    context.note(f"geometric mean: {statistics.geometric_mean(ours / theirs for ours, theirs in times):.2f} times DuckDB's time")
+    context.note(" ".join(f"{ours.seconds:.2f}/{theirs.seconds:.2f}" for ours, theirs in times))
+    of_time = statistics.geometric_mean(ours.seconds / theirs.seconds for ours, theirs in times)
+    of_cpu = statistics.geometric_mean(ours.cpu / theirs.cpu for ours, theirs in times)
+    context.note(f"geometric mean: {of_time:.2f} times DuckDB's time, and {of_cpu:.2f} times its CPU")
+
+
+@pytest.mark.case("sql: figures: functions over 10 million rows")
+@pytest.mark.needs(*NEEDS)
+@pytest.mark.limit(900)
+@pytest.mark.full
+@pytest.mark.alone
+def test_of_functions(context: Context) -> None:
+    visits = """
+        SELECT strftime(TIMESTAMP '2026-03-20' + to_milliseconds(i * 250), '%Y-%m-%dT%H:%M:%S.%g') AS seen,
+          seen || 'Z' AS happened,
+          '/' || ['shop', 'blog', 'help', 'account'][1 + (hash(i) % 4)::int] || '/page/' || hash(i, 1) % 1000000 AS path,
+          ['Firefox', 'Chrome', 'Safari'][1 + (hash(i, 2) % 3)::int] || '/' || hash(i, 3) % 100000 AS agent,
+          to_json({user: i, plan: 'p' || hash(i, 4) % 20, cart: {items: hash(i, 5) % 10}})::text AS doc
+        FROM range(10000000) t(i)"""
+    columns = "seen timestamp, happened timestamptz, path string, agent string, doc string"
+
+    with released(context) as broker:
+        create(broker.bootstrap, "visits", 2, lake_columns=columns, lake_format="typed")
+        load(broker, engines.connect(), "visits", visits)
+        settle(broker, "visits")
+        costs = beside_duckdb(broker, list(BY_FUNCTIONS.values()), 3)
+
+    for name, (ours, theirs) in zip(BY_FUNCTIONS, costs, strict=True):
+        context.note(f"{name}: {ours.cpu:.2f} s of CPU, DuckDB {theirs.cpu:.2f} s: {ours.cpu / theirs.cpu:.2f} times")
+
+
+@pytest.mark.case("sql: figures: EXISTS over the arrays of a million rows")
+@pytest.mark.needs(*NEEDS)
+@pytest.mark.limit(300)
+@pytest.mark.full
+@pytest.mark.alone
+def test_of_exists(context: Context) -> None:
+    carts = "SELECT i AS id, ARRAY[i, i + 1] AS skus FROM generate_series(0::int8, 999999) t(i)"
+
+    with released(context) as broker, postgres(context) as oracle, connect(port_of(broker)) as connection:
+        create(broker.bootstrap, "carts", 2, lake_columns="id long, skus list<long>")
+        load(broker, engines.connect(), "carts", carts)
+        settle(broker, "carts")
+
+        # One process then does all of PostgreSQL's work.
+        oracle.execute(f"CREATE TABLE carts AS {carts}; SET max_parallel_workers_per_gather = 0")
+        assert rows(connection, IN_ARRAY) == rows(oracle, IN_ARRAY)
+
+        sides = [
+            Side(child_of(broker), lambda sql: rows(connection, sql)),
+            Side(oracle.info.backend_pid, lambda sql: rows(oracle, sql)),
+        ]
+        ours, theirs = median_costs(sides, IN_ARRAY, 5)
+
+    context.note(f"{ours.cpu:.3f} s of CPU, PostgreSQL {theirs.cpu:.3f} s: {ours.cpu / theirs.cpu:.2f} times")

@@ -1,5 +1,6 @@
 """The memory and processor time of `lipno-sql`."""
 
+import time
 from pathlib import Path
 
 from cases.support.broker import wait_for
@@ -18,3 +19,8 @@ def until_quiet(pid: int, looks: int, ticks_max: int, seconds: int) -> None:
         return len(ticks) >= looks and ticks[-1] - ticks[-looks] <= ticks_max
 
     wait_for("the process is idle", is_quiet, seconds)
+
+
+def cpu_seconds(pid: int) -> float:
+    """Of all its threads, and finer than ticks. The clock's id is what Linux's `clock_getcpuclockid` gives."""
+    return time.clock_gettime(~pid << 3 | 2)
