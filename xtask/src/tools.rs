@@ -19,7 +19,7 @@ const TOOLS: &[SystemTool] = &[
     tool(&["cc"], "apt install gcc", "the build, and injected faults"),
     tool(&["git"], "apt install git", "lints"),
     tool(&["python3"], "apt install python3-venv, 3.11 or newer", "real clients and lints"),
-    tool(&["python3.11"], "Python 3.11", "librdkafka 2.0.2 and Superset"),
+    tool(&["python3.11"], "Python 3.11", "librdkafka 2.0.2, Superset and dbt"),
     tool(
         &["java", "javac", "keytool", "mvn"],
         "apt install default-jdk-headless maven",
