@@ -396,7 +396,7 @@ impl<'a> Planner<'a> {
         // No GROUP BY names a column that has come since.
         clauses.items.retain(|item| !(is_grouped && item.is_new));
         // The input is a catalog table that never has rows, so the result has none either.
-        if rows.is_empty && frame.aggregates.is_empty() {
+        if rows.is_empty && frame.aggregates.is_empty() && clauses.having.is_empty() {
             return Ok(Relation::empty(clauses.items));
         }
 

@@ -72,7 +72,7 @@ fn pieces(template: &str) -> Result<Vec<Piece<'_>>> {
 
 /// A key's number and its width, if it is a number.
 fn number(key: &str, date: NaiveDate, clock: i64) -> Option<(i64, usize)> {
-    let year = i64::from(date.year());
+    let year = i64::from(date.year_ce().1);
     Some(match key {
         "YYYY" => (year, 4),
         "YYY" | "YY" | "Y" => (year % 10_i64.pow(key.len() as u32), key.len()),
@@ -86,7 +86,8 @@ fn number(key: &str, date: NaiveDate, clock: i64) -> Option<(i64, usize)> {
         "WW" => ((date.ordinal0() / 7 + 1).into(), 2),
         "W" => ((date.day0() / 7 + 1).into(), 1),
         "Q" => (date.quarter().into(), 1),
-        "CC" => ((year + 99) / 100, 2),
+        "CC" if date.year() < 1 => (-(year + 99) / 100, 3),
+"CC" => ((year + 99) / 100, 2),
         "HH24" => (clock / HOUR, 2),
         "HH12" | "HH" => ((clock / HOUR + 11) % 12 + 1, 2),
         "MI" => (clock / MINUTE % 60, 2),

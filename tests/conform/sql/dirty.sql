@@ -125,3 +125,5 @@ select c.id, array(select s.id from (select * from sales order by id desc) s whe
 select count(*) from customers c where exists (select from (select * from sales order by id desc) s where s.customer = c.id)
 select sum(n) from (select code, code::int n from (select * from sales order by id) a) b where code ~ '^[0-9]{1,4}$'
 select width_bucket(x / 10.0::float8, 0, 1, 10), width_bucket(x / 10.0::float8, 3, 0, 30) from generate_series(-1, 31) x
+SELECT to_char(date '0001-01-01' - 400, 'YYYY CC')
+SELECT 1 FROM pg_index WHERE false HAVING true
