@@ -6,14 +6,20 @@
 use crate::error::{Result, fail};
 use rustix::process::{Resource, getrlimit};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
+use std::time::Duration;
 
 /// What the program needs beside its queries: its code, its caches and its connections.
 const OWN_BYTES: u64 = 256 << 20;
 const POOL_BYTES_MAX: u64 = 2 << 30;
 const CHECK_EVERY_MS: i64 = 4;
 
+/// The allocator keeps freed memory for a second. Together these pauses are well above that.
+const RECOVERY_PAUSE: Duration = Duration::from_millis(50);
+const RECOVERY_PAUSES_MAX: usize = 60;
+
 static RESIDENT_BYTES_MAX: OnceLock<u64> = OnceLock::new();
+static HAS_REFUSED: AtomicBool = AtomicBool::new(false);
 
 /// The word with this index in a file, as a number.
 fn number_in(path: &str, index: usize) -> Option<u64> {
@@ -42,13 +48,18 @@ pub fn pool_bytes(asked: Option<u64>) -> usize {
     pool as usize
 }
 
-/// Fails if the process's resident memory is above one and a half times its pool, plus `OWN_BYTES`.
-pub fn check() -> Result<()> {
+fn has_room_for(more_bytes: u64) -> bool {
     // The second word counts resident pages, and the third those of files, which the kernel can take back.
     let pages = |index| number_in("/proc/self/statm", index).unwrap_or(0);
     let bytes = pages(1).saturating_sub(pages(2)) * rustix::param::page_size() as u64;
 
-    if RESIDENT_BYTES_MAX.get().is_some_and(|bytes_max| bytes > *bytes_max) {
+    RESIDENT_BYTES_MAX.get().is_none_or(|bytes_max| bytes + more_bytes <= *bytes_max)
+}
+
+/// Fails if the process's resident memory is above one and a half times its pool, plus `OWN_BYTES`.
+pub fn check() -> Result<()> {
+    if !has_room_for(0) {
+        HAS_REFUSED.store(true, Relaxed);
         fail!(OUT_OF_MEMORY, "the query needs more memory than it may have");
     }
     Ok(())
@@ -59,4 +70,18 @@ pub fn check_throttled() -> Result<()> {
     static LAST_TICK: AtomicI64 = AtomicI64::new(0);
     let tick = crate::clock::now_ms() / CHECK_EVERY_MS;
     if LAST_TICK.swap(tick, Relaxed) == tick { Ok(()) } else { check() }
+}
+
+/// Before a query begins: waits until the memory of one that was refused is given back, so that this one is not refused for it.
+pub async fn recover() {
+    for _ in 0..RECOVERY_PAUSES_MAX {
+        if !HAS_REFUSED.load(Relaxed) || has_room_for(OWN_BYTES / 2) {
+            break;
+        }
+
+        // An idle allocator gives nothing back, but the end of a thread that has used it makes it look.
+        drop(std::thread::Builder::new().spawn(|| drop(std::hint::black_box(Box::new(0_u8)))));
+        tokio::time::sleep(RECOVERY_PAUSE).await;
+    }
+    HAS_REFUSED.store(false, Relaxed);
 }

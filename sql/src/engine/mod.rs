@@ -209,6 +209,8 @@ impl Engine {
 
     /// Loads the query's tables as they are now, and plans it.
     pub async fn prepare(self: &Arc<Self>, request: &QueryRequest) -> Result<PreparedQuery> {
+        memory::recover().await;
+
         let mut plannings = 1;
         loop {
             let mut loader = sources::SourceLoader::new(self, request);

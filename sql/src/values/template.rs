@@ -87,7 +87,7 @@ fn number(key: &str, date: NaiveDate, clock: i64) -> Option<(i64, usize)> {
         "W" => ((date.day0() / 7 + 1).into(), 1),
         "Q" => (date.quarter().into(), 1),
         "CC" if date.year() < 1 => (-(year + 99) / 100, 3),
-"CC" => ((year + 99) / 100, 2),
+        "CC" => ((year + 99) / 100, 2),
         "HH24" => (clock / HOUR, 2),
         "HH12" | "HH" => ((clock / HOUR + 11) % 12 + 1, 2),
         "MI" => (clock / MINUTE % 60, 2),

@@ -88,6 +88,8 @@ def statements(context: Context, port: int, pid: int) -> None:
                 raise AssertionError(f"{sql[:100]} was answered: {c.execute(sql).statusmessage}")
             except psycopg.Error as e:
                 assert e.sqlstate and e.sqlstate[:2] in ("0A", "22", "25", "42", "53", "54"), f"{sql[:100]}: {e.sqlstate} {e}"
+            # The next query must not be refused for the memory that this one has left.
+            assert one(c, "SELECT count(id) FROM sales") > 0, sql[:100]
         assert peak(pid) < RESIDENT_MAX, f"{sql[:100]}: {peak(pid) >> 20} MiB"
     assert not file.exists()
     with connect(port) as c:
