@@ -21,7 +21,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How often rows are written again after another process has fenced them.
-const TRIES_MAX: usize = 30;
+/// A rival that inserts without a pause mostly wins, so this is enough for about two minutes.
+const TRIES_MAX: usize = 200;
 
 /// A table with the rows that a transaction has for it.
 struct NewRows<'a> {

@@ -345,12 +345,21 @@ impl<'a> Transaction<'a> {
         };
         let read = |answer: EndTxnResponse| check_error_code(answer.error_code, None);
         let route = ("transaction", self.id.as_str());
-        match self.client.request_once(END_TXN, &[route], &request).await.and_then(read) {
-            Err(error) if error.code == code::UNAVAILABLE => {}
-            decided => return decided,
+        for tries in 0..PAUSES_MAX {
+            let answer: Result<EndTxnResponse> = self.client.request_once(END_TXN, &[route], &request).await;
+            // The coordinator is busy, mostly with a rival, and has not taken the request. So the next answer leaves no doubt.
+            let is_put_off = answer
+                .as_ref()
+                .is_ok_and(|answer| ErrorCode(answer.error_code) == ErrorCode::CONCURRENT_TRANSACTIONS);
+
+            match answer.and_then(read) {
+                _ if is_put_off => super::pause(tries).await,
+                Err(error) if error.code == code::UNAVAILABLE => break,
+                decided => return decided,
+            }
         }
 
-        // The first request may have worked, also if the producer is fenced by now.
+        // That request may have worked, also if the producer is fenced by now.
         self.client.request_with_retries(END_TXN, route, request, read).await.map_err(|error| {
             if [code::UNAVAILABLE, FENCED].contains(&error.code) {
                 Error::new(code::UNKNOWN_OUTCOME, format!("the change may be committed or not: {error}"))

@@ -87,13 +87,14 @@ def inserts_at_once(c: Connection, ports: list[int]) -> None:
 
     def insert(writer: int) -> None:
         with connect(ports[writer % 2]) as own:
-            own.cursor().executemany("INSERT INTO numbers VALUES (%s)", [(writer * 5 + n,) for n in range(5)])
+            for n in range(writer, 200, 4):
+                own.execute("INSERT INTO numbers VALUES (%s)", [n])
 
     c.execute("CREATE TABLE numbers (n int)")
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(insert, range(4)))
 
-    assert column(c, "TABLE numbers") == list(range(20))
+    assert column(c, "TABLE numbers") == list(range(200))
 
 
 def old_or_new(c: Connection, reader: Connection, broker: Broker) -> None:
@@ -117,9 +118,9 @@ def old_or_new(c: Connection, reader: Connection, broker: Broker) -> None:
             seen.append(one(reader, "TABLE report"))
         rebuilding.result()
 
-    assert seen == sorted(seen) and {count for _, count in seen} == {20}, seen
-    assert one(reader, "TABLE report") == (3, 20)
-    assert [row["version"] for row in consumed(broker.bootstrap, "mart.model")] == [3] * 20
+    assert seen == sorted(seen) and {count for _, count in seen} == {200}, seen
+    assert one(reader, "TABLE report") == (3, 200)
+    assert [row["version"] for row in consumed(broker.bootstrap, "mart.model")] == [3] * 200
     assert engines.attached(broker.http).execute("SELECT sum(version) FROM lake.lipno_live.mart_model").fetchone() == (60,)
     refused(c, "CREATE TABLE mart_model (n int)", "42P07")
 
