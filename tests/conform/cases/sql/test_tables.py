@@ -121,7 +121,7 @@ def old_or_new(c: Connection, reader: Connection, broker: Broker) -> None:
     assert seen == sorted(seen) and {count for _, count in seen} == {200}, seen
     assert one(reader, "TABLE report") == (3, 200)
     assert [row["version"] for row in consumed(broker.bootstrap, "mart.model")] == [3] * 200
-    assert engines.attached(broker.http).execute("SELECT sum(version) FROM lake.lipno_live.mart_model").fetchone() == (60,)
+    assert engines.attached(broker.http).execute("SELECT sum(version) FROM lake.lipno_live.mart_model").fetchone() == (600,)
     refused(c, "CREATE TABLE mart_model (n int)", "42P07")
 
 
