@@ -198,7 +198,7 @@ def test_random_ones(context: Context, dirty: Servers) -> None:
         if isinstance(wanted[0], str):
             # PostgreSQL lacks some full joins, and may itself move a cast before its condition.
             failing += 1
-            assert failing <= 10 + count // 20, f"too many statements fail in PostgreSQL, such as {sql}: {wanted}"
+            assert failing <= count // 20, f"too many statements fail in PostgreSQL, such as {sql}: {wanted}"
             continue
 
         answered += 1
