@@ -21,7 +21,7 @@ from cases.sql.grammar import ALL_FORMS, Grammar
 from cases.sql.tpch import tpch
 from cases.support.context import Context
 from cases.support.paths import CONFORM, ROOT
-from cases.support.sql import Connection, Row, Table, connect, port_of, postgres, sql_broker
+from cases.support.sql import Connection, Row, Table, connect, port_of, postgres, refused, sql_broker
 
 STATEMENTS = CONFORM / "sql/statements.sql"
 DIRTY_STATEMENTS = CONFORM / "sql/dirty.sql"
@@ -33,6 +33,13 @@ CHOSEN_COUNT = int(os.environ.get("LIPNO_STATEMENTS", "0"))
 REFUSED_SHARE = 0.02
 ZONES = ["UTC", "Europe/Prague", "America/New_York"]
 REFUSED = "0A000"
+# What PostgreSQL answers and `lipno-sql` does not, by a word that the refusal must have.
+UNSUPPORTED = {
+    "SYMMETRIC": "SELECT count(*) FROM sales WHERE qty BETWEEN SYMMETRIC 11 AND 2",
+    "EXCLUDE": "SELECT sum(qty) OVER (ORDER BY id ROWS 1 PRECEDING EXCLUDE CURRENT ROW) FROM sales",
+    "inet": "SELECT '10.1.2.3'::inet",
+    "format": "SELECT format('%5s', country) FROM sales",
+}
 FLOAT4 = 700
 FLOAT8_ARRAY = 1022
 # Names and types, and rows; or an error's code and text.
@@ -173,6 +180,8 @@ def test_dirty_statements(context: Context, dirty: Servers) -> None:
         dirty.theirs.execute(sql)
 
     report(context, wrong_ones(dirty, statements))
+    for word, sql in UNSUPPORTED.items():
+        refused(dirty.ours, sql, REFUSED, word)
     context.note(f"{len(statements)} statements")
 
 
