@@ -7,7 +7,7 @@
 //! - `cold` reads data files back as record batches, and proves that they can be the only copy.
 //! - `repair` checks, compares and cuts the data files of a table that has lost objects.
 //! - `iceberg` is the table format, `layout` has the names of objects, and `store` is the object store.
-//! - `pool` has the threads that do the work.
+//! - `pool` has the threads that do the work, and `usage` counts what it costs.
 
 pub mod arrange;
 pub mod claim;
@@ -29,6 +29,7 @@ pub mod rewrite;
 mod row_error;
 pub mod schema;
 pub mod store;
+pub mod usage;
 pub mod verify;
 pub mod write;
 

@@ -140,6 +140,12 @@ table! {
         "Data files committed to a topic's table";
     LAKE_COMMIT_SECONDS: Histogram "lipno_lake_commit_seconds" []
         "Time from the choice of a range of records to its commit in the table";
+    LAKE_REQUESTS: Counter "lipno_lake_requests_total" ["job" "kind"]
+        "Requests that a job of this broker has sent to the lake's bucket; the kind is `put`, `list`, `get` (with HEAD) or `delete`";
+    LAKE_REQUEST_BYTES: Counter "lipno_lake_request_bytes_total" ["job" "direction"]
+        "Bytes that a job of this broker has `sent` to the lake's bucket, or `received` from it";
+    LAKE_CPU: Counter "lipno_lake_cpu_seconds_total" ["job"]
+        "CPU time of a job of the lake, without that of its network connections and its syncs";
     LAKE_LIVE_LOADS: Counter "lipno_lake_live_loads_total" ["result"]
         "Loads of live tables that this broker was asked for; the result is ok or failed";
     LAKE_LIVE_SECONDS: Histogram "lipno_lake_live_load_seconds" []

@@ -34,6 +34,7 @@ use tiering::columns::{ColumnSource, ObservedValues, version_1_repairs};
 use tiering::iceberg::manifest::DataFile;
 use tiering::pool::{JobPool, StopFlag};
 use tiering::rewrite::fill::{FillError, FillOutput};
+use tiering::usage::LakeJob;
 
 /// The largest table, in bytes of data files, in which new rows wait for the older files to be filled.
 pub const WAIT_BYTES: i64 = 4 << 30;
@@ -151,7 +152,7 @@ pub async fn fill_on_pool(
     let lake = lake.clone();
     let stop = pool.stop_flag();
 
-    pool.result_of(slot, async move || widen(&broker, &lake, topic, &stop).await).await
+    pool.result_of(slot, async move || LakeJob::Fill.run(widen(&broker, &lake, topic, &stop)).await).await
 }
 
 /// Adds the columns that a table of format version 1 needs to be complete. Each is proposed only once.

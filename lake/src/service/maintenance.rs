@@ -33,6 +33,7 @@ use std::time::Duration;
 use tiering::LakeError::{self, Stopped};
 use tiering::orphans::sweep::{SweepAges, SweepTotals};
 use tiering::pool::StopFlag;
+use tiering::usage::LakeJob;
 use tokio::task::JoinHandle;
 
 /// Files that could not be merged are retried after this long, because an operator may have restored them.
@@ -76,7 +77,7 @@ pub async fn run(broker: Arc<Broker>, service: Arc<LakeService>) {
     loop {
         let pause = if maintenance.has_merges_left { Duration::ZERO } else { interval };
         // Between two passes, files are rewritten by the users' partitions and sort orders. That fails only if the broker stops.
-        if arranger.run_for(&broker, &service.shared, pause).await.is_err() {
+        if LakeJob::Arrange.run(arranger.run_for(&broker, &service.shared, pause)).await.is_err() {
             return;
         }
         if maintenance.pass().await.is_break() {
@@ -119,7 +120,7 @@ impl Maintenance<'_> {
             }
         }
 
-        verify_sample(self.broker, &self.service.shared).await
+        LakeJob::Check.run(verify_sample(self.broker, &self.service.shared)).await
     }
 
     fn forget_stale(&mut self, image: &Image) {
@@ -144,7 +145,7 @@ impl Maintenance<'_> {
                 && role::owns(self.broker, topic);
             if is_due {
                 let removal = remove_dropped(self.broker.clone(), lake.clone(), topic, table.clone());
-                self.removals.insert(topic, tokio::spawn(removal));
+                self.removals.insert(topic, tokio::spawn(LakeJob::Sweep.run(removal)));
             }
         }
     }
@@ -164,7 +165,8 @@ impl Maintenance<'_> {
 
         // Even an unchanged table may need filling, because a config may now want columns that it left out before.
         if is_due || fill::is_due(broker, topic, table) {
-            let fill = || tokio::spawn(fill_older_files(broker.clone(), service.clone(), topic));
+            let fill =
+                || tokio::spawn(LakeJob::Fill.run(fill_older_files(broker.clone(), service.clone(), topic)));
             self.fillings.entry(topic).or_insert_with(fill);
         }
         if !is_due {
@@ -376,7 +378,8 @@ async fn sweep_and_merge(
         publish::files_to_keep(broker, &service.outers, topic, location, ages)
     };
     // `None` means that it must be repeated later.
-    let swept = match sweep::table(broker, lake, &service.sweeps, &published, topic, location, stop).await {
+    let sweep = sweep::table(broker, lake, &service.sweeps, &published, topic, location, stop);
+    let swept = match LakeJob::Sweep.run(sweep).await {
         Ok(swept) => swept,
         Err(Stopped) => return Err(Stopped),
         Err(why) => {

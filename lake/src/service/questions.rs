@@ -16,6 +16,7 @@ use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
+use tiering::usage::LakeJob;
 
 /// A question to another broker.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -97,7 +98,8 @@ pub async fn answer(
         LakeQuestion::Lags(asked) => plain(lags::here(broker, service, asked).await?),
         LakeQuestion::Log(topic, question) => logs::answer(broker, topic, question).await,
         LakeQuestion::Live(topic, question) => {
-            live::writer::answer(broker, &service.shared, &service.live.pool, topic, question).await
+            let answer = live::writer::answer(broker, &service.shared, &service.live.pool, topic, question);
+            LakeJob::Live.run(answer).await
         }
         LakeQuestion::Cold(question) => cold::reads::answer(broker, &service.cold, question).await,
         LakeQuestion::Saves(question) => saves::gather::answer(broker, question).await,

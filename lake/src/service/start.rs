@@ -19,6 +19,8 @@ use std::time::Duration;
 use tiering::LakeError::{self, Refused, Retry};
 use tiering::Reason;
 use tiering::store::StoreError;
+use tiering::usage::LakeJob;
+use tokio::task::JoinHandle;
 
 /// How long startup waits for a store that may be unreachable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -103,8 +105,12 @@ async fn check_store_and_clean(broker: &Broker, service: &LakeService) -> Result
     Ok(())
 }
 
+fn spawn(job: LakeJob, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    tokio::spawn(job.run(task))
+}
+
 /// Starts the lake's loops on the current runtime. `LakeService::stop` ends their work, and then the caller aborts them.
-pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<tokio::task::JoinHandle<()>> {
+pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<JoinHandle<()>> {
     let lake = &service.shared;
     // Lets consumers get old records from tables, which is all that a drill needs.
     cold::reads::listen(broker, &service.cold);
@@ -119,22 +125,19 @@ pub fn start(broker: &Arc<Broker>, service: &Arc<LakeService>) -> Vec<tokio::tas
     // `cold` frees disks of records that consumers can get from tables, and checks those tables. `publish` updates Glue
     // and REST catalogs, `lost` finds tables that lack files, `sharing` makes this broker one of the lake's writers,
     // and `latest` keeps the tables with the newest row of each key.
+    let write_task =
+        write::task::run(broker.clone(), lake.clone(), service.write_stop.clone(), fill_older_files);
     let mut tasks = vec![
-        tokio::spawn(cold::release::run(broker.clone(), service.cold.clone())),
-        tokio::spawn(cold::task::run(broker.clone(), service.cold.clone())),
-        tokio::spawn(saves::task::run(broker.clone(), service.saves.clone())),
-        tokio::spawn(publish::task::run(broker.clone(), lake.clone(), service.outers.clone())),
-        tokio::spawn(write::task::run(
-            broker.clone(),
-            lake.clone(),
-            service.write_stop.clone(),
-            fill_older_files,
-        )),
-        tokio::spawn(write::deleted_topics::run(broker.clone())),
-        tokio::spawn(lost::run(broker.clone(), lake.clone())),
-        tokio::spawn(sharing::run(broker.clone(), lake.clone())),
-        tokio::spawn(latest::keep(broker.clone(), service.latest.clone(), ask_for_ends)),
-        tokio::spawn(maintenance::run(broker.clone(), service.clone())),
+        spawn(LakeJob::Release, cold::release::run(broker.clone(), service.cold.clone())),
+        spawn(LakeJob::Check, cold::task::run(broker.clone(), service.cold.clone())),
+        spawn(LakeJob::Save, saves::task::run(broker.clone(), service.saves.clone())),
+        spawn(LakeJob::Publish, publish::task::run(broker.clone(), lake.clone(), service.outers.clone())),
+        spawn(LakeJob::Commit, write_task),
+        spawn(LakeJob::Commit, write::deleted_topics::run(broker.clone())),
+        spawn(LakeJob::Check, lost::run(broker.clone(), lake.clone())),
+        spawn(LakeJob::Other, sharing::run(broker.clone(), lake.clone())),
+        spawn(LakeJob::Latest, latest::keep(broker.clone(), service.latest.clone(), ask_for_ends)),
+        spawn(LakeJob::Merge, maintenance::run(broker.clone(), service.clone())),
     ];
 
     // The vendor makes temporary S3 keys for engines. A trial key shows a wrong role or right at the start.

@@ -197,6 +197,7 @@ async fn render(State(h): State<Http>, Extension(caller): Extension<Caller>) -> 
     api::series::topics(&mut text, &topics);
     api::series::partitions(&mut text, &h.broker, &topics);
     api::series::columns(&mut text, &h.broker, &h.lake.shared, &topics);
+    api::series::lake_usage(&mut text);
     api::series::published(&mut text, &h.broker, &h.lake);
     api::series::latest(&mut text, &h.broker, &h.lake, &topics);
     api::series::sql(&mut text, &h.sql);

@@ -18,6 +18,7 @@ mod share;
 
 use crate::LakeError::{self, Retry};
 use crate::Reason;
+use crate::usage::LakeJob;
 use parking_lot::Mutex;
 use scheduler::ProcThread;
 use share::{CpuShare, StarvationDetector, ThreadPriority};
@@ -262,13 +263,14 @@ impl JobPool {
         receiver.await.unwrap_or_else(|_| Err(Retry("it was interrupted".into())))
     }
 
-    /// Runs a job to its end on a thread of its own.
+    /// Runs a job to its end on a thread of its own. Its cost counts for the caller's `LakeJob`.
     pub fn run<F>(&self, slot: JobSlot, job: impl FnOnce() -> F + Send + 'static) -> io::Result<()>
     where
         F: Future<Output = ()>,
     {
         let stop = self.stop.clone();
         let share = self.share.clone();
+        let counted_for = LakeJob::current();
         let is_awaited = slot.job.is_awaited.load(Ordering::Relaxed);
         let priority_min = if is_awaited { ThreadPriority::Ordinary } else { slot.priority_min };
 
@@ -276,7 +278,8 @@ impl JobPool {
         // that started it.
         storage::disk::Spill::start_thread();
         std::thread::Builder::new().name("lake".into()).spawn(move || {
-            run_at_shared_priority(&share, priority_min, &slot.job, || block_on_job(job, &stop));
+            let work = || block_on_job(|| counted_for.run(job()), &stop);
+            run_at_shared_priority(&share, priority_min, &slot.job, work);
             // This moves the whole slot into the thread, so that its permit is held until the job has ended.
             drop(slot);
         })?;

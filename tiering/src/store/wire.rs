@@ -3,9 +3,11 @@
 //! Invariants:
 //! - A request whose response does not begin within the time allowed for its size is abandoned, so that it can be retried.
 //! - The status is reported even where the client's error hides it.
+//! - Each request to the bucket is counted for the job that awaits it.
 
 use super::demands::BucketDemands;
 use super::profile::read_text;
+use crate::usage::{LakeJob, RequestKind};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
     SpawnedReqwestConnector,
@@ -135,7 +137,30 @@ struct WatchedClient {
     demands: Option<Arc<BucketDemands>>,
 }
 
+/// What a bucket charges a request as.
+fn kind_of(request: &HttpRequest) -> RequestKind {
+    let query = request.uri().query().unwrap_or_default();
+    match request.method().as_str() {
+        "GET" if query.contains("list-type=") => RequestKind::List,
+        "GET" | "HEAD" => RequestKind::Get,
+        "DELETE" => RequestKind::Delete,
+        "POST" if query == "delete" => RequestKind::Delete,
+        _ => RequestKind::Put,
+    }
+}
+
 impl WatchedClient {
+    async fn send_to_bucket(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let job = LakeJob::current();
+        let has_body = request.method() != "HEAD";
+        job.count_request(kind_of(&request), request.body().content_length() as u64);
+
+        let response = self.send(request).await?;
+        let length = response.headers().get("content-length").filter(|_| has_body);
+        job.count_response(length.and_then(|length| length.to_str().ok()?.parse().ok()).unwrap_or(0));
+        Ok(response)
+    }
+
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let recorder = request.extensions().get::<StatusRecorder>().cloned().unwrap_or_default();
         let limit = transfer_timeout(request.body().content_length() as u64);
@@ -164,7 +189,7 @@ impl HttpService for WatchedClient {
     {
         match &self.demands {
             // `exchange` sends a put again with a checksum if the bucket has refused it for lack of one.
-            Some(demands) => Box::pin(demands.exchange(request, |request| self.send(request))),
+            Some(demands) => Box::pin(demands.exchange(request, |request| self.send_to_bucket(request))),
             None => Box::pin(self.send(request)),
         }
     }

@@ -34,6 +34,7 @@ use tiering::LakeError::{self, Damaged, Retry, Stopped};
 use tiering::Reason;
 use tiering::cold::{self, ColdFileEntry, FilePiece, RebuiltBatches};
 use tiering::store::Store;
+use tiering::usage::LakeJob;
 
 /// How long a read may take, and how long it waits for an image in which the table has its offset.
 const READ_TIMEOUT: Duration = Duration::from_secs(25);
@@ -169,7 +170,7 @@ impl TableReader {
                 .unwrap_or_else(|_| Err(Retry("the lake's store does not answer".into())))
         };
 
-        let task = self.tables.readers().map(|readers| readers.spawn(timed));
+        let task = self.tables.readers().map(|readers| readers.spawn(LakeJob::Read.run(timed)));
         Box::pin(async { task?.await.map_err(|e| Damaged(Reason::of(e).at("the read ended badly")))? })
     }
 

@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::set_aside::{self, KeptLog, KeptOffsets};
 use tiering::LakeError::{self, Damaged, Retry};
+use tiering::usage::LakeJob;
 use tokio::time::{Instant, sleep, timeout};
 
 /// How soon a log that was set aside is looked at.
@@ -85,7 +86,8 @@ pub(crate) async fn run(broker: Arc<Broker>, tables: Arc<ColdTables>) {
 
         if !due.is_empty() {
             // Not on this thread, because manifests take time to decode.
-            drop(tables.lake.tasks.handle().spawn(round(broker.clone(), tables.clone(), due)).await);
+            let round = LakeJob::Release.run(round(broker.clone(), tables.clone(), due));
+            drop(tables.lake.tasks.handle().spawn(round).await);
         }
         sleep(interval.min(TICK)).await;
     }

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Retry};
 use tiering::pool::JobPool;
+use tiering::usage::LakeJob;
 use tokio::time::Instant;
 
 /// The first and the longest wait before a load tries again.
@@ -134,7 +135,7 @@ pub async fn load(
     };
 
     // In a task of its own, so that other loads get its files even if this client leaves.
-    let work = tokio::spawn(tokio::time::timeout_at(until, keep_trying(round, table)));
+    let work = tokio::spawn(tokio::time::timeout_at(until, LakeJob::Live.run(keep_trying(round, table))));
     let loaded = match work.await {
         Ok(Ok(loaded)) => loaded,
         Ok(Err(_elapsed)) => {

@@ -31,6 +31,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
+use tiering::usage::LakeJob;
 use tiering::{Reason, layout};
 use tokio::sync::{Notify, oneshot};
 
@@ -60,7 +61,7 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, outers: Arc<[OuterCatalog
     let work = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => {
             let all = join_all(thread_outers.iter().map(|outer| serve(&thread_broker, &lake, outer)));
-            drop(runtime.block_on(futures::future::select(all, aborted)));
+            drop(runtime.block_on(LakeJob::Publish.run(futures::future::select(all, aborted))));
         }
         Err(e) => cannot_start(&thread_broker, &thread_outers, &e),
     };

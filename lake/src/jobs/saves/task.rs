@@ -35,6 +35,7 @@ use std::time::Duration;
 use tiering::LakeError::{self, Conflict, Refused, Retry};
 use tiering::crash_points;
 use tiering::store::{PutError, Store};
+use tiering::usage::LakeJob;
 
 /// The least time between two saves that somebody waits for.
 const ASKED_PAUSE: Duration = Duration::from_millis(20);
@@ -92,7 +93,7 @@ pub async fn run(broker: Arc<Broker>, saving: Arc<SaveState>) {
     tokio::join!(
         measure_age(&broker, &saving),
         keep_saving(&broker, &saving),
-        copy_hints(&broker, &saving.lake),
+        LakeJob::Hint.run(copy_hints(&broker, &saving.lake)),
         evidence::watch(&broker, &saving.lake)
     );
 }

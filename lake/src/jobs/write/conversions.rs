@@ -31,6 +31,7 @@ use tiering::Reason;
 use tiering::columns::{AnyColumnSource, RowShaper};
 use tiering::pool::{JobSlot, StopFlag};
 use tiering::store::Store;
+use tiering::usage::LakeJob;
 use tiering::write::convert::{AttemptedPaths, ConversionRange, ConvertedRange, convert};
 use tiering::write::shared::{RANGE_BYTES_MAX, RANGES_MIN, SharedConversion, convert_many};
 use tokio::sync::mpsc;
@@ -221,7 +222,7 @@ impl ConversionJob {
 
         let job_lake = lake.clone();
         let stop = lake.pool.stop_flag_of(&slot);
-        let job = move || async move { convert_all(&job_lake, orders, &stop).await };
+        let job = move || LakeJob::Convert.run(async move { convert_all(&job_lake, orders, &stop).await });
         // If no thread can be started, the job is dropped, and dropping its reports sends the failures.
         if let Err(error) = lake.pool.run(slot, job) {
             broker.metrics.lake.failed(&format!("a thread to write tables could not be started: {error}"));

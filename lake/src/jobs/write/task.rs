@@ -38,6 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Conflict};
 use tiering::crash_points;
+use tiering::usage::LakeJob;
 use tiering::write::convert::ConvertedRange;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -336,7 +337,7 @@ impl WriteTask {
                         async { write_rows(&broker, &lake, &fill, &turn, &writes, standing, write?).await };
                     send(&reports, WriteReport::Written(topic, stored.await.map(Box::new))).await;
                 };
-                self.effects.spawn_on(store, &self.lake.tasks.handle());
+                self.effects.spawn_on(LakeJob::Commit.run(store), &self.lake.tasks.handle());
             }
             commit::Action::Propose { base, metadata, pieces } => {
                 // `moves` are the offsets that the partitions gain, and `beside` is what else the commit carries, such
@@ -391,7 +392,7 @@ impl WriteTask {
             )
             .await
         };
-        self.effects.spawn_on(copy, &self.lake.tasks.handle());
+        self.effects.spawn_on(LakeJob::Hint.run(copy), &self.lake.tasks.handle());
     }
 
     fn take_report(&mut self, report: WriteReport) {

@@ -18,6 +18,7 @@ use protocol::ids::TopicId;
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::store::Store;
+use tiering::usage::LakeJob;
 
 /// The shortest pause between two checks. The pause is `SLOWNESS` times as long as the last check, because a listing can be
 /// large.
@@ -127,7 +128,7 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
         // A broker without tables opens no store and starts no thread.
         if !broker.metadata.image().lake.is_empty() {
             let check = check_tables(broker.clone(), lake.clone(), last);
-            last = lake.tasks.handle().spawn(check).await.unwrap_or_default();
+            last = lake.tasks.handle().spawn(LakeJob::Check.run(check)).await.unwrap_or_default();
         }
 
         let took_ms = u64::try_from(broker.clock.mono_ms() - began_ms).unwrap_or(0);

@@ -12,6 +12,7 @@ use tiering::iceberg::commit::{CommitBase, CommitInput, MetadataObject, Prepared
 use tiering::iceberg::manifest::{self, EntryStatus, ManifestEntry};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::store::Store;
+use tiering::usage::LakeJob;
 use tiering::write::convert::AttemptedPaths;
 use tiering::{Reason, crash_points, read};
 
@@ -42,7 +43,8 @@ pub(crate) async fn load(
 /// Builds the next version's manifests, manifest list and metadata file in memory. It runs on a blocking thread,
 /// because a table with many snapshots takes milliseconds and clients should not wait for that.
 async fn build(base: Arc<CommitBase>, addition: Arc<CommitInput>) -> Result<PreparedCommit, LakeError> {
-    let built = tokio::task::spawn_blocking(move || append(&base, &addition)).await;
+    let job = LakeJob::current();
+    let built = tokio::task::spawn_blocking(move || job.during(|| append(&base, &addition))).await;
     built.map_err(LakeError::retry)?.map_err(LakeError::damaged)
 }
 

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use storage::dir::Trouble;
 use tiering::columns::Columns;
+use tiering::usage::{LakeJob, RequestKind};
 
 type Pick = fn(&TopicEntry) -> &AtomicU64;
 
@@ -148,6 +149,27 @@ pub fn columns(out: &mut String, broker: &Broker, lake: &Lake, all: &[Arc<TopicE
         for (topic, columns) in &tables {
             metric.line(out, &[&topic.name], count(lake, topic, columns));
         }
+    }
+}
+
+/// What each job of the lake has cost since the start.
+pub fn lake_usage(out: &mut String) {
+    table::LAKE_REQUESTS.begin(out);
+    for job in LakeJob::ALL {
+        for kind in RequestKind::ALL {
+            table::LAKE_REQUESTS.line(out, &[job.word(), kind.word()], job.requests(*kind));
+        }
+    }
+
+    table::LAKE_REQUEST_BYTES.begin(out);
+    for job in LakeJob::ALL {
+        table::LAKE_REQUEST_BYTES.line(out, &[job.word(), "sent"], job.sent_bytes());
+        table::LAKE_REQUEST_BYTES.line(out, &[job.word(), "received"], job.received_bytes());
+    }
+
+    table::LAKE_CPU.begin(out);
+    for job in LakeJob::ALL {
+        table::LAKE_CPU.line(out, &[job.word()], job.cpu_time().as_secs_f64());
     }
 }
 

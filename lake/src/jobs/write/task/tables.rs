@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tiering::LakeError;
 use tiering::layout::table_name;
+use tiering::usage::LakeJob;
 
 /// The backoff after a table could not be created or cleaned.
 const TABLE_RETRY_MS: i64 = 2_000;
@@ -154,6 +155,6 @@ impl WriteTask {
             let result = ready_table(&broker, &lake, topic).await;
             send(&reports, WriteReport::Table(topic, result)).await;
         };
-        self.effects.spawn_on(ready, &self.lake.tasks.handle());
+        self.effects.spawn_on(LakeJob::Commit.run(ready), &self.lake.tasks.handle());
     }
 }
