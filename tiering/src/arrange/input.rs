@@ -42,7 +42,7 @@ use storage::disk::Spill;
 /// Footer key of an arranged file: the ranges of its lot that it has rows of, written like `shared::RANGES`.
 pub const RANGES: &str = "lipno.arranged.ranges";
 /// A larger file in a bucket is fetched in parts of this size into a spill file.
-const PART_BYTES: u64 = 8 << 20;
+pub const PART_BYTES: u64 = 8 << 20;
 /// So much of a file's end is fetched first, in the hope that it has the whole footer.
 const TAIL_BYTES_USUAL: u64 = 64 << 10;
 const TAIL_BYTES_MAX: u64 = 64 << 20;

@@ -14,8 +14,10 @@ use crate::schema;
 use std::collections::{BTreeMap, BTreeSet};
 use wrong::Rule;
 
-/// A day is arranged once so many of its bytes wait, and no job takes more.
+/// A day is arranged once so many of its bytes wait, and no merge takes more.
 pub const LOT_BYTES: i64 = 256 << 20;
+/// The largest lot. A backlog in large lots gives files that need no merge, which would write each row a second time.
+pub const BACKLOG_LOT_BYTES: i64 = 2 << 30;
 const LOT_FILES: usize = 4_096;
 /// Larger files are not merged. A new file ends well above this, so that a merge of smaller ones always makes progress.
 const LARGE_BYTES: i64 = 32 << 20;
@@ -54,12 +56,12 @@ pub fn spec_id(file: &DataFile) -> i32 {
 }
 
 /// As many of the first files as one job takes, and at least one.
-fn first_lot<'a>(files: impl IntoIterator<Item = &'a DataFile>) -> Vec<&'a DataFile> {
+fn first_lot<'a>(files: impl IntoIterator<Item = &'a DataFile>, bytes_max: i64) -> Vec<&'a DataFile> {
     let mut lot = Vec::new();
     let mut bytes = 0;
 
     for file in files.into_iter().take(LOT_FILES) {
-        if bytes != 0 && bytes + file.bytes > LOT_BYTES {
+        if bytes != 0 && bytes + file.bytes > bytes_max {
             break;
         }
         bytes += file.bytes;
@@ -92,7 +94,7 @@ fn due_files(groups: FileGroups<'_>) -> Vec<DataFile> {
     let mut chosen_bytes = 0;
 
     for (key, files) in groups {
-        let candidates = first_lot(files.iter().copied());
+        let candidates = first_lot(files.iter().copied(), LOT_BYTES);
         let bytes = total_bytes(&candidates);
 
         let files_needed = if key.size_class.is_some() { MERGE_AT } else { 2 };
@@ -115,8 +117,14 @@ impl FilesByLayout {
     }
 
     /// Chooses ordered files of the oldest day that has waited long enough or fills a job. `excluded` has the URIs of files
-    /// that cannot be arranged.
-    pub fn next(&self, now_ms: i64, interval_ms: i64, excluded: &BTreeSet<String>) -> NextLot {
+    /// that cannot be arranged. The lot has at most `lot_bytes`, or one file.
+    pub fn next(
+        &self,
+        now_ms: i64,
+        interval_ms: i64,
+        lot_bytes: i64,
+        excluded: &BTreeSet<String>,
+    ) -> NextLot {
         let mut waiting: Vec<&DataFile> =
             self.ordered.iter().filter(|file| !excluded.contains(&file.path)).collect();
         waiting.sort_by_cached_key(|file| (file.day, oldest_ms(file)));
@@ -129,7 +137,7 @@ impl FilesByLayout {
             if due_ms <= now_ms || total_bytes(same_day) >= LOT_BYTES || same_day.len() >= LOT_FILES {
                 let has_same_columns =
                     |file: &&DataFile| file.value_counts.keys().eq(oldest.value_counts.keys());
-                let lot = first_lot(same_day.iter().copied().filter(has_same_columns));
+                let lot = first_lot(same_day.iter().copied().filter(has_same_columns), lot_bytes);
                 return NextLot::Lot(lot.into_iter().cloned().collect());
             }
             if earliest_due_ms.is_none_or(|earliest| due_ms < earliest) {
@@ -198,6 +206,7 @@ mod tests {
             FilesByLayout { ordered: ordered.into(), ..FilesByLayout::default() }.next(
                 now_ms,
                 100,
+                LOT_BYTES,
                 &BTreeSet::new(),
             )
         };

@@ -1,6 +1,6 @@
 //! Sorts more rows than fit into memory: runs are sorted, spilled as compressed Arrow streams, and merged.
 //!
-//! Invariant: memory is bounded by one run, or by a batch of each of `MERGED_RUNS` runs, whatever the rows.
+//! Invariant: memory is bounded by one run, or by a batch of each of the runs that are merged at once, whatever the rows.
 
 use super::frames::ZstdFrameWriter;
 use super::input::spill_failed;
@@ -18,10 +18,17 @@ use std::path::Path;
 use std::sync::Arc;
 use storage::disk::Spill;
 
-const MERGED_RUNS: usize = 16;
+/// As many runs are merged at once as have batches of `MERGED_BYTES` together, within these bounds.
+const MERGED_RUNS_MIN: usize = 16;
+const MERGED_RUNS_MAX: usize = 96;
+const MERGED_BYTES: usize = 32 << 20;
+/// Each run holds a file descriptor.
+const RUNS_MAX: usize = 128;
 /// A batch of sorted rows ends once it has so many bytes or rows.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_ROWS: usize = 8_192;
+/// Batches in a spill are smaller, so that many runs can be merged at once.
+const SPILLED_BATCH_BYTES: usize = 256 << 10;
 
 /// What is sorted in place of a row.
 struct SortEntry {
@@ -104,8 +111,8 @@ impl PickedRows {
         self.bytes += keyed.row_bytes.get(row).map_or(0, |size| *size as usize);
     }
 
-    fn is_full(&self) -> bool {
-        self.bytes >= BATCH_BYTES || self.places.len() >= BATCH_ROWS
+    fn is_full(&self, batch_bytes: usize) -> bool {
+        self.bytes >= batch_bytes || self.places.len() >= BATCH_ROWS
     }
 
     /// Copies the rows out of their source batches; `None` if none was picked.
@@ -163,9 +170,9 @@ impl MemoryRun {
         MemoryRun { batches, remaining: entries.into_iter() }
     }
 
-    fn next_batch(&mut self) -> Result<Option<SortedBatch>, LakeError> {
+    fn next_batch(&mut self, batch_bytes: usize) -> Result<Option<SortedBatch>, LakeError> {
         let mut picked = PickedRows::default();
-        while !picked.is_full()
+        while !picked.is_full(batch_bytes)
             && let Some(entry) = self.remaining.next()
         {
             let Some(keyed) = self.batches.get(entry.batch as usize) else {
@@ -203,7 +210,7 @@ impl RunMerger {
         Ok(RunMerger { runs, keyer: keyer.clone() })
     }
 
-    fn next_batch(&mut self) -> Result<Option<SortedBatch>, LakeError> {
+    fn next_batch(&mut self, batch_bytes: usize) -> Result<Option<SortedBatch>, LakeError> {
         let mut sources = Vec::with_capacity(self.runs.len());
         for run in &mut self.runs {
             run.source = sources.len();
@@ -211,7 +218,7 @@ impl RunMerger {
         }
 
         let mut picked = PickedRows::default();
-        while !picked.is_full()
+        while !picked.is_full(batch_bytes)
             && let Some(mut run) = self.runs.pop()
         {
             picked.add(&run.current, run.source, run.row);
@@ -260,9 +267,13 @@ impl SortedRows {
     }
 
     pub fn next(&mut self) -> Result<Option<SortedBatch>, LakeError> {
+        self.next_batch(BATCH_BYTES)
+    }
+
+    fn next_batch(&mut self, batch_bytes: usize) -> Result<Option<SortedBatch>, LakeError> {
         match &mut self.0 {
-            SortedSource::Memory(run) => run.next_batch(),
-            SortedSource::Merge(merger) => merger.next_batch(),
+            SortedSource::Memory(run) => run.next_batch(batch_bytes),
+            SortedSource::Merge(merger) => merger.next_batch(batch_bytes),
         }
     }
 }
@@ -282,6 +293,8 @@ pub struct RowSorter<'a> {
     unsorted: Vec<KeyedBatch>,
     unsorted_bytes: usize,
     runs: Vec<SpilledRun>,
+    /// The memory of the largest batch that was spilled, which a large row makes large.
+    batch_bytes_max: usize,
 }
 
 impl<'a> RowSorter<'a> {
@@ -299,6 +312,7 @@ impl<'a> RowSorter<'a> {
             unsorted: Vec::new(),
             unsorted_bytes: 0,
             runs: Vec::new(),
+            batch_bytes_max: 1,
         }
     }
 
@@ -308,9 +322,8 @@ impl<'a> RowSorter<'a> {
             self.end_run()?;
         }
 
-        // Merge early, because each run holds a file descriptor.
-        while self.runs.len() > 3 * MERGED_RUNS {
-            self.merge_smallest(MERGED_RUNS)?;
+        while self.runs.len() >= RUNS_MAX {
+            self.merge_smallest(self.merged_runs())?;
         }
 
         let keyed = KeyedBatch::new(batch, &self.keyer)?;
@@ -318,6 +331,10 @@ impl<'a> RowSorter<'a> {
         self.unsorted_bytes += keyed.row_bytes.len() * (size_of::<SortEntry>() + size_of::<u32>());
         self.unsorted.push(keyed);
         Ok(())
+    }
+
+    fn merged_runs(&self) -> usize {
+        (MERGED_BYTES / self.batch_bytes_max).clamp(MERGED_RUNS_MIN, MERGED_RUNS_MAX)
     }
 
     fn end_run(&mut self) -> Result<(), LakeError> {
@@ -336,7 +353,7 @@ impl<'a> RowSorter<'a> {
 
     /// Writes rows, which were merged so often, to the disk as a new run.
     fn spill(&mut self, mut sorted: SortedRows, merges: u32) -> Result<(), LakeError> {
-        let Some(first) = sorted.next()? else { return Ok(()) };
+        let Some(first) = sorted.next_batch(SPILLED_BATCH_BYTES)? else { return Ok(()) };
         let encoder = Spill::create(self.folder).and_then(ZstdFrameWriter::buffered).map_err(spill_failed)?;
         let mut writer = StreamWriter::try_new(encoder, first.batch.schema_ref()).map_err(spill_failed)?;
 
@@ -346,7 +363,8 @@ impl<'a> RowSorter<'a> {
                 return Err(Stopped);
             }
             writer.write(&rows.batch).map_err(spill_failed)?;
-            next = sorted.next()?;
+            self.batch_bytes_max = self.batch_bytes_max.max(rows.batch.get_array_memory_size());
+            next = sorted.next_batch(SPILLED_BATCH_BYTES)?;
         }
 
         let encoder = writer.into_inner().map_err(spill_failed)?;
@@ -365,9 +383,9 @@ impl<'a> RowSorter<'a> {
         self.end_run()?;
 
         // Merge no more runs than it takes for the others to be read at once.
-        while self.runs.len() > MERGED_RUNS {
-            let excess = self.runs.len() - MERGED_RUNS;
-            self.merge_smallest(MERGED_RUNS.min(excess + 1))?;
+        while self.runs.len() > self.merged_runs() {
+            let excess = self.runs.len() - self.merged_runs();
+            self.merge_smallest(self.merged_runs().min(excess + 1))?;
         }
         SortedRows::of_runs(self.runs, &self.keyer)
     }

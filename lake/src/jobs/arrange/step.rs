@@ -34,6 +34,8 @@ use wrong::Rule;
 const DAY_MS: i64 = 86_400_000;
 /// When a table is looked at again that waits for something outside its record.
 const WAIT_MS: i64 = 5_000;
+/// A lot is large only where its sort takes a small part of the free space.
+const FREE_BYTES_PER_LOT_BYTE: u64 = 16;
 /// The due time of a step that follows without a pause.
 pub(super) const DUE_AT_ONCE: i64 = i64::MIN;
 
@@ -192,8 +194,11 @@ impl ArrangeStep<'_> {
 
         let layout_config = &self.config.lake_layout;
         let tomorrow_ms = (i64::from(today.0) + 1) * DAY_MS;
+        let free_bytes = space::bytes(&job.broker.config.data_dir).map_or(0, |(free, _)| free);
+        let lot_bytes =
+            ((free_bytes / FREE_BYTES_PER_LOT_BYTE) as i64).clamp(plan::LOT_BYTES, plan::BACKLOG_LOT_BYTES);
         // With an empty `layout_config` the user wants neither partitions nor a sort order, so no lot is arranged.
-        match (wanted, files.next(now_ms, layout_config.interval_ms, &apart)) {
+        match (wanted, files.next(now_ms, layout_config.interval_ms, lot_bytes, &apart)) {
             (Err(why), _) => Ok(WorkLeft::Waits(why)),
             (_, NextLot::At(due_ms)) if !layout_config.is_empty() => {
                 Ok(WorkLeft::Until(due_ms.min(tomorrow_ms)))
