@@ -69,6 +69,22 @@ fn comes_to(rig: &Rig, id: i32, request: &FetchRequest, wanted: &Got) {
 }
 
 #[test]
+fn bytes_are_counted_by_whether_they_leave_the_rack() {
+    let rig = racks(&[]);
+    let counted = |id, traffic: &str, rack: &str| {
+        rig.metric(id, &format!("lipno_rack_bytes_total{{traffic=\"{traffic}\",rack=\"{rack}\"}}")).unwrap()
+    };
+    let bytes = ask(&rig, 1, &request("r1", 0)).records.unwrap().len() as u64;
+    for rack in ["r2", "elsewhere", ""] {
+        ask(&rig, 1, &request(rack, 0));
+    }
+
+    assert_eq!(["same", "other", "unknown"].map(|rack| counted(1, "fetch", rack)), [bytes, 2 * bytes, bytes]);
+    eventually("the follower's count", || counted(2, "replication", "other"), |count| *count >= bytes);
+    assert_eq!(counted(2, "replication", "same"), 0);
+}
+
+#[test]
 fn a_consumer_is_sent_to_its_rack_and_back_to_the_leader_for_what_a_follower_cannot_say() {
     let mut rig = racks(&[BY_RACK]);
     // It does not wait for records first.

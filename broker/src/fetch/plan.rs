@@ -5,6 +5,7 @@ use crate::error_of::of_log;
 use crate::fetch::cold::Asker;
 use crate::fetch::rack::{Rack, Source};
 use crate::fetch::wanted::Key;
+use crate::metrics::racks::PeerRack;
 use crate::net::out::Slices;
 use crate::replicas::Replica;
 use crate::request::Head;
@@ -33,6 +34,8 @@ pub(crate) struct Plan {
     pub min_bytes: u64,
     pub read_committed: bool,
     pub rack: Option<Rack>,
+    /// For the metrics.
+    pub peer_rack: PeerRack,
     /// Lets a leader that is cut off serve a fetch at the end of its log, which it otherwise refuses.
     pub sees_end: bool,
 }
@@ -209,10 +212,11 @@ impl Plan {
 
     /// Adds the records that are sent to their topics' counters. A read that is discarded because the fetch waits on is not
     /// counted.
-    fn count(&self, access: Access<'_>, r: &Reading) {
+    fn count(&self, broker: &Broker, access: Access<'_>, r: &Reading) {
         let mut topics = Topics::new(access);
         for ((key, w), data) in self.wanted.iter().zip(&r.partitions) {
             let Some(Records::External { len, slot }) = &data.records else { continue };
+            broker.metrics.fetched_bytes.add(self.peer_rack, *len as usize);
             // A topic that went away meanwhile takes its counters with it.
             let Ok(topic) = topics.of(key) else { continue };
             let Some(replica) = topic.local(key.partition) else { continue };
@@ -235,7 +239,7 @@ impl Plan {
 
     /// Builds the response. An incremental one leaves out unchanged partitions.
     pub fn respond(&self, broker: &Broker, head: &Head, r: &mut Reading) -> FetchResponse {
-        self.count(head.access(broker).quiet(), r);
+        self.count(broker, head.access(broker).quiet(), r);
         let session = match self.mode {
             Mode::Sessionless => 0,
             Mode::New(id) | Mode::Incremental(id) => id,

@@ -18,6 +18,7 @@ use crate::fetch::rack::Rack;
 use crate::fetch::uncached::warm;
 use crate::fetch::wanted::{self, Unwanted};
 use crate::handler::Step;
+use crate::metrics::racks::PeerRack;
 use crate::net::out::{Out, Slices};
 use crate::request::{CloseConnection, Head, Peer};
 use crate::{flow, limits, metrics, room};
@@ -62,6 +63,7 @@ pub fn handle(
         min_bytes: u64::from(q.min_bytes.max(0) as u32).min(max_bytes.into()),
         read_committed: q.isolation_level == 1,
         rack: Rack::of(broker, head.listener, &q.rack_id, now_ms),
+        peer_rack: PeerRack::of(broker.config.rack.as_deref(), Some(&q.rack_id)),
         sees_end: false,
     };
     let asker = Asker { broker, mailbox: &peer.mailbox };

@@ -2,12 +2,14 @@
 //!
 //! Names and meanings are in `table`. The HTTP listener renders them at /metrics.
 
+pub mod racks;
 pub mod table;
 
 use crate::latency::Latency;
 use metrics::{Counter, Gauge};
 use metrics_exporter_prometheus::{BuildError, PrometheusBuilder, PrometheusHandle};
 use parking_lot::Mutex;
+use racks::BytesByRack;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -71,6 +73,8 @@ pub struct Metrics {
     pub refused: Counter,
     pub lake: LakeMetrics,
     pub cluster: ClusterMetrics,
+    pub replicated_bytes: BytesByRack,
+    pub fetched_bytes: BytesByRack,
 }
 
 /// What happened to the partitions that this broker leads.
@@ -166,6 +170,8 @@ impl Metrics {
             connections: table::CONNECTIONS.gauge(&[]),
             refused: table::CONNECTIONS_REFUSED.counter(&[]),
             lake: LakeMetrics::default(),
+            replicated_bytes: BytesByRack::new("replication"),
+            fetched_bytes: BytesByRack::new("fetch"),
             cluster: ClusterMetrics {
                 isr_shrinks: table::ISR_SHRINKS.counter(&[]),
                 isr_expands: table::ISR_EXPANDS.counter(&[]),

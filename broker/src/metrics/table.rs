@@ -104,6 +104,8 @@ table! {
         "Replicas on this broker whose log has failed";
     FOLLOWER_LAG: Gauge "lipno_follower_lag" ["topic" "partition" "follower"]
         "Records of a partition that this broker leads which a follower has not confirmed as synced";
+    RACK_BYTES: Counter "lipno_rack_bytes_total" ["traffic" "rack"]
+        "Bytes of record batches that this broker got by `replication`, or sent to a consumer's `fetch`; the other end's rack is the `same`, an `other`, or `unknown`";
     ISR_SHRINKS: Counter "lipno_isr_shrinks_total" []
         "Replicas that left the in-sync replicas of partitions that this broker leads";
     ISR_EXPANDS: Counter "lipno_isr_expands_total" []

@@ -8,7 +8,9 @@ use super::FETCH_LANE;
 use super::wire::{Form, Wire, invalid};
 use crate::broker::Broker;
 use crate::clock::Clock;
+use crate::metrics::racks::PeerRack;
 use bytes::Bytes;
+use protocol::Records;
 use protocol::ids::BrokerId;
 use protocol::message::k01_fetch::FetchResponse;
 use replica::direct_receive::IncomingResponse;
@@ -57,6 +59,7 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
     let mut wire = Wire::asking(broker.metadata.peers().connect(leader, FETCH_LANE).await?, clock);
     let mailbox = Arc::new(Mailbox::default());
     let mut fetcher = Fetcher::new(broker.replicas.set().clone(), leader, mailbox.clone());
+    let rack = rack_of(broker, leader);
     let (mut correlation, mut look_ms) = (0i32, 0);
     loop {
         let now = clock.now();
@@ -92,11 +95,24 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
             };
         let mut response: FetchResponse = form.read_answer(correlation, &frame)?;
         incoming.complete(&mut response);
+        broker.metrics.replicated_bytes.add(rack, record_bytes(&response));
         fetcher.apply(clock.now(), &response).map_err(invalid)?;
         if std::mem::take(failures) >= FAILURES_TOLD {
             tracing::info!("copying records from broker {} again", leader.0);
         }
     }
+}
+
+/// A broker's rack changes only with a restart, which ends its connections.
+fn rack_of(broker: &Broker, leader: BrokerId) -> PeerRack {
+    let image = broker.metadata.image();
+    let theirs = image.brokers.get(&leader).and_then(|leader| leader.rack.as_deref());
+    PeerRack::of(broker.config.rack.as_deref(), theirs)
+}
+
+fn record_bytes(response: &FetchResponse) -> usize {
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions.flat_map(|partition| &partition.records).map(Records::len).sum()
 }
 
 /// The next frame. The timeout counts only silence, so that a large response also arrives over a slow link.
